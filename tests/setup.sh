@@ -219,6 +219,9 @@ all | packages)
     have python3 python3
     python3 -c 'import ensurepip' >/dev/null 2>&1 || want python3-venv
     have haproxy haproxy
+    have restic restic
+    have mkfs.xfs xfsprogs
+    have mkfs.ext4 e2fsprogs
     # The web page's tests use a real browser.
     have chromium chromium
     fc-list 2>/dev/null | grep -q Inter || want fonts-inter

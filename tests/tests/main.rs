@@ -40,7 +40,6 @@ mod registry_names;
 mod replacement;
 mod secrets;
 mod servers_leave;
-mod silent_databases;
 mod silent_nodes;
 mod silent_servers;
 mod stacks;
@@ -79,7 +78,7 @@ const COSTS: [Cost; 24] = [
     cost("stacks::changes", 45, 90),
     cost("images::faults::i1_no", 40, 20),
     cost("examples::", 40, 90),
-    cost("volumes::", 40, 60),
+    cost("volumes::", 80, 70),
     cost("ui::", 35, 70),
     cost("silent_nodes::", 35, 70),
     cost("consul_contract::clients", 35, 70),

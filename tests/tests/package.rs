@@ -69,6 +69,28 @@ fn the_web_s_ports_stay_open(machine: &BootedMachine, story: &Story) -> Result<(
     Ok(())
 }
 
+fn a_volume_is_copied_and_restored(machine: &BootedMachine, story: &Story) -> Result<()> {
+    story.phase("the unit allows what copies of volumes need");
+    let list = "cd /var/lib/docker/volumes/data/_data && stat -c '%n %u %g %a %s' . *";
+    let before = machine.run(&format!(
+        "docker volume create data >/dev/null && cd /var/lib/docker/volumes/data/_data && echo 1 > rows && \
+         chown -R 70:71 . && chmod 2700 . && chmod 4500 rows && {list}"
+    ))?;
+    machine.run(
+        "docker service create -d --no-resolve-image --name db --replicas 0 \
+         --mount source=data,target=/data --constraint node.labels.volume.data==here none",
+    )?;
+    wait::for_fact("it is pinned", BOOTS_WITHIN, || {
+        wait::briefly(Duration::from_millis(200));
+        machine.run("swarmer volume ls data")
+    })?;
+    machine.run("swarmer volume copy data && rm /var/lib/docker/volumes/data/_data/rows")?;
+    machine.run("swarmer volume restore data --yes")?;
+    let after = machine.run(list)?;
+    ensure!(after == before, "{before}{after}");
+    Ok(())
+}
+
 fn traefik_has_its_certificates(machine: &BootedMachine, story: &Story) -> Result<()> {
     story.phase("the ports are for Traefik: its file is there, also while the agent is restarted");
     let label = "traefik.http.routers.shop.rule=Host(`shop.example.com`)";
@@ -123,6 +145,7 @@ fn the_package_keeps_engine_and_agent_in_order() -> Result<()> {
 
     the_web_s_ports_stay_open(&machine, &story)?;
     traefik_has_its_certificates(&machine, &story)?;
+    a_volume_is_copied_and_restored(&machine, &story)?;
 
     story.phase("it is shut down");
     let (took, off) = wait::timed(|| machine.power_off());

@@ -142,7 +142,7 @@ fn s4_a_swarm_without_any_manager_is_revived_from_a_copy() -> Result<()> {
 }
 
 /// Waits until the newest copy of the Swarm's state has its service.
-fn wait_copied(cluster: &Cluster) -> Result<()> {
+pub(crate) fn wait_copied(cluster: &Cluster) -> Result<()> {
     // A copy follows the last change within seconds.
     let status = ["status", "--json"];
     let made = || -> Result<u64> {

@@ -19,6 +19,7 @@ pub mod services;
 pub mod store;
 pub mod swarm;
 pub mod upgrade;
+pub mod volumes;
 
 #[cfg(test)]
 mod test_format_1;

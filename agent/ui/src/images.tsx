@@ -13,7 +13,7 @@ export interface Image {
 }
 
 /** As Docker writes it. */
-function size(bytes: number): string {
+export function size(bytes: number): string {
   const [unit, name] = bytes < 1e6 ? [1e3, "kB"] : bytes < 1e9 ? [1e6, "MB"] : [1e9, "GB"];
   return `${(bytes / unit).toFixed(unit === 1e9 ? 1 : 0)} ${name}`;
 }

@@ -15,6 +15,7 @@ import { Search, searching } from "./search";
 import { ServicePage, Services } from "./services";
 import { StackPage, Stacks } from "./stacks";
 import { Upgrade } from "./upgrade";
+import { Volumes } from "./volumes";
 import "./tokens.css";
 import "./page.css";
 
@@ -33,12 +34,13 @@ const ALL = [
   { kind: "page", name: "Deploy a Compose file", to: "#/deploy" },
   { kind: "page", name: "Run a service", to: "#/run" },
   { kind: "page", name: "Stacks", to: "#/stacks" },
+  { kind: "page", name: "Volumes", to: "#/volumes" },
   { kind: "page", name: "HTTPS from outside", to: "#/entry" },
   { kind: "page", name: "Upgrade", to: "#/upgrade" },
 ];
 
 /** Pages that belong to another one. */
-const PARTS: Record<string, string> = { run: "services", stacks: "services", entry: "services", upgrade: "nodes" };
+const PARTS: Record<string, string> = { run: "services", stacks: "services", volumes: "services", entry: "services", upgrade: "nodes" };
 
 const place = signal(location.hash);
 addEventListener("hashchange", () => (place.value = location.hash));
@@ -76,6 +78,7 @@ function Page() {
     images: () => <Images key={name} at={name} />,
     keys: () => <Keys at={name} />,
     entry: () => <Entry />,
+    volumes: () => <Volumes />,
     upgrade: () => <Upgrade />,
   }[page];
   return (

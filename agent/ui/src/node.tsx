@@ -103,7 +103,7 @@ function Tasks({ name }: { name: string }) {
     const act = () => ask(`${path}?availability=${to}`, { method: "PUT" }).then(() => say(`${name} ${WORK[to]}`));
     confirm({ title: `${title} ${name}?`, costs, button: `${title} ${name}`, act });
   };
-  const drain = moving.length ? `Its instances of ${moving.join(", ")} stop, and start on other nodes. What is in local volumes stays here.` : "No instance has to move.";
+  const drain = moving.length ? `Its instances of ${moving.join(", ")} stop, and start on other nodes. Pinned volumes follow them; what is in others stays here.` : "No instance has to move.";
   return (
     <section class={stale.value ? "stale" : ""}>
       <div class="head">

@@ -73,7 +73,7 @@ export function Services() {
         <div>
           <h1>{verdict(all)}</h1>
         </div>
-        {operator && <div class="acts"><a class="btn" href="#/entry">HTTPS</a><a class="btn" href="#/stacks">Stacks</a><a class="btn main" href="#/run">Run a service</a></div>}
+        {operator && <div class="acts"><a class="btn" href="#/entry">HTTPS</a><a class="btn" href="#/stacks">Stacks</a><a class="btn" href="#/volumes">Volumes</a><a class="btn main" href="#/run">Run a service</a></div>}
       </header>
       <section class={stale.value ? "stale" : ""}>
         <input type="search" aria-label="Search the services" placeholder={`Search ${all.length} services`} onInput={(event) => (wanted.value = event.currentTarget.value)} />

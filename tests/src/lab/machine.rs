@@ -157,6 +157,17 @@ impl Machine {
         process::run(self.command("iptables").args(["-P", "FORWARD", "ACCEPT"])).map(drop)
     }
 
+    /// The loop device ends with the machine's mounts.
+    pub(super) fn add_disk(&self, kind: &str) -> Result<()> {
+        let script = "truncate -s 16G $1; mkfs.$0 -q $1; mount -o loop $1 /var/lib/docker";
+        process::run(
+            self.command("sh")
+                .args(["-ec", script, kind])
+                .arg(self.folder.join("disk")),
+        )
+        .map(drop)
+    }
+
     /// What runs already keeps the programs and libraries that it has.
     pub(super) fn install(&self, docker: Docker) -> Result<()> {
         let mut installed = self.docker.lock().unwrap_or_else(PoisonError::into_inner);

@@ -35,6 +35,8 @@ pub struct Lab {
     count: AtomicU8,
     cuts: Mutex<BTreeSet<(String, String)>>,
     engines: Mutex<BTreeMap<String, Docker>>,
+    /// The file system of Docker's disk, by the machine's name.
+    disks: Option<fn(&str) -> &'static str>,
     switch: Holder,
     name: String,
     folder: Scratch,
@@ -51,10 +53,18 @@ impl Lab {
             count: AtomicU8::new(0),
             cuts: Mutex::default(),
             engines: Mutex::default(),
+            disks: None,
             switch: Holder::start("switch", SWITCH).context("make the switch")?,
             name: scratch::name(&format!("lab-{count}")),
             folder: Scratch::new("lab")?,
         })
+    }
+
+    /// Each machine's Docker gets a disk of its own, with the file system that `kind` says for its name.
+    #[must_use]
+    pub fn with_disks(mut self, kind: fn(&str) -> &'static str) -> Self {
+        self.disks = Some(kind);
+        self
     }
 
     /// Adds a machine, connected to the switch.
@@ -69,6 +79,9 @@ impl Lab {
         let slice = format!("{}-{name}-{number}", self.name);
         let folder = self.folder.path().join(format!("{name}-{number}"));
         let machine = Machine::start(name, address, &port, &slice, &folder)?;
+        if let Some(kind) = self.disks {
+            machine.add_disk(kind(name))?;
+        }
         self.plug(&machine)
             .with_context(|| format!("plug {name} into the switch"))?;
         let engines = self.engines.lock().unwrap_or_else(PoisonError::into_inner);

@@ -20,7 +20,7 @@ use harness::{Cluster, Node, binary, wait};
 
 const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/ui/page.mjs");
 const PLAYWRIGHT: &str = "playwright/node_modules/playwright-core";
-const NEEDS: &[Need] = &[
+pub(crate) const NEEDS: &[Need] = &[
     Need::Program("node"),
     Need::File("/usr/bin/chromium"),
     Need::Target(PLAYWRIGHT),
@@ -40,14 +40,14 @@ fn browser(act: &str, url: &str) -> Result<Command> {
 }
 
 /// An operator with a browser on a lab's machine.
-struct Root<'c> {
+pub(crate) struct Root<'c> {
     server: &'c Node,
     _page: Process,
     address: String,
 }
 
 impl<'c> Root<'c> {
-    fn on(server: &'c Node) -> Result<Self> {
+    pub(crate) fn on(server: &'c Node) -> Result<Self> {
         let socket = server.settings().data_dir.join("swarmer.sock");
         let page = server.swarmer(&["ui", "--socket", &socket.to_string_lossy()])?;
         let mut page = Process::spawn_piped("swarmer ui", page)?;
@@ -60,7 +60,7 @@ impl<'c> Root<'c> {
         })
     }
 
-    fn does(&self, act: &str, more: &[&str]) -> Result<()> {
+    pub(crate) fn does(&self, act: &str, more: &[&str]) -> Result<()> {
         let (url, key) = self.address.split_once("/ui/").context("no address")?;
         let mut person = self.server.command("node");
         person

@@ -495,6 +495,13 @@ const acts = {
     await page.getByText("w1 is down: its part is missing").waitFor();
     await page.getByText("hello").first().waitFor();
   },
+  // The shop's volumes were copied, and their node is silent.
+  async volumes() {
+    await page.goto(`${url}/ui/${argument}`);
+    await page.goto(`${url}/ui/#/volumes`);
+    await page.getByRole("heading", { name: "volume shop_db is on w1, which is silent" }).waitFor();
+    await page.getByRole("row", { name: /^shop_db w1 shop_db \d+ kB .* ago off$/ }).waitFor();
+  },
   // A page of another origin asks this agent to write.
   async foreign() {
     await page.goto(`${url}/ui/`);

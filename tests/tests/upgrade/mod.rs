@@ -2,6 +2,7 @@
 
 mod faults;
 mod package;
+mod volumes;
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;

@@ -11,12 +11,13 @@ use serde_json::{Value, json};
 
 use super::connect::Connect;
 use super::consent;
+use super::deploy_pins;
 use super::failure::Failure;
 use super::output;
 use super::stack_client::StackClient;
 use super::status;
 use super::text_file;
-use swarmer_core::config::{ComposeFile, name_in_compose_file};
+use swarmer_core::config::{ComposeFile, Stack, name_in_compose_file};
 use swarmer_core::plan::docker::stack_changes::Act;
 
 /// Files that are called so say nothing about what is in them.
@@ -36,7 +37,10 @@ pub(super) struct Arguments {
     /// Remove services of this stack that the file does not have any more
     #[arg(long)]
     prune: bool,
-    /// With --prune: don't ask; needed where there is no terminal
+    /// Write the constraints into the file with which services of one task stay with their volumes
+    #[arg(long)]
+    pin: bool,
+    /// Don't ask; --prune needs it where there is no terminal
     #[arg(long)]
     yes: bool,
     /// Don't wait until all instances run
@@ -58,7 +62,15 @@ pub(super) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         (None, Some(name)) => valid(&name, &arguments.file)?,
         (None, None) => name_of(&arguments.file)?,
     };
-    let mut body = read(&arguments.file, &text, &name)?;
+    let (mut body, content) = read(&arguments.file, &text, &name)?;
+    let may_ask = !(arguments.dry_run || arguments.yes || connect.json());
+    if let Some(text) = deploy_pins::offer(&text, &content, arguments.pin, may_ask)? {
+        body = read(&arguments.file, &text, &name)?.0;
+        if !arguments.dry_run {
+            let saved = deploy_pins::save(&arguments.file, &text);
+            saved.map_err(|error| Failure::file("write", arguments.file.display(), error))?;
+        }
+    }
     let stack = StackClient::new(connect, &name, timeout)?;
     let prune = if arguments.prune { "prune" } else { "" };
     let plan = stack.plan(prune, &mut body).await?;
@@ -125,8 +137,8 @@ fn folder_of(file: &Path) -> Result<PathBuf, Failure> {
     Ok(file.parent().unwrap_or(Path::new("/")).to_owned())
 }
 
-/// The request's body: the file, and all that it refers to here.
-fn read(file: &Path, text: &str, name: &str) -> Result<Value, Failure> {
+/// The request's body: the file, and all that it refers to here. And what it means.
+fn read(file: &Path, text: &str, name: &str) -> Result<(Value, Stack), Failure> {
     let folder = folder_of(file)?;
     let (variables, files) = (RefCell::new(BTreeMap::new()), RefCell::new(BTreeMap::new()));
     let variable = |name: &str| {
@@ -152,7 +164,7 @@ fn read(file: &Path, text: &str, name: &str) -> Result<Value, Failure> {
         variable: &variable,
         file: &content,
     };
-    compose.read().map_err(Failure::Config)?;
+    let stack = compose.read().map_err(Failure::Config)?;
     let body = json!({
         "compose": text,
         "name": label,
@@ -160,5 +172,5 @@ fn read(file: &Path, text: &str, name: &str) -> Result<Value, Failure> {
         "files": files,
         "folder": folder,
     });
-    Ok(body)
+    Ok((body, stack))
 }

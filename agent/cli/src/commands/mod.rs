@@ -20,6 +20,7 @@ mod consent;
 mod console;
 mod console_text;
 mod deploy;
+mod deploy_pins;
 mod discover;
 mod dns;
 mod dns_explain;
@@ -61,6 +62,7 @@ mod trust_plan;
 mod ui;
 mod upgrade;
 mod version;
+mod volume;
 mod watch;
 mod why;
 
@@ -134,6 +136,9 @@ enum Command {
     /// The stacks, their last deploys, and the way back to one.
     #[command(subcommand)]
     Stack(stack::StackCommand),
+    /// The data of services: where it is; move, copy and restore it (operators only).
+    #[command(subcommand)]
+    Volume(volume::VolumeCommand),
     /// The images in the cluster's registry.
     #[command(subcommand)]
     Registry(registry::RegistryCommand),
@@ -243,6 +248,7 @@ async fn run(command: Command, connect: &Connect<'_>) -> Result<(), Failure> {
         Command::Services(arguments) => services::run(&arguments, connect).await,
         Command::Deploy(arguments) => deploy::run(&arguments, connect).await,
         Command::Stack(command) => stack::run(&command, connect).await,
+        Command::Volume(command) => volume::run(&command, connect).await,
         Command::Registry(command) => registry::run(&command, connect).await,
         Command::Entry(arguments) => entry::run(&arguments, connect).await,
         Command::Certificate(command) => certificate::run(&command, connect).await,

@@ -317,7 +317,7 @@ fn show_policy(rules: &[Retention], connect: &Connect<'_>) -> Result<(), Failure
 }
 
 /// As Docker writes it.
-fn size(bytes: u64) -> String {
+pub(super) fn size(bytes: u64) -> String {
     match bytes {
         0..1_000_000 => format!("{} kB", bytes.div_ceil(1000)),
         1_000_000..1_000_000_000 => format!("{} MB", bytes / 1_000_000),

@@ -31,7 +31,7 @@ mod yaml_errors;
 mod tests;
 
 pub use compose::{ComposeFile, IMAGE_LABEL, STACK_LABEL, Stack, StackFile, name_in_compose_file};
-pub use encoding::{NotText, decode};
+pub use encoding::{NotText, decode, encode_like};
 pub use error::{ConfigError, ConfigErrors, Place, Problem};
 pub use join::{DEFAULT_RPC_PORT, JoinSource};
 pub use network::AdminNetwork;

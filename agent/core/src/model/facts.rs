@@ -57,5 +57,7 @@ pub const SWARM: &str = "swarm";
 pub const SWARM_GENERATION: &str = "swarm_generation";
 /// The engine's node id in the Swarm; empty if it is in none.
 pub const SWARM_NODE: &str = "swarm_node";
-/// The local volumes that have data or are in use, as `plan::volumes` writes them.
+/// The local volumes that have data or are in use, as `plan::services::volumes` writes them.
 pub const VOLUMES: &str = "volumes";
+/// Of servers: the pinned volumes, as JSON of `plan::volumes::Summary`.
+pub const VOLUMES_PINNED: &str = "volumes_pinned";

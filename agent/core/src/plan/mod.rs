@@ -11,4 +11,5 @@ pub mod registry;
 pub mod services;
 pub mod swarm;
 pub mod upgrade;
+pub mod volumes;
 pub mod write_access;

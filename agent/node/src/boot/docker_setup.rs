@@ -12,6 +12,7 @@ use tokio::sync::watch;
 use super::error::AgentError;
 use super::member::Joined;
 use super::raft_setup::RaftServer;
+use super::volume_setup;
 use crate::deploys::{self, Deploys};
 use crate::docker::{Admit, Containers, EngineProxy, LocalEngine, trust};
 use crate::entry::{EntryKeeper, Link, Source};
@@ -24,7 +25,6 @@ use crate::registry::{
 };
 use crate::services::checks;
 use crate::services::registrator::{RegistratorLoop, Tasks};
-use crate::services::volumes;
 use crate::store::Store;
 use crate::swarm::copies::{CopyLoop, transfer};
 use crate::swarm::{
@@ -179,6 +179,7 @@ pub(super) fn swarm(joined: &Joined<'_>) -> Option<watch::Receiver<SwarmStatus>>
         ServerParts {
             voters: Box::new(move || raft.view().voters),
             copies: server.swarm_copies(agent),
+            before_restore: volume_setup::bar_others(agent),
             networks: {
                 let (docker, admin) = (docker.clone(), agent.config.admin_network.clone());
                 Box::new(move || networks(&docker, &admin))
@@ -307,17 +308,6 @@ fn entry(joined: &Joined<'_>, tasks: watch::Receiver<Option<Vec<Task>>>) {
     };
     let shutdown = agent.tasks.shutdown().clone();
     agent.tasks.critical("entry", link.run(shutdown));
-}
-
-/// Reports which data of services this node's engine has.
-pub(super) fn volumes(joined: &Joined<'_>) {
-    let (docker, tasks) = (&joined.agent.config.docker, &joined.agent.tasks);
-    if docker.enabled {
-        let engine = Arc::clone(&joined.agent.engine);
-        let report = Arc::clone(&joined.report);
-        let volumes = volumes::run(engine, report, tasks.shutdown().clone());
-        tasks.spawn("volumes", volumes);
-    }
 }
 
 /// Serves the Docker Engine's API to operators.

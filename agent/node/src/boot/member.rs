@@ -14,6 +14,7 @@ use super::listeners::MemberListeners;
 use super::raft_setup::{self, RaftServer};
 use super::run::{self, End};
 use super::termination::{self, TerminationWatcher};
+use super::volume_setup;
 use crate::http;
 use crate::leases::{cloud_machine, machine_facts};
 use crate::membership::certificate::Certificates;
@@ -24,6 +25,7 @@ use crate::peers::leader_client::LeaderClient;
 use crate::services::sync;
 use crate::store::report::Report;
 use crate::swarm::SwarmStatus;
+use crate::volumes::Host;
 use swarmer_runtime::pki::{FrontCertificate, tls};
 
 /// The agent of a node that has joined.
@@ -38,6 +40,8 @@ pub(super) struct Joined<'a> {
     pub(super) report: Arc<Report>,
     /// For a worker's registry port.
     pub(super) front: Option<FrontCertificate>,
+    /// `None` without Docker.
+    pub(super) volumes: Option<Arc<Host>>,
 }
 
 /// Runs until the shutdown begins, a critical task fails, or the node has left.
@@ -53,7 +57,7 @@ pub(super) async fn run(
         .certificates
         .replace(&credentials.certificate, &node.key)?;
 
-    let joined = raft_setup::connect(agent, credentials).await?;
+    let mut joined = raft_setup::connect(agent, credentials).await?;
     match &joined.server {
         Some(server) => {
             raft_setup::serve_members(&joined, server);
@@ -81,7 +85,7 @@ pub(super) async fn run(
     );
     tasks.critical("services", sync);
     docker_setup::checks_and_registrator(&joined);
-    docker_setup::volumes(&joined);
+    joined.volumes = volume_setup::start(&joined)?;
     let (sources, services) = (agent.sources.clone(), Arc::clone(services));
     let machine = cloud_machine::learn(sources, services, node.boot, shutdown.clone());
     tasks.spawn("machine", machine);
@@ -129,7 +133,7 @@ async fn leave(
         }
     };
     // A server whose vote is needed goes on until an operator removes it anyway.
-    while joined.leave(swarm.clone(), reason).await? == LeaveResult::StillVoting {
+    while joined.leave(swarm.clone(), reason).await? != LeaveResult::Left {
         reason = request.asked().await;
     }
     Ok(())
@@ -150,6 +154,9 @@ impl Joined<'_> {
         reason: LeaveReason,
     ) -> Result<LeaveResult, AgentError> {
         let agent = self.agent;
+        let Some(reason) = volume_setup::evacuate(self, reason).await else {
+            return Ok(LeaveResult::HasVolumes);
+        };
         let raft = self.server.as_ref().map(|server| &server.raft);
         Ok(leave::leave(&agent.node, &agent.disk, &agent.store, raft, swarm, reason).await?)
     }

@@ -17,6 +17,7 @@ mod member;
 mod raft_setup;
 mod run;
 mod termination;
+mod volume_setup;
 
 pub use error::AgentError;
 pub use run::{End, run};

@@ -118,6 +118,7 @@ pub(super) async fn connect(
         server,
         report: Arc::new(Report::default()),
         front: docker_setup::front_certificate(&agent.node)?,
+        volumes: None,
     })
 }
 

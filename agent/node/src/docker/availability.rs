@@ -73,8 +73,13 @@ impl LocalEngine {
         let node = self.get("node inspect", &path).await?;
         let mut spec = node["Spec"].clone();
         spec["Availability"] = json!(availability.name());
+        self.update_node(&node, &spec).await
+    }
+
+    /// `node`: as the engine has it. If it has changed since, the update is refused.
+    pub(super) async fn update_node(&self, node: &Value, spec: &Value) -> Result<(), EngineError> {
         let (id, version) = (text(&node["ID"]), &node["Version"]["Index"]);
         let path = format!("/nodes/{id}/update?version={version}");
-        self.post("node update", &path, &spec).await.map(drop)
+        self.post("node update", &path, spec).await.map(drop)
     }
 }

@@ -17,6 +17,7 @@ use bollard::query_parameters::{
 };
 use bollard::{API_DEFAULT_VERSION, Docker};
 use futures_util::future::BoxFuture;
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
 
 use super::error::EngineError;
 use super::{Engine, NodeChange, reach, read};
@@ -28,6 +29,7 @@ use swarmer_core::plan::swarm::{
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// What only a manager with a quorum can answer. Others would take 20 s to say so.
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(5);
+const REPEAT_AFTER: Duration = Duration::from_secs(1);
 /// For init, join and leave. Docker answers a join after 20 s at the latest, and then goes on in the
 /// background.
 const SWARM_TIMEOUT: Duration = Duration::from_secs(30);
@@ -179,11 +181,25 @@ pub(super) async fn bounded<T>(
         .map_err(|_| EngineError::Timeout { act, after })
 }
 
+/// A manager passes reads on to the Swarm's leader, and those sent to a dead one hang although the next is
+/// elected. So a read is repeated while it waits, and the first answer counts.
+async fn repeated<F: Future>(read: impl Fn() -> F) -> F::Output {
+    let mut waiting = FuturesUnordered::new();
+    loop {
+        waiting.push(read());
+        if let Ok(Some(answer)) = tokio::time::timeout(REPEAT_AFTER, waiting.next()).await {
+            return answer;
+        }
+    }
+}
+
 impl Engine for LocalEngine {
     fn info(&self) -> BoxFuture<'_, Result<EngineInfo, EngineError>> {
         Box::pin(async {
             let answer = self
-                .call("info", self.timeout, async |docker| docker.info().await)
+                .call("info", self.timeout, async |docker| {
+                    repeated(|| docker.info()).await
+                })
                 .await?;
             Ok(read::info(answer))
         })
@@ -193,7 +209,7 @@ impl Engine for LocalEngine {
         Box::pin(async {
             let swarm = self
                 .call("swarm inspect", QUORUM_TIMEOUT, async |docker| {
-                    docker.inspect_swarm().await
+                    repeated(|| docker.inspect_swarm()).await
                 })
                 .await?;
             let nodes = self

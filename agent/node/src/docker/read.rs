@@ -235,13 +235,16 @@ pub(super) fn container(answer: ContainerInspectResponse) -> Option<Container> {
     let settings = answer.network_settings.unwrap_or_default();
     let host = answer.host_config.unwrap_or_default();
     let health = state.health.and_then(|health| {
+        let last = health.log.and_then(|mut log| log.pop());
+        let has_passed = last.as_ref().is_some_and(|last| last.exit_code == Some(0));
         let status = match health.status? {
             HealthStatusEnum::STARTING => HealthStatus::Starting,
             HealthStatusEnum::HEALTHY => HealthStatus::Healthy,
+            // From a pause on, as for a copy of its volume, Docker says so until the next check.
+            HealthStatusEnum::UNHEALTHY if has_passed => HealthStatus::Healthy,
             HealthStatusEnum::UNHEALTHY => HealthStatus::Unhealthy,
             HealthStatusEnum::EMPTY | HealthStatusEnum::NONE => return None,
         };
-        let last = health.log.and_then(|mut log| log.pop());
         let output = last.and_then(|last| last.output).unwrap_or_default();
         Some(Health { status, output })
     });

@@ -19,6 +19,7 @@ use swarmer_core::plan::docker::stack_back::{as_today, lasting};
 use swarmer_core::plan::docker::stack_changes::{
     Act, ServiceChanges, StackPlan, StackProblem, compose_file, service_changes,
 };
+use swarmer_core::plan::volumes;
 use swarmer_runtime::http_client::escape_path;
 
 const NETWORKS: &str = "/networks?filters=%7B%22scope%22%3A%5B%22swarm%22%5D%7D";
@@ -408,7 +409,14 @@ fn problems(stack: &Stack, found: &Found, options: &StackOptions) -> Vec<StackPr
                 format!("the {kind} {name} is empty, which Docker does not take")
             }));
     }
-    let notes = stack.notes.iter().cloned().map(StackProblem::warning);
+    let services = stack
+        .services
+        .iter()
+        .map(|(name, spec)| volumes::Service::of(name, spec));
+    let of_volumes = volumes::warnings(&services.collect::<Vec<_>>()).into_iter();
+    let notes = of_volumes
+        .chain(stack.notes.clone())
+        .map(StackProblem::warning);
     let fails = fails.into_iter().map(StackProblem::failure);
     let unmet = stack.services.iter().filter_map(|(name, spec)| {
         let unmet = unmet(spec, &found.nodes)?;

@@ -9,7 +9,7 @@ use bollard::query_parameters::{ListContainersOptions, ListVolumesOptions};
 use super::error::EngineError;
 use super::local::LocalEngine;
 
-const SERVICE: &str = "com.docker.swarm.service.name";
+pub(super) const SERVICE: &str = "com.docker.swarm.service.name";
 /// The length of the names that Docker gives to volumes that have none.
 const ANONYMOUS: usize = 64;
 

@@ -11,7 +11,7 @@ use super::consul::{
 use super::endpoint::{Endpoint, api, here, open, operator};
 use super::swarmer::{
     cluster_status, entry, images, logins, members, metrics, metrics_json, openapi, snapshots,
-    stacks, swarm_services, this_agent, tokens, ui, upgrades,
+    stacks, swarm_services, this_agent, tokens, ui, upgrades, volumes,
 };
 
 /// The largest KV value, as in Consul.
@@ -267,6 +267,31 @@ fn swarm_and_images() -> Vec<Endpoint> {
     ]
 }
 
+#[rustfmt::skip]
+fn pinned_volumes() -> Vec<Endpoint> {
+    vec![
+        operator("/v1/swarmer/volumes/{name}")
+            .on("GET", volumes::show).says("A pinned volume, with its copies")
+            .on("DELETE", volumes::forget).says("Forgets a volume that is unused or lost, with its copies in the cluster")
+            .lists("The pinned volumes"),
+        operator("/v1/swarmer/volumes-move/{name}")
+            .on("PUT", volumes::move_to).says("Begins to move a volume").query(&[
+                ("to", "a node, otherwise any other"),
+                ("prefer", "ids of nodes, with commas"),
+            ]),
+        operator("/v1/swarmer/volumes-copy/{name}")
+            .on("PUT", volumes::copy).says("Begins a copy, and sets how later ones are made")
+            .body(r#"{"every": 900000, "before": "", "to": "cluster", "env": {}}"#),
+        operator("/v1/swarmer/volumes-restore/{name}")
+            .on("PUT", volumes::restore).says("Begins to replace a volume by a copy").query(&[
+                ("to", "a node, otherwise its home or any"),
+                ("time", "of the copy, otherwise the newest"),
+            ]),
+        operator("/v1/swarmer/volumes-key/{name}")
+            .on("GET", volumes::key).says("The password of a volume's copies"),
+    ]
+}
+
 pub(crate) fn table() -> Vec<Endpoint> {
     let all = [
         keys(),
@@ -276,6 +301,7 @@ pub(crate) fn table() -> Vec<Endpoint> {
         swarmers(),
         members_and_machines(),
         swarm_and_images(),
+        pinned_volumes(),
     ];
     all.into_iter().flatten().collect()
 }

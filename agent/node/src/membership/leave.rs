@@ -58,6 +58,8 @@ pub(crate) enum LeaveResult {
     Left,
     /// It is out of DNS and of the Swarm, but still votes.
     StillVoting,
+    /// They could not be moved, so it has not begun to leave.
+    HasVolumes,
 }
 
 /// Leaves DNS, the Swarm, raft and the membership, in this order. After that the data folder

@@ -350,6 +350,7 @@ impl LeaderClient {
             Question::SwarmServices => Answer::SwarmServices(Vec::new()),
             Question::WorkerToken(..) => Answer::WorkerToken(false),
             Question::Entry(_) => Answer::Entry(String::new()),
+            Question::Leaving(_) => Answer::Volumes(String::new()),
         };
         Ok(answer)
     }

@@ -165,6 +165,8 @@ pub enum Open {
     Follow,
     /// The copy of the Swarm's state with this digest. Items back: its bytes. Servers only.
     SwarmCopy(String),
+    /// Orders about a volume, from a server to any member. Items: see `volumes/orders.rs`.
+    Volume,
 }
 
 pub type AppendAnswer = Result<AppendReply, String>;

@@ -125,7 +125,7 @@ impl Images {
         }
     }
 
-    async fn store_all(
+    pub(super) async fn store_all(
         &self,
         digest: &Digest,
         body: impl Stream<Item = Piece> + Unpin,

@@ -151,6 +151,12 @@ impl Front {
             {
                 images.answer_peer(request, role).await
             }
+            (Serves::Images(images), _) if path.starts_with("/restic/") => match admission {
+                Admission::Granted(Role::Server | Role::Operator) => {
+                    images.answer_restic(request).await
+                }
+                _ => Refusal::denied("copies of volumes are for servers and operators").answer(),
+            },
             _ if !is_api => {
                 let what = "this is a registry: its API is under /v2/";
                 Refusal::no_such("UNSUPPORTED", what).answer()

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 
 use super::answer::Refusal;
 use crate::store::{Store, StoreError, Watch};
@@ -22,6 +23,15 @@ const WRITTEN_WITHIN: Duration = Duration::from_secs(60);
 const AGAIN_AFTER: Duration = Duration::from_millis(250);
 /// Every server has the whole state in its memory.
 const MOST_BYTES: usize = 64 * 1024 * 1024;
+
+/// Begins the keys of [`ResticFile`]s, which are their paths.
+pub(super) const RESTIC: &str = "restic/";
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct ResticFile {
+    pub(super) digest: Digest,
+    pub(super) size: u64,
+}
 
 #[derive(Clone)]
 pub(super) struct Index {
@@ -94,7 +104,7 @@ impl Index {
         Some((digest, record))
     }
 
-    fn record<T: DeserializeOwned>(&self, key: &str) -> Option<T> {
+    pub(super) fn record<T: DeserializeOwned>(&self, key: &str) -> Option<T> {
         let state = self.store.state();
         let (value, _) = state.internal(key)?;
         serde_json::from_slice(value).ok()
@@ -104,7 +114,16 @@ impl Index {
         self.store.state().internal(key).is_some()
     }
 
-    /// All content that images need, their manifests included.
+    pub(super) fn restic_files(&self, prefix: &str) -> Vec<(String, ResticFile)> {
+        let state = self.store.state();
+        let all = state.internal_under(prefix);
+        let files = all.filter_map(|(key, value, _)| {
+            Some((key.to_owned(), serde_json::from_slice(value).ok()?))
+        });
+        files.collect()
+    }
+
+    /// All content that images need, their manifests included, and the copies of volumes.
     pub(super) fn needed(&self) -> BTreeSet<Digest> {
         let repositories = self.repositories().into_values();
         let manifests = repositories.flat_map(|repository| repository.manifests);
@@ -113,7 +132,8 @@ impl Index {
             needed.push(digest);
             needed
         });
-        needed.collect()
+        let copies = self.restic_files(RESTIC).into_iter();
+        needed.chain(copies.map(|(_, file)| file.digest)).collect()
     }
 
     /// Commits a manifest, and then the tags that mean it from now on.
@@ -181,7 +201,7 @@ impl Index {
         self.write(key(repository), left).await
     }
 
-    async fn write(&self, key: String, value: Option<Bytes>) -> Result<(), StoreError> {
+    pub(super) async fn write(&self, key: String, value: Option<Bytes>) -> Result<(), StoreError> {
         let begun = clock::now();
         loop {
             let op = Op::InternalPut {

@@ -22,6 +22,7 @@ mod peer_api;
 mod peers;
 mod reading;
 mod rereading;
+mod restic;
 mod retention;
 mod row;
 mod saving;

@@ -40,6 +40,7 @@ pub fn stream(role: Role, open: &Open) -> Result<(), CallError> {
             Err(denied(role, "send raft messages"))
         }
         (Role::Worker, Open::SwarmCopy(_)) => Err(denied(role, "read the Swarm's state")),
+        (Role::Worker, Open::Volume) => Err(denied(role, "give orders about volumes")),
         (Role::Operator, _) => Err(denied(role, "use the port between agents; use HTTPS")),
     }
 }

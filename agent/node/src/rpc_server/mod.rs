@@ -23,6 +23,7 @@ use super::membership::worker_join_server;
 use crate::entry::EntryKeeper;
 use crate::store::{Answer, HOLD, HttpCall, HttpReply, Leader as _, Question, Store};
 use crate::swarm::copies::{StoredCopies, transfer};
+use crate::volumes;
 use swarmer_core::model::{MemberStatus, NodeId, Role};
 use swarmer_runtime::pki::{ALPN_JOIN, PeerIdentity, Token};
 use swarmer_runtime::rpc::{Handler, Incoming, MAX_PAYLOAD, Peer, PeerLimits};
@@ -56,6 +57,7 @@ pub struct Services {
 pub struct RpcServer {
     host: RwLock<Option<Arc<dyn Host>>>,
     worker: OnceLock<Token>,
+    volumes: OnceLock<(Certificates, Arc<volumes::Host>)>,
     services: RwLock<Option<Arc<Services>>>,
     /// Limits the lines about clients that are refused.
     refusals: Arc<PeerLog>,
@@ -76,6 +78,21 @@ impl RpcServer {
     /// Makes this node tell clients without a certificate that it is a worker.
     pub fn set_worker(&self, token: Token) {
         let _ = self.worker.set(token);
+    }
+
+    /// The only thing that workers serve, too.
+    pub fn set_volumes(&self, certificates: Certificates, host: Arc<volumes::Host>) {
+        let _ = self.volumes.set((certificates, host));
+    }
+
+    async fn serve_volumes(&self, peer: &Peer, incoming: Incoming) -> Result<(), String> {
+        let (certificates, host) = self.volumes.get().ok_or("this node keeps no volumes")?;
+        let identity = identify(certificates, peer)?;
+        authorization::stream(identity.role, &Open::Volume).map_err(|why| why.to_string())?;
+        tokio::select! {
+            () = Box::pin(host.serve(incoming.into_stream())) => Ok(()),
+            why = certificates.ended(identity) => Err(why),
+        }
     }
 
     /// What members can call.
@@ -115,10 +132,18 @@ impl Handler for RpcServer {
                 }
                 return;
             }
+            if let Some(Ok(Open::Volume)) = incoming.opening().map(postcard::from_bytes) {
+                if let Err(why) = self.serve_volumes(&peer, incoming).await
+                    && self.refusals.is_due(peer.address.ip())
+                {
+                    tracing::warn!(peer = %peer.address, why, "refused orders about volumes");
+                }
+                return;
+            }
             let Some(services) = self.services() else {
                 return;
             };
-            match services.identify(&peer) {
+            match identify(&services.certificates, &peer) {
                 Ok(identity) => {
                     let caller = Caller {
                         node: identity.node,
@@ -143,12 +168,12 @@ impl Handler for RpcServer {
     }
 }
 
-impl Services {
-    fn identify(&self, peer: &Peer) -> Result<PeerIdentity, String> {
-        let shown = peer.certificates.first().ok_or("it shows no certificate")?;
-        self.certificates.identify(shown)
-    }
+fn identify(certificates: &Certificates, peer: &Peer) -> Result<PeerIdentity, String> {
+    let shown = peer.certificates.first().ok_or("it shows no certificate")?;
+    certificates.identify(shown)
+}
 
+impl Services {
     async fn serve(self: Arc<Self>, caller: Caller, incoming: Incoming) {
         let store = Arc::clone(&self.store);
         let name = || store.state().name_of(caller.node);
@@ -201,6 +226,8 @@ impl Services {
                     .await;
                 return;
             }
+            // See `serve_volumes`.
+            Open::Volume => return,
             Open::Follow => follow::serve(&self.store, stream).await,
             Open::SwarmCopy(digest) => transfer::serve(&self.sealed, &digest, stream).await,
         };
@@ -259,23 +286,7 @@ impl Services {
                 let read = self.raft.raft.read_index().await;
                 CallReply::ReadIndex(read.map_err(|_| CallError::NotLeader(None))?)
             }
-            Call::Ask(question @ (Question::SwarmJoin | Question::SwarmServices)) => {
-                CallReply::Answer(Box::new((self.swarm)(caller.node, question)))
-            }
-            Call::Ask(Question::WorkerToken(id, mac)) => {
-                let known = self.authority.is_worker_token(id, &mac);
-                CallReply::Answer(Box::new(Answer::WorkerToken(known)))
-            }
-            Call::Ask(Question::Entry(ask)) => {
-                let news = self.entry.answer(caller.node, &ask).await;
-                CallReply::Answer(Box::new(Answer::Entry(news)))
-            }
-            Call::Ask(question) => {
-                if caller.role == Role::Server && !self.raft.raft.is_leader() {
-                    return Err(CallError::NotLeader(self.raft.raft.leader()));
-                }
-                CallReply::Answer(Box::new(self.leader.ask(question).await?))
-            }
+            Call::Ask(question) => CallReply::Answer(Box::new(self.ask(caller, question).await?)),
             Call::Http(call) => CallReply::Http((self.http)(call, caller.node, limits).await),
             Call::Lease(news) => {
                 if !self.raft.raft.is_leader() {
@@ -302,6 +313,24 @@ impl Services {
                 }
                 CallReply::Moved(moved)
             }
+        })
+    }
+
+    async fn ask(&self, caller: Caller, question: Question) -> Result<Answer, CallError> {
+        Ok(match question {
+            Question::SwarmJoin | Question::SwarmServices => (self.swarm)(caller.node, question),
+            Question::WorkerToken(id, mac) => {
+                Answer::WorkerToken(self.authority.is_worker_token(id, &mac))
+            }
+            Question::Entry(ask) => Answer::Entry(self.entry.answer(caller.node, &ask).await),
+            Question::Leaving(begin) => {
+                let answer = volumes::answer_leaving(&self.store, caller.node, begin).await;
+                answer.map_err(|error| CallError::Failed(error.to_string()))?
+            }
+            _ if caller.role == Role::Server && !self.raft.raft.is_leader() => {
+                return Err(CallError::NotLeader(self.raft.raft.leader()));
+            }
+            _ => self.leader.ask(question).await?,
         })
     }
 

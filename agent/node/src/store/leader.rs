@@ -44,6 +44,8 @@ pub enum Question {
     /// What the way in from outside needs on the calling node: an [`Ask`](swarmer_core::plan::entry::Ask)
     /// in JSON. Any server answers.
     Entry(String),
+    /// Which volumes keep the calling node from leaving; `true`: they are to move. Any server answers.
+    Leaving(bool),
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -60,6 +62,8 @@ pub enum Answer {
     WorkerToken(bool),
     /// To [`Question::Entry`]: [`News`](swarmer_core::plan::entry::News) in JSON.
     Entry(String),
+    /// To [`Question::Leaving`]: each one's [`Summary`](swarmer_core::plan::volumes::Summary) in JSON.
+    Volumes(String),
 }
 
 /// The leader's view of the cluster. Times are milliseconds.

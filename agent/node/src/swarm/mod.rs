@@ -11,8 +11,9 @@ mod join_info;
 mod networks;
 mod report;
 mod revive;
+mod server_parts;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -33,8 +34,9 @@ pub use join_info::{
 pub use networks::{networks, report_hidden};
 pub use report::{SwarmStatus, WorkError};
 pub use revive::{AdoptError, adopt};
+pub use server_parts::{BeforeRestore, ServerParts};
 
-use copies::{StoredCopies, restore};
+use copies::restore;
 use fence::Firewall;
 use revive::Silence;
 
@@ -45,9 +47,8 @@ use crate::store::{Store, Watch};
 use swarmer_core::model::{JsonVersion, Member, MemberStatus, NodeId, Requester, Role, Topic};
 use swarmer_core::plan::swarm::{
     CHANGING, CLUSTER, EngineInfo, EngineState, Forwarded, INTENT, Indexed, Intent, JoinOffer,
-    LocalRecord, MANAGERS, NODES, Networks, Outlook, PAUSED, Plan, REVIVAL, RecordError, Records,
-    SERVICES, STOPPING, Source, Step, SwarmCopy, SwarmView, TOKENS, View, copy, encode, may_revive,
-    plan,
+    LocalRecord, MANAGERS, NODES, Outlook, PAUSED, Plan, REVIVAL, RecordError, Records, SERVICES,
+    STOPPING, Source, Step, SwarmCopy, SwarmView, TOKENS, View, copy, encode, may_revive, plan,
 };
 use swarmer_runtime::disk::DataDir;
 use swarmer_runtime::task::{Backoff, Looper, Next, Round, Shutdown, clock};
@@ -67,15 +68,6 @@ const NOT_IN_RAFT: &str = "can't find manager in raft memberlist";
 const AFTER_A_CHANGE: Duration = Duration::from_millis(200);
 /// Docker's own port for Swarm management.
 const SWARM_PORT: u16 = 2377;
-
-/// What only servers have.
-pub struct ServerParts {
-    /// The servers that vote in our raft.
-    pub voters: Box<dyn Fn() -> BTreeSet<NodeId> + Send + Sync>,
-    pub copies: StoredCopies,
-    /// What the Swarm's networks are to be if this server creates it.
-    pub networks: Box<dyn Fn() -> Networks + Send + Sync>,
-}
 
 pub struct SwarmLoop {
     node: NodeId,
@@ -374,6 +366,9 @@ impl SwarmLoop {
                 let Some(server) = &self.server else {
                     return Ok(false);
                 };
+                (server.before_restore)()
+                    .await
+                    .map_err(WorkError::Volumes)?;
                 restore(&server.copies, digest, &engine.info().await?.root).await?;
             }
             Step::Revive(source, generation) => {

@@ -60,6 +60,8 @@ pub enum WorkError {
     Fence(#[from] FenceError),
     #[error("can't restore the Swarm from its copy")]
     Copy(#[from] CopyError),
+    #[error("can't keep tasks off the volumes of other nodes: {0}")]
+    Volumes(String),
 }
 
 pub(super) struct Report {

@@ -1,9 +1,11 @@
 use std::sync::Mutex;
 
+use super::copies::StoredCopies;
 use super::*;
 use crate::docker::{Availability, EngineError};
 use crate::store::test_leader::{Cluster, member};
 use swarmer_core::model::{Op, RemovalReason};
+use swarmer_core::plan::swarm::Networks;
 use swarmer_core::plan::swarm::{Origin, StandIns, SwarmNode};
 use swarmer_runtime::pki::DataKey;
 use swarmer_runtime::task;
@@ -185,6 +187,7 @@ fn run(cluster: &Arc<Cluster>, world: &Arc<Mutex<World>>, number: u8, role: Role
         Arc::clone(&engine) as Arc<dyn Engine>,
         Arc::new(FromState { store, me: node.id }),
         Some(ServerParts {
+            before_restore: Box::new(|| Box::pin(async { Ok(()) })),
             voters: Box::new(|| (1..=9).map(NodeId::from_u128).collect()),
             networks: Box::new(|| Networks {
                 pool: None,

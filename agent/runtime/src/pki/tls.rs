@@ -112,6 +112,16 @@ pub fn rpc_client_config(certificates: Arc<CertStore>) -> Result<Arc<ClientConfi
     Ok(Arc::new(config))
 }
 
+/// RPC from a server to any member, whose certificate must have the address.
+pub fn rpc_node_client_config(certificates: Arc<CertStore>) -> Result<Arc<ClientConfig>, PkiError> {
+    Ok(Arc::new(member(
+        ONLY_13,
+        certificates,
+        Expect::NamedNode,
+        ALPN_RPC,
+    )?))
+}
+
 /// Joins: takes any certificate, since the token's proof follows and is bound to the handshake.
 pub fn join_client_config() -> Result<Arc<ClientConfig>, PkiError> {
     let config = ClientConfig::builder_with_details(provider(), Arc::new(WallClock::system()))

@@ -89,6 +89,13 @@ impl<T> TaskHandle<T> {
 #[must_use = "dropping it aborts the task"]
 pub struct AbortOnDrop(AbortHandle);
 
+impl AbortOnDrop {
+    #[must_use]
+    pub fn is_finished(&self) -> bool {
+        self.0.is_finished()
+    }
+}
+
 impl Drop for AbortOnDrop {
     fn drop(&mut self) {
         self.0.abort();

@@ -19,6 +19,8 @@ pub(super) struct Hand {
     pub(super) misses: u32,
     /// When the node was asked to leave.
     pub(super) asked: Option<Instant>,
+    /// The volume that was last asked to move.
+    pub(super) moving: Option<String>,
     /// When this command took it over from another that was just replacing it.
     inherited: Option<Instant>,
     maker: Option<Child>,

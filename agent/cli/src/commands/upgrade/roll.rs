@@ -2,6 +2,7 @@
 
 mod ending;
 mod successor;
+mod volumes;
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -260,6 +261,12 @@ impl<'c> Driving<'c> {
     async fn advance(&mut self, machine: &Machine, status: &ClusterStatus) -> Result<Led, Failure> {
         let took = Duration::from_millis(clock::unix_millis().saturating_sub(machine.since));
         let member = status.members.iter().find(|one| one.id == machine.id);
+        if machine.step == Step::Empties && member.is_some() {
+            let moving = self.move_volumes(machine.id, status).await;
+            if let Some(led) = moving.unwrap_or_else(|why| Some(Led::Waits(why.to_string()))) {
+                return Ok(led);
+            }
+        }
         let acts = Acts::of(self.connect, status, &self.roll);
         match (&machine.step, member) {
             (Step::Empties | Step::Leaves, None) => Ok(Led::To(Step::IsReplaced)),

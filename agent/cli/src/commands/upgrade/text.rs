@@ -60,7 +60,7 @@ pub(super) fn plan(roll: &Roll, outlook: &Outlook<'_>) -> Vec<String> {
     let moves: Vec<&str> = moves.filter(|name| !stops.contains(name)).collect();
     if !moves.is_empty() {
         lines.push(format!(
-            "Of one instance, and may stop for a moment if no other node can run a second one: {}.",
+            "Of one instance, and may stop for a moment if their volume moves, or no other node can run a second one: {}.",
             moves.join(", ")
         ));
     }

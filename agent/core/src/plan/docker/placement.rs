@@ -2,21 +2,26 @@
 
 use serde_json::Value;
 
+use crate::plan::volumes::pinned_by;
+
 /// The service's constraints, if no node that takes tasks meets all of them. `nodes`: as Docker lists them.
 #[must_use]
 pub fn unmet(spec: &Value, nodes: &Value) -> Option<String> {
     let wanted = spec["TaskTemplate"]["Placement"]["Constraints"].as_array()?;
-    let wanted: Vec<&str> = wanted.iter().filter_map(Value::as_str).collect();
+    let mut wanted: Vec<&str> = wanted.iter().filter_map(Value::as_str).collect();
+    // The agents give a node that label when they see the service, and then the rest must fit that node.
+    let all = nodes.as_array()?;
+    wanted.retain(|one| pinned_by(one).is_none() || all.iter().any(|node| meets(node, one)));
     let takes_tasks = |node: &&Value| {
         node["Status"]["State"] == "ready" && node["Spec"]["Availability"] == "active"
     };
-    let mut nodes = nodes.as_array()?.iter().filter(takes_tasks);
+    let mut nodes = all.iter().filter(takes_tasks);
     let is_met = nodes.any(|node| wanted.iter().all(|one| meets(node, one)));
     (!is_met && !wanted.is_empty()).then(|| wanted.join(", "))
 }
 
 /// What this program does not know may be met.
-fn meets(node: &Value, constraint: &str) -> bool {
+pub(crate) fn meets(node: &Value, constraint: &str) -> bool {
     let (is_equal, parts) = match constraint.split_once("!=") {
         Some(parts) => (false, Some(parts)),
         None => (true, constraint.split_once("==")),

@@ -5,6 +5,7 @@ mod entry;
 mod images;
 mod limits;
 mod machines;
+mod pinned;
 mod servers;
 mod services;
 mod swarm;
@@ -24,6 +25,7 @@ pub fn findings(status: &ClusterStatus) -> Vec<Finding> {
     findings.extend(swarm::findings(status));
     findings.extend(images::findings(status));
     findings.extend(services::findings(status));
+    findings.extend(pinned::findings(status));
     findings.extend(volumes::findings(status));
     findings.extend(entry::findings(status));
     findings.extend(limits::findings(status));

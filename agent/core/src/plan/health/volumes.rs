@@ -3,10 +3,12 @@
 use super::list;
 use crate::model::{ClusterStatus, Finding, MemberSummary, facts};
 use crate::plan::services::volumes::{InUse, in_use, places};
+use crate::plan::volumes::{constraint, pinned};
 
 pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
     let places = places(status);
-    let in_use = in_use(status, &places);
+    let (mut in_use, pinned) = (in_use(status, &places), pinned(status));
+    in_use.retain(|used| pinned.iter().all(|one| one.name != used.here.volume.name));
     let services = in_use.chunk_by(|one, other| one.service == other.service);
     let mut findings: Vec<Finding> = services
         .filter_map(|volumes| without_data(status, volumes))
@@ -56,8 +58,8 @@ fn on_one_machine(in_use: &[InUse<'_>]) -> Option<Finding> {
         finding
             .cost("A task that starts on another machine gets an empty volume.")
             .next(format!(
-                "Keep each service where its data is, as with `docker service update --constraint-add node.hostname=={} {}`, or use storage that all machines reach.",
-                engine_name(first.here.node), first.service
+                "Pin each service to its data: `swarmer deploy --pin FILE`, or `docker service update --constraint-add '{}' {}`.",
+                constraint(&first.here.volume.name), first.service
             )),
     )
 }

@@ -7,6 +7,7 @@ use std::str::FromStr;
 use crate::model::{ClusterStatus, MemberSummary, facts};
 use crate::plan::health::is_alive;
 use crate::plan::swarm::EngineRole;
+use crate::plan::volumes::pinned;
 
 /// A local volume with a name. Nodes report theirs as `db-data=1700000000/db`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -126,8 +127,14 @@ fn was_left(old: &Place<'_>, new: &Place<'_>) -> bool {
         && old.volume.made < new.volume.made
 }
 
-/// The volumes whose data no other member's machine has.
+/// The volumes whose data no other member's machine has, and that are not pinned to this one.
 pub(crate) fn only_on(status: &ClusterStatus, node: &str) -> Vec<String> {
+    let pinned = pinned(status);
+    let moves = |name: &str| {
+        pinned
+            .iter()
+            .any(|one| one.name == name && one.home == node)
+    };
     let places = places(status);
     let in_use = in_use(status, &places);
     let is_missed = |name: &str| {
@@ -146,6 +153,7 @@ pub(crate) fn only_on(status: &ClusterStatus, node: &str) -> Vec<String> {
     let here = places.iter().filter(|place| place.node.name == node);
     let here = here.map(|place| &place.volume);
     here.filter(|volume| is_missed(&volume.name) || !is_elsewhere(volume))
+        .filter(|volume| !moves(&volume.name))
         .map(|volume| volume.name.clone())
         .collect()
 }

@@ -91,7 +91,8 @@ pub(super) fn steps(view: &View<'_>, swarm: &SwarmView, nodes: &Nodes) -> Vec<St
     }
     let takes = |availability| availability == Availability::Active;
     let mut others = swarm.nodes.iter();
-    let has_room = others.any(|node| node.ready && takes(node.availability));
+    // After an election no node is ready for some seconds.
+    let has_room = others.any(|node| !node.down && takes(node.availability));
     let recorded = view.records.changing.as_ref().map(|at| &at.value);
     let before = recorded.cloned().unwrap_or_default();
     let mut after = Changing::default();

@@ -9,7 +9,10 @@ use swarmer_core::plan::membership::removal::Removal;
 
 /// The member whose name or id ends the path.
 fn member(api: &Api, request: &Request) -> Result<NodeId, Problem> {
-    let node = request.argument("Missing node name")?;
+    member_named(api, request.argument("Missing node name")?)
+}
+
+pub(super) fn member_named(api: &Api, node: &str) -> Result<NodeId, Problem> {
     let state = api.store().state();
     let by_id = node.parse::<NodeId>().ok();
     let id = by_id.or_else(|| state.member_named(node).map(|member| member.id));

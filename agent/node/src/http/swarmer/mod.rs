@@ -17,3 +17,4 @@ pub(crate) mod this_agent;
 pub(crate) mod tokens;
 pub(crate) mod ui;
 pub(crate) mod upgrades;
+pub(crate) mod volumes;

@@ -4,6 +4,7 @@ use crate::model::{ClusterStatus, MemberSummary, Price, facts};
 use crate::plan::health::{is_alive, list};
 use crate::plan::services::volumes;
 use crate::plan::swarm::EngineRole;
+use crate::plan::volumes::pinned;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Removal {
@@ -34,6 +35,7 @@ pub fn price(status: &ClusterStatus, node: &str, only_there: &[&str], how: Remov
         costs.extend(without_server(status, member, how));
         costs.extend(without_manager(status, member));
         costs.extend(without_images(status, member));
+        costs.extend(without_home(status, member, how));
         if !only_there.is_empty() {
             let services = list(only_there);
             costs.push(Cost::small(format!("No other node runs {services}.")));
@@ -80,6 +82,21 @@ fn without_images(status: &ClusterStatus, server: &MemberSummary) -> Option<Cost
         let name = &server.name;
         Cost::small(format!("No other server has a copy of every image yet: those that are only on the disk of {name} are lost."))
     })
+}
+
+/// What becomes of the volumes that are pinned to the node.
+fn without_home(status: &ClusterStatus, node: &MemberSummary, how: Removal) -> Vec<Cost> {
+    let here = pinned(status)
+        .into_iter()
+        .filter(|volume| volume.node == Some(node.id));
+    let texts = here.map(|volume| {
+        let (name, node, loss) = (&volume.name, &node.name, volume.loss(status.time));
+        match how {
+            Removal::Leaves => format!("Volume {name} moves to another node first: keep {node} running until it has left, or only a copy remains. {loss}"),
+            Removal::IsRemoved => format!("Volume {name} is lost with {node}. {loss}"),
+        }
+    });
+    texts.map(Cost::small).collect()
 }
 
 /// What the other servers can do without this one.

@@ -105,7 +105,11 @@ impl Roll {
             machines.any(|one| one.id == node.id && one.step == Step::Waits)
         };
         let places = volumes::places(status);
-        let data = places.iter().filter(|place| is_replaced(place.node));
+        let pinned = crate::plan::volumes::pinned(status);
+        let stays = |name: &str| pinned.iter().all(|volume| volume.name != name);
+        let data = places
+            .iter()
+            .filter(|place| is_replaced(place.node) && stays(&place.volume.name));
         let users: BTreeSet<&str> = data
             .filter_map(|place| place.volume.used_by.as_deref())
             .collect();

@@ -1,0 +1,80 @@
+//! Pinned volumes: lost homes, copies that fail, services that endanger the data.
+
+use super::{is_silent, list};
+use crate::model::{ClusterStatus, Finding};
+use crate::plan::volumes::{Kind, Summary, pinned};
+
+const HOUR: u64 = 3_600_000;
+
+pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for volume in pinned(status) {
+        let subject = format!("volume {}", volume.name);
+        match unusable(status, &volume, &subject) {
+            Some(finding) => findings.push(finding),
+            None => findings.extend(uncopied(status, &volume, &subject)),
+        }
+        // Nobody tries again what a person has asked for, so its failure is told for an hour.
+        let failures = volume.failures.iter().filter(|(kind, failure)| {
+            **kind != Kind::Copy && status.time.saturating_sub(failure.time) < HOUR
+        });
+        findings.extend(failures.map(|(kind, failure)| {
+            Finding::warns(&subject, format!("was not {}", kind.participle()))
+                .since(status.time.saturating_sub(failure.time))
+                .evidence(format!("{}.", failure.why))
+        }));
+        if !volume.misuse.is_empty() {
+            let finding = Finding::warns(&subject, "is not used by one pinned task alone")
+                .evidence(format!("{}.", volume.misuse.join("; ")))
+                .cost("A database does not survive a second writer.");
+            findings.push(finding);
+        }
+    }
+    findings
+}
+
+fn unusable(status: &ClusterStatus, volume: &Summary, subject: &str) -> Option<Finding> {
+    let (name, home) = (&volume.name, &volume.home);
+    let mut members = status.members.iter();
+    let member = members.find(|member| Some(member.id) == volume.node);
+    let finding = match (member, &volume.blocked) {
+        (Some(member), _) if is_silent(member) => {
+            Finding::fails(subject, format!("is on {home}, which is silent")).since(member.since)
+        }
+        (None, _) if volume.node.is_some() => Finding::fails(
+            subject,
+            format!("was on {home}, which has left the cluster"),
+        ),
+        (_, Some(why)) => Finding::fails(subject, "can't be used").evidence(format!("{why}.")),
+        _ => return None,
+    };
+    let services: Vec<&str> = volume.services.iter().map(String::as_str).collect();
+    let finding = match services.is_empty() {
+        true => finding,
+        false => finding.cost(format!("No task of {} starts without it.", list(&services))),
+    };
+    let loss = volume.loss(status.time);
+    Some(match (volume.node, &volume.newest) {
+        (None, _) => finding.set_apart(true),
+        (_, Some(_)) => finding.next(format!("Bring {home} back with its disk, if you can. {loss}")),
+        (_, None) => finding.next(format!(
+            "Bring {home} back with its disk. {loss} `swarmer volume forget {name}` gives its data up."
+        )),
+    })
+}
+
+fn uncopied(status: &ClusterStatus, volume: &Summary, subject: &str) -> Option<Finding> {
+    let newest = volume.newest.as_ref().map(|copy| copy.time);
+    let age = status.time.saturating_sub(newest.unwrap_or(volume.since));
+    let failure = volume.failures.get(&Kind::Copy);
+    let is_overdue = volume.every > 0 && age > volume.every.saturating_add(HOUR);
+    let finding = match (is_overdue, failure) {
+        (true, _) => Finding::fails(subject, "is not copied").set_apart(true),
+        (false, Some(_)) => Finding::warns(subject, "was not copied"),
+        (false, None) => return None,
+    };
+    let why = failure.map(|failure| format!("{}.", failure.why));
+    let next = format!("`swarmer volume copy {}` tries again.", volume.name);
+    let finding = finding.evidence(why.unwrap_or_default()).next(next);
+    Some(finding.cost(volume.loss(status.time)))
+}

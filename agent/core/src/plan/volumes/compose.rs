@@ -1,0 +1,146 @@
+//! The pins that a Compose file lacks. Adding them leaves its comments and layout as they are.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use serde_yaml::Value;
+
+use super::pins::{Service, constraint, misuse};
+
+const PATH: [&str; 3] = ["deploy", "placement", "constraints"];
+
+/// The constraints that a service of one task lacks to stay with its data.
+#[must_use]
+pub fn missing_pins(service: &Service) -> Vec<String> {
+    let applies = service.replicas == Some(1) && !service.writes.is_empty();
+    let missing = service.mounts.difference(&service.pins);
+    let missing = missing.filter(|_| applies);
+    missing.map(|volume| constraint(volume)).collect()
+}
+
+/// What a deploy warns of.
+#[must_use]
+pub fn warnings(services: &[Service]) -> Vec<String> {
+    let pinned: BTreeSet<&String> = services.iter().flat_map(|one| &one.pins).collect();
+    let misused = pinned
+        .into_iter()
+        .flat_map(|volume| misuse(volume, services));
+    let mut found: Vec<String> = misused.collect();
+    for service in services {
+        let name = &service.name;
+        found.extend(missing_pins(service).iter().map(|pin| {
+            format!("{name} has data that neither moves with it nor is copied: `swarmer deploy --pin` adds the constraint `{pin}`")
+        }));
+        let is_mounted = |pin: &&String| services.iter().any(|one| one.mounts.contains(*pin));
+        found.extend(service.pins.iter().filter(|pin| !is_mounted(pin)).map(|pin| {
+            format!("{name} waits for the volume {pin}, which this stack does not mount: a volume's name begins with its stack's")
+        }));
+        let binds = service.binds.iter().filter(|_| !service.pins.is_empty());
+        found.extend(binds.map(|folder| {
+            format!("{name} moves with its volumes, but not with its host's folder {folder}")
+        }));
+        let host = service.constraints.iter().find(|one| names_a_host(one));
+        let host = host.filter(|_| !service.pins.is_empty());
+        found.extend(
+            host.map(|host| format!("{name} can't move with its data while it has `{host}`")),
+        );
+    }
+    found
+}
+
+/// With such a constraint a service would not start where its volume has moved to.
+fn names_a_host(constraint: &str) -> bool {
+    let key = constraint.split_once("==").map(|(key, _)| key.trim());
+    matches!(key, Some("node.hostname" | "node.id"))
+}
+
+/// The file with these constraints, in place of those that name a host. `None`: it is written in a way that
+/// only a person can change safely, as with anchors or braces.
+#[must_use]
+pub fn with_pins(text: &str, service: &str, pins: &[String]) -> Option<String> {
+    let mut wanted = meaning(text)?;
+    let mut list = wanted.get_mut("services")?.get_mut(service)?;
+    for key in PATH {
+        if list.is_null() {
+            *list = Value::Mapping(serde_yaml::Mapping::new());
+        }
+        let entry = list.as_mapping_mut()?.entry(key.into());
+        list = entry.or_insert(Value::Null);
+    }
+    let present = list.as_sequence().into_iter().flatten();
+    let present = present.filter_map(Value::as_str);
+    let staying = present.filter(|one| !names_a_host(one)).map(str::to_owned);
+    let all: Vec<String> = staying.chain(pins.iter().cloned()).collect();
+    *list = all.clone().into();
+    let changed = edited(text, service, &all, pins)?;
+    (meaning(&changed)? == wanted).then_some(changed)
+}
+
+fn meaning(text: &str) -> Option<Value> {
+    let mut value: Value = serde_yaml::from_str(text).ok()?;
+    value.apply_merge().ok()?;
+    Some(value)
+}
+
+/// `all`: the constraints that it is to have; `pins`: the new ones of them.
+fn edited(text: &str, service: &str, all: &[String], pins: &[String]) -> Option<String> {
+    let end = if text.contains("\r\n") { "\r\n" } else { "\n" };
+    let mut lines: Vec<String> = text.lines().map(str::to_owned).collect();
+    let services = find(&lines, 0..lines.len(), "services")?;
+    let mut at = find(&lines, block(&lines, services), service)?;
+    let step = indent(&lines[at])? - indent(&lines[services])?;
+    let inside = |lines: &[String], at: usize| {
+        let first = lines[block(lines, at)].iter().find_map(|line| indent(line));
+        Some(" ".repeat(first.unwrap_or(indent(&lines[at])? + step)))
+    };
+    for key in PATH {
+        let below = block(&lines, at);
+        at = match find(&lines, below.clone(), key) {
+            Some(found) => found,
+            None => {
+                lines.insert(below.end, format!("{}{key}:", inside(&lines, at)?));
+                below.end
+            }
+        };
+    }
+    if let Some((open, close)) = lines[at].find('[').zip(lines[at].find(']')) {
+        let (before, after) = (&lines[at][..open], &lines[at][close..]);
+        lines[at] = format!("{before}[{}{after}", all.join(", "));
+    } else {
+        let (below, margin) = (block(&lines, at), inside(&lines, at)?);
+        let mut items = lines[below.clone()].to_vec();
+        items.retain(|line| !names_a_host(line.trim_start_matches([' ', '-', '"', '\''])));
+        items.extend(pins.iter().map(|pin| format!("{margin}- {pin}")));
+        lines.splice(below, items);
+    }
+    Some(lines.join(end) + end)
+}
+
+/// `None`: an empty line, or a comment.
+fn indent(line: &str) -> Option<usize> {
+    let rest = line.trim_start();
+    (!rest.is_empty() && !rest.starts_with('#')).then(|| line.len() - rest.len())
+}
+
+/// The lines of the value of the key in line `at`. A list may be indented no more than its key.
+fn block(lines: &[String], at: usize) -> Range<usize> {
+    let (own, mut end) = (indent(&lines[at]), at + 1);
+    for (number, line) in lines.iter().enumerate().skip(at + 1) {
+        match indent(line) {
+            None => {}
+            depth if depth > own || depth == own && line.trim_start().starts_with("- ") => {
+                end = number + 1;
+            }
+            _ => break,
+        }
+    }
+    at + 1..end
+}
+
+fn find(lines: &[String], mut block: Range<usize>, key: &str) -> Option<usize> {
+    let depth = lines[block.clone()].iter().find_map(|line| indent(line))?;
+    block.find(|at| {
+        let name = lines[*at].split(':').next().unwrap_or_default();
+        indent(&lines[*at]) == Some(depth) && name.trim_matches([' ', '"', '\'']) == key
+    })
+}

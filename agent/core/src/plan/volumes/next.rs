@@ -1,0 +1,267 @@
+//! What is to be done next for volumes that have one home, when no job works on them.
+
+use std::collections::BTreeSet;
+
+use super::pins::constraint;
+use super::records::{Kind, Volume, Wish};
+use super::view::{Node, View};
+use crate::model::NodeId;
+use crate::plan::health::list;
+
+/// Milliseconds. By then a new database has made its files.
+const FIRST_COPY: u64 = 60_000;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Job {
+    /// The volume's folder on this node, or a new one, becomes its home.
+    Adopt(String, NodeId),
+    /// The homes get their labels.
+    Label,
+    Move {
+        to: NodeId,
+        /// However long the services are away for it.
+        urgent: bool,
+    },
+    Copy {
+        keeper: NodeId,
+    },
+    Restore {
+        keeper: NodeId,
+        to: NodeId,
+        time: u64,
+        lost: bool,
+    },
+    /// The volume's folder on this node is outdated.
+    SetAside(String, NodeId),
+}
+
+impl Job {
+    #[must_use]
+    pub fn kind(&self) -> Kind {
+        match self {
+            Self::Adopt(..) | Self::Label => Kind::Pin,
+            Self::Move { .. } => Kind::Move,
+            Self::Copy { .. } => Kind::Copy,
+            Self::Restore { .. } => Kind::Restore,
+            Self::SetAside(..) => Kind::Cleanup,
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Next {
+    Nothing,
+    Start(Job),
+    /// What was asked for, or is due, can't be done.
+    Refuse(Kind, String),
+    /// The services can't run until somebody acts.
+    Blocked(String),
+}
+
+struct Group<'a> {
+    view: &'a View<'a>,
+    names: &'a BTreeSet<String>,
+    volumes: Vec<(&'a str, &'a Volume)>,
+}
+
+#[must_use]
+pub fn next(view: &View<'_>, names: &BTreeSet<String>) -> Next {
+    let recorded = view.volumes.volumes.iter();
+    let volumes = recorded.filter(|(name, _)| names.contains(*name));
+    let volumes = volumes.map(|(name, one)| (name.as_str(), one)).collect();
+    let group = Group {
+        view,
+        names,
+        volumes,
+    };
+    group.next()
+}
+
+fn start(kind: Kind, job: Result<Job, String>) -> Next {
+    job.map_or_else(|why| Next::Refuse(kind, why), Next::Start)
+}
+
+impl Group<'_> {
+    fn next(&self) -> Next {
+        let mut all = self.volumes.iter();
+        let wish = all.find_map(|(_, volume)| volume.wish.as_ref());
+        if let Some(&Wish::Restore { time, to, lost }) = wish {
+            return start(Kind::Restore, self.restore(time, to, lost));
+        }
+        let mut homes = Vec::new();
+        for (name, volume) in &self.volumes {
+            match (self.home(name, volume, wish), wish) {
+                (Ok(node), _) if volume.is_on(node.id) && node.has(name, volume) => {
+                    homes.push(node)
+                }
+                (Ok(node), _) => return self.pin(Job::Adopt((*name).to_owned(), node.id), wish),
+                (Err(why), Some(wish)) => return Next::Refuse(wish.kind(), why),
+                (Err(why), None) => return Next::Blocked(why),
+            }
+        }
+        let (Some(home), Some((name, volume))) = (homes.first(), self.volumes.first()) else {
+            return Next::Nothing;
+        };
+        let is_used = self.view.services_of(self.names).next().is_some();
+        // Also before a wish is taken up: the services run while most of their data is copied.
+        let mut all = self.volumes.iter().zip(&homes);
+        if all.any(|((name, volume), home)| volume.stopped || is_used && !home.has_label(name)) {
+            return self.pin(Job::Label, wish);
+        }
+        let copy = || {
+            let keeper = self.view.keeper(name, volume);
+            start(Kind::Copy, keeper.map(|keeper| Job::Copy { keeper }))
+        };
+        let away = |preferred: &[NodeId]| {
+            let is_preferred = |node: &Node| match preferred {
+                [] => node.holding(name).mirror,
+                some => some.contains(&node.id),
+            };
+            let to = self.view.best_home(self.names, Some(home.id), is_preferred);
+            self.move_to(home, to, true)
+        };
+        let is_drained = home.swarm["Spec"]["Availability"] == "drain";
+        match wish {
+            Some(Wish::Move(to)) => self.move_to(home, self.view.checked(self.names, *to), false),
+            Some(Wish::Evacuate(preferred)) => away(preferred),
+            Some(_) => copy(),
+            None if homes.iter().any(|other| other.id != home.id) => Next::Blocked(format!(
+                "a service needs it with volumes on other nodes: `swarmer volume move {name} NODE` brings them together"
+            )),
+            None if is_drained && self.may_try(Kind::Move) => away(&[]),
+            None => match self.outdated() {
+                Some(job) if self.may_try(Kind::Cleanup) => Next::Start(job),
+                _ if self.is_copy_due() && self.may_try(Kind::Copy) => copy(),
+                _ => Next::Nothing,
+            },
+        }
+    }
+
+    /// The node that has the volume's data, or is to have it.
+    fn home(&self, name: &str, volume: &Volume, wish: Option<&Wish>) -> Result<&Node, String> {
+        let Some(home) = &volume.home else {
+            let id = self.first_home(name, wish)?;
+            let node = self.view.node(id).filter(|node| node.holdings.is_some());
+            return node.ok_or_else(|| "its service's node does not answer".to_owned());
+        };
+        match self.view.node(home.node) {
+            Some(node) if node.has(name, volume) => Ok(node),
+            Some(node) if node.holdings.is_some() => match wish {
+                Some(Wish::Move(to)) if *to == node.id => Ok(node),
+                _ => Err(format!(
+                    "its folder on {0} is gone or replaced: `swarmer volume move {name} {0}` accepts what is there, even nothing",
+                    home.name
+                )),
+            },
+            // A machine that was removed joins as a new node, with its disk.
+            _ => (self.view.nodes.iter().find(|node| node.has(name, volume)))
+                .ok_or_else(|| format!("its home {} does not answer", home.name)),
+        }
+    }
+
+    /// Where its data is. A new folder is made only if no node can have any (V1).
+    fn first_home(&self, name: &str, wish: Option<&Wish>) -> Result<NodeId, String> {
+        let nodes = |test: &dyn Fn(&Node) -> bool| -> Vec<&Node> {
+            self.view.nodes.iter().filter(|node| test(node)).collect()
+        };
+        let with_data = nodes(&|node| node.holding(name).has_data);
+        let silent = nodes(&|node| node.holdings.is_none());
+        let ask = |what: &str, nodes: &[&Node]| {
+            let names: Vec<&str> = nodes.iter().map(|node| node.name.as_str()).collect();
+            let names = list(&names);
+            Err(format!(
+                "{what} {names}: `swarmer volume move {name} NODE` says whose folder counts"
+            ))
+        };
+        match (&with_data[..], wish) {
+            ([], Some(Wish::Move(to))) => self.view.checked(self.names, *to),
+            (some, Some(Wish::Move(to))) if some.iter().any(|node| node.id == *to) => Ok(*to),
+            ([only], _) if silent.is_empty() || only.holding(name).in_use => Ok(only.id),
+            ([_, _, ..], _) => ask("it has data on", &with_data),
+            _ if !silent.is_empty() => ask("there is no answer about its data from", &silent),
+            _ => match self.volumes.iter().find_map(|(_, one)| one.home.as_ref()) {
+                Some(beside) => Ok(beside.node),
+                None => self.view.best_home(self.names, None, |node| {
+                    node.holding(name).in_use || node.has_label(name)
+                }),
+            },
+        }
+    }
+
+    fn move_to(&self, home: &Node, to: Result<NodeId, String>, urgent: bool) -> Next {
+        let left_behind = self.view.services_of(self.names).find_map(|service| {
+            let mut others = service.mounts.difference(self.names);
+            let other = others.find(|other| home.holding(other).has_data)?;
+            let (name, pin) = (&service.name, constraint(other));
+            Some(format!(
+                "{name} would start without its volume {other}: add the constraint `{pin}`"
+            ))
+        });
+        let to = left_behind.map_or(to, Err);
+        start(Kind::Move, to.map(|to| Job::Move { to, urgent }))
+    }
+
+    fn restore(&self, time: u64, to: Option<NodeId>, lost: bool) -> Result<Job, String> {
+        let has_copy = |volume: &Volume| volume.copies.iter().any(|copy| copy.time == time);
+        let all = || self.volumes.iter();
+        let (name, volume) = all()
+            .find(|(_, one)| has_copy(one))
+            .ok_or("that copy is gone")?;
+        let is_home = |node: &Node| all().any(|(_, one)| one.is_on(node.id));
+        let to = match to {
+            Some(to) => self.view.checked(self.names, to)?,
+            None => self.view.best_home(self.names, None, is_home)?,
+        };
+        Ok(Job::Restore {
+            keeper: self.view.keeper(name, volume)?,
+            to,
+            time,
+            lost,
+        })
+    }
+
+    /// A former home's folder, also on a node that has returned.
+    fn outdated(&self) -> Option<Job> {
+        self.volumes.iter().find_map(|(name, volume)| {
+            let mut others = self.view.nodes.iter().filter(|node| !volume.is_on(node.id));
+            let node = others.find(|node| node.holding(name).mark.is_some())?;
+            Some(Job::SetAside((*name).to_owned(), node.id))
+        })
+    }
+
+    fn is_copy_due(&self) -> bool {
+        self.volumes.iter().any(|(_, volume)| {
+            let every = volume.schedule.every;
+            let (then, pause) = match volume.copies.last() {
+                Some(newest) => (newest.time, every),
+                None => (volume.since, every.min(FIRST_COPY)),
+            };
+            // A clock that was ahead must not stop the copies.
+            every > 0 && self.view.now.abs_diff(then) >= pause
+        })
+    }
+
+    /// Nobody is kept waiting behind a job that fails again and again.
+    fn pin(&self, job: Job, wish: Option<&Wish>) -> Next {
+        let mut all = self.volumes.iter();
+        match wish.zip(all.find_map(|(_, one)| one.failures.get(&Kind::Pin))) {
+            _ if self.may_try(Kind::Pin) => Next::Start(job),
+            Some((wish, failure)) => Next::Refuse(wish.kind(), failure.why.clone()),
+            None => Next::Nothing,
+        }
+    }
+
+    /// Whether the last failure of this kind is long enough ago.
+    fn may_try(&self, kind: Kind) -> bool {
+        self.volumes.iter().all(|(_, volume)| {
+            let pause = match kind {
+                Kind::Pin => 2_000,
+                // Each try may pause the containers.
+                Kind::Copy => (volume.schedule.every / 3).clamp(10_000, 300_000),
+                _ => 10_000,
+            };
+            let failure = volume.failures.get(&kind);
+            failure.is_none_or(|failure| self.view.now.abs_diff(failure.time) >= pause)
+        })
+    }
+}

@@ -1,0 +1,147 @@
+//! The constraint that pins a service to a volume, and which volumes belong together.
+
+use std::collections::BTreeSet;
+
+use serde_json::Value;
+
+/// The value of a home's label.
+pub const HERE: &str = "here";
+
+#[must_use]
+pub fn label(volume: &str) -> String {
+    format!("volume.{volume}")
+}
+
+#[must_use]
+pub fn constraint(volume: &str) -> String {
+    format!("node.labels.{} == {HERE}", label(volume))
+}
+
+/// Docker's rule for local volumes. Such a name is safe as a folder's and in an address.
+#[must_use]
+pub fn is_name(name: &str) -> bool {
+    let fits = |c: char| c.is_ascii_alphanumeric() || "_.-".contains(c);
+    name.starts_with(|c: char| c.is_ascii_alphanumeric())
+        && name.len() <= 255
+        && name.chars().all(fits)
+}
+
+/// The volume that a constraint pins its service to.
+#[must_use]
+pub fn pinned_by(constraint: &str) -> Option<&str> {
+    let (key, value) = constraint.split_once("==")?;
+    let (kind, label) = key.trim().split_at_checked("node.labels.".len())?;
+    let is_pin =
+        kind.eq_ignore_ascii_case("node.labels.") && value.trim().eq_ignore_ascii_case(HERE);
+    let name = label.strip_prefix("volume.")?;
+    (is_pin && is_name(name)).then_some(name)
+}
+
+/// What matters of a service's specification.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Service {
+    pub name: String,
+    pub image: String,
+    pub pins: BTreeSet<String>,
+    /// Its other constraints.
+    pub constraints: Vec<String>,
+    /// The named volumes that it mounts, but for those with another driver or with options, such as NFS.
+    pub mounts: BTreeSet<String>,
+    /// Those of them that it may write to.
+    pub writes: BTreeSet<String>,
+    /// Folders of its host that it may write to.
+    pub binds: Vec<String>,
+    /// `None`: it is global, or a job.
+    pub replicas: Option<u64>,
+    /// An update or a rollback starts the new task beside the old one.
+    pub starts_first: bool,
+    /// Seconds from the stop signal to the kill.
+    pub grace: u64,
+}
+
+impl Service {
+    #[must_use]
+    pub fn of(name: &str, spec: &Value) -> Self {
+        let task = &spec["TaskTemplate"];
+        let container = &task["ContainerSpec"];
+        let replicated = spec["Mode"].get("Replicated");
+        let orders = ["UpdateConfig", "RollbackConfig"].map(|key| &spec[key]["Order"]);
+        let grace = container["StopGracePeriod"].as_u64();
+        let mut service = Self {
+            name: name.to_owned(),
+            image: container["Image"].as_str().unwrap_or_default().to_owned(),
+            replicas: replicated.map(|mode| mode["Replicas"].as_u64().unwrap_or(1)),
+            starts_first: orders.iter().any(|order| *order == "start-first"),
+            grace: grace.map_or(10, |nanos| nanos.div_ceil(1_000_000_000)),
+            ..Self::default()
+        };
+        let constraints = task["Placement"]["Constraints"].as_array();
+        for text in constraints.into_iter().flatten().filter_map(Value::as_str) {
+            match pinned_by(text) {
+                Some(volume) => drop(service.pins.insert(volume.to_owned())),
+                None => service.constraints.push(text.to_owned()),
+            }
+        }
+        for mount in container["Mounts"].as_array().into_iter().flatten() {
+            let driver = &mount["VolumeOptions"]["DriverConfig"];
+            let is_local = matches!(driver["Name"].as_str(), None | Some("" | "local"))
+                && driver["Options"]
+                    .as_object()
+                    .is_none_or(|all| all.is_empty());
+            let source = mount["Source"].as_str().unwrap_or_default();
+            if mount["Type"] == "bind" && mount["ReadOnly"] != true && !source.ends_with(".sock") {
+                service.binds.push(source.to_owned());
+            }
+            if mount["Type"] == "volume" && is_local && is_name(source) {
+                service.mounts.insert(source.to_owned());
+                if mount["ReadOnly"] != true {
+                    service.writes.insert(source.to_owned());
+                }
+            }
+        }
+        service
+    }
+}
+
+/// Volumes that must have one home, since services are pinned to several of them.
+pub fn groups<'a>(
+    volumes: impl Iterator<Item = &'a String>,
+    services: &[Service],
+) -> Vec<BTreeSet<String>> {
+    let mut groups: Vec<_> = volumes.map(|one| BTreeSet::from([one.clone()])).collect();
+    for service in services {
+        let joined = groups.extract_if(.., |group| !group.is_disjoint(&service.pins));
+        let joined: BTreeSet<String> = joined.flatten().collect();
+        groups.extend((!joined.is_empty()).then_some(joined));
+    }
+    groups
+}
+
+/// How these services endanger a pinned volume's data.
+#[must_use]
+pub fn misuse(volume: &str, services: &[Service]) -> Vec<String> {
+    let (mut found, mut writers) = (Vec::new(), Vec::new());
+    for service in services.iter().filter(|one| one.mounts.contains(volume)) {
+        let name = service.name.as_str();
+        if !service.pins.contains(volume) {
+            let pin = constraint(volume);
+            found.push(format!(
+                "{name} mounts {volume} without the constraint `{pin}`, so it may start with an empty one"
+            ));
+        } else if service.writes.contains(volume) && service.replicas != Some(0) {
+            writers.push(name);
+            if let Some(count @ 2..) = service.replicas {
+                found.push(format!("{count} replicas of {name} write to {volume}"));
+            }
+            if service.starts_first {
+                found.push(format!(
+                    "{name} has the order start-first, so two of its containers write to {volume} during an update"
+                ));
+            }
+        }
+    }
+    if writers.len() > 1 {
+        found.push(format!("{} write to {volume}", writers.join(" and ")));
+    }
+    found
+}

@@ -1,0 +1,222 @@
+//! What the cluster records of its pinned volumes. It is one internal entry, so that the volumes of a service
+//! change their home together.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use crate::model::NodeId;
+use crate::plan::swarm::{RecordError, decode};
+use crate::state::State;
+
+/// Key of [`Volumes`].
+pub const VOLUMES: &str = "volumes";
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Volumes {
+    pub volumes: BTreeMap<String, Volume>,
+}
+
+/// Times are Unix milliseconds.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Volume {
+    pub home: Option<Home>,
+    /// When it was pinned.
+    pub since: u64,
+    /// Its services are stopped for a move or a restore: no node has the label.
+    pub stopped: bool,
+    /// Those that are pinned to it.
+    pub services: BTreeSet<String>,
+    /// As of the last copy or move.
+    pub bytes: Option<u64>,
+    /// restic's password, encrypted with the cluster's data key.
+    pub key: String,
+    pub schedule: Schedule,
+    /// The oldest first.
+    pub copies: Vec<Copy>,
+    /// Where `copies` are. It follows the schedule's with the first copy that succeeds there.
+    pub repository: Repository,
+    pub wish: Option<Wish>,
+    /// The one job that may change the volume, by its random ticket.
+    pub job: Option<(Kind, u64)>,
+    /// The last job of each kind, if it has failed.
+    pub failures: BTreeMap<Kind, Failure>,
+    /// Why its services can't run, as a sentence.
+    pub blocked: Option<String>,
+    /// How services endanger the data, as sentences.
+    pub misuse: Vec<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Home {
+    pub node: NodeId,
+    /// Still known when the node is no member any more.
+    pub name: String,
+    /// A random number that is also on the home's disk. A folder with another one is outdated.
+    pub mark: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Schedule {
+    /// In milliseconds; 0: only when somebody asks.
+    pub every: u64,
+    /// Run by `sh` in the service's container before each copy; may be empty.
+    pub before: String,
+    pub to: Repository,
+}
+
+impl Default for Schedule {
+    fn default() -> Self {
+        Self {
+            every: 15 * 60 * 1000,
+            before: String::new(),
+            to: Repository::default(),
+        }
+    }
+}
+
+/// A repository of restic's. The default is the cluster's own.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Repository {
+    /// Its address without a password.
+    pub shown: String,
+    /// restic's environment with the whole address, encrypted with the cluster's data key.
+    pub sealed: String,
+}
+
+impl Repository {
+    #[must_use]
+    pub fn is_own(&self) -> bool {
+        self.shown.is_empty()
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Copy {
+    /// The same for all volumes that were copied together.
+    pub time: u64,
+    /// restic's id.
+    pub snapshot: String,
+    /// For how many milliseconds containers were paused.
+    pub paused: u64,
+    /// Somebody wanted it, as before a migration.
+    pub asked: bool,
+}
+
+/// What an operator, or a node that leaves, has asked for.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Wish {
+    Move(NodeId),
+    /// To any other node, best one of these, however long the services are away for it.
+    Evacuate(Vec<NodeId>),
+    Copy,
+    Restore {
+        /// Of the copy.
+        time: u64,
+        to: Option<NodeId>,
+        /// The home was lost when this was asked for. If it returns in time, nothing is restored.
+        lost: bool,
+    },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Kind {
+    Pin,
+    Move,
+    Copy,
+    Restore,
+    Cleanup,
+}
+
+impl Kind {
+    #[must_use]
+    pub fn participle(self) -> &'static str {
+        match self {
+            Self::Pin => "pinned",
+            Self::Move => "moved",
+            Self::Copy => "copied",
+            Self::Restore => "restored",
+            Self::Cleanup => "set aside on a former home",
+        }
+    }
+}
+
+impl Wish {
+    #[must_use]
+    pub fn kind(&self) -> Kind {
+        match self {
+            Self::Move(_) | Self::Evacuate(_) => Kind::Move,
+            Self::Copy => Kind::Copy,
+            Self::Restore { .. } => Kind::Restore,
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Failure {
+    pub time: u64,
+    pub why: String,
+}
+
+impl Volume {
+    #[must_use]
+    pub fn is_on(&self, node: NodeId) -> bool {
+        self.home.as_ref().is_some_and(|home| home.node == node)
+    }
+
+    #[must_use]
+    pub fn ticket(&self) -> Option<u64> {
+        self.job.map(|(_, ticket)| ticket)
+    }
+
+    /// A job has ended, and with it the wish for one of its kind.
+    pub fn end(&mut self, kind: Kind, failure: Option<Failure>) {
+        self.job = None;
+        match (self.wish.take_if(|wish| wish.kind() == kind), &failure) {
+            // Its machine may end all the same.
+            (Some(Wish::Evacuate(_)), Some(_)) if self.schedule.every > 0 => {
+                self.wish = Some(Wish::Copy)
+            }
+            // A mistyped address must not end the copies.
+            (Some(Wish::Copy), Some(_)) => self.schedule.to = self.repository.clone(),
+            _ => {}
+        }
+        match failure {
+            Some(failure) => self.failures.insert(kind, failure),
+            None => self.failures.remove(&kind),
+        };
+    }
+}
+
+impl Volumes {
+    /// The record, and its index (0: there is none).
+    pub fn read(state: &State) -> Result<(Self, u64), RecordError> {
+        match state.internal(VOLUMES) {
+            Some((bytes, index)) => Ok((decode(VOLUMES, bytes)?, index)),
+            None => Ok((Self::default(), 0)),
+        }
+    }
+
+    /// Records a wish, and cancels the job that works on the volume, with its wish.
+    pub fn ask(&mut self, name: &str, wish: &Wish, time: u64) {
+        let running = self.volumes.get(name).and_then(Volume::ticket);
+        for (other, volume) in &mut self.volumes {
+            if other == name || running.is_some() && volume.ticket() == running {
+                volume.job = None;
+                if let Some(before) = volume.wish.take() {
+                    let why = format!("{name} is to be {} instead", wish.kind().participle());
+                    volume.failures.insert(before.kind(), Failure { time, why });
+                }
+            }
+            if other == name {
+                volume.failures.remove(&wish.kind());
+                volume.wish = Some(wish.clone());
+            }
+        }
+    }
+}

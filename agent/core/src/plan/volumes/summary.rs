@@ -1,0 +1,87 @@
+//! What everybody may know of a pinned volume: the JSON of `/v1/swarmer/volumes/` and of the leader's report.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use super::records::{Copy, Failure, Kind, Volume, Volumes, Wish};
+use crate::model::{ClusterStatus, NodeId, duration, facts};
+
+/// Fields are as in [`Volume`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Summary {
+    pub name: String,
+    /// The home's name; empty until there is one.
+    pub home: String,
+    pub node: Option<NodeId>,
+    pub since: u64,
+    pub services: BTreeSet<String>,
+    pub bytes: Option<u64>,
+    pub every: u64,
+    pub newest: Option<Copy>,
+    /// What was asked for, or else what runs.
+    pub doing: Option<Kind>,
+    pub failures: BTreeMap<Kind, Failure>,
+    pub blocked: Option<String>,
+    pub misuse: Vec<String>,
+}
+
+impl Summary {
+    #[must_use]
+    pub fn of(name: &str, volume: &Volume) -> Self {
+        let home = volume.home.as_ref();
+        let asked = volume.wish.as_ref().map(Wish::kind);
+        Self {
+            name: name.to_owned(),
+            home: home.map(|home| home.name.clone()).unwrap_or_default(),
+            node: home.map(|home| home.node),
+            since: volume.since,
+            services: volume.services.clone(),
+            bytes: volume.bytes,
+            every: volume.schedule.every,
+            newest: volume.copies.last().cloned(),
+            doing: asked.or(volume.job.map(|(kind, _)| kind)),
+            failures: volume.failures.clone(),
+            blocked: volume.blocked.clone(),
+            misuse: volume.misuse.clone(),
+        }
+    }
+
+    /// Whether it is getting another home.
+    #[must_use]
+    pub fn is_moving(&self) -> bool {
+        matches!(self.doing, Some(Kind::Move | Kind::Restore))
+    }
+
+    /// What the loss of its home costs, as a sentence.
+    #[must_use]
+    pub fn loss(&self, now: u64) -> String {
+        let name = &self.name;
+        match &self.newest {
+            Some(copy) => format!(
+                "The newest copy of {name} is {} old: `swarmer volume restore {name}` loses what was written since.",
+                duration::age(now.saturating_sub(copy.time))
+            ),
+            None => format!("There is no copy of {name}."),
+        }
+    }
+}
+
+impl Volumes {
+    #[must_use]
+    pub fn summaries(&self) -> Vec<Summary> {
+        let all = self.volumes.iter();
+        all.map(|(name, one)| Summary::of(name, one)).collect()
+    }
+}
+
+/// The pinned volumes, as the cluster's leader reports them, or else another server.
+#[must_use]
+pub fn pinned(status: &ClusterStatus) -> Vec<Summary> {
+    let servers = status.members.iter().filter(|one| one.role == "server");
+    let reports = servers.filter_map(|one| Some((one, one.report.get(facts::VOLUMES_PINNED)?)));
+    let best = reports.max_by_key(|(server, _)| (server.leader, server.status == "alive"));
+    let read = best.and_then(|(_, text)| serde_json::from_str(text).ok());
+    read.unwrap_or_default()
+}

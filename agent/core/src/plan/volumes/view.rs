@@ -1,0 +1,158 @@
+//! What the agent on the Swarm leader's node knows when it decides about volumes.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use serde_json::Value;
+
+use super::holdings::{Holding, Holdings};
+use super::pins::{HERE, Service, label};
+use super::records::{Kind, Volume, Volumes};
+use crate::model::NodeId;
+use crate::plan::docker::placement::meets;
+
+/// A member whose engine is in the Swarm.
+#[derive(Clone, Debug, Default)]
+pub struct Node {
+    pub id: NodeId,
+    pub name: String,
+    pub server: bool,
+    /// As Docker lists it.
+    pub swarm: Value,
+    /// `None`: its agent or its engine does not answer.
+    pub holdings: Option<Holdings>,
+}
+
+pub struct View<'a> {
+    pub volumes: &'a Volumes,
+    pub services: &'a [Service],
+    pub nodes: &'a [Node],
+    /// Unix milliseconds.
+    pub now: u64,
+}
+
+impl Node {
+    #[must_use]
+    pub fn holding(&self, volume: &str) -> Holding {
+        let all = self.holdings.as_ref();
+        let found = all.and_then(|all| all.volumes.get(volume));
+        found.cloned().unwrap_or_default()
+    }
+
+    /// Whether the volume's present folder is on its disk.
+    pub(super) fn has(&self, name: &str, volume: &Volume) -> bool {
+        let home = volume.home.as_ref();
+        home.is_some_and(|home| self.holding(name).mark == Some(home.mark))
+    }
+
+    #[must_use]
+    pub fn has_label(&self, volume: &str) -> bool {
+        self.swarm["Spec"]["Labels"][label(volume)] == HERE
+    }
+
+    #[must_use]
+    pub fn takes_tasks(&self) -> bool {
+        self.swarm["Status"]["State"] == "ready" && self.swarm["Spec"]["Availability"] == "active"
+    }
+
+    fn stays(&self) -> bool {
+        self.holdings.as_ref().is_some_and(|all| !all.leaving)
+    }
+
+    fn free(&self) -> u64 {
+        self.holdings.as_ref().map_or(0, |all| all.free)
+    }
+}
+
+impl<'a> View<'a> {
+    #[must_use]
+    pub fn node(&self, id: NodeId) -> Option<&'a Node> {
+        self.nodes.iter().find(|node| node.id == id)
+    }
+
+    pub fn services_of(&self, group: &BTreeSet<String>) -> impl Iterator<Item = &'a Service> {
+        let all = self.services.iter();
+        all.filter(|service| !service.pins.is_disjoint(group))
+    }
+
+    /// Whether a node of the Swarm may keep a volume's label while no job works on it. An unused volume has
+    /// none, so that its folder is looked at before a new service starts.
+    #[must_use]
+    pub fn may_have_label(&self, swarm: &Value, name: &str, volume: &Volume) -> bool {
+        let Some(home) = &volume.home else {
+            return true;
+        };
+        let home = self
+            .node(home.node)
+            .filter(|home| home.swarm["ID"] == swarm["ID"]);
+        !volume.services.is_empty()
+            && home.is_some_and(|home| home.holdings.is_none() || home.has(name, volume))
+    }
+
+    /// Why the services of these volumes could not run on a node.
+    fn objection(&self, group: &BTreeSet<String>, node: &Node) -> Option<String> {
+        let name = &node.name;
+        if !node.stays() {
+            return Some(format!("{name} does not answer, or is leaving"));
+        }
+        if !node.takes_tasks() {
+            return Some(format!("{name} takes no tasks"));
+        }
+        self.services_of(group).find_map(|service| {
+            let mut all = service.constraints.iter();
+            let unmet = all.find(|one| !meets(&node.swarm, one))?;
+            Some(format!(
+                "{name} does not meet `{unmet}` of {}",
+                service.name
+            ))
+        })
+    }
+
+    /// The node that was asked for, if it can be the home.
+    pub(super) fn checked(&self, group: &BTreeSet<String>, id: NodeId) -> Result<NodeId, String> {
+        let node = self.node(id).ok_or("that node is not in the Swarm")?;
+        self.objection(group, node).map_or(Ok(id), Err)
+    }
+
+    /// The best home but `not`: one that is preferred, with few volumes, and with much room.
+    pub(super) fn best_home(
+        &self,
+        group: &BTreeSet<String>,
+        not: Option<NodeId>,
+        is_preferred: impl Fn(&Node) -> bool,
+    ) -> Result<NodeId, String> {
+        let others = || self.nodes.iter().filter(|node| Some(node.id) != not);
+        let fit = others().filter(|node| self.objection(group, node).is_none());
+        let best = fit.max_by_key(|node| {
+            let all = self.volumes.volumes.values();
+            let count = all.filter(|volume| volume.is_on(node.id)).count();
+            (is_preferred(node), Reverse(count), node.free())
+        });
+        best.map(|node| node.id).ok_or_else(|| {
+            let objections = others().filter_map(|node| self.objection(group, node));
+            match objections.take(3).collect::<Vec<_>>().join("; ") {
+                none if none.is_empty() => "the Swarm has no other node".to_owned(),
+                some => format!("no node can take it: {some}"),
+            }
+        })
+    }
+
+    /// The server that has the mirror and runs restic: not the home, if there is another.
+    pub(super) fn keeper(&self, name: &str, volume: &Volume) -> Result<NodeId, String> {
+        let servers = self.nodes.iter().filter(|node| node.server && node.stays());
+        let best = servers.max_by_key(|node| {
+            let is_other = !volume.is_on(node.id);
+            let failure = volume.failures.get(&Kind::Copy);
+            let has_failed =
+                failure.is_some_and(|one| one.why.starts_with(&format!("{}: ", node.name)));
+            (
+                is_other,
+                !has_failed,
+                node.holding(name).mirror,
+                node.free(),
+            )
+        });
+        let none = || "no server with a Docker Engine answers".to_owned();
+        best.map(|node| node.id).ok_or_else(none)
+    }
+}

@@ -1,0 +1,95 @@
+//! What a member does for the data of services.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::FutureExt as _;
+
+use super::agent::Agent;
+use super::error::AgentError;
+use super::member::Joined;
+use crate::membership::leave::LeaveReason;
+use crate::services;
+use crate::swarm::BeforeRestore;
+use crate::volumes::{self, Context, Coordinator, Host};
+use swarmer_runtime::pki::tls;
+use swarmer_runtime::task::{Chain, clock};
+
+/// Whoever forces a node to leave may have no Swarm any more that could move anything.
+const FORCED: Duration = Duration::from_mins(5);
+
+/// After the registry. `None`: Docker is off.
+pub(super) fn start(joined: &Joined<'_>) -> Result<Option<Arc<Host>>, AgentError> {
+    let (agent, tasks) = (joined.agent, &joined.agent.tasks);
+    if !agent.config.docker.enabled {
+        return Ok(None);
+    }
+    let (engine, report) = (|| Arc::clone(&agent.engine), || Arc::clone(&joined.report));
+    let shutdown = || tasks.shutdown().clone();
+    tasks.spawn(
+        "volumes",
+        services::volumes::run(engine(), report(), shutdown()),
+    );
+    let parts = agent.api.parts();
+    let images = parts.images.get().cloned();
+    let host = Host::new(
+        Arc::clone(&agent.node),
+        agent.disk.clone(),
+        engine(),
+        images.clone(),
+    );
+    agent
+        .rpc_server
+        .set_volumes(joined.certificates(), Arc::clone(&host));
+    tasks.critical("folders of volumes", Arc::clone(&host).keep_up(shutdown()));
+    if let (Some(authority), true) = (parts.authority.get(), agent.config.manages_swarm()) {
+        let context = Context {
+            node: agent.node.id,
+            store: Arc::clone(&agent.store),
+            engine: engine(),
+            tls: tls::rpc_node_client_config(Arc::clone(&agent.certificates))?,
+            key: authority.data_key(),
+            images,
+        };
+        tasks.critical(
+            "pinned volumes",
+            Coordinator::run(context, report(), shutdown()).boxed(),
+        );
+    }
+    Ok(Some(host))
+}
+
+pub(super) fn bar_others(agent: &Agent) -> BeforeRestore {
+    let (engine, store, me) = (
+        Arc::clone(&agent.engine),
+        Arc::clone(&agent.store),
+        agent.node.id,
+    );
+    Box::new(move || {
+        let (engine, state) = (Arc::clone(&engine), store.state());
+        async move {
+            let barred = volumes::bar_others(&engine, &state, me).await;
+            barred.map_err(|error| Chain(&error).to_string())
+        }
+        .boxed()
+    })
+}
+
+/// Moves this node's volumes away. Returns the reason with the time that is left; `None`: the node stays.
+pub(super) async fn evacuate(joined: &Joined<'_>, reason: LeaveReason) -> Option<LeaveReason> {
+    let Some(host) = &joined.volumes else {
+        return Some(reason);
+    };
+    let patience = match reason {
+        LeaveReason::OperatorRequest { force } => force.then_some(FORCED),
+        LeaveReason::Termination(time) => Some(time * 2 / 3),
+    };
+    let (agent, begun) = (joined.agent, clock::now());
+    let may_leave = volumes::evacuate(host, &agent.store, agent.node.id, patience).await;
+    may_leave.then(|| match reason {
+        LeaveReason::Termination(time) => {
+            LeaveReason::Termination(time.saturating_sub(begun.elapsed()))
+        }
+        asked => asked,
+    })
+}

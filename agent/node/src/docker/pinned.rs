@@ -1,0 +1,143 @@
+//! What pinned volumes need of an engine: their containers on any node, and labels and tasks on a manager.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use bollard::query_parameters::{CreateImageOptionsBuilder, StopContainerOptionsBuilder};
+use futures_util::TryStreamExt as _;
+use serde_json::{Value, json};
+
+use super::error::EngineError;
+use super::local::LocalEngine;
+use super::stack_files::text;
+use super::volumes::SERVICE;
+use swarmer_core::plan::volumes::{HERE, Service, label};
+use swarmer_runtime::http_client::{Request, escape, escape_path};
+
+const PULL: Duration = Duration::from_mins(5);
+
+/// A container that runs with a volume.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct VolumeUser {
+    pub id: String,
+    pub name: String,
+    /// Empty: it is no task.
+    pub service: String,
+    pub paused: bool,
+}
+
+impl LocalEngine {
+    async fn get_all(&self, act: &'static str, path: &str) -> Result<Vec<Value>, EngineError> {
+        Ok(serde_json::from_value(self.get(act, path).await?).unwrap_or_default())
+    }
+
+    /// Makes the volume, unless it is there. Returns its folder; `None`: it is not on this machine's disk.
+    pub async fn local_volume(&self, name: &str) -> Result<Option<PathBuf>, EngineError> {
+        let wanted = json!({ "Name": name });
+        let found = self
+            .post("volume create", "/volumes/create", &wanted)
+            .await?;
+        let options = found["Options"].as_object();
+        let is_local = found["Driver"] == "local" && options.is_none_or(|all| all.is_empty());
+        Ok(is_local.then(|| text(&found["Mountpoint"]).into()))
+    }
+
+    pub async fn users_of(&self, volume: &str) -> Result<Vec<VolumeUser>, EngineError> {
+        let filter = escape(&json!({ "volume": [volume] }).to_string());
+        let path = format!("/containers/json?filters={filter}");
+        let all = self.get_all("container ls", &path).await?.into_iter();
+        let users = all.map(|one| VolumeUser {
+            id: text(&one["Id"]),
+            name: text(&one["Names"][0]).replace('/', ""),
+            service: text(&one["Labels"][SERVICE]),
+            paused: one["State"] == "paused",
+        });
+        Ok(users.collect())
+    }
+
+    pub async fn set_paused(&self, container: &str, paused: bool) -> Result<(), EngineError> {
+        let act = if paused { "pause" } else { "unpause" };
+        let path = format!("/containers/{}/{act}", escape_path(container));
+        let request = Request::new("POST", &path, bytes::Bytes::new());
+        self.ask(act, request).await.map(drop)
+    }
+
+    /// With its stop signal; it is killed after `grace` seconds.
+    pub async fn stop_container(&self, container: &str, grace: u64) -> Result<(), EngineError> {
+        let options = StopContainerOptionsBuilder::new().t(grace.try_into().unwrap_or(i32::MAX));
+        let limit = self.timeout() + Duration::from_secs(grace);
+        self.call("stop", limit, async |docker| {
+            docker
+                .stop_container(container, Some(options.build()))
+                .await
+        })
+        .await
+    }
+
+    /// Unless the engine has it.
+    pub async fn pull(&self, image: &str) -> Result<(), EngineError> {
+        let options = CreateImageOptionsBuilder::new().from_image(image).build();
+        // Without a tag Docker would pull all of them.
+        let is_one = image
+            .rsplit('/')
+            .next()
+            .is_some_and(|end| end.contains(':'));
+        self.call("pull", PULL, async |docker| {
+            if !is_one || docker.inspect_image(image).await.is_ok() {
+                return Ok(());
+            }
+            let progress = docker.create_image(Some(options), None, None);
+            progress.try_for_each(|_| std::future::ready(Ok(()))).await
+        })
+        .await
+    }
+
+    pub async fn leads_swarm(&self, own_id: &str) -> bool {
+        let path = format!("/nodes/{}", escape_path(own_id));
+        let own = self.get("node inspect", &path).await;
+        own.is_ok_and(|own| own["ManagerStatus"]["Leader"] == true)
+    }
+
+    pub async fn listed_nodes(&self) -> Result<Vec<Value>, EngineError> {
+        self.get_all("node ls", "/nodes").await
+    }
+
+    pub async fn services_with_volumes(&self) -> Result<Vec<Service>, EngineError> {
+        let all = self.get_all("service ls", "/services").await?.into_iter();
+        let all = all.map(|one| Service::of(&text(&one["Spec"]["Name"]), &one["Spec"]));
+        Ok(all
+            .filter(|one| !one.mounts.is_empty() || !one.pins.is_empty())
+            .collect())
+    }
+
+    /// Gives `node` the labels of these volumes, and takes those of the others away. It is as Docker has
+    /// listed it; if it has changed since, this is refused.
+    pub async fn label_volumes(
+        &self,
+        node: &Value,
+        volumes: &[(String, bool)],
+    ) -> Result<(), EngineError> {
+        let mut spec = node["Spec"].clone();
+        for (volume, is_here) in volumes {
+            if *is_here {
+                spec["Labels"][label(volume)] = json!(HERE);
+            } else if let Some(labels) = spec.get_mut("Labels").and_then(Value::as_object_mut) {
+                labels.remove(&label(volume));
+            }
+        }
+        match spec == node["Spec"] {
+            true => Ok(()),
+            false => self.update_node(node, &spec).await,
+        }
+    }
+
+    /// The ids of the service's tasks that wait for a node.
+    pub async fn pending_tasks(&self, service: &str) -> Result<BTreeSet<String>, EngineError> {
+        let filter = json!({ "service": [service], "desired-state": ["running", "ready"] });
+        let path = format!("/tasks?filters={}", escape(&filter.to_string()));
+        let all = self.get_all("service ps", &path).await?.into_iter();
+        let pending = all.filter(|task| task["Status"]["State"] == "pending");
+        Ok(pending.map(|task| text(&task["ID"])).collect())
+    }
+}

@@ -1,0 +1,179 @@
+//! `/v1/swarmer/volumes`, for `swarmer volume`. Acts are recorded as wishes and answered at once; `doing` and
+//! `failures` of the volume say how they go.
+
+use serde::Deserialize;
+use serde_json::json;
+
+use crate::http::base::{Api, Outcome, Problem, Reply, Request, parse_uint};
+use crate::volumes::VolumeError;
+use crate::volumes::record::{self, Environment};
+use swarmer_core::model::{MemberStatus, NewEvent, NodeId, Requester, Subject};
+use swarmer_core::plan::volumes::{Kind, Summary, Volume, Wish};
+use swarmer_runtime::task::{Chain, clock};
+
+/// Milliseconds: each copy pauses containers.
+const SHORTEST_INTERVAL: u64 = 10_000;
+
+/// What is left out stays as it is.
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct ScheduleChange {
+    every: Option<u64>,
+    before: Option<String>,
+    to: Option<String>,
+    env: Environment,
+}
+
+impl From<VolumeError> for Problem {
+    fn from(error: VolumeError) -> Self {
+        match error {
+            VolumeError::Store(error) => Self::Store(error),
+            VolumeError::Unknown(_) => Self::Missing(error.to_string()),
+            VolumeError::Refused(why) => Self::Bad(why),
+            other => Self::Failed(Chain(&other).to_string()),
+        }
+    }
+}
+
+/// The volume that ends the path.
+async fn named<'r>(api: &Api, request: &'r Request) -> Result<(&'r str, Volume), Problem> {
+    api.parts().authority()?;
+    let name = request.argument("Missing name of a volume")?;
+    let mut all = record::read(api.store()).await?;
+    Ok((name, record::find(&mut all, name)?.clone()))
+}
+
+fn target(api: &Api, request: &Request) -> Result<Option<NodeId>, Problem> {
+    let found = |name| super::members::member_named(api, name);
+    request.query.some("to").map(found).transpose()
+}
+
+/// Without a name, lists all.
+pub(crate) async fn show(api: Api, request: Request) -> Outcome {
+    if request.tail().is_empty() {
+        api.parts().authority()?;
+        return Ok(Reply::json(
+            request.pretty(),
+            &record::read(api.store()).await?.summaries(),
+        ));
+    }
+    let (name, volume) = named(&api, &request).await?;
+    let mut answer = json!(Summary::of(name, &volume));
+    answer["copies"] = json!(volume.copies);
+    answer["repository"] = json!(volume.repository.shown);
+    answer["before"] = json!(volume.schedule.before);
+    Ok(Reply::json(request.pretty(), &answer))
+}
+
+pub(crate) async fn key(api: Api, request: Request) -> Outcome {
+    let (_, volume) = named(&api, &request).await?;
+    let key = record::password(&api.parts().authority()?.data_key(), &volume)?;
+    Ok(Reply::json(request.pretty(), &json!({ "key": key })))
+}
+
+pub(crate) async fn move_to(api: Api, request: Request) -> Outcome {
+    let (name, _) = named(&api, &request).await?;
+    let preferred = request.query.get("prefer").unwrap_or_default().split(',');
+    let away = Wish::Evacuate(preferred.filter_map(|id| id.parse().ok()).collect());
+    ask(
+        &api,
+        name,
+        &target(&api, &request)?.map_or(away, Wish::Move),
+    )
+    .await
+}
+
+pub(crate) async fn restore(api: Api, request: Request) -> Outcome {
+    let (name, volume) = named(&api, &request).await?;
+    let wanted: Option<u64> = request.query.some("time").map(parse_uint).transpose()?;
+    let mut times = volume.copies.iter().map(|copy| copy.time);
+    let time = times.rfind(|time| wanted.is_none_or(|wanted| wanted == *time));
+    let time = time.ok_or_else(|| Problem::Missing(format!("there is no such copy of {name}")))?;
+    let state = api.store().state();
+    let home = volume.home.and_then(|home| state.member(home.node));
+    let lost = home.is_none_or(|home| home.status != MemberStatus::Alive);
+    let to = target(&api, &request)?;
+    tell(&api, &request, format!("volume {name} is to be restored")).await;
+    ask(&api, name, &Wish::Restore { time, to, lost }).await
+}
+
+async fn ask(api: &Api, name: &str, wish: &Wish) -> Outcome {
+    record::change(api.store(), |all| {
+        all.ask(name, wish, clock::unix_millis());
+        Ok(())
+    })
+    .await?;
+    Ok(Reply::empty())
+}
+
+pub(crate) async fn copy(api: Api, request: Request) -> Outcome {
+    let (name, before) = named(&api, &request).await?;
+    let change = match request.body.is_empty() {
+        true => ScheduleChange::default(),
+        false => serde_json::from_slice(&request.body)
+            .map_err(|error| Problem::Bad(format!("this is no schedule: {error}")))?,
+    };
+    if matches!(change.every, Some(1..SHORTEST_INTERVAL)) {
+        return Err(Problem::Bad("copies are at least 10 s apart".into()));
+    }
+    let key = api.parts().authority()?.data_key();
+    // The same address alone keeps its login.
+    let is_new = |address: &String| *address != before.schedule.to.shown || !change.env.is_empty();
+    let to = change
+        .to
+        .filter(is_new)
+        .map(|address| record::repository(&key, &address, change.env));
+    let to = to.transpose()?;
+    record::change(api.store(), |all| {
+        let volume = record::find(all, name)?;
+        if Summary::of(name, volume).is_moving() {
+            return Err(VolumeError::Refused(format!(
+                "{name} is getting another home: wait for that"
+            )));
+        }
+        let schedule = &mut volume.schedule;
+        schedule.every = change.every.unwrap_or(schedule.every);
+        schedule.before = change.before.as_ref().unwrap_or(&schedule.before).clone();
+        schedule.to = to.as_ref().unwrap_or(&schedule.to).clone();
+        // A new login is also for the copies that are there.
+        if schedule.to.shown == volume.repository.shown {
+            volume.repository = schedule.to.clone();
+        }
+        match change.every {
+            Some(0) => drop(volume.failures.remove(&Kind::Copy)),
+            _ => all.ask(name, &Wish::Copy, clock::unix_millis()),
+        }
+        Ok(())
+    })
+    .await?;
+    Ok(Reply::empty())
+}
+
+pub(crate) async fn forget(api: Api, request: Request) -> Outcome {
+    let (name, volume) = named(&api, &request).await?;
+    if volume.blocked.is_none() && (volume.stopped || !volume.services.is_empty()) {
+        let why = format!("{name} is in use: remove its services, or their constraint, first");
+        return Err(Problem::Bad(why));
+    }
+    record::change(api.store(), |all| {
+        all.volumes.remove(name);
+        Ok(())
+    })
+    .await?;
+    tell(&api, &request, format!("volume {name} is forgotten")).await;
+    if let Ok(images) = api.parts().images() {
+        images.delete_repository_of(name).await?;
+    }
+    Ok(Reply::empty())
+}
+
+async fn tell(api: &Api, request: &Request, what: String) {
+    let event = NewEvent {
+        subject: Subject::Cluster,
+        what,
+        seen: String::new(),
+        cause: None,
+    };
+    let by = Requester::Operator(request.caller.operator());
+    api.store().add_event(by, event).await;
+}

@@ -1,0 +1,21 @@
+//! What the Swarm's loop needs of the rest of a server.
+
+use std::collections::BTreeSet;
+
+use futures_util::future::BoxFuture;
+
+use super::copies::StoredCopies;
+use swarmer_core::model::NodeId;
+use swarmer_core::plan::swarm::Networks;
+
+pub type BeforeRestore = Box<dyn Fn() -> BoxFuture<'static, Result<(), String>> + Send + Sync>;
+
+pub struct ServerParts {
+    /// The servers that vote in our raft.
+    pub voters: Box<dyn Fn() -> BTreeSet<NodeId> + Send + Sync>,
+    pub copies: StoredCopies,
+    /// Keeps the tasks of a copy from starting on volumes that this machine does not have.
+    pub before_restore: BeforeRestore,
+    /// What the Swarm's networks are to be if this server creates it.
+    pub networks: Box<dyn Fn() -> Networks + Send + Sync>,
+}

@@ -1,0 +1,290 @@
+//! Runs on every server and reports the pinned volumes. While its engine leads the Swarm, it records new pins
+//! and starts the jobs that [`next`] decides on.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures_util::{StreamExt as _, stream};
+use serde_json::{Value, json};
+
+use super::error::{Result, VolumeError};
+use super::jobs::{Context, Work};
+use super::link::Link;
+use super::orders::Order;
+use super::record;
+use super::waiting::Waiting;
+use crate::store::Watch;
+use crate::store::report::Report;
+use swarmer_core::model::{MemberStatus, NodeId, Role, Topic, facts};
+use swarmer_core::plan::swarm::{NODES, Nodes, decode};
+use swarmer_core::plan::volumes::{
+    self as plan, Failure, Holdings, Job, Kind, Node, Service, View, Volume, Volumes, groups,
+    misuse, next,
+};
+use swarmer_runtime::pki::random;
+use swarmer_runtime::task::{self, AbortOnDrop, Looper, Next, Round, Shutdown, clock};
+
+/// The engine does not announce new services.
+const TICK: Duration = Duration::from_secs(2);
+/// For how long a node's holdings are believed while nothing is about to change.
+const BELIEVED: Duration = Duration::from_mins(1);
+const LOOK: Duration = Duration::from_secs(5);
+/// Copies share the network and the disks with services.
+const COPIES_AT_ONCE: usize = 2;
+
+pub(crate) struct Coordinator {
+    context: Arc<Context>,
+    report: Arc<Report>,
+    watch: Watch,
+    /// The index of the record that the last round saw.
+    seen: u64,
+    /// By ticket.
+    running: BTreeMap<u64, (Kind, AbortOnDrop)>,
+    holdings: BTreeMap<NodeId, (Instant, Holdings)>,
+    waiting: Waiting,
+}
+
+impl Coordinator {
+    pub(crate) async fn run(context: Context, report: Arc<Report>, shutdown: Shutdown) {
+        let this = Self {
+            watch: context.store.watch(vec![Topic::Internal]),
+            context: Arc::new(context),
+            report,
+            seen: 0,
+            running: BTreeMap::new(),
+            holdings: BTreeMap::new(),
+            waiting: Waiting::default(),
+        };
+        // A round may wait for an engine without a quorum, and is safe to end at any step.
+        tokio::select! {
+            () = Looper::new("pinned volumes", TICK, &shutdown).run(this) => {}
+            () = shutdown.begun() => {}
+        }
+    }
+
+    async fn lead(&mut self, members: &Nodes, recorded: &Volumes) -> Result {
+        let context = Arc::clone(&self.context);
+        let services = context.engine.services_with_volumes().await?;
+        if recorded.volumes.is_empty() && services.iter().all(|one| one.pins.is_empty()) {
+            return Ok(());
+        }
+        let listed = context.engine.listed_nodes().await?;
+        let volumes = record::change(&context.store, |all| self.learn(all, &services)).await?;
+        let is_idle = |volume: &Volume| volume.job.is_none();
+        let mut idle = volumes.volumes.values().filter(|volume| is_idle(volume));
+        if idle.any(|volume| volume.home.is_none() || volume.wish.is_some()) {
+            self.holdings.clear();
+        }
+        let nodes = self.survey(members, &listed).await;
+        let view = View {
+            volumes: &volumes,
+            services: &services,
+            nodes: &nodes,
+            now: clock::unix_millis(),
+        };
+        // What a job has changed since this round began is not in the view.
+        let is_at_rest = |name: &String| {
+            [recorded, &volumes]
+                .iter()
+                .all(|all| all.volumes.get(name).is_none_or(is_idle))
+        };
+        for node in &listed {
+            let all = volumes.volumes.iter();
+            let stray =
+                all.filter(|(name, one)| is_at_rest(name) && !view.may_have_label(node, name, one));
+            let stray: Vec<_> = stray.map(|(name, _)| (name.clone(), false)).collect();
+            context.engine.label_volumes(node, &stray).await?;
+        }
+        let mut all = groups(volumes.volumes.keys(), &services);
+        // Whose copy is the oldest comes first.
+        let newest = |name: &String| Some(volumes.volumes.get(name)?.copies.last()?.time);
+        all.sort_by_key(|group| group.first().and_then(newest));
+        for group in all {
+            if group.iter().all(is_at_rest) {
+                self.follow(&view, &group).await?;
+            }
+        }
+        self.waiting.look(&context.engine, &view).await
+    }
+
+    /// Records what the services say of volumes, and takes over the jobs of other servers.
+    fn learn(&self, all: &mut Volumes, services: &[Service]) -> Result {
+        for name in services
+            .iter()
+            .flat_map(|one| one.pins.intersection(&one.mounts))
+        {
+            if !all.volumes.contains_key(name) {
+                let new = Volume {
+                    since: clock::unix_millis(),
+                    key: record::new_password(&self.context.key)?,
+                    ..Volume::default()
+                };
+                all.volumes.insert(name.clone(), new);
+            }
+        }
+        for (name, volume) in &mut all.volumes {
+            let pinned = services
+                .iter()
+                .filter(|service| service.pins.contains(name));
+            volume.services = pinned.map(|service| service.name.clone()).collect();
+            volume.misuse = misuse(name, services);
+            volume
+                .job
+                .take_if(|(_, ticket)| !self.running.contains_key(ticket));
+        }
+        all.volumes
+            .retain(|_, one| one.home.is_some() || !one.services.is_empty());
+        Ok(())
+    }
+
+    async fn survey(&mut self, members: &Nodes, listed: &[Value]) -> Vec<Node> {
+        let state = self.context.store.state();
+        let answers = |id: &NodeId| {
+            let status = state.member(*id).map(|member| member.status);
+            matches!(status, Some(MemberStatus::Alive | MemberStatus::Leaving))
+        };
+        self.holdings
+            .retain(|id, (then, _)| answers(id) && then.elapsed() < BELIEVED);
+        let all = members.nodes.keys().copied();
+        let unknown: Vec<NodeId> = all
+            .filter(|id| answers(id) && !self.holdings.contains_key(id))
+            .collect();
+        let context = &self.context;
+        let looks = stream::iter(unknown).map(|id| async move {
+            let look = async {
+                Link::open(&context.store, &context.tls, id)
+                    .await?
+                    .ask(Order::Look)
+                    .await
+            };
+            let found = tokio::time::timeout(LOOK, look).await.ok()?.ok()?;
+            Some((id, (clock::now(), found)))
+        });
+        let found: Vec<_> = looks.buffer_unordered(32).collect().await;
+        self.holdings.extend(found.into_iter().flatten());
+        let nodes = members.nodes.iter().filter_map(|(id, entry)| {
+            Some(Node {
+                id: *id,
+                name: entry.name.clone(),
+                server: state.member(*id)?.role == Role::Server,
+                swarm: listed
+                    .iter()
+                    .find(|node| node["ID"] == entry.swarm)?
+                    .clone(),
+                holdings: self.holdings.get(id).map(|(_, found)| found.clone()),
+            })
+        });
+        nodes.collect()
+    }
+
+    /// Records the decision, unless its volumes have changed since, and starts its job.
+    async fn follow(&mut self, view: &View<'_>, group: &BTreeSet<String>) -> Result {
+        let copies = self
+            .running
+            .values()
+            .filter(|(kind, _)| *kind == Kind::Copy)
+            .count();
+        let decision = match next(view, group) {
+            plan::Next::Start(Job::Copy { .. }) if copies >= COPIES_AT_ONCE => plan::Next::Nothing,
+            other => other,
+        };
+        let (mut before, ticket) = (view.volumes.volumes.clone(), random::u64());
+        before.retain(|name, _| group.contains(name));
+        let mut after = before.clone();
+        for volume in after.values_mut() {
+            match &decision {
+                plan::Next::Nothing => volume.blocked = None,
+                plan::Next::Blocked(why) => {
+                    volume.blocked = Some(why.clone());
+                    volume.failures.remove(&Kind::Pin);
+                }
+                plan::Next::Start(job) => {
+                    (volume.blocked, volume.job) = (None, Some((job.kind(), ticket)))
+                }
+                plan::Next::Refuse(kind, why) => {
+                    let (time, why) = (view.now, why.clone());
+                    volume.end(*kind, Some(Failure { time, why }));
+                }
+            }
+        }
+        if after == before {
+            return Ok(());
+        }
+        let recorded = record::change(&self.context.store, |all| {
+            if before
+                .iter()
+                .any(|(name, one)| all.volumes.get(name) != Some(one))
+            {
+                return Err(VolumeError::Replaced);
+            }
+            all.volumes.extend(after.clone());
+            Ok(())
+        });
+        let job = match (recorded.await, decision) {
+            (Ok(_), plan::Next::Start(job)) => job,
+            (Ok(_) | Err(VolumeError::Replaced), _) => return Ok(()),
+            (Err(error), _) => return Err(error),
+        };
+        let work = Work {
+            context: Arc::clone(&self.context),
+            ticket,
+            volumes: after,
+            services: view.services_of(group).cloned().collect(),
+            nodes: view.nodes.to_vec(),
+        };
+        let kind = job.kind();
+        let running = task::spawn("job on volumes", Box::pin(work.run(job)));
+        self.running.insert(ticket, (kind, running.abort_on_drop()));
+        Ok(())
+    }
+}
+
+impl Round for Coordinator {
+    type Error = VolumeError;
+
+    async fn wake(&mut self) {
+        let index = || {
+            self.context
+                .store
+                .state()
+                .internal(plan::VOLUMES)
+                .map_or(0, |(_, index)| index)
+        };
+        while index() == self.seen {
+            self.watch.changed().await;
+        }
+    }
+
+    async fn round(&mut self) -> Result<Next> {
+        let state = self.context.store.state();
+        let (recorded, index) = Volumes::read(&state)?;
+        self.seen = index;
+        if index > 0 {
+            self.report.set(
+                facts::VOLUMES_PINNED,
+                json!(recorded.summaries()).to_string(),
+            );
+        }
+        let count = self.running.len();
+        self.running.retain(|ticket, (_, job)| {
+            let mut all = recorded.volumes.values();
+            !job.is_finished() && all.any(|volume| volume.ticket() == Some(*ticket))
+        });
+        let members = state
+            .internal(NODES)
+            .map(|(bytes, _)| decode::<Nodes>(NODES, bytes));
+        let members = members.transpose()?.unwrap_or_default();
+        let leads = match members.nodes.get(&self.context.node) {
+            Some(own) => self.context.engine.leads_swarm(&own.swarm).await,
+            None => false,
+        };
+        if !leads || self.running.len() < count {
+            self.holdings.clear();
+        }
+        if leads {
+            self.lead(&members, &recorded).await?;
+        }
+        Ok(Next::OnTick)
+    }
+}

@@ -1,0 +1,146 @@
+//! The side that writes. Each file is in `files` under its id, and its names in `data` are hard links to that.
+//! A mirror is whole only while it has its `token`.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::FileExt as _;
+use std::path::{Path, PathBuf};
+
+use rustix::fs::{self as raw, AtFlags, FileType, Mode, OFlags};
+use rustix::io::Errno;
+
+use super::attributes::Attributes;
+use super::change::{Change, Entry, FileId, VERSION};
+use super::tree::{naming, open_in, parent_in, remove_all};
+use swarmer_runtime::disk;
+
+pub(crate) const DATA: &str = "data";
+const FILES: &str = "files";
+const TOKEN: &str = "token";
+/// The disk's last part is for the node's services and state: a tenth, or this.
+const RESERVED: u64 = 2 * 1024 * 1024 * 1024;
+
+pub(crate) struct Mirror {
+    folder: PathBuf,
+    data: File,
+    files: File,
+}
+
+fn name_of((device, inode): FileId) -> String {
+    format!("{device:x}-{inode:x}")
+}
+
+impl Mirror {
+    /// With which the mirror in this folder was sealed.
+    pub(crate) fn token(folder: &Path) -> Option<u64> {
+        fs::read_to_string(folder.join(TOKEN)).ok()?.parse().ok()
+    }
+
+    /// `keep`: the sender knows what is in it.
+    pub(crate) fn open(folder: &Path, keep: bool) -> io::Result<Self> {
+        if !keep {
+            Self::remove(folder)?;
+            fs::create_dir_all(folder.join(DATA))?;
+            fs::create_dir_all(folder.join(FILES))?;
+        }
+        disk::remove(&folder.join(TOKEN)).map_err(io::Error::other)?;
+        Ok(Self {
+            folder: folder.to_owned(),
+            data: File::open(folder.join(DATA))?,
+            files: File::open(folder.join(FILES))?,
+        })
+    }
+
+    pub(crate) fn remove(folder: &Path) -> io::Result<()> {
+        disk::remove(&folder.join(TOKEN)).map_err(io::Error::other)?;
+        remove_all(folder)
+    }
+
+    pub(crate) fn apply(&self, changes: Vec<Change>) -> io::Result<()> {
+        self.check_room()?;
+        changes.into_iter().try_for_each(|change| match change {
+            Change::Version(VERSION) => Ok(()),
+            Change::Version(_) => Err(io::Error::other("the sender is newer: upgrade this node")),
+            Change::Block(id, offset, bytes) => self.file(id)?.write_all_at(&bytes, offset),
+            Change::File(id, length, attributes) => {
+                let file = self.file(id)?;
+                file.set_len(length)?;
+                attributes.apply(&file)
+            }
+            Change::Forget(id) => Ok(raw::unlinkat(&self.files, name_of(id), AtFlags::empty())?),
+            Change::Remove(path) => self.unlink(&path).map_err(|error| naming(&path, &error)),
+            Change::Add(path, entry) => {
+                (self.add(&path, entry)).map_err(|error| naming(&path, &error))
+            }
+            Change::Attributes(path, all) => {
+                (self.set(&path, &all)).map_err(|error| naming(&path, &error))
+            }
+        })
+    }
+
+    pub(crate) fn sync(&self) -> io::Result<()> {
+        Ok(raw::syncfs(&self.data)?)
+    }
+
+    /// The next copy may build on it.
+    pub(crate) fn seal(self, token: u64) -> io::Result<()> {
+        self.sync()?;
+        fs::write(self.folder.join(TOKEN), token.to_string())
+    }
+
+    /// The folder as the sender has it, on the disk.
+    pub(crate) fn into_data(self) -> io::Result<PathBuf> {
+        remove_all(&self.folder.join(FILES))?;
+        self.sync()?;
+        Ok(self.folder.join(DATA))
+    }
+
+    fn check_room(&self) -> io::Result<()> {
+        let disk = raw::fstatvfs(&self.data)?;
+        let free = disk.f_bavail.saturating_mul(disk.f_frsize);
+        if free >= RESERVED.min(disk.f_blocks.saturating_mul(disk.f_frsize) / 10) {
+            return Ok(());
+        }
+        let why = format!(
+            "the disk is full: its last {} MiB are kept free",
+            free >> 20
+        );
+        Err(io::Error::new(io::ErrorKind::StorageFull, why))
+    }
+
+    fn file(&self, id: FileId) -> io::Result<File> {
+        let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::CLOEXEC;
+        Ok(raw::openat(&self.files, name_of(id), flags, Mode::RUSR | Mode::WUSR)?.into())
+    }
+
+    fn unlink(&self, path: &[u8]) -> io::Result<()> {
+        let (folder, name) = parent_in(&self.data, path)?;
+        Ok(match raw::unlinkat(&folder, name, AtFlags::empty()) {
+            Err(Errno::ISDIR) => raw::unlinkat(&folder, name, AtFlags::REMOVEDIR),
+            other => other,
+        }?)
+    }
+
+    fn add(&self, path: &[u8], entry: Entry) -> io::Result<()> {
+        let (folder, name) = parent_in(&self.data, path)?;
+        Ok(match entry {
+            Entry::Folder => raw::mkdirat(folder, name, Mode::RWXU),
+            Entry::File(id) => {
+                raw::linkat(&self.files, name_of(id), folder, name, AtFlags::empty())
+            }
+            Entry::Symlink(target) => raw::symlinkat(target, folder, name),
+            Entry::Pipe => raw::mknodat(folder, name, FileType::Fifo, Mode::RWXU, 0),
+        }?)
+    }
+
+    fn set(&self, path: &[u8], attributes: &Attributes) -> io::Result<()> {
+        if open_in(&self.data, path, OFlags::PATH)?
+            .metadata()?
+            .is_symlink()
+        {
+            let (folder, name) = parent_in(&self.data, path)?;
+            return attributes.apply_to_symlink(&folder, name);
+        }
+        attributes.apply(&open_in(&self.data, path, OFlags::RDONLY)?)
+    }
+}

@@ -1,0 +1,208 @@
+use std::collections::BTreeMap;
+use std::ffi::OsStr;
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::{FileExt as _, MetadataExt as _, PermissionsExt as _, lchown, symlink};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use proptest::prelude::*;
+use rustix::fs::{CWD, FileType, Mode, XattrFlags, lgetxattr, mknodat, setxattr};
+use tempfile::TempDir;
+
+use super::change::Entry;
+use super::*;
+
+struct Pair {
+    disk: TempDir,
+    sender: Sender,
+    mirror: Mirror,
+}
+
+impl Pair {
+    fn new() -> Self {
+        let disk = tempfile::tempdir().unwrap();
+        fs::create_dir(disk.path().join("from")).unwrap();
+        let mirror = Mirror::open(&disk.path().join("to"), false).unwrap();
+        Self {
+            disk,
+            sender: Sender::new(),
+            mirror,
+        }
+    }
+
+    fn path(&self, name: impl AsRef<Path>) -> PathBuf {
+        self.disk.path().join("from").join(name)
+    }
+
+    /// Returns how many bytes it sent, after which both sides must be equal.
+    fn pass(&mut self, live: bool) -> u64 {
+        let from = self.path("");
+        let pass = self
+            .sender
+            .pass(&from, live, &mut |changes| self.mirror.apply(changes));
+        let sent = pass.unwrap().sent;
+        assert_eq!(listing(&self.disk.path().join("to/data")), listing(&from));
+        sent
+    }
+}
+
+/// All that a program can see. Of a file with several names, the first.
+fn listing(root: &Path) -> BTreeMap<PathBuf, String> {
+    let (mut found, mut inodes, mut open) =
+        (BTreeMap::new(), BTreeMap::new(), vec![PathBuf::new()]);
+    while let Some(name) = open.pop() {
+        let path = root.join(&name);
+        let about = fs::symlink_metadata(&path).unwrap();
+        if about.is_dir() {
+            open.extend(
+                fs::read_dir(&path)
+                    .unwrap()
+                    .map(|one| name.join(one.unwrap().file_name())),
+            );
+            open.sort();
+        }
+        let content = about.is_file().then(|| {
+            let first = inodes.entry(about.ino()).or_insert(name.clone());
+            (
+                about.len(),
+                crc32fast::hash(&fs::read(&path).unwrap()),
+                first.clone(),
+            )
+        });
+        let mut note = [0; 8];
+        let _ = lgetxattr(&path, "user.note", &mut note[..]);
+        let owner = (
+            about.uid(),
+            about.gid(),
+            about.mode(),
+            about.modified().unwrap(),
+        );
+        found.insert(
+            name,
+            format!("{:?}", (owner, content, fs::read_link(&path).ok(), note)),
+        );
+    }
+    found
+}
+
+#[test]
+fn all_kinds_of_files_arrive_as_they_are() {
+    let mut pair = Pair::new();
+    fs::create_dir_all(pair.path("a/b")).unwrap();
+    fs::write(pair.path(OsStr::from_bytes(b"a/gr\xf6\xdfe \n")), "x").unwrap();
+    fs::write(pair.path("tool"), "y").unwrap();
+    fs::hard_link(pair.path("tool"), pair.path("a/b/same")).unwrap();
+    symlink("/etc", pair.path("outside")).unwrap();
+    mknodat(CWD, pair.path("pipe"), FileType::Fifo, Mode::RUSR, 0).unwrap();
+    File::create(pair.path("holes"))
+        .unwrap()
+        .write_all_at(b"z", 4 << 20)
+        .unwrap();
+    // As far as this user and this disk allow it.
+    for name in ["", "tool", "outside"] {
+        let _ = lchown(pair.path(name), Some(70), Some(71));
+    }
+    let _ = setxattr(
+        pair.path("tool"),
+        "user.note",
+        b"hello",
+        XattrFlags::empty(),
+    );
+    for (name, mode) in [("", 0o700), ("tool", 0o4755), ("a", 0o3775)] {
+        fs::set_permissions(pair.path(name), fs::Permissions::from_mode(mode)).unwrap();
+    }
+    assert_eq!(pair.pass(false), 3);
+    let data = pair.mirror.into_data().unwrap();
+    assert_eq!(fs::metadata(data.join("tool")).unwrap().nlink(), 2);
+    assert!(fs::metadata(data.join("holes")).unwrap().blocks() < 1000);
+}
+
+#[test]
+fn only_changed_blocks_are_sent_also_if_name_or_time_hide_them() {
+    let mut pair = Pair::new();
+    let file = File::create(pair.path("log.1")).unwrap();
+    file.write_all_at(&vec![1; 1 << 20], 0).unwrap();
+    let then = file.metadata().unwrap().modified().unwrap();
+    // Only then does the sender trust the file's times.
+    std::thread::sleep(Duration::from_millis(1100));
+    assert_eq!(pair.pass(true), 1 << 20);
+    let saved = pair.sender.encode(7).unwrap();
+    assert!(Sender::decode(&saved, 8).is_none());
+    pair.sender = Sender::decode(&saved, 7).unwrap();
+    assert_eq!(pair.pass(false), 0);
+    fs::rename(pair.path("log.1"), pair.path("log.2")).unwrap();
+    file.write_all_at(&vec![0; 1 << 16], 1 << 17).unwrap();
+    file.set_modified(then).unwrap();
+    assert_eq!(pair.pass(false), 1 << 16);
+}
+
+#[test]
+fn v3_a_mirror_has_no_token_while_it_changes() {
+    let Pair { disk, mirror, .. } = Pair::new();
+    let folder = disk.path().join("to");
+    mirror.seal(7).unwrap();
+    assert_eq!(Mirror::token(&folder), Some(7));
+    Mirror::open(&folder, true).unwrap();
+    assert_eq!(Mirror::token(&folder), None);
+}
+
+#[test]
+fn a_sender_can_not_write_outside_of_the_mirror() {
+    let pair = Pair::new();
+    fs::write(pair.path("mine"), "x").unwrap();
+    let outside = pair.path("").as_os_str().as_bytes().to_vec();
+    let apply = |change| pair.mirror.apply(vec![change]);
+    apply(Change::Add(
+        b"./out".to_vec(),
+        Entry::Symlink(outside.clone()),
+    ))
+    .unwrap();
+    let before = listing(&pair.path(""));
+    for way in [&b"./out/"[..], b"./../../from/", &outside] {
+        let path = |name: &[u8]| [way, name].concat();
+        let other = attributes::Attributes::basic(&fs::metadata("/").unwrap());
+        assert!(apply(Change::Add(path(b"new"), Entry::Folder)).is_err());
+        assert!(apply(Change::Attributes(path(b"mine"), other)).is_err());
+        assert!(apply(Change::Remove(path(b"mine"))).is_err());
+    }
+    assert_eq!(listing(&pair.path("")), before);
+}
+
+fn change(kind: u8, one: &Path, other: &Path, number: u64) -> io::Result<()> {
+    let open = || {
+        File::options()
+            .write(true)
+            .create(true)
+            .truncate(false)
+            .open(one)
+    };
+    match kind {
+        0 | 1 => open()?.write_all_at(&vec![kind; 70_000], number),
+        2 => open()?.set_len(number),
+        3 => fs::create_dir_all(one),
+        4 => fs::rename(one, other),
+        5 => fs::hard_link(one, other),
+        6 => symlink("none/there", one),
+        _ => remove_all(one),
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 48, failure_persistence: None, ..ProptestConfig::default() })]
+
+    #[test]
+    fn the_mirror_follows_any_changes(steps in prop::collection::vec((0..10_u8, 0..5_usize, 0..5_usize, 0..200_000_u64), 0..60)) {
+        let mut pair = Pair::new();
+        let paths = ["a", "a-b", "a/a", "a-b/c", "a/a/d"].map(|name| pair.path(name));
+        for (kind, one, other, number) in steps {
+            match kind {
+                8.. => drop(pair.pass(false)),
+                // Many are not possible just then.
+                _ => drop(change(kind, &paths[one], &paths[other], number)),
+            }
+        }
+        pair.pass(false);
+    }
+}

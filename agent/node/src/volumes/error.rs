@@ -1,0 +1,43 @@
+//! Why something was not done with a volume.
+
+use std::io;
+
+use crate::docker::EngineError;
+use crate::store::StoreError;
+use swarmer_core::plan::swarm::RecordError;
+use swarmer_runtime::disk::DiskError;
+use swarmer_runtime::pki::PkiError;
+use swarmer_runtime::rpc::RpcError;
+
+pub(crate) type Result<T = ()> = std::result::Result<T, VolumeError>;
+
+#[derive(Debug, thiserror::Error)]
+pub enum VolumeError {
+    #[error(transparent)]
+    Engine(#[from] EngineError),
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    #[error(transparent)]
+    Record(#[from] RecordError),
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    #[error(transparent)]
+    Disk(#[from] DiskError),
+    #[error(transparent)]
+    Pki(#[from] PkiError),
+    #[error(transparent)]
+    Rpc(#[from] RpcError),
+    #[error("can't read a message")]
+    Json(#[from] serde_json::Error),
+    #[error("there is no pinned volume {0:?}: `swarmer volume ls` lists them")]
+    Unknown(String),
+    #[error("another job has taken the volume over")]
+    Replaced,
+    /// A sentence without its full stop.
+    #[error("{0}")]
+    Refused(String),
+}
+
+pub(super) fn refused(why: impl ToString) -> VolumeError {
+    VolumeError::Refused(why.to_string())
+}

@@ -1,0 +1,195 @@
+//! This node's part: it says what its disk has, and carries out the orders of jobs.
+
+mod pause;
+mod restic;
+mod session;
+mod shelf;
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::time::Duration;
+
+use shelf::Shelf;
+
+use super::error::{Result, refused};
+use crate::docker::{Engine as _, LocalEngine};
+use crate::local_node::LocalNode;
+use crate::registry::Images;
+use swarmer_core::model::NodeId;
+use swarmer_core::plan::volumes::{Holdings, Home, Volumes, is_name};
+use swarmer_core::state::State;
+use swarmer_runtime::disk::DataDir;
+use swarmer_runtime::pki::random;
+use swarmer_runtime::task::{Chain, Looper, Next, Round, Shutdown, clock};
+
+/// The stream of a job whose server has died ends after 11 s.
+const LOCKED_WITHIN: Duration = Duration::from_secs(60);
+const UPKEEP: Duration = Duration::from_mins(1);
+
+pub struct Host {
+    node: Arc<LocalNode>,
+    disk: DataDir,
+    engine: Arc<LocalEngine>,
+    /// On servers with a registry.
+    images: Option<Images>,
+    /// A manager without a quorum does not say it.
+    root: Mutex<Option<PathBuf>>,
+    leaving: AtomicBool,
+    /// A volume is locked for a ticket while anything has its shelf.
+    locks: Mutex<BTreeMap<String, (u64, Weak<Shelf>)>>,
+}
+
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T> + Send + 'static,
+) -> Result<T> {
+    tokio::task::spawn_blocking(work).await.map_err(refused)?
+}
+
+impl Host {
+    pub(crate) fn new(
+        node: Arc<LocalNode>,
+        disk: DataDir,
+        engine: Arc<LocalEngine>,
+        images: Option<Images>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            node,
+            disk,
+            engine,
+            images,
+            root: Mutex::default(),
+            leaving: AtomicBool::new(false),
+            locks: Mutex::default(),
+        })
+    }
+
+    /// Ends what jobs have left behind, and deletes what has expired.
+    pub(crate) async fn keep_up(self: Arc<Self>, shutdown: Shutdown) {
+        // A round may wait for an engine without a quorum.
+        tokio::select! {
+            () = Looper::new("folders of volumes", UPKEEP, &shutdown).run(Upkeep(self)) => {}
+            () = shutdown.begun() => {}
+        }
+    }
+
+    pub(super) fn set_leaving(&self, leaving: bool) {
+        self.leaving.store(leaving, Ordering::SeqCst);
+    }
+
+    /// Whether any job has ever been here. It needs no engine that answers.
+    pub(super) fn may_have_volumes(&self) -> bool {
+        let root = self.root.lock().unwrap_or_else(PoisonError::into_inner);
+        !Shelf::all(root.as_deref().unwrap_or(Path::new("/var/lib/docker"))).is_empty()
+    }
+
+    pub(super) async fn look(&self) -> Result<Holdings> {
+        let (volumes, root) = (self.engine.volumes().await?, self.root().await?);
+        let leaving = self.leaving.load(Ordering::SeqCst);
+        blocking(move || {
+            let shelves = Shelf::all(&root).into_iter();
+            let shelves = shelves.map(|shelf| (shelf.volume.clone(), shelf.holding()));
+            let mut found: BTreeMap<_, _> = shelves.collect();
+            for volume in volumes {
+                let mut holding = Shelf::new(&root, &volume.name).holding();
+                holding.in_use = volume.used_by.is_some();
+                found.insert(volume.name, holding);
+            }
+            let disk = rustix::fs::statvfs(&root).map_err(std::io::Error::from)?;
+            Ok(Holdings {
+                free: disk.f_bavail.saturating_mul(disk.f_frsize),
+                leaving,
+                volumes: found,
+            })
+        })
+        .await
+    }
+
+    async fn root(&self) -> Result<PathBuf> {
+        let known = || self.root.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(root) = known().clone() {
+            return Ok(root);
+        }
+        let root = self.engine.info().await?.root;
+        Ok(known().insert(root.into()).clone())
+    }
+
+    fn try_lock(&self, shelf: &Shelf, ticket: u64) -> Option<Arc<Shelf>> {
+        let mut locks = self.locks.lock().unwrap_or_else(PoisonError::into_inner);
+        let (holder, held) = locks.entry(shelf.volume.clone()).or_default();
+        if let Some(held) = held.upgrade() {
+            return (*holder == ticket).then_some(held);
+        }
+        let new = Arc::new(shelf.clone());
+        (*holder, *held) = (ticket, Arc::downgrade(&new));
+        Some(new)
+    }
+
+    async fn lock(&self, volume: &str, ticket: u64) -> Result<Arc<Shelf>> {
+        if !is_name(volume) {
+            return Err(refused(format!("{volume:?} can't name a volume")));
+        }
+        let (shelf, begun) = (Shelf::new(&self.root().await?, volume), clock::now());
+        while begun.elapsed() < LOCKED_WITHIN {
+            if let Some(shelf) = self.try_lock(&shelf, ticket) {
+                return blocking(|| shelf.make().map(|()| shelf)).await;
+            }
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+        Err(refused(format!("an earlier job still works on {volume}")))
+    }
+
+    /// Unless a job works on it.
+    async fn tidy(&self, shelf: &Shelf) {
+        let Some(locked) = self.try_lock(shelf, random::u64()) else {
+            return;
+        };
+        let resumed = pause::resume(&self.engine, &locked).await;
+        let cleared = blocking(move || {
+            locked.clear()?;
+            Ok(locked.expire(clock::unix_millis())?)
+        });
+        if let Err(error) = resumed.and(cleared.await) {
+            tracing::warn!(volume = shelf.volume, "cannot clean up: {}", Chain(&error));
+        }
+    }
+}
+
+struct Upkeep(Arc<Host>);
+
+impl Round for Upkeep {
+    type Error = Infallible;
+
+    async fn wake(&mut self) {
+        std::future::pending().await
+    }
+
+    async fn round(&mut self) -> std::result::Result<Next, Infallible> {
+        // An engine that does not answer is reported elsewhere.
+        let Ok(root) = self.0.root().await else {
+            return Ok(Next::After(Duration::from_secs(2)));
+        };
+        for shelf in Shelf::all(&root) {
+            self.0.tidy(&shelf).await;
+        }
+        Ok(Next::OnTick)
+    }
+}
+
+/// Before an engine revives the Swarm from a copy. It becomes the node that was copied, with its labels and
+/// tasks, and these must not start on empty volumes before the labels are corrected (V1).
+pub(crate) async fn bar_others(engine: &LocalEngine, state: &State, me: NodeId) -> Result {
+    let root = engine.info().await?.root;
+    for (name, volume) in Volumes::read(state)?.0.volumes {
+        let shelf = Shelf::new(Path::new(&root), &name);
+        let is_elsewhere = |home: &Home| home.node != me && shelf.holding().mark != Some(home.mark);
+        if volume.home.as_ref().is_some_and(is_elsewhere)
+            && engine.local_volume(&name).await?.is_some()
+        {
+            blocking(move || shelf.make().and_then(|()| shelf.set_aside(false))).await?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,281 @@
+//! One stream of orders.
+
+use std::fs;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bytes::Bytes;
+use serde_json::{Value, json};
+use tokio::sync::mpsc;
+
+use super::pause::Pause;
+use super::restic::Restic;
+use super::shelf::{MIRROR, RESTORED, SENT, Shelf};
+use super::{Host, blocking};
+use crate::docker::Containers as _;
+use crate::volumes::copier::{Change, DATA, Mirror, Pass, Sender};
+use crate::volumes::error::{Result, VolumeError, refused};
+use crate::volumes::orders::{
+    self, CHANGES, ContainerOrder, CopierOrder, FolderOrder, Order, ResticOrder,
+};
+use swarmer_runtime::disk;
+use swarmer_runtime::rpc::{FrameSink, FrameStream};
+use swarmer_runtime::task::Chain;
+
+/// For the command before a copy.
+const COMMAND_TAKES: Duration = Duration::from_hours(1);
+
+struct Session<'h> {
+    host: &'h Host,
+    shelf: Option<Arc<Shelf>>,
+    sender: Option<Sender>,
+    mirror: Option<Mirror>,
+    pause: Option<Pause>,
+    sends_restored: bool,
+}
+
+fn out_of_turn() -> VolumeError {
+    refused("an order came out of turn")
+}
+
+impl Host {
+    /// The caller is a server.
+    pub(crate) async fn serve(&self, mut stream: FrameStream) {
+        let mut session = Session {
+            host: self,
+            shelf: None,
+            sender: None,
+            mirror: None,
+            pause: None,
+            sends_restored: false,
+        };
+        let served = session.serve(&mut stream).await;
+        let shelf = session.shelf.as_deref().cloned();
+        drop(session);
+        if let Err(why) = served.map_err(|error| Chain(&error).to_string())
+            && let Ok(answer) = orders::json(&Err::<(), _>(why))
+            && stream.sink.send(answer).await.is_ok()
+        {
+            // Closing a connection with unread bytes resets it, and the answer might be lost.
+            while stream.source.next().await.is_ok() {}
+        }
+        if let Some(shelf) = shelf {
+            self.tidy(&shelf).await;
+        }
+    }
+}
+
+impl Session<'_> {
+    async fn serve(&mut self, stream: &mut FrameStream) -> Result {
+        while let Ok(item) = stream.source.next().await {
+            if item.first() == Some(&CHANGES) {
+                self.apply(item.slice(1..)).await?;
+                continue;
+            }
+            let order = serde_json::from_slice(item.get(1..).unwrap_or_default())?;
+            let answer = tokio::select! {
+                answer = self.obey(order, &mut stream.sink) => answer?,
+                // The job has ended.
+                _ = stream.source.next() => break,
+            };
+            stream
+                .sink
+                .send(orders::json(&Ok::<_, ()>(answer))?)
+                .await?;
+        }
+        Ok(())
+    }
+
+    fn shelf(&self) -> Result<Arc<Shelf>> {
+        self.shelf.clone().ok_or_else(out_of_turn)
+    }
+
+    /// The volume stays locked until `work` has ended, also if the stream ends before.
+    async fn on_disk<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Shelf) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        let shelf = self.shelf()?;
+        blocking(move || work(&shelf)).await
+    }
+
+    async fn obey(&mut self, order: Order, sink: &mut FrameSink) -> Result<Value> {
+        match order {
+            Order::Look => Ok(json!(self.host.look().await?)),
+            Order::Lock(volume, ticket) => {
+                self.shelf = Some(self.host.lock(&volume, ticket).await?);
+                Ok(Value::Null)
+            }
+            Order::Folder(order) => self.folder(order).await,
+            Order::Containers(order) => self.containers(order).await,
+            Order::Copier(order) => self.copier(order, sink).await,
+            Order::Restic(environment, order) => {
+                self.sends_restored = matches!(order, ResticOrder::Restore(_));
+                Restic::new(self.host, self.shelf()?, environment)?
+                    .obey(order)
+                    .await
+            }
+        }
+    }
+
+    async fn folder(&mut self, order: FolderOrder) -> Result<Value> {
+        use FolderOrder::{Adopt, Check, DropMirror, Hold, Install, Release, SetAside};
+        let (engine, volume) = (&self.host.engine, self.shelf()?.volume.clone());
+        if matches!(order, Adopt(_) | Install(_)) && self.host.leaving.load(Ordering::SeqCst) {
+            return Err(refused("it is leaving the cluster"));
+        }
+        if matches!(order, Adopt(_) | Install(_) | Release)
+            && engine.local_volume(&volume).await?.is_none()
+        {
+            return Err(refused(format!(
+                "its volume {volume} is not on its own disk"
+            )));
+        }
+        if matches!(order, Hold | Install(_) | SetAside { .. })
+            && let Some(user) = engine.users_of(&volume).await?.first()
+        {
+            return Err(refused(format!(
+                "the container {} uses {volume}",
+                user.name
+            )));
+        }
+        let mirror = self.mirror.take();
+        self.on_disk(move |shelf| {
+            match order {
+                Adopt(mark) => shelf.adopt(mark)?,
+                Check(mark) if shelf.holding().mark == Some(mark) => {}
+                Check(_) => return Err(refused(format!("the folder of {volume} is gone"))),
+                Hold => shelf.hold()?,
+                Release => shelf.release()?,
+                Install(mark) => {
+                    return Ok(json!(shelf.install(mirror.ok_or_else(out_of_turn)?, mark)?));
+                }
+                SetAside { moved } => return Ok(json!(shelf.set_aside(moved)?)),
+                DropMirror => Mirror::remove(&shelf.path(MIRROR))?,
+            }
+            Ok(Value::Null)
+        })
+        .await
+    }
+
+    async fn containers(&mut self, order: ContainerOrder) -> Result<Value> {
+        let (engine, shelf) = (&self.host.engine, self.shelf()?);
+        match order {
+            ContainerOrder::List => {
+                let users = engine.users_of(&shelf.volume).await?.into_iter();
+                return Ok(users.map(|user| json!([user.name, user.service])).collect());
+            }
+            ContainerOrder::Run(services, command) => {
+                let mut users = engine.users_of(&shelf.volume).await?.into_iter();
+                // Where no task runs, nothing changes the files.
+                if let Some(user) = users.find(|user| services.contains(&user.service)) {
+                    let words = ["sh".to_owned(), "-c".to_owned(), command];
+                    let ended = engine.run(&user.id, &words, 300, COMMAND_TAKES).await?;
+                    if ended.code != 0 {
+                        let (code, said) = (ended.code, ended.output.trim());
+                        return Err(refused(format!(
+                            "the command before the copy ended with {code}: {said}"
+                        )));
+                    }
+                }
+            }
+            ContainerOrder::Pause => {
+                self.pause = Some(Pause::begin(Arc::clone(engine), shelf).await?)
+            }
+            ContainerOrder::Resume => self.pause.take().ok_or_else(out_of_turn)?.end().await?,
+            ContainerOrder::Stop(grace) => {
+                for user in engine.users_of(&shelf.volume).await? {
+                    engine.stop_container(&user.id, grace).await?;
+                }
+            }
+            ContainerOrder::Pull(image) => {
+                // The task pulls it itself, with the login that only the Swarm has.
+                if let Err(error) = engine.pull(&image).await {
+                    tracing::debug!(image, %error, "cannot pull an image ahead of its task");
+                }
+            }
+        }
+        Ok(Value::Null)
+    }
+
+    async fn copier(&mut self, order: CopierOrder, sink: &mut FrameSink) -> Result<Value> {
+        match order {
+            CopierOrder::Token => return Ok(json!(Mirror::token(&self.shelf()?.path(MIRROR)))),
+            CopierOrder::Send(token) => {
+                let token = token.filter(|_| !self.sends_restored);
+                let read =
+                    move |shelf: &Shelf| Sender::decode(&fs::read(shelf.path(SENT)).ok()?, token?);
+                let known = self.on_disk(move |shelf| Ok(read(shelf))).await?;
+                let answer = json!(known.is_some());
+                self.sender = Some(known.unwrap_or_else(Sender::new));
+                return Ok(answer);
+            }
+            CopierOrder::Receive { keep } => {
+                let opened =
+                    self.on_disk(move |shelf| Ok(Mirror::open(&shelf.path(MIRROR), keep)?));
+                self.mirror = Some(opened.await?);
+            }
+            CopierOrder::Pass { live } => return Ok(json!(self.pass(live, sink).await?)),
+            CopierOrder::Sync => self.on_mirror(Mirror::sync).await?,
+            CopierOrder::Seal(token) => {
+                let sides = (self.sender.take(), self.mirror.take());
+                self.on_disk(move |shelf| match sides {
+                    (Some(sender), _) => Ok(disk::replace(
+                        &shelf.path(SENT),
+                        &sender.encode(token)?,
+                        0o600,
+                    )?),
+                    (_, mirror) => Ok(mirror.ok_or_else(out_of_turn)?.seal(token)?),
+                })
+                .await?;
+            }
+        }
+        Ok(Value::Null)
+    }
+
+    async fn pass(&mut self, live: bool, sink: &mut FrameSink) -> Result<Pass> {
+        let mut sender = self.sender.take().ok_or_else(out_of_turn)?;
+        let ((queue, mut items), restored) = (mpsc::channel(4), self.sends_restored);
+        let reading = self.on_disk(move |shelf| {
+            let folder = match restored {
+                true => shelf.path(RESTORED).join(DATA),
+                false => shelf.data(),
+            };
+            let pass = sender.pass(&folder, live, &mut |changes| {
+                let item = postcard::to_io(&changes, vec![CHANGES]).map_err(io::Error::other)?;
+                queue.blocking_send(item).map_err(io::Error::other)
+            })?;
+            Ok((sender, pass))
+        });
+        let sending = async move {
+            while let Some(item) = items.recv().await {
+                sink.send(item).await?;
+            }
+            Ok::<_, VolumeError>(())
+        };
+        let (read, sent) = tokio::join!(reading, sending);
+        let (sender, pass) = sent.and(read)?;
+        self.sender = Some(sender);
+        Ok(pass)
+    }
+
+    async fn apply(&mut self, item: Bytes) -> Result {
+        self.on_mirror(move |mirror| {
+            let changes: Vec<Change> = postcard::from_bytes(&item).map_err(io::Error::other)?;
+            mirror.apply(changes)
+        })
+        .await
+    }
+
+    async fn on_mirror(
+        &mut self,
+        work: impl FnOnce(&Mirror) -> io::Result<()> + Send + 'static,
+    ) -> Result {
+        let mirror = self.mirror.take().ok_or_else(out_of_turn)?;
+        let done = self.on_disk(move |_| Ok(work(&mirror).map(|()| mirror)?));
+        self.mirror = Some(done.await?);
+        Ok(())
+    }
+}

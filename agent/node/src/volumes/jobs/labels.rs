@@ -1,0 +1,151 @@
+//! Stops and starts the services of volumes, by taking their labels away and setting them.
+
+use std::time::Duration;
+
+use super::Work;
+use crate::docker::{EngineError, ServiceChange};
+use crate::volumes::error::{Result, VolumeError, refused};
+use crate::volumes::link::Link;
+use crate::volumes::orders::{ContainerOrder, FolderOrder};
+use swarmer_core::plan::volumes::Node;
+use swarmer_runtime::task::clock;
+
+const POLL: Duration = Duration::from_millis(40);
+/// Beyond a service's grace period: an engine syncs its disk when a container ends.
+const ENDS_WITHIN: Duration = Duration::from_secs(60);
+const TRIES: usize = 10;
+
+/// Swarm refuses a change of what it has changed itself since it was read.
+fn is_outdated(error: &VolumeError) -> bool {
+    matches!(error, VolumeError::Engine(EngineError::Api { message, .. }) if message.contains("out of sequence"))
+}
+
+async fn in_sequence<F: Future<Output = Result>>(change: impl Fn() -> F) -> Result {
+    for _ in 1..TRIES {
+        match change().await {
+            Err(error) if is_outdated(&error) => tokio::time::sleep(POLL).await,
+            done => return done,
+        }
+    }
+    change().await
+}
+
+impl Work {
+    async fn node_now(&self, link: &Link) -> Result<Node> {
+        let mut listed = self.context.engine.listed_nodes().await?.into_iter();
+        let node = self.nodes.iter().find(|node| node.id == link.node);
+        let now = node.and_then(|node| {
+            let swarm = listed.find(|one| one["ID"] == node.swarm["ID"])?;
+            Some(Node {
+                swarm,
+                ..node.clone()
+            })
+        });
+        now.ok_or_else(|| refused(format!("{} is not in the Swarm", link.name)))
+    }
+
+    fn grace(&self) -> u64 {
+        self.services
+            .iter()
+            .map(|service| service.grace)
+            .max()
+            .unwrap_or(0)
+    }
+
+    fn is_pinned(&self, service: &str) -> bool {
+        self.services.iter().any(|one| one.name == service)
+    }
+
+    /// Nothing but the label's loss stops containers.
+    pub(super) async fn check_users(&self, home: &mut Link) -> Result {
+        let users: Vec<(String, String)> = home.containers(ContainerOrder::List).await?;
+        match users.iter().find(|(_, service)| !self.is_pinned(service)) {
+            Some((name, _)) => Err(refused(format!(
+                "the container {name} on {} uses it, and is not pinned: stop that first",
+                home.name
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    /// Afterwards no container runs on these homes' folders, and none can start (V2).
+    pub(super) async fn stop_services(&mut self, homes: Vec<&mut Link>) -> Result {
+        self.commit(|_, volume| volume.stopped = true).await?;
+        in_sequence(|| self.label(false)).await?;
+        for home in homes {
+            // On a paused node Swarm does not look at constraints.
+            if self.node_now(home).await?.swarm["Spec"]["Availability"] == "pause" {
+                home.containers::<()>(ContainerOrder::Stop(self.grace()))
+                    .await?;
+            }
+            self.wait_for_tasks(home).await?;
+            home.folder::<()>(FolderOrder::Hold).await?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn wait_for_tasks(&self, node: &mut Link) -> Result {
+        let deadline = clock::now() + ENDS_WITHIN + Duration::from_secs(self.grace());
+        loop {
+            let users: Vec<(String, String)> = node.containers(ContainerOrder::List).await?;
+            match users.iter().find(|(_, service)| self.is_pinned(service)) {
+                None => return Ok(()),
+                Some((name, _)) if clock::now() > deadline => {
+                    return Err(refused(format!(
+                        "the container {name} on {} does not stop",
+                        node.name
+                    )));
+                }
+                Some(_) => tokio::time::sleep(POLL).await,
+            }
+        }
+    }
+
+    pub(super) async fn start_services(&mut self) -> Result {
+        let mut locks = Vec::new();
+        for name in self.volumes.keys() {
+            let mut home = self.link_home(name).await?;
+            let node = self.node_now(&home).await?;
+            // Swarm gives a task up at once when its label goes, and would start the next beside it.
+            if !node.has_label(name) && node.takes_tasks() {
+                self.wait_for_tasks(&mut home).await?;
+            }
+            home.folder::<()>(FolderOrder::Release).await?;
+            locks.push(home);
+        }
+        in_sequence(|| self.label(true)).await?;
+        if self.volumes.values().any(|volume| volume.stopped) {
+            // Saves the restart delay, and starts services that would not restart at all.
+            let engine = &self.context.engine;
+            for service in self.services.iter().filter(|one| one.replicas.is_some()) {
+                let forced = || engine.change_service(&service.name, ServiceChange::Restart);
+                in_sequence(|| async { Ok(forced().await?) }).await?;
+            }
+        }
+        self.commit(|_, volume| volume.stopped = false).await
+    }
+
+    /// No node but the home has a volume's label afterwards.
+    async fn label(&self, homes: bool) -> Result {
+        let engine = &self.context.engine;
+        // Read first: what a later job does to a node then makes this one's change fail.
+        let listed = engine.listed_nodes().await?;
+        self.check_ticket().await?;
+        let mut changes = Vec::new();
+        for node in &listed {
+            let member = self.nodes.iter().find(|one| one.swarm["ID"] == node["ID"]);
+            let labels = self.volumes.iter().map(|(name, volume)| {
+                (
+                    name.clone(),
+                    homes && member.is_some_and(|member| volume.is_on(member.id)),
+                )
+            });
+            changes.push((node, labels.collect::<Vec<_>>()));
+        }
+        changes.sort_by_key(|(_, labels)| labels.iter().any(|(_, is_here)| *is_here));
+        for (node, labels) in changes {
+            engine.label_volumes(node, &labels).await?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,191 @@
+//! What takes several steps with the volumes of a service. A job may end at any of them: the record then still
+//! names a home that has all data, and the next job labels it.
+
+mod copying;
+mod labels;
+mod moving;
+mod transfer;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use rustls::ClientConfig;
+
+use super::error::{Result, VolumeError, refused};
+use super::link::Link;
+use super::orders::{FolderOrder, Order};
+use super::record;
+use crate::docker::LocalEngine;
+use crate::registry::Images;
+use crate::store::Store;
+use swarmer_core::model::{NewEvent, NodeId, Requester, Subject};
+use swarmer_core::plan::volumes::{Failure, Home, Job, Node, Service, Volume};
+use swarmer_runtime::pki::{DataKey, random};
+use swarmer_runtime::task::{Chain, clock};
+
+/// What jobs use of this server.
+pub(crate) struct Context {
+    pub(crate) node: NodeId,
+    pub(crate) store: Arc<Store>,
+    pub(crate) engine: Arc<LocalEngine>,
+    /// To any member's RPC port.
+    pub(crate) tls: Arc<ClientConfig>,
+    pub(crate) key: DataKey,
+    pub(crate) images: Option<Images>,
+}
+
+/// A job that the record has given its volumes.
+pub(super) struct Work {
+    pub(super) context: Arc<Context>,
+    pub(super) ticket: u64,
+    /// As of the job's last change.
+    pub(super) volumes: BTreeMap<String, Volume>,
+    /// Those that are pinned to them.
+    pub(super) services: Vec<Service>,
+    pub(super) nodes: Vec<Node>,
+}
+
+impl Work {
+    pub(super) async fn run(mut self, job: Job) {
+        let kind = job.kind();
+        let done = match job {
+            Job::Adopt(name, node) => self.adopt(&name, node).await,
+            Job::Label => self.start_services().await,
+            Job::Move { to, urgent } => self.move_to(to, urgent).await,
+            Job::Copy { keeper } => self.copy(keeper).await,
+            Job::Restore {
+                keeper,
+                to,
+                time,
+                lost,
+            } => self.restore(keeper, to, time, lost).await,
+            Job::SetAside(name, node) => self.set_aside(&name, node).await,
+        };
+        let failure = done.err().map(|error| Failure {
+            time: clock::unix_millis(),
+            why: Chain(&error).to_string(),
+        });
+        if let Some(Failure { why, .. }) = &failure {
+            tracing::warn!(volumes = self.names(), "not {}: {why}", kind.participle());
+        }
+        if let Err(error) = self
+            .commit(|_, volume| volume.end(kind, failure.clone()))
+            .await
+        {
+            tracing::debug!(%error, "the end of a job on volumes is not recorded");
+        }
+    }
+
+    fn names(&self) -> String {
+        self.volumes.keys().cloned().collect::<Vec<_>>().join(", ")
+    }
+
+    /// Changes all its volumes at once, if they are still this job's.
+    async fn commit(&mut self, edit: impl Fn(&str, &mut Volume)) -> Result {
+        let all = record::change(&self.context.store, |all| {
+            for name in self.volumes.keys() {
+                let volume = record::find(all, name)?;
+                if volume.ticket() != Some(self.ticket) {
+                    return Err(VolumeError::Replaced);
+                }
+                edit(name, volume);
+            }
+            Ok(())
+        });
+        let mut all = all.await?.volumes;
+        all.retain(|name, _| self.volumes.contains_key(name));
+        self.volumes = all;
+        Ok(())
+    }
+
+    async fn check_ticket(&self) -> Result {
+        let all = record::read(&self.context.store).await?.volumes;
+        let is_ours = |name| all.get(name).and_then(Volume::ticket) == Some(self.ticket);
+        self.volumes
+            .keys()
+            .all(is_ours)
+            .then_some(())
+            .ok_or(VolumeError::Replaced)
+    }
+
+    /// While the link is open, no later job does anything with the volume on that node.
+    async fn link(&self, node: NodeId, volume: &str) -> Result<Link> {
+        let mut link = Link::open(&self.context.store, &self.context.tls, node).await?;
+        link.ask::<()>(Order::Lock(volume.to_owned(), self.ticket))
+            .await?;
+        self.check_ticket().await?;
+        Ok(link)
+    }
+
+    /// Fails unless the home has its folder.
+    async fn link_home(&self, name: &str) -> Result<Link> {
+        let home = self
+            .volumes
+            .get(name)
+            .and_then(|volume| volume.home.as_ref());
+        let home = home.ok_or_else(|| refused(format!("{name} has no home")))?;
+        let mut link = self.link(home.node, name).await?;
+        link.folder::<()>(FolderOrder::Check(home.mark)).await?;
+        Ok(link)
+    }
+
+    /// For `swarmer why`.
+    async fn tell(&self, what: String, seen: String) {
+        tracing::info!("{what}");
+        let service = self.services.first().map(|service| service.name.clone());
+        let event = NewEvent {
+            subject: service.map_or(Subject::Cluster, Subject::Service),
+            what,
+            seen,
+            cause: None,
+        };
+        self.context.store.add_event(Requester::Agent, event).await;
+    }
+
+    async fn adopt(&mut self, name: &str, node: NodeId) -> Result {
+        let mut link = self.link(node, name).await?;
+        let known = self
+            .volumes
+            .get(name)
+            .and_then(|volume| volume.home.as_ref());
+        let mark = known.map_or_else(random::u64, |home| home.mark);
+        let order = match known {
+            Some(home) if home.node != node => FolderOrder::Check(mark),
+            _ => FolderOrder::Adopt(mark),
+        };
+        link.folder::<()>(order).await?;
+        let home = Home {
+            node,
+            name: link.name.clone(),
+            mark,
+        };
+        self.commit(|other, volume| {
+            if other == name {
+                volume.home = Some(home.clone());
+            }
+        })
+        .await?;
+        self.tell(
+            format!("volume {name} is pinned to {}", home.name),
+            String::new(),
+        )
+        .await;
+        Ok(())
+    }
+
+    async fn set_aside(&self, name: &str, node: NodeId) -> Result {
+        let mut link = self.link(node, name).await?;
+        self.wait_for_tasks(&mut link).await?;
+        let place = link.folder(FolderOrder::SetAside { moved: false }).await?;
+        self.tell_aside(name, &link.name, place).await;
+        Ok(())
+    }
+
+    async fn tell_aside(&self, name: &str, node: &str, place: Option<String>) {
+        if let Some(place) = place {
+            let what = format!("what {node} had of volume {name} is set aside");
+            self.tell(what, format!("it stays in {place} until you delete it"))
+                .await;
+        }
+    }
+}

@@ -1,0 +1,24 @@
+//! Pinned volumes. The agent on the Swarm leader's node decides ([`swarmer_core::plan::volumes`]) and runs
+//! [`jobs`]; each node's [`host`] does on its disk what these order. Data passes through the job's server, so
+//! workers never talk to each other.
+//!
+//! To keep: no folder with data is deleted or merged, only renamed; a job changes the record only while that
+//! has its ticket, and a node serves one ticket at a time (safety.md, V1 to V4).
+
+mod coordinator;
+mod copier;
+mod error;
+mod host;
+mod jobs;
+mod leaving;
+mod link;
+mod orders;
+pub(crate) mod record;
+mod waiting;
+
+pub(crate) use coordinator::Coordinator;
+pub use error::VolumeError;
+pub use host::Host;
+pub(crate) use host::bar_others;
+pub(crate) use jobs::Context;
+pub(crate) use leaving::{answer_leaving, evacuate};

@@ -1,0 +1,100 @@
+//! The items of a stream from a job to a node. Their first byte says what they are: an [`Order`] or its answer
+//! (a `Result` with a text as its error) in JSON, or the copier's changes. After an error the stream is over.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+use super::record::Environment;
+
+pub(super) const JSON: u8 = b'j';
+pub(super) const CHANGES: u8 = b'c';
+
+#[derive(Serialize, Deserialize)]
+pub(super) enum Order {
+    /// The only one of its stream. Answer: the node's `Holdings`.
+    Look,
+    /// The first of any other: the rest is about this volume, for the job with this ticket.
+    Lock(String, u64),
+    Folder(FolderOrder),
+    Containers(ContainerOrder),
+    Copier(CopierOrder),
+    Restic(Environment, ResticOrder),
+}
+
+/// Numbers are marks of homes.
+#[derive(Serialize, Deserialize)]
+pub(super) enum FolderOrder {
+    /// The folder, or a new one, is the home.
+    Adopt(u64),
+    /// Fails unless the folder is this home.
+    Check(u64),
+    /// Takes it from where containers find it.
+    Hold,
+    /// Puts it back.
+    Release,
+    /// The mirror that this stream has filled becomes the home. Answer: as to `SetAside`.
+    Install(u64),
+    /// `moved`: another node has all of it. Answer: where it is now, if it had data.
+    SetAside {
+        moved: bool,
+    },
+    DropMirror,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) enum ContainerOrder {
+    /// Answer: name and service of each container that uses the volume.
+    List,
+    /// Runs a command in one that belongs to these services.
+    Run(BTreeSet<String>, String),
+    /// Until `Resume`, the stream's end, or for `LONGEST_STOP`.
+    Pause,
+    /// Fails unless nothing ran since `Pause`.
+    Resume,
+    /// With so many seconds until they are killed.
+    Stop(u64),
+    Pull(String),
+}
+
+/// Numbers are the tokens with which mirrors are sealed.
+#[derive(Serialize, Deserialize)]
+pub(super) enum CopierOrder {
+    /// Answer: the mirror's token.
+    Token,
+    /// Answer: whether the sender knows the mirror with this token.
+    Send(Option<u64>),
+    /// Changes follow.
+    Receive {
+        keep: bool,
+    },
+    /// Answer: changes, then a `Pass`.
+    Pass {
+        live: bool,
+    },
+    Sync,
+    /// To both sides, after the last pass.
+    Seal(u64),
+}
+
+/// To servers.
+#[derive(Serialize, Deserialize)]
+pub(super) enum ResticOrder {
+    /// Fails if the repository can't be used. `first`: it may not exist yet. Answer: whether room is short.
+    Open { first: bool },
+    /// Of the mirror, with this time. Answer: the snapshot's id.
+    Backup(u64),
+    /// Forgets the snapshots `since` that time, but for these. Older ones were never recorded.
+    Keep {
+        snapshots: Vec<String>,
+        since: u64,
+        prune: bool,
+    },
+    /// From then on this stream sends the snapshot, not the home's folder.
+    Restore(String),
+}
+
+pub(super) fn json(message: &impl Serialize) -> serde_json::Result<Vec<u8>> {
+    let mut item = vec![JSON];
+    serde_json::to_writer(&mut item, message).map(|()| item)
+}

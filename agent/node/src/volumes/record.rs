@@ -1,0 +1,105 @@
+//! Changes the cluster's record of volumes, and encrypts the secrets in it.
+
+use std::collections::BTreeMap;
+
+use super::error::{Result, VolumeError, refused};
+use crate::store::Store;
+use swarmer_core::model::{Op, Reply};
+use swarmer_core::plan::swarm::encode;
+use swarmer_core::plan::volumes::{Repository, VOLUMES, Volume, Volumes};
+use swarmer_runtime::pki::{self, DataKey, random};
+
+const SEALED: &str = "a volume's secret";
+pub(super) const ADDRESS: &str = "RESTIC_REPOSITORY";
+
+/// restic's.
+pub(crate) type Environment = BTreeMap<String, String>;
+
+/// Linearizably.
+pub(crate) async fn read(store: &Store) -> Result<Volumes> {
+    store.linearize().await?;
+    Ok(Volumes::read(&store.state())?.0)
+}
+
+/// Changes the record, whoever else does at the same time, and returns it.
+pub(crate) async fn change(
+    store: &Store,
+    mut edit: impl FnMut(&mut Volumes) -> Result,
+) -> Result<Volumes> {
+    loop {
+        store.linearize().await?;
+        let (before, index) = Volumes::read(&store.state())?;
+        let mut after = before.clone();
+        edit(&mut after)?;
+        let put = Op::InternalPut {
+            key: VOLUMES.to_owned(),
+            value: Some(encode(VOLUMES, &after)?),
+            expect: Some(index),
+        };
+        if after == before || store.write(put).await? == Reply::Bool(true) {
+            return Ok(after);
+        }
+    }
+}
+
+pub(crate) fn find<'v>(all: &'v mut Volumes, name: &str) -> Result<&'v mut Volume> {
+    let found = all.volumes.get_mut(name);
+    found.ok_or_else(|| VolumeError::Unknown(name.to_owned()))
+}
+
+fn seal(key: &DataKey, plain: &[u8]) -> Result<String> {
+    Ok(hex::encode(pki::seal(key, SEALED, plain)?))
+}
+
+fn open(key: &DataKey, sealed: &str) -> Result<Vec<u8>> {
+    Ok(pki::open(
+        key,
+        SEALED,
+        &hex::decode(sealed).map_err(refused)?,
+    )?)
+}
+
+/// For [`Volume::key`].
+pub(super) fn new_password(key: &DataKey) -> Result<String> {
+    seal(key, &random::bytes::<32>())
+}
+
+pub(crate) fn password(key: &DataKey, volume: &Volume) -> Result<String> {
+    open(key, &volume.key).map(hex::encode)
+}
+
+/// `address`: as restic takes it, or `cluster`.
+pub(crate) fn repository(
+    key: &DataKey,
+    address: &str,
+    mut more: Environment,
+) -> Result<Repository> {
+    if address == "cluster" {
+        return Ok(Repository::default());
+    }
+    let kinds = [
+        "/", "s3:", "sftp:", "rest:", "b2:", "azure:", "gs:", "swift:",
+    ];
+    if !kinds.iter().any(|kind| address.starts_with(kind)) {
+        return Err(refused(
+            "a repository is `cluster`, an absolute path, or an address of restic's, as s3:HOST/BUCKET/NAME or sftp:USER@HOST:PATH",
+        ));
+    }
+    let shown = match address.split_once("://").zip(address.rsplit_once('@')) {
+        Some(((scheme, _), (_, host))) if scheme != "sftp" => format!("{scheme}://{host}"),
+        _ => address.to_owned(),
+    };
+    more.insert(ADDRESS.to_owned(), address.to_owned());
+    let sealed = seal(key, &serde_json::to_vec(&more)?)?;
+    Ok(Repository { shown, sealed })
+}
+
+/// Without an [`ADDRESS`] for the cluster's own repository.
+pub(super) fn environment(key: &DataKey, volume: &Volume, of: &Repository) -> Result<Environment> {
+    let mut all = match of.is_own() {
+        true => Environment::new(),
+        false => serde_json::from_slice(&open(key, &of.sealed)?)?,
+    };
+    all.insert("RESTIC_PASSWORD".to_owned(), password(key, volume)?);
+    Ok(all)
+}

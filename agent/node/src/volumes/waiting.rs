@@ -1,0 +1,48 @@
+//! Swarm may forget a task that has waited for its node. A forced update gives it a new one.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use super::error::Result;
+use crate::docker::{LocalEngine, ServiceChange};
+use swarmer_core::plan::volumes::View;
+use swarmer_runtime::task::clock;
+
+const PATIENCE: Duration = Duration::from_secs(6);
+
+/// By service: the tasks that wait although their node is ready, and since when. `None`: an update was
+/// forced in vain, so they wait for something else, such as memory.
+#[derive(Default)]
+pub(super) struct Waiting(BTreeMap<String, Option<(BTreeSet<String>, Instant)>>);
+
+impl Waiting {
+    pub(super) async fn look(&mut self, engine: &LocalEngine, view: &View<'_>) -> Result {
+        let mut before = std::mem::take(&mut self.0);
+        for service in view.services {
+            let mut ready = view.nodes.iter().filter(|node| node.takes_tasks());
+            let can_run = ready.any(|node| service.pins.iter().all(|pin| node.has_label(pin)));
+            if service.pins.is_empty() || service.replicas != Some(1) || !can_run {
+                continue;
+            }
+            let tasks = engine.pending_tasks(&service.name).await?;
+            let state = match before.remove(&service.name) {
+                _ if tasks.is_empty() => continue,
+                Some(None) => None,
+                Some(Some((same, since))) if same == tasks && since.elapsed() >= PATIENCE => {
+                    tracing::info!(
+                        service = service.name,
+                        "its task still waits: forcing an update"
+                    );
+                    engine
+                        .change_service(&service.name, ServiceChange::Restart)
+                        .await?;
+                    None
+                }
+                Some(Some((same, since))) if same == tasks => Some((same, since)),
+                _ => Some((tasks, clock::now())),
+            };
+            self.0.insert(service.name.clone(), state);
+        }
+        Ok(())
+    }
+}

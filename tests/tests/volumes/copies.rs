@@ -1,0 +1,254 @@
+//! Copies of volumes, and what is left when their node is lost.
+
+use std::fs;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use harness::needs::Need;
+use harness::process::{Process, output, run};
+use harness::story::Story;
+use harness::{Cluster, binary, wait};
+use rustix::process::Signal;
+use serde_json::Value;
+
+use super::shop::Shop;
+use super::{
+    SETTLES_WITHIN, about, docker, is_possible, is_refused, plain_restic, sh, start, status_says,
+    swarmer, until, wait_whole, words,
+};
+use crate::ui;
+
+const S3: &str = "versitygw/versitygw";
+
+fn shop_on_w1(cluster: &Cluster) -> Result<Shop<'_>> {
+    let shop = Shop::deploy(cluster, "node.role == worker", "--pin")?;
+    for line in [
+        "copy shop_db --every off",
+        "copy shop_log --every off",
+        "move shop_db w1",
+    ] {
+        swarmer(cluster, &format!("volume {line}"))?;
+    }
+    shop.is_whole_on("w1")?;
+    Ok(shop)
+}
+
+fn token(cluster: &Cluster, role: &str) -> Result<String> {
+    let mut derive = cluster.node("s1").swarmer(&["token", "derive", role])?;
+    Ok(run(derive.env("SWARMER_TOKEN", cluster.token()))?
+        .trim()
+        .to_owned())
+}
+
+fn begin(cluster: &Cluster, line: &str) -> Result<Process> {
+    let command = cluster.node("s1").swarmer_as_root(&words(line))?;
+    Process::spawn(line, command, &cluster.folder().join("command.log"))
+}
+
+/// Returns how many rows the newest copy has.
+fn opened_outside(cluster: &Cluster, written: usize) -> Result<usize> {
+    let operator = token(cluster, "operator")?;
+    let lines = |volume: &str, file: &str| {
+        let mut restic = plain_restic(cluster, volume, &operator)?;
+        anyhow::Ok(run(restic.args(["dump", "latest", file]))?.lines().count())
+    };
+    let copied = lines("shop_db", "/data/rows")?;
+    ensure!(copied >= written && copied.abs_diff(lines("shop_log", "/data/rows")?) <= 1);
+    ensure!(lines("shop_db", "/data/dump")? > 0);
+    let listed = run(plain_restic(cluster, "shop_db", &operator)?.args(["snapshots", "--json"]))?;
+    let count = |list: &Value| list.as_array().map(Vec::len);
+    ensure!(count(&serde_json::from_str(&listed)?) == count(&about(cluster, "shop_db")?["copies"]));
+    let mut worker = plain_restic(cluster, "shop_db", &token(cluster, "worker")?)?;
+    ensure!(!output(worker.arg("snapshots"))?.status.success());
+    Ok(copied)
+}
+
+fn wrong_repositories_are_told(cluster: &Cluster) -> Result<()> {
+    is_refused(
+        cluster,
+        "volume copy shop_db --to backups",
+        "an absolute path",
+    )?;
+    is_refused(
+        cluster,
+        "volume copy shop_db --to /mnt/share",
+        "mount a share",
+    )?;
+    let nobody = "volume copy shop_db --to rest:http://me:secret@10.77.0.1:7070/db";
+    is_refused(cluster, nobody, "restic init")?;
+    ensure!(!status_says(cluster, "volume shop_db was not copied")?.contains("secret"));
+    Ok(())
+}
+
+/// Returns the S3 server.
+fn copy_to_s3(cluster: &Cluster) -> Result<Process> {
+    let buckets = cluster.folder().join("buckets");
+    fs::create_dir_all(buckets.join("copies"))?;
+    let mut s3 = cluster
+        .net()
+        .command(&binary::target_directory()?.join(S3).to_string_lossy());
+    s3.args(words(
+        "--port 10.77.0.1:7070 --access me --secret a-secret posix",
+    ))
+    .arg(&buckets);
+    let s3 = Process::spawn("s3", s3, &buckets.with_extension("log"))?;
+    until(cluster, "S3 answers", || {
+        sh(cluster, "s1", "curl -s --noproxy '*' 10.77.0.1:7070")
+    })?;
+    let line = "volume copy shop_db --to s3:http://10.77.0.1:7070/copies/db --env AWS_ACCESS_KEY_ID,AWS_SECRET_ACCESS_KEY,NO_PROXY";
+    let mut copy = cluster.node("s1").swarmer_as_root(&words(line))?;
+    run(copy.envs([
+        ("AWS_ACCESS_KEY_ID", "me"),
+        ("AWS_SECRET_ACCESS_KEY", "a-secret"),
+        ("NO_PROXY", "*"),
+    ]))?;
+    ensure!(buckets.join("copies/db/config").exists());
+    Ok(s3)
+}
+
+#[test]
+fn v4_a_lost_node_s_service_goes_on_with_the_newest_copy() -> Result<()> {
+    let name = "v4_a_lost_node_s_service_goes_on_with_the_newest_copy";
+    if !is_possible(name, ui::NEEDS) {
+        return Ok(());
+    }
+    let story = Story::of("a service is copied, loses its node, and is restored");
+    let cluster = start(1, 2)?;
+    let shop = shop_on_w1(&cluster)?;
+    is_refused(&cluster, "volume restore shop_db --yes", "has no copy")?;
+    is_refused(
+        &cluster,
+        "volume copy shop_db --before false",
+        "ended with 1",
+    )?;
+    swarmer(
+        &cluster,
+        "volume copy shop_db --every 10s --before cat</data/rows>/data/dump",
+    )?;
+    let (first, written) = (
+        about(&cluster, "shop_db")?["newest"].clone(),
+        shop.acknowledged()?.len(),
+    );
+    until(&cluster, "the schedule has made another", || {
+        ensure!(about(&cluster, "shop_db")?["newest"] != first);
+        Ok(())
+    })?;
+    swarmer(&cluster, "volume copy shop_db --every off")?;
+    swarmer(&cluster, "volume ls shop_db")?;
+
+    story.phase("plain restic opens it, for operators; both volumes are of one moment");
+    let copied = opened_outside(&cluster, written)?;
+
+    story.phase("its node loses power: the task waits");
+    cluster.power_off("w1")?;
+    let written = shop.acknowledged()?.len();
+    eprint!(
+        "{}",
+        status_says(&cluster, "The newest copy of shop_db is")?
+    );
+    ui::Root::on(cluster.node("s1"))?.does("volumes", &[])?;
+    until(&cluster, "Swarm has given the task up", || {
+        let tasks = docker(&cluster, "service ps shop_db")?;
+        ensure!(tasks.contains("no suitable node"), "{tasks}");
+        Ok(())
+    })?;
+    ensure!(shop.acknowledged()?.len() == written);
+    is_refused(&cluster, "volume restore shop_db", "give --yes")?;
+    swarmer(&cluster, "volume restore shop_db --yes")?;
+    shop.runs_on("w2")?;
+
+    story.phase("the node returns, and its folder is set aside");
+    cluster.power_on("w1")?;
+    let aside = "cat /var/lib/docker/swarmer-volumes/shop_db/aside-*/rows";
+    let aside = until(&cluster, "it is set aside", || sh(&cluster, "w1", aside))?;
+    ensure!(aside.lines().count() >= written);
+    status_says(&cluster, "health all well")?;
+    ensure!(shop.setbacks()? == [copied + 1], "{:?}", shop.setbacks());
+
+    story.phase("after a mistake it is restored where it runs; in the end it is forgotten");
+    swarmer(&cluster, "volume restore shop_db --yes")?;
+    shop.runs_on("w2")?;
+    ensure!(shop.setbacks()? == [copied + 1; 2], "{:?}", shop.setbacks());
+    swarmer(&cluster, "why shop_db")?;
+    is_refused(&cluster, "volume forget shop_db --yes", "is in use")?;
+    docker(&cluster, "service rm shop_db")?;
+    until(&cluster, "it is forgotten", || {
+        swarmer(&cluster, "volume forget shop_db --yes")
+    })?;
+    sh(
+        &cluster,
+        "w2",
+        "test -s /var/lib/docker/volumes/shop_db/_data/rows",
+    )
+    .map(drop)
+}
+
+#[test]
+fn v3_copies_that_fail_are_told_and_harm_nothing() -> Result<()> {
+    if !is_possible(
+        "v3_copies_that_fail_are_told_and_harm_nothing",
+        &[Need::Target(S3)],
+    ) {
+        return Ok(());
+    }
+    let story = Story::of("copies go to S3, and things go wrong");
+    let cluster = start(1, 2)?;
+    let shop = shop_on_w1(&cluster)?;
+    wrong_repositories_are_told(&cluster)?;
+    let s3 = copy_to_s3(&cluster)?;
+    let good = about(&cluster, "shop_db")?["newest"].clone();
+
+    story.phase("the home's agent is killed while the container is paused");
+    let agent = cluster.node("w1").pid()?;
+    let mut killer = cluster.node("w1").command("sh");
+    let script = format!("docker events --since 1s -f event=pause | (read one; kill -9 {agent})");
+    killer.args(["-c", &script]);
+    // Reading this in each pass takes a moment.
+    let busy = "cd /var/lib/docker/volumes/shop_db/_data; truncate -s 256M big; while :; do touch big; sleep 0.05; done";
+    let mut toucher = cluster.node("w1").command("sh");
+    toucher.args(["-c", busy]);
+    let log = cluster.folder().join("others.log");
+    let others = (
+        Process::spawn("killer", killer, &log)?,
+        Process::spawn("toucher", toucher, &log)?,
+    );
+    is_refused(&cluster, "volume copy shop_db", "w1: ")?;
+    drop(others);
+    ensure!(about(&cluster, "shop_db")?["newest"] == good);
+    ensure!(
+        sh(
+            &cluster,
+            "w1",
+            "rm /var/lib/docker/volumes/shop_db/_data/big; docker ps"
+        )?
+        .contains("Paused")
+    );
+    cluster.node("w1").start()?;
+    shop.is_whole_on("w1")?;
+    wait_whole(&cluster)?;
+
+    story.phase("the home is cut off, and returns in the middle of a restore");
+    cluster.net().isolate("w1")?;
+    status_says(&cluster, "volume shop_db is on w1, which is silent")?;
+    s3.signal(Signal::STOP)?;
+    let mut restore = begin(&cluster, "volume restore shop_db --yes")?;
+    until(&cluster, "it has begun", || {
+        ensure!(about(&cluster, "shop_db")?["doing"] == "restore");
+        Ok(())
+    })?;
+    cluster.net().heal_all()?;
+    until(&cluster, "the home is back", || {
+        wait::briefly(Duration::from_millis(300));
+        ensure!(!cluster.node("s1").resolve("w1.node.dev.test")?.is_empty());
+        Ok(())
+    })?;
+    s3.signal(Signal::CONT)?;
+    restore.exit(SETTLES_WITHIN)?;
+    ensure!(
+        restore.log_end(5).contains("w1 is back with all its data"),
+        "{}",
+        restore.log_end(5)
+    );
+    shop.is_whole_on("w1")?;
+    swarmer(&cluster, "volume copy shop_db").map(drop)
+}
