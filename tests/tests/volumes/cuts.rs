@@ -76,7 +76,10 @@ fn s5_a_database_loses_nothing_when_its_worker_is_cut_off() -> Result<()> {
         settle_web(&cluster)?;
         eprintln!("    all {} rows are there", database.has_all()?);
         let seen = events.log_end(usize::MAX);
-        let mut turns = seen.split_whitespace().zip(["die", "start"].iter().cycle());
+        let mut turns = seen
+            .split_whitespace()
+            .filter(|word| ["die", "start"].contains(word))
+            .zip(["die", "start"].iter().cycle());
         ensure!(
             turns.all(|(seen, due)| seen == *due),
             "two containers ran: {seen}"

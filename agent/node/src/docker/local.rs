@@ -29,7 +29,7 @@ use swarmer_core::plan::swarm::{
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// What only a manager with a quorum can answer. Others would take 20 s to say so.
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(5);
-const REPEAT_AFTER: Duration = Duration::from_secs(1);
+const REPEAT_AFTER: Duration = Duration::from_millis(500);
 /// For init, join and leave. Docker answers a join after 20 s at the latest, and then goes on in the
 /// background.
 const SWARM_TIMEOUT: Duration = Duration::from_secs(30);
@@ -45,6 +45,7 @@ pub struct LocalEngine {
     socket: PathBuf,
     timeout: Duration,
     client: Mutex<Option<Docker>>,
+    last_info: Mutex<Option<EngineInfo>>,
 }
 
 impl LocalEngine {
@@ -55,6 +56,7 @@ impl LocalEngine {
             socket: socket.to_owned(),
             timeout: TIMEOUT,
             client: Mutex::new(None),
+            last_info: Mutex::new(None),
         }
     }
 
@@ -106,6 +108,28 @@ impl LocalEngine {
 
     fn lock(&self) -> std::sync::MutexGuard<'_, Option<Docker>> {
         self.client.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn last_info(&self) -> std::sync::MutexGuard<'_, Option<EngineInfo>> {
+        self.last_info
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The last `info`, once the engine answers as a manager of the same Swarm. All who ask for `info` share
+    /// one answer, and if that was asked of a leader that has died, it takes 30 s.
+    async fn still_manages(&self) -> Option<EngineInfo> {
+        let last = self
+            .last_info()
+            .clone()
+            .filter(|last| last.cluster.is_some())?;
+        loop {
+            tokio::time::sleep(REPEAT_AFTER).await;
+            let docker = self.client().await.ok()?;
+            if let Ok(swarm) = repeated(|| docker.inspect_swarm()).await {
+                return (swarm.id == last.cluster).then_some(last);
+            }
+        }
     }
 
     /// Asks for the tasks of paused nodes, which are few.
@@ -196,12 +220,13 @@ async fn repeated<F: Future>(read: impl Fn() -> F) -> F::Output {
 impl Engine for LocalEngine {
     fn info(&self) -> BoxFuture<'_, Result<EngineInfo, EngineError>> {
         Box::pin(async {
-            let answer = self
-                .call("info", self.timeout, async |docker| {
-                    repeated(|| docker.info()).await
-                })
-                .await?;
-            Ok(read::info(answer))
+            let asked = self.call("info", self.timeout, async |docker| docker.info().await);
+            let info = tokio::select! {
+                answer = asked => read::info(answer?),
+                Some(same) = self.still_manages() => same,
+            };
+            *self.last_info() = Some(info.clone());
+            Ok(info)
         })
     }
 
