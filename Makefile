@@ -12,7 +12,7 @@ SKIPPED := $(TARGET)/skipped.txt
 IMAGES := $(TARGET)/image
 ROUNDS ?= 1000
 # The stories of make soak; ONLY=kv_faults runs those with kv_faults in their names.
-ONLY ?= kv_faults entry::numbers deploy_faults upgrade lose_power replacement volumes:: swarm_revival patroni vault consul_template prometheus go_client conformance
+ONLY ?= kv_faults histories entry::numbers deploy_faults upgrade lose_power replacement volumes:: swarm_revival patroni vault consul_template prometheus go_client conformance
 # Providers, simulators and the linter, once built, are kept.
 export SWARMER_TERRAFORM ?= $(abspath $(TARGET))/terraform
 
@@ -34,7 +34,7 @@ help:
 	@echo 'make box    the Vagrant box for libvirt; make image: the disk image; make iso: the bootable ISO'
 	@echo 'make test-image  builds image and ISO, boots them, and tells how it went'
 	@echo 'make test-terraform  makes, reads back, replaces and destroys clusters on simulators of AWS and vSphere'
-	@echo 'make bench  the figures, beside those of the peers that are installed'
+	@echo 'make bench  the figures, beside those of etcd, Consul, dnsmasq and knot; BENCH=--help lists its options'
 	@echo 'make soak   on the release binary: ROUNDS=$(ROUNDS) rounds of kills and power cuts, every machine is replaced,'
 	@echo '            more of Consul'\''s clients; ONLY=kv_faults runs the stories with that in their names'
 
@@ -115,7 +115,7 @@ fix:
 
 bench: build
 	@tests/setup.sh bench
-	SWARMER_BIN=$(abspath $(SWARMER)) cargo run --release --locked -p swarmer-tests --bin bench
+	PATH="$$PATH:/usr/sbin:$(abspath target/consul)" cargo run --release --locked -p swarmer-tests --bin bench -- $(BENCH)
 
 soak: setup build
 	@tests/setup.sh programs

@@ -120,6 +120,12 @@ entry_app() {
         made target/entry-app env CGO_ENABLED=0 GOFLAGS=-mod=mod go build -o "$program" "$source"
 }
 
+history_checker() {
+    mkdir -p "$here/target/porcupine" &&
+        (cd "$here/target/porcupine" && rm -f go.mod && cp "$here/tests/tests/histories/check.go" . &&
+            go mod init check && go get github.com/anishathalye/porcupine@v1.0.3 && go vet && go build -o check)
+}
+
 # The Docker Engine of the image's Debian, where this one is older, with the C library that it needs. Nothing of it is
 # installed: the stories lay it over /usr on their machines.
 image_engine() {
@@ -263,6 +269,10 @@ soak)
 bench)
     have etcd etcd-server
     have etcdctl etcd-client
+    have dnsmasq dnsmasq-base
+    have knotd knot
+    have dnsperf dnsperf
+    have fio fio
     ;;
 esac
 install_packages
@@ -294,7 +304,11 @@ soak)
     # Debian's is built without Consul.
     from_go prometheus/prometheus github.com/prometheus/prometheus/cmd/prometheus@v0.313.7 \
         build -tags remove_all_sd,enable_consul_sd
+    made target/porcupine history_checker
     traefik
+    ;;
+bench)
+    from_go consul/consul github.com/hashicorp/consul@v1.12.9 build
     ;;
 esac
 if [ -n "$missing" ]; then

@@ -21,6 +21,7 @@ mod examples;
 mod failing_services;
 mod failure_speeds;
 mod go_client;
+mod histories;
 mod image;
 mod images;
 mod kv_faults;

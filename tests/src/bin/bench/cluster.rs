@@ -1,5 +1,6 @@
 //! A cluster of one of the products that are measured.
 
+use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU8, Ordering};
@@ -25,8 +26,14 @@ pub(crate) const ETCD: u16 = 12379;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Product {
     Swarmer,
+    /// Another build of Swarmer.
+    Before,
     Etcd,
     Consul,
+    Dnsmasq,
+    Knot,
+    /// See [`crate::constant`].
+    Limit,
 }
 
 impl Product {
@@ -35,16 +42,16 @@ impl Product {
             Self::Swarmer => "swarmer",
             Self::Etcd => "etcd",
             Self::Consul => "consul",
+            Self::Before => "before",
+            Self::Dnsmasq => "dnsmasq",
+            Self::Knot => "knotd",
+            Self::Limit => "limit",
         }
     }
 }
 
 /// The programs that are installed.
-pub(crate) struct Programs {
-    pub(crate) swarmer: PathBuf,
-    pub(crate) etcd: Option<PathBuf>,
-    pub(crate) consul: Option<PathBuf>,
-}
+pub(crate) type Programs = BTreeMap<Product, PathBuf>;
 
 pub(crate) struct Node {
     pub(crate) name: String,
@@ -93,9 +100,12 @@ impl Cluster {
         self.servers().iter().map(|node| node.at(port)).collect()
     }
 
-    /// Of all its processes so far.
+    /// Of its servers so far.
     pub(crate) fn processor_time(&self) -> Result<Duration> {
-        let times = self.nodes.iter().map(|node| node.process.processor_time());
+        let times = self
+            .servers()
+            .iter()
+            .map(|node| node.process.processor_time());
         times.sum()
     }
 

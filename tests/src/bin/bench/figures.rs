@@ -19,8 +19,8 @@ pub(crate) struct Figure {
     pub(crate) better: Better,
     /// The project's target for Swarmer, in the figure's unit.
     pub(crate) target: Option<f64>,
-    /// Or the target as a share of etcd's figure in the same run.
-    pub(crate) wanted_of_etcd: Option<f64>,
+    /// Or the target as a multiple of a peer's figure in the same run.
+    pub(crate) wanted_of: Option<(Product, f64)>,
     samples: BTreeMap<Product, Vec<f64>>,
 }
 
@@ -51,7 +51,7 @@ impl Figures {
                 unit,
                 better,
                 target,
-                wanted_of_etcd: None,
+                wanted_of: None,
                 samples: BTreeMap::new(),
             };
             // After the other lines of its section.
@@ -63,18 +63,8 @@ impl Figures {
         &mut self.lines[place]
     }
 
-    pub(crate) fn table(&self, missing: &[Product]) -> String {
-        let head = [
-            "",
-            "n",
-            "swarmer",
-            "(min-max)",
-            "etcd",
-            "consul",
-            "vs etcd",
-            "vs consul",
-            "target",
-        ];
+    pub(crate) fn table(&self) -> String {
+        let head = ["", "n", "swarmer", "(min-max)", "target", "peers"];
         let mut rows = vec![head.map(str::to_owned).to_vec()];
         let mut section = "";
         for line in &self.lines {
@@ -82,7 +72,7 @@ impl Figures {
                 section = line.section;
                 rows.push(vec![section.to_owned()]);
             }
-            rows.push(line.row(missing));
+            rows.push(line.row());
         }
         layout(&rows)
     }
@@ -116,36 +106,28 @@ impl Figure {
         self.samples.get(&product).map(|samples| median(samples))
     }
 
-    /// How many times Swarmer is better.
+    /// Swarmer's figure by the peer's.
     fn ratio(&self, peer: Product) -> Option<f64> {
         let (ours, theirs) = (self.median(Product::Swarmer)?, self.median(peer)?);
-        if ours == 0.0 || theirs == 0.0 {
-            return None;
-        }
-        Some(match self.better {
-            Better::Less => theirs / ours,
-            Better::More => ours / theirs,
-        })
+        (theirs > 0.0).then(|| ours / theirs)
     }
 
     fn met(&self) -> Option<bool> {
-        if let Some(share) = self.wanted_of_etcd {
-            return Some(self.ratio(Product::Etcd)? >= share);
-        }
-        let (value, target) = (self.median(Product::Swarmer)?, self.target?);
+        let (value, target) = match self.wanted_of {
+            Some((peer, times)) => (self.ratio(peer)?, times),
+            None => (self.median(Product::Swarmer)?, self.target?),
+        };
         Some(match self.better {
             Better::Less => value <= target,
             Better::More => value >= target,
         })
     }
 
-    fn row(&self, missing: &[Product]) -> Vec<String> {
+    fn row(&self) -> Vec<String> {
         let unit = self.unit;
-        let value = |product: Product| match self.median(product) {
-            Some(median) => format!("{} {unit}", short(median)),
-            None if missing.contains(&product) => "not installed".to_owned(),
-            None => "-".to_owned(),
-        };
+        let value = self
+            .median(Product::Swarmer)
+            .map(|median| format!("{} {unit}", short(median)));
         let ours = self
             .samples
             .get(&Product::Swarmer)
@@ -157,10 +139,19 @@ impl Figure {
         } else {
             String::new()
         };
-        let ratio = |peer| {
-            self.ratio(peer)
-                .map_or(String::new(), |ratio| format!("{ratio:.2}x"))
-        };
+        let peers = self
+            .samples
+            .iter()
+            .filter(|(peer, _)| **peer != Product::Swarmer);
+        let peers = peers.map(|(peer, samples)| {
+            let ratio = self.ratio(*peer).map(|ratio| format!("({ratio:.2}x)"));
+            format!(
+                "{} {} {}",
+                peer.name(),
+                short(median(samples)),
+                ratio.as_deref().unwrap_or(unit)
+            )
+        });
         let met = self
             .met()
             .map_or("", |met| if met { ": met" } else { ": MISSED" });
@@ -169,8 +160,8 @@ impl Figure {
         } else {
             ">="
         };
-        let target = match (self.wanted_of_etcd, self.target) {
-            (Some(share), _) => format!("{share:.1}x etcd{met}"),
+        let target = match (self.wanted_of, self.target) {
+            (Some((peer, times)), _) => format!("{sign} {times}x {}{met}", peer.name()),
             (None, Some(target)) => {
                 let wanted = format!("{sign} {} {unit}", short(target));
                 format!("{}{met}", wanted.trim_end())
@@ -180,13 +171,10 @@ impl Figure {
         vec![
             format!("  {}", self.name),
             ours.len().to_string(),
-            value(Product::Swarmer),
+            value.unwrap_or_default(),
             spread,
-            value(Product::Etcd),
-            value(Product::Consul),
-            ratio(Product::Etcd),
-            ratio(Product::Consul),
             target,
+            peers.collect::<Vec<_>>().join(", "),
         ]
     }
 }
@@ -206,6 +194,8 @@ pub(crate) fn median(samples: &[f64]) -> f64 {
 fn short(value: f64) -> String {
     if value >= 100.0 {
         format!("{value:.0}")
+    } else if value < 10.0 {
+        format!("{value:.2}")
     } else {
         format!("{value:.1}")
     }
@@ -228,7 +218,7 @@ fn layout(rows: &[Vec<String>]) -> String {
             .zip(&widths)
             .enumerate()
             .map(|(column, (cell, width))| {
-                if column == 0 {
+                if column == 0 || column + 1 == columns {
                     format!("{cell:<width$}")
                 } else {
                     format!("{cell:>width$}")
@@ -254,9 +244,14 @@ mod tests {
         line.add(Product::Consul, 20.0);
         assert_eq!(
             (line.ratio(Product::Consul), line.met()),
-            (Some(4.0), Some(true))
+            (Some(0.25), Some(true))
         );
         assert_eq!(line.ratio(Product::Etcd), None);
-        assert!(figures.table(&[Product::Etcd]).contains("not installed"));
+        line.wanted_of = Some((Product::Consul, 0.2));
+        assert!(
+            figures
+                .table()
+                .contains("<= 0.2x consul: MISSED  consul 20.0 (0.25x)")
+        );
     }
 }

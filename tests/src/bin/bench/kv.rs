@@ -1,7 +1,5 @@
 //! Reads and writes per second, and the memory that they cost.
 
-use std::time::Duration;
-
 use anyhow::Result;
 
 use crate::Bench;
@@ -14,30 +12,63 @@ const PUTS: &str = "KV puts (256 bytes, fsync, spread over the servers)";
 const GETS: &str = "KV gets (256 bytes, spread over the servers)";
 const MEMORY: &str = "Memory (VmRSS)";
 
-pub(crate) fn measure(bench: &mut Bench) -> Result<()> {
+fn start(bench: &Bench) -> Result<Vec<Cluster>> {
     let mut clusters = Vec::new();
-    for product in bench.installed(&[Product::Swarmer, Product::Etcd, Product::Consul]) {
+    for product in bench.installed(&[
+        Product::Swarmer,
+        Product::Before,
+        Product::Etcd,
+        Product::Consul,
+    ]) {
         let cluster = launch::start(product, &bench.programs, Shape::servers_only())?;
         crate::formation::first_write(&cluster)?;
         clusters.push(cluster);
     }
-    let (rounds, length) = if bench.quick {
-        (bench.rounds.min(3), Duration::from_secs(2))
-    } else {
-        (bench.rounds.min(5), Duration::from_secs(4))
-    };
-    let mut leaders = Leaders::of(&clusters);
-    for clients in [1, 16, 64, 256] {
-        step(bench, &clusters, Work::Put, clients, rounds, length)?;
-        leaders.update(&clusters);
+    Ok(clusters)
+}
+
+/// As multiples of etcd's: operations a second, and the processor time of one.
+fn targets(work: Work, clients: usize) -> (Option<f64>, Option<f64>) {
+    match (work, clients) {
+        (Work::Put, 16) => (Some(1.7), Some(0.5)),
+        (Work::Put, 64) => (Some(1.5), Some(0.65)),
+        (Work::Put, 256) => (Some(1.3), None),
+        (Work::Get, 64) => (None, Some(0.45)),
+        (Work::StaleGet, 64) => (None, Some(0.3)),
+        _ => (None, None),
     }
+}
+
+pub(crate) fn measure_gets(bench: &mut Bench) -> Result<()> {
+    let mut clusters = start(bench)?;
     for cluster in &clusters {
         load::fill(cluster.product, 64, &cluster.addresses())?;
     }
-    for work in [Work::Get, Work::StaleGet] {
-        for clients in [1, 64] {
-            step(bench, &clusters, work, clients, rounds, length)?;
+    let stores = clusters.len();
+    for limit in bench.installed(&[Product::Limit]) {
+        clusters.push(launch::start(
+            limit,
+            &bench.programs,
+            Shape::servers_only(),
+        )?);
+    }
+    for (work, clusters) in [
+        (Work::Get, &clusters[..stores]),
+        (Work::StaleGet, &clusters),
+    ] {
+        for clients in bench.chosen(&[1, 64]) {
+            step(bench, clusters, work, clients)?;
         }
+    }
+    Ok(())
+}
+
+pub(crate) fn measure_puts(bench: &mut Bench) -> Result<()> {
+    let clusters = start(bench)?;
+    let mut leaders = Leaders::of(&clusters);
+    for clients in bench.chosen(&[1, 16, 64, 256]) {
+        step(bench, &clusters, Work::Put, clients)?;
+        leaders.update(&clusters);
     }
     for cluster in &clusters {
         let line = bench
@@ -61,20 +92,14 @@ pub(crate) fn measure(bench: &mut Bench) -> Result<()> {
 }
 
 /// The products take turns, so that other load on the machine affects all of them.
-fn step(
-    bench: &mut Bench,
-    clusters: &[Cluster],
-    work: Work,
-    clients: usize,
-    rounds: usize,
-    length: Duration,
-) -> Result<()> {
+fn step(bench: &mut Bench, clusters: &[Cluster], work: Work, clients: usize) -> Result<()> {
     let (section, what) = match work {
         Work::Put => (PUTS, "puts"),
         Work::Get => (GETS, "linearizable gets"),
         Work::StaleGet => (GETS, "stale gets"),
     };
-    for _ in 0..rounds {
+    let length = bench.load_length();
+    for _ in 0..bench.rounds {
         for cluster in clusters {
             let addresses = cluster.addresses();
             let before = cluster.processor_time()?;
@@ -87,32 +112,19 @@ fn step(
                     outcome.failed
                 );
             }
-            let target = (work == Work::Put && clients == 64).then_some(1.0);
-            let name = |figure: &str| format!("{what}, {clients} clients{figure}");
-            let figures = &mut bench.figures;
-            let mut add = |figure: &str, unit, better, value| {
-                let line = figures.line(section, &name(figure), unit, better, None);
+            let (rate, time) = targets(work, clients);
+            let each = processor.as_secs_f64() * 1e6 / outcome.done.max(1) as f64;
+            let [p50, p99] = [outcome.p50, outcome.p99].map(|time| time.as_secs_f64() * 1e3);
+            for (figure, unit, better, value, target) in [
+                ("", "/s", Better::More, outcome.per_second, rate),
+                (": p50", "ms", Better::Less, p50, None),
+                (": p99", "ms", Better::Less, p99, None),
+                (": processor time of one", "µs", Better::Less, each, time),
+            ] {
+                let name = format!("{what}, {clients} clients{figure}");
+                let line = bench.figures.line(section, &name, unit, better, None);
                 line.add(cluster.product, value);
-            };
-            add("", "/s", Better::More, outcome.per_second);
-            add(
-                ": p50",
-                "ms",
-                Better::Less,
-                outcome.p50.as_secs_f64() * 1000.0,
-            );
-            add(
-                ": p99",
-                "ms",
-                Better::Less,
-                outcome.p99.as_secs_f64() * 1000.0,
-            );
-            let each = processor.as_secs_f64() * 1_000_000.0 / outcome.done.max(1) as f64;
-            add(": processor time of one", "µs", Better::Less, each);
-            if let Some(target) = target {
-                figures
-                    .line(section, &name(""), "/s", Better::More, None)
-                    .wanted_of_etcd = Some(target);
+                line.wanted_of = target.map(|times| (Product::Etcd, times));
             }
         }
     }

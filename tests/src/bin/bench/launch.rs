@@ -55,26 +55,41 @@ pub(crate) fn start(product: Product, programs: &Programs, shape: Shape) -> Resu
     let addresses: Vec<Ipv4Addr> = (1..=shape.servers + shape.workers)
         .map(|host| Ipv4Addr::new(a, b, c, host as u8))
         .collect();
-    let (program, domain, plans) = match product {
-        Product::Swarmer => {
-            let token = new_token(&programs.swarmer)?;
-            let plans = swarmer(
+    let program = programs.get(&product);
+    let program = program.with_context(|| format!("{} is not installed", product.name()))?;
+    let plain = |address: &Ipv4Addr| {
+        let arguments = match product {
+            Product::Limit => format!("--serve-constant {address}"),
+            _ => crate::dns_load::configure(product, dir.path(), *address)?,
+        };
+        Ok(Plan {
+            name: address.to_string(),
+            address: *address,
+            arguments: arguments.split(' ').map(str::to_owned).collect(),
+        })
+    };
+    let plans = match product {
+        Product::Swarmer | Product::Before => {
+            let token = new_token(program)?;
+            swarmer(
                 &dir,
                 shape,
                 &addresses,
                 &token,
-                &worker_token(&programs.swarmer, &token)?,
-            )?;
-            (Some(&programs.swarmer), "dev.bench", plans)
+                &worker_token(program, &token)?,
+            )?
         }
-        Product::Etcd => (programs.etcd.as_ref(), "", etcd(&dir, &addresses)),
-        Product::Consul => (
-            programs.consul.as_ref(),
-            "consul",
-            consul(&dir, shape, &addresses)?,
-        ),
+        Product::Etcd => etcd(&dir, &addresses),
+        Product::Consul => consul(&dir, shape, &addresses)?,
+        Product::Dnsmasq | Product::Knot | Product::Limit => {
+            addresses.iter().map(plain).collect::<Result<_>>()?
+        }
     };
-    let program = program.with_context(|| format!("{} is not installed", product.name()))?;
+    let domain = if product == Product::Consul {
+        "consul"
+    } else {
+        "dev.bench"
+    };
     let started = Instant::now();
     let nodes = plans.into_iter().map(|plan| {
         let log = dir.path().join(format!("{}.log", plan.name));

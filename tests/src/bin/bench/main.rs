@@ -2,7 +2,9 @@
 //! `docs/benchmarks.md` explains the figures, and how to install the peers.
 
 mod cluster;
+mod constant;
 mod dns;
+mod dns_load;
 mod failure;
 mod figures;
 mod formation;
@@ -12,10 +14,12 @@ mod kv;
 mod launch;
 mod load;
 mod memory;
+mod sizes;
 mod watchers;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 
@@ -23,12 +27,14 @@ use cluster::{Product, Programs};
 use figures::Figures;
 
 const USAGE: &str = "\
-bench: measures Swarmer beside etcd and Consul, where those are installed
+bench: measures Swarmer beside its peers, where those are installed
 
   --quick           medians of 3, short loads
-  --rounds N        medians of N (default 10)
-  --only LIST       of: formation,failure,kv,memory,watchers
-  --peers LIST      of: etcd,consul, or none (default: those that are there)
+  --rounds N        medians of N (default 5)
+  --only LIST       of: formation,failure,disk,puts,gets,dns,idle,sizes,memory,watchers
+  --counts LIST     only these numbers of clients or workers
+  --peers LIST      of: etcd,consul,dnsmasq,knotd,limit, or none (default: those that are there)
+  --before FILE     another build of Swarmer, as a peer
   --swarmer FILE    the program (default: beside this one)
   --json            JSON on standard output instead of the table
 
@@ -39,24 +45,33 @@ pub(crate) struct Bench {
     pub(crate) figures: Figures,
     pub(crate) rounds: usize,
     pub(crate) quick: bool,
+    counts: Option<String>,
 }
 
 impl Bench {
     /// Those of `wanted` that are installed.
     pub(crate) fn installed(&self, wanted: &[Product]) -> Vec<Product> {
-        let missing = self.missing();
-        let installed = wanted.iter().filter(|product| !missing.contains(product));
+        let installed = wanted
+            .iter()
+            .filter(|product| self.programs.contains_key(product));
         installed.copied().collect()
     }
 
-    fn missing(&self) -> Vec<Product> {
-        let peers = [
-            (Product::Etcd, &self.programs.etcd),
-            (Product::Consul, &self.programs.consul),
-        ];
-        let absent = peers.into_iter().filter(|(_, program)| program.is_none());
-        absent.map(|(product, _)| product).collect()
+    /// Those of these numbers of clients or workers that are to be measured.
+    pub(crate) fn chosen(&self, all: &[usize]) -> Vec<usize> {
+        let all = all.iter().copied();
+        all.filter(|count| is_in(self.counts.as_deref(), &count.to_string()))
+            .collect()
     }
+
+    pub(crate) fn load_length(&self) -> Duration {
+        Duration::from_secs(if self.quick { 2 } else { 3 })
+    }
+}
+
+/// Without a list everything is.
+fn is_in(list: Option<&str>, word: &str) -> bool {
+    list.is_none_or(|list| list.split(',').any(|one| one == word))
 }
 
 struct Options {
@@ -79,10 +94,15 @@ fn main() -> ExitCode {
 fn run(options: Options) -> Result<()> {
     let mut bench = options.bench;
     type Section = fn(&mut Bench) -> Result<()>;
-    let sections: [(&str, Section); 5] = [
+    let sections: [(&str, Section); 10] = [
         ("formation", formation::measure),
         ("failure", failure::measure),
-        ("kv", kv::measure),
+        ("disk", constant::measure_disk),
+        ("puts", kv::measure_puts),
+        ("gets", kv::measure_gets),
+        ("dns", dns_load::measure),
+        ("idle", sizes::measure_idle),
+        ("sizes", sizes::measure),
         ("memory", memory::measure),
         ("watchers", watchers::measure),
     ];
@@ -109,9 +129,9 @@ fn run(options: Options) -> Result<()> {
     if options.json {
         println!("{:#}", bench.figures.json());
     } else {
-        print!("{}", bench.figures.table(&bench.missing()));
+        print!("{}", bench.figures.table());
         println!(
-            "\nRatios above 1: Swarmer is better so many times. Load average {}.",
+            "\nRatios are Swarmer's figure by the peer's. Load average {}.",
             load_average()
         );
     }
@@ -129,7 +149,7 @@ fn load_average() -> String {
 fn options(mut arguments: impl Iterator<Item = String>) -> Result<Options> {
     let beside = std::env::current_exe()?.with_file_name("swarmer");
     let (mut swarmer, mut rounds, mut quick, mut json) = (beside, None, false, false);
-    let (mut only, mut peers) = (None, None);
+    let (mut only, mut peers, mut counts, mut before) = (None, None, None, None);
     while let Some(argument) = arguments.next() {
         let mut value = || {
             arguments
@@ -142,6 +162,9 @@ fn options(mut arguments: impl Iterator<Item = String>) -> Result<Options> {
             "--rounds" => rounds = Some(value()?.parse().context("--rounds")?),
             "--only" => only = Some(value()?),
             "--peers" => peers = Some(value()?),
+            "--counts" => counts = Some(value()?),
+            "--before" => before = Some(PathBuf::from(value()?)),
+            "--serve-constant" => constant::serve(value()?.parse()?)?,
             "--swarmer" => swarmer = PathBuf::from(value()?),
             "--help" | "-h" => {
                 println!("{USAGE}");
@@ -153,33 +176,35 @@ fn options(mut arguments: impl Iterator<Item = String>) -> Result<Options> {
     if !swarmer.is_file() {
         bail!("{} is not there: cargo build --release", swarmer.display());
     }
-    let wanted = |name: &str| {
-        peers
-            .as_ref()
-            .is_none_or(|list| list.split(',').any(|peer| peer == name))
-    };
-    let consul = std::env::var_os("CONSUL").map(PathBuf::from);
-    let programs = Programs {
-        swarmer,
-        etcd: find("etcd").filter(|_| wanted("etcd")),
-        consul: consul
-            .or_else(|| find("consul"))
-            .filter(|_| wanted("consul")),
-    };
+    let mut programs = Programs::from([(Product::Swarmer, swarmer)]);
+    programs.extend(before.map(|file| (Product::Before, file)));
+    for peer in [
+        Product::Etcd,
+        Product::Consul,
+        Product::Dnsmasq,
+        Product::Knot,
+        Product::Limit,
+    ] {
+        let named = match peer {
+            Product::Limit => Some(std::env::current_exe()?),
+            Product::Consul => std::env::var_os("CONSUL").map(PathBuf::from),
+            _ => None,
+        };
+        match named.or_else(|| harness::binary::on_path(peer.name())) {
+            _ if !is_in(peers.as_deref(), peer.name()) => {}
+            Some(program) => drop(programs.insert(peer, program)),
+            None => eprintln!("{} is not installed", peer.name()),
+        }
+    }
     Ok(Options {
         bench: Bench {
             programs,
             figures: Figures::default(),
-            rounds: rounds.unwrap_or(if quick { 3 } else { 10 }),
+            rounds: rounds.unwrap_or(if quick { 3 } else { 5 }),
+            counts,
             quick,
         },
         only,
         json,
     })
-}
-
-fn find(program: &str) -> Option<PathBuf> {
-    let path = std::env::var_os("PATH")?;
-    let mut places = std::env::split_paths(&path).map(|folder| folder.join(program));
-    places.find(|file| file.is_file())
 }

@@ -42,7 +42,7 @@ pub(crate) fn measure(bench: &mut Bench) -> Result<()> {
             );
         }
     }
-    let size = std::fs::metadata(&bench.programs.swarmer)?.len();
+    let size = std::fs::metadata(&bench.programs[&Product::Swarmer])?.len();
     let line = bench
         .figures
         .line("Binary", "size", "MiB", Better::Less, None);

@@ -1,0 +1,158 @@
+//! Reads and writes are linearizable while servers are killed and paused: porcupine checks what eight clients
+//! saw. `SWARMER_SEED` repeats the faults. Only `make soak` runs this.
+
+use std::process::{Command, Output};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use harness::faults::{Faults, rounds};
+use harness::needs::{self, Need};
+use harness::process::{printed, with_input};
+use harness::story::Story;
+use harness::{Cluster, Node, binary, wait};
+use serde::Serialize;
+
+const CHECKER: &str = "porcupine/check";
+const CLIENTS: usize = 8;
+/// The search needs memory by the square of a key's history.
+const OF_ONE_KEY: u64 = 5000;
+/// Longer than a pause, so that what a deposed leader answers is seen.
+const PATIENCE: Duration = Duration::from_secs(3);
+
+/// As `check.go` reads it. Times are nanoseconds.
+#[derive(Serialize)]
+struct Operation {
+    key: String,
+    value: String,
+    write: bool,
+    begin: u128,
+    end: u128,
+}
+
+struct Run {
+    /// Of reads.
+    query: &'static str,
+    begun: Instant,
+    count: AtomicU64,
+    over: AtomicBool,
+}
+
+impl Run {
+    fn client(&self, node: &Node, mut random: Faults) -> Vec<Operation> {
+        let mut seen = Vec::new();
+        while !self.over.load(Ordering::Relaxed) {
+            if self.until_error(node, &mut random, &mut seen).is_err() {
+                wait::briefly(Duration::from_millis(20));
+            }
+        }
+        seen
+    }
+
+    fn until_error(
+        &self,
+        node: &Node,
+        random: &mut Faults,
+        seen: &mut Vec<Operation>,
+    ) -> Result<()> {
+        let mut connection = node.connect(PATIENCE)?;
+        while !self.over.load(Ordering::Relaxed) {
+            let number = self.count.fetch_add(1, Ordering::Relaxed);
+            let key = format!("/v1/kv/{}{}", self.query, number / OF_ONE_KEY);
+            let (write, begin) = (random.chance(25), self.begun.elapsed().as_nanos());
+            let (value, is_known) = if write {
+                let answer = connection.call("PUT", &key, number.to_string().as_bytes());
+                (
+                    number.to_string(),
+                    answer.is_ok_and(|answer| answer.status == 200),
+                )
+            } else {
+                let answer = connection.call("GET", &format!("{key}?raw&{}", self.query), b"")?;
+                ensure!(matches!(answer.status, 200 | 404));
+                (answer.text(), true)
+            };
+            let end = if is_known {
+                self.begun.elapsed().as_nanos()
+            } else {
+                0
+            };
+            seen.push(Operation {
+                key,
+                value,
+                write,
+                begin,
+                end,
+            });
+            ensure!(is_known);
+        }
+        Ok(())
+    }
+}
+
+fn disturb(cluster: &Cluster, faults: &mut Faults) -> Result<()> {
+    let any = *faults.one_of(&cluster.servers().collect::<Vec<_>>());
+    let victim = if faults.chance(50) {
+        cluster.leader().unwrap_or(any)
+    } else {
+        any
+    };
+    let is_killed = faults.chance(40);
+    if is_killed {
+        victim.kill()
+    } else {
+        victim.pause()
+    }?;
+    wait::briefly(Duration::from_millis(faults.below(1500)));
+    if is_killed {
+        victim.start()
+    } else {
+        victim.resume()
+    }?;
+    wait::briefly(Duration::from_millis(300 + faults.below(700)));
+    Ok(())
+}
+
+fn checked(cluster: &Cluster, query: &'static str, rounds: u64) -> Result<Output> {
+    let mut faults = Faults::from_environment();
+    let run = &Run {
+        query,
+        begun: Instant::now(),
+        count: AtomicU64::new(0),
+        over: AtomicBool::new(false),
+    };
+    let history: Vec<Operation> = thread::scope(|scope| {
+        let nodes = cluster.nodes().iter().cycle().take(CLIENTS);
+        let clients = nodes.map(|node| {
+            let random = Faults::seeded(faults.number());
+            scope.spawn(move || run.client(node, random))
+        });
+        let clients: Vec<_> = clients.collect();
+        let disturbed = (0..rounds).try_for_each(|_| disturb(cluster, &mut faults));
+        run.over.store(true, Ordering::Relaxed);
+        let seen = clients
+            .into_iter()
+            .flat_map(|client| client.join().expect("no panic"));
+        disturbed.map(|()| seen.collect())
+    })?;
+    eprintln!("    {} operations in {rounds} rounds", history.len());
+    ensure!(history.iter().filter(|one| one.end > 0).count() > 1000);
+    let mut checker = Command::new(binary::target_directory()?.join(CHECKER));
+    with_input(&mut checker, &serde_json::to_vec(&history)?)
+}
+
+#[test]
+#[ignore = "takes minutes: make soak"]
+fn r6_histories_are_linearizable() -> Result<()> {
+    if !needs::met("r6_histories_are_linearizable", &[Need::Target(CHECKER)]) {
+        return Ok(());
+    }
+    let story = Story::of("eight clients read and write while servers are killed and paused");
+    let cluster = Cluster::of(3).workers(1).start()?;
+    let found = checked(&cluster, "", rounds(20).min(100))?;
+    ensure!(found.status.success(), "{}", printed(&found));
+    story.phase("the checker notices stale reads");
+    let found = printed(&checked(&cluster, "stale", 3)?);
+    ensure!(found.contains("is Illegal"), "{found}");
+    Ok(())
+}
