@@ -11,6 +11,7 @@
 
 mod answer;
 mod bind;
+mod cache;
 mod health;
 mod name;
 mod names;
@@ -123,6 +124,7 @@ impl Dns {
             recurse_for: config.recurse_for,
             registry: config.registry,
             ttl: config.ttl,
+            cache: Arc::default(),
             stats,
         };
         let for_containers = Arc::new(responder.also_for(&config.recurse_for_later));

@@ -47,7 +47,7 @@ pub(super) struct Record {
     pub(super) data: Data,
 }
 
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Answer {
     pub(super) code: ResponseCode,
     pub(super) authoritative: bool,

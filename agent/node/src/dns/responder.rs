@@ -8,10 +8,12 @@ use hickory_proto::rr::{DNSClass, RecordType};
 use ipnet::IpNet;
 
 use crate::store::Store;
+use swarmer_core::model::REGISTRY_SERVICE;
 
 use super::answer::{LookupResult, ZoneLookup};
+use super::cache::Cache;
 use super::name::WireName;
-use super::names::{Question, Zones};
+use super::names::{Question, Subject, Zones};
 use super::nodes::Nodes;
 use super::packet;
 use super::record::{Answer, Owner, Record};
@@ -44,6 +46,7 @@ pub(super) struct Responder {
     pub(super) registry: Option<IpAddr>,
     /// Of answers, in seconds.
     pub(super) ttl: u32,
+    pub(super) cache: Arc<Cache>,
     pub(super) stats: Arc<DnsStats>,
 }
 
@@ -144,6 +147,10 @@ impl Responder {
             };
         }
         let state = self.store.state();
+        if let Some(mut answer) = self.cache.get(state.catalog(), request.question) {
+            shuffler.shuffle(&mut answer.answers);
+            return Ok(answer);
+        }
         let view = View {
             zones: &self.zones,
             state: &state,
@@ -155,7 +162,12 @@ impl Responder {
             shuffler,
         };
         match lookup.find(&request.labels, request.qtype) {
-            LookupResult::Answer(answer) => Ok(answer),
+            LookupResult::Answer(answer) => {
+                if self.is_same_for_all(request) {
+                    self.cache.offer(state.catalog(), request.question, &answer);
+                }
+                Ok(answer)
+            }
             LookupResult::FollowCname(answer, name) if recurse => {
                 Err(Kind::FollowCname(answer, name))
             }
@@ -165,6 +177,16 @@ impl Responder {
             LookupResult::Foreign | LookupResult::UnknownAddress => {
                 Ok(Answer::bare(ResponseCode::Refused))
             }
+        }
+    }
+
+    /// Whether the catalog alone decides the answer. The registry's depends on who asks.
+    fn is_same_for_all(&self, request: &Request<'_>) -> bool {
+        match self.zones.read(&request.labels, false) {
+            Question::Ours(_, Subject::Service { name, .. }) => {
+                !name.eq_ignore_ascii_case(REGISTRY_SERVICE)
+            }
+            _ => false,
         }
     }
 

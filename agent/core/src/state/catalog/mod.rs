@@ -49,6 +49,12 @@ pub struct Instance {
 }
 
 impl Catalog {
+    /// Whether one is a clone of the other, and no row of either has changed since.
+    #[must_use]
+    pub fn is_same(&self, other: &Self) -> bool {
+        self.hosts.ptr_eq(&other.hosts) && self.services.ptr_eq(&other.services)
+    }
+
     /// Ignores case.
     #[must_use]
     pub fn node(&self, name: &str) -> Option<&Arc<NodeRow>> {

@@ -1,4 +1,5 @@
 mod answers;
+mod cache;
 mod messages;
 mod nodes;
 mod server;

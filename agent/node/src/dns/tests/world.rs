@@ -169,6 +169,7 @@ impl World {
     pub(super) fn responder(&self) -> Responder {
         let stats = Arc::new(DnsStats::default());
         Responder {
+            cache: Arc::default(),
             zones: Zones::of(&word(DC), &word(STACK)).unwrap(),
             nodes: None,
             store: self.store(),
