@@ -313,7 +313,7 @@ impl LeaseClient {
 
     /// Between two renewals.
     fn pause(&self) -> Duration {
-        (self.lease / RENEWALS).min(LONGEST_PAUSE)
+        clock::until_beat((self.lease / RENEWALS).min(LONGEST_PAUSE))
     }
 
     /// A leader that stops has transferred its leadership and does not know the next leader yet.

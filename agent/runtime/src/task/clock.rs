@@ -1,7 +1,7 @@
 //! The one clock. Everything reads the time here, so that a test that controls tokio's clock
 //! controls all of it.
 
-use std::time::{Instant, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use time::OffsetDateTime;
 
@@ -24,6 +24,14 @@ pub fn wall() -> SystemTime {
 pub fn unix_millis() -> u64 {
     let since = wall().duration_since(SystemTime::UNIX_EPOCH);
     u64::try_from(since.unwrap_or_default().as_millis()).unwrap_or(u64::MAX)
+}
+
+/// Until the wall clock is next at a multiple of `period`: at most that long, however the clock jumps. Who
+/// repeats something on this beat does so together with all others, and a server wakes once for all of them.
+#[must_use]
+pub fn until_beat(period: Duration) -> Duration {
+    let millis = u64::try_from(period.as_millis()).unwrap_or(u64::MAX).max(1);
+    Duration::from_millis(millis - unix_millis() % millis)
 }
 
 /// Unix milliseconds in UTC, as in `2017-08-08 02:55:10`.

@@ -11,7 +11,7 @@ use crate::store::Store;
 use swarmer_core::model::{MemberStatus, NodeId, Role, Topic};
 use swarmer_core::state::State;
 use swarmer_runtime::rpc::{FrameStream, RpcError};
-use swarmer_runtime::task::{Backoff, Shutdown};
+use swarmer_runtime::task::{Backoff, Shutdown, clock};
 
 /// Something is sent this often, even without changes.
 const KEEPALIVE: Duration = Duration::from_millis(500);
@@ -46,11 +46,15 @@ pub async fn serve(store: &Store, mut stream: FrameStream) -> Result<(), RpcErro
     loop {
         tokio::select! {
             () = watch.changed() => {}
-            () = tokio::time::sleep(KEEPALIVE) => {}
+            () = tokio::time::sleep(clock::until_beat(KEEPALIVE)) => {}
             gone = stream.source.next() => return gone.map(|_| ()),
         }
         let (now, index) = store.state_at();
-        let rows = State::delta(&sent, &now);
+        let rows = if Arc::ptr_eq(&sent, &now) {
+            Vec::new()
+        } else {
+            State::delta(&sent, &now)
+        };
         let contact = store.contact();
         let item = Followed::Changes {
             index,
