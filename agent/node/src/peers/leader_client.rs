@@ -1,6 +1,8 @@
 //! Reaches the leader for this node: directly if it leads, else over RPC; workers go through any
 //! server. Retries what is safe to retry.
 
+mod reads;
+
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::{Duration, Instant};
@@ -36,6 +38,7 @@ pub struct LeaderClient {
     raft: Option<Raft>,
     memory: Arc<LeaderMemory>,
     requests: Requests,
+    reads: reads::Reads,
     servers: RwLock<Servers>,
     started: Instant,
     /// When a leader last confirmed that a quorum answers it.
@@ -50,6 +53,7 @@ struct Servers {
     heard: Option<Instant>,
 }
 
+#[derive(Clone)]
 enum Miss {
     /// Nothing was changed; try again.
     Nothing(String),
@@ -68,7 +72,8 @@ impl LeaderClient {
         memory: Arc<LeaderMemory>,
     ) -> Arc<Self> {
         let requests = Requests::new(me.0, me.1);
-        Arc::new(Self {
+        Arc::new_cyclic(|this| Self {
+            reads: reads::through(this),
             store,
             peers,
             raft,
@@ -301,19 +306,6 @@ impl LeaderClient {
                 .find(|(id, _)| **id != node);
             let next = after.or_else(|| servers.list.servers.iter().next());
             servers.preferred = next.map(|(id, _)| *id);
-        }
-    }
-
-    async fn read_index_once(&self, deadline: Duration) -> Result<u64, Miss> {
-        if let Some(raft) = self.raft.as_ref().filter(|raft| raft.is_leader()) {
-            return raft
-                .read_index()
-                .await
-                .map_err(|error| Miss::Nothing(error.to_string()));
-        }
-        match self.send(&Call::ReadIndex, deadline).await? {
-            CallReply::ReadIndex(index) => Ok(index),
-            _ => Err(Miss::Nothing("an unexpected kind of answer".into())),
         }
     }
 

@@ -293,7 +293,8 @@ where
             }
         }
         tokio::select! {
-            ended = &mut writing => return ended,
+            // Answers that are ready share a write, and are written before more calls are read.
+            biased;
             done = running.next(), if !running.is_empty() => {
                 if let Some(Ok((number, payload))) = done {
                     aborts.remove(&number);
@@ -308,6 +309,7 @@ where
                     }
                 }
             }
+            ended = &mut writing => return ended,
             frame = reader.next() => match frame? {
                 Some(frame) => begin = Some(frame),
                 None => return Ok(()),

@@ -15,6 +15,7 @@ mod looper;
 mod peer_log;
 mod repeated_log;
 mod set;
+mod shared_call;
 mod shares;
 mod spawn;
 
@@ -27,6 +28,7 @@ pub use looper::{Looper, Next, Round};
 pub use peer_log::PeerLog;
 pub use repeated_log::RepeatedLog;
 pub use set::{Outcome, TaskFailure, Tasks};
+pub use shared_call::SharedCall;
 pub use shares::{Share, Shares};
 pub use spawn::{AbortOnDrop, TaskEnd, TaskHandle, block_on, spawn};
 

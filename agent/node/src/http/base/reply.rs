@@ -17,6 +17,9 @@ use swarmer_runtime::task::Chain;
 pub(crate) const JSON: &str = "application/json";
 /// As Go's content sniffing writes it.
 pub(crate) const TEXT: &str = "text/plain; charset=utf-8";
+/// With so much room most answers need not grow.
+const USUAL_BODY: usize = 1000;
+const USUAL_HEADERS: usize = 9;
 
 /// A reply without the headers that all replies have.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -48,8 +51,8 @@ impl Reply {
     pub(crate) fn json(pretty: bool, value: &impl Serialize) -> Self {
         Self {
             status: 200,
+            headers: HeaderMap::with_capacity(USUAL_HEADERS),
             body: to_json(pretty, value).into(),
-            ..Self::default()
         }
         .with("content-type", JSON)
     }
@@ -118,7 +121,7 @@ impl IntoResponse for Problem {
 }
 
 fn to_json(pretty: bool, value: &impl Serialize) -> Vec<u8> {
-    let mut out = Vec::new();
+    let mut out = Vec::with_capacity(USUAL_BODY);
     let done = if pretty {
         let four = serde_json::ser::PrettyFormatter::with_indent(b"    ");
         let mut writer = serde_json::Serializer::with_formatter(&mut out, four);

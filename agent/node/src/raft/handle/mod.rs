@@ -1,5 +1,7 @@
 //! Raft for the rest of the agent: commit commands, confirm reads, change the membership.
 
+mod writes;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -7,7 +9,6 @@ use std::time::Duration;
 
 use openraft::errors::{ClientWriteError, ForwardToLeader, LinearizableReadError, RaftError};
 use openraft::network::RaftNetworkFactory;
-use openraft::raft::ClientWriteResponse;
 use openraft::{ChangeMembers, Config, ReadPolicy, SnapshotPolicy};
 use tokio::sync::{mpsc, oneshot};
 
@@ -19,7 +20,7 @@ use super::state_machine::{Machine, SnapshotBytes};
 use super::types::{Peer, TypeConfig};
 use crate::store::Store;
 use swarmer_core::model::{ClusterTime, Command, NodeId, Op, Reply, RequestId, Requester};
-use swarmer_runtime::task::{self, clock};
+use swarmer_runtime::task::{self, SharedCall, clock};
 
 /// Milliseconds. A follower starts an election after about four missing heartbeats.
 const HEARTBEAT: u64 = 60;
@@ -75,7 +76,8 @@ pub struct Raft {
     store: Arc<Store>,
     log: LogStore,
     new: bool,
-    reads: mpsc::Sender<oneshot::Sender<Result<u64, ProposeError>>>,
+    reads: SharedCall<Result<u64, ProposeError>>,
+    writes: mpsc::Sender<writes::Proposal>,
     leading: Arc<Mutex<Option<LeaderClock>>>,
 }
 
@@ -132,8 +134,10 @@ impl Raft {
         let inner = Inner::new(id, Arc::new(config), network, log.clone(), machine)
             .await
             .map_err(|error| StartError::Raft(error.to_string()))?;
-        let (reads, waiting) = mpsc::channel(1024);
-        let _ = task::spawn("read index", confirm_reads(inner.clone(), waiting));
+        let raft = inner.clone();
+        let reads = SharedCall::new("read index", move || confirm(raft.clone()));
+        let (writes, waiting) = mpsc::channel(4 * writes::BATCH);
+        let _ = task::spawn("commit", writes::commit(inner.clone(), waiting));
         Ok(Self {
             inner,
             id,
@@ -141,6 +145,7 @@ impl Raft {
             log,
             new,
             reads,
+            writes,
             leading: Arc::default(),
         })
     }
@@ -195,20 +200,18 @@ impl Raft {
         if size > LARGEST {
             return Err(ProposeError::TooLarge(size));
         }
-        self.inner
-            .client_write(command)
+        let (done, answer) = oneshot::channel();
+        self.writes
+            .send((command, done))
             .await
-            .map(answered)
-            .map_err(|error| write_error(&error))
+            .map_err(|_| stopped())?;
+        answer.await.map_err(|_| stopped())?
     }
 
     /// An index that covers everything acknowledged before the call: a quorum has confirmed this
     /// leader since (ReadIndex). Concurrent calls share a confirmation.
     pub async fn read_index(&self) -> Result<u64, ProposeError> {
-        let (done, answer) = oneshot::channel();
-        let stopped = || ProposeError::Unknown("raft has stopped".into());
-        self.reads.send(done).await.map_err(|_| stopped())?;
-        answer.await.map_err(|_| stopped())?
+        self.reads.ask().await.ok_or_else(stopped)?
     }
 
     /// The leader, as far as this server knows. Called for every read and every forwarded write, so
@@ -348,14 +351,12 @@ impl Raft {
     /// votes nor applies entries, so the process has to restart.
     pub async fn ended(&self) -> String {
         use openraft::async_runtime::WatchReceiver as _;
-        let mut metrics = self.inner.metrics();
-        loop {
-            if let Err(error) = &metrics.borrow_watched().running_state {
-                return error.to_string();
-            }
-            if metrics.changed().await.is_err() {
-                return "it was stopped".into();
-            }
+        // These end with raft, and unlike the others they don't change with each of its turns.
+        let mut seldom = self.inner.server_metrics();
+        while seldom.changed().await.is_ok() {}
+        match &self.inner.metrics().borrow_watched().running_state {
+            Err(error) => error.to_string(),
+            Ok(()) => "it was stopped".into(),
         }
     }
 
@@ -440,10 +441,6 @@ fn config() -> Config {
     }
 }
 
-fn answered(response: ClientWriteResponse<TypeConfig>) -> (Reply, u64) {
-    (response.data, response.log_id.index)
-}
-
 fn write_error(error: &RaftError<TypeConfig, ClientWriteError<TypeConfig>>) -> ProposeError {
     match error {
         RaftError::APIError(ClientWriteError::ForwardToLeader(to)) => not_leader(to),
@@ -455,29 +452,20 @@ fn not_leader(to: &ForwardToLeader<TypeConfig>) -> ProposeError {
     ProposeError::NotLeader(to.leader_id)
 }
 
-async fn confirm_reads(
-    raft: Inner,
-    mut waiting: mpsc::Receiver<oneshot::Sender<Result<u64, ProposeError>>>,
-) {
-    while let Some(first) = waiting.recv().await {
-        let mut batch = vec![first];
-        while let Ok(next) = waiting.try_recv() {
-            batch.push(next);
+fn stopped() -> ProposeError {
+    ProposeError::Unknown("raft has stopped".into())
+}
+
+async fn confirm(raft: Inner) -> Result<u64, ProposeError> {
+    match tokio::time::timeout(CONFIRM, raft.get_read_log_id(ReadPolicy::ReadIndex)).await {
+        Ok(Ok((read, _))) => Ok(read.index()),
+        Ok(Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(to)))) => {
+            Err(not_leader(&to))
         }
-        let confirmed = tokio::time::timeout(CONFIRM, raft.get_read_log_id(ReadPolicy::ReadIndex));
-        let result = match confirmed.await {
-            Ok(Ok((read, _))) => Ok(read.index()),
-            Ok(Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(to)))) => {
-                Err(not_leader(&to))
-            }
-            Ok(Err(error)) => Err(ProposeError::Unknown(error.to_string())),
-            Err(_) => Err(ProposeError::Unknown(
-                "no quorum confirms this leader".into(),
-            )),
-        };
-        for reader in batch {
-            let _ = reader.send(result.clone());
-        }
+        Ok(Err(error)) => Err(ProposeError::Unknown(error.to_string())),
+        Err(_) => Err(ProposeError::Unknown(
+            "no quorum confirms this leader".into(),
+        )),
     }
 }
 

@@ -1,0 +1,47 @@
+//! Group commit: commands that come while a batch is on its way wait for it, and are the next batch. Each
+//! batch costs all servers messages, an fsync and a copy of the state, however few commands it has.
+
+use std::time::Duration;
+
+use futures_util::{FutureExt as _, StreamExt as _};
+use openraft::errors::RaftError;
+use tokio::sync::{mpsc, oneshot};
+
+use super::{Inner, ProposeError, write_error};
+use swarmer_core::model::{Command, Reply};
+use swarmer_runtime::task;
+
+/// Behind a slow disk or link batches overlap.
+const LONGEST_WAIT: Duration = Duration::from_millis(5);
+/// openraft sends up to 300 entries in one message.
+pub(super) const BATCH: usize = 256;
+
+pub(super) type Proposal = (Command, oneshot::Sender<Result<(Reply, u64), ProposeError>>);
+
+/// Who gets no answer does not know the outcome.
+pub(super) async fn commit(raft: Inner, mut waiting: mpsc::Receiver<Proposal>) {
+    let mut batch = Vec::new();
+    while waiting.recv_many(&mut batch, BATCH).await > 0 {
+        let (commands, callers): (Vec<_>, Vec<_>) = batch.drain(..).unzip();
+        let Ok(mut results) = raft.client_write_many(commands).await else {
+            continue;
+        };
+        let mut answering = async move {
+            for caller in callers {
+                let Some(Ok(result)) = results.next().await else {
+                    return;
+                };
+                let result = result.map(|done| (done.response, done.log_id.index));
+                let _ =
+                    caller.send(result.map_err(|error| write_error(&RaftError::APIError(error))));
+            }
+        }
+        .boxed();
+        if tokio::time::timeout(LONGEST_WAIT, &mut answering)
+            .await
+            .is_err()
+        {
+            let _ = task::spawn("slow commit", answering);
+        }
+    }
+}

@@ -1,0 +1,74 @@
+//! One call for many callers, as for the confirmation of a leader.
+
+use tokio::sync::{mpsc, oneshot};
+
+use super::spawn;
+
+/// Beyond so many, callers wait for room.
+const WAITING: usize = 1024;
+
+/// Each caller gets the answer of a call that began after it has asked. One call runs at a time, so it must
+/// have a time-out.
+#[derive(Clone)]
+pub struct SharedCall<T>(mpsc::Sender<oneshot::Sender<T>>);
+
+impl<T: Clone + Send + 'static> SharedCall<T> {
+    /// Its task ends with the last clone.
+    pub fn new<F>(name: &'static str, call: impl Fn() -> F + Send + 'static) -> Self
+    where
+        F: Future<Output = T> + Send,
+    {
+        let (queue, mut waiting) = mpsc::channel::<oneshot::Sender<T>>(WAITING);
+        let _ = spawn(name, async move {
+            let mut callers = Vec::new();
+            while waiting.recv_many(&mut callers, WAITING).await > 0 {
+                let answer = call().await;
+                for caller in callers.drain(..) {
+                    let _ = caller.send(answer.clone());
+                }
+            }
+        });
+        Self(queue)
+    }
+
+    /// `None`: the runtime is ending.
+    pub async fn ask(&self) -> Option<T> {
+        let (caller, answer) = oneshot::channel();
+        self.0.send(caller).await.ok()?;
+        answer.await.ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+
+    use futures_util::FutureExt as _;
+    use std::pin::pin;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn r6_who_asks_during_a_call_gets_the_next_one_s_answer() {
+        let (begun, mut calls) = mpsc::channel(1);
+        let shared = SharedCall::new("test", move || {
+            let (end, ended) = oneshot::channel::<u32>();
+            begun.try_send(end).unwrap();
+            async move { ended.await.unwrap() }
+        });
+        let (mut early, mut late, mut later) =
+            (pin!(shared.ask()), pin!(shared.ask()), pin!(shared.ask()));
+        assert!(early.as_mut().now_or_never().is_none());
+        let first = calls.recv().await.unwrap();
+        assert!(late.as_mut().now_or_never().is_none() && later.as_mut().now_or_never().is_none());
+        first.send(1).unwrap();
+        crate::task::soon(calls.recv())
+            .await
+            .unwrap()
+            .send(2)
+            .unwrap();
+        assert_eq!(
+            tokio::join!(early, late, later),
+            (Some(1), Some(2), Some(2))
+        );
+    }
+}
