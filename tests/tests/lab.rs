@@ -77,7 +77,9 @@ fn agents_may_do_what_their_unit_allows() -> Result<()> {
         ("touch /run/x", false),
         ("sysctl -qw net.ipv4.ip_forward=1", false),
         ("mount -t tmpfs x /var/lib/docker", false),
-        ("chown 7 /var/lib/docker", false),
+        // The files of a volume keep their owners when it moves.
+        ("chown 7 /var/lib/docker/x", true),
+        ("chroot / true", false),
     ];
     for (line, allowed) in cases {
         story.phase(&format!("{line}: {}", if allowed { "yes" } else { "no" }));
