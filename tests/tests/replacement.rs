@@ -98,10 +98,17 @@ fn services_run(cluster: &Cluster) -> Result<()> {
 }
 
 fn wait_services(cluster: &Cluster) -> Result<()> {
-    cluster.wait("each service has all its tasks", SETTLES_WITHIN, || {
-        wait::briefly(POLL_INTERVAL);
-        services_run(cluster)
-    })
+    cluster
+        .wait("each service has all its tasks", SETTLES_WITHIN, || {
+            wait::briefly(POLL_INTERVAL);
+            services_run(cluster)
+        })
+        .map_err(|error| {
+            let tasks = cluster
+                .engine("s3")
+                .docker(&["service", "ps", "web", "watcher"]);
+            error.context(tasks.unwrap_or_else(|error| error.to_string()))
+        })
 }
 
 /// All that an operator's script knows: waits until `swarmer` on `node` says that all is well, and
