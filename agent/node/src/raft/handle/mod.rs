@@ -351,7 +351,7 @@ impl Raft {
     /// votes nor applies entries, so the process has to restart.
     pub async fn ended(&self) -> String {
         use openraft::async_runtime::WatchReceiver as _;
-        // These end with raft, and unlike the others they don't change with each of its turns.
+        // This channel closes when raft ends, and changes far less often than the full metrics.
         let mut seldom = self.inner.server_metrics();
         while seldom.changed().await.is_ok() {}
         match &self.inner.metrics().borrow_watched().running_state {

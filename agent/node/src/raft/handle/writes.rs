@@ -18,7 +18,7 @@ pub(super) const BATCH: usize = 256;
 
 pub(super) type Proposal = (Command, oneshot::Sender<Result<(Reply, u64), ProposeError>>);
 
-/// Who gets no answer does not know the outcome.
+/// A caller whose channel is dropped can't tell whether its command was committed.
 pub(super) async fn commit(raft: Inner, mut waiting: mpsc::Receiver<Proposal>) {
     let mut batch = Vec::new();
     while waiting.recv_many(&mut batch, BATCH).await > 0 {
