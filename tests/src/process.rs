@@ -20,8 +20,6 @@ pub use swarmer_launcher::tail;
 
 use crate::wait;
 
-/// In which Linux counts a process's time, a second.
-const TICKS: u64 = 100;
 /// From SIGKILL to the exit.
 const KILL_TAKES: Duration = Duration::from_secs(10);
 
@@ -162,12 +160,9 @@ impl Process {
 
     /// How long its threads have run, for itself and in the kernel.
     pub fn processor_time(&self) -> Result<Duration> {
-        let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.pid()))?;
-        // The program's name, in brackets, may have spaces.
-        let (_, fields) = stat.rsplit_once(") ").context("no name")?;
-        let ticks = fields.split(' ').skip(11).take(2).map(str::parse::<u64>);
-        let ticks: u64 = ticks.sum::<Result<_, _>>()?;
-        Ok(Duration::from_millis(ticks * 1000 / TICKS))
+        // `/proc` counts in steps of 10 ms, which is all that an idle agent takes in a second.
+        let pid = nix::unistd::Pid::from_raw(self.pid().try_into()?);
+        Ok(nix::time::clock_getcpuclockid(pid)?.now()?.into())
     }
 
     fn raw_pid(&self) -> Result<Pid> {

@@ -72,10 +72,11 @@ pub(crate) fn measure(bench: &mut Bench) -> Result<()> {
     }
     let length = bench.load_length();
     for _ in 0..bench.rounds {
-        for server in &servers {
-            let before = server.processor_time()?;
-            let answers = ask(server, length)?;
-            let processor = server.processor_time()? - before;
+        let samples = bench.sample(&servers, |server, length, answers: &mut f64| {
+            *answers += ask(server, length)?;
+            Ok(())
+        })?;
+        for (server, (answers, processor)) in servers.iter().zip(samples) {
             let line = bench
                 .figures
                 .line(SECTION, "answers", "/s", Better::More, None);
@@ -101,7 +102,7 @@ fn ask(server: &Cluster, length: Duration) -> Result<f64> {
         &file,
         lines(|n| format!("{} A", server.service(&format!("s{n}")))),
     )?;
-    let (address, seconds) = (server.nodes[0].address, length.as_secs());
+    let (address, seconds) = (server.nodes[0].address, length.as_secs_f64());
     let arguments = format!("-s {address} -p {DNS} -c 8 -q 100 -l {seconds} -d");
     let said = run(Command::new("dnsperf")
         .args(arguments.split(' '))

@@ -91,20 +91,24 @@ pub(crate) fn measure_puts(bench: &mut Bench) -> Result<()> {
     Ok(())
 }
 
-/// The products take turns, so that other load on the machine affects all of them.
 fn step(bench: &mut Bench, clusters: &[Cluster], work: Work, clients: usize) -> Result<()> {
     let (section, what) = match work {
         Work::Put => (PUTS, "puts"),
         Work::Get => (GETS, "linearizable gets"),
         Work::StaleGet => (GETS, "stale gets"),
     };
-    let length = bench.load_length();
     for _ in 0..bench.rounds {
-        for cluster in clusters {
-            let addresses = cluster.addresses();
-            let before = cluster.processor_time()?;
-            let outcome = load::run(cluster.product, work, clients, &addresses, length)?;
-            let processor = cluster.processor_time()?.saturating_sub(before);
+        let samples = bench.sample(clusters, |cluster, length, outcome| {
+            load::run(
+                cluster.product,
+                work,
+                clients,
+                &cluster.addresses(),
+                length,
+                outcome,
+            )
+        })?;
+        for (cluster, (outcome, processor)) in clusters.iter().zip(samples) {
             if outcome.failed > 0 {
                 eprintln!(
                     "{}: {} of {what} with {clients} clients failed",
@@ -113,10 +117,12 @@ fn step(bench: &mut Bench, clusters: &[Cluster], work: Work, clients: usize) -> 
                 );
             }
             let (rate, time) = targets(work, clients);
-            let each = processor.as_secs_f64() * 1e6 / outcome.done.max(1) as f64;
-            let [p50, p99] = [outcome.p50, outcome.p99].map(|time| time.as_secs_f64() * 1e3);
+            let done = outcome.times.len() as f64;
+            let per_second = done / outcome.length.as_secs_f64();
+            let each = processor.as_secs_f64() * 1e6 / done.max(1.0);
+            let [p50, p99] = [50, 99].map(|part| outcome.percentile(part).as_secs_f64() * 1e3);
             for (figure, unit, better, value, target) in [
-                ("", "/s", Better::More, outcome.per_second, rate),
+                ("", "/s", Better::More, per_second, rate),
                 (": p50", "ms", Better::Less, p50, None),
                 (": p99", "ms", Better::Less, p99, None),
                 (": processor time of one", "µs", Better::Less, each, time),

@@ -25,23 +25,30 @@ pub(crate) enum Work {
     StaleGet,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Outcome {
-    pub(crate) per_second: f64,
-    pub(crate) p50: Duration,
-    pub(crate) p99: Duration,
-    pub(crate) done: usize,
+    /// Of each success, the shortest first.
+    pub(crate) times: Vec<Duration>,
     pub(crate) failed: usize,
+    pub(crate) length: Duration,
 }
 
-/// Runs `clients` clients for `length`, spread over `addresses`.
+impl Outcome {
+    pub(crate) fn percentile(&self, part: usize) -> Duration {
+        let time = self.times.get(self.times.len() * part / 100);
+        time.copied().unwrap_or_default()
+    }
+}
+
+/// Runs `clients` clients for `length`, spread over `addresses`, and adds to `outcome`.
 pub(crate) fn run(
     product: Product,
     work: Work,
     clients: usize,
     addresses: &[SocketAddr],
     length: Duration,
-) -> Result<Outcome> {
+    outcome: &mut Outcome,
+) -> Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
@@ -58,24 +65,14 @@ pub(crate) fn run(
             .into_iter()
             .map(|client| tokio::spawn(client.work(end)))
             .collect();
-        let (mut times, mut failed) = (Vec::new(), 0);
         for task in tasks {
-            let (mine, errors) = task.await?;
-            times.extend(mine);
-            failed += errors;
+            let (times, failed) = task.await?;
+            outcome.times.extend(times);
+            outcome.failed += failed;
         }
-        times.sort_unstable();
-        let at = |part: usize| {
-            let index = (times.len() * part / 100).min(times.len().saturating_sub(1));
-            times.get(index).copied().unwrap_or_default()
-        };
-        Ok(Outcome {
-            per_second: times.len() as f64 / start.elapsed().as_secs_f64(),
-            p50: at(50),
-            p99: at(99),
-            done: times.len(),
-            failed,
-        })
+        outcome.length += start.elapsed();
+        outcome.times.sort_unstable();
+        Ok(())
     })
 }
 

@@ -23,9 +23,10 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 
-use cluster::{Product, Programs};
+use cluster::{Cluster, Product, Programs};
 use figures::Figures;
 
+const TURN: Duration = Duration::from_millis(500);
 const USAGE: &str = "\
 bench: measures Swarmer beside its peers, where those are installed
 
@@ -66,6 +67,24 @@ impl Bench {
 
     pub(crate) fn load_length(&self) -> Duration {
         Duration::from_secs(if self.quick { 2 } else { 3 })
+    }
+
+    /// One sample of each cluster: what `load` has added up, and the servers' processor time. They take short
+    /// turns, since the speed of a shared machine changes within seconds.
+    pub(crate) fn sample<T: Default>(
+        &self,
+        clusters: &[Cluster],
+        load: impl Fn(&Cluster, Duration, &mut T) -> Result<()>,
+    ) -> Result<Vec<(T, Duration)>> {
+        let mut sums: Vec<(T, Duration)> = clusters.iter().map(|_| Default::default()).collect();
+        for _ in 0..self.load_length().as_millis() / TURN.as_millis() {
+            for (cluster, (sum, processor)) in clusters.iter().zip(&mut sums) {
+                let before = cluster.processor_time()?;
+                load(cluster, TURN, sum)?;
+                *processor += cluster.processor_time()? - before;
+            }
+        }
+        Ok(sums)
     }
 }
 
