@@ -11,7 +11,8 @@ use tokio::net::{TcpListener, UdpSocket};
 const BACKLOG: i32 = 1024;
 /// Queries that wait while we are busy, in bytes; the kernel gives what it allows.
 const RECEIVE_BUFFER: usize = 4 << 20;
-/// UDP sockets for each address: one for each core up to this; the kernel spreads clients over them.
+/// UDP sockets for each address: one for two cores, up to this. The kernel spreads clients over them; with more
+/// sockets each wakes for fewer queries.
 const MAX_SOCKETS: usize = 4;
 
 #[derive(Debug, thiserror::Error)]
@@ -84,7 +85,7 @@ impl Listener {
             .local_addr()
             .map_err(|error| explain(wanted, Protocols::Tcp, error))?;
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        let udp = (0..cores.min(MAX_SOCKETS)).map(|_| bind_udp(address, later));
+        let udp = (0..(cores / 2).clamp(1, MAX_SOCKETS)).map(|_| bind_udp(address, later));
         let udp: io::Result<Vec<UdpSocket>> = udp.collect();
         Ok(Self {
             address,

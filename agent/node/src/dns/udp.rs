@@ -1,10 +1,12 @@
 //! DNS over UDP: one task for each socket.
 
-use std::io;
+use std::io::{self, IoSlice};
 use std::net::SocketAddr;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use rustix::net::{MMsgHdr, SendAncillaryBuffer, SendFlags, SocketAddrAny, sendmmsg};
 use tokio::net::UdpSocket;
 
 use swarmer_runtime::task::{Shutdown, spawn};
@@ -28,6 +30,7 @@ pub(super) async fn serve(socket: UdpSocket, responder: Arc<Responder>, shutdown
         shuffler: Shuffler::new(),
         query: vec![0; MAX_QUERY],
         out: Vec::with_capacity(MAX_QUERY),
+        answers: Answers::default(),
     };
     let work = async {
         loop {
@@ -49,24 +52,27 @@ struct Worker {
     shuffler: Shuffler,
     query: Vec<u8>,
     out: Vec<u8>,
+    answers: Answers,
 }
 
 impl Worker {
     async fn burst(&mut self) -> io::Result<()> {
         self.socket.readable().await?;
-        for _ in 0..BURST {
-            let (length, client) = match self.socket.try_recv_from(&mut self.query) {
-                Ok(received) => received,
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(()),
-                Err(error) => return Err(error),
-            };
-            self.answer(length, client).await;
+        let received = (0..BURST).try_for_each(|_| {
+            let (length, client) = self.socket.try_recv_from(&mut self.query)?;
+            self.answer(length, client);
+            io::Result::Ok(())
+        });
+        self.answers.send(&self.socket).await;
+        match received {
+            Ok(()) => tokio::task::yield_now().await,
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+            Err(error) => return Err(error),
         }
-        tokio::task::yield_now().await;
         Ok(())
     }
 
-    async fn answer(&mut self, length: usize, client: SocketAddr) {
+    fn answer(&mut self, length: usize, client: SocketAddr) {
         // Can't be answered; only forged packets have it.
         if client.port() == 0 {
             return;
@@ -81,7 +87,7 @@ impl Worker {
         );
         match response {
             Response::Ignored => {}
-            Response::Answered => send(&self.socket, &self.out, client).await,
+            Response::Answered => self.answers.add(&self.out, client),
             Response::Pending(pending) => self.later(pending, client),
         }
     }
@@ -97,6 +103,54 @@ impl Worker {
     }
 }
 
+/// The answers of one burst.
+#[derive(Default)]
+struct Answers {
+    bytes: Vec<u8>,
+    packets: Vec<(Range<usize>, SocketAddr)>,
+}
+
+impl Answers {
+    fn add(&mut self, answer: &[u8], client: SocketAddr) {
+        let start = self.bytes.len();
+        self.bytes.extend(answer);
+        self.packets.push((start..self.bytes.len(), client));
+    }
+
+    async fn send(&mut self, socket: &UdpSocket) {
+        let sent = self.send_together(socket);
+        for (range, client) in self.packets.drain(..).skip(sent) {
+            send(socket, &self.bytes[range], client).await;
+        }
+        self.bytes.clear();
+    }
+
+    /// In one system call, which stops at a packet that fails or would wait. Returns how many were sent.
+    fn send_together(&self, socket: &UdpSocket) -> usize {
+        if self.packets.len() < 2 {
+            return 0;
+        }
+        let parts = self.packets.iter().map(|(range, client)| {
+            let bytes = [IoSlice::new(&self.bytes[range.clone()])];
+            (
+                SocketAddrAny::from(*client),
+                bytes,
+                SendAncillaryBuffer::default(),
+            )
+        });
+        let mut parts: Vec<_> = parts.collect();
+        let messages = parts
+            .iter_mut()
+            .map(|(client, bytes, control)| MMsgHdr::new_with_addr(client, bytes, control));
+        sendmmsg(
+            socket,
+            &mut messages.collect::<Vec<_>>(),
+            SendFlags::empty(),
+        )
+        .unwrap_or(0)
+    }
+}
+
 /// Errors are ignored: a client that got no answer asks again.
 async fn send(socket: &UdpSocket, answer: &[u8], client: SocketAddr) {
     let sent = match socket.try_send_to(answer, client) {
@@ -107,5 +161,36 @@ async fn send(socket: &UdpSocket, answer: &[u8], client: SocketAddr) {
     };
     if let Err(error) = sent {
         tracing::debug!(%client, %error, "DNS answer not sent");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn each_client_gets_its_answer_once_also_behind_one_that_cannot_be_sent() {
+        let bind = async || UdpSocket::bind("127.0.0.1:0").await.unwrap();
+        let (server, ann, bob) = (bind().await, bind().await, bind().await);
+        let too_long = "x".repeat(70_000);
+        let mut answers = Answers::default();
+        for burst in [
+            vec![(&ann, "a1"), (&bob, "b1"), (&ann, &too_long), (&bob, "b2")],
+            vec![(&bob, "b3"), (&ann, "a2")],
+        ] {
+            for (client, text) in burst {
+                answers.add(text.as_bytes(), client.local_addr().unwrap());
+            }
+            answers.send(&server).await;
+        }
+        for (client, texts) in [(&ann, "a1 a2"), (&bob, "b1 b2 b3")] {
+            for text in texts.split(' ') {
+                let mut packet = [0; 16];
+                let received =
+                    tokio::time::timeout(Duration::from_secs(10), client.recv(&mut packet));
+                let length = received.await.unwrap().unwrap();
+                assert_eq!(&packet[..length], text.as_bytes());
+            }
+        }
     }
 }
