@@ -13,7 +13,7 @@ use swarmer_core::state::State;
 use swarmer_runtime::rpc::{FrameStream, RpcError};
 use swarmer_runtime::task::{Backoff, Shutdown, clock};
 
-/// Something is sent this often, even without changes.
+/// A new index or leader is sent this often. Without any news, every second message is left out.
 const KEEPALIVE: Duration = Duration::from_millis(500);
 /// A stream that is silent for longer is dead.
 const SILENCE: Duration = Duration::from_secs(2);
@@ -43,6 +43,7 @@ pub async fn serve(store: &Store, mut stream: FrameStream) -> Result<(), RpcErro
         .await?;
     }
     drop(whole);
+    let mut just_sent = None;
     loop {
         tokio::select! {
             () = watch.changed() => {}
@@ -55,14 +56,19 @@ pub async fn serve(store: &Store, mut stream: FrameStream) -> Result<(), RpcErro
         } else {
             State::delta(&sent, &now)
         };
+        sent = now;
         let contact = store.contact();
+        let news = Some((index, contact.leader));
+        if just_sent.take() == news && rows.is_empty() {
+            continue;
+        }
+        just_sent = news;
         let item = Followed::Changes {
             index,
             rows,
             leader: contact.leader,
             age: u64::try_from(contact.age.as_millis()).unwrap_or(u64::MAX),
         };
-        sent = now;
         send(&mut stream, &item).await?;
     }
 }

@@ -1,5 +1,6 @@
 //! Raft for the rest of the agent: commit commands, confirm reads, change the membership.
 
+mod heartbeats;
 mod writes;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,7 +21,7 @@ use super::state_machine::{Machine, SnapshotBytes};
 use super::types::{Peer, TypeConfig};
 use crate::store::Store;
 use swarmer_core::model::{ClusterTime, Command, NodeId, Op, Reply, RequestId, Requester};
-use swarmer_runtime::task::{self, SharedCall, clock};
+use swarmer_runtime::task::{self, AbortOnDrop, SharedCall, clock};
 
 /// Milliseconds. A follower starts an election after about four missing heartbeats.
 const HEARTBEAT: u64 = 60;
@@ -79,6 +80,7 @@ pub struct Raft {
     reads: SharedCall<Result<u64, ProposeError>>,
     writes: mpsc::Sender<writes::Proposal>,
     leading: Arc<Mutex<Option<LeaderClock>>>,
+    _heartbeats: Arc<AbortOnDrop>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -138,6 +140,7 @@ impl Raft {
         let reads = SharedCall::new("read index", move || confirm(raft.clone()));
         let (writes, waiting) = mpsc::channel(4 * writes::BATCH);
         let _ = task::spawn("commit", writes::commit(inner.clone(), waiting));
+        let heartbeats = task::spawn("heartbeats", heartbeats::send(inner.clone()));
         Ok(Self {
             inner,
             id,
@@ -147,6 +150,7 @@ impl Raft {
             reads,
             writes,
             leading: Arc::default(),
+            _heartbeats: Arc::new(heartbeats.abort_on_drop()),
         })
     }
 

@@ -215,6 +215,24 @@ async fn r4_a_leadership_transfer_is_faster_than_an_election_timeout() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_former_leader_starts_an_election_when_its_successor_is_lost() {
+    let trio = Trio::formed().await;
+    let former = trio.proven_leader().await;
+    let others = trio.others(&former);
+    trio.hub.isolate(former.id());
+    let successor = trio.leader_among(&others).await;
+    others.iter().for_each(|raft| raft.allow_elections(false));
+    trio.hub.heal();
+    let index = write(&successor, "meanwhile").await;
+    tokio::time::timeout(SOON, former.store.reached(index))
+        .await
+        .unwrap();
+    trio.hub.isolate(successor.id());
+    let left = trio.others(&successor);
+    assert_eq!(trio.leader_among(&left).await.id(), former.id());
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn r4_a_follower_that_reconnects_does_not_depose_the_leader() {
     let trio = Trio::formed().await;
     let leader = trio.leader().await;

@@ -1,0 +1,28 @@
+//! The leader's heartbeats. openraft's own timer wakes a server five times for each, to see whether an election
+//! is due. A leader starts none, so that timer is off while it leads.
+
+use std::time::Duration;
+
+use openraft::async_runtime::WatchReceiver as _;
+
+use super::{HEARTBEAT, Inner};
+
+/// Ends with raft.
+pub(super) async fn send(raft: Inner) {
+    let mut server = raft.server_metrics();
+    loop {
+        let leads = server.borrow_watched().state.is_leader();
+        raft.runtime_config().tick(!leads);
+        let beating = async {
+            while raft.trigger().heartbeat().await.is_ok() {
+                tokio::time::sleep(Duration::from_millis(HEARTBEAT)).await;
+            }
+        };
+        tokio::select! {
+            () = beating, if leads => return,
+            changed = server.changed() => if changed.is_err() {
+                return;
+            },
+        }
+    }
+}
