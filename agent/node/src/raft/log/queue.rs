@@ -23,6 +23,8 @@ struct Pending {
     ops: VecDeque<Op>,
     committed: Option<LogId>,
     closed: bool,
+    /// The writer waits without a time-out. While it has one, a commit mark need not wake it.
+    asleep: bool,
 }
 
 impl Queue {
@@ -37,8 +39,10 @@ impl Queue {
 
     /// Marks everything up to `id` as committed. Replaces a mark that is not written yet.
     pub(super) fn mark(&self, id: LogId) {
-        let first = self.lock().committed.replace(id).is_none();
-        if first {
+        let mut pending = self.lock();
+        pending.committed = Some(id);
+        if std::mem::take(&mut pending.asleep) {
+            drop(pending);
             self.wake.notify_one();
         }
     }
@@ -59,7 +63,7 @@ impl Queue {
                 pending.committed?;
                 break;
             }
-            if pending.committed.is_none() {
+            if pending.asleep {
                 pending = self
                     .wake
                     .wait(pending)
@@ -72,9 +76,42 @@ impl Queue {
                 .unwrap_or_else(PoisonError::into_inner);
             pending = now;
             if timeout.timed_out() {
-                break;
+                if pending.committed.is_some() {
+                    break;
+                }
+                pending.asleep = true;
             }
         }
+        pending.asleep = false;
         Some((std::mem::take(&mut pending.ops), pending.committed.take()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::raft::log::tests::id;
+
+    const SOON: Duration = Duration::from_secs(20);
+
+    #[tokio::test]
+    async fn a_commit_mark_alone_is_written_whether_the_writer_is_asleep_or_not() {
+        let queue = Arc::new(Queue::default());
+        for (index, asleep) in [(1, false), (2, true), (3, false)] {
+            let writer = Arc::clone(&queue);
+            let (taken, took) = tokio::sync::oneshot::channel();
+            std::thread::spawn(move || taken.send(writer.take().map(|(_, mark)| mark)));
+            let written = async {
+                while asleep && !queue.lock().asleep {
+                    tokio::time::sleep(MARK_DELAY / 10).await;
+                }
+                queue.mark(id(1, index));
+                took.await.unwrap()
+            };
+            let written = tokio::time::timeout(SOON, written).await.unwrap();
+            assert_eq!(written, Some(Some(id(1, index))));
+        }
     }
 }
