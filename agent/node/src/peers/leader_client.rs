@@ -2,6 +2,7 @@
 //! server. Retries what is safe to retry.
 
 mod reads;
+mod servers;
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
@@ -18,6 +19,7 @@ use crate::raft::leader_memory::LeaderMemory;
 use crate::store::{
     Answer, Contact, HOLD, HttpCall, HttpReply, Leader, Question, StatusReport, Store, StoreError,
 };
+use servers::Servers;
 use swarmer_core::model::{BootId, NodeId, Op, Reply, RequestId, Requester};
 use swarmer_core::plan::swarm;
 use swarmer_core::plan::write_access::{self, Denial};
@@ -43,14 +45,6 @@ pub struct LeaderClient {
     started: Instant,
     /// When a leader last confirmed that a quorum answers it.
     confirmed: Mutex<Option<Instant>>,
-}
-
-/// What a node without raft knows of the servers.
-#[derive(Default)]
-struct Servers {
-    list: ServerList,
-    preferred: Option<NodeId>,
-    heard: Option<Instant>,
 }
 
 #[derive(Clone)]
@@ -79,7 +73,7 @@ impl LeaderClient {
             raft,
             memory,
             requests,
-            servers: RwLock::default(),
+            servers: RwLock::new(Servers::new(me.0)),
             started: clock::now(),
             confirmed: Mutex::default(),
         })
@@ -92,13 +86,7 @@ impl LeaderClient {
             list.servers.remove(&raft.id());
         }
         let mut servers = self.servers.write().unwrap_or_else(PoisonError::into_inner);
-        if !servers
-            .preferred
-            .is_some_and(|node| list.servers.contains_key(&node))
-        {
-            servers.preferred = None;
-        }
-        servers.list = list;
+        servers.set(list);
     }
 
     /// The servers in the state.
@@ -145,22 +133,11 @@ impl LeaderClient {
         confirmed.is_some_and(|at| at.elapsed() < LOST / 2)
     }
 
+    /// The servers, in the order in which this node tries them.
     #[must_use]
     pub fn candidates(&self) -> Vec<(NodeId, SocketAddr)> {
         let servers = self.servers.read().unwrap_or_else(PoisonError::into_inner);
-        let mut all: Vec<_> = servers
-            .list
-            .servers
-            .iter()
-            .map(|(id, at)| (*id, *at))
-            .collect();
-        all.sort_by_key(|(id, _)| {
-            (
-                Some(*id) != servers.preferred,
-                Some(*id) != servers.list.leader,
-            )
-        });
-        all
+        servers.candidates()
     }
 
     /// Commits a request of this or (on a server) of another node.
@@ -298,15 +275,7 @@ impl LeaderClient {
     /// Workers: prefer another server from now on.
     pub fn avoid(&self, node: NodeId) {
         let mut servers = self.servers.write().unwrap_or_else(PoisonError::into_inner);
-        if servers.preferred.is_none_or(|preferred| preferred == node) {
-            let after = servers
-                .list
-                .servers
-                .range(node..)
-                .find(|(id, _)| **id != node);
-            let next = after.or_else(|| servers.list.servers.iter().next());
-            servers.preferred = next.map(|(id, _)| *id);
-        }
+        servers.avoid(node);
     }
 
     /// Answers from this leader's memory, once a quorum has confirmed the leader after the question
