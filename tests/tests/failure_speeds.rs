@@ -110,6 +110,23 @@ fn l1_a_paused_worker_is_out_of_dns_but_keeps_its_session() -> Result<()> {
 }
 
 #[test]
+fn l1_a_short_lease_expires_too() -> Result<()> {
+    let _story = Story::of("a paused worker is out of DNS also if leases are short");
+    let cluster = Cluster::of(1).workers(1).prepare()?;
+    for node in cluster.nodes() {
+        node.reconfigure(|settings| settings.more = "timing: {lease: 300ms, grace: 9s}\n".into());
+    }
+    cluster.start_all()?;
+    cluster.wait_serving()?;
+    let worker = cluster.node("w1");
+    register_web(&[worker])?;
+    // On a busy machine it may lose such a lease often enough to wait for `grace`.
+    wait_dns(&cluster, LEADER * 3, &[], &[worker])?;
+    worker.pause()?;
+    wait_dns(&cluster, LEADER, &["w1"], &[])
+}
+
+#[test]
 fn a_killed_leader_is_replaced_and_out_of_dns() -> Result<()> {
     let story = Story::of("a killed leader is replaced, and its services are out of DNS");
     let cluster = Cluster::of(3).workers(1).start()?;

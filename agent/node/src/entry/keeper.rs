@@ -48,25 +48,13 @@ impl EntryKeeper {
 
     /// What `caller` needs to know. Waits a little if that is nothing new.
     pub async fn news(&self, caller: NodeId, ask: &Ask) -> Result<News, EntryError> {
-        let changes = self.store.watch(vec![Topic::Internal, Topic::Members]);
-        let waits = async {
-            while mark(&self.store.state()) == ask.mark && ask.request.is_empty() {
-                changes.changed().await;
-            }
-        };
-        let _ = tokio::time::timeout(WAIT, waits).await;
+        if !ask.brief && ask.request.is_empty() {
+            let _ = tokio::time::timeout(WAIT, self.until_other_than(ask.mark)).await;
+        }
         let state = self.store.state();
         let Some(member) = state.member(caller) else {
             return Err(EntryError::Wrong(format!("{caller} is no member")));
         };
-        let mark = mark(&state);
-        if mark == ask.mark && ask.request.is_empty() {
-            return Ok(News {
-                mark,
-                same: true,
-                ..News::default()
-            });
-        }
         let setting = records::setting(&state)?;
         let web = setting
             .as_ref()
@@ -74,6 +62,14 @@ impl EntryKeeper {
         if ask.brief {
             return Ok(News {
                 web,
+                ..News::default()
+            });
+        }
+        let mark = mark(&state);
+        if mark == ask.mark && ask.request.is_empty() {
+            return Ok(News {
+                mark,
+                same: true,
                 ..News::default()
             });
         }
@@ -99,6 +95,13 @@ impl EntryKeeper {
         }
         self.add_keys(&state, ask, &mut news)?;
         Ok(news)
+    }
+
+    async fn until_other_than(&self, known: u64) {
+        let changes = self.store.watch(vec![Topic::Internal, Topic::Members]);
+        while mark(&self.store.state()) == known {
+            changes.changed().await;
+        }
     }
 
     /// A certificate by which other nodes' entries recognise that of `caller`.

@@ -96,7 +96,7 @@ impl Link {
                 if missed > 0 && missed % MISSED == 0 {
                     self.miss().await;
                 }
-                tokio::time::sleep(RETRY).await;
+                tokio::time::sleep(clock::on_beat(RETRY)).await;
             };
             tokio::select! {
                 () = pause => {}

@@ -18,9 +18,10 @@ use swarmer_core::model::{BootId, NodeId};
 use swarmer_runtime::rpc::FrameStream;
 use swarmer_runtime::task::{Backoff, Shutdown, clock};
 
-/// Renewals during one lease, and the longest time between two.
+/// Renewals during one lease, and the longest time between two: a multiple of the time for which
+/// servers gather them.
 const RENEWALS: u32 = 3;
-const LONGEST_PAUSE: Duration = Duration::from_millis(700);
+const LONGEST_PAUSE: Duration = Duration::from_millis(650);
 /// A renewal that is not answered within this part of the lease is sent through another server.
 const PATIENCE: u32 = 6;
 /// Without a leader each server that was tried leaves a stream, which it ends after a lease.

@@ -12,8 +12,10 @@ use swarmer_core::plan::leases::table::Timing;
 use swarmer_core::state::State;
 use swarmer_runtime::task::{Looper, Next, Round, Shutdown};
 
-/// A silent host is noticed this much later than its lease expires, at most.
-const TICK: Duration = Duration::from_millis(100);
+/// All but the end of a lease is noticed this much later, at most.
+const TICK: Duration = Duration::from_millis(200);
+/// The table takes a quarter of a lease without a round for a pause of this server.
+const ROUNDS_IN_A_LEASE: u32 = 10;
 
 struct Leases {
     context: LeaderContext,
@@ -31,7 +33,8 @@ pub async fn run(context: LeaderContext, timing: Timing, shutdown: Shutdown) {
         view,
         told: None,
     };
-    Looper::new("leases", TICK, &shutdown).run(round).await;
+    let tick = TICK.min(timing.lease / ROUNDS_IN_A_LEASE);
+    Looper::new("leases", tick, &shutdown).run(round).await;
 }
 
 impl Round for Leases {
@@ -112,6 +115,8 @@ impl Leases {
             self.context.propose(Op::MemberRemove(node, why)).await?;
         }
         done.into_iter().collect::<Result<(), _>>()?;
-        Ok(Next::OnTick)
+        let (memory, lease) = (&context.memory, self.timing.lease);
+        let next = memory.with_table(|table, now| table.until_next_expiry(now, lease));
+        Ok(next.map_or(Next::OnTick, Next::After))
     }
 }

@@ -30,7 +30,7 @@ pub(crate) async fn run(
         }
         tokio::select! {
             () = shutdown.begun() => return,
-            () = tokio::time::sleep(LOOK) => {}
+            () = tokio::time::sleep(clock::on_beat(LOOK)) => {}
         }
     }
 }

@@ -17,6 +17,9 @@ use swarmer_runtime::task::{self, clock};
 
 /// Between two attempts to reach the leader.
 const PAUSE: Duration = Duration::from_millis(30);
+/// Renewals wait for the next multiple of this, or of an 80th of a shorter lease. Nodes renew on a common beat,
+/// so theirs share one message to the leader and one confirmation by a quorum.
+const GATHER: Duration = Duration::from_millis(25);
 
 pub struct LeaseKeeper {
     pub node: NodeId,
@@ -55,6 +58,7 @@ impl LeaseKeeper {
 
     async fn renewals(&self, who: Renewer, stream: &mut FrameStream) -> Result<(), RpcError> {
         let Renewer { node, boot, number } = who;
+        let mut is_first = true;
         loop {
             // A living node uses another stream by now. What a broken link still delivers of this one
             // must not reach a new leader, which does not know the newer stream (L3).
@@ -64,6 +68,10 @@ impl LeaseKeeper {
             let item = item?;
             let reply = match postcard::from_bytes(&item) {
                 Ok(LeaseRequest::Renew(report)) => {
+                    // The first one is urgent: the node has just started, or lost another server.
+                    if !std::mem::take(&mut is_first) {
+                        tokio::time::sleep(clock::until_beat(GATHER.min(self.lease / 80))).await;
+                    }
                     self.report(LeaseUpdate::Renew {
                         node,
                         boot,

@@ -5,6 +5,10 @@ use std::time::{Duration, Instant, SystemTime};
 
 use time::OffsetDateTime;
 
+/// Raft's heartbeats and the ticks of background loops fall on multiples of this: most of an idle agent's
+/// processor time goes into waking up.
+pub const BEAT: Duration = Duration::from_millis(100);
+
 /// Monotonic time: for leases, deadlines and ages.
 #[must_use]
 pub fn now() -> Instant {
@@ -30,8 +34,22 @@ pub fn unix_millis() -> u64 {
 /// repeats something on this beat does so together with all others, and a server wakes once for all of them.
 #[must_use]
 pub fn until_beat(period: Duration) -> Duration {
-    let millis = u64::try_from(period.as_millis()).unwrap_or(u64::MAX).max(1);
-    Duration::from_millis(millis - unix_millis() % millis)
+    shortened(period, period, wall())
+}
+
+/// `pause`, shortened to end on a [`BEAT`]. One that is shorter than a beat stays as it is.
+#[must_use]
+pub fn on_beat(pause: Duration) -> Duration {
+    shortened(pause, BEAT, wall())
+}
+
+fn shortened(pause: Duration, period: Duration, now: SystemTime) -> Duration {
+    let now = now.duration_since(SystemTime::UNIX_EPOCH);
+    let end = now.unwrap_or_default().saturating_add(pause);
+    match end.as_nanos().checked_rem(period.as_nanos()) {
+        Some(over) if pause >= period => pause - Duration::from_nanos_u128(over),
+        _ => pause,
+    }
 }
 
 /// Unix milliseconds in UTC, as in `2017-08-08 02:55:10`.
@@ -46,6 +64,23 @@ pub fn utc(unix_millis: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_pause_ends_on_the_last_beat_within_it() {
+        let micros = Duration::from_micros;
+        for (now, pause, wanted) in [
+            (800_000, 100_000, 100_000),
+            (800_300, 100_000, 99_700),
+            (899_999, 100_000, 1),
+            (800_300, 550_000, 499_700),
+            (870_000, 550_000, 530_000),
+            (870_000, 99_000, 99_000),
+            (870_000, 0, 0),
+        ] {
+            let now = SystemTime::UNIX_EPOCH + micros(now);
+            assert_eq!(shortened(micros(pause), BEAT, now), micros(wanted));
+        }
+    }
 
     #[test]
     fn times_have_leading_zeros() {

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use super::backoff::Backoff;
 use super::chain::Chain;
+use super::clock;
 use super::latch::Shutdown;
 
 const BACKOFF_FIRST: Duration = Duration::from_millis(200);
@@ -75,9 +76,10 @@ impl Looper {
                     }
                     failures = 0;
                     self.backoff.reset();
+                    let tick = clock::on_beat(self.tick);
                     let pause = match next {
-                        Next::OnTick => self.tick,
-                        Next::After(span) => span.min(self.tick),
+                        Next::OnTick => tick,
+                        Next::After(span) => span.min(tick),
                     };
                     tokio::select! {
                         () = self.shutdown.begun() => {}
@@ -106,7 +108,7 @@ mod tests {
     use tokio::sync::{Notify, mpsc};
 
     use super::*;
-    use crate::task::{clock, soon, spawn};
+    use crate::task::{soon, spawn};
 
     const NEVER: Duration = Duration::from_secs(3600);
     const SOON: Duration = Duration::from_millis(5);

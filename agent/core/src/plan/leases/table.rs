@@ -223,6 +223,15 @@ impl LeaseTable {
         events
     }
 
+    /// How long until the next lease expires, unless it is renewed. Counts from the last
+    /// [`Self::plan`], so it is zero for one that has expired since.
+    #[must_use]
+    pub fn until_next_expiry(&self, now: Duration, lease: Duration) -> Option<Duration> {
+        let ends = self.entries.values().map(|entry| entry.heard + lease);
+        let next = ends.filter(|end| Some(*end) >= self.last_tick).min()?;
+        Some(next.saturating_sub(now))
+    }
+
     /// The result of a proposed event: whether it was applied, if that is known. Then renewals are
     /// accepted again. An end that may still be committed keeps refusing them (R7) and is proposed
     /// again: once that is applied, no earlier proposal can follow.

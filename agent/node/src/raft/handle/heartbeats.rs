@@ -1,11 +1,10 @@
 //! The leader's heartbeats. openraft's own timer wakes a server five times for each, to see whether an election
 //! is due. A leader starts none, so that timer is off while it leads.
 
-use std::time::Duration;
-
 use openraft::async_runtime::WatchReceiver as _;
 
-use super::{HEARTBEAT, Inner};
+use super::Inner;
+use swarmer_runtime::task::clock;
 
 /// Ends with raft.
 pub(super) async fn send(raft: Inner) {
@@ -15,7 +14,7 @@ pub(super) async fn send(raft: Inner) {
         raft.runtime_config().tick(!leads);
         let beating = async {
             while raft.trigger().heartbeat().await.is_ok() {
-                tokio::time::sleep(Duration::from_millis(HEARTBEAT)).await;
+                tokio::time::sleep(clock::until_beat(clock::BEAT)).await;
             }
         };
         tokio::select! {

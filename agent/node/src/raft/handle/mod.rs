@@ -23,8 +23,9 @@ use crate::store::Store;
 use swarmer_core::model::{ClusterTime, Command, NodeId, Op, Reply, RequestId, Requester};
 use swarmer_runtime::task::{self, AbortOnDrop, SharedCall, clock};
 
-/// Milliseconds. A follower starts an election after about four missing heartbeats.
-const HEARTBEAT: u64 = 60;
+/// Milliseconds. A follower starts an election when it has heard nothing for `ELECTION_MAX` and then for a
+/// time between the two.
+const HEARTBEAT: u64 = clock::BEAT.as_millis() as u64;
 const ELECTION_MIN: u64 = 250;
 const ELECTION_MAX: u64 = 400;
 /// For a whole snapshot, not a chunk of it.

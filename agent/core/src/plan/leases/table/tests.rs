@@ -142,6 +142,21 @@ fn l1_silence_has_three_time_outs() {
 }
 
 #[test]
+fn l1_the_leader_knows_when_the_next_lease_expires() {
+    let mut leader = Leader::elected(MemberStatus::Alive);
+    let left = |leader: &Leader, later: f64| {
+        let now = leader.now + secs(later);
+        leader.table.until_next_expiry(now, TIMING.lease)
+    };
+    leader.passes(1.0, Some(stream(1, 1)));
+    leader.passes(1.5, None);
+    assert_eq!(left(&leader, 0.0), Some(secs(0.5)));
+    assert_eq!(left(&leader, 0.75), Some(Duration::ZERO), "not planned yet");
+    leader.passes(1.0, None);
+    assert_eq!(left(&leader, 0.0), None, "it has ended");
+}
+
+#[test]
 fn l1_a_closed_connection_is_noticed_at_once() {
     let mut leader = Leader::elected(MemberStatus::Alive);
     leader.passes(1.0, Some(stream(1, 1)));
