@@ -56,7 +56,7 @@ impl Fault {
 
 pub(crate) fn measure(bench: &mut Bench) -> Result<()> {
     for _ in 0..bench.rounds {
-        for product in bench.installed(&[Product::Swarmer, Product::Consul]) {
+        for product in bench.installed(&[Product::Swarmer, Product::Before, Product::Consul]) {
             for fault in [
                 Fault::KillWorker,
                 Fault::FreezeWorker,

@@ -68,7 +68,8 @@ pub(crate) fn measure(bench: &mut Bench) -> Result<()> {
         ("instances", 100, register, "/v1/health/state/any"),
     ];
     for (what, least, fill, list) in kinds {
-        for count in [least, least * 10, least * 100] {
+        // Each round has all sizes, so that a slow minute of the machine slows them alike.
+        for count in [least, least * 10, least * 100].repeat(bench.rounds) {
             let cluster = start(bench, Product::Swarmer, 0)?;
             let leader = &cluster.nodes[cluster.leader()?];
             let before = leader.process.processor_time()?;
