@@ -86,11 +86,9 @@ impl Agent {
         tasks.critical("dns", dns.serve(tasks.shutdown().clone()));
         let services = LocalServices::open(node.catalog_row(), Some(disk.clone()))?;
         let engine = Arc::new(LocalEngine::new(&config.docker.socket));
-        let parts = Parts::new(
-            machine_stop.clone(),
-            docker_setup::engine_unit(&config, &node, &store, &disk, &engine),
-            docker_setup::manager(&config, &engine),
-        );
+        let engine_unit = docker_setup::engine_unit(&config, &node, &store, &disk, &engine);
+        let manager = docker_setup::manager(&config, &engine);
+        let parts = Parts::new(node.role, machine_stop.clone(), engine_unit, manager);
         let entry_metrics = Arc::new(EntryMetrics::default());
         let waits = WaitStatus::default();
         let api = Api::new(

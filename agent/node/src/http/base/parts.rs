@@ -18,6 +18,7 @@ use swarmer_runtime::pki::{Token, proof};
 use super::reply::Problem;
 
 pub struct Parts {
+    role: Role,
     pub(crate) machine_stop: MachineStop,
     /// Only on servers that keep their engine in the Swarm.
     pub(crate) engine_unit: Option<EngineUnit>,
@@ -38,11 +39,13 @@ pub struct Parts {
 
 impl Parts {
     pub(crate) fn new(
+        role: Role,
         machine_stop: MachineStop,
         engine_unit: Option<EngineUnit>,
         manager: Result<Arc<LocalEngine>, &'static str>,
     ) -> Self {
         Self {
+            role,
             machine_stop,
             engine_unit,
             manager,
@@ -56,14 +59,19 @@ impl Parts {
     }
 
     pub(crate) fn authority(&self) -> Result<&Authority, Problem> {
-        let only = "only a server that is a member can do that; ask one";
-        self.authority.get().ok_or(Problem::Bad(only.into()))
+        self.of_member(&self.authority)
     }
 
     pub(crate) fn deploys(&self) -> Result<&Deploys, Problem> {
-        let only = "only a server that is a member can do that; ask one";
-        let deploys = self.deploys.get().map(Arc::as_ref);
-        deploys.ok_or(Problem::Bad(only.into()))
+        self.of_member(&self.deploys).map(Arc::as_ref)
+    }
+
+    /// A server answers before it has read its log. Commands that wait through its restart try again after a 503.
+    fn of_member<'p, T>(&self, part: &'p OnceLock<T>) -> Result<&'p T, Problem> {
+        part.get().ok_or_else(|| match self.role {
+            Role::Server => Problem::Starting,
+            _ => Problem::Bad("only a server that is a member can do that; ask one".into()),
+        })
     }
 
     pub(crate) fn images(&self) -> Result<&Images, Problem> {

@@ -163,6 +163,9 @@ pub(crate) enum Problem {
     /// 503.
     #[error("too many large requests and answers from here at once: try again")]
     Busy,
+    /// 503.
+    #[error("this server is starting, or waits for its cluster: try again, or ask another")]
+    Starting,
     /// 500 with an empty body: the query can't be decoded.
     #[error("")]
     Query,
@@ -183,7 +186,7 @@ impl Problem {
             Self::Method { .. } => StatusCode::METHOD_NOT_ALLOWED,
             Self::TooLarge(_) => StatusCode::PAYLOAD_TOO_LARGE,
             Self::Unsupported(_) => StatusCode::NOT_IMPLEMENTED,
-            Self::Busy => StatusCode::SERVICE_UNAVAILABLE,
+            Self::Busy | Self::Starting => StatusCode::SERVICE_UNAVAILABLE,
             Self::Refused(Refusal::Full { .. }) => StatusCode::INSUFFICIENT_STORAGE,
             Self::Failed(_) | Self::Query | Self::Refused(_) | Self::Store(_) | Self::Disk(_) => {
                 StatusCode::INTERNAL_SERVER_ERROR

@@ -355,3 +355,15 @@ async fn agent_self_and_members_have_the_fields_that_clients_read() {
     );
     assert_eq!(status["members"][0]["health"], "passing");
 }
+
+#[tokio::test]
+async fn a_server_that_is_starting_says_to_try_again_and_a_worker_whom_to_ask() {
+    for (role, status) in [(Role::Server, 503), (Role::Worker, 400)] {
+        let node = LocalNode::of(&member(NODE, "n1", role));
+        let stop = MachineStop::new(&node, &Store::new(role == Role::Server));
+        let parts = Parts::new(role, stop, None, Err("no engine"));
+        for problem in [parts.authority().err(), parts.deploys().err()] {
+            assert_eq!(problem.unwrap().reply().status, status, "{role:?}");
+        }
+    }
+}
