@@ -12,9 +12,9 @@ use swarmer_core::plan::leases::table::Timing;
 use swarmer_core::state::State;
 use swarmer_runtime::task::{Looper, Next, Round, Shutdown};
 
-/// All but the end of a lease is noticed this much later, at most.
+/// A round runs at least this often, and when a lease expires.
 const TICK: Duration = Duration::from_millis(200);
-/// The table takes a quarter of a lease without a round for a pause of this server.
+/// A quarter of a lease without a round counts as a pause of this server (L3), so short leases need more rounds.
 const ROUNDS_IN_A_LEASE: u32 = 10;
 
 struct Leases {
