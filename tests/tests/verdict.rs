@@ -5,15 +5,16 @@ use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use harness::Cluster;
 use harness::lab::{self, Lab};
 use harness::needs::{self, Need};
 use harness::node::Node;
 use harness::process::{output, printed, with_input};
 use harness::story::Story;
+use serde_json::Value;
 
 /// Nodes report their clocks every 20 s.
 const SOON: Duration = Duration::from_secs(60);
@@ -44,6 +45,21 @@ fn compile_clock(to: &Path) -> Result<()> {
     let compiled = with_input(compiler.arg(to), CLOCK.as_bytes())?;
     ensure!(compiled.status.success(), "{}", printed(&compiled));
     Ok(())
+}
+
+/// Waits until `node` has renewed its lease after now.
+fn wait_renewed(cluster: &Cluster, node: &Node) -> Result<()> {
+    let since = Instant::now();
+    cluster.wait(&format!("{} renews its lease", node.name()), SOON, || {
+        let passed = since.elapsed();
+        let status: Value = node.http_get("/v1/swarmer/status")?.json()?;
+        let members = status["members"].as_array().context("no members")?;
+        let row = members.iter().find(|row| row["name"] == node.name());
+        let age = row.and_then(|row| row["lease_age"].as_u64());
+        let age = Duration::from_millis(age.context("it has no lease")?);
+        ensure!(age < passed, "its lease is {age:?} old");
+        Ok(())
+    })
 }
 
 #[test]
@@ -104,6 +120,8 @@ fn status_names_what_is_wrong() -> Result<()> {
     let spare = "If one more server fails, nothing can be written.";
     status_says(&[dead, spare, engine])?;
     cluster.wait_serving()?;
+    // It may have used s3, and with a wrong clock it can't connect to another server.
+    wait_renewed(&cluster, wrong_clock)?;
 
     story.phase("the clock of w2 jumps ahead");
     fs::write(ahead(wrong_clock), "")?;
@@ -115,10 +133,7 @@ fn status_names_what_is_wrong() -> Result<()> {
     ensure!(renewed < 5, "the certificate was renewed {renewed} times");
     let wait = ["status", "--wait-healthy", "--timeout", "1s"];
     let waited = output(&mut cluster.swarmer("s1", &wait)?)?;
-    ensure!(
-        waited.status.code() == Some(TIMED_OUT),
-        "{}",
-        printed(&waited)
-    );
+    let code = waited.status.code();
+    ensure!(code == Some(TIMED_OUT), "{}", printed(&waited));
     Ok(())
 }
