@@ -78,9 +78,12 @@ impl Shop {
         };
         let all: Vec<u64> = services.iter().map(attempts).collect();
         let first = *all.first().context("no service")?;
-        ensure!(all == [first; 3], "they are of the deploys {all:?}");
         let history = self.history()?;
         let newest = history.first().context("no history")?;
+        ensure!(
+            all == [first; 3],
+            "they are of the deploys {all:?}: {newest}"
+        );
         let said = newest["changes"].to_string();
         let is_done = ["done", "running"]
             .map(Value::from)

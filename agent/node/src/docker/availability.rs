@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 
 use super::error::EngineError;
 use super::local::LocalEngine;
+use super::sequence::in_sequence;
 use super::stack_files::text;
 use swarmer_core::plan::swarm::Availability;
 use swarmer_runtime::http_client::{escape, escape_path};
@@ -70,10 +71,13 @@ impl LocalEngine {
         availability: Availability,
     ) -> Result<(), EngineError> {
         let path = format!("/nodes/{}", escape_path(name));
-        let node = self.get("node inspect", &path).await?;
-        let mut spec = node["Spec"].clone();
-        spec["Availability"] = json!(availability.name());
-        self.update_node(&node, &spec).await
+        in_sequence(|| async {
+            let node = self.get("node inspect", &path).await?;
+            let mut spec = node["Spec"].clone();
+            spec["Availability"] = json!(availability.name());
+            self.update_node(&node, &spec).await
+        })
+        .await
     }
 
     /// `node`: as the engine has it. If it has changed since, the update is refused.

@@ -14,6 +14,7 @@ mod possible;
 mod proxy;
 mod reach;
 mod read;
+mod sequence;
 mod service_log;
 mod services;
 mod specs;
@@ -21,6 +22,8 @@ mod stack_files;
 mod stack_writes;
 mod stacks;
 mod stand_ins;
+#[cfg(test)]
+pub(crate) mod test_engine;
 pub mod trust;
 mod volumes;
 
@@ -34,6 +37,7 @@ pub use error::EngineError;
 pub use local::LocalEngine;
 pub use pinned::VolumeUser;
 pub use proxy::{Admit, EngineProxy};
+pub use sequence::{Outdated, in_sequence};
 pub use services::{NewService, ServiceChange};
 pub use stacks::{GoOn, GoingBack, StackOptions};
 pub use volumes::LocalVolume;

@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 
 use super::error::EngineError;
 use super::local::LocalEngine;
+use super::sequence::Outdated as _;
 use super::stack_files::{FileKind, text};
 use swarmer_runtime::http_client::{Request, escape_path};
 
@@ -46,9 +47,9 @@ impl LocalEngine {
             }
         };
         match self.post("service inspect", &path, &spec).await {
+            Err(error) if error.is_outdated() => Ok(None),
             Err(EngineError::Api { message, .. }) => {
-                let is_possible = message.contains("out of sequence") || message.contains(ABSENT);
-                Ok((!is_possible).then(|| plain(&message)))
+                Ok((!message.contains(ABSENT)).then(|| plain(&message)))
             }
             Err(error) => Err(error),
             Ok(made) => {

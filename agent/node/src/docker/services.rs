@@ -9,6 +9,7 @@ use serde_json::json;
 
 use super::error::EngineError;
 use super::local::LocalEngine;
+use super::sequence::in_sequence;
 use super::stand_ins;
 use swarmer_runtime::http_client::escape_path;
 
@@ -119,6 +120,10 @@ impl LocalEngine {
         name: &str,
         change: ServiceChange,
     ) -> Result<(), EngineError> {
+        in_sequence(|| self.try_change(name, &change)).await
+    }
+
+    async fn try_change(&self, name: &str, change: &ServiceChange) -> Result<(), EngineError> {
         let path = format!("/services/{}", escape_path(name));
         let found = self.get("service inspect", &path).await?;
         let mut spec = found["Spec"].clone();

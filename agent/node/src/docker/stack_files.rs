@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use super::error::EngineError;
 use super::local::LocalEngine;
+use super::sequence::Outdated as _;
 use super::specs::with_label;
 use swarmer_core::config::{STACK_LABEL, StackFile};
 use swarmer_runtime::http_client::Request;
@@ -100,7 +101,7 @@ impl LocalEngine {
         let path = format!("{}/{id}/update?version=1", kind.path());
         match self.post("secret inspect", &path, &spec).await {
             Ok(_) => Ok(true),
-            Err(EngineError::Api { message, .. }) => Ok(message.contains("out of sequence")),
+            Err(error @ EngineError::Api { .. }) => Ok(error.is_outdated()),
             Err(error) => Err(error),
         }
     }

@@ -6,8 +6,9 @@ use serde_json::json;
 
 use super::error::EngineError;
 use super::local::LocalEngine;
+use super::sequence::in_sequence;
 use super::specs::{update_path, with_label};
-use super::stack_files::FileKind;
+use super::stack_files::{FileKind, text};
 use super::stacks::{FILES, Found, StackOptions, refer};
 use swarmer_core::config::{STACK_LABEL, Stack};
 use swarmer_core::plan::docker::stack_changes::{Act, StackPlan};
@@ -46,7 +47,7 @@ impl LocalEngine {
             self.remove_service(&service.name).await?;
         }
         for name in in_order(stack, &found, &plan, options.prune) {
-            Box::pin(self.write_service(stack, &found, name, options)).await?;
+            in_sequence(|| Box::pin(self.write_service(stack, &found, name, options))).await?;
         }
         for kind in FILES {
             self.remove_old_files(kind, &stack.name).await?;
@@ -72,21 +73,24 @@ impl LocalEngine {
         name: &str,
         options: &StackOptions,
     ) -> Result<(), EngineError> {
+        let mut spec = stack.services.get(name).cloned().unwrap_or_default();
+        refer(&mut spec, &found.files);
+        let (act, path) = match found.service(name) {
+            None => ("service create", "/services/create".to_owned()),
+            Some(planned) => {
+                let path = format!("/services/{}", escape_path(&text(&planned["ID"])));
+                let present = self.get("service inspect", &path).await?;
+                let times = &present["Spec"]["TaskTemplate"]["ForceUpdate"];
+                spec["TaskTemplate"]["ForceUpdate"] = times.clone();
+                ("service update", update_path(&present, ""))
+            }
+        };
+        // After the version was read: if a newer deploy writes from now on, this write is refused (D1).
         if let Some(may_go_on) = &options.go_on
             && !may_go_on().await
         {
             return Err(EngineError::Stopped);
         }
-        let mut spec = stack.services.get(name).cloned().unwrap_or_default();
-        refer(&mut spec, &found.files);
-        let (act, path) = match found.service(name) {
-            None => ("service create", "/services/create".to_owned()),
-            Some(present) => {
-                let times = &present["Spec"]["TaskTemplate"]["ForceUpdate"];
-                spec["TaskTemplate"]["ForceUpdate"] = times.clone();
-                ("service update", update_path(present, ""))
-            }
-        };
         let begun = clock::now();
         loop {
             let request = Request {

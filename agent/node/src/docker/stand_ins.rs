@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use super::error::EngineError;
 use super::local::LocalEngine;
 use super::read;
+use super::sequence::Outdated as _;
 use super::specs::update_path;
 use swarmer_core::plan::swarm::{Movable, Replicas, STAND_INS, StandIns};
 use swarmer_runtime::http_client::escape_path;
@@ -44,9 +45,7 @@ impl LocalEngine {
             }
             let path = update_path(&found, "&registryAuthFrom=previous-spec");
             match self.post(ACT, &path, &wanted).await {
-                Err(EngineError::Api { message, .. }) if message.contains("out of sequence") => {
-                    refused = Some(message);
-                }
+                Err(error) if error.is_outdated() => refused = Some(error.reason()),
                 done => return done.map(drop),
             }
         }

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use crate::docker::EngineError;
+use crate::docker::{EngineError, Outdated};
 use crate::store::StoreError;
 use swarmer_core::plan::swarm::RecordError;
 use swarmer_runtime::disk::DiskError;
@@ -36,6 +36,12 @@ pub enum VolumeError {
     /// A sentence without its full stop.
     #[error("{0}")]
     Refused(String),
+}
+
+impl Outdated for VolumeError {
+    fn is_outdated(&self) -> bool {
+        matches!(self, Self::Engine(error) if error.is_outdated())
+    }
 }
 
 pub(super) fn refused(why: impl ToString) -> VolumeError {

@@ -1,18 +1,10 @@
 //! A Docker Engine that manages a Swarm with the service `web`, and does whatever it is asked.
 
-use std::path::Path;
-
-use axum::Router;
 use axum::extract::Request;
-use hyper::server::conn::http1;
-use hyper_util::rt::TokioIo;
-use hyper_util::service::TowerToHyperService;
+use axum::http::StatusCode;
 use serde_json::{Value, json};
-use tokio::net::UnixListener;
 
-use swarmer_runtime::task;
-
-async fn answer(request: Request) -> String {
+pub(super) fn answer(request: &Request) -> (StatusCode, Value) {
     let web = json!({
         "ID": "w",
         "Version": { "Index": 1 },
@@ -32,18 +24,5 @@ async fn answer(request: Request) -> String {
         ("DELETE", _) => Value::Null,
         _ => json!({}),
     };
-    answer.to_string()
-}
-
-/// Serves it at `socket`, for as long as the test runs.
-pub(super) fn serve(socket: &Path) {
-    let listener = UnixListener::bind(socket).unwrap();
-    let engine = Router::new().fallback(answer);
-    let _ = task::spawn("engine", async move {
-        while let Ok((stream, _)) = listener.accept().await {
-            let service = TowerToHyperService::new(engine.clone());
-            let serving = http1::Builder::new().serve_connection(TokioIo::new(stream), service);
-            let _ = task::spawn("engine", async { serving.await.unwrap_or_default() });
-        }
-    });
+    (StatusCode::OK, answer)
 }

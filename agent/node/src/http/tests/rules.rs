@@ -157,7 +157,7 @@ async fn t6_operators_endpoints_are_refused_on_plain_http_and_for_nodes() {
         for caller in [Caller::socket(), Caller::tls(Some((Role::Operator, None)))] {
             // Some of the calls remove what the next ones need.
             let agent = TestAgent::new();
-            engine::serve(&agent.socket);
+            crate::docker::test_engine::serve(&agent.socket, engine::answer);
             let (state, index) = agent.store.state_at();
             let body = match uri {
                 "/v1/snapshot" => archive::pack(&state.saved(), index, 0).unwrap(),

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use super::Work;
-use crate::docker::{EngineError, ServiceChange};
-use crate::volumes::error::{Result, VolumeError, refused};
+use crate::docker::{ServiceChange, in_sequence};
+use crate::volumes::error::{Result, refused};
 use crate::volumes::link::Link;
 use crate::volumes::orders::{ContainerOrder, FolderOrder};
 use swarmer_core::plan::volumes::Node;
@@ -13,22 +13,6 @@ use swarmer_runtime::task::clock;
 const POLL: Duration = Duration::from_millis(40);
 /// Beyond a service's grace period: an engine syncs its disk when a container ends.
 const ENDS_WITHIN: Duration = Duration::from_secs(60);
-const TRIES: usize = 10;
-
-/// Swarm refuses a change of what it has changed itself since it was read.
-fn is_outdated(error: &VolumeError) -> bool {
-    matches!(error, VolumeError::Engine(EngineError::Api { message, .. }) if message.contains("out of sequence"))
-}
-
-async fn in_sequence<F: Future<Output = Result>>(change: impl Fn() -> F) -> Result {
-    for _ in 1..TRIES {
-        match change().await {
-            Err(error) if is_outdated(&error) => tokio::time::sleep(POLL).await,
-            done => return done,
-        }
-    }
-    change().await
-}
 
 impl Work {
     async fn node_now(&self, link: &Link) -> Result<Node> {
@@ -118,8 +102,9 @@ impl Work {
             // Saves the restart delay, and starts services that would not restart at all.
             let engine = &self.context.engine;
             for service in self.services.iter().filter(|one| one.replicas.is_some()) {
-                let forced = || engine.change_service(&service.name, ServiceChange::Restart);
-                in_sequence(|| async { Ok(forced().await?) }).await?;
+                engine
+                    .change_service(&service.name, ServiceChange::Restart)
+                    .await?;
             }
         }
         self.commit(|_, volume| volume.stopped = false).await

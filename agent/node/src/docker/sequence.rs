@@ -1,0 +1,156 @@
+//! A change of a Swarm's service or node names the version that was read. Swarm itself writes new ones, for
+//! example when an update begins or ends, and then refuses the change.
+
+use std::time::Duration;
+
+use super::error::EngineError;
+
+const TRIES: usize = 10;
+const PAUSE: Duration = Duration::from_millis(40);
+
+pub trait Outdated {
+    /// Nothing was changed, since there is a newer version than the one that was read.
+    fn is_outdated(&self) -> bool;
+}
+
+impl Outdated for EngineError {
+    fn is_outdated(&self) -> bool {
+        matches!(self, Self::Api { message, .. } if message.contains("out of sequence"))
+    }
+}
+
+/// Repeats `change`, which reads and then writes, while what it has read is outdated.
+pub async fn in_sequence<E: Outdated, F: Future<Output = Result<(), E>>>(
+    change: impl Fn() -> F,
+) -> Result<(), E> {
+    for _ in 1..TRIES {
+        match change().await {
+            Err(error) if error.is_outdated() => {}
+            done => return done,
+        }
+        tokio::time::sleep(PAUSE).await;
+    }
+    change().await
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::{Arc, Mutex};
+
+    use axum::extract::Request;
+    use axum::http::StatusCode;
+    use futures_util::FutureExt as _;
+    use serde_json::{Value, json};
+    use tempfile::TempDir;
+
+    use super::*;
+    use crate::docker::test_engine;
+    use crate::docker::{Availability, GoOn, LocalEngine, ServiceChange, StackOptions};
+    use swarmer_core::config::Stack;
+
+    /// One version counts for all objects.
+    struct Swarm {
+        version: usize,
+        /// So many updates find that Swarm has just written a version itself.
+        late: usize,
+        written: usize,
+    }
+
+    fn spec(image: &str) -> Value {
+        json!({ "Name": "web", "TaskTemplate": { "ContainerSpec": { "Image": image } } })
+    }
+
+    impl Swarm {
+        fn answer(&mut self, request: &Request) -> (StatusCode, Value) {
+            let one =
+                json!({ "ID": "w", "Version": { "Index": self.version }, "Spec": spec("a:1") });
+            let asked = request.uri().query().unwrap_or_default();
+            let found = match request.uri().path().rsplit('/').next() {
+                Some("update") => return self.update(asked),
+                Some("services") => json!([one]),
+                Some("w" | "web") => one,
+                _ => json!([]),
+            };
+            (StatusCode::OK, found)
+        }
+
+        fn update(&mut self, asked: &str) -> (StatusCode, Value) {
+            if asked == format!("version={}", self.version) {
+                self.version += 1;
+                let Some(late) = self.late.checked_sub(1) else {
+                    self.written += 1;
+                    return (StatusCode::OK, json!({}));
+                };
+                self.late = late;
+            }
+            let why =
+                json!({ "message": "rpc error: code = Unknown desc = update out of sequence" });
+            (StatusCode::INTERNAL_SERVER_ERROR, why)
+        }
+    }
+
+    fn engine(late: usize) -> (LocalEngine, Arc<Mutex<Swarm>>, TempDir) {
+        let folder = tempfile::tempdir().unwrap();
+        let socket = folder.path().join("docker.sock");
+        let swarm = Arc::new(Mutex::new(Swarm {
+            version: 100,
+            late,
+            written: 0,
+        }));
+        let served = Arc::clone(&swarm);
+        test_engine::serve(&socket, move |request| {
+            served.lock().unwrap().answer(request)
+        });
+        (LocalEngine::new(&socket), swarm, folder)
+    }
+
+    async fn deploy(engine: &LocalEngine, go_on: Option<GoOn>) -> Result<(), EngineError> {
+        let mut stack = Stack {
+            name: "shop".into(),
+            services: [("web".into(), spec("a:2"))].into(),
+            ..Stack::default()
+        };
+        let options = StackOptions {
+            go_on,
+            ..StackOptions::default()
+        };
+        engine.deploy_stack(&mut stack, &options).await.map(drop)
+    }
+
+    #[tokio::test]
+    async fn changes_are_written_once_although_swarm_writes_in_between() {
+        let (engine, swarm, _folder) = engine(0);
+        let changes = [
+            deploy(&engine, None).boxed(),
+            engine.change_service("web", ServiceChange::Restart).boxed(),
+            engine.set_availability("w", Availability::Drain).boxed(),
+        ];
+        for (before, change) in changes.into_iter().enumerate() {
+            swarm.lock().unwrap().late = 2;
+            change.await.unwrap();
+            assert_eq!(swarm.lock().unwrap().written, before + 1);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_deploy_that_is_always_late_ends() {
+        let (engine, swarm, _folder) = engine(usize::MAX);
+        assert!(deploy(&engine, None).await.unwrap_err().is_outdated());
+        assert_eq!(swarm.lock().unwrap().written, 0);
+    }
+
+    #[tokio::test]
+    async fn d1_a_deploy_does_not_write_over_a_newer_one() {
+        let (engine, swarm, _folder) = engine(0);
+        let seen = Arc::clone(&swarm);
+        // The newer one begins and writes right after this one was told that it may go on.
+        let go_on: GoOn = Arc::new(move || {
+            let mut swarm = seen.lock().unwrap();
+            let is_newest = std::mem::replace(&mut swarm.version, 200) < 200;
+            std::future::ready(is_newest).boxed()
+        });
+        let stopped = deploy(&engine, Some(go_on)).await.unwrap_err();
+        assert!(matches!(stopped, EngineError::Stopped), "{stopped}");
+        assert_eq!(swarm.lock().unwrap().written, 0);
+    }
+}

@@ -1,0 +1,33 @@
+//! A Docker Engine for tests, which answers what it is told to.
+
+use std::path::Path;
+
+use axum::Router;
+use axum::extract::Request;
+use axum::http::StatusCode;
+use hyper::server::conn::http1;
+use hyper_util::rt::TokioIo;
+use hyper_util::service::TowerToHyperService;
+use serde_json::Value;
+use tokio::net::UnixListener;
+
+use swarmer_runtime::task;
+
+/// Serves at `socket`, for as long as the test runs.
+pub(crate) fn serve(
+    socket: &Path,
+    answer: impl Fn(&Request) -> (StatusCode, Value) + Clone + Send + Sync + 'static,
+) {
+    let listener = UnixListener::bind(socket).unwrap();
+    let engine = Router::new().fallback(move |request: Request| {
+        let (status, body) = answer(&request);
+        std::future::ready((status, body.to_string()))
+    });
+    let _ = task::spawn("engine", async move {
+        while let Ok((stream, _)) = listener.accept().await {
+            let service = TowerToHyperService::new(engine.clone());
+            let serving = http1::Builder::new().serve_connection(TokioIo::new(stream), service);
+            let _ = task::spawn("engine", async { serving.await.unwrap_or_default() });
+        }
+    });
+}
