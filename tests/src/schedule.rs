@@ -31,6 +31,8 @@ const USUAL: Cost = Cost {
 };
 /// A test that takes longer hangs.
 const TAKES: Duration = Duration::from_mins(15);
+/// Lines.
+const REASON: usize = 20;
 
 #[derive(Debug)]
 struct Test {
@@ -71,12 +73,21 @@ pub fn run_all(costs: &[Cost]) -> Result<()> {
         println!("{:5.0} s  {result:6}  {}", took.as_secs_f64(), test.name);
         if !passed {
             println!("{said}");
-            failed.push(test.name);
+            failed.push(format!("{}\n{}", test.name, reason(&said)));
         }
     }
     println!("{count} tests in {:.0} s", start.elapsed().as_secs_f64());
-    ensure!(failed.is_empty(), "failed: {failed:#?}");
+    ensure!(failed.is_empty(), "these failed:\n{}", failed.join("\n"));
     Ok(())
+}
+
+/// The beginning of a failed test's error. It is repeated at the end, which is all that some logs keep.
+fn reason(said: &str) -> String {
+    let is_before = |line: &&str| !line.starts_with("Error: ") && !line.contains("panicked at");
+    let lines = said.lines().skip_while(is_before);
+    let lines = lines.take_while(|line| !line.is_empty()).take(REASON);
+    let lines: Vec<String> = lines.map(|line| format!("    {line}")).collect();
+    lines.join("\n")
 }
 
 /// The names of this program's tests.
@@ -132,6 +143,12 @@ mod tests {
         let tests = sorted(&all, &["a::b".to_owned()], &COSTS);
         let names: Vec<&str> = tests.iter().map(|test| &*test.name).collect();
         assert_eq!(names, ["heavy::one", "waits::long", "waits::short"]);
+    }
+
+    #[test]
+    fn the_reason_of_a_failure_is_its_error_without_the_logs() {
+        let said = "running 1 test\nError: no web;\nlast seen: 2\n\ns1 runs; its log ends:\n";
+        assert_eq!(reason(said), "    Error: no web;\n    last seen: 2");
     }
 
     #[test]
