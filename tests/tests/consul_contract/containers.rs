@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use harness::lab::{self, Lab};
 use harness::{Cluster, needs, wait};
 use serde_json::Value;
@@ -104,10 +104,25 @@ fn nodes(cluster: &Cluster) -> Result<Vec<&str>> {
 }
 
 fn runs_on(cluster: &Cluster, expected: &[&str]) -> Result<()> {
-    cluster.wait(&format!("web is on {expected:?}"), JOINS_WITHIN, || {
+    let is_so = cluster.wait(&format!("web is on {expected:?}"), JOINS_WITHIN, || {
         let found = nodes(cluster)?;
         ensure!(found == expected, "{found:?}");
         Ok(())
+    });
+    is_so.with_context(|| {
+        let said = [
+            ("s1", &["service", "ps", "--no-trunc", "web"][..]),
+            ("s1", &["ps", "--all"]),
+            ("w1", &["ps", "--all"]),
+        ];
+        let said = said.map(|(node, words)| match cluster.engine(node).docker(words) {
+            Ok(text) => format!("on {node}:\n{text}"),
+            Err(error) => format!("on {node}: {error}\n"),
+        });
+        format!(
+            "DNS should have web on {expected:?}; Docker {}",
+            said.concat()
+        )
     })
 }
 
@@ -133,6 +148,12 @@ fn row_22_swarm_services_follow_their_tasks() -> Result<()> {
         );
         docker(&create)?;
         runs_on(&cluster, &["s1", "w1"])?;
+        // Swarm may lose the scale-down of a task whose state changes in that moment.
+        cluster.wait("Swarm knows that both run", SOON, || {
+            let listed = docker("service ls")?;
+            ensure!(listed.contains(" 2/2 "), "{listed}");
+            Ok(())
+        })?;
         docker("service scale -d web=0")?;
         runs_on(&cluster, &[])?;
         docker("service scale -d web=2")?;

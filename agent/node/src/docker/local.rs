@@ -28,7 +28,7 @@ use swarmer_core::plan::swarm::{
 /// For most calls.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// What only a manager with a quorum can answer. Others would take 20 s to say so.
-const QUORUM_TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const QUORUM_TIMEOUT: Duration = Duration::from_secs(5);
 const REPEAT_AFTER: Duration = Duration::from_millis(500);
 /// For init, join and leave. Docker answers a join after 20 s at the latest, and then goes on in the
 /// background.
@@ -250,6 +250,7 @@ impl Engine for LocalEngine {
                 .await?;
             let mut view = read::swarm(swarm, nodes, &services);
             self.count_tasks(&mut view).await?;
+            self.find_surplus(&services, &mut view.movable).await?;
             Ok(view)
         })
     }

@@ -22,6 +22,7 @@ mod stack_files;
 mod stack_writes;
 mod stacks;
 mod stand_ins;
+mod surplus;
 #[cfg(test)]
 pub(crate) mod test_engine;
 pub mod trust;

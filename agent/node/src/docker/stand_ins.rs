@@ -159,6 +159,7 @@ pub(super) fn movable(service: &Service) -> Option<Movable> {
         replicas,
         settled,
         passing: labels.is_some_and(|labels| labels.contains_key(PASSING)),
+        surplus: false,
     })
 }
 

@@ -59,6 +59,9 @@ pub struct Movable {
     /// Its specification is the previous one. A change of the stand-ins writes that for a moment, so that
     /// `docker service rollback` still leads to it; it stays if somebody has rolled the service back.
     pub passing: bool,
+    /// Swarm keeps more tasks than it has replicas. It loses a scale-down if a task changes in that moment, as
+    /// those do that replace a dead node's, and looks again only when the service is written.
+    pub surplus: bool,
 }
 
 /// How many a service is to have.
@@ -105,7 +108,7 @@ pub(super) fn steps(view: &View<'_>, swarm: &SwarmView, nodes: &Nodes) -> Vec<St
             false => now.stand_ins,
         };
         let half_way = service.passing && before.services.contains(&service.id);
-        if half_way || service.settled && stand_ins != now.stand_ins {
+        if half_way || service.settled && (stand_ins != now.stand_ins || service.surplus) {
             after.services.insert(service.id.clone());
             changes.push(Step::SetStandIns(StandIns {
                 service: service.id.clone(),

@@ -365,7 +365,7 @@ fn s6_a_silent_node_s_services_get_stand_ins_until_it_is_back() {
         id: id.into(),
         replicas: Replicas { asked, stand_ins },
         settled,
-        passing: false,
+        ..Movable::default()
     };
     let changes = |steps: Vec<Step>| {
         let steps = steps.into_iter();
@@ -400,6 +400,15 @@ fn s6_a_silent_node_s_services_get_stand_ins_until_it_is_back() {
     // The Swarm has moved the tasks, or the node is back.
     scenario.node("sw").tasks.clear();
     assert_eq!(changes(scenario.steps()), [("api".to_owned(), 0)]);
+    // The Swarm has lost that scale-down.
+    for (settled, surplus, again) in [(true, true, 1), (false, true, 0), (true, false, 0)] {
+        let api = service("api", 3, 0, settled);
+        scenario.swarm.as_mut().unwrap().movable = vec![Movable { surplus, ..api }];
+        assert_eq!(
+            changes(scenario.steps()),
+            vec![("api".to_owned(), 0); again]
+        );
+    }
 }
 
 #[test]

@@ -1,0 +1,115 @@
+//! Finds services of which Swarm keeps more tasks than they have replicas.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, SystemTime};
+
+use bollard::models::{Service, Task, TaskState};
+use bollard::query_parameters::ListTasksOptions;
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+
+use super::error::EngineError;
+use super::local::{LocalEngine, QUORUM_TIMEOUT};
+use swarmer_core::plan::swarm::Movable;
+use swarmer_runtime::task::clock;
+
+/// Swarm has acted on a change of a service by then, or never will.
+const ACTS_WITHIN: Duration = Duration::from_secs(5);
+
+impl LocalEngine {
+    /// Asks only for the tasks of services of which too many run, which are few.
+    pub(super) async fn find_surplus(
+        &self,
+        services: &[Service],
+        movable: &mut [Movable],
+    ) -> Result<(), EngineError> {
+        let now = clock::wall();
+        let suspects = services.iter().filter(|service| is_suspect(service, now));
+        let ids: Vec<String> = suspects.filter_map(|service| service.id.clone()).collect();
+        if ids.is_empty() {
+            return Ok(());
+        }
+        let filters = Some([("service".to_owned(), ids)].into());
+        let listed = self.call("service ps", QUORUM_TIMEOUT, async |docker| {
+            docker.list_tasks(Some(ListTasksOptions { filters })).await
+        });
+        let tasks = match listed.await {
+            // One of them was removed meanwhile.
+            Err(EngineError::Api { .. }) => return Ok(()),
+            listed => listed?,
+        };
+        for service in movable {
+            service.surplus = slots(&tasks, &service.id) > service.replicas.all();
+        }
+        Ok(())
+    }
+}
+
+/// Docker's count includes tasks that are stopping, and those of dead nodes.
+fn is_suspect(service: &Service, now: SystemTime) -> bool {
+    let status = service.service_status.as_ref();
+    let too_many = status.is_some_and(|status| status.running_tasks > status.desired_tasks);
+    let changed = service.updated_at.as_deref();
+    let changed = changed.and_then(|at| OffsetDateTime::parse(at, &Rfc3339).ok());
+    too_many && changed.is_some_and(|at| at + ACTS_WITHIN < now)
+}
+
+/// In which Swarm wants a task to run. While one is replaced, its slot has two.
+fn slots(tasks: &[Task], service: &str) -> u64 {
+    let own = tasks.iter();
+    let own = own.filter(|task| task.service_id.as_deref() == Some(service));
+    let wanted = own.filter(|task| task.desired_state == Some(TaskState::RUNNING));
+    let slots: BTreeSet<_> = wanted.map(|task| task.slot).collect();
+    slots.len() as u64
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::http::StatusCode;
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::docker::test_engine;
+    use swarmer_core::plan::swarm::Replicas;
+
+    /// Whether a service of two replicas, of which three run, has too many.
+    async fn has_surplus(changed_ago: u64, tasks: &[(u64, &str)]) -> bool {
+        let task = |(slot, wanted): &(u64, &str)| json!({ "ServiceID": "w", "Slot": slot, "DesiredState": wanted });
+        let tasks: Value = tasks.iter().map(task).collect();
+        let folder = tempfile::tempdir().unwrap();
+        let socket = folder.path().join("docker.sock");
+        test_engine::serve(&socket, move |request| match request.uri().path() {
+            path if path.ends_with("/tasks") => (StatusCode::OK, tasks.clone()),
+            _ => (StatusCode::OK, json!({ "ApiVersion": "1.41" })),
+        });
+        let changed = OffsetDateTime::from(clock::wall() - Duration::from_secs(changed_ago));
+        let service = json!({
+            "ID": "w",
+            "UpdatedAt": changed.format(&Rfc3339).unwrap(),
+            "ServiceStatus": { "RunningTasks": 3, "DesiredTasks": 2 },
+        });
+        let services = [serde_json::from_value(service).unwrap()];
+        let mut movable = [Movable {
+            id: "w".into(),
+            replicas: Replicas::read(2, None),
+            ..Movable::default()
+        }];
+        let engine = LocalEngine::new(&socket);
+        engine.find_surplus(&services, &mut movable).await.unwrap();
+        movable[0].surplus
+    }
+
+    #[tokio::test]
+    async fn only_a_scale_down_that_swarm_has_lost_is_a_surplus() {
+        let with = |third| [(1, "running"), (2, "running"), third];
+        assert!(has_surplus(60, &with((3, "running"))).await);
+        for (why, changed_ago, third) in [
+            ("Swarm is about to remove it", 0, (3, "running")),
+            ("it is stopping", 60, (3, "remove")),
+            ("its node is dead", 60, (2, "shutdown")),
+            ("it replaces another", 60, (2, "running")),
+        ] {
+            assert!(!has_surplus(changed_ago, &with(third)).await, "{why}");
+        }
+    }
+}
