@@ -25,7 +25,8 @@ impl LocalEngine {
     ) -> Result<(), EngineError> {
         let now = clock::wall();
         let suspects = services.iter().filter(|service| is_suspect(service, now));
-        let ids: Vec<String> = suspects.filter_map(|service| service.id.clone()).collect();
+        let mut ids: Vec<String> = suspects.filter_map(|service| service.id.clone()).collect();
+        ids.retain(|id| movable.iter().any(|service| service.id == *id));
         if ids.is_empty() {
             return Ok(());
         }
