@@ -33,7 +33,8 @@ pub struct View<'a> {
 
 /// Whether a server that leaves the cluster still needs its vote: its engine has to leave the Swarm
 /// first, and its agent can see to that only while the log is replicated to it. `engine`: what it
-/// reports; `in_swarm`: its engine is recorded as a node of the Swarm.
+/// reports; `in_swarm`: its engine is recorded as a node of the Swarm. That counts only without a report: the Swarm
+/// may remove an engine before that has left it.
 #[must_use]
 pub fn keeps_vote(
     member: &Member,
@@ -41,12 +42,13 @@ pub fn keeps_vote(
     in_swarm: bool,
     now: ClusterTime,
 ) -> bool {
-    let has_left = matches!(
-        engine,
-        Some(EngineRole::Off | EngineRole::Silent | EngineRole::Blocked | EngineRole::Left)
-    );
+    let has_left = match engine {
+        Some(EngineRole::Off | EngineRole::Silent | EngineRole::Blocked | EngineRole::Left) => true,
+        Some(_) => false,
+        None => !in_swarm,
+    };
     let leaves = member.role == Role::Server && member.status == MemberStatus::Leaving;
-    leaves && in_swarm && !has_left && now.since(member.since) < ENGINE_LEAVES_WITHIN
+    leaves && !has_left && now.since(member.since) < ENGINE_LEAVES_WITHIN
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
