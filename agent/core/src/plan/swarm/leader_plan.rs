@@ -2,6 +2,7 @@
 //! dead nodes, drains and demotes leaving ones, and promotes servers (S3).
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use super::pausing;
 use super::stand_ins;
@@ -10,6 +11,9 @@ use super::types::{
 };
 use super::view::{Step, View};
 use crate::model::{Member, MemberStatus, NodeId, Role};
+
+/// By then the tasks of a drained node were told to stop.
+const DRAIN_ARRIVES: Duration = Duration::from_secs(3);
 
 /// Whether `node` is the Swarm's only node.
 pub(super) fn alone(swarm: &SwarmView, node: &str) -> bool {
@@ -209,8 +213,9 @@ impl<'a> SwarmLeaderPlan<'a> {
         let managers = self.swarm.nodes.iter().filter(counts).count();
         let is_live = |node: &&SwarmNode| node.manager && node.reachable && node.ready;
         let living = self.swarm.nodes.iter().filter(is_live).count();
-        let goes =
-            |(id, entry): &(&NodeId, &NodeEntry)| self.is_leaving(id) || self.has_moved(id, entry);
+        let goes = |(id, entry): &(&NodeId, &NodeEntry)| {
+            self.is_leaving(id) && self.is_drained(&entry.swarm) || self.has_moved(id, entry)
+        };
         let going = nodes.nodes.iter().filter(goes);
         let going = going.filter_map(|(_, entry)| self.node(&entry.swarm));
         let going = going.filter(|node| node.manager && node.ready);
@@ -227,6 +232,14 @@ impl<'a> SwarmLeaderPlan<'a> {
             .iter()
             .find(|(id, entry)| self.is_due(nodes, id, entry));
         candidate.map(|(_, entry)| Step::Promote(entry.swarm.clone()))
+    }
+
+    /// An engine that is demoted hears nothing of the Swarm for 8 to 16 s, and its tasks would run on meanwhile.
+    fn is_drained(&self, node: &str) -> bool {
+        let (engine, leaving) = (self.view.engine, self.view.leaving.unwrap_or_default());
+        let is_told = node != engine.node || engine.running == 0 || leaving >= DRAIN_ARRIVES;
+        let availability = self.node(node).map(|node| node.availability);
+        is_told && availability == Some(Availability::Drain)
     }
 
     fn is_leaving(&self, id: &NodeId) -> bool {

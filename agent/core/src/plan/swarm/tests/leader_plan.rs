@@ -253,13 +253,24 @@ fn a_new_swarm_leader_removes_no_node_before_it_knows_their_status() {
 }
 
 #[test]
+fn a_leaving_leader_is_demoted_when_its_tasks_were_told_to_stop() {
+    let mut scenario = leader_plan(vec![manager("sb", 2), manager("sc", 3)]);
+    scenario.members.get_mut(&A).unwrap().status = MemberStatus::Leaving;
+    scenario.node("sa").availability = Availability::Drain;
+    for (running, seconds, is_demoted) in [(1, 0, false), (0, 0, true), (1, 3, true)] {
+        (scenario.engine.running, scenario.leaving) = (running, Some(Duration::from_secs(seconds)));
+        let demotes = scenario.steps().contains(&Step::Demote("sa".into()));
+        assert_eq!(demotes, is_demoted, "{running} run after {seconds} s");
+    }
+}
+
+#[test]
 fn a_leaving_node_is_drained_demoted_and_removed() {
     let mut scenario = leader_plan(vec![manager("sb", 2), manager("sc", 3)]);
     scenario.members.get_mut(&B).unwrap().status = MemberStatus::Leaving;
-    assert_eq!(
-        scenario.steps(),
-        [Step::Drain("sb".into()), Step::Demote("sb".into())]
-    );
+    assert_eq!(scenario.steps(), [Step::Drain("sb".into())]);
+    scenario.node("sb").availability = Availability::Drain;
+    assert_eq!(scenario.steps(), [Step::Demote("sb".into())]);
     let mut leaver =
         blank(B)
             .recorded("S")
