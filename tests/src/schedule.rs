@@ -31,7 +31,7 @@ const USUAL: Cost = Cost {
 };
 /// A test that takes longer hangs.
 const TAKES: Duration = Duration::from_mins(15);
-/// Lines.
+/// The most lines of a failed test's error that are repeated.
 const REASON: usize = 20;
 
 #[derive(Debug)]

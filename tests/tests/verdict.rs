@@ -47,7 +47,7 @@ fn compile_clock(to: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Waits until `node` has renewed its lease after now.
+/// Waits until `node` renews its lease the next time.
 fn wait_renewed(cluster: &Cluster, node: &Node) -> Result<()> {
     let since = Instant::now();
     cluster.wait(&format!("{} renews its lease", node.name()), SOON, || {

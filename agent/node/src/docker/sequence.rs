@@ -1,5 +1,5 @@
-//! A change of a Swarm's service or node names the version that was read. Swarm itself writes new ones, for
-//! example when an update begins or ends, and then refuses the change.
+//! Retries updates that Swarm refuses as "out of sequence". An update names the version of the service or node
+//! that was read, and Swarm raises that version itself, for example when a rolling update begins or ends.
 
 use std::time::Duration;
 
@@ -51,7 +51,7 @@ mod tests {
     /// One version counts for all objects.
     struct Swarm {
         version: usize,
-        /// So many updates find that Swarm has just written a version itself.
+        /// How many of the next updates are refused as out of sequence.
         late: usize,
         written: usize,
     }

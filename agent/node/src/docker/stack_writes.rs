@@ -85,7 +85,7 @@ impl LocalEngine {
                 ("service update", update_path(&present, ""))
             }
         };
-        // After the version was read: if a newer deploy writes from now on, this write is refused (D1).
+        // Asked after the version was read, so that Swarm refuses this write if a newer deploy gets in first (D1).
         if let Some(may_go_on) = &options.go_on
             && !may_go_on().await
         {

@@ -17,7 +17,7 @@ use swarmer_runtime::task::clock;
 const ACTS_WITHIN: Duration = Duration::from_secs(5);
 
 impl LocalEngine {
-    /// Asks only for the tasks of services of which too many run, which are few.
+    /// Sets [`Movable::surplus`]. Lists tasks only for services that Docker shows with more than their replicas.
     pub(super) async fn find_surplus(
         &self,
         services: &[Service],
@@ -35,7 +35,7 @@ impl LocalEngine {
             docker.list_tasks(Some(ListTasksOptions { filters })).await
         });
         let tasks = match listed.await {
-            // One of them was removed meanwhile.
+            // A service may have been removed meanwhile; the next round asks again.
             Err(EngineError::Api { .. }) => return Ok(()),
             listed => listed?,
         };
@@ -46,7 +46,7 @@ impl LocalEngine {
     }
 }
 
-/// Docker's count includes tasks that are stopping, and those of dead nodes.
+/// Only a suspicion: Docker's count includes tasks that are stopping, and those of dead nodes.
 fn is_suspect(service: &Service, now: SystemTime) -> bool {
     let status = service.service_status.as_ref();
     let too_many = status.is_some_and(|status| status.running_tasks > status.desired_tasks);
@@ -55,7 +55,7 @@ fn is_suspect(service: &Service, now: SystemTime) -> bool {
     too_many && changed.is_some_and(|at| at + ACTS_WITHIN < now)
 }
 
-/// In which Swarm wants a task to run. While one is replaced, its slot has two.
+/// Counts the slots in which Swarm wants a task to run. While a task is replaced, its slot has two.
 fn slots(tasks: &[Task], service: &str) -> u64 {
     let own = tasks.iter();
     let own = own.filter(|task| task.service_id.as_deref() == Some(service));

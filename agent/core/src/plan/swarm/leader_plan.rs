@@ -12,7 +12,7 @@ use super::types::{
 use super::view::{Step, View};
 use crate::model::{Member, MemberStatus, NodeId, Role};
 
-/// By then the tasks of a drained node were told to stop.
+/// How long a leaving leader waits for its containers to stop before it demotes itself.
 const DRAIN_ARRIVES: Duration = Duration::from_secs(3);
 
 /// Whether `node` is the Swarm's only node.
@@ -234,7 +234,8 @@ impl<'a> SwarmLeaderPlan<'a> {
         candidate.map(|(_, entry)| Step::Promote(entry.swarm.clone()))
     }
 
-    /// An engine that is demoted hears nothing of the Swarm for 8 to 16 s, and its tasks would run on meanwhile.
+    /// Whether the node's tasks were told to stop. A demoted engine loses its session with the managers for many
+    /// seconds, so tasks that were not told before would keep running.
     fn is_drained(&self, node: &str) -> bool {
         let (engine, leaving) = (self.view.engine, self.view.leaving.unwrap_or_default());
         let is_told = node != engine.node || engine.running == 0 || leaving >= DRAIN_ARRIVES;

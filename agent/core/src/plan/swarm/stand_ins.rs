@@ -59,8 +59,8 @@ pub struct Movable {
     /// Its specification is the previous one. A change of the stand-ins writes that for a moment, so that
     /// `docker service rollback` still leads to it; it stays if somebody has rolled the service back.
     pub passing: bool,
-    /// Swarm keeps more tasks than it has replicas. It loses a scale-down if a task changes in that moment, as
-    /// those do that replace a dead node's, and looks again only when the service is written.
+    /// Swarm keeps more tasks than there are replicas. Its orchestrator drops a scale-down if a task changes
+    /// state at that moment, and tries again only when the service is updated.
     pub surplus: bool,
 }
 

@@ -33,8 +33,8 @@ pub struct View<'a> {
 
 /// Whether a server that leaves the cluster still needs its vote: its engine has to leave the Swarm
 /// first, and its agent can see to that only while the log is replicated to it. `engine`: what it
-/// reports; `in_swarm`: its engine is recorded as a node of the Swarm. That counts only without a report: the Swarm
-/// may remove an engine before that has left it.
+/// reports; `in_swarm`: its engine is recorded as a node of the Swarm. The report comes first,
+/// since the Swarm may remove a node while its engine still has to run `swarm leave`.
 #[must_use]
 pub fn keeps_vote(
     member: &Member,
