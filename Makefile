@@ -12,7 +12,7 @@ SKIPPED := $(TARGET)/skipped.txt
 IMAGES := $(TARGET)/image
 ROUNDS ?= 1000
 # The stories of make soak; ONLY=kv_faults runs those with kv_faults in their names.
-ONLY ?= kv_faults histories entry::numbers deploy_faults upgrade lose_power replacement volumes:: swarm_revival patroni vault consul_template prometheus go_client conformance
+ONLY ?= kv_faults histories proxy::numbers deploy_faults upgrade lose_power replacement volumes:: swarm_revival patroni vault consul_template prometheus go_client conformance
 # Providers, simulators and the linter, once built, are kept.
 export SWARMER_TERRAFORM ?= $(abspath $(TARGET))/terraform
 
@@ -124,7 +124,7 @@ soak: setup build
 		cargo test --locked --test stories -- $(ONLY) --include-ignored --test-threads 1 --nocapture
 	@# What leans on an engine's ways once more with the host's older one.
 	SWARMER_BIN=$(abspath $(SWARMER)) SWARMER_HOST_ENGINE=1 \
-		cargo test --locked --test stories -- entry::from_outside entry::labels silent_nodes volumes:: --test-threads 1 --nocapture
+		cargo test --locked --test stories -- proxy::from_outside proxy::labels silent_nodes volumes:: --test-threads 1 --nocapture
 
 deb: build
 	@packer/deb/build.sh $(SWARMER) $(IMAGES)

@@ -114,7 +114,7 @@ in_module() {
 
 # The web app of the stories about the way in from outside: one static file.
 entry_app() {
-    source=$here/tests/tests/entry/app.go
+    source=$here/tests/tests/proxy/app.go
     program=$here/target/entry-app/app
     [ "$program" -nt "$source" ] ||
         made target/entry-app env CGO_ENABLED=0 GOFLAGS=-mod=mod go build -o "$program" "$source"

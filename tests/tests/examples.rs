@@ -13,7 +13,7 @@ use harness::process::{self, printed};
 use harness::story::Story;
 use harness::{Cluster, Node};
 
-use crate::entry::entry;
+use crate::proxy::entry;
 
 /// For engines and a registry to start, and for images to be copied, on two busy cores.
 const WITHIN: Duration = Duration::from_secs(120);

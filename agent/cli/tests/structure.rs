@@ -12,7 +12,7 @@ use tokens::{Token, tokens};
 mod tokens;
 
 const CRATES: [&str; 7] = [
-    "core", "runtime", "clouds", "node", "entry", "launcher", "cli",
+    "core", "runtime", "clouds", "node", "proxy", "launcher", "cli",
 ];
 const MAX_LINES: usize = 500;
 

@@ -2,7 +2,7 @@ import { effect, signal } from "@preact/signals";
 import { render } from "preact";
 import { age, ago, denied, heard, stale, start, status } from "./api";
 import { Deploy } from "./deploy";
-import { Entry } from "./entry";
+import { Entry } from "./proxy";
 import { Events } from "./events";
 import { Images } from "./images";
 import { Keys } from "./keys";

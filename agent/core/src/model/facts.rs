@@ -14,7 +14,7 @@ pub const DISK_SIZE: &str = "disk_size";
 pub const ENGINE_NAME: &str = "engine_name";
 /// An `EngineRole`.
 pub const ENGINE_ROLE: &str = "engine_role";
-/// What this node's entry can't do, as JSON of `plan::entry::Trouble`.
+/// What this node's entry can't do, as JSON of `plan::proxy::Trouble`.
 pub const ENTRY_TROUBLES: &str = "entry_troubles";
 /// Of the cluster's leader: what is wrong with names and certificates, as JSON of subjects and problems.
 pub const ENTRY_WRONG: &str = "entry_wrong";

@@ -3,10 +3,10 @@
 
 pub mod deploys;
 pub mod docker;
-pub mod entry;
 pub mod health;
 pub mod leases;
 pub mod membership;
+pub mod proxy;
 pub mod registry;
 pub mod services;
 pub mod swarm;

@@ -15,10 +15,10 @@ use super::raft_setup::RaftServer;
 use super::volume_setup;
 use crate::deploys::{self, Deploys};
 use crate::docker::{Admit, Containers, EngineProxy, LocalEngine, trust};
-use crate::entry::{EntryKeeper, Link, Source};
 use crate::local_node::LocalNode;
 use crate::machine::package::Package;
 use crate::membership::credentials::NodeCredentials;
+use crate::proxy::{EntryKeeper, Link, Source};
 use crate::registry::{
     Admission, Authorizer, Bucket, BucketLoop, Credential, Front, Images, Peers, PolicyLoop,
     RereadLoop, Serves, UpkeepLoop,
@@ -33,7 +33,7 @@ use crate::swarm::{
 };
 use swarmer_core::config::{Config, Storage, SwarmMode};
 use swarmer_core::model::{Role, facts};
-use swarmer_core::plan::entry::Task;
+use swarmer_core::plan::proxy::Task;
 use swarmer_core::plan::swarm::EngineRole;
 use swarmer_runtime::disk::{DataDir, read_secret};
 use swarmer_runtime::pki::{FrontCertificate, PkiError, Validity, tls};

@@ -13,7 +13,7 @@ use bollard::models::{
 use serde_json::Value;
 
 use super::{stand_ins, volumes};
-use swarmer_core::plan::entry;
+use swarmer_core::plan::proxy;
 use swarmer_core::plan::services::registrator::{
     Binding, Container, Health, HealthStatus, Port, Protocol, is_ours,
 };
@@ -161,7 +161,7 @@ fn offer(service: &Service) -> Option<SwarmService> {
     let spec = service.spec.as_ref()?;
     let labels = spec.labels.iter().flatten();
     let labels =
-        labels.filter(|(key, _)| is_ours(key) || entry::is_ours(key) || entry::is_rule(key));
+        labels.filter(|(key, _)| is_ours(key) || proxy::is_ours(key) || proxy::is_rule(key));
     let ports = service.endpoint.as_ref().and_then(|at| at.ports.as_ref());
     let mut ports: Vec<SwarmPort> = ports.into_iter().flatten().filter_map(ingress).collect();
     ports.sort();
@@ -184,17 +184,17 @@ fn with_facts<'l>(
 ) -> BTreeMap<String, String> {
     let labels = labels.map(|(key, value)| (key.clone(), value.clone()));
     let mut labels: BTreeMap<String, String> = labels.collect();
-    if !labels.keys().any(|key| entry::is_ours(key)) {
+    if !labels.keys().any(|key| proxy::is_ours(key)) {
         return labels;
     }
     if let Some(created) = &service.created_at {
-        labels.insert(entry::CREATED.to_owned(), created.to_string());
+        labels.insert(proxy::CREATED.to_owned(), created.to_string());
     }
     let mode = service.spec.as_ref().and_then(|spec| spec.mode.as_ref());
     let replicated = mode.and_then(|mode| mode.replicated.as_ref());
     // Only whether there should be any: a number would write a record at each change.
     if replicated.is_some_and(|mode| mode.replicas == Some(0)) {
-        labels.insert(entry::REPLICAS.to_owned(), "0".to_owned());
+        labels.insert(proxy::REPLICAS.to_owned(), "0".to_owned());
     }
     labels
 }

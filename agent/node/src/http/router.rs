@@ -10,7 +10,7 @@ use super::consul::{
 };
 use super::endpoint::{Endpoint, api, here, open, operator};
 use super::swarmer::{
-    cluster_status, entry, images, logins, members, metrics, metrics_json, openapi, snapshots,
+    cluster_status, images, logins, members, metrics, metrics_json, openapi, proxy, snapshots,
     stacks, swarm_services, this_agent, tokens, ui, upgrades, volumes,
 };
 
@@ -114,7 +114,7 @@ fn others_of_consul() -> Vec<Endpoint> {
         api("/v1/config/{anything}").on("GET,DELETE", no_connect),
         api("/metrics").on("GET,HEAD", metrics::serve),
         open("/healthz").on("GET,HEAD", metrics::healthz),
-        open("/.well-known/acme-challenge/{token}").relayed().on("GET", entry::challenge),
+        open("/.well-known/acme-challenge/{token}").relayed().on("GET", proxy::challenge),
         open("/ui/{file}").on("GET,HEAD", ui::serve),
         open("/").on("GET,HEAD", root),
     ]
@@ -242,13 +242,13 @@ fn swarm_and_images() -> Vec<Endpoint> {
             .on("DELETE", stacks::remove).says("Removes a stack; its volumes stay")
             .lists("The stacks, with the newest deploy of each"),
         operator("/v1/swarmer/entry")
-            .on("GET", entry::show).says("The way in from outside: which names lead where, and their certificates")
-            .on("PUT", entry::switch_on).says("Opens it, or changes how").body(r#"{"ca": "letsencrypt", "nodes": ["worker-1"]}"#)
-            .on("DELETE", entry::switch_off).says("Closes it"),
+            .on("GET", proxy::show).says("The way in from outside: which names lead where, and their certificates")
+            .on("PUT", proxy::switch_on).says("Opens it, or changes how").body(r#"{"ca": "letsencrypt", "nodes": ["worker-1"]}"#)
+            .on("DELETE", proxy::switch_off).says("Closes it"),
         operator("/v1/swarmer/certificates/{name}")
-            .on("PUT", entry::put_certificate).says("Stores a certificate that you have").body(r#"{"chain": "PEM", "key": "PEM"}"#)
-            .on("DELETE", entry::remove_certificate).says("Forgets a certificate")
-            .on("GET", entry::certificates).says("The certificates of services, without their keys")
+            .on("PUT", proxy::put_certificate).says("Stores a certificate that you have").body(r#"{"chain": "PEM", "key": "PEM"}"#)
+            .on("DELETE", proxy::remove_certificate).says("Forgets a certificate")
+            .on("GET", proxy::certificates).says("The certificates of services, without their keys")
             .lists("The certificates of services, without their keys"),
         operator("/v1/swarmer/images/{name}")
             .on("GET", images::show).says("An image's manifest")

@@ -20,7 +20,7 @@ use super::peers::messages::{Call, CallError, CallReply, LeaseUpdate, Moved, Ope
 use raft_calls::RaftCalls;
 
 use super::membership::worker_join_server;
-use crate::entry::EntryKeeper;
+use crate::proxy::EntryKeeper;
 use crate::store::{Answer, HOLD, HttpCall, HttpReply, Leader as _, Question, Store};
 use crate::swarm::copies::{StoredCopies, transfer};
 use crate::volumes;

@@ -41,7 +41,7 @@ pub enum Question {
     /// Whether this is a worker token, as [`shown_mac`](swarmer_runtime::pki::proof::shown_mac) proves. Any
     /// server answers.
     WorkerToken(TokenId, [u8; 32]),
-    /// What the way in from outside needs on the calling node: an [`Ask`](swarmer_core::plan::entry::Ask)
+    /// What the way in from outside needs on the calling node: an [`Ask`](swarmer_core::plan::proxy::Ask)
     /// in JSON. Any server answers.
     Entry(String),
     /// Which volumes keep the calling node from leaving; `true`: they are to move. Any server answers.
@@ -60,7 +60,7 @@ pub enum Answer {
     SwarmServices(Vec<SwarmService>),
     /// To [`Question::WorkerToken`].
     WorkerToken(bool),
-    /// To [`Question::Entry`]: [`News`](swarmer_core::plan::entry::News) in JSON.
+    /// To [`Question::Entry`]: [`News`](swarmer_core::plan::proxy::News) in JSON.
     Entry(String),
     /// To [`Question::Leaving`]: each one's [`Summary`](swarmer_core::plan::volumes::Summary) in JSON.
     Volumes(String),

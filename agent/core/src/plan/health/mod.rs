@@ -1,11 +1,11 @@
 //! Whether the cluster is whole, and if not, what is wrong: the one verdict behind `swarmer status`,
 //! `--wait-healthy`, the console and `/metrics`.
 
-mod entry;
 mod images;
 mod limits;
 mod machines;
 mod pinned;
+mod proxy;
 mod servers;
 mod services;
 mod swarm;
@@ -27,7 +27,7 @@ pub fn findings(status: &ClusterStatus) -> Vec<Finding> {
     findings.extend(services::findings(status));
     findings.extend(pinned::findings(status));
     findings.extend(volumes::findings(status));
-    findings.extend(entry::findings(status));
+    findings.extend(proxy::findings(status));
     findings.extend(limits::findings(status));
     findings.sort_by_key(|finding| finding.severity);
     findings

@@ -5,9 +5,9 @@ use std::fmt::Write as _;
 use std::sync::atomic::Ordering;
 
 use super::cluster_status::cluster_status;
-use crate::entry;
 use crate::http::base::metrics::CLASSES;
 use crate::http::base::{Api, Outcome, Reply};
+use crate::proxy;
 use swarmer_core::model::{ClusterStatus, MemberStatus, Resource, Severity, facts};
 
 /// `GET /metrics`.
@@ -101,7 +101,7 @@ impl Page {
 
     /// Of services. Only servers know them.
     fn certificates(&mut self, api: &Api) {
-        let all = entry::certificates(&api.store().state()).unwrap_or_default();
+        let all = proxy::certificates(&api.store().state()).unwrap_or_default();
         let all = all.iter().filter(|(_, (one, _))| one.is_there());
         let all: Vec<(&String, f64)> = all
             .map(|(name, (one, _))| (name, one.ends as f64))

@@ -1,7 +1,6 @@
 //! What the API has beyond Consul's, under `/v1/swarmer/`, with `/metrics`, `/healthz` and the web page.
 
 pub(crate) mod cluster_status;
-pub(crate) mod entry;
 pub(crate) mod images;
 mod log_lines;
 pub(crate) mod logins;
@@ -10,6 +9,7 @@ pub(crate) mod metrics;
 pub(crate) mod metrics_json;
 pub(crate) mod openapi;
 mod price;
+pub(crate) mod proxy;
 pub(crate) mod snapshots;
 pub(crate) mod stacks;
 pub(crate) mod swarm_services;

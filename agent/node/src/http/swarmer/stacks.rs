@@ -13,8 +13,8 @@ use serde_json::{Value, json};
 use super::swarm_services::tell;
 use crate::deploys::{Content, DeployError};
 use crate::docker::{EngineError, GoingBack};
-use crate::entry;
 use crate::http::base::{Api, Outcome, Problem, Reply, Request, parse_uint};
+use crate::proxy;
 use swarmer_core::config::{self, ComposeFile, ConfigErrors};
 use swarmer_core::model::Subject;
 use swarmer_core::plan::deploys::{Deploy, DeploySummary, Progress};
@@ -166,7 +166,7 @@ async fn carry_out(
     let planned = engine.plan_stack(&mut content.stack, &content.options);
     let mut plan = Box::pin(planned).await?;
     plan.back_to = back_to;
-    let outlook = entry::outlook(&api.store().state(), &content.stack.services, api.node())?;
+    let outlook = proxy::outlook(&api.store().state(), &content.stack.services, api.node())?;
     plan.addresses = outlook.addresses;
     plan.problems.extend(outlook.problems);
     if request.query.has("dry_run") {

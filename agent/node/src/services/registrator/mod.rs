@@ -18,7 +18,7 @@ use super::local::LocalServices;
 use crate::docker::{Containers, EngineError, Event, Events};
 use crate::swarm::{JoinInfo, JoinInfoError};
 use swarmer_core::config::Registrator;
-use swarmer_core::plan::entry::Task;
+use swarmer_core::plan::proxy::Task;
 use swarmer_core::plan::services::registrator::{
     Container, Desired, Step, Stopping, View, desired, plan, suspend,
 };

@@ -1,0 +1,176 @@
+//! A server tells each node what the way in needs there. Private keys go only to nodes that serve the web.
+
+use std::collections::hash_map::DefaultHasher;
+use std::hash::{Hash as _, Hasher as _};
+use std::sync::Arc;
+use std::time::Duration;
+
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+
+use super::records::{self, EntryError};
+use crate::local_node::LocalNode;
+use crate::membership::authority::Authority;
+use crate::store::Store;
+use swarmer_core::model::{NodeId, Topic};
+use swarmer_core::plan::proxy::{
+    Ask, CHALLENGES, Certificate, Keys, News, Peer, Setting, is_replaced, key_context,
+};
+use swarmer_core::state::State;
+use swarmer_runtime::pki::{Csr, Lifetime, PkiError, open};
+use swarmer_runtime::task::clock;
+
+/// How long an answer waits for news. The caller gives up after 3 s.
+const WAIT: Duration = Duration::from_secs(2);
+/// So much of certificates fits into one answer; the caller asks for the rest at once.
+const ANSWER: usize = 4 * 1024 * 1024;
+
+#[derive(Clone)]
+pub struct EntryKeeper {
+    pub node: Arc<LocalNode>,
+    pub store: Arc<Store>,
+    pub authority: Authority,
+}
+
+impl EntryKeeper {
+    /// [`Self::news`] in JSON; empty if the question can't be read.
+    pub async fn answer(&self, caller: NodeId, ask: &str) -> String {
+        let Ok(ask) = serde_json::from_str::<Ask>(ask) else {
+            return String::new();
+        };
+        match self.news(caller, &ask).await {
+            Ok(news) => serde_json::to_string(&news).unwrap_or_default(),
+            Err(error) => {
+                tracing::warn!(%error, "can't tell a node about the way in");
+                String::new()
+            }
+        }
+    }
+
+    /// What `caller` needs to know. Waits a little if that is nothing new.
+    pub async fn news(&self, caller: NodeId, ask: &Ask) -> Result<News, EntryError> {
+        if !ask.brief && ask.request.is_empty() {
+            let _ = tokio::time::timeout(WAIT, self.until_other_than(ask.mark)).await;
+        }
+        let state = self.store.state();
+        let Some(member) = state.member(caller) else {
+            return Err(EntryError::Wrong(format!("{caller} is no member")));
+        };
+        let setting = records::setting(&state)?;
+        let web = setting
+            .as_ref()
+            .is_some_and(|setting| setting.serves(member));
+        if ask.brief {
+            return Ok(News {
+                web,
+                ..News::default()
+            });
+        }
+        let mark = mark(&state);
+        if mark == ask.mark && ask.request.is_empty() {
+            return Ok(News {
+                mark,
+                same: true,
+                ..News::default()
+            });
+        }
+        let mut news = News {
+            mark,
+            web,
+            peers: peers(&state, setting.as_ref()),
+            ..News::default()
+        };
+        if !ask.request.is_empty() {
+            news.certificate = Some(self.recognise(caller, &ask.request)?);
+        }
+        let challenges = state.internal_under(CHALLENGES);
+        let challenges = challenges.filter_map(|(key, answer, _)| {
+            let answer = String::from_utf8(answer.to_vec()).ok()?;
+            Some((key.strip_prefix(CHALLENGES)?.to_owned(), answer))
+        });
+        news.challenges = challenges.collect();
+        if let Some(setting) = setting {
+            news.certificates_only = setting.certificates_only;
+            news.sites = records::sites(&state, &setting, &self.node)?.sites;
+            news.trusted = setting.trusted;
+        }
+        self.add_keys(&state, ask, &mut news)?;
+        Ok(news)
+    }
+
+    async fn until_other_than(&self, known: u64) {
+        let changes = self.store.watch(vec![Topic::Internal, Topic::Members]);
+        while mark(&self.store.state()) == known {
+            changes.changed().await;
+        }
+    }
+
+    /// A certificate by which other nodes' entries recognise that of `caller`.
+    fn recognise(&self, caller: NodeId, request: &[u8]) -> Result<(String, String), PkiError> {
+        let (ca, request) = (self.authority.ca()?, Csr::from_der(request)?);
+        let lifetime = Lifetime(self.node.certificate);
+        let signed = ca.sign_entry(&request, caller, clock::wall(), lifetime)?;
+        Ok((ca.cert_pem().to_owned(), signed))
+    }
+
+    fn add_keys(&self, state: &State, ask: &Ask, news: &mut News) -> Result<(), EntryError> {
+        let mut all = records::certificates(state)?;
+        let known = all.iter();
+        let known = known.map(|(name, (one, _))| (name.clone(), one.clone()));
+        let known = known.collect();
+        all.retain(|name, (one, _)| news.web && one.is_there() && !is_replaced(&known, name));
+        let gone = ask.have.keys().filter(|name| !all.contains_key(*name));
+        news.gone = gone.cloned().collect();
+        let mut size = 0;
+        for (name, (certificate, index)) in all {
+            if ask.have.get(&name) == Some(&index) {
+                continue;
+            }
+            if size > ANSWER {
+                // Another mark: the caller's next question is answered at once.
+                news.mark = 0;
+                break;
+            }
+            size += certificate.chain.len() + certificate.key.len();
+            let key = self.unseal(&name, &certificate)?;
+            let chain = certificate.chain;
+            news.keys.insert(name, (index, Keys { chain, key }));
+        }
+        Ok(())
+    }
+
+    fn unseal(&self, name: &str, certificate: &Certificate) -> Result<String, EntryError> {
+        let damaged = || EntryError::Wrong(format!("the key of {name} is damaged"));
+        let sealed = BASE64_STANDARD
+            .decode(&certificate.key)
+            .map_err(|_| damaged())?;
+        let key = open(&self.authority.data_key(), &key_context(name), &sealed)?;
+        String::from_utf8(key).map_err(|_| damaged())
+    }
+}
+
+fn peers(state: &State, setting: Option<&Setting>) -> std::collections::BTreeMap<NodeId, Peer> {
+    let peer = |member: &Arc<swarmer_core::model::Member>| {
+        let peer = Peer {
+            name: member.name.to_string(),
+            address: member.address,
+            web: setting.is_some_and(|setting| setting.serves(member)),
+        };
+        (member.id, peer)
+    };
+    state.members().map(peer).collect()
+}
+
+/// Differs whenever something of the answer does. The same on all servers.
+fn mark(state: &State) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    for prefix in ["entry/", "swarm/services"] {
+        for (key, _, index) in state.internal_under(prefix) {
+            (key, index).hash(&mut hasher);
+        }
+    }
+    for member in state.members() {
+        (member.id, member.address, member.name.as_str()).hash(&mut hasher);
+    }
+    // 0 is what a new caller has.
+    hasher.finish().max(1)
+}

@@ -1,0 +1,33 @@
+//! What the entry on this node has answered, for this agent's metrics.
+
+use std::fmt::Write as _;
+use std::sync::{Mutex, PoisonError};
+
+use swarmer_core::plan::proxy::Answers;
+
+#[derive(Default)]
+pub struct EntryMetrics(Mutex<Answers>);
+
+impl EntryMetrics {
+    pub(super) fn set(&self, answers: Answers) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = answers;
+    }
+
+    /// Appends them in Prometheus' text format.
+    pub fn append(&self, text: &mut String) {
+        let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if all.is_empty() {
+            return;
+        }
+        let name = "swarmer_entry_responses_total";
+        let help = "Answers to requests from outside, by service and class of status";
+        // Writing to a string can't fail.
+        let _ = writeln!(text, "# HELP {name} {help}\n# TYPE {name} counter");
+        for (service, counts) in all.iter() {
+            for (class, count) in (1..).zip(counts) {
+                let labels = format!("service=\"{service}\",class=\"{class}xx\"");
+                let _ = writeln!(text, "{name}{{{labels}}} {count}");
+            }
+        }
+    }
+}

@@ -1,0 +1,44 @@
+//! Keeps the file for a Traefik on this node. It outlives the agent, so that a Traefik that starts meanwhile
+//! has its certificates.
+
+use std::net::{IpAddr, SocketAddr};
+use std::path::Path;
+
+use swarmer_core::plan::proxy::{Keys, traefik_file};
+use swarmer_runtime::disk::{DiskError, make_folder, remove, replace};
+
+/// In memory: keys are on no disk that is not sealed.
+const FILE: &str = "/run/swarmer/traefik/swarmer.yml";
+/// Docker's own default.
+const BRIDGE: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(172, 17, 0, 1));
+
+/// `None`: this node has none to give any more. Does nothing if the file says the same already.
+pub(super) fn keep<'k>(
+    keys: Option<impl IntoIterator<Item = &'k Keys>>,
+    port: u16,
+) -> Result<(), DiskError> {
+    let path = Path::new(FILE);
+    let Some(keys) = keys else {
+        return match path.exists() {
+            true => remove(path),
+            false => Ok(()),
+        };
+    };
+    let text = traefik_file(keys, SocketAddr::new(bridge(), port));
+    if std::fs::read(path).is_ok_and(|known| known == text.as_bytes()) {
+        return Ok(());
+    }
+    if let Some(folder) = path.parent() {
+        make_folder(folder)?;
+    }
+    replace(path, text.as_bytes(), 0o600)?;
+    tracing::info!("the certificates for Traefik are in {FILE}");
+    Ok(())
+}
+
+/// Where containers, and programs on the host, reach this agent.
+fn bridge() -> IpAddr {
+    let interfaces = if_addrs::get_if_addrs().unwrap_or_default();
+    let docker = interfaces.into_iter().find(|one| one.name == "docker0");
+    docker.map_or(BRIDGE, |one| one.ip())
+}

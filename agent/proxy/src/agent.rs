@@ -1,0 +1,84 @@
+//! The agent's side: it connects to this process's socket and tells what it needs to know.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::net::{UnixListener, UnixStream};
+
+use crate::routing_table::Shared;
+use swarmer_core::plan::proxy::Told;
+
+/// How often the agent hears how many requests were answered.
+const COUNT: Duration = Duration::from_secs(5);
+
+/// Takes connections from root, and from whoever runs this process. Each replaces the one before.
+pub(crate) async fn serve(shared: Arc<Shared>, listener: UnixListener) {
+    let own = rustix::process::geteuid().as_raw();
+    loop {
+        let Ok((stream, _)) = listener.accept().await else {
+            continue;
+        };
+        let by = stream.peer_cred().map(|peer| peer.uid());
+        if !by.is_ok_and(|by| by == 0 || by == own) {
+            tracing::warn!("refused a connection to the socket: it is not the agent's");
+            continue;
+        }
+        tracing::info!("the agent is connected");
+        if let Err(error) = listen(&shared, stream).await {
+            tracing::info!(%error, "the agent is gone: going on with what it told");
+        }
+    }
+}
+
+async fn listen(shared: &Shared, stream: UnixStream) -> std::io::Result<()> {
+    let (reader, mut writer) = stream.into_split();
+    let mut lines = BufReader::new(reader).lines();
+    let mut said = shared.said.subscribe();
+    said.mark_changed();
+    loop {
+        tokio::select! {
+            line = lines.next_line() => {
+                let Some(line) = line? else {
+                    return Err(std::io::ErrorKind::UnexpectedEof.into());
+                };
+                match serde_json::from_str::<Told>(&line) {
+                    Ok(told) => shared.take(told),
+                    // The agent may be newer. The line may have keys in it.
+                    Err(_) => tracing::warn!("the agent tells what this version does not know"),
+                }
+            }
+            Ok(()) = said.changed() => {
+                let mut line = serde_json::to_vec(&*said.borrow_and_update()).unwrap_or_default();
+                line.push(b'\n');
+                writer.write_all(&line).await?;
+            }
+        }
+    }
+}
+
+pub(crate) async fn count(shared: Arc<Shared>) {
+    loop {
+        tokio::time::sleep(COUNT).await;
+        let now = shared.counters.now();
+        shared.said.send_if_modified(|said| {
+            let is_new = said.answers != now;
+            said.answers = now;
+            is_new
+        });
+    }
+}
+
+/// Binds the socket in place of an earlier process's.
+pub(crate) fn bind(path: &Path) -> std::io::Result<UnixListener> {
+    match std::fs::remove_file(path) {
+        Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(error),
+        _ => {}
+    }
+    let listener = UnixListener::bind(path)?;
+    // The agent is root without the right to pass by modes. Who connects is checked instead.
+    let open = std::os::unix::fs::PermissionsExt::from_mode(0o666);
+    std::fs::set_permissions(path, open)?;
+    Ok(listener)
+}

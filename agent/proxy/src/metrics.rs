@@ -1,0 +1,29 @@
+//! How many requests each service has answered, by the class of the status. The agent shows it in its metrics.
+
+use std::sync::{Mutex, PoisonError};
+
+use hyper::StatusCode;
+
+use swarmer_core::plan::proxy::Answers;
+
+#[derive(Default)]
+pub(crate) struct Counters(Mutex<Answers>);
+
+impl Counters {
+    pub(crate) fn add(&self, service: &str, status: StatusCode) {
+        let class = usize::from(status.as_u16() / 100).saturating_sub(1);
+        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if !all.contains_key(service) {
+            all.insert(service.to_owned(), Default::default());
+        }
+        let counts = all.get_mut(service);
+        if let Some(count) = counts.and_then(|counts| counts.get_mut(class)) {
+            *count += 1;
+        }
+    }
+
+    pub(crate) fn now(&self) -> Answers {
+        let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        all.clone()
+    }
+}

@@ -1,0 +1,66 @@
+//! Connections to tasks that wait for their next request. With a new one for each, a busy service runs out of
+//! ports: each stays taken for a minute.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use hyper::client::conn::http1::SendRequest;
+use tokio::time::Instant;
+
+use crate::idle_timeout::MayBeSilent;
+use crate::retry::Body;
+use crate::upstream::Target;
+use swarmer_runtime::task::clock;
+
+/// Servers keep a connection for at least two seconds.
+const LONGEST: Duration = Duration::from_secs(1);
+/// For one task.
+const MOST: usize = 64;
+
+pub(crate) struct Connection {
+    pub(crate) sender: SendRequest<Body>,
+    pub(crate) silent: MayBeSilent,
+}
+
+/// Where a connection leads: a service's id, and its task or the node that has it.
+pub(crate) type To = (String, Target);
+
+#[derive(Default)]
+pub(crate) struct Reuse(Mutex<HashMap<To, Vec<(Connection, Instant)>>>);
+
+impl Reuse {
+    pub(crate) fn take(&self, to: &To) -> Option<Connection> {
+        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let idle = all.get_mut(to)?;
+        idle.retain(is_open);
+        let ready = idle.iter().rposition(|(one, _)| one.sender.is_ready());
+        Some(idle.swap_remove(ready?).0)
+    }
+
+    /// It may still be busy with the rest of its answer.
+    pub(crate) fn put(&self, to: To, connection: Connection) {
+        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let idle = all.entry(to).or_default();
+        if idle.len() < MOST {
+            idle.push((connection, Instant::from_std(clock::now())));
+        }
+    }
+
+    /// Closes those that nobody has used.
+    pub(crate) async fn clean(self: Arc<Self>) {
+        loop {
+            tokio::time::sleep(LONGEST).await;
+            let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            all.retain(|_, idle| {
+                idle.retain(is_open);
+                !idle.is_empty()
+            });
+        }
+    }
+}
+
+fn is_open((connection, since): &(Connection, Instant)) -> bool {
+    let now = Instant::from_std(clock::now());
+    now.duration_since(*since) < LONGEST && !connection.sender.is_closed()
+}

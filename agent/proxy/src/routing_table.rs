@@ -1,0 +1,204 @@
+//! What this entry knows. Every request reads one copy of it, and requests that wait for a task are woken
+//! by the next.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use ipnet::IpNet;
+use tokio::sync::watch;
+
+use crate::certificates::Certificates;
+use crate::metrics::Counters;
+use swarmer_core::model::NodeId;
+use swarmer_core::plan::proxy::{PORT, Peer, Said, Site, Told, Trouble};
+use swarmer_runtime::pki::proxy::PeerTls;
+
+/// How many tasks another node has, by the id of their service.
+pub(crate) type Counts = BTreeMap<String, usize>;
+
+#[derive(Clone, Default)]
+pub(crate) struct View {
+    /// `None`: the agent has not said yet, so no port is opened.
+    pub(crate) sites: Option<Arc<Vec<Site>>>,
+    pub(crate) web: bool,
+    /// This process is about to end.
+    pub(crate) stops: bool,
+    pub(crate) trusted: Arc<Vec<IpNet>>,
+    pub(crate) own: Option<Own>,
+    pub(crate) peers: Arc<BTreeMap<NodeId, Peer>>,
+    pub(crate) instances: Arc<BTreeMap<String, Vec<SocketAddr>>>,
+    pub(crate) elsewhere: Arc<BTreeMap<NodeId, Counts>>,
+    pub(crate) challenges: Arc<BTreeMap<String, String>>,
+}
+
+/// This node, as other entries know it.
+#[derive(Clone)]
+pub(crate) struct Own {
+    pub(crate) id: NodeId,
+    pub(crate) address: IpAddr,
+    pub(crate) tls: PeerTls,
+}
+
+pub(crate) struct Shared {
+    pub(crate) view: watch::Sender<Arc<View>>,
+    pub(crate) certificates: Arc<Certificates>,
+    /// What the agent should know.
+    pub(crate) said: watch::Sender<Said>,
+    /// Held by each request that another node has sent here, until it ends.
+    pub(crate) tunnels: Arc<()>,
+    pub(crate) counters: Counters,
+    troubles: Mutex<BTreeMap<String, Trouble>>,
+    turn: AtomicUsize,
+}
+
+impl Shared {
+    pub(crate) fn new() -> Arc<Self> {
+        Arc::new(Self {
+            view: watch::Sender::new(Arc::default()),
+            certificates: Arc::default(),
+            said: watch::Sender::new(Said::default()),
+            tunnels: Arc::default(),
+            counters: Counters::default(),
+            troubles: Mutex::default(),
+            turn: AtomicUsize::new(0),
+        })
+    }
+
+    /// Another number each time, so that each task gets its turn.
+    pub(crate) fn turn(&self) -> usize {
+        self.turn.fetch_add(1, Ordering::Relaxed)
+    }
+
+    pub(crate) fn now(&self) -> Arc<View> {
+        Arc::clone(&self.view.borrow())
+    }
+
+    /// Replaces a part of what is known.
+    pub(crate) fn change(&self, change: impl FnOnce(&mut View)) {
+        self.view.send_modify(|view| change(Arc::make_mut(view)));
+    }
+
+    pub(crate) fn take(&self, told: Told) {
+        match told {
+            Told::Node {
+                id,
+                address,
+                credentials,
+            } => {
+                let (ca, certificate) = (&credentials.ca, &credentials.certificate);
+                match PeerTls::new(ca, certificate, &credentials.key) {
+                    Ok(tls) => self.change(|view| view.own = Some(Own { id, address, tls })),
+                    Err(error) => tracing::warn!(%error, "no way to other nodes"),
+                }
+            }
+            Told::Serve { web, trusted } => self.change(|view| {
+                (view.web, view.trusted) = (web, Arc::new(trusted));
+            }),
+            Told::Peers(peers) => self.change(|view| view.peers = Arc::new(peers)),
+            Told::Sites(sites) => self.change(|view| view.sites = Some(Arc::new(sites))),
+            Told::Instances(instances) => {
+                self.change(|view| view.instances = Arc::new(instances));
+            }
+            Told::Certificate(name, keys) => self.certificates.put(&name, keys.as_ref()),
+            Told::Challenges(all) => self.change(|view| view.challenges = Arc::new(all)),
+        }
+        let view = self.now();
+        let mut all = self.troubles.lock().unwrap_or_else(PoisonError::into_inner);
+        let before = all.len();
+        all.retain(|about, trouble| view.has(about, trouble));
+        if all.len() < before {
+            self.say(&all);
+        }
+    }
+
+    /// Remembers what is wrong with `about`, or that it is well again.
+    pub(crate) fn trouble(&self, about: &str, trouble: Option<Trouble>) {
+        let trouble = trouble.filter(|trouble| self.now().has(about, trouble));
+        let mut all = self.troubles.lock().unwrap_or_else(PoisonError::into_inner);
+        if all.get(about) == trouble.as_ref() {
+            return;
+        }
+        match trouble {
+            Some(trouble) => all.insert(about.to_owned(), trouble),
+            None => all.remove(about),
+        };
+        self.say(&all);
+    }
+
+    fn say(&self, troubles: &BTreeMap<String, Trouble>) {
+        let troubles = troubles.values().cloned().collect();
+        self.said.send_modify(|said| said.troubles = troubles);
+    }
+}
+
+impl View {
+    pub(crate) fn sites(&self) -> &[Site] {
+        self.sites.as_ref().map_or(&[], |sites| sites)
+    }
+
+    pub(crate) fn site(&self, id: &str) -> Option<&Site> {
+        self.sites().iter().find(|site| site.id == id)
+    }
+
+    /// Whether there still is what the trouble is about, and should work.
+    fn has(&self, about: &str, trouble: &Trouble) -> bool {
+        match trouble {
+            Trouble::Port(PORT, _) | Trouble::Stopped => true,
+            Trouble::Port(..) => self.web,
+            Trouble::Peer(..) => {
+                self.web && self.peers.keys().any(|peer| peer.to_string() == about)
+            }
+            Trouble::Service(..) => self.site(about).is_some_and(|site| !site.stopped),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn troubles_end_with_what_they_are_about() {
+        let shared = Shared::new();
+        let site = |stopped| Site {
+            id: "1".into(),
+            name: "shop".into(),
+            stopped,
+            ..Site::default()
+        };
+        let peer = NodeId::from_u128(2);
+        let peers = |web| {
+            let (name, address) = ("s2".to_owned(), [10, 0, 0, 2].into());
+            let peer = (peer, Peer { name, address, web });
+            Told::Peers([peer].into())
+        };
+        let serve = |web| {
+            let trusted = Vec::new();
+            Told::Serve { web, trusted }
+        };
+        let fail = || {
+            let why = || "no".to_owned();
+            shared.trouble("port 80", Some(Trouble::Port(80, why())));
+            shared.trouble("1", Some(Trouble::Service("shop".into(), why())));
+            let trouble = Trouble::Peer("s2".into(), why());
+            shared.trouble(&peer.to_string(), Some(trouble));
+            shared.said.borrow().troubles.len()
+        };
+        let left = |told| {
+            shared.take(told);
+            shared.said.borrow().troubles.len()
+        };
+        assert_eq!(fail(), 0);
+        for told in [serve(true), peers(true), Told::Sites(vec![site(false)])] {
+            shared.take(told);
+        }
+        assert_eq!(fail(), 3);
+        assert_eq!(left(Told::Sites(vec![site(true)])), 2);
+        // Requests for it fail as they should.
+        assert_eq!(fail(), 2);
+        assert_eq!(left(Told::Peers(BTreeMap::new())), 1);
+        assert_eq!(left(serve(false)), 0);
+    }
+}

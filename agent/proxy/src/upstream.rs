@@ -1,0 +1,206 @@
+//! Finds a task for a request. While a service has none, its requests wait, and are let go a few at a time:
+//! when hundreds connected at once, most of them failed for good.
+
+use std::collections::HashMap;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, timeout_at};
+
+use crate::peers::Peers;
+use crate::routing_table::{Shared, View};
+use crate::stream::{Stream, connect};
+use swarmer_core::model::NodeId;
+
+/// How long a request waits for a task. An update that stops the old one first takes 2 to 15 s.
+pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
+/// A new task's program may need a moment until it listens, which nobody announces.
+const AGAIN: Duration = Duration::from_millis(100);
+/// How many of the requests that waited connect at the same time.
+const AT_ONCE: usize = 16;
+/// How many may wait for one service.
+const WAITING: usize = 1000;
+
+/// Why there is no task for a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum NoTask {
+    /// The service should have none.
+    Stopped,
+    /// None has started in time.
+    TooLate,
+    /// Too many requests wait already.
+    Full,
+    /// The service has no name any more.
+    Gone,
+}
+
+/// Where a service has tasks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Target {
+    Here(SocketAddr),
+    There(NodeId),
+}
+
+pub(crate) struct Hold {
+    shared: Arc<Shared>,
+    peers: Arc<Peers>,
+    waiting: Mutex<HashMap<String, Line>>,
+}
+
+/// The requests that wait for one service. Each has its own gate: a service that hangs delays no other.
+struct Line {
+    count: usize,
+    gate: Arc<Semaphore>,
+}
+
+impl Hold {
+    pub(crate) fn new(shared: &Arc<Shared>, peers: &Arc<Peers>) -> Self {
+        Self {
+            shared: Arc::clone(shared),
+            peers: Arc::clone(peers),
+            waiting: Mutex::default(),
+        }
+    }
+
+    pub(crate) fn peers(&self) -> &Peers {
+        &self.peers
+    }
+
+    /// Whose turn it is; `None`: the service has no task.
+    pub(crate) fn next(&self, service: &str, turn: usize) -> Option<Target> {
+        targets(&self.shared.now(), service, turn)
+            .into_iter()
+            .next()
+    }
+
+    /// A connection to a task of the service, at the latest at `until`. `turn`: whose it is.
+    pub(crate) async fn connect(
+        &self,
+        service: &str,
+        mut turn: usize,
+        until: Instant,
+    ) -> Result<(Target, Stream), NoTask> {
+        let mut news = self.shared.view.subscribe();
+        let mut waits: Option<Waits<'_>> = None;
+        loop {
+            let view = Arc::clone(&news.borrow_and_update());
+            let site = view.site(service).ok_or(NoTask::Gone)?;
+            if site.stopped {
+                return Err(NoTask::Stopped);
+            }
+            let targets = targets(&view, service, turn);
+            if !targets.is_empty() {
+                let turn = async {
+                    match &waits {
+                        Some(waits) => Some(waits.gate.acquire().await),
+                        None => None,
+                    }
+                };
+                let turn = timeout_at(until, turn).await;
+                let _turn = turn.map_err(|_| NoTask::TooLate)?;
+                for target in targets {
+                    if let Some(stream) = self.open(target, service).await {
+                        return Ok((target, stream));
+                    }
+                }
+            }
+            if waits.is_none() {
+                waits = Some(Waits::begin(&self.waiting, service).ok_or(NoTask::Full)?);
+            }
+            let next = async {
+                tokio::select! {
+                    _ = news.changed() => {}
+                    () = tokio::time::sleep(AGAIN) => {}
+                }
+            };
+            timeout_at(until, next).await.map_err(|_| NoTask::TooLate)?;
+            turn = self.shared.turn();
+        }
+    }
+
+    async fn open(&self, target: Target, service: &str) -> Option<Stream> {
+        match target {
+            Target::Here(address) => connect(address).await.map(|stream| Box::new(stream) as _),
+            Target::There(node) => self.peers.open(node, service).await,
+        }
+    }
+}
+
+/// Where the service's tasks are, beginning with another one each time. A node is there as often as it has
+/// tasks, but is asked once.
+fn targets(view: &View, service: &str, turn: usize) -> Vec<Target> {
+    let here = view.instances.get(service).into_iter().flatten();
+    let mut all: Vec<Target> = here.map(|address| Target::Here(*address)).collect();
+    for (node, counts) in view.elsewhere.iter() {
+        let count = counts.get(service).copied().unwrap_or_default();
+        all.extend(std::iter::repeat_n(Target::There(*node), count));
+    }
+    if !all.is_empty() {
+        let first = turn % all.len();
+        all.rotate_left(first);
+    }
+    let mut once: Vec<Target> = Vec::with_capacity(all.len());
+    for target in all {
+        if !once.contains(&target) {
+            once.push(target);
+        }
+    }
+    once
+}
+
+/// One of a service's waiting requests.
+struct Waits<'h> {
+    all: &'h Mutex<HashMap<String, Line>>,
+    service: String,
+    gate: Arc<Semaphore>,
+}
+
+impl<'h> Waits<'h> {
+    fn begin(all: &'h Mutex<HashMap<String, Line>>, service: &str) -> Option<Self> {
+        let mut lines = all.lock().unwrap_or_else(PoisonError::into_inner);
+        let line = lines.entry(service.to_owned()).or_insert_with(|| Line {
+            count: 0,
+            gate: Arc::new(Semaphore::new(AT_ONCE)),
+        });
+        if line.count >= WAITING {
+            return None;
+        }
+        line.count += 1;
+        let (service, gate) = (service.to_owned(), Arc::clone(&line.gate));
+        Some(Self { all, service, gate })
+    }
+}
+
+impl Drop for Waits<'_> {
+    fn drop(&mut self) {
+        let mut lines = self.all.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(line) = lines.get_mut(&self.service) {
+            line.count -= 1;
+            if line.count == 0 {
+                lines.remove(&self.service);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_task_gets_its_turn_wherever_it_is() {
+        let (here, there) = ("172.18.0.3:80".parse().unwrap(), NodeId::from_u128(2));
+        let view = View {
+            instances: Arc::new([("web".to_owned(), vec![here])].into()),
+            elsewhere: Arc::new([(there, [("web".to_owned(), 2)].into())].into()),
+            ..View::default()
+        };
+        let firsts: Vec<Target> = (0..6).map(|turn| targets(&view, "web", turn)[0]).collect();
+        let at = |target| firsts.iter().filter(|one| **one == target).count();
+        assert_eq!((at(Target::Here(here)), at(Target::There(there))), (2, 4));
+        assert_eq!(targets(&view, "web", 1).len(), 2);
+        assert!(targets(&view, "db", 1).is_empty());
+    }
+}

@@ -1,0 +1,196 @@
+//! Certificates for the way in from outside: those by which the nodes' entries recognise each other, and
+//! those that the cluster's CA signs for the names of services.
+
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use rcgen::{
+    CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, KeyUsagePurpose,
+    SanType, SubjectPublicKeyInfo,
+};
+use rustls::client::Resumption;
+use rustls::crypto::ring::sign::any_supported_type;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use rustls::server::{NoServerSessionStorage, ResolvesServerCert};
+use rustls::sign::CertifiedKey;
+use rustls::version::{TLS12, TLS13};
+use rustls::{ClientConfig, ServerConfig};
+
+use super::ca::{Ca, CaError, Lifetime, params, uri};
+use super::identity::{entry_node, entry_uri, host_names, key_of};
+use super::node_key::{Csr, NodeKey};
+use super::tls::{TlsError, WallClock, provider};
+use super::trust::Trust;
+use super::{CertStoreError, PkiError};
+use swarmer_core::model::NodeId;
+use swarmer_core::plan::proxy::DOMAIN;
+
+const ALPN: &[u8] = b"h2";
+/// Of a service's certificate. Browsers accept 825 days of a private CA.
+const SITE: Duration = Duration::from_secs(90 * 24 * 3600);
+
+fn name_of(node: NodeId) -> String {
+    format!("{node}.{DOMAIN}")
+}
+
+impl Ca {
+    /// A certificate (PEM) by which other entries recognise that of `node`.
+    pub fn sign_entry(
+        &self,
+        csr: &Csr,
+        node: NodeId,
+        now: SystemTime,
+        lifetime: Lifetime,
+    ) -> Result<String, PkiError> {
+        let name = name_of(node);
+        let identity = uri(entry_uri(self.cluster(), node))?;
+        let usages = vec![
+            ExtendedKeyUsagePurpose::ServerAuth,
+            ExtendedKeyUsagePurpose::ClientAuth,
+        ];
+        self.sign_name(csr, &name, vec![identity], usages, now, lifetime.0)
+    }
+
+    /// A new key and a certificate for the name of a service; it may begin with `*.`. Returns both in PEM.
+    pub fn sign_site(&self, name: &str, now: SystemTime) -> Result<(String, String), PkiError> {
+        let key = NodeKey::generate()?;
+        let csr = Csr::new(&key, name)?;
+        let usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+        let signed = self.sign_name(&csr, name, Vec::new(), usages, now, SITE)?;
+        Ok((signed, key.pem()))
+    }
+
+    fn sign_name(
+        &self,
+        csr: &Csr,
+        name: &str,
+        mut names: Vec<SanType>,
+        usages: Vec<ExtendedKeyUsagePurpose>,
+        now: SystemTime,
+        lifetime: Duration,
+    ) -> Result<String, PkiError> {
+        let refuse = |source| CaError::Sign {
+            what: name.to_owned(),
+            source,
+        };
+        names.push(SanType::DnsName(name.try_into().map_err(refuse)?));
+        let mut params = params(now, lifetime);
+        params.distinguished_name = DistinguishedName::new();
+        // A common name has at most 64 characters, and nobody reads it beside the others.
+        let common: String = name.chars().take(64).collect();
+        params.distinguished_name.push(DnType::CommonName, common);
+        params.is_ca = IsCa::ExplicitNoCa;
+        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+        params.use_authority_key_identifier_extension = true;
+        params.extended_key_usages = usages;
+        params.subject_alt_names = names;
+        let key = SubjectPublicKeyInfo::from_der(csr.spki()).map_err(refuse)?;
+        let signed = params.signed_by(&key, &self.issuer).map_err(refuse)?;
+        Ok(signed.pem())
+    }
+}
+
+/// A request (PKCS#10, DER) to another CA for a certificate on `key`.
+pub fn site_request(key: &NodeKey, name: &str) -> Result<Vec<u8>, PkiError> {
+    let refuse = |source| CaError::Sign {
+        what: name.to_owned(),
+        source,
+    };
+    let mut params = CertificateParams::new([name.to_owned()]).map_err(refuse)?;
+    params.distinguished_name = DistinguishedName::new();
+    let request = params.serialize_request(key.pair()).map_err(refuse)?;
+    Ok(request.der().to_vec())
+}
+
+/// How entries speak with each other: TLS 1.3 with certificates on both sides.
+#[derive(Clone, Debug)]
+pub struct PeerTls {
+    pub server: Arc<ServerConfig>,
+    pub client: Arc<ClientConfig>,
+}
+
+impl PeerTls {
+    /// All three in PEM.
+    pub fn new(ca: &str, certificate: &str, key: &str) -> Result<Self, PkiError> {
+        let trust = Trust::from_pem(ca)?;
+        let (chain, key) = (chain(certificate)?, private_key(key)?);
+        let clock = || Arc::new(WallClock::system());
+        let mut server = ServerConfig::builder_with_details(provider(), clock())
+            .with_protocol_versions(&[&TLS13])
+            .map_err(TlsError::Config)?
+            .with_client_cert_verifier(trust.clients)
+            .with_single_cert(chain.clone(), key.clone_key())
+            .map_err(TlsError::Config)?;
+        server.alpn_protocols = vec![ALPN.to_vec()];
+        server.session_storage = Arc::new(NoServerSessionStorage {});
+        server.send_tls13_tickets = 0;
+        let mut client = ClientConfig::builder_with_details(provider(), clock())
+            .with_protocol_versions(&[&TLS13])
+            .map_err(TlsError::Config)?
+            .with_root_certificates(trust.roots)
+            .with_client_auth_cert(chain, key)
+            .map_err(TlsError::Config)?;
+        client.alpn_protocols = vec![ALPN.to_vec()];
+        client.resumption = Resumption::disabled();
+        Ok(Self {
+            server: Arc::new(server),
+            client: Arc::new(client),
+        })
+    }
+
+    /// What the certificate of `node`'s entry is for.
+    #[must_use]
+    pub fn name_of(node: NodeId) -> Option<ServerName<'static>> {
+        ServerName::try_from(name_of(node)).ok()
+    }
+
+    /// Whose entry shows this certificate; `None`: it is another kind of certificate of this cluster.
+    #[must_use]
+    pub fn node_of(certificate: &CertificateDer<'_>) -> Option<NodeId> {
+        entry_node(certificate).ok()
+    }
+}
+
+/// HTTPS for everybody, with the certificates of `names`.
+pub fn web_config(names: Arc<dyn ResolvesServerCert>) -> Result<Arc<ServerConfig>, PkiError> {
+    let mut config = ServerConfig::builder_with_details(provider(), Arc::new(WallClock::system()))
+        .with_protocol_versions(&[&TLS13, &TLS12])
+        .map_err(TlsError::Config)?
+        .with_no_client_auth()
+        .with_cert_resolver(names);
+    config.alpn_protocols = vec![ALPN.to_vec(), b"http/1.1".to_vec()];
+    Ok(Arc::new(config))
+}
+
+/// The host names of the first certificate in a PEM text.
+pub fn names_of(chain_pem: &str) -> Result<Vec<String>, PkiError> {
+    let chain = chain(chain_pem)?;
+    let first = chain.first().ok_or(CertStoreError::NotPem)?;
+    Ok(host_names(first)?)
+}
+
+/// A certificate with its key, both in PEM, if they belong together.
+pub fn certified(chain_pem: &str, key_pem: &str) -> Result<Arc<CertifiedKey>, PkiError> {
+    let (chain, key) = (chain(chain_pem)?, private_key(key_pem)?);
+    let unusable = |why: String| PkiError::from(CertStoreError::Key(why));
+    let key = any_supported_type(&key).map_err(|error| unusable(error.to_string()))?;
+    let certified = CertifiedKey::new(chain, key);
+    match certified.keys_match() {
+        Ok(()) => Ok(Arc::new(certified)),
+        Err(error) => Err(unusable(error.to_string())),
+    }
+}
+
+fn chain(pem: &str) -> Result<Vec<CertificateDer<'static>>, PkiError> {
+    let chain = CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<Vec<_>, _>>();
+    let chain = chain.map_err(|_| CertStoreError::NotPem)?;
+    let first = chain.first().ok_or(CertStoreError::NotPem)?;
+    key_of(first)?;
+    Ok(chain)
+}
+
+fn private_key(pem: &str) -> Result<PrivateKeyDer<'static>, PkiError> {
+    let key = PrivateKeyDer::from_pem_slice(pem.as_bytes());
+    Ok(key.map_err(|_| CertStoreError::Key("it is no PEM (BEGIN PRIVATE KEY)".to_owned()))?)
+}
