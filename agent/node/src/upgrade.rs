@@ -9,7 +9,7 @@ use bytes::Bytes;
 use crate::store::{Store, StoreError, Watch};
 use swarmer_core::model::{Member, Op, Requester, Topic};
 use swarmer_core::plan::swarm::RecordError;
-use swarmer_core::plan::upgrade::roll::{ROLL, Roll};
+use swarmer_core::plan::upgrade::rolling::{ROLL, Roll};
 use swarmer_core::plan::upgrade::settings::{SETTINGS, Settings};
 use swarmer_core::plan::upgrade::{OLDEST_READER, READERS, Readers};
 use swarmer_core::state::State;

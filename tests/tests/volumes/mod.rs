@@ -1,6 +1,6 @@
 //! The data of services: pinned, moved, copied, lost and restored.
 
-mod copies;
+mod backups;
 mod cuts;
 mod moves;
 mod numbers;

@@ -1,8 +1,8 @@
 //! When the cluster may write what an older version of this program can't read. Until then every node
 //! can go back to that version, and nodes of it can join.
 
-pub mod emptying;
-pub mod roll;
+pub mod drain;
+pub mod rolling;
 pub mod settings;
 pub mod spread;
 

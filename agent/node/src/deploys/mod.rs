@@ -3,9 +3,9 @@
 //! To keep: before anything is written to the Swarm, two servers have the deploy's content on their disks; and
 //! before each service is written, this server is still the one that carries the newest deploy out.
 
-mod back;
-mod carry;
 mod content;
+mod executor;
+mod rollback;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -13,15 +13,15 @@ use std::time::Instant;
 
 use futures_util::future::BoxFuture;
 
-pub use carry::run;
 pub use content::{Content, ContentError};
+pub use executor::run;
 
 use crate::docker::{EngineError, LocalEngine};
 use crate::store::{Store, StoreError};
 use crate::swarm::copies::StoredCopies;
 use swarmer_core::model::{NodeId, Op, Operator, Reply, Requester, Topic};
 use swarmer_core::plan::deploys::{DEPLOYS, Deploy, History, Progress, changed, histories};
-use swarmer_core::plan::docker::stack_back::is_job;
+use swarmer_core::plan::docker::rollback::is_job;
 use swarmer_core::plan::docker::stack_changes::StackPlan;
 use swarmer_core::plan::swarm::RecordError;
 use swarmer_runtime::task::clock;

@@ -7,6 +7,7 @@
 mod availability;
 mod containers;
 mod error;
+mod failover;
 mod local;
 mod networks;
 mod pinned;
@@ -21,7 +22,6 @@ mod specs;
 mod stack_files;
 mod stack_writes;
 mod stacks;
-mod stand_ins;
 mod surplus;
 #[cfg(test)]
 pub(crate) mod test_engine;

@@ -12,7 +12,7 @@ use bollard::models::{
 };
 use serde_json::Value;
 
-use super::{stand_ins, volumes};
+use super::{failover, volumes};
 use swarmer_core::plan::proxy;
 use swarmer_core::plan::services::registrator::{
     Binding, Container, Health, HealthStatus, Port, Protocol, is_ours,
@@ -74,7 +74,7 @@ pub(super) fn swarm(swarm: Swarm, nodes: Vec<Node>, services: &[Service]) -> Swa
             .iter()
             .filter_map(|service| volumes::single(service, &nodes))
             .collect(),
-        movable: services.iter().filter_map(stand_ins::movable).collect(),
+        movable: services.iter().filter_map(failover::movable).collect(),
         services: registrator_services(services),
         nodes: nodes.into_iter().map(node).collect(),
     }

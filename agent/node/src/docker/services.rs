@@ -8,9 +8,9 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::error::EngineError;
+use super::failover;
 use super::local::LocalEngine;
 use super::sequence::in_sequence;
-use super::stand_ins;
 use swarmer_runtime::http_client::escape_path;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -197,7 +197,7 @@ fn statuses(
 
 fn status(service: Service, errors: Vec<TaskError>, ended: u64) -> SwarmServiceStatus {
     let tasks = service.service_status.clone().unwrap_or_default();
-    let stand_ins = stand_ins::replicas_of(&service).map_or(0, |replicas| replicas.stand_ins);
+    let stand_ins = failover::replicas_of(&service).map_or(0, |replicas| replicas.stand_ins);
     let update = service.update_status.as_ref().and_then(|update| {
         let state = update.state?.to_string();
         let message = update.message.clone().unwrap_or_default();

@@ -8,14 +8,14 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::error::EngineError;
+use super::failover::as_asked;
 use super::local::LocalEngine;
 use super::possible::{Later, PublishedPort, published};
 use super::specs::registry_of;
 use super::stack_files::{FileKind, PlacedFile, text};
-use super::stand_ins::as_asked;
 use swarmer_core::config::{IMAGE_LABEL, STACK_LABEL, Stack};
 use swarmer_core::plan::docker::placement::unmet;
-use swarmer_core::plan::docker::stack_back::{as_today, lasting};
+use swarmer_core::plan::docker::rollback::{as_today, lasting};
 use swarmer_core::plan::docker::stack_changes::{
     Act, ServiceChanges, StackPlan, StackProblem, compose_file, service_changes,
 };

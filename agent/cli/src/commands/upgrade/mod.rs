@@ -1,11 +1,11 @@
 //! `swarmer upgrade`: replaces all machines, one after another, and stops when something is wrong.
 
-mod acts;
 mod check;
-mod hand;
-mod kept;
+mod current_node;
+mod node_actions;
 mod package;
-mod roll;
+mod rolling;
+mod state_store;
 mod swarm;
 mod text;
 
@@ -23,11 +23,11 @@ use super::consent::confirm;
 use super::failure::Failure;
 use super::output;
 use super::status::timeout as duration;
-use acts::Acts;
-use kept::Kept;
-use roll::Driving;
+use node_actions::Acts;
+use rolling::Driving;
+use state_store::Kept;
 use swarmer_core::model::{ClusterStatus, MemberSummary};
-use swarmer_core::plan::upgrade::roll::{Driver, Machine, Roll, RollState, Step, Wishes};
+use swarmer_core::plan::upgrade::rolling::{Driver, Machine, Roll, RollState, Step, Wishes};
 use swarmer_runtime::http_client::Request;
 use swarmer_runtime::pki::random;
 use swarmer_runtime::task::clock;
@@ -137,7 +137,7 @@ enum Begins {
 }
 
 async fn drive(begins: Begins, wanted: &Wanted, connect: &Connect<'_>) -> Result<(), Failure> {
-    let options = roll::Options {
+    let options = rolling::Options {
         replace: wanted.replace.as_deref(),
         check: wanted.check.as_deref(),
         bake: duration(&wanted.bake)?,
@@ -243,7 +243,7 @@ async fn wishes(
 async fn ask(
     roll: &mut Roll,
     wanted: &Wanted,
-    options: &roll::Options<'_>,
+    options: &rolling::Options<'_>,
     status: &ClusterStatus,
     connect: &Connect<'_>,
 ) -> Result<(), Failure> {

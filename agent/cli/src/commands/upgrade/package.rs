@@ -9,11 +9,11 @@ use serde_json::json;
 
 use super::super::connect::{self, Connect};
 use super::super::failure::Failure;
-use super::acts::client_of;
-use super::roll::Led;
+use super::node_actions::client_of;
+use super::rolling::Led;
 use swarmer_core::model::{ClusterStatus, MemberSummary};
 use swarmer_core::plan::registry::{Algorithm, Digest};
-use swarmer_core::plan::upgrade::roll::Step;
+use swarmer_core::plan::upgrade::rolling::Step;
 use swarmer_node::registry::digest_of;
 use swarmer_runtime::http_client::{AgentClient, Request, escape};
 

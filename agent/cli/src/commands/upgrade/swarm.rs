@@ -9,10 +9,10 @@ use serde_json::Value;
 use super::super::connect::{self, Connect};
 use super::super::failure::Failure;
 use super::super::stack_client::update_has_failed;
-use super::acts::{self, Acts, Service};
-use super::kept::keeps_rolls;
+use super::node_actions::{self, Acts, Service};
+use super::state_store::keeps_rolls;
 use swarmer_core::model::ClusterStatus;
-use swarmer_core::plan::upgrade::roll::Roll;
+use swarmer_core::plan::upgrade::rolling::Roll;
 use swarmer_core::plan::upgrade::settings::Settings;
 use swarmer_core::plan::upgrade::spread::may_spread;
 use swarmer_runtime::http_client::Request;
@@ -134,7 +134,7 @@ impl Spreading {
         self.now = match self.left.pop() {
             Some(name) => {
                 let server = acts.client(acts.newest(None)?)?;
-                acts::restart(&server, &name).await?;
+                node_actions::restart(&server, &name).await?;
                 Some((name, clock::now()))
             }
             None => None,

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::super::table::Table;
 use swarmer_core::model::duration::{self, age};
 use swarmer_core::model::{ClusterStatus, MemberSummary};
-use swarmer_core::plan::upgrade::roll::{Roll, RollState, Step};
+use swarmer_core::plan::upgrade::rolling::{Roll, RollState, Step};
 
 pub(super) const GO_ON: &str = "`swarmer upgrade resume` goes on from here once that is mended; `swarmer upgrade abort` ends it";
 

@@ -1,5 +1,5 @@
 //! What the Docker Engine is to change.
 
 pub mod placement;
-pub mod stack_back;
+pub mod rollback;
 pub mod stack_changes;

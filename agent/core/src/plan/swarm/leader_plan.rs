@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::failover;
 use super::pausing;
-use super::stand_ins;
 use super::types::{
     Availability, Managers, NodeEntry, Nodes, SwarmNode, SwarmServices, SwarmView, Tokens, host,
 };
@@ -59,7 +59,7 @@ pub(super) fn steps(view: &View<'_>, swarm: &SwarmView) -> Vec<Step> {
         return steps;
     }
     steps.extend(pausing::steps(view, swarm, &nodes));
-    steps.extend(stand_ins::steps(view, swarm, &nodes));
+    steps.extend(failover::steps(view, swarm, &nodes));
     steps.extend(plan.drains(&nodes));
     steps.extend(plan.change(&nodes));
     steps

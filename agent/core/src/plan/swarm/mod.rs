@@ -4,6 +4,7 @@
 //! promotes them, one at a time ([`leader_plan`]). So S3 is checked in one place, where the number
 //! of live managers is known, and the managers' join token never leaves the engines.
 
+mod failover;
 mod forward;
 mod generation;
 mod leader_plan;
@@ -13,7 +14,6 @@ mod pausing;
 mod records;
 mod revival;
 mod revive;
-mod stand_ins;
 mod starting;
 mod status;
 mod stopping;
@@ -22,6 +22,7 @@ mod view;
 
 use std::time::Duration;
 
+pub use failover::{Changing, Movable, Replicas, STAND_INS, StandIns};
 pub use forward::Forwarded;
 pub use leadership::{EngineVersion, Leadership, leadership, may_return};
 pub use networks::{Networks, free_pool, hiding};
@@ -32,7 +33,6 @@ pub use records::{
 };
 pub use revival::{LABEL, Progress, Revival, Source};
 pub use revive::{Outlook, Refusal, ReportedEngine, may_revive};
-pub use stand_ins::{Changing, Movable, Replicas, STAND_INS, StandIns};
 pub use starting::{Start, is_newest, may_start};
 pub use status::{Blocked, EngineRole, Status, Waiting};
 pub use stopping::{Stopping, must_hand_over};

@@ -8,9 +8,9 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::failover::Changing;
 use super::pausing::Paused;
 use super::revival::Revival;
-use super::stand_ins::Changing;
 use super::stopping::Stopping;
 use super::types::{
     Intent, JoinOffer, Managers, Nodes, SwarmCopy, SwarmId, SwarmService, SwarmServices, Tokens,

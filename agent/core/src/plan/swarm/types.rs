@@ -5,7 +5,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::stand_ins::Movable;
+use super::failover::Movable;
 use crate::model::{Member, NodeId};
 use crate::plan::services::registrator::Port;
 

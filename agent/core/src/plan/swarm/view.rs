@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use super::failover::{Changing, StandIns};
 use super::forward::Forwarded;
 use super::pausing::Paused;
 use super::records::{Indexed, Records};
 use super::revival::{Revival, Source};
 use super::revive::Outlook;
-use super::stand_ins::{Changing, StandIns};
 use super::status::{Blocked, Status, Waiting};
 use super::types::SwarmServices;
 use super::types::{

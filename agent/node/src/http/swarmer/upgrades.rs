@@ -8,7 +8,7 @@ use crate::machine::package::PackageError;
 use crate::upgrade::{self, UpgradeError};
 use swarmer_core::model::{MemberStatus, Requester};
 use swarmer_core::plan::registry::Digest;
-use swarmer_core::plan::upgrade::roll::Roll;
+use swarmer_core::plan::upgrade::rolling::Roll;
 use swarmer_core::plan::upgrade::settings::Settings;
 
 #[derive(Deserialize)]

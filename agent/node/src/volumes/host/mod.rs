@@ -3,7 +3,7 @@
 mod pause;
 mod restic;
 mod session;
-mod shelf;
+mod volume_dir;
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
-use shelf::Shelf;
+use volume_dir::Shelf;
 
 use super::error::{Result, refused};
 use crate::docker::{Engine as _, LocalEngine};

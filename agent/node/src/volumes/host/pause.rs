@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use tokio::sync::oneshot;
 
-use super::shelf::{PAUSED, Shelf};
+use super::volume_dir::{PAUSED, Shelf};
 use crate::docker::LocalEngine;
 use crate::volumes::error::{Result, refused};
 use swarmer_core::plan::volumes::LONGEST_STOP;

@@ -12,7 +12,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use tokio::process::Command;
 
-use super::shelf::{MIRROR, RESTORED, Shelf};
+use super::volume_dir::{MIRROR, RESTORED, Shelf};
 use super::{Host, blocking};
 use crate::membership::credentials;
 use crate::registry::Images;

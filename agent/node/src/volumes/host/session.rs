@@ -12,7 +12,7 @@ use tokio::sync::mpsc;
 
 use super::pause::Pause;
 use super::restic::Restic;
-use super::shelf::{MIRROR, RESTORED, SENT, Shelf};
+use super::volume_dir::{MIRROR, RESTORED, SENT, Shelf};
 use super::{Host, blocking};
 use crate::docker::Containers as _;
 use crate::volumes::copier::{Change, DATA, Mirror, Pass, Sender};

@@ -1,7 +1,7 @@
 //! What takes several steps with the volumes of a service. A job may end at any of them: the record then still
 //! names a home that has all data, and the next job labels it.
 
-mod copying;
+mod backup;
 mod labels;
 mod moving;
 mod transfer;

@@ -11,7 +11,7 @@ use super::super::atomic_file;
 use super::super::connect::{self, Connect};
 use super::super::failure::Failure;
 use swarmer_core::model::ClusterStatus;
-use swarmer_core::plan::upgrade::roll::Roll;
+use swarmer_core::plan::upgrade::rolling::Roll;
 use swarmer_core::plan::upgrade::settings::Settings;
 use swarmer_runtime::http_client::{AgentClient, Request};
 

@@ -6,12 +6,12 @@ use serde::Deserialize;
 
 use super::super::connect::{self, Connect};
 use super::super::failure::Failure;
-use super::kept::keeps_rolls;
+use super::state_store::keeps_rolls;
 use swarmer_core::model::{ClusterStatus, MemberSummary, NodeId, Price, facts};
 use swarmer_core::plan::services::volumes::Volume;
 use swarmer_core::plan::swarm::{EngineRole, EngineVersion};
-use swarmer_core::plan::upgrade::emptying::{self, Moving, Next};
-use swarmer_core::plan::upgrade::roll::{Machine, Roll, Step};
+use swarmer_core::plan::upgrade::drain::{self, Moving, Next};
+use swarmer_core::plan::upgrade::rolling::{Machine, Roll, Step};
 use swarmer_runtime::http_client::{AgentClient, Request, escape_path};
 
 const LEAVE: &str = "/v1/swarmer/leave";
@@ -176,7 +176,7 @@ impl<'a> Acts<'a> {
         machine.engine = node.engine;
         let next = match late {
             true => Next::Done,
-            false => emptying::next(&node.availability, &moving, &machine.more, &asked),
+            false => drain::next(&node.availability, &moving, &machine.more, &asked),
         };
         match next {
             Next::Pause => set(&server, &name, "pause").await?,

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use tokio::process::{Child, Command};
 
 use super::super::failure::Failure;
-use swarmer_core::plan::upgrade::roll::Watcher;
+use swarmer_core::plan::upgrade::rolling::Watcher;
 use swarmer_runtime::task::clock;
 
 /// The command that was to make a machine may outlive the one that ran it for so long.

@@ -11,10 +11,10 @@ use crate::model::{ClusterStatus, MemberSummary, NodeId};
 use crate::plan::health;
 use crate::plan::registry::Digest;
 use crate::plan::swarm::{EngineVersion, RecordError, decode, encode};
-pub use plan::Wishes;
+pub use upgrade_order::Wishes;
 pub use watcher::Watcher;
 
-mod plan;
+mod upgrade_order;
 mod watcher;
 
 /// Key of [`Roll`] in the internal entries.

@@ -3,7 +3,7 @@
 use super::super::super::connect;
 use super::super::super::failure::Failure;
 use super::super::super::volume::{VOLUMES, path};
-use super::super::acts::Acts;
+use super::super::node_actions::Acts;
 use super::{Driving, Led};
 use swarmer_core::model::{ClusterStatus, NodeId};
 use swarmer_core::plan::volumes::{Kind, Summary, pinned};

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use super::super::acts::Acts;
+use super::super::node_actions::Acts;
 use super::super::{check, text};
 use super::{Driving, Led};
 use crate::commands::failure::Failure;
 use swarmer_core::model::{ClusterStatus, MemberSummary};
-use swarmer_core::plan::upgrade::roll::{Machine, Step};
+use swarmer_core::plan::upgrade::rolling::{Machine, Step};
 use swarmer_runtime::task::clock;
 
 /// So often in a row the user's check may fail.

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use super::super::acts::Acts;
+use super::super::node_actions::Acts;
 use super::super::swarm::{self, Leader, Spreading};
 use super::super::text;
 use super::Driving;
 use crate::commands::failure::Failure;
 use crate::commands::output;
 use swarmer_core::model::ClusterStatus;
-use swarmer_core::plan::upgrade::roll::{Machine, RollState, Step};
+use swarmer_core::plan::upgrade::rolling::{Machine, RollState, Step};
 use swarmer_runtime::task::clock;
 
 /// So long the roll waits for a newer engine to lead the Swarm. It is right without that, too.
