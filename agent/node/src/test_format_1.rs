@@ -223,12 +223,12 @@ fn its_state_s_internal_entries_keep_all_that_they_say() {
 
     let images = state.internal_under("images/").map(|(key, text, _)| {
         let recorded: Value = serde_json::from_slice(text).unwrap();
-        let written = match registry::Entry::parse(key).unwrap() {
-            registry::Entry::Tag { .. } => {
+        let written = match registry::ImageRecord::parse(key).unwrap() {
+            registry::ImageRecord::Tag { .. } => {
                 let read = serde_json::from_slice::<registry::TagRecord>(text);
                 serde_json::to_value(read.unwrap())
             }
-            registry::Entry::Manifest { .. } => {
+            registry::ImageRecord::Manifest { .. } => {
                 let read = serde_json::from_slice::<registry::ManifestRecord>(text);
                 serde_json::to_value(read.unwrap())
             }

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use crate::store::{Store, StoreError, Watch};
 use swarmer_core::model::{Member, Op, Requester, Topic};
 use swarmer_core::plan::swarm::RecordError;
-use swarmer_core::plan::upgrade::rolling::{ROLL, Roll};
+use swarmer_core::plan::upgrade::rolling::{ROLL, RollingUpgrade};
 use swarmer_core::plan::upgrade::settings::{SETTINGS, Settings};
 use swarmer_core::plan::upgrade::{OLDEST_READER, READERS, Readers};
 use swarmer_core::state::State;
@@ -78,12 +78,12 @@ pub async fn finish(store: &Store, requester: Requester) -> Result<Readers, Upgr
 }
 
 /// How far the machines are replaced, with the record's index (0: there is none).
-pub async fn roll(store: &Store) -> Result<(Option<Roll>, u64), UpgradeError> {
+pub async fn roll(store: &Store) -> Result<(Option<RollingUpgrade>, u64), UpgradeError> {
     store.linearize().await?;
     let state = store.state();
     let record = state.internal(ROLL);
     let index = record.map_or(0, |(_, index)| index);
-    Ok((Roll::read(record.map(|(bytes, _)| bytes))?, index))
+    Ok((RollingUpgrade::read(record.map(|(bytes, _)| bytes))?, index))
 }
 
 /// Replaces the record that has this index; returns the new one's.
@@ -91,7 +91,7 @@ pub async fn keep_roll(
     store: &Store,
     requester: Requester,
     index: u64,
-    roll: &Roll,
+    roll: &RollingUpgrade,
 ) -> Result<u64, UpgradeError> {
     let value = roll.encode()?;
     let op = Op::InternalPut {

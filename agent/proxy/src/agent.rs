@@ -8,7 +8,7 @@ use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::{UnixListener, UnixStream};
 
 use crate::routing_table::Shared;
-use swarmer_core::plan::proxy::Told;
+use swarmer_core::plan::proxy::AgentMessage;
 
 /// How often the agent hears how many requests were answered.
 const COUNT: Duration = Duration::from_secs(5);
@@ -43,7 +43,7 @@ async fn listen(shared: &Shared, stream: UnixStream) -> std::io::Result<()> {
                 let Some(line) = line? else {
                     return Err(std::io::ErrorKind::UnexpectedEof.into());
                 };
-                match serde_json::from_str::<Told>(&line) {
+                match serde_json::from_str::<AgentMessage>(&line) {
                     Ok(told) => shared.take(told),
                     // The agent may be newer. The line may have keys in it.
                     Err(_) => tracing::warn!("the agent tells what this version does not know"),

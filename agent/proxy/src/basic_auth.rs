@@ -16,13 +16,13 @@ const AT_ONCE: usize = 1;
 /// Beyond that, all are checked again.
 const KNOWN: usize = 10_000;
 
-pub(crate) struct Guard {
+pub(crate) struct BasicAuth {
     turns: Arc<Semaphore>,
     /// Fingerprints of passwords that were right, with the hash that they were right for.
     known: Mutex<HashSet<[u8; 32]>>,
 }
 
-impl Guard {
+impl BasicAuth {
     pub(crate) fn new() -> Self {
         Self {
             turns: Arc::new(Semaphore::new(AT_ONCE)),
@@ -92,7 +92,7 @@ mod tests {
 
     #[tokio::test]
     async fn only_a_right_name_with_its_password_gets_in() {
-        let guard = Guard::new();
+        let guard = BasicAuth::new();
         let login = Login {
             name: "ann".to_owned(),
             hash: bcrypt::hash("a secret", 4).unwrap(),

@@ -10,13 +10,13 @@ use listenfd::ListenFd;
 
 use swarmer_runtime::notify::NotifySocket;
 
-pub(crate) struct Kept {
+pub(crate) struct FdStore {
     manager: Option<NotifySocket>,
     /// What the process before has left, by port.
     left: Mutex<HashMap<u16, TcpListener>>,
 }
 
-impl Kept {
+impl FdStore {
     pub(crate) fn from_environment() -> Self {
         let mut given = ListenFd::from_env();
         let listeners = (0..given.len()).filter_map(|number| {

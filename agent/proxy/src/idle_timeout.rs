@@ -17,9 +17,9 @@ const LONGEST: Duration = Duration::from_secs(60);
 
 /// Whether a connection may be silent for as long as it likes: WebSockets and event streams.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct MayBeSilent(Arc<AtomicBool>);
+pub(crate) struct MayIdle(Arc<AtomicBool>);
 
-impl MayBeSilent {
+impl MayIdle {
     pub(crate) fn set(&self, may: bool) {
         self.0.store(may, Ordering::Relaxed);
     }
@@ -31,16 +31,16 @@ pub(crate) struct Watched<S> {
     /// When something has moved last. The timer is only set again when it has run out.
     moved: Instant,
     until: Pin<Box<Sleep>>,
-    may: MayBeSilent,
+    may: MayIdle,
     longest: Duration,
 }
 
 impl<S> Watched<S> {
-    pub(crate) fn new(stream: S, may: MayBeSilent) -> Self {
+    pub(crate) fn new(stream: S, may: MayIdle) -> Self {
         Self::within(stream, may, LONGEST)
     }
 
-    fn within(stream: S, may: MayBeSilent, longest: Duration) -> Self {
+    fn within(stream: S, may: MayIdle, longest: Duration) -> Self {
         Self {
             stream,
             moved: Instant::from_std(clock::now()),
@@ -114,7 +114,7 @@ mod tests {
     async fn a_silent_connection_ends_unless_it_may_be_silent() {
         let briefly = Duration::from_millis(50);
         let (near, mut far) = tokio::io::duplex(64);
-        let may = MayBeSilent::default();
+        let may = MayIdle::default();
         let mut near = Watched::within(near, may.clone(), briefly);
         far.write_all(b"a").await.unwrap();
         assert_eq!(near.read_u8().await.unwrap(), b'a');

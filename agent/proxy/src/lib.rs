@@ -29,4 +29,4 @@ mod stream;
 mod upstream;
 mod web;
 
-pub use run::{EntryError, SOCKET, run};
+pub use run::{ProxyError, SOCKET, run};

@@ -16,8 +16,8 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 
-use crate::fd_store::Kept;
-use crate::idle_timeout::{MayBeSilent, Watched};
+use crate::fd_store::FdStore;
+use crate::idle_timeout::{MayIdle, Watched};
 use crate::peer_server;
 use crate::proxy_protocol;
 use crate::routing_table::{Own, Shared};
@@ -51,13 +51,14 @@ const PEERS: AcceptLoop = AcceptLoop {
 pub(crate) async fn serve_web(
     shared: Arc<Shared>,
     web: Arc<Web>,
-    kept: Arc<Kept>,
+    kept: Arc<FdStore>,
     tls: Arc<ServerConfig>,
     shutdown: Shutdown,
 ) {
     let mut news = shared.view.subscribe();
     while !shutdown.is_begun() {
-        let opens = |view: &Arc<crate::routing_table::View>| view.web && view.sites.is_some();
+        let opens =
+            |view: &Arc<crate::routing_table::RoutingTable>| view.web && view.sites.is_some();
         let opens = tokio::select! {
             opens = news.wait_for(opens) => opens.is_ok(),
             () = shutdown.begun() => false,
@@ -141,7 +142,12 @@ async fn known(
 }
 
 /// Waits until the port is free; `None`: the shutdown has begun.
-async fn open(shared: &Shared, kept: &Kept, port: u16, shutdown: &Shutdown) -> Option<TcpListener> {
+async fn open(
+    shared: &Shared,
+    kept: &FdStore,
+    port: u16,
+    shutdown: &Shutdown,
+) -> Option<TcpListener> {
     let about = format!("port {port}");
     loop {
         let left = kept.take(port).map(|listener| {
@@ -213,7 +219,7 @@ async fn serve_secure(
     let Ok(Ok(stream)) = timeout(HEAD, TlsAcceptor::from(tls).accept(stream)).await else {
         return;
     };
-    let silent = MayBeSilent::default();
+    let silent = MayIdle::default();
     let stream = Watched::new(stream, silent.clone());
     let service = service_fn(move |request| {
         let (web, silent) = (Arc::clone(&web), silent.clone());
@@ -272,7 +278,7 @@ pub(crate) async fn serve_peers(shared: Arc<Shared>, shutdown: Shutdown) {
                 drop(place);
             }
         });
-        let moves = |view: &Arc<crate::routing_table::View>| {
+        let moves = |view: &Arc<crate::routing_table::RoutingTable>| {
             view.own.as_ref().is_none_or(|own| own.address != address)
         };
         tokio::select! {
@@ -287,7 +293,7 @@ pub(crate) async fn serve_peers(shared: Arc<Shared>, shutdown: Shutdown) {
 pub(crate) fn start(
     shared: &Arc<Shared>,
     web: &Arc<Web>,
-    kept: &Arc<Kept>,
+    kept: &Arc<FdStore>,
     tls: Arc<ServerConfig>,
     shutdown: &Shutdown,
 ) {

@@ -19,7 +19,7 @@ use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 
 use crate::peers::{CHALLENGES, STREAM_WINDOW, TASKS, WINDOW};
-use crate::routing_table::{Counts, Own, Shared, View};
+use crate::routing_table::{Counts, Own, RoutingTable, Shared};
 use crate::stream::{connect, join};
 use swarmer_core::model::NodeId;
 use swarmer_runtime::pki::proxy::PeerTls;
@@ -65,7 +65,7 @@ pub(crate) async fn serve(shared: Arc<Shared>, own: Own, stream: TcpStream) {
     }
 }
 
-fn may_call(view: &View, caller: NodeId) -> bool {
+fn may_call(view: &RoutingTable, caller: NodeId) -> bool {
     view.peers.get(&caller).is_some_and(|peer| peer.web)
 }
 
@@ -107,7 +107,7 @@ fn tasks(shared: &Shared) -> Reply {
 }
 
 /// None while this process stops: other nodes send no new requests then, and those that go on can end.
-fn counts(view: &View) -> Counts {
+fn counts(view: &RoutingTable) -> Counts {
     let tasks = view.instances.iter().filter(|_| !view.stops);
     tasks.map(|(id, all)| (id.clone(), all.len())).collect()
 }
@@ -152,11 +152,11 @@ mod tests {
 
     #[test]
     fn an_entry_that_stops_offers_no_tasks() {
-        let mut view = View {
+        let mut view = RoutingTable {
             instances: Arc::new(
                 [("web".to_owned(), vec!["172.18.0.3:80".parse().unwrap()])].into(),
             ),
-            ..View::default()
+            ..RoutingTable::default()
         };
         assert_eq!(counts(&view), [("web".to_owned(), 1)].into());
         view.stops = true;

@@ -14,7 +14,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
-use crate::routing_table::{Counts, Own, Shared, View};
+use crate::routing_table::{Counts, Own, RoutingTable, Shared};
 use crate::stream::{Stream, Tunnel, connect};
 use swarmer_core::model::NodeId;
 use swarmer_core::plan::proxy::{PORT, Peer, Trouble};
@@ -129,7 +129,7 @@ pub(crate) async fn follow_all(shared: Arc<Shared>, peers: Arc<Peers>) {
 }
 
 /// Its connection stays while anything else about the node changes.
-fn is_there(view: &View, id: &NodeId, peer: &Peer) -> bool {
+fn is_there(view: &RoutingTable, id: &NodeId, peer: &Peer) -> bool {
     let now = view.peers.get(id);
     now.is_some_and(|now| now.address == peer.address)
 }

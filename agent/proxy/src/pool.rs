@@ -8,7 +8,7 @@ use std::time::Duration;
 use hyper::client::conn::http1::SendRequest;
 use tokio::time::Instant;
 
-use crate::idle_timeout::MayBeSilent;
+use crate::idle_timeout::MayIdle;
 use crate::retry::Body;
 use crate::upstream::Target;
 use swarmer_runtime::task::clock;
@@ -20,16 +20,16 @@ const MOST: usize = 64;
 
 pub(crate) struct Connection {
     pub(crate) sender: SendRequest<Body>,
-    pub(crate) silent: MayBeSilent,
+    pub(crate) silent: MayIdle,
 }
 
 /// Where a connection leads: a service's id, and its task or the node that has it.
 pub(crate) type To = (String, Target);
 
 #[derive(Default)]
-pub(crate) struct Reuse(Mutex<HashMap<To, Vec<(Connection, Instant)>>>);
+pub(crate) struct ConnectionPool(Mutex<HashMap<To, Vec<(Connection, Instant)>>>);
 
-impl Reuse {
+impl ConnectionPool {
     pub(crate) fn take(&self, to: &To) -> Option<Connection> {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let idle = all.get_mut(to)?;

@@ -20,7 +20,7 @@ const RESETS: usize = 10;
 pub(crate) type Body = Either<Full<Bytes>, Incoming>;
 
 /// A request that can be sent again.
-pub(crate) struct Again {
+pub(crate) struct Retry {
     parts: Parts,
     body: Bytes,
     /// A GET or HEAD, which does no harm twice.
@@ -29,7 +29,7 @@ pub(crate) struct Again {
     resets: usize,
 }
 
-impl Again {
+impl Retry {
     /// What to send now; and `None` if that can only be sent once. Fails if the client breaks off.
     pub(crate) async fn hold(
         parts: Parts,

@@ -12,14 +12,14 @@ use tokio::sync::watch;
 use crate::certificates::Certificates;
 use crate::metrics::Counters;
 use swarmer_core::model::NodeId;
-use swarmer_core::plan::proxy::{PORT, Peer, Said, Site, Told, Trouble};
+use swarmer_core::plan::proxy::{AgentMessage, PORT, Peer, ProxyMessage, Site, Trouble};
 use swarmer_runtime::pki::proxy::PeerTls;
 
 /// How many tasks another node has, by the id of their service.
 pub(crate) type Counts = BTreeMap<String, usize>;
 
 #[derive(Clone, Default)]
-pub(crate) struct View {
+pub(crate) struct RoutingTable {
     /// `None`: the agent has not said yet, so no port is opened.
     pub(crate) sites: Option<Arc<Vec<Site>>>,
     pub(crate) web: bool,
@@ -42,10 +42,10 @@ pub(crate) struct Own {
 }
 
 pub(crate) struct Shared {
-    pub(crate) view: watch::Sender<Arc<View>>,
+    pub(crate) view: watch::Sender<Arc<RoutingTable>>,
     pub(crate) certificates: Arc<Certificates>,
     /// What the agent should know.
-    pub(crate) said: watch::Sender<Said>,
+    pub(crate) said: watch::Sender<ProxyMessage>,
     /// Held by each request that another node has sent here, until it ends.
     pub(crate) tunnels: Arc<()>,
     pub(crate) counters: Counters,
@@ -58,7 +58,7 @@ impl Shared {
         Arc::new(Self {
             view: watch::Sender::new(Arc::default()),
             certificates: Arc::default(),
-            said: watch::Sender::new(Said::default()),
+            said: watch::Sender::new(ProxyMessage::default()),
             tunnels: Arc::default(),
             counters: Counters::default(),
             troubles: Mutex::default(),
@@ -71,18 +71,18 @@ impl Shared {
         self.turn.fetch_add(1, Ordering::Relaxed)
     }
 
-    pub(crate) fn now(&self) -> Arc<View> {
+    pub(crate) fn now(&self) -> Arc<RoutingTable> {
         Arc::clone(&self.view.borrow())
     }
 
     /// Replaces a part of what is known.
-    pub(crate) fn change(&self, change: impl FnOnce(&mut View)) {
+    pub(crate) fn change(&self, change: impl FnOnce(&mut RoutingTable)) {
         self.view.send_modify(|view| change(Arc::make_mut(view)));
     }
 
-    pub(crate) fn take(&self, told: Told) {
+    pub(crate) fn take(&self, told: AgentMessage) {
         match told {
-            Told::Node {
+            AgentMessage::Node {
                 id,
                 address,
                 credentials,
@@ -93,16 +93,16 @@ impl Shared {
                     Err(error) => tracing::warn!(%error, "no way to other nodes"),
                 }
             }
-            Told::Serve { web, trusted } => self.change(|view| {
+            AgentMessage::Serve { web, trusted } => self.change(|view| {
                 (view.web, view.trusted) = (web, Arc::new(trusted));
             }),
-            Told::Peers(peers) => self.change(|view| view.peers = Arc::new(peers)),
-            Told::Sites(sites) => self.change(|view| view.sites = Some(Arc::new(sites))),
-            Told::Instances(instances) => {
+            AgentMessage::Peers(peers) => self.change(|view| view.peers = Arc::new(peers)),
+            AgentMessage::Sites(sites) => self.change(|view| view.sites = Some(Arc::new(sites))),
+            AgentMessage::Instances(instances) => {
                 self.change(|view| view.instances = Arc::new(instances));
             }
-            Told::Certificate(name, keys) => self.certificates.put(&name, keys.as_ref()),
-            Told::Challenges(all) => self.change(|view| view.challenges = Arc::new(all)),
+            AgentMessage::Certificate(name, keys) => self.certificates.put(&name, keys.as_ref()),
+            AgentMessage::Challenges(all) => self.change(|view| view.challenges = Arc::new(all)),
         }
         let view = self.now();
         let mut all = self.troubles.lock().unwrap_or_else(PoisonError::into_inner);
@@ -133,7 +133,7 @@ impl Shared {
     }
 }
 
-impl View {
+impl RoutingTable {
     pub(crate) fn sites(&self) -> &[Site] {
         self.sites.as_ref().map_or(&[], |sites| sites)
     }
@@ -172,11 +172,11 @@ mod tests {
         let peers = |web| {
             let (name, address) = ("s2".to_owned(), [10, 0, 0, 2].into());
             let peer = (peer, Peer { name, address, web });
-            Told::Peers([peer].into())
+            AgentMessage::Peers([peer].into())
         };
         let serve = |web| {
             let trusted = Vec::new();
-            Told::Serve { web, trusted }
+            AgentMessage::Serve { web, trusted }
         };
         let fail = || {
             let why = || "no".to_owned();
@@ -191,14 +191,18 @@ mod tests {
             shared.said.borrow().troubles.len()
         };
         assert_eq!(fail(), 0);
-        for told in [serve(true), peers(true), Told::Sites(vec![site(false)])] {
+        for told in [
+            serve(true),
+            peers(true),
+            AgentMessage::Sites(vec![site(false)]),
+        ] {
             shared.take(told);
         }
         assert_eq!(fail(), 3);
-        assert_eq!(left(Told::Sites(vec![site(true)])), 2);
+        assert_eq!(left(AgentMessage::Sites(vec![site(true)])), 2);
         // Requests for it fail as they should.
         assert_eq!(fail(), 2);
-        assert_eq!(left(Told::Peers(BTreeMap::new())), 1);
+        assert_eq!(left(AgentMessage::Peers(BTreeMap::new())), 1);
         assert_eq!(left(serve(false)), 0);
     }
 }

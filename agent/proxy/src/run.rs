@@ -7,11 +7,11 @@ use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::agent;
-use crate::fd_store::Kept;
+use crate::fd_store::FdStore;
 use crate::listeners;
 use crate::peers::{Peers, follow_all};
 use crate::routing_table::Shared;
-use crate::upstream::Hold;
+use crate::upstream::Upstreams;
 use crate::web::Web;
 use swarmer_runtime::pki::PkiError;
 use swarmer_runtime::pki::proxy::web_config;
@@ -23,7 +23,7 @@ pub const SOCKET: &str = "/run/swarmer-entry/agent.sock";
 const DRAIN: Duration = Duration::from_secs(30);
 
 #[derive(Debug, thiserror::Error)]
-pub enum EntryError {
+pub enum ProxyError {
     #[error("can't listen for the agent at {path}: {cause}")]
     Socket {
         path: PathBuf,
@@ -36,16 +36,16 @@ pub enum EntryError {
 }
 
 /// Serves until SIGTERM.
-pub async fn run(socket: &Path) -> Result<(), EntryError> {
-    let listener = agent::bind(socket).map_err(|cause| EntryError::Socket {
+pub async fn run(socket: &Path) -> Result<(), ProxyError> {
+    let listener = agent::bind(socket).map_err(|cause| ProxyError::Socket {
         path: socket.to_owned(),
         cause,
     })?;
-    let mut terminate = signal(SignalKind::terminate()).map_err(EntryError::Signals)?;
-    let kept = Arc::new(Kept::from_environment());
+    let mut terminate = signal(SignalKind::terminate()).map_err(ProxyError::Signals)?;
+    let kept = Arc::new(FdStore::from_environment());
     let shared = Shared::new();
     let peers = Arc::new(Peers::default());
-    let hold = Hold::new(&shared, &peers);
+    let hold = Upstreams::new(&shared, &peers);
     let web = Arc::new(Web::new(&shared, hold));
     let tls = web_config(Arc::clone(&shared.certificates) as _)?;
     let shutdown = Shutdown::new();

@@ -10,7 +10,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 
 use crate::peers::Peers;
-use crate::routing_table::{Shared, View};
+use crate::routing_table::{RoutingTable, Shared};
 use crate::stream::{Stream, connect};
 use swarmer_core::model::NodeId;
 
@@ -43,7 +43,7 @@ pub(crate) enum Target {
     There(NodeId),
 }
 
-pub(crate) struct Hold {
+pub(crate) struct Upstreams {
     shared: Arc<Shared>,
     peers: Arc<Peers>,
     waiting: Mutex<HashMap<String, Line>>,
@@ -55,7 +55,7 @@ struct Line {
     gate: Arc<Semaphore>,
 }
 
-impl Hold {
+impl Upstreams {
     pub(crate) fn new(shared: &Arc<Shared>, peers: &Arc<Peers>) -> Self {
         Self {
             shared: Arc::clone(shared),
@@ -130,7 +130,7 @@ impl Hold {
 
 /// Where the service's tasks are, beginning with another one each time. A node is there as often as it has
 /// tasks, but is asked once.
-fn targets(view: &View, service: &str, turn: usize) -> Vec<Target> {
+fn targets(view: &RoutingTable, service: &str, turn: usize) -> Vec<Target> {
     let here = view.instances.get(service).into_iter().flatten();
     let mut all: Vec<Target> = here.map(|address| Target::Here(*address)).collect();
     for (node, counts) in view.elsewhere.iter() {
@@ -192,10 +192,10 @@ mod tests {
     #[test]
     fn each_task_gets_its_turn_wherever_it_is() {
         let (here, there) = ("172.18.0.3:80".parse().unwrap(), NodeId::from_u128(2));
-        let view = View {
+        let view = RoutingTable {
             instances: Arc::new([("web".to_owned(), vec![here])].into()),
             elsewhere: Arc::new([(there, [("web".to_owned(), 2)].into())].into()),
-            ..View::default()
+            ..RoutingTable::default()
         };
         let firsts: Vec<Target> = (0..6).map(|turn| targets(&view, "web", turn)[0]).collect();
         let at = |target| firsts.iter().filter(|one| **one == target).count();

@@ -15,14 +15,14 @@ use hyper_util::rt::TokioIo;
 use tokio::time::{Instant, timeout};
 
 use crate::access_log::{AccessLog, Asked};
-use crate::basic_auth::Guard;
+use crate::basic_auth::BasicAuth;
 use crate::headers;
-use crate::idle_timeout::{MayBeSilent, Watched};
-use crate::pool::{Connection, Reuse, To};
+use crate::idle_timeout::{MayIdle, Watched};
+use crate::pool::{Connection, ConnectionPool, To};
 use crate::reply::{Reply, text};
-use crate::retry::{Again, Body, kind};
-use crate::routing_table::{Shared, View};
-use crate::upstream::{Hold, NoTask, PATIENCE};
+use crate::retry::{Body, Retry, kind};
+use crate::routing_table::{RoutingTable, Shared};
+use crate::upstream::{NoTask, PATIENCE, Upstreams};
 use swarmer_core::plan::proxy::{Site, Trouble, find};
 use swarmer_runtime::http_client::unescape;
 use swarmer_runtime::task::{Chain, clock, spawn};
@@ -35,17 +35,17 @@ const UNSENT: usize = 10;
 
 pub(crate) struct Web {
     shared: Arc<Shared>,
-    hold: Hold,
-    guard: Guard,
+    hold: Upstreams,
+    guard: BasicAuth,
     log: AccessLog,
-    reuse: Arc<Reuse>,
+    reuse: Arc<ConnectionPool>,
 }
 
 impl Web {
-    pub(crate) fn new(shared: &Arc<Shared>, hold: Hold) -> Self {
+    pub(crate) fn new(shared: &Arc<Shared>, hold: Upstreams) -> Self {
         let shared = Arc::clone(shared);
-        let guard = Guard::new();
-        let reuse = Arc::<Reuse>::default();
+        let guard = BasicAuth::new();
+        let reuse = Arc::<ConnectionPool>::default();
         let _ = spawn("idle connections", Arc::clone(&reuse).clean());
         Self {
             shared,
@@ -112,7 +112,7 @@ impl Web {
         &self,
         request: Request<Incoming>,
         peer: IpAddr,
-        silent: &MayBeSilent,
+        silent: &MayIdle,
     ) -> Reply {
         silent.set(false);
         let view = self.shared.now();
@@ -126,10 +126,10 @@ impl Web {
 
     async fn answer(
         &self,
-        view: &View,
+        view: &RoutingTable,
         request: Request<Incoming>,
         client: IpAddr,
-        silent: &MayBeSilent,
+        silent: &MayIdle,
     ) -> Reply {
         let (parts, body) = request.into_parts();
         let host = match headers::host(&parts.uri, &parts.headers) {
@@ -179,13 +179,13 @@ impl Web {
         let length = body.size_hint().exact();
         let client = client.to_string();
         headers::for_task(&mut parts, host, &client, length, upgrade.as_ref());
-        let held = Again::hold(parts, body, upgrade.is_some()).await;
+        let held = Retry::hold(parts, body, upgrade.is_some()).await;
         let Ok((first, mut again)) = held else {
             return text(StatusCode::BAD_REQUEST, "the request broke off");
         };
         let until = Instant::from_std(clock::now() + PATIENCE);
         let (mut next, mut unsent) = (Some(first), 0);
-        let may_reuse = again.as_ref().is_some_and(Again::is_safe);
+        let may_reuse = again.as_ref().is_some_and(Retry::is_safe);
         while let Some(request) = next.take() {
             match self.send(&site.id, request, may_reuse, until).await {
                 Ok(answer) => {
@@ -257,7 +257,7 @@ impl Web {
     ) -> Result<(Connection, To), Failure> {
         let connected = self.hold.connect(service, turn, until).await;
         let (target, stream) = connected.map_err(Failure::NoTask)?;
-        let silent = MayBeSilent::default();
+        let silent = MayIdle::default();
         let stream = Watched::new(stream, silent.clone());
         let (sender, connection) = http1::handshake(TokioIo::new(stream))
             .await

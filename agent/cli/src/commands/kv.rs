@@ -117,7 +117,7 @@ pub(super) struct Delete {
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct Entry {
+pub(super) struct KeyValue {
     pub(super) key: String,
     #[serde(default)]
     pub(super) flags: u64,
@@ -132,7 +132,7 @@ pub(super) struct Entry {
     pub(super) session: Option<String>,
 }
 
-impl Entry {
+impl KeyValue {
     pub(super) fn bytes(&self) -> Vec<u8> {
         let value = self.value.as_deref().unwrap_or_default();
         STANDARD.decode(value).unwrap_or_default()
@@ -180,7 +180,7 @@ impl Get {
         let path = format!("{}?{recurse}{stale}", path(&key));
         match found(client, &path, &key).await {
             Ok(answer) if as_consul && !json && !self.raw => {
-                let entries: Vec<Entry> = connect::parse(&answer)?;
+                let entries: Vec<KeyValue> = connect::parse(&answer)?;
                 self.shown.print(&entries, self.recurse)
             }
             Ok(answer) => show(&answer, json, self.raw, self.recurse),
@@ -310,7 +310,7 @@ fn show(answer: &Answer, json: bool, raw: bool, recurse: bool) -> Result<(), Fai
             all => output::json(&all),
         };
     }
-    let entries: Vec<Entry> = connect::parse(answer)?;
+    let entries: Vec<KeyValue> = connect::parse(answer)?;
     let mut out = Vec::new();
     for entry in entries {
         if recurse {

@@ -7,7 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 use clap::Args;
 
 use super::failure::Failure;
-use super::kv::Entry;
+use super::kv::KeyValue;
 use super::output;
 
 /// Flags of `consul kv get` that `swarmer` has no use for, and how they came.
@@ -24,13 +24,13 @@ pub(super) struct Shown {
 
 impl Shown {
     /// One value, or with `recurse` all of them, `KEY:VALUE`.
-    pub(super) fn print(self, entries: &[Entry], recurse: bool) -> Result<(), Failure> {
+    pub(super) fn print(self, entries: &[KeyValue], recurse: bool) -> Result<(), Failure> {
         let entries = entries.iter().map(|entry| self.entry(entry, recurse));
         let between: &[u8] = if self.detailed { b"\n" } else { b"" };
         output::raw(&entries.collect::<Vec<_>>().join(between))
     }
 
-    fn entry(self, entry: &Entry, recurse: bool) -> Vec<u8> {
+    fn entry(self, entry: &KeyValue, recurse: bool) -> Vec<u8> {
         let value = match self.base64 {
             true => STANDARD.encode(entry.bytes()).into_bytes(),
             false => entry.bytes(),
@@ -67,7 +67,7 @@ mod tests {
     #[test]
     fn entries_look_as_in_consul() {
         let text = r#"{"Key": "app/a", "Value": "aGk=", "Flags": 7, "CreateIndex": 16, "ModifyIndex": 20, "LockIndex": 0}"#;
-        let entry: Entry = serde_json::from_str(text).unwrap();
+        let entry: KeyValue = serde_json::from_str(text).unwrap();
         let shown = |base64, detailed, recurse| {
             let shown = Shown {
                 as_consul: true,

@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::connect;
 use super::failure::Failure;
-use super::kv::{self, Entry};
+use super::kv::{self, KeyValue};
 use super::output;
 use swarmer_runtime::http_client::AgentClient;
 
@@ -36,7 +36,7 @@ pub(super) async fn export(client: &AgentClient, prefix: &str) -> Result<(), Fai
         Err(Failure::Not { .. }) => return output::json(&json!([])),
         other => other?,
     };
-    let entries: Vec<Entry> = connect::parse(&answer)?;
+    let entries: Vec<KeyValue> = connect::parse(&answer)?;
     let exported = entries.into_iter().map(|entry| Exported {
         key: entry.key,
         flags: entry.flags,

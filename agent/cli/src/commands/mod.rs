@@ -143,7 +143,8 @@ enum Command {
     #[command(subcommand)]
     Registry(registry::RegistryCommand),
     /// HTTPS from outside: show which names lead to which services, switch it on or off.
-    Entry(proxy::Arguments),
+    #[command(alias = "entry")]
+    Proxy(proxy::Arguments),
     /// Certificates of services: list them, or bring your own.
     #[command(subcommand)]
     Certificate(certificate::CertificateCommand),
@@ -207,7 +208,7 @@ pub(crate) fn main() -> ExitCode {
         Program::Demo(arguments) => demo::main(&arguments, common.json),
         Program::Ask(command) => match &command {
             // It serves with all cores.
-            Command::Entry(entry) if let Some(socket) = entry.serves() => proxy::serve(socket),
+            Command::Proxy(entry) if let Some(socket) = entry.serves() => proxy::serve(socket),
             _ => exit(ask(command, &common)),
         },
         Program::Completions { shell } => {
@@ -250,7 +251,7 @@ async fn run(command: Command, connect: &Connect<'_>) -> Result<(), Failure> {
         Command::Stack(command) => stack::run(&command, connect).await,
         Command::Volume(command) => volume::run(&command, connect).await,
         Command::Registry(command) => registry::run(&command, connect).await,
-        Command::Entry(arguments) => proxy::run(&arguments, connect).await,
+        Command::Proxy(arguments) => proxy::run(&arguments, connect).await,
         Command::Certificate(command) => certificate::run(&command, connect).await,
         Command::Ui(arguments) => ui::run(&arguments, connect).await,
         Command::Discover(arguments) => discover::run(&arguments, connect).await,

@@ -14,7 +14,7 @@ use super::output;
 use super::registry::size;
 use super::table::Table;
 use swarmer_core::model::duration;
-use swarmer_core::plan::volumes::{Copy, Kind, Summary};
+use swarmer_core::plan::volumes::{Backup, Kind, Summary};
 use swarmer_runtime::http_client::{AgentClient, Request, escape, escape_path};
 use swarmer_runtime::task::clock;
 
@@ -34,7 +34,8 @@ pub(super) enum VolumeCommand {
         node: Option<String>,
     },
     /// Copy a volume now. The options also hold for its later copies.
-    Copy(CopyArguments),
+    #[command(alias = "copy")]
+    Backup(BackupArguments),
     /// Go on with a copy of a volume, and lose what was written since.
     Restore {
         volume: String,
@@ -59,7 +60,7 @@ pub(super) enum VolumeCommand {
 }
 
 #[derive(Args)]
-pub(super) struct CopyArguments {
+pub(super) struct BackupArguments {
     volume: String,
     /// How often, as in 1h; at first 15m. `off` makes no copy, now or later
     #[arg(long, value_parser = interval)]
@@ -78,7 +79,7 @@ pub(super) struct CopyArguments {
 
 #[derive(Deserialize)]
 struct History {
-    copies: Vec<Copy>,
+    copies: Vec<Backup>,
     repository: String,
 }
 
@@ -113,9 +114,9 @@ pub(super) async fn run(command: &VolumeCommand, connect: &Connect<'_>) -> Resul
             path("-move", volume) + &to(node),
             String::new(),
         ),
-        VolumeCommand::Copy(copy) => (
+        VolumeCommand::Backup(copy) => (
             &copy.volume,
-            Kind::Copy,
+            Kind::Backup,
             path("-copy", &copy.volume),
             schedule(copy)?,
         ),
@@ -159,10 +160,10 @@ fn report(command: &VolumeCommand, done: &Summary, json: bool) -> Result<(), Fai
             ))
         }
         _ if json => output::json(done),
-        (VolumeCommand::Copy(copy), _) if copy.every == Some(0) => {
+        (VolumeCommand::Backup(copy), _) if copy.every == Some(0) => {
             output::line(&format!("{volume} is not copied any more"))
         }
-        (VolumeCommand::Copy(_), Some(copy)) => output::line(&format!(
+        (VolumeCommand::Backup(_), Some(copy)) => output::line(&format!(
             "{volume} is copied: {}, paused for {} ms",
             size(done.bytes.unwrap_or(0)),
             copy.paused
@@ -171,7 +172,7 @@ fn report(command: &VolumeCommand, done: &Summary, json: bool) -> Result<(), Fai
     }
 }
 
-fn schedule(arguments: &CopyArguments) -> Result<String, Failure> {
+fn schedule(arguments: &BackupArguments) -> Result<String, Failure> {
     let mut env = BTreeMap::new();
     for name in &arguments.env {
         let shown = name.split('=').next().unwrap_or_default();
@@ -183,7 +184,7 @@ fn schedule(arguments: &CopyArguments) -> Result<String, Failure> {
         };
         env.insert(name, std::env::var(name).map_err(unset)?);
     }
-    let CopyArguments {
+    let BackupArguments {
         every, to, before, ..
     } = arguments;
     Ok(json!({ "every": every, "to": to, "before": before, "env": env }).to_string())

@@ -80,11 +80,11 @@ struct VmProperties {
     #[serde(rename = "provisioningState", default)]
     state: String,
     #[serde(rename = "instanceView")]
-    view: Option<View>,
+    view: Option<InstanceView>,
 }
 
 #[derive(Deserialize)]
-struct View {
+struct InstanceView {
     #[serde(default)]
     statuses: Vec<Status>,
 }

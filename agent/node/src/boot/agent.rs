@@ -20,7 +20,7 @@ use crate::local_node::LocalNode;
 use crate::machine::stop::MachineStop;
 use crate::machine::systemd::{self, Manager};
 use crate::membership::wait_reasons::WaitStatus;
-use crate::proxy::EntryMetrics;
+use crate::proxy::ProxyMetrics;
 use crate::rpc_server::RpcServer;
 use crate::services::local::LocalServices;
 use crate::store::Store;
@@ -53,7 +53,7 @@ pub(super) struct Agent {
     pub(super) rpc_server: Arc<RpcServer>,
     /// Empty until the node has joined.
     pub(super) certificates: Arc<CertStore>,
-    pub(super) entry_metrics: Arc<EntryMetrics>,
+    pub(super) proxy_metrics: Arc<ProxyMetrics>,
     pub(super) tasks: Tasks,
     pub(super) machine_stop: MachineStop,
 }
@@ -89,7 +89,7 @@ impl Agent {
         let engine_unit = docker_setup::engine_unit(&config, &node, &store, &disk, &engine);
         let manager = docker_setup::manager(&config, &engine);
         let parts = Parts::new(node.role, machine_stop.clone(), engine_unit, manager);
-        let entry_metrics = Arc::new(EntryMetrics::default());
+        let proxy_metrics = Arc::new(ProxyMetrics::default());
         let waits = WaitStatus::default();
         let api = Api::new(
             Arc::clone(&node),
@@ -97,7 +97,7 @@ impl Agent {
             Arc::clone(&services),
             parts,
             waits.subscribe(),
-            metrics(dns_stats, Arc::clone(&entry_metrics)),
+            metrics(dns_stats, Arc::clone(&proxy_metrics)),
         );
         let containers = config.http.containers;
         let http = http::Server::new(api.clone());
@@ -117,7 +117,7 @@ impl Agent {
             http,
             rpc_server: Arc::default(),
             certificates: CertStore::empty(),
-            entry_metrics,
+            proxy_metrics,
             tasks,
             machine_stop,
         };
@@ -209,7 +209,7 @@ fn pick_tls_config(
 }
 
 /// Of the parts that count for themselves.
-fn metrics(dns: Arc<DnsStats>, entry: Arc<EntryMetrics>) -> Vec<MetricsSource> {
+fn metrics(dns: Arc<DnsStats>, entry: Arc<ProxyMetrics>) -> Vec<MetricsSource> {
     vec![
         Box::new(move |text| dns.append(text)),
         Box::new(move |text| entry.append(text)),

@@ -18,7 +18,7 @@ use crate::docker::{Admit, Containers, EngineProxy, LocalEngine, trust};
 use crate::local_node::LocalNode;
 use crate::machine::package::Package;
 use crate::membership::credentials::NodeCredentials;
-use crate::proxy::{EntryKeeper, Link, Source};
+use crate::proxy::{Link, ProxyConfigServer, Source};
 use crate::registry::{
     Admission, Authorizer, Bucket, BucketLoop, Credential, Front, Images, Peers, PolicyLoop,
     RereadLoop, Serves, UpkeepLoop,
@@ -290,7 +290,7 @@ fn entry(joined: &Joined<'_>, tasks: watch::Receiver<Option<Vec<Task>>>) {
     let agent = joined.agent;
     let (node, store) = (Arc::clone(&agent.node), Arc::clone(&agent.store));
     let source = match agent.api.parts().authority.get() {
-        Some(authority) => Source::Here(EntryKeeper {
+        Some(authority) => Source::Here(ProxyConfigServer {
             node: Arc::clone(&node),
             store,
             authority: authority.clone(),
@@ -304,7 +304,7 @@ fn entry(joined: &Joined<'_>, tasks: watch::Receiver<Option<Vec<Task>>>) {
         engine: engine.then(|| Arc::clone(&agent.engine)),
         tasks,
         report: Arc::clone(&joined.report),
-        metrics: Arc::clone(&agent.entry_metrics),
+        metrics: Arc::clone(&agent.proxy_metrics),
     };
     let shutdown = agent.tasks.shutdown().clone();
     agent.tasks.critical("entry", link.run(shutdown));

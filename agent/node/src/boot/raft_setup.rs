@@ -25,7 +25,7 @@ use crate::peers::follow::Follower;
 use crate::peers::leader_client::LeaderClient;
 use crate::peers::messages::ServerList;
 use crate::peers::raft_network::Network;
-use crate::proxy::{CertifyLoop, EntryKeeper};
+use crate::proxy::{CertificateRenewal, ProxyConfigServer};
 use crate::raft::handle::Raft;
 use crate::raft::leader_memory::LeaderMemory;
 use crate::raft::types::Peer;
@@ -194,12 +194,12 @@ pub(super) fn serve_members(joined: &Joined<'_>, server: &RaftServer) {
     let _ = agent.api.parts().authority.set(authority.clone());
     let copies = server.swarm_copies(agent);
     let _ = agent.api.parts().swarm_copies.set(copies);
-    let entry = EntryKeeper {
+    let entry = ProxyConfigServer {
         node: Arc::clone(&agent.node),
         store: Arc::clone(&agent.store),
         authority: authority.clone(),
     };
-    let certify = CertifyLoop::run(
+    let certify = CertificateRenewal::run(
         Arc::clone(&agent.node),
         Arc::clone(&agent.store),
         authority.clone(),

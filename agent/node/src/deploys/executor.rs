@@ -24,7 +24,7 @@ const SWEEP: Duration = Duration::from_mins(10);
 /// What no record names is deleted after this: a record may be about to name it.
 const LEFT_OVER: Duration = Duration::from_hours(1);
 
-struct Carrier {
+struct Executor {
     deploys: Arc<Deploys>,
     watch: Watch,
     /// By stack, with the index of the record that each was read from: images change the state all the time.
@@ -37,7 +37,7 @@ struct Carrier {
 
 pub async fn run(deploys: Arc<Deploys>, shutdown: Shutdown) {
     let watch = deploys.store.watch(vec![Topic::Internal, Topic::Members]);
-    let round = Carrier {
+    let round = Executor {
         deploys,
         watch,
         read: BTreeMap::new(),
@@ -48,7 +48,7 @@ pub async fn run(deploys: Arc<Deploys>, shutdown: Shutdown) {
     Looper::new("deploys", TICK, &shutdown).run(round).await;
 }
 
-impl Round for Carrier {
+impl Round for Executor {
     type Error = Infallible;
 
     async fn wake(&mut self) {
@@ -74,7 +74,7 @@ impl Round for Carrier {
     }
 }
 
-impl Carrier {
+impl Executor {
     fn read_changes(&mut self) {
         let state = self.deploys.store.state();
         let mut before = std::mem::take(&mut self.read);

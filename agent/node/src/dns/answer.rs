@@ -10,7 +10,7 @@ use super::name::WireName;
 use super::names::{Question, Subject, Zone};
 use super::record::{Answer, Data, Owner, Record};
 use super::shuffler::Shuffler;
-use super::view::{Place, View};
+use super::view::{DnsCatalog, Place};
 use swarmer_core::model::REGISTRY_SERVICE;
 
 /// How many aliases to names of ours are followed.
@@ -30,7 +30,7 @@ pub(super) enum LookupResult {
 }
 
 pub(super) struct ZoneLookup<'s> {
-    pub(super) view: View<'s>,
+    pub(super) view: DnsCatalog<'s>,
     /// TTL of positive answers, in seconds.
     pub(super) ttl: u32,
     /// Comes first among the registry's addresses.

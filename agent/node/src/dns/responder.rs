@@ -21,7 +21,7 @@ use super::recurse::Upstreams;
 use super::request::{HEADER, PLAIN_UDP, Request, Unreadable};
 use super::shuffler::Shuffler;
 use super::stats::{DnsStats, Transport};
-use super::view::View;
+use super::view::DnsCatalog;
 
 /// The largest UDP answer for clients in our own networks, in bytes. It is Consul's limit, and enough
 /// for what HAProxy and others request on a LAN.
@@ -151,7 +151,7 @@ impl Responder {
             shuffler.shuffle(&mut answer.answers);
             return Ok(answer);
         }
-        let view = View {
+        let view = DnsCatalog {
             zones: &self.zones,
             state: &state,
         };

@@ -15,7 +15,7 @@ use super::names::{Question, Subject, ZoneNames, Zones};
 const TTL: &str = "dns_ttl";
 
 #[derive(Clone, Copy)]
-pub(super) struct View<'s> {
+pub(super) struct DnsCatalog<'s> {
     pub(super) zones: &'s Zones,
     pub(super) state: &'s State,
 }
@@ -47,7 +47,7 @@ pub(super) struct SrvTarget {
     pub(super) addresses: Vec<IpAddr>,
 }
 
-impl View<'_> {
+impl DnsCatalog<'_> {
     /// Whether this node has a catalog at all. Before that, NXDOMAIN would be wrong.
     pub(super) fn is_loaded(&self) -> bool {
         self.state.cluster().is_some()

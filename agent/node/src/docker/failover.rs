@@ -9,7 +9,7 @@ use super::local::LocalEngine;
 use super::read;
 use super::sequence::Outdated as _;
 use super::specs::update_path;
-use swarmer_core::plan::swarm::{Movable, Replicas, STAND_INS, StandIns};
+use swarmer_core::plan::swarm::{Movable, Replicas, TEMPORARY_REPLICAS, TemporaryReplicas};
 use swarmer_runtime::http_client::escape_path;
 
 /// A label of the version before.
@@ -19,7 +19,10 @@ const TRIES: usize = 50;
 const ACT: &str = "service scale";
 
 impl LocalEngine {
-    pub(super) async fn write_stand_ins(&self, to: &StandIns) -> Result<(), EngineError> {
+    pub(super) async fn write_temporary_replicas(
+        &self,
+        to: &TemporaryReplicas,
+    ) -> Result<(), EngineError> {
         let path = format!("/services/{}", escape_path(&to.service));
         let found = self.get(ACT, &path).await?;
         let mut wanted = match to.half_way {
@@ -59,21 +62,21 @@ impl LocalEngine {
 
 fn replicas(spec: &Value) -> Replicas {
     let all = spec["Mode"]["Replicated"]["Replicas"].as_u64().unwrap_or(1);
-    Replicas::read(all, spec["Labels"][STAND_INS].as_str())
+    Replicas::read(all, spec["Labels"][TEMPORARY_REPLICAS].as_str())
 }
 
 fn set(spec: &mut Value, replicas: Replicas) {
     spec["Mode"]["Replicated"]["Replicas"] = json!(replicas.all());
     if replicas.stand_ins > 0 {
-        spec["Labels"][STAND_INS] = json!(replicas.label());
+        spec["Labels"][TEMPORARY_REPLICAS] = json!(replicas.label());
     } else if let Some(labels) = spec["Labels"].as_object_mut() {
-        labels.remove(STAND_INS);
+        labels.remove(TEMPORARY_REPLICAS);
     }
 }
 
 /// The specification without stand-ins, as whoever runs the service has asked for it.
 pub(super) fn as_asked(spec: &mut Value) {
-    if spec["Labels"][STAND_INS].is_string() {
+    if spec["Labels"][TEMPORARY_REPLICAS].is_string() {
         let replicas = replicas(spec);
         set(
             spec,
@@ -89,7 +92,10 @@ pub(super) fn as_asked(spec: &mut Value) {
 pub(super) fn replicas_of(service: &Service) -> Option<Replicas> {
     let spec = service.spec.as_ref()?;
     let all = spec.mode.as_ref()?.replicated.as_ref()?.replicas?;
-    let label = spec.labels.as_ref().and_then(|all| all.get(STAND_INS));
+    let label = spec
+        .labels
+        .as_ref()
+        .and_then(|all| all.get(TEMPORARY_REPLICAS));
     let all = u64::try_from(all).ok()?;
     Some(Replicas::read(all, label.map(String::as_str)))
 }
@@ -171,7 +177,7 @@ mod tests {
     fn the_version_before_is_passed_through_only_without_harm() {
         let spec = |image: &str, port: u16| {
             json!({
-                "Labels": { STAND_INS: "2+1" },
+                "Labels": { TEMPORARY_REPLICAS: "2+1" },
                 "Mode": { "Replicated": { "Replicas": 3 } },
                 "TaskTemplate": { "ContainerSpec": { "Image": image } },
                 "EndpointSpec": { "Ports": [{ "PublishedPort": port }] },

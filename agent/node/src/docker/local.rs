@@ -22,7 +22,7 @@ use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use super::error::EngineError;
 use super::{Engine, NodeChange, reach, read};
 use swarmer_core::plan::swarm::{
-    Availability, EngineInfo, JoinOffer, LABEL, Networks, StandIns, SwarmView,
+    Availability, EngineInfo, JoinOffer, LABEL, Networks, SwarmView, TemporaryReplicas,
 };
 
 /// For most calls.
@@ -382,8 +382,11 @@ impl Engine for LocalEngine {
         })
     }
 
-    fn set_stand_ins<'a>(&'a self, wanted: &'a StandIns) -> BoxFuture<'a, Result<(), EngineError>> {
-        Box::pin(self.write_stand_ins(wanted))
+    fn set_temporary_replicas<'a>(
+        &'a self,
+        wanted: &'a TemporaryReplicas,
+    ) -> BoxFuture<'a, Result<(), EngineError>> {
+        Box::pin(self.write_temporary_replicas(wanted))
     }
 }
 

@@ -40,11 +40,11 @@ pub use pinned::VolumeUser;
 pub use proxy::{Admit, EngineProxy};
 pub use sequence::{Outdated, in_sequence};
 pub use services::{NewService, ServiceChange};
-pub use stacks::{GoOn, GoingBack, StackOptions};
+pub use stacks::{GoOn, RollbackOptions, StackOptions};
 pub use volumes::LocalVolume;
 
 pub use swarmer_core::plan::swarm::Availability;
-use swarmer_core::plan::swarm::{EngineInfo, JoinOffer, Networks, StandIns, SwarmView};
+use swarmer_core::plan::swarm::{EngineInfo, JoinOffer, Networks, SwarmView, TemporaryReplicas};
 
 /// A change of a Swarm node. Only managers can make it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -91,5 +91,8 @@ pub trait Engine: Send + Sync + 'static {
         change: NodeChange,
     ) -> BoxFuture<'a, Result<(), EngineError>>;
     /// Has a service run so many tasks more than it was asked to.
-    fn set_stand_ins<'a>(&'a self, wanted: &'a StandIns) -> BoxFuture<'a, Result<(), EngineError>>;
+    fn set_temporary_replicas<'a>(
+        &'a self,
+        wanted: &'a TemporaryReplicas,
+    ) -> BoxFuture<'a, Result<(), EngineError>>;
 }

@@ -33,7 +33,7 @@ pub type GoOn = Arc<dyn Fn() -> BoxFuture<'static, bool> + Send + Sync>;
 
 /// Nothing may be missing then, and what has changed since stays.
 #[derive(Clone, Copy, Debug)]
-pub struct GoingBack {
+pub struct RollbackOptions {
     /// Jobs run again.
     pub jobs: bool,
 }
@@ -47,7 +47,7 @@ pub struct StackOptions {
     pub logins: BTreeMap<String, String>,
     /// It goes back to what ran before.
     #[serde(skip)]
-    pub back: Option<GoingBack>,
+    pub back: Option<RollbackOptions>,
     #[serde(skip)]
     pub go_on: Option<GoOn>,
 }

@@ -10,7 +10,7 @@ use crate::raft::types::Peer;
 use crate::store::Watch;
 use crate::swarm::is_swarm_node;
 use swarmer_core::model::{Genesis, Member, MemberStatus, NodeId, Op, Topic};
-use swarmer_core::plan::leases::autopilot::{Step, View, keeps_vote, plan};
+use swarmer_core::plan::leases::autopilot::{AutopilotInput, Step, keeps_vote, plan};
 use swarmer_core::plan::swarm::EngineRole;
 use swarmer_runtime::task::{Looper, Next, Round, Shutdown};
 
@@ -78,7 +78,7 @@ impl Autopilot {
         let behind = behind(&view);
         let all = view.voters.iter().chain(&view.learners);
         let at = all.filter_map(|node| Some((*node, self.context.raft.peer_address(*node)?)));
-        let step = plan(&View {
+        let step = plan(&AutopilotInput {
             leader: self.context.raft.id(),
             expect: usize::try_from(cluster.expect).unwrap_or(usize::MAX),
             voters: &view.voters,

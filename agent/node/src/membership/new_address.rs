@@ -13,7 +13,7 @@ use crate::peers::leader_client::LeaderClient;
 use crate::peers::messages::{Call, CallReply, Moved};
 use crate::store::{Store, StoreError};
 use swarmer_core::model::{KeyFingerprint, Member, NodeId, Op, Reply, Topic};
-use swarmer_core::plan::membership::new_address::{Verdict, View, judge, updated};
+use swarmer_core::plan::membership::new_address::{AddressInput, Verdict, judge, updated};
 use swarmer_runtime::pki::{PkiError, addresses_of_pem, join_client_config, key_of};
 use swarmer_runtime::rpc;
 use swarmer_runtime::task::{Backoff, RepeatedLog, Shutdown};
@@ -54,7 +54,7 @@ pub async fn accept(store: &Store, now: &Member) -> Result<Moved, MoveError> {
         false => tokio::join!(key_at(old), key_at(new)),
     };
     let name = &member.name;
-    match judge(&View {
+    match judge(&AddressInput {
         member,
         now,
         at_old,

@@ -310,7 +310,7 @@ impl LeaderClient {
             Question::SwarmJoin => Answer::SwarmJoin(None),
             Question::SwarmServices => Answer::SwarmServices(Vec::new()),
             Question::WorkerToken(..) => Answer::WorkerToken(false),
-            Question::Entry(_) => Answer::Entry(String::new()),
+            Question::Proxy(_) => Answer::Proxy(String::new()),
             Question::Leaving(_) => Answer::Volumes(String::new()),
         };
         Ok(answer)

@@ -20,7 +20,7 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 
 use super::certificate_renewal::sealed;
-use super::records::{self, EntryError};
+use super::records::{self, ProxyError};
 use crate::membership::authority::Authority;
 use crate::store::Store;
 use swarmer_core::model::Op;
@@ -82,7 +82,7 @@ impl Acme<'_> {
         name: &str,
         before: &mut Certificate,
         index: &mut u64,
-    ) -> Result<Certificate, EntryError> {
+    ) -> Result<Certificate, ProxyError> {
         let ordered = self.go_on(name, before, index).await;
         // Nobody asks for them any more.
         self.forget_challenges().await?;
@@ -94,7 +94,7 @@ impl Acme<'_> {
         name: &str,
         before: &mut Certificate,
         index: &mut u64,
-    ) -> Result<Certificate, EntryError> {
+    ) -> Result<Certificate, ProxyError> {
         let account = self.account().await?;
         let mut order = match self.begun(&account, before).await? {
             Some(order) => order,
@@ -112,7 +112,7 @@ impl Acme<'_> {
         match status {
             OrderStatus::Ready => order.finalize_csr(&site_request(&key, name)?).await?,
             OrderStatus::Processing | OrderStatus::Valid => {}
-            _ => return Err(EntryError::Wrong(refusal(&mut order).await)),
+            _ => return Err(ProxyError::Wrong(refusal(&mut order).await)),
         }
         let chain = order.poll_certificate(&looks).await?;
         Ok(sealed(self.authority, name, self.ca, chain, &key.pem())?)
@@ -123,7 +123,7 @@ impl Acme<'_> {
         &self,
         account: &Account,
         before: &Certificate,
-    ) -> Result<Option<Order>, EntryError> {
+    ) -> Result<Option<Order>, ProxyError> {
         if before.order.is_empty() || before.order_at != self.ca {
             return Ok(None);
         }
@@ -132,7 +132,7 @@ impl Acme<'_> {
                 let is_over = order.state().status == OrderStatus::Invalid;
                 Ok((!is_over).then_some(order))
             }
-            Err(error) => match EntryError::from(error) {
+            Err(error) => match ProxyError::from(error) {
                 error if error.leaves_order() || error.is_brief() => Err(error),
                 _ => Ok(None),
             },
@@ -145,7 +145,7 @@ impl Acme<'_> {
         name: &str,
         before: &mut Certificate,
         index: &mut u64,
-    ) -> Result<Order, EntryError> {
+    ) -> Result<Order, ProxyError> {
         let key = NodeKey::generate()?;
         let wanted = [Identifier::Dns(name.to_owned())];
         let order = match self.place(account, &wanted, before).await {
@@ -154,7 +154,7 @@ impl Acme<'_> {
                     .await?;
                 let why =
                     "the CA has forgotten this cluster's account: the next try makes a new one";
-                return Err(EntryError::Again(why.to_owned()));
+                return Err(ProxyError::Again(why.to_owned()));
             }
             ordered => ordered?,
         };
@@ -167,7 +167,7 @@ impl Acme<'_> {
         before.order_at = self.ca.to_owned();
         before.order_key = BASE64_STANDARD.encode(sealed);
         if !records::keep(self.store, name, Some(before), *index).await? {
-            return Err(EntryError::Wrong("another server orders it".to_owned()));
+            return Err(ProxyError::Wrong("another server orders it".to_owned()));
         }
         let state = self.store.state();
         *index = records::certificates(&state)?
@@ -219,15 +219,15 @@ impl Acme<'_> {
         }
     }
 
-    async fn window(&self, known: &Certificate) -> Result<(RenewalInfo, Duration), EntryError> {
+    async fn window(&self, known: &Certificate) -> Result<(RenewalInfo, Duration), ProxyError> {
         let own = CertificateDer::from_pem_slice(known.chain.as_bytes());
-        let own = own.map_err(|error| EntryError::Wrong(error.to_string()))?;
+        let own = own.map_err(|error| ProxyError::Wrong(error.to_string()))?;
         let id = CertificateIdentifier::try_from(&own);
-        let id = id.map_err(|error| EntryError::Wrong(error.to_string()))?;
+        let id = id.map_err(|error| ProxyError::Wrong(error.to_string()))?;
         Ok(self.account().await?.renewal_info(&id).await?)
     }
 
-    async fn answer_challenges(&self, order: &mut Order) -> Result<(), EntryError> {
+    async fn answer_challenges(&self, order: &mut Order) -> Result<(), ProxyError> {
         let mut all = order.authorizations();
         while let Some(one) = all.next().await {
             let mut one = one?;
@@ -238,7 +238,7 @@ impl Acme<'_> {
                 "the CA offers no HTTP-01 for this name: wildcards want `swarmer certificate put`";
             let mut challenge = one
                 .challenge(ChallengeType::Http01)
-                .ok_or_else(|| EntryError::Wrong(no_way.to_owned()))?;
+                .ok_or_else(|| ProxyError::Wrong(no_way.to_owned()))?;
             let answer = challenge.key_authorization().as_str().to_owned();
             let key = format!("{CHALLENGES}{}", challenge.token);
             self.put(key, Some(answer.into())).await?;
@@ -248,7 +248,7 @@ impl Acme<'_> {
         Ok(())
     }
 
-    async fn forget_challenges(&self) -> Result<(), EntryError> {
+    async fn forget_challenges(&self) -> Result<(), ProxyError> {
         let state = self.store.state();
         let keys = state.internal_under(CHALLENGES);
         let keys: Vec<String> = keys.map(|(key, _, _)| key.to_owned()).collect();
@@ -258,7 +258,7 @@ impl Acme<'_> {
         Ok(())
     }
 
-    async fn put(&self, key: String, value: Option<Bytes>) -> Result<(), EntryError> {
+    async fn put(&self, key: String, value: Option<Bytes>) -> Result<(), ProxyError> {
         let op = Op::InternalPut {
             key,
             value,
@@ -268,7 +268,7 @@ impl Acme<'_> {
     }
 
     /// The cluster's account at this CA.
-    async fn account(&self) -> Result<Account, EntryError> {
+    async fn account(&self) -> Result<Account, ProxyError> {
         let key = format!("{ACCOUNTS}{}", self.directory);
         let state = self.store.state();
         let data_key = self.authority.data_key();
@@ -290,8 +290,8 @@ impl Acme<'_> {
         Ok(account)
     }
 
-    fn unseal(&self, name: &str, sealed: &str) -> Result<NodeKey, EntryError> {
-        let damaged = || EntryError::Wrong(format!("the key of {name} is damaged"));
+    fn unseal(&self, name: &str, sealed: &str) -> Result<NodeKey, ProxyError> {
+        let damaged = || ProxyError::Wrong(format!("the key of {name} is damaged"));
         let sealed = BASE64_STANDARD.decode(sealed).map_err(|_| damaged())?;
         let key = open(&self.authority.data_key(), &key_context(name), &sealed)?;
         Ok(NodeKey::from_pem(&String::from_utf8_lossy(&key))?)

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant, SystemTime};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 
 use super::acme::Acme;
-use super::records::{self, EntryError};
+use super::records::{self, ProxyError};
 use crate::local_node::LocalNode;
 use crate::membership::authority::Authority;
 use crate::store::report::Report;
@@ -25,7 +25,7 @@ const LEADS: Duration = Duration::from_secs(1);
 /// How often an order is tried that failed for a passing reason.
 const TRIES: usize = 4;
 
-pub struct CertifyLoop {
+pub struct CertificateRenewal {
     node: Arc<LocalNode>,
     store: Arc<Store>,
     authority: Authority,
@@ -36,7 +36,7 @@ pub struct CertifyLoop {
     asked: BTreeMap<String, Instant>,
 }
 
-impl CertifyLoop {
+impl CertificateRenewal {
     pub async fn run(
         node: Arc<LocalNode>,
         store: Arc<Store>,
@@ -72,7 +72,7 @@ impl CertifyLoop {
         setting: &Setting,
         wanted: &BTreeSet<&str>,
         records: &BTreeMap<String, (Certificate, u64)>,
-    ) -> Result<bool, EntryError> {
+    ) -> Result<bool, ProxyError> {
         let Some(directory) = setting.directory() else {
             return Ok(false);
         };
@@ -105,7 +105,7 @@ impl CertifyLoop {
         setting: &Setting,
         before: &mut Certificate,
         index: &mut u64,
-    ) -> Result<Certificate, EntryError> {
+    ) -> Result<Certificate, ProxyError> {
         let Some(directory) = setting.directory() else {
             let (chain, key) = self.authority.ca()?.sign_site(name, clock::wall())?;
             return Ok(sealed(&self.authority, name, &setting.ca, chain, &key)?);
@@ -174,14 +174,14 @@ fn wrong(sites: &Sites, certificates: &BTreeMap<String, Certificate>, now: u64) 
     }
 }
 
-impl Round for CertifyLoop {
-    type Error = EntryError;
+impl Round for CertificateRenewal {
+    type Error = ProxyError;
 
     async fn wake(&mut self) {
         self.changes.changed().await;
     }
 
-    async fn round(&mut self) -> Result<Next, EntryError> {
+    async fn round(&mut self) -> Result<Next, ProxyError> {
         if self.store.contact().leader != Some(self.node.id) {
             self.report.set(facts::ENTRY_WRONG, "");
             return Ok(Next::After(LEADS));

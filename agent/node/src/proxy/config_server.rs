@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 
-use super::records::{self, EntryError};
+use super::records::{self, ProxyError};
 use crate::local_node::LocalNode;
 use crate::membership::authority::Authority;
 use crate::store::Store;
@@ -25,13 +25,13 @@ const WAIT: Duration = Duration::from_secs(2);
 const ANSWER: usize = 4 * 1024 * 1024;
 
 #[derive(Clone)]
-pub struct EntryKeeper {
+pub struct ProxyConfigServer {
     pub node: Arc<LocalNode>,
     pub store: Arc<Store>,
     pub authority: Authority,
 }
 
-impl EntryKeeper {
+impl ProxyConfigServer {
     /// [`Self::news`] in JSON; empty if the question can't be read.
     pub async fn answer(&self, caller: NodeId, ask: &str) -> String {
         let Ok(ask) = serde_json::from_str::<Ask>(ask) else {
@@ -47,13 +47,13 @@ impl EntryKeeper {
     }
 
     /// What `caller` needs to know. Waits a little if that is nothing new.
-    pub async fn news(&self, caller: NodeId, ask: &Ask) -> Result<News, EntryError> {
+    pub async fn news(&self, caller: NodeId, ask: &Ask) -> Result<News, ProxyError> {
         if !ask.brief && ask.request.is_empty() {
             let _ = tokio::time::timeout(WAIT, self.until_other_than(ask.mark)).await;
         }
         let state = self.store.state();
         let Some(member) = state.member(caller) else {
-            return Err(EntryError::Wrong(format!("{caller} is no member")));
+            return Err(ProxyError::Wrong(format!("{caller} is no member")));
         };
         let setting = records::setting(&state)?;
         let web = setting
@@ -112,7 +112,7 @@ impl EntryKeeper {
         Ok((ca.cert_pem().to_owned(), signed))
     }
 
-    fn add_keys(&self, state: &State, ask: &Ask, news: &mut News) -> Result<(), EntryError> {
+    fn add_keys(&self, state: &State, ask: &Ask, news: &mut News) -> Result<(), ProxyError> {
         let mut all = records::certificates(state)?;
         let known = all.iter();
         let known = known.map(|(name, (one, _))| (name.clone(), one.clone()));
@@ -138,8 +138,8 @@ impl EntryKeeper {
         Ok(())
     }
 
-    fn unseal(&self, name: &str, certificate: &Certificate) -> Result<String, EntryError> {
-        let damaged = || EntryError::Wrong(format!("the key of {name} is damaged"));
+    fn unseal(&self, name: &str, certificate: &Certificate) -> Result<String, ProxyError> {
+        let damaged = || ProxyError::Wrong(format!("the key of {name} is damaged"));
         let sealed = BASE64_STANDARD
             .decode(&certificate.key)
             .map_err(|_| damaged())?;

@@ -10,9 +10,9 @@ use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::UnixStream;
 use tokio::sync::watch;
 
-use super::config_server::EntryKeeper;
-use super::metrics::EntryMetrics;
-use super::records::EntryError;
+use super::config_server::ProxyConfigServer;
+use super::metrics::ProxyMetrics;
+use super::records::ProxyError;
 use super::traefik;
 use crate::docker::LocalEngine;
 use crate::local_node::LocalNode;
@@ -20,7 +20,7 @@ use crate::store::report::Report;
 use crate::store::{Answer, Question, Store, StoreError};
 use swarmer_core::model::facts;
 use swarmer_core::plan::proxy::{
-    Ask, Credentials, Keys, News, Said, Task, Told, Trouble, instances,
+    AgentMessage, Ask, Credentials, Keys, News, ProxyMessage, Task, Trouble, instances,
 };
 use swarmer_runtime::pki::{Csr, NodeKey, Validity};
 use swarmer_runtime::task::{Chain, RepeatedLog, Shutdown, clock};
@@ -37,7 +37,7 @@ const CATCH_UP: Duration = Duration::from_secs(10);
 /// Who knows.
 pub enum Source {
     /// This server itself.
-    Here(EntryKeeper),
+    Here(ProxyConfigServer),
     /// Any server, for a worker.
     Servers(Arc<Store>),
 }
@@ -49,7 +49,7 @@ pub struct Link {
     pub engine: Option<Arc<LocalEngine>>,
     pub tasks: watch::Receiver<Option<Vec<Task>>>,
     pub report: Arc<Report>,
-    pub metrics: Arc<EntryMetrics>,
+    pub metrics: Arc<ProxyMetrics>,
 }
 
 /// What this agent has learned since it started.
@@ -86,7 +86,7 @@ impl Link {
             match ended {
                 Ok(()) => {}
                 // It is about to start, or this machine has an older image without it.
-                Err(EntryError::Socket(error)) if !is_strange(&error) => {}
+                Err(ProxyError::Socket(error)) if !is_strange(&error) => {}
                 Err(error) if errors.is_due(&error.to_string()) => {
                     tracing::warn!(%error, "can't tell the entry");
                 }
@@ -106,11 +106,11 @@ impl Link {
     }
 
     /// Returns when the entry has ended.
-    async fn tell(&mut self, stream: UnixStream) -> Result<(), EntryError> {
+    async fn tell(&mut self, stream: UnixStream) -> Result<(), ProxyError> {
         let (reader, mut writer) = stream.into_split();
         let mut lines = BufReader::new(reader).lines();
         let mut known = Known::new()?;
-        let mut sent: BTreeMap<String, Told> = BTreeMap::new();
+        let mut sent: BTreeMap<String, AgentMessage> = BTreeMap::new();
         // What the entry can't do.
         let mut troubles: Vec<Trouble> = Vec::new();
         self.tasks.mark_changed();
@@ -128,7 +128,7 @@ impl Link {
                     }
                     line = lines.next_line() => {
                         let Some(line) = line? else { return Ok(()) };
-                        if let Ok(said) = serde_json::from_str::<Said>(&line) {
+                        if let Ok(said) = serde_json::from_str::<ProxyMessage>(&line) {
                             troubles = said.troubles;
                             self.metrics.set(said.answers);
                         }
@@ -190,9 +190,9 @@ fn is_strange(error: &std::io::Error) -> bool {
 /// Sends what differs from what was sent before.
 async fn send(
     writer: &mut (impl tokio::io::AsyncWrite + Unpin),
-    sent: &mut BTreeMap<String, Told>,
-    told: Vec<(String, Told)>,
-) -> Result<(), EntryError> {
+    sent: &mut BTreeMap<String, AgentMessage>,
+    told: Vec<(String, AgentMessage)>,
+) -> Result<(), ProxyError> {
     for (about, told) in told {
         if sent.get(&about) == Some(&told) {
             continue;
@@ -217,22 +217,22 @@ impl Source {
         let _ = tokio::time::timeout(CATCH_UP, current).await;
     }
 
-    async fn news(&self, node: &LocalNode, ask: &Ask) -> Result<News, EntryError> {
+    async fn news(&self, node: &LocalNode, ask: &Ask) -> Result<News, ProxyError> {
         let store = match self {
             Self::Here(keeper) => return keeper.news(node.id, ask).await,
             Self::Servers(store) => store,
         };
         let ask = serde_json::to_string(ask).unwrap_or_default();
-        let Answer::Entry(news) = store.leader()?.ask(Question::Entry(ask)).await? else {
+        let Answer::Proxy(news) = store.leader()?.ask(Question::Proxy(ask)).await? else {
             return Err(StoreError::Unknown("an answer of another kind".into()).into());
         };
-        let unclear = |_| EntryError::Wrong("the server knows nothing about the way in".into());
+        let unclear = |_| ProxyError::Wrong("the server knows nothing about the way in".into());
         serde_json::from_str(&news).map_err(unclear)
     }
 }
 
 impl Known {
-    fn new() -> Result<Self, EntryError> {
+    fn new() -> Result<Self, ProxyError> {
         Ok(Self {
             key: NodeKey::generate()?,
             credentials: None,
@@ -244,7 +244,7 @@ impl Known {
         })
     }
 
-    fn ask(&self, node: &LocalNode) -> Result<Ask, EntryError> {
+    fn ask(&self, node: &LocalNode) -> Result<Ask, ProxyError> {
         let request = match clock::wall() >= self.renew {
             true => Csr::new(&self.key, node.name.as_str())?.der().to_vec(),
             false => Vec::new(),
@@ -261,7 +261,7 @@ impl Known {
         })
     }
 
-    fn learn(&mut self, mut news: News) -> Result<(), EntryError> {
+    fn learn(&mut self, mut news: News) -> Result<(), ProxyError> {
         if news.same {
             return Ok(());
         }
@@ -334,43 +334,52 @@ impl Known {
         &self,
         node: &LocalNode,
         tasks: &watch::Receiver<Option<Vec<Task>>>,
-    ) -> Vec<(String, Told)> {
+    ) -> Vec<(String, AgentMessage)> {
         let Some(news) = &self.news else {
             return Vec::new();
         };
         let mut told = Vec::new();
         if let Some(credentials) = self.credentials.clone() {
             let (id, address) = (node.id, node.address);
-            told.push(Told::Node {
+            told.push(AgentMessage::Node {
                 id,
                 address,
                 credentials,
             });
         }
-        let mut told: Vec<(String, Told)> = told
+        let mut told: Vec<(String, AgentMessage)> = told
             .into_iter()
             .map(|told| ("node".to_owned(), told))
             .collect();
-        let mut add = |about: &str, what: Told| told.push((about.to_owned(), what));
+        let mut add = |about: &str, what: AgentMessage| told.push((about.to_owned(), what));
         // Certificates before names, and names before the ports open.
         for (name, (_, keys)) in &self.keys {
             let keys = Some(keys.clone());
-            add(&format!("of {name}"), Told::Certificate(name.clone(), keys));
+            add(
+                &format!("of {name}"),
+                AgentMessage::Certificate(name.clone(), keys),
+            );
         }
         for name in &news.gone {
-            add(&format!("of {name}"), Told::Certificate(name.clone(), None));
+            add(
+                &format!("of {name}"),
+                AgentMessage::Certificate(name.clone(), None),
+            );
         }
-        add("peers", Told::Peers(news.peers.clone()));
-        add("challenges", Told::Challenges(news.challenges.clone()));
+        add("peers", AgentMessage::Peers(news.peers.clone()));
+        add(
+            "challenges",
+            AgentMessage::Challenges(news.challenges.clone()),
+        );
         if let Some(tasks) = &*tasks.borrow() {
             let (found, _) = instances(&news.sites, tasks, &self.bridge);
-            add("instances", Told::Instances(found));
+            add("instances", AgentMessage::Instances(found));
         }
-        add("sites", Told::Sites(news.sites.clone()));
+        add("sites", AgentMessage::Sites(news.sites.clone()));
         let trusted = news.trusted.clone();
         add(
             "web",
-            Told::Serve {
+            AgentMessage::Serve {
                 web: news.web && !news.certificates_only,
                 trusted,
             },

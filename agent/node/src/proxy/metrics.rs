@@ -6,9 +6,9 @@ use std::sync::{Mutex, PoisonError};
 use swarmer_core::plan::proxy::Answers;
 
 #[derive(Default)]
-pub struct EntryMetrics(Mutex<Answers>);
+pub struct ProxyMetrics(Mutex<Answers>);
 
-impl EntryMetrics {
+impl ProxyMetrics {
     pub(super) fn set(&self, answers: Answers) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = answers;
     }

@@ -10,9 +10,9 @@ mod records;
 mod traefik;
 mod uploaded;
 
-pub use certificate_renewal::CertifyLoop;
-pub use config_server::EntryKeeper;
+pub use certificate_renewal::CertificateRenewal;
+pub use config_server::ProxyConfigServer;
 pub use link::{Link, Source};
-pub use metrics::EntryMetrics;
-pub use records::{EntryError, certificates, outlook, set, setting, sites};
+pub use metrics::ProxyMetrics;
+pub use records::{ProxyError, certificates, outlook, set, setting, sites};
 pub use uploaded::{put as put_certificate, remove as remove_certificate};

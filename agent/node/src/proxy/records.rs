@@ -18,7 +18,7 @@ use swarmer_core::state::State;
 use swarmer_runtime::pki::PkiError;
 
 #[derive(Debug, thiserror::Error)]
-pub enum EntryError {
+pub enum ProxyError {
     #[error(transparent)]
     Record(#[from] RecordError),
     #[error(transparent)]
@@ -36,7 +36,7 @@ pub enum EntryError {
     Wrong(String),
 }
 
-impl EntryError {
+impl ProxyError {
     /// Whether the same may work in a moment. CAs refuse a stale nonce now and then.
     pub(super) fn is_brief(&self) -> bool {
         match self {
@@ -70,9 +70,9 @@ pub async fn set(
     store: &Store,
     by: Requester,
     setting: Option<&Setting>,
-) -> Result<(), EntryError> {
+) -> Result<(), ProxyError> {
     if let Some(setting) = setting {
-        setting.check().map_err(EntryError::Wrong)?;
+        setting.check().map_err(ProxyError::Wrong)?;
     }
     let value = setting
         .map(|setting| encode(SETTING, setting))
@@ -128,7 +128,7 @@ pub(super) async fn keep(
     name: &str,
     certificate: Option<&Certificate>,
     expect: u64,
-) -> Result<bool, EntryError> {
+) -> Result<bool, ProxyError> {
     let value = certificate
         .map(|one| encode(CERTIFICATES, one))
         .transpose()?;
@@ -148,7 +148,7 @@ mod tests {
     fn an_order_is_left_if_the_ca_was_away_and_not_if_it_refused() {
         let says = |status: u16| {
             let problem = serde_json::json!({ "status": status, "detail": "no" });
-            EntryError::Acme(
+            ProxyError::Acme(
                 serde_json::from_value::<instant_acme::Problem>(problem)
                     .unwrap()
                     .into(),
@@ -159,7 +159,7 @@ mod tests {
         for error in [says(503), broken.into(), slow.into()] {
             assert!(error.leaves_order(), "{error}");
         }
-        for error in [says(403), EntryError::Wrong("it refused".to_owned())] {
+        for error in [says(403), ProxyError::Wrong("it refused".to_owned())] {
             assert!(!error.leaves_order(), "{error}");
         }
     }

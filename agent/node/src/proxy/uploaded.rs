@@ -2,7 +2,7 @@
 //! end; from then on the cluster tries to make its own.
 
 use super::certificate_renewal::sealed;
-use super::records::{self, EntryError};
+use super::records::{self, ProxyError};
 use crate::membership::authority::Authority;
 use crate::store::Store;
 use swarmer_core::plan::proxy::{BY_HAND, Place};
@@ -15,7 +15,7 @@ pub async fn put(
     authority: &Authority,
     chain: &str,
     key: &str,
-) -> Result<Vec<String>, EntryError> {
+) -> Result<Vec<String>, ProxyError> {
     certified(chain, key)?;
     let names = names_of(chain)?;
     // Others, such as addresses, lead to no service.
@@ -24,12 +24,12 @@ pub async fn put(
         .filter_map(|name| Place::parse(&name).ok());
     let names: Vec<String> = names.map(|place| place.host).collect();
     if names.is_empty() {
-        return Err(EntryError::Wrong("the certificate has no host name".into()));
+        return Err(ProxyError::Wrong("the certificate has no host name".into()));
     }
     for name in &names {
         let record = sealed(authority, name, BY_HAND, chain.to_owned(), key)?;
         if record.ends <= clock::unix_millis() / 1000 {
-            return Err(EntryError::Wrong(format!(
+            return Err(ProxyError::Wrong(format!(
                 "the certificate for {name} has expired"
             )));
         }
@@ -43,13 +43,13 @@ pub async fn put(
 }
 
 /// Forgets a certificate. If its name is still in use, the cluster makes another.
-pub async fn remove(store: &Store, name: &str) -> Result<(), EntryError> {
+pub async fn remove(store: &Store, name: &str) -> Result<(), ProxyError> {
     let state = store.state();
     let known = records::certificates(&state)?;
     let Some((_, index)) = known.get(name) else {
         let why =
             format!("there is no certificate for {name}: `swarmer certificate list` shows all");
-        return Err(EntryError::Wrong(why));
+        return Err(ProxyError::Wrong(why));
     };
     keep(store, name, None, *index).await
 }
@@ -59,10 +59,10 @@ async fn keep(
     name: &str,
     record: Option<&swarmer_core::plan::proxy::Certificate>,
     index: u64,
-) -> Result<(), EntryError> {
+) -> Result<(), ProxyError> {
     match records::keep(store, name, record, index).await? {
         true => Ok(()),
-        false => Err(EntryError::Wrong(format!(
+        false => Err(ProxyError::Wrong(format!(
             "the certificate for {name} has just changed: try again"
         ))),
     }

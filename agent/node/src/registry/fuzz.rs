@@ -4,7 +4,9 @@ use hyper::header::{CONTENT_RANGE, HeaderMap, HeaderValue, RANGE};
 
 use super::reading::part;
 use super::uploads::{Upload, fits};
-use swarmer_core::plan::registry::{Digest, Entry, ImageName, Manifest, OldFile, Target, is_tag};
+use swarmer_core::plan::registry::{
+    Digest, ImageName, ImageRecord, Manifest, OldFile, Target, is_tag,
+};
 
 #[test]
 fn fuzz_manifests_ranges_and_names() {
@@ -34,7 +36,11 @@ fn fuzz_manifests_ranges_and_names() {
             }
         }
         let text = String::from_utf8_lossy(input);
-        let _ = (Digest::parse(&text), Entry::parse(&text), is_tag(&text));
+        let _ = (
+            Digest::parse(&text),
+            ImageRecord::parse(&text),
+            is_tag(&text),
+        );
         let _ = (ImageName::parse(&text), OldFile::parse(&text));
         let _ = (Upload::parse(&text), Target::parse(&text));
     });

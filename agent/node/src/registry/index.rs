@@ -12,7 +12,8 @@ use super::answer::Refusal;
 use crate::store::{Store, StoreError, Watch};
 use swarmer_core::model::{Op, Topic};
 use swarmer_core::plan::registry::{
-    Digest, Entry, ManifestRecord, PREFIX, Repository, TagRecord, manifest_key, short_name, tag_key,
+    Digest, ImageRecord, ManifestRecord, PREFIX, Repository, TagRecord, manifest_key, short_name,
+    tag_key,
 };
 use swarmer_runtime::task::clock;
 
@@ -65,18 +66,18 @@ impl Index {
         let state = self.store.state();
         let mut found: BTreeMap<String, Repository> = BTreeMap::new();
         for (key, value, _) in state.internal_under(prefix) {
-            let Some(entry) = Entry::parse(key) else {
+            let Some(entry) = ImageRecord::parse(key) else {
                 continue;
             };
             let name = entry.repository().to_owned();
             match entry {
-                Entry::Tag { tag, .. } => {
+                ImageRecord::Tag { tag, .. } => {
                     if let Ok(record) = serde_json::from_slice(value) {
                         let tags = &mut found.entry(name).or_default().tags;
                         tags.insert(tag.to_owned(), record);
                     }
                 }
-                Entry::Manifest { digest, .. } => {
+                ImageRecord::Manifest { digest, .. } => {
                     if let Ok(record) = serde_json::from_slice(value) {
                         let manifests = &mut found.entry(name).or_default().manifests;
                         manifests.insert(digest, record);

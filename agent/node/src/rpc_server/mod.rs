@@ -20,7 +20,7 @@ use super::peers::messages::{Call, CallError, CallReply, LeaseUpdate, Moved, Ope
 use raft_calls::RaftCalls;
 
 use super::membership::worker_join_server;
-use crate::proxy::EntryKeeper;
+use crate::proxy::ProxyConfigServer;
 use crate::store::{Answer, HOLD, HttpCall, HttpReply, Leader as _, Question, Store};
 use crate::swarm::copies::{StoredCopies, transfer};
 use crate::volumes;
@@ -49,7 +49,7 @@ pub struct Services {
     /// Copies of the Swarm's state, and the content of deploys.
     pub sealed: Vec<StoredCopies>,
     /// Tells members what the way in from outside needs.
-    pub entry: EntryKeeper,
+    pub entry: ProxyConfigServer,
 }
 
 /// What it serves changes when the node becomes a member.
@@ -322,7 +322,7 @@ impl Services {
             Question::WorkerToken(id, mac) => {
                 Answer::WorkerToken(self.authority.is_worker_token(id, &mac))
             }
-            Question::Entry(ask) => Answer::Entry(self.entry.answer(caller.node, &ask).await),
+            Question::Proxy(ask) => Answer::Proxy(self.entry.answer(caller.node, &ask).await),
             Question::Leaving(begin) => {
                 let answer = volumes::answer_leaving(&self.store, caller.node, begin).await;
                 answer.map_err(|error| CallError::Failed(error.to_string()))?

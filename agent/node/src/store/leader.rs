@@ -43,7 +43,8 @@ pub enum Question {
     WorkerToken(TokenId, [u8; 32]),
     /// What the way in from outside needs on the calling node: an [`Ask`](swarmer_core::plan::proxy::Ask)
     /// in JSON. Any server answers.
-    Entry(String),
+    #[serde(rename = "Entry")]
+    Proxy(String),
     /// Which volumes keep the calling node from leaving; `true`: they are to move. Any server answers.
     Leaving(bool),
 }
@@ -60,8 +61,9 @@ pub enum Answer {
     SwarmServices(Vec<SwarmService>),
     /// To [`Question::WorkerToken`].
     WorkerToken(bool),
-    /// To [`Question::Entry`]: [`News`](swarmer_core::plan::proxy::News) in JSON.
-    Entry(String),
+    /// To [`Question::Proxy`]: [`News`](swarmer_core::plan::proxy::News) in JSON.
+    #[serde(rename = "Entry")]
+    Proxy(String),
     /// To [`Question::Leaving`]: each one's [`Summary`](swarmer_core::plan::volumes::Summary) in JSON.
     Volumes(String),
 }

@@ -48,7 +48,8 @@ use swarmer_core::model::{JsonVersion, Member, MemberStatus, NodeId, Requester, 
 use swarmer_core::plan::swarm::{
     CHANGING, CLUSTER, EngineInfo, EngineState, Forwarded, INTENT, Indexed, Intent, JoinOffer,
     LocalRecord, MANAGERS, NODES, Outlook, PAUSED, Plan, REVIVAL, RecordError, Records, SERVICES,
-    STOPPING, Source, Step, SwarmCopy, SwarmView, TOKENS, View, copy, encode, may_revive, plan,
+    STOPPING, Source, Step, SwarmCopy, SwarmInput, SwarmView, TOKENS, copy, encode, may_revive,
+    plan,
 };
 use swarmer_runtime::disk::DataDir;
 use swarmer_runtime::task::{Backoff, Looper, Next, Round, Shutdown, clock};
@@ -297,7 +298,7 @@ impl SwarmLoop {
         let voters = self.server.as_ref().map(|server| (server.voters)());
         let now = clock::now();
         let since = |then: Instant| now.saturating_duration_since(then);
-        let view = View {
+        let view = SwarmInput {
             me: self.node,
             role: self.role,
             engine: &observed.engine,
@@ -393,7 +394,7 @@ impl SwarmLoop {
             Step::Pause(node) => engine.change(&node, NodeChange::Pause).await?,
             Step::Activate(node) => engine.change(&node, NodeChange::Activate).await?,
             Step::Remove(node) => engine.change(&node, NodeChange::Remove).await?,
-            Step::SetStandIns(wanted) => engine.set_stand_ins(&wanted).await?,
+            Step::SetTemporaryReplicas(wanted) => engine.set_temporary_replicas(&wanted).await?,
         }
         Ok(true)
     }

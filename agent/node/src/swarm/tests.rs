@@ -6,7 +6,7 @@ use crate::docker::{Availability, EngineError};
 use crate::store::test_leader::{Cluster, member};
 use swarmer_core::model::{Op, RemovalReason};
 use swarmer_core::plan::swarm::Networks;
-use swarmer_core::plan::swarm::{Origin, StandIns, SwarmNode};
+use swarmer_core::plan::swarm::{Origin, SwarmNode, TemporaryReplicas};
 use swarmer_runtime::pki::DataKey;
 use swarmer_runtime::task;
 
@@ -159,7 +159,7 @@ impl Engine for FakeEngine {
         })
     }
 
-    fn set_stand_ins<'a>(&'a self, _: &'a StandIns) -> Asked<'a, ()> {
+    fn set_temporary_replicas<'a>(&'a self, _: &'a TemporaryReplicas) -> Asked<'a, ()> {
         Box::pin(async { Ok(()) })
     }
 }

@@ -19,8 +19,8 @@ use crate::store::report::Report;
 use swarmer_core::model::{MemberStatus, NodeId, Role, Topic, facts};
 use swarmer_core::plan::swarm::{NODES, Nodes, decode};
 use swarmer_core::plan::volumes::{
-    self as plan, Failure, Holdings, Job, Kind, Node, Service, View, Volume, Volumes, groups,
-    misuse, next,
+    self as plan, Failure, Holdings, Job, Kind, Node, Service, Volume, Volumes, VolumesInput,
+    groups, misuse, next,
 };
 use swarmer_runtime::pki::random;
 use swarmer_runtime::task::{self, AbortOnDrop, Looper, Next, Round, Shutdown, clock};
@@ -31,7 +31,7 @@ const TICK: Duration = Duration::from_secs(2);
 const BELIEVED: Duration = Duration::from_mins(1);
 const LOOK: Duration = Duration::from_secs(5);
 /// Copies share the network and the disks with services.
-const COPIES_AT_ONCE: usize = 2;
+const BACKUPS_AT_ONCE: usize = 2;
 
 pub(crate) struct Coordinator {
     context: Arc<Context>,
@@ -77,7 +77,7 @@ impl Coordinator {
             self.holdings.clear();
         }
         let nodes = self.survey(members, &listed).await;
-        let view = View {
+        let view = VolumesInput {
             volumes: &volumes,
             services: &services,
             nodes: &nodes,
@@ -179,14 +179,16 @@ impl Coordinator {
     }
 
     /// Records the decision, unless its volumes have changed since, and starts its job.
-    async fn follow(&mut self, view: &View<'_>, group: &BTreeSet<String>) -> Result {
+    async fn follow(&mut self, view: &VolumesInput<'_>, group: &BTreeSet<String>) -> Result {
         let copies = self
             .running
             .values()
-            .filter(|(kind, _)| *kind == Kind::Copy)
+            .filter(|(kind, _)| *kind == Kind::Backup)
             .count();
         let decision = match next(view, group) {
-            plan::Next::Start(Job::Copy { .. }) if copies >= COPIES_AT_ONCE => plan::Next::Nothing,
+            plan::Next::Start(Job::Backup { .. }) if copies >= BACKUPS_AT_ONCE => {
+                plan::Next::Nothing
+            }
             other => other,
         };
         let (mut before, ticket) = (view.volumes.volumes.clone(), random::u64());

@@ -7,7 +7,7 @@ use super::host::Host;
 use super::record;
 use crate::store::{Answer, Question, Store};
 use swarmer_core::model::NodeId;
-use swarmer_core::plan::volumes::{Summary, Wish};
+use swarmer_core::plan::volumes::{Summary, VolumeRequest};
 use swarmer_runtime::task::clock;
 
 const POLL: Duration = Duration::from_millis(250);
@@ -22,7 +22,7 @@ async fn remaining(store: &Store, node: NodeId, begin: bool) -> Result<Vec<Summa
             if begin && volume.node == Some(node) && !volume.is_moving() {
                 all.ask(
                     &volume.name,
-                    &Wish::Evacuate(Vec::new()),
+                    &VolumeRequest::Evacuate(Vec::new()),
                     clock::unix_millis(),
                 );
             }

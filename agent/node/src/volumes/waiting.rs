@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use super::error::Result;
 use crate::docker::{LocalEngine, ServiceChange};
-use swarmer_core::plan::volumes::View;
+use swarmer_core::plan::volumes::VolumesInput;
 use swarmer_runtime::task::clock;
 
 const PATIENCE: Duration = Duration::from_secs(6);
@@ -16,7 +16,7 @@ const PATIENCE: Duration = Duration::from_secs(6);
 pub(super) struct Waiting(BTreeMap<String, Option<(BTreeSet<String>, Instant)>>);
 
 impl Waiting {
-    pub(super) async fn look(&mut self, engine: &LocalEngine, view: &View<'_>) -> Result {
+    pub(super) async fn look(&mut self, engine: &LocalEngine, view: &VolumesInput<'_>) -> Result {
         let mut before = std::mem::take(&mut self.0);
         for service in view.services {
             let mut ready = view.nodes.iter().filter(|node| node.takes_tasks());

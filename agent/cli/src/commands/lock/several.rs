@@ -18,7 +18,7 @@ const SEMAPHORE: u64 = 0xe0f6_9a2b_aa41_4de0;
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Entry {
+struct SemaphoreKey {
     key: String,
     flags: u64,
     #[serde(default)]
@@ -146,7 +146,7 @@ impl Semaphore {
         let prefix = kv::path(&format!("{}/", self.prefix));
         let path = format!("{prefix}?recurse&consistent&index={index}&wait={POLL}");
         let answer = self.session.client.send(Request::get(&path)).await?;
-        let entries: Vec<Entry> = match answer.status {
+        let entries: Vec<SemaphoreKey> = match answer.status {
             200 => connect::parse(&answer)?,
             404 => Vec::new(),
             _ => return Err(connect::refused(&answer)),
@@ -169,7 +169,7 @@ impl Semaphore {
         })
     }
 
-    fn turns(&self, list: &Entry) -> Result<Turns, Failure> {
+    fn turns(&self, list: &SemaphoreKey) -> Result<Turns, Failure> {
         let value = STANDARD.decode(list.value.as_deref().unwrap_or_default());
         let turns = value.map(|value| serde_json::from_slice::<Turns>(&value));
         match turns {

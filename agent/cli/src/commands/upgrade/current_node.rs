@@ -13,7 +13,7 @@ use swarmer_runtime::task::clock;
 const LAST_COMMAND: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
-pub(super) struct Hand {
+pub(super) struct CurrentNode {
     pub(super) watcher: Watcher,
     /// How often in a row the user's check has failed.
     pub(super) misses: u32,
@@ -26,7 +26,7 @@ pub(super) struct Hand {
     maker: Option<Child>,
 }
 
-impl Hand {
+impl CurrentNode {
     pub(super) fn inherited() -> Self {
         Self {
             inherited: Some(clock::now()),

@@ -23,11 +23,13 @@ use super::consent::confirm;
 use super::failure::Failure;
 use super::output;
 use super::status::timeout as duration;
-use node_actions::Acts;
-use rolling::Driving;
-use state_store::Kept;
+use node_actions::NodeActions;
+use rolling::Orchestrator;
+use state_store::StateStore;
 use swarmer_core::model::{ClusterStatus, MemberSummary};
-use swarmer_core::plan::upgrade::rolling::{Driver, Machine, Roll, RollState, Step, Wishes};
+use swarmer_core::plan::upgrade::rolling::{
+    Driver, Machine, RollingUpgrade, Step, UpgradeRequest, UpgradeState,
+};
 use swarmer_runtime::http_client::Request;
 use swarmer_runtime::pki::random;
 use swarmer_runtime::task::clock;
@@ -121,8 +123,8 @@ pub(super) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         Some(Act::Resume(wanted)) => drive(Begins::Nothing, wanted, connect).await,
         Some(Act::Undo(wanted)) => drive(Begins::Undoing, wanted, connect).await,
         Some(Act::Status { watch }) => status(*watch, connect).await,
-        Some(Act::Pause) => set(connect, RollState::Paused).await,
-        Some(Act::Abort) => set(connect, RollState::Ended).await,
+        Some(Act::Pause) => set(connect, UpgradeState::Paused).await,
+        Some(Act::Abort) => set(connect, UpgradeState::Ended).await,
         Some(Act::Finish) => finish(connect).await,
     }
 }
@@ -147,7 +149,7 @@ async fn drive(begins: Begins, wanted: &Wanted, connect: &Connect<'_>) -> Result
         together: usize::from(wanted.max_unavailable),
         spread: wanted.spread,
     };
-    let mut kept = Kept::of(connect)?;
+    let mut kept = StateStore::of(connect)?;
     let status = cluster_status::fetch_newest(connect).await?;
     let id = BASE64_URL_SAFE_NO_PAD.encode(random::bytes::<8>());
     let now = clock::unix_millis();
@@ -157,7 +159,8 @@ async fn drive(begins: Begins, wanted: &Wanted, connect: &Connect<'_>) -> Result
     };
     let accepted = wanted.accept_loss.iter().cloned().collect();
     let last = undriven(&mut kept, &status, &id).await?;
-    let goes_on = |roll: &Roll| roll.state != RollState::Ended && begins != Begins::Undoing;
+    let goes_on =
+        |roll: &RollingUpgrade| roll.state != UpgradeState::Ended && begins != Begins::Undoing;
     let roll = match last.clone().filter(goes_on) {
         Some(roll) => {
             is_the_same(&roll, begins, wanted)?;
@@ -166,12 +169,14 @@ async fn drive(begins: Begins, wanted: &Wanted, connect: &Connect<'_>) -> Result
         }
         None if begins == Begins::Nothing => return Err(none()),
         None => {
-            let mut unfinished = last.clone().filter(|last| last.state != RollState::Ended);
+            let mut unfinished = last
+                .clone()
+                .filter(|last| last.state != UpgradeState::Ended);
             if let Some(unfinished) = &mut unfinished {
                 fill_emptied(connect, &status, unfinished).await?;
             }
             let wishes = wishes(begins, wanted, last, &status, connect).await?;
-            let mut roll = Roll::plan(&status, &wishes, driver);
+            let mut roll = RollingUpgrade::plan(&status, &wishes, driver);
             ask(&mut roll, wanted, &options, &status, connect).await?;
             keep_settings(&kept, connect, &status, &roll, unfinished).await?;
             roll
@@ -179,13 +184,13 @@ async fn drive(begins: Begins, wanted: &Wanted, connect: &Connect<'_>) -> Result
     };
     kept.save(&status, &roll).await?;
     let newest = status.applied;
-    Driving::new(connect, options, kept, roll, newest)
+    Orchestrator::new(connect, options, kept, roll, newest)
         .run()
         .await
 }
 
 /// A new command must not silently go on with another upgrade than it was given.
-fn is_the_same(roll: &Roll, begins: Begins, wanted: &Wanted) -> Result<(), Failure> {
+fn is_the_same(roll: &RollingUpgrade, begins: Begins, wanted: &Wanted) -> Result<(), Failure> {
     let package = wanted.deb.as_deref().map(package::digest).transpose()?;
     let says = begins == Begins::Anything || package.is_some();
     if !says || package == roll.package {
@@ -201,9 +206,9 @@ fn is_the_same(roll: &Roll, begins: Begins, wanted: &Wanted) -> Result<(), Failu
 async fn fill_emptied(
     connect: &Connect<'_>,
     status: &ClusterStatus,
-    roll: &mut Roll,
+    roll: &mut RollingUpgrade,
 ) -> Result<bool, Failure> {
-    let acts = Acts::of(connect, status, roll);
+    let acts = NodeActions::of(connect, status, roll);
     let stays = |machine: &Machine| {
         let is_leaving = |one: &MemberSummary| one.id == machine.id && one.status == "leaving";
         matches!(machine.step, Step::Empties | Step::Leaves)
@@ -222,11 +227,11 @@ async fn fill_emptied(
 async fn wishes(
     begins: Begins,
     wanted: &Wanted,
-    last: Option<Roll>,
+    last: Option<RollingUpgrade>,
     status: &ClusterStatus,
     connect: &Connect<'_>,
-) -> Result<Wishes, Failure> {
-    Ok(Wishes {
+) -> Result<UpgradeRequest, Failure> {
+    Ok(UpgradeRequest {
         accepted: wanted.accept_loss.iter().cloned().collect(),
         only: match begins {
             Begins::Undoing => Some(last.ok_or_else(none)?.new_machines()),
@@ -241,13 +246,13 @@ async fn wishes(
 
 /// Shows the plan, and asks whether to begin.
 async fn ask(
-    roll: &mut Roll,
+    roll: &mut RollingUpgrade,
     wanted: &Wanted,
     options: &rolling::Options<'_>,
     status: &ClusterStatus,
     connect: &Connect<'_>,
 ) -> Result<(), Failure> {
-    let acts = Acts::new(connect, status);
+    let acts = NodeActions::new(connect, status);
     acts.learn_engines(roll).await;
     let outlook = text::Outlook {
         status,
@@ -275,11 +280,11 @@ async fn ask(
 /// Keeps which fields the services have: an older engine may drop some. What an `unfinished` roll before this one
 /// has kept still counts. That they can't be kept stops no roll.
 async fn keep_settings(
-    kept: &Kept<'_>,
+    kept: &StateStore<'_>,
     connect: &Connect<'_>,
     status: &ClusterStatus,
-    roll: &Roll,
-    unfinished: Option<Roll>,
+    roll: &RollingUpgrade,
+    unfinished: Option<RollingUpgrade>,
 ) -> Result<(), Failure> {
     let keeping = async {
         let Some(mut settings) = swarm::settings(connect, status, roll).await? else {
@@ -302,14 +307,14 @@ async fn keep_settings(
 
 /// The last roll, once no other command drives it.
 async fn undriven(
-    kept: &mut Kept<'_>,
+    kept: &mut StateStore<'_>,
     status: &ClusterStatus,
     id: &str,
-) -> Result<Option<Roll>, Failure> {
+) -> Result<Option<RollingUpgrade>, Failure> {
     let mut heard = None;
     loop {
         let roll = kept.load(status).await?;
-        let driven = |roll: &&Roll| roll.is_driven_by_another(id, clock::unix_millis());
+        let driven = |roll: &&RollingUpgrade| roll.is_driven_by_another(id, clock::unix_millis());
         let Some(now) = roll.as_ref().filter(driven).map(|roll| roll.driver.heard) else {
             return Ok(roll);
         };
@@ -338,7 +343,10 @@ async fn status(watch: bool, connect: &Connect<'_>) -> Result<(), Failure> {
     let mut shown = String::new();
     loop {
         let (_, status) = cluster_status::fetch(connect).await?;
-        let roll = Kept::of(connect)?.load(&status).await?.ok_or_else(none)?;
+        let roll = StateStore::of(connect)?
+            .load(&status)
+            .await?
+            .ok_or_else(none)?;
         if connect.json() {
             return output::json(&roll);
         }
@@ -350,18 +358,18 @@ async fn status(watch: bool, connect: &Connect<'_>) -> Result<(), Failure> {
             shown = text;
         }
         match &roll.state {
-            RollState::Stopped { why } => return Err(Failure::not(why, text::GO_ON)),
-            RollState::Running if watch => tokio::time::sleep(POLL_INTERVAL).await,
+            UpgradeState::Stopped { why } => return Err(Failure::not(why, text::GO_ON)),
+            UpgradeState::Running if watch => tokio::time::sleep(POLL_INTERVAL).await,
             _ => return Ok(()),
         }
     }
 }
 
 /// Tells the command that drives it, wherever that runs.
-async fn set(connect: &Connect<'_>, state: RollState) -> Result<(), Failure> {
+async fn set(connect: &Connect<'_>, state: UpgradeState) -> Result<(), Failure> {
     let mut roll = change(connect, |roll| {
         // What has stopped or ended can't pause.
-        if state == RollState::Ended || roll.state == RollState::Running {
+        if state == UpgradeState::Ended || roll.state == UpgradeState::Running {
             roll.state = state.clone();
         }
     })
@@ -374,7 +382,7 @@ async fn set(connect: &Connect<'_>, state: RollState) -> Result<(), Failure> {
     }
     let hand: Vec<String> = roll.in_hand().map(|one| one.name.clone()).collect();
     let hand = (!hand.is_empty()).then(|| hand.join(", "));
-    if state == RollState::Ended {
+    if state == UpgradeState::Ended {
         // The command that drives it has heard it by then.
         tokio::time::sleep(POLL_INTERVAL * 2).await;
         let (_, status) = cluster_status::fetch(connect).await?;
@@ -384,8 +392,8 @@ async fn set(connect: &Connect<'_>, state: RollState) -> Result<(), Failure> {
         }
     }
     let rest = match (state, hand) {
-        (RollState::Paused, Some(name)) => format!("it stops after {name}"),
-        (RollState::Paused, None) => "it is paused".to_owned(),
+        (UpgradeState::Paused, Some(name)) => format!("it stops after {name}"),
+        (UpgradeState::Paused, None) => "it is paused".to_owned(),
         (_, Some(name)) => {
             format!("it has ended; in hand was {name}: `swarmer status` says whether all is whole")
         }
@@ -395,10 +403,13 @@ async fn set(connect: &Connect<'_>, state: RollState) -> Result<(), Failure> {
 }
 
 /// Changes the state of the roll, again if another command was faster.
-async fn change(connect: &Connect<'_>, act: impl Fn(&mut Roll)) -> Result<Roll, Failure> {
+async fn change(
+    connect: &Connect<'_>,
+    act: impl Fn(&mut RollingUpgrade),
+) -> Result<RollingUpgrade, Failure> {
     loop {
         let (_, status) = cluster_status::fetch(connect).await?;
-        let mut kept = Kept::of(connect)?;
+        let mut kept = StateStore::of(connect)?;
         let mut roll = kept.load(&status).await?.ok_or_else(none)?;
         act(&mut roll);
         match kept.save(&status, &roll).await {

@@ -11,13 +11,13 @@ use swarmer_core::model::{ClusterStatus, MemberSummary, NodeId, Price, facts};
 use swarmer_core::plan::services::volumes::Volume;
 use swarmer_core::plan::swarm::{EngineRole, EngineVersion};
 use swarmer_core::plan::upgrade::drain::{self, Moving, Next};
-use swarmer_core::plan::upgrade::rolling::{Machine, Roll, Step};
+use swarmer_core::plan::upgrade::rolling::{Machine, RollingUpgrade, Step};
 use swarmer_runtime::http_client::{AgentClient, Request, escape_path};
 
 const LEAVE: &str = "/v1/swarmer/leave";
 const SERVICES: &str = "/v1/swarmer/swarm/services/";
 
-pub(super) struct Acts<'a> {
+pub(super) struct NodeActions<'a> {
     pub(super) connect: &'a Connect<'a>,
     pub(super) status: &'a ClusterStatus,
     /// Of the engines, as far as the roll knows them.
@@ -53,7 +53,7 @@ fn path(node: &str) -> String {
     format!("/v1/swarmer/swarm/nodes/{}", escape_path(node))
 }
 
-impl<'a> Acts<'a> {
+impl<'a> NodeActions<'a> {
     pub(super) fn new(connect: &'a Connect<'a>, status: &'a ClusterStatus) -> Self {
         Self {
             connect,
@@ -62,7 +62,11 @@ impl<'a> Acts<'a> {
         }
     }
 
-    pub(super) fn of(connect: &'a Connect<'a>, status: &'a ClusterStatus, roll: &Roll) -> Self {
+    pub(super) fn of(
+        connect: &'a Connect<'a>,
+        status: &'a ClusterStatus,
+        roll: &RollingUpgrade,
+    ) -> Self {
         Self {
             engines: roll.engines(),
             ..Self::new(connect, status)
@@ -116,7 +120,7 @@ impl<'a> Acts<'a> {
     }
 
     /// The servers' engines are known from the beginning, since the newest is asked.
-    pub(super) async fn learn_engines(&self, roll: &mut Roll) {
+    pub(super) async fn learn_engines(&self, roll: &mut RollingUpgrade) {
         for server in super::servers(self.status) {
             let engine = self.engine(server).await;
             if let (Ok(engine), Some(machine)) = (engine, roll.machine(server.id)) {
@@ -140,7 +144,7 @@ impl<'a> Acts<'a> {
     /// One step to a node without tasks; true: it has none, or it is `late` and they end with it.
     pub(super) async fn empty(
         &self,
-        roll: &mut Roll,
+        roll: &mut RollingUpgrade,
         member: &MemberSummary,
         late: bool,
     ) -> Result<bool, Failure> {

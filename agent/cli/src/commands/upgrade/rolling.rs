@@ -11,16 +11,16 @@ use super::super::cluster_status;
 use super::super::connect::Connect;
 use super::super::failure::Failure;
 use super::super::output;
-use super::current_node::Hand;
-use super::node_actions::Acts;
+use super::current_node::CurrentNode;
+use super::node_actions::NodeActions;
 use super::package::Host;
-use super::state_store::Kept;
+use super::state_store::StateStore;
 use super::swarm::Spreading;
 use super::text;
 use swarmer_core::model::{ClusterStatus, NodeId};
 use swarmer_core::plan::health::spare_servers;
 use swarmer_core::plan::membership::removal::may_have_last_copies;
-use swarmer_core::plan::upgrade::rolling::{Machine, Roll, RollState, Step};
+use swarmer_core::plan::upgrade::rolling::{Machine, RollingUpgrade, Step, UpgradeState};
 use swarmer_runtime::task::clock;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -43,13 +43,13 @@ pub(super) struct Options<'o> {
     pub(super) spread: bool,
 }
 
-pub(super) struct Driving<'c> {
+pub(super) struct Orchestrator<'c> {
     connect: &'c Connect<'c>,
     options: Options<'c>,
-    kept: Kept<'c>,
-    roll: Roll,
+    kept: StateStore<'c>,
+    roll: RollingUpgrade,
     /// Of the machines in hand.
-    hands: BTreeMap<NodeId, Hand>,
+    hands: BTreeMap<NodeId, CurrentNode>,
     /// When the Swarm's leader was asked first to hand over, since the last machine was done.
     leads_since: Option<Instant>,
     spreading: Option<Spreading>,
@@ -71,12 +71,12 @@ pub(super) enum Led {
     Stops(String),
 }
 
-impl<'c> Driving<'c> {
+impl<'c> Orchestrator<'c> {
     pub(super) fn new(
         connect: &'c Connect<'c>,
         options: Options<'c>,
-        kept: Kept<'c>,
-        roll: Roll,
+        kept: StateStore<'c>,
+        roll: RollingUpgrade,
         newest: u64,
     ) -> Self {
         let replaced = roll.in_hand().filter(|one| one.step == Step::IsReplaced);
@@ -84,7 +84,9 @@ impl<'c> Driving<'c> {
             connect,
             options,
             kept,
-            hands: replaced.map(|one| (one.id, Hand::inherited())).collect(),
+            hands: replaced
+                .map(|one| (one.id, CurrentNode::inherited()))
+                .collect(),
             roll,
             leads_since: None,
             spreading: None,
@@ -127,7 +129,7 @@ impl<'c> Driving<'c> {
         self.obey(status).await?;
         let now = clock::unix_millis();
         let is_due = now.saturating_sub(self.roll.driver.heard) >= HEARTBEAT;
-        if !is_due || self.roll.state == RollState::Ended {
+        if !is_due || self.roll.state == UpgradeState::Ended {
             return Ok(());
         }
         self.roll.driver.heard = now;
@@ -153,7 +155,7 @@ impl<'c> Driving<'c> {
                 // Another terminal has paused or ended it. What has ended is no longer this command's.
                 Err(Failure::Refused { status: 400, .. }) => {
                     self.obey(status).await?;
-                    if self.roll.state == RollState::Ended {
+                    if self.roll.state == UpgradeState::Ended {
                         return Ok(());
                     }
                 }
@@ -166,7 +168,7 @@ impl<'c> Driving<'c> {
 
     /// One step of each machine in hand; true at the end.
     async fn look(&mut self, status: &ClusterStatus) -> Result<bool, Failure> {
-        if self.roll.state == RollState::Ended {
+        if self.roll.state == UpgradeState::Ended {
             self.finish_making().await?;
             output::line("the upgrade was ended")?;
             return Ok(true);
@@ -179,7 +181,7 @@ impl<'c> Driving<'c> {
         if !hand.is_empty() {
             return Ok(false);
         }
-        if self.roll.state == RollState::Paused {
+        if self.roll.state == UpgradeState::Paused {
             output::line("paused; `swarmer upgrade resume` goes on")?;
             return Ok(true);
         }
@@ -240,7 +242,7 @@ impl<'c> Driving<'c> {
             }
             Led::Stops(why) => {
                 let why = format!("{}: {why}", machine.name);
-                self.roll.state = RollState::Stopped { why: why.clone() };
+                self.roll.state = UpgradeState::Stopped { why: why.clone() };
                 self.keep(status).await?;
                 self.finish_making().await?;
                 Err(Failure::not(why, text::GO_ON))
@@ -267,7 +269,7 @@ impl<'c> Driving<'c> {
                 return Ok(led);
             }
         }
-        let acts = Acts::of(self.connect, status, &self.roll);
+        let acts = NodeActions::of(self.connect, status, &self.roll);
         match (&machine.step, member) {
             (Step::Empties | Step::Leaves, None) => Ok(Led::To(Step::IsReplaced)),
             (Step::Empties, Some(member)) => {

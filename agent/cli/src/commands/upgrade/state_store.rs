@@ -11,7 +11,7 @@ use super::super::atomic_file;
 use super::super::connect::{self, Connect};
 use super::super::failure::Failure;
 use swarmer_core::model::ClusterStatus;
-use swarmer_core::plan::upgrade::rolling::Roll;
+use swarmer_core::plan::upgrade::rolling::RollingUpgrade;
 use swarmer_core::plan::upgrade::settings::Settings;
 use swarmer_runtime::http_client::{AgentClient, Request};
 
@@ -28,7 +28,7 @@ pub(super) fn keeps_rolls(version: &str) -> bool {
     Version::parse(version).is_ok_and(|version| version >= SINCE)
 }
 
-pub(super) struct Kept<'c> {
+pub(super) struct StateStore<'c> {
     connect: &'c Connect<'c>,
     file: PathBuf,
     settings: PathBuf,
@@ -43,10 +43,10 @@ pub(super) struct Kept<'c> {
 struct Answer {
     index: u64,
     #[serde(default)]
-    roll: Option<Roll>,
+    roll: Option<RollingUpgrade>,
 }
 
-impl<'c> Kept<'c> {
+impl<'c> StateStore<'c> {
     pub(super) fn of(connect: &'c Connect<'c>) -> Result<Self, Failure> {
         let files = connect.files()?.ok_or_else(|| {
             Failure::usage(
@@ -64,7 +64,10 @@ impl<'c> Kept<'c> {
     }
 
     /// The newer one of both places: servers of 0.1.0 don't keep the cluster's up to date.
-    pub(super) async fn load(&mut self, status: &ClusterStatus) -> Result<Option<Roll>, Failure> {
+    pub(super) async fn load(
+        &mut self,
+        status: &ClusterStatus,
+    ) -> Result<Option<RollingUpgrade>, Failure> {
         let mut found = None;
         for server in self.servers(status) {
             if let Ok(answer) = connect::read::<Answer>(&server, PATH).await {
@@ -73,8 +76,8 @@ impl<'c> Kept<'c> {
             }
         }
         self.seen = read(&self.file)?;
-        let own: Option<Roll> = serde_json::from_slice(&self.seen).ok();
-        let heard = |roll: &Option<Roll>| roll.as_ref().map(|roll| roll.driver.heard);
+        let own: Option<RollingUpgrade> = serde_json::from_slice(&self.seen).ok();
+        let heard = |roll: &Option<RollingUpgrade>| roll.as_ref().map(|roll| roll.driver.heard);
         Ok(if heard(&own) > heard(&found) {
             own
         } else {
@@ -86,7 +89,7 @@ impl<'c> Kept<'c> {
     pub(super) async fn save(
         &mut self,
         status: &ClusterStatus,
-        roll: &Roll,
+        roll: &RollingUpgrade,
     ) -> Result<(), Failure> {
         let servers = self.servers(status);
         if servers.is_empty() && read(&self.file)? != self.seen {

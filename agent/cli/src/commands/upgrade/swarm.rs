@@ -9,10 +9,10 @@ use serde_json::Value;
 use super::super::connect::{self, Connect};
 use super::super::failure::Failure;
 use super::super::stack_client::update_has_failed;
-use super::node_actions::{self, Acts, Service};
+use super::node_actions::{self, NodeActions, Service};
 use super::state_store::keeps_rolls;
 use swarmer_core::model::ClusterStatus;
-use swarmer_core::plan::upgrade::rolling::Roll;
+use swarmer_core::plan::upgrade::rolling::RollingUpgrade;
 use swarmer_core::plan::upgrade::settings::Settings;
 use swarmer_core::plan::upgrade::spread::may_spread;
 use swarmer_runtime::http_client::Request;
@@ -42,7 +42,7 @@ pub(super) enum Leader {
     Stays(String),
 }
 
-impl Acts<'_> {
+impl NodeActions<'_> {
     /// The services as Docker itself has them, over the port for operators that every version has. `None`:
     /// there is no Swarm.
     async fn specs(&self) -> Result<Option<Value>, Failure> {
@@ -94,9 +94,9 @@ impl Acts<'_> {
 pub(super) async fn settings(
     connect: &Connect<'_>,
     status: &ClusterStatus,
-    roll: &Roll,
+    roll: &RollingUpgrade,
 ) -> Result<Option<Settings>, Failure> {
-    let specs = Acts::of(connect, status, roll).specs().await?;
+    let specs = NodeActions::of(connect, status, roll).specs().await?;
     Ok(specs.map(|specs| Settings::of(&specs, roll.begun)))
 }
 
@@ -108,14 +108,17 @@ pub(super) struct Spreading {
 }
 
 impl Spreading {
-    pub(super) async fn begin(acts: &Acts<'_>) -> Result<Self, Failure> {
+    pub(super) async fn begin(acts: &NodeActions<'_>) -> Result<Self, Failure> {
         let mut left = may_spread(&acts.specs().await?.unwrap_or_default());
         left.reverse();
         Ok(Self { left, now: None })
     }
 
     /// One look; returns what it does. `None`: all are done.
-    pub(super) async fn go_on(&mut self, acts: &Acts<'_>) -> Result<Option<String>, Failure> {
+    pub(super) async fn go_on(
+        &mut self,
+        acts: &NodeActions<'_>,
+    ) -> Result<Option<String>, Failure> {
         if let Some((name, since)) = &self.now {
             let services = acts.services().await?;
             let service = services.iter().find(|service| service.name == *name);

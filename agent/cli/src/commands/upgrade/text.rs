@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::super::table::Table;
 use swarmer_core::model::duration::{self, age};
 use swarmer_core::model::{ClusterStatus, MemberSummary};
-use swarmer_core::plan::upgrade::rolling::{Roll, RollState, Step};
+use swarmer_core::plan::upgrade::rolling::{RollingUpgrade, Step, UpgradeState};
 
 pub(super) const GO_ON: &str = "`swarmer upgrade resume` goes on from here once that is mended; `swarmer upgrade abort` ends it";
 
@@ -20,7 +20,7 @@ pub(super) struct Outlook<'o> {
 }
 
 /// Lines for the question whether to begin.
-pub(super) fn plan(roll: &Roll, outlook: &Outlook<'_>) -> Vec<String> {
+pub(super) fn plan(roll: &RollingUpgrade, outlook: &Outlook<'_>) -> Vec<String> {
     let (status, bake) = (outlook.status, outlook.bake);
     let order = match outlook.together {
         0 | 1 => "One after the other".to_owned(),
@@ -75,7 +75,11 @@ pub(super) fn plan(roll: &Roll, outlook: &Outlook<'_>) -> Vec<String> {
 }
 
 /// The last lines of a roll. `unknown`: why nobody can say which fields services have lost.
-pub(super) fn end(roll: &Roll, status: &ClusterStatus, unknown: Option<String>) -> Vec<String> {
+pub(super) fn end(
+    roll: &RollingUpgrade,
+    status: &ClusterStatus,
+    unknown: Option<String>,
+) -> Vec<String> {
     let done = roll.names_at(&Step::Done).len();
     let mut lines = vec![format!("done: {done} machines are new")];
     lines.extend(lost(roll));
@@ -96,7 +100,7 @@ pub(super) fn end(roll: &Roll, status: &ClusterStatus, unknown: Option<String>) 
 }
 
 /// The services that have lost fields.
-fn lost(roll: &Roll) -> Vec<String> {
+fn lost(roll: &RollingUpgrade) -> Vec<String> {
     if roll.lost.is_empty() {
         return Vec::new();
     }
@@ -121,16 +125,16 @@ pub(super) fn step(step: &Step) -> String {
     }
 }
 
-pub(super) fn state(roll: &Roll, now: u64) -> String {
+pub(super) fn state(roll: &RollingUpgrade, now: u64) -> String {
     let (done, all) = (roll.names_at(&Step::Done).len(), roll.machines.len());
     let word = match &roll.state {
-        RollState::Running => "upgrading".to_owned(),
-        RollState::Paused => "paused".to_owned(),
-        RollState::Stopped { why } => format!("stopped: {why}"),
-        RollState::Ended => "ended".to_owned(),
+        UpgradeState::Running => "upgrading".to_owned(),
+        UpgradeState::Paused => "paused".to_owned(),
+        UpgradeState::Stopped { why } => format!("stopped: {why}"),
+        UpgradeState::Ended => "ended".to_owned(),
     };
     let mut text = format!("{word}, {done} of {all} machines are done\n");
-    if roll.state == RollState::Running && !roll.now.is_empty() {
+    if roll.state == UpgradeState::Running && !roll.now.is_empty() {
         let _ = writeln!(text, "{}", roll.now);
     }
     text.push('\n');

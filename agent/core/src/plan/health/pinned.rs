@@ -16,7 +16,7 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
         }
         // Nobody tries again what a person has asked for, so its failure is told for an hour.
         let failures = volume.failures.iter().filter(|(kind, failure)| {
-            **kind != Kind::Copy && status.time.saturating_sub(failure.time) < HOUR
+            **kind != Kind::Backup && status.time.saturating_sub(failure.time) < HOUR
         });
         findings.extend(failures.map(|(kind, failure)| {
             Finding::warns(&subject, format!("was not {}", kind.participle()))
@@ -66,7 +66,7 @@ fn unusable(status: &ClusterStatus, volume: &Summary, subject: &str) -> Option<F
 fn uncopied(status: &ClusterStatus, volume: &Summary, subject: &str) -> Option<Finding> {
     let newest = volume.newest.as_ref().map(|copy| copy.time);
     let age = status.time.saturating_sub(newest.unwrap_or(volume.since));
-    let failure = volume.failures.get(&Kind::Copy);
+    let failure = volume.failures.get(&Kind::Backup);
     let is_overdue = volume.every > 0 && age > volume.every.saturating_add(HOUR);
     let finding = match (is_overdue, failure) {
         (true, _) => Finding::fails(subject, "is not copied").set_apart(true),

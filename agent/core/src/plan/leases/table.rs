@@ -37,7 +37,7 @@ pub struct StreamId {
 }
 
 #[derive(Clone, Debug)]
-struct Entry {
+struct LeaseEntry {
     stream: Option<StreamId>,
     heard: Duration,
     closed: bool,
@@ -55,7 +55,7 @@ struct Entry {
 
 #[derive(Clone, Debug, Default)]
 pub struct LeaseTable {
-    entries: BTreeMap<NodeId, Entry>,
+    entries: BTreeMap<NodeId, LeaseEntry>,
     last_tick: Option<Duration>,
 }
 
@@ -93,9 +93,9 @@ impl LeaseTable {
                 let lapsed = member.status != MemberStatus::Alive;
                 (
                     member.id,
-                    Entry {
+                    LeaseEntry {
                         closed: lapsed,
-                        ..Entry::at(heard)
+                        ..LeaseEntry::at(heard)
                     },
                 )
             })
@@ -135,9 +135,9 @@ impl LeaseTable {
         now: Duration,
         lease: Duration,
     ) -> Renewal {
-        let entry = self.entries.entry(node).or_insert_with(|| Entry {
+        let entry = self.entries.entry(node).or_insert_with(|| LeaseEntry {
             closed: true,
-            ..Entry::at(now)
+            ..LeaseEntry::at(now)
         });
         if entry.ending || entry.being_removed {
             return Renewal::Ending;
@@ -208,9 +208,9 @@ impl LeaseTable {
         self.ignore_own_pause(now, timing);
         let mut events = Vec::new();
         for member in members {
-            let entry = self.entries.entry(member.id).or_insert_with(|| Entry {
+            let entry = self.entries.entry(member.id).or_insert_with(|| LeaseEntry {
                 closed: true,
-                ..Entry::at(now)
+                ..LeaseEntry::at(now)
             });
             if let Some(event) = entry.next_event(now, timing, member) {
                 let boot = match (event, entry.stream) {
@@ -308,7 +308,7 @@ impl LeaseTable {
     }
 }
 
-impl Entry {
+impl LeaseEntry {
     fn at(heard: Duration) -> Self {
         Self {
             stream: None,

@@ -4,7 +4,7 @@ use crate::model::{KeyFingerprint, Member};
 
 /// What is known when a member says that it has moved.
 #[derive(Clone, Debug)]
-pub struct View<'a> {
+pub struct AddressInput<'a> {
     /// Its row.
     pub member: &'a Member,
     /// The same member as its agent describes itself.
@@ -28,7 +28,7 @@ pub enum Verdict {
 }
 
 #[must_use]
-pub fn judge(view: &View<'_>) -> Verdict {
+pub fn judge(view: &AddressInput<'_>) -> Verdict {
     let key = Some(view.member.key);
     let moved = view.member.rpc() != view.now.rpc();
     if moved && view.at_old == key {
@@ -88,7 +88,7 @@ mod tests {
             (member(3, 1), own, own, Verdict::Accept),
         ] {
             let row = member(3, 1);
-            let view = View {
+            let view = AddressInput {
                 member: &row,
                 now: &now,
                 at_old,

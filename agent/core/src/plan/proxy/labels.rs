@@ -30,7 +30,7 @@ pub fn is_ours(key: &str) -> bool {
 
 /// What the labels say. What is wrong is in `wrong`, and keeps the service closed: it may be its lock.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Wishes {
+pub(super) struct ServiceLabels {
     pub(super) places: Vec<Place>,
     pub(super) port: Option<u16>,
     pub(super) redirects: Vec<String>,
@@ -39,7 +39,7 @@ pub(super) struct Wishes {
     pub(super) wrong: Vec<String>,
 }
 
-impl Wishes {
+impl ServiceLabels {
     pub(super) fn read(labels: &BTreeMap<String, String>) -> Self {
         let mut wishes = Self::default();
         for (key, value) in labels.iter().filter(|(key, _)| is_ours(key)) {

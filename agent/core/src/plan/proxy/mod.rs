@@ -19,7 +19,7 @@ pub use certificates::{
 pub use labels::{CREATED, REPLICAS, is_ours, network};
 pub use names::{DOMAIN, Place, Zones};
 pub use outlook::Outlook;
-pub use protocol::{Answers, Credentials, Keys, PORT, Peer, Said, Told, Trouble};
+pub use protocol::{AgentMessage, Answers, Credentials, Keys, PORT, Peer, ProxyMessage, Trouble};
 pub use setting::{CLUSTER, SETTING, Setting};
 pub use sites::{Login, Problem, Site, Sites, find, sites};
 pub use sync::{Ask, News};

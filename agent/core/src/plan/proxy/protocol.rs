@@ -18,7 +18,7 @@ pub const PORT: u16 = 8303;
 /// From the agent. Each replaces what was told before.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Told {
+pub enum AgentMessage {
     /// Who this node is, and whom it may trust.
     Node {
         id: NodeId,
@@ -81,7 +81,7 @@ pub struct Peer {
 /// From the entry, whenever it changes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Said {
+pub struct ProxyMessage {
     /// The ports that it listens on for the web.
     pub open: Vec<u16>,
     pub troubles: Vec<Trouble>,

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
-use super::labels::{CREATED, REPLICAS, Wishes, is_ours};
+use super::labels::{CREATED, REPLICAS, ServiceLabels, is_ours};
 use super::names::{Place, Zones};
 use crate::plan::swarm::SwarmService;
 
@@ -96,7 +96,7 @@ pub fn sites(services: &[SwarmService], zones: Option<&Zones>) -> Sites {
     services.sort_by_key(|service| (created(service), service.id.clone()));
     let mut taken: BTreeMap<(String, String), String> = BTreeMap::new();
     for service in services {
-        let mut wishes = Wishes::read(&service.labels);
+        let mut wishes = ServiceLabels::read(&service.labels);
         let own = wishes.places.iter().map(|place| &place.host);
         let own = own.chain(&wishes.redirects);
         if let Some(host) = own

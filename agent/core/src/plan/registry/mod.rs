@@ -16,7 +16,7 @@ pub use distribution::{OldFile, blob_path};
 pub use manifest::{Manifest, ManifestError};
 pub use names::{ImageName, is_repository, is_tag};
 pub use records::{
-    Entry, ImageSummary, ManifestRecord, PREFIX, Repository, TagRecord, manifest_key, tag_key,
+    ImageRecord, ImageSummary, ManifestRecord, PREFIX, Repository, TagRecord, manifest_key, tag_key,
 };
 pub use retention::{Retention, Unwanted, removed, unwanted, wanted};
 pub use short_names::{short_name, under_short_names};

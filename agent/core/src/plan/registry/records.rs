@@ -137,7 +137,7 @@ impl Repository {
 
 /// What a key is about.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Entry<'a> {
+pub enum ImageRecord<'a> {
     Tag { repository: &'a str, tag: &'a str },
     Manifest { repository: &'a str, digest: Digest },
 }
@@ -152,7 +152,7 @@ pub fn manifest_key(repository: &str, digest: &Digest) -> String {
     format!("{PREFIX}{repository}{MANIFEST}{digest}")
 }
 
-impl<'a> Entry<'a> {
+impl<'a> ImageRecord<'a> {
     #[must_use]
     pub fn parse(key: &'a str) -> Option<Self> {
         let key = key.strip_prefix(PREFIX)?;
@@ -181,11 +181,14 @@ mod tests {
     fn keys_say_what_they_are_about() {
         let (repository, tag) = ("team/app", "1.0");
         let key = tag_key(repository, tag);
-        assert_eq!(Entry::parse(&key), Some(Entry::Tag { repository, tag }));
+        assert_eq!(
+            ImageRecord::parse(&key),
+            Some(ImageRecord::Tag { repository, tag })
+        );
         let digest = Digest::new(Algorithm::Sha256, &[1; 32]);
         let key = manifest_key(repository, &digest);
-        let manifest = Entry::Manifest { repository, digest };
-        assert_eq!(Entry::parse(&key), Some(manifest));
-        assert_eq!(Entry::parse("swarm/nodes"), None);
+        let manifest = ImageRecord::Manifest { repository, digest };
+        assert_eq!(ImageRecord::parse(&key), Some(manifest));
+        assert_eq!(ImageRecord::parse("swarm/nodes"), None);
     }
 }

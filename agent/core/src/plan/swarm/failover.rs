@@ -9,10 +9,10 @@ use serde::{Deserialize, Serialize};
 
 use super::pausing::is_silent;
 use super::types::{Availability, Nodes, SwarmView};
-use super::view::{Step, View};
+use super::view::{Step, SwarmInput};
 
 /// A service's label, `ASKED+STAND-INS`. So the Swarm itself remembers which of its replicas are stand-ins.
-pub const STAND_INS: &str = "swarmer:stand-ins";
+pub const TEMPORARY_REPLICAS: &str = "swarmer:stand-ins";
 
 /// How many tasks a service has.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -66,7 +66,7 @@ pub struct Movable {
 
 /// How many a service is to have.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct StandIns {
+pub struct TemporaryReplicas {
     /// Its id.
     pub service: String,
     pub count: u64,
@@ -81,7 +81,7 @@ pub struct Changing {
 }
 
 /// The steps of the agent on the Swarm leader's node.
-pub(super) fn steps(view: &View<'_>, swarm: &SwarmView, nodes: &Nodes) -> Vec<Step> {
+pub(super) fn steps(view: &SwarmInput<'_>, swarm: &SwarmView, nodes: &Nodes) -> Vec<Step> {
     let mut silent: BTreeMap<&str, u64> = BTreeMap::new();
     for node in swarm
         .nodes
@@ -110,7 +110,7 @@ pub(super) fn steps(view: &View<'_>, swarm: &SwarmView, nodes: &Nodes) -> Vec<St
         let half_way = service.passing && before.services.contains(&service.id);
         if half_way || service.settled && (stand_ins != now.stand_ins || service.surplus) {
             after.services.insert(service.id.clone());
-            changes.push(Step::SetStandIns(StandIns {
+            changes.push(Step::SetTemporaryReplicas(TemporaryReplicas {
                 service: service.id.clone(),
                 count: stand_ins,
                 half_way,

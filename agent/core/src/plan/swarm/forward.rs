@@ -6,20 +6,20 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
 use super::types::{EngineState, JoinOffer, host};
-use super::view::{Step, View};
+use super::view::{Step, SwarmInput};
 use crate::model::MemberStatus;
 
 /// From the address where a manager is looked for to the one where it, or another, is.
 pub type Forwarded = BTreeMap<Ipv4Addr, Ipv4Addr>;
 
 /// The step that changes what is forwarded on this node, if it should change.
-pub(super) fn step(view: &View<'_>) -> Option<Step> {
+pub(super) fn step(view: &SwarmInput<'_>) -> Option<Step> {
     let wanted = view.offer.map(|offer| wanted(view, offer));
     let wanted = wanted.unwrap_or_default();
     (view.forwarded != Some(&wanted)).then_some(Step::Forward(wanted))
 }
 
-fn wanted(view: &View<'_>, offer: &JoinOffer) -> Forwarded {
+fn wanted(view: &SwarmInput<'_>, offer: &JoinOffer) -> Forwarded {
     let own = view.members.get(&view.me).map(|me| me.address.to_string());
     let moved = offer.moved.iter();
     let moved = moved.filter(|(former, now)| Some(*now) != own.as_ref() && !in_use(view, former));
@@ -31,7 +31,7 @@ fn wanted(view: &View<'_>, offer: &JoinOffer) -> Forwarded {
 }
 
 /// Managers know one another. Others may know only managers that are gone.
-fn from_lost(view: &View<'_>, offer: &JoinOffer) -> Forwarded {
+fn from_lost(view: &SwarmInput<'_>, offer: &JoinOffer) -> Forwarded {
     let engine = view.engine;
     if engine.manager || engine.local == EngineState::Inactive {
         return Forwarded::new();
@@ -52,7 +52,7 @@ fn from_lost(view: &View<'_>, offer: &JoinOffer) -> Forwarded {
 }
 
 /// Whether a member that may be alive has this address: a new machine may have got it.
-fn in_use(view: &View<'_>, address: &str) -> bool {
+fn in_use(view: &SwarmInput<'_>, address: &str) -> bool {
     let mut members = view.members.values();
     members.any(|member| {
         member.status != MemberStatus::Failed && member.address.to_string() == address

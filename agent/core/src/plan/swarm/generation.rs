@@ -12,14 +12,14 @@ use super::revival::{Progress, Revival, Source};
 use super::revive::may_revive;
 use super::status::{Status, Waiting};
 use super::types::{EngineState, LocalRecord, Origin, SwarmId, SwarmView};
-use super::view::{Plan, Step, View};
+use super::view::{Plan, Step, SwarmInput};
 use crate::model::Role;
 
 /// A manager that has not answered for this long is not just waiting for an election.
 const NO_ELECTION: Duration = Duration::from_secs(30);
 
 /// What comes before everything else; `None`: the engine is in the newest generation.
-pub(super) fn plan(view: &View<'_>) -> Option<Plan> {
+pub(super) fn plan(view: &SwarmInput<'_>) -> Option<Plan> {
     if view.role != Role::Server || !view.members.contains_key(&view.me) {
         return None;
     }
@@ -33,7 +33,7 @@ pub(super) fn plan(view: &View<'_>) -> Option<Plan> {
 }
 
 /// Takes the lock, if this node may revive the Swarm.
-fn begin(view: &View<'_>) -> Option<Plan> {
+fn begin(view: &SwarmInput<'_>) -> Option<Plan> {
     let source = may_revive(view).ok().filter(|_| view.leaving.is_none())?;
     let (me, outlook) = (view.members.get(&view.me)?, view.outlook?);
     let next = view.records.next_revival(me, source, outlook.now);
@@ -42,7 +42,7 @@ fn begin(view: &View<'_>) -> Option<Plan> {
 }
 
 /// This node holds the lock.
-fn revive(view: &View<'_>, at: &Indexed<Revival>) -> Plan {
+fn revive(view: &SwarmInput<'_>, at: &Indexed<Revival>) -> Plan {
     let revival = &at.value;
     let end = |progress| {
         Step::RecordRevival(Indexed {
@@ -82,7 +82,7 @@ fn revive(view: &View<'_>, at: &Indexed<Revival>) -> Plan {
 
 /// Whether this node has had its engine made the only manager, and it is. The others' entries stay in the
 /// Swarm, but without an address.
-fn was_revived(view: &View<'_>, revival: &Revival, swarm: &SwarmView) -> bool {
+fn was_revived(view: &SwarmInput<'_>, revival: &Revival, swarm: &SwarmView) -> bool {
     let tried = (view.record).is_some_and(|record| record.generation == revival.generation);
     let mut others = swarm
         .nodes
@@ -93,14 +93,14 @@ fn was_revived(view: &View<'_>, revival: &Revival, swarm: &SwarmView) -> bool {
 
 /// Whether the engine gave up in the middle of the call, as busy machines do: it is in a Swarm without any
 /// manager then, and refuses each further call.
-fn is_stuck(view: &View<'_>, revival: &Revival) -> bool {
+fn is_stuck(view: &SwarmInput<'_>, revival: &Revival) -> bool {
     let tried = (view.record).is_some_and(|record| record.generation == revival.generation);
     let in_swarm = view.engine.local != EngineState::Inactive;
     tried && in_swarm && !view.engine.manager && view.unchanged >= NO_ELECTION
 }
 
 /// The Swarm's ports are shut.
-fn call(view: &View<'_>, revival: &Revival) -> Vec<Step> {
+fn call(view: &SwarmInput<'_>, revival: &Revival) -> Vec<Step> {
     // On disk first: after a crash, the agent must know that it may have made the call.
     let mut steps = vec![save(view, revival)];
     let restore = revival.source == Source::Copy;
@@ -122,7 +122,7 @@ fn call(view: &View<'_>, revival: &Revival) -> Vec<Step> {
 }
 
 /// Another Swarm becomes the cluster's.
-fn replace_cluster(view: &View<'_>, cluster: &str) -> Step {
+fn replace_cluster(view: &SwarmInput<'_>, cluster: &str) -> Step {
     let before = view.records.cluster.as_ref();
     Step::RecordCluster(Indexed {
         value: SwarmId {
@@ -133,7 +133,7 @@ fn replace_cluster(view: &View<'_>, cluster: &str) -> Step {
 }
 
 /// This node has shut the engine's Swarm ports, and does not hold the lock any more.
-fn behind_the_fence(view: &View<'_>) -> Plan {
+fn behind_the_fence(view: &SwarmInput<'_>) -> Plan {
     let generation = view.record.map_or(0, |record| record.generation);
     let newest = view.records.generation();
     let half_demoted = view.records.is_half_demoted(view.me);
@@ -148,7 +148,7 @@ fn behind_the_fence(view: &View<'_>) -> Plan {
 }
 
 /// Whether the engine manages an older generation of the Swarm, while the newest works elsewhere.
-fn is_older(view: &View<'_>) -> bool {
+fn is_older(view: &SwarmInput<'_>) -> bool {
     let generation = match view.swarm {
         Some(swarm) => swarm.generation,
         None if view.unchanged < NO_ELECTION => return false,
@@ -161,13 +161,13 @@ fn is_older(view: &View<'_>) -> bool {
 }
 
 /// Whether another member's engine manages the newest generation.
-fn newer_works(view: &View<'_>) -> bool {
+fn newer_works(view: &SwarmInput<'_>) -> bool {
     let newest = view.records.generation();
     let outlook = view.outlook;
     outlook.is_some_and(|outlook| outlook.works_elsewhere(view.me, newest))
 }
 
-fn outdated(view: &View<'_>, steps: Vec<Step>) -> Plan {
+fn outdated(view: &SwarmInput<'_>, steps: Vec<Step>) -> Plan {
     let revival = view.records.revival.as_ref();
     let status = revival.map_or(Waiting::Leaving, |at| {
         Waiting::Outdated(at.value.name.clone())
@@ -176,7 +176,7 @@ fn outdated(view: &View<'_>, steps: Vec<Step>) -> Plan {
 }
 
 /// What this node remembers of its engine while it revives the Swarm.
-fn save(view: &View<'_>, revival: &Revival) -> Step {
+fn save(view: &SwarmInput<'_>, revival: &Revival) -> Step {
     let recorded = view.recorded().unwrap_or_default();
     let node = view.engine.node.as_str();
     let record = match revival.source {

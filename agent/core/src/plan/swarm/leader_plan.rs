@@ -9,7 +9,7 @@ use super::pausing;
 use super::types::{
     Availability, Managers, NodeEntry, Nodes, SwarmNode, SwarmServices, SwarmView, Tokens, host,
 };
-use super::view::{Step, View};
+use super::view::{Step, SwarmInput};
 use crate::model::{Member, MemberStatus, NodeId, Role};
 
 /// How long a leaving leader waits for its containers to stop before it demotes itself.
@@ -21,7 +21,7 @@ pub(super) fn alone(swarm: &SwarmView, node: &str) -> bool {
 }
 
 /// The steps, if this node's engine leads the Swarm; otherwise none.
-pub(super) fn steps(view: &View<'_>, swarm: &SwarmView) -> Vec<Step> {
+pub(super) fn steps(view: &SwarmInput<'_>, swarm: &SwarmView) -> Vec<Step> {
     let leads = swarm
         .nodes
         .iter()
@@ -81,7 +81,7 @@ pub(super) fn quorum(managers: usize) -> usize {
 }
 
 struct SwarmLeaderPlan<'a> {
-    view: &'a View<'a>,
+    view: &'a SwarmInput<'a>,
     swarm: &'a SwarmView,
 }
 

@@ -22,7 +22,7 @@ mod view;
 
 use std::time::Duration;
 
-pub use failover::{Changing, Movable, Replicas, STAND_INS, StandIns};
+pub use failover::{Changing, Movable, Replicas, TEMPORARY_REPLICAS, TemporaryReplicas};
 pub use forward::Forwarded;
 pub use leadership::{EngineVersion, Leadership, leadership, may_return};
 pub use networks::{Networks, free_pool, hiding};
@@ -41,7 +41,7 @@ pub use types::{
     Nodes, Origin, SwarmCopy, SwarmId, SwarmNode, SwarmPort, SwarmService, SwarmServices,
     SwarmView, Tokens,
 };
-pub use view::{Plan, Step, View};
+pub use view::{Plan, Step, SwarmInput};
 
 use crate::model::{MemberStatus, Role};
 pub(crate) use types::host;
@@ -55,14 +55,14 @@ const REMOVED_AFTER: Duration = Duration::from_secs(60);
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(20);
 
 #[must_use]
-pub fn plan(view: &View<'_>) -> Plan {
+pub fn plan(view: &SwarmInput<'_>) -> Plan {
     let mut plan = generation::plan(view).unwrap_or_else(|| membership_plan(view));
     plan.steps.extend(forward::step(view));
     plan.steps.extend(stopping::step(view));
     plan
 }
 
-fn membership_plan(view: &View<'_>) -> Plan {
+fn membership_plan(view: &SwarmInput<'_>) -> Plan {
     match view.engine.local {
         EngineState::Locked => Plan::blocked(Blocked::Locked),
         EngineState::Inactive if view.leaving.is_some() => Plan::new(Status::Left, Vec::new()),
@@ -80,7 +80,7 @@ fn membership_plan(view: &View<'_>) -> Plan {
 }
 
 /// The engine is in no Swarm.
-fn join(view: &View<'_>) -> Plan {
+fn join(view: &SwarmInput<'_>) -> Plan {
     let Some(cluster) = view.recorded() else {
         return if view.role == Role::Server {
             create(view)
@@ -112,7 +112,7 @@ fn join(view: &View<'_>) -> Plan {
 
 /// There is no offer: it could not be read, or no token is recorded yet. If the Swarm's creator is
 /// gone, none ever will be, and nobody else is in that Swarm.
-fn without_token(view: &View<'_>) -> Plan {
+fn without_token(view: &SwarmInput<'_>) -> Plan {
     let gone = view.records.tokens.is_none() && !matches!(claim(view), Claim::Held(_));
     match &view.records.cluster {
         Some(cluster) if view.role == Role::Server && gone => {
@@ -124,7 +124,7 @@ fn without_token(view: &View<'_>) -> Plan {
 }
 
 /// There is no Swarm yet, and the engine is in none (S1).
-fn create(view: &View<'_>) -> Plan {
+fn create(view: &SwarmInput<'_>) -> Plan {
     match claim(view) {
         Claim::Mine(intent) => {
             let record = LocalRecord::new(Origin::Created, "", "");
@@ -138,7 +138,7 @@ fn create(view: &View<'_>) -> Plan {
 
 /// No Swarm is recorded, but the engine is in one. If this node may create the Swarm, it records
 /// this one.
-fn adopt(view: &View<'_>) -> Plan {
+fn adopt(view: &SwarmInput<'_>) -> Plan {
     if view.role != Role::Server {
         return Plan::waiting(Waiting::Swarm);
     }
@@ -179,7 +179,7 @@ enum Claim<'a> {
 
 /// Which server creates the Swarm. Another server's intent is valid until that server has failed or
 /// is removed. If it comes back, its engine leaves the Swarm that it has made, which is empty.
-fn claim<'a>(view: &View<'a>) -> Claim<'a> {
+fn claim<'a>(view: &SwarmInput<'a>) -> Claim<'a> {
     let Some(Indexed { value, index }) = &view.records.intent else {
         return Claim::Free { expect: 0 };
     };
@@ -192,7 +192,7 @@ fn claim<'a>(view: &View<'a>) -> Claim<'a> {
     }
 }
 
-fn record_intent(view: &View<'_>, expect: u64) -> Plan {
+fn record_intent(view: &SwarmInput<'_>, expect: u64) -> Plan {
     let engine = view.engine.id.clone();
     let steps = vec![Step::RecordIntent { engine, expect }];
     Plan::new(Status::Waiting(Waiting::Creating), steps)
@@ -206,7 +206,7 @@ enum Membership {
 }
 
 /// Whether the engine is in the cluster's Swarm.
-fn membership(view: &View<'_>) -> Membership {
+fn membership(view: &SwarmInput<'_>) -> Membership {
     let engine = view.engine;
     let known = view.is_listed();
     let Some(cluster) = view.recorded() else {
@@ -243,7 +243,7 @@ fn membership(view: &View<'_>) -> Membership {
 }
 
 /// The engine is in the cluster's Swarm.
-fn stay(view: &View<'_>) -> Plan {
+fn stay(view: &SwarmInput<'_>) -> Plan {
     // A worker's engine does not notice that it was removed.
     let removed = view.was_removed() && view.unlisted >= REMOVED_AFTER;
     if !view.engine.manager && (removed || has_moved(view)) {
@@ -271,7 +271,7 @@ fn stay(view: &View<'_>) -> Plan {
 
 /// Whether this server's engine joined at another address, and is no manager any more. It can't manage
 /// the Swarm from here until it joins again.
-fn has_moved(view: &View<'_>) -> bool {
+fn has_moved(view: &SwarmInput<'_>) -> bool {
     let (nodes, managers) = (&view.records.nodes, &view.records.managers);
     let entry = nodes
         .as_ref()
@@ -286,7 +286,7 @@ fn has_moved(view: &View<'_>) -> bool {
 }
 
 /// The local record for an engine in the cluster's Swarm.
-fn local_record(view: &View<'_>, cluster: &str) -> LocalRecord {
+fn local_record(view: &SwarmInput<'_>, cluster: &str) -> LocalRecord {
     let node = view.engine.node.as_str();
     let before = view.record.filter(|record| {
         record.cluster == cluster && (record.node.is_empty() || record.node == node)
@@ -311,7 +311,7 @@ fn local_record(view: &View<'_>, cluster: &str) -> LocalRecord {
 }
 
 /// The engine is in another Swarm than the cluster's (S2).
-fn foreign(view: &View<'_>) -> Plan {
+fn foreign(view: &SwarmInput<'_>) -> Plan {
     let engine = view.engine;
     let is_own = view.has_recorded_node()
         && view
@@ -339,7 +339,7 @@ fn foreign(view: &View<'_>) -> Plan {
 }
 
 /// The engine is looking for its managers.
-fn pending(view: &View<'_>) -> Plan {
+fn pending(view: &SwarmInput<'_>) -> Plan {
     if view.engine.manager {
         // Its engine was started without enough other managers.
         return Plan::waiting(Waiting::Quorum(view.engine.error.clone()));
@@ -355,7 +355,7 @@ fn pending(view: &View<'_>) -> Plan {
 
 /// The engine does not work in its Swarm. If the managers have removed it, it leaves and joins
 /// again. Otherwise it stays, since a manager's data may be needed.
-fn engine_error(view: &View<'_>) -> Plan {
+fn engine_error(view: &SwarmInput<'_>) -> Plan {
     let joining = view
         .record
         .is_some_and(|record| record.origin == Origin::Joined && record.node.is_empty());
@@ -374,7 +374,7 @@ fn engine_error(view: &View<'_>) -> Plan {
 }
 
 /// The node leaves the cluster, and its engine is in the cluster's Swarm.
-fn leaving(view: &View<'_>) -> Plan {
+fn leaving(view: &SwarmInput<'_>) -> Plan {
     let engine = view.engine;
     let Some(swarm) = view.swarm.filter(|_| engine.manager) else {
         let waited = view.leaving.unwrap_or_default();

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use super::types::{Availability, Nodes, SwarmNode, SwarmView};
-use super::view::{Step, View};
+use super::view::{Step, SwarmInput};
 use crate::model::MemberStatus;
 
 /// The Swarm nodes, by their ids there, that the agents have paused. What a person has paused or
@@ -18,7 +18,7 @@ pub struct Paused {
 }
 
 /// The steps of the agent on the Swarm leader's node.
-pub(super) fn steps(view: &View<'_>, swarm: &SwarmView, nodes: &Nodes) -> Vec<Step> {
+pub(super) fn steps(view: &SwarmInput<'_>, swarm: &SwarmView, nodes: &Nodes) -> Vec<Step> {
     let recorded = view.records.paused.as_ref().map(|at| &at.value);
     let before = recorded.cloned().unwrap_or_default();
     let mut after = Paused::default();
@@ -44,7 +44,7 @@ pub(super) fn steps(view: &View<'_>, swarm: &SwarmView, nodes: &Nodes) -> Vec<St
 
 /// Whether containers may run on a node that nobody can stop now: its agent's lease has lapsed, or its
 /// engine does not answer the Swarm's managers. Nodes that belong to no member are not touched.
-pub(super) fn is_silent(view: &View<'_>, nodes: &Nodes, node: &SwarmNode) -> bool {
+pub(super) fn is_silent(view: &SwarmInput<'_>, nodes: &Nodes, node: &SwarmNode) -> bool {
     let mut entries = nodes.nodes.iter();
     let owner = entries.find(|(_, entry)| entry.swarm == node.id);
     let member = owner.and_then(|(owner, _)| view.members.get(owner));

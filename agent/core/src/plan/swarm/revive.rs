@@ -11,7 +11,7 @@ use super::leader_plan::quorum;
 use super::revival::Source;
 use super::status::EngineRole;
 use super::types::{EngineState, LocalRecord, Managers, Origin, SwarmView, host};
-use super::view::View;
+use super::view::SwarmInput;
 use crate::model::{ClusterTime, MemberStatus, NodeId, Role};
 
 /// For so long no engine must have answered as a manager. An election takes up to 25 s.
@@ -70,7 +70,7 @@ pub enum Refusal {
 }
 
 /// Whether this node may revive the Swarm, and from what.
-pub fn may_revive(view: &View<'_>) -> Result<Source, Refusal> {
+pub fn may_revive(view: &SwarmInput<'_>) -> Result<Source, Refusal> {
     let (Some(outlook), Some(managers)) = (view.outlook, &view.records.managers) else {
         return Err(Refusal::Unknown);
     };
@@ -131,7 +131,7 @@ pub fn may_revive(view: &View<'_>) -> Result<Source, Refusal> {
 }
 
 /// What this node could revive the Swarm from.
-fn source(view: &View<'_>, managers: &Managers) -> Result<Source, Refusal> {
+fn source(view: &SwarmInput<'_>, managers: &Managers) -> Result<Source, Refusal> {
     let engine = view.engine;
     if let Some(swarm) = view.swarm {
         return if Some(swarm.cluster.as_str()) == view.recorded() {
@@ -160,7 +160,7 @@ fn source(view: &View<'_>, managers: &Managers) -> Result<Source, Refusal> {
 }
 
 /// Whether a Swarm that a person made can take the place of the recorded one: it has all its services.
-fn adoptable(view: &View<'_>, swarm: &SwarmView) -> Result<(), Refusal> {
+fn adoptable(view: &SwarmInput<'_>, swarm: &SwarmView) -> Result<(), Refusal> {
     let recorded = view.records.services.as_ref();
     let recorded = recorded.map_or(&[][..], |at| &at.value.names);
     let missing = recorded
@@ -176,7 +176,7 @@ fn adoptable(view: &View<'_>, swarm: &SwarmView) -> Result<(), Refusal> {
 
 /// Another server that has the address of the manager that was copied. Its engine needs no other
 /// address to be corrected, so it revives the Swarm.
-fn copied_from(view: &View<'_>) -> Option<NodeId> {
+fn copied_from(view: &SwarmInput<'_>) -> Option<NodeId> {
     let manager = host(&view.copy?.manager);
     let mut members = view.members.values();
     let origin = members.find(|member| {
@@ -187,14 +187,14 @@ fn copied_from(view: &View<'_>) -> Option<NodeId> {
     origin.map(|member| member.id).filter(|id| *id != view.me)
 }
 
-fn name(view: &View<'_>, id: &NodeId) -> String {
+fn name(view: &SwarmInput<'_>, id: &NodeId) -> String {
     let member = view.members.get(id);
     member.map_or_else(|| id.to_string(), |member| member.name.to_string())
 }
 
 /// The Swarm's other managers.
 struct Others<'a> {
-    view: &'a View<'a>,
+    view: &'a SwarmInput<'a>,
     outlook: &'a Outlook,
 }
 

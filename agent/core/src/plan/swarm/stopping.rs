@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::leader_plan::may_demote;
 use super::records::{Indexed, Records};
 use super::types::SwarmView;
-use super::view::{Step, View};
+use super::view::{Step, SwarmInput};
 use crate::model::{Member, MemberStatus, NodeId, Role};
 
 /// An engine that answers so long after the last change of its record runs again, or was not stopped: its
@@ -82,7 +82,7 @@ pub fn must_hand_over(swarm: &SwarmView, engine: &str) -> bool {
 }
 
 /// The step that ends the record of this node's stop, if its engine is back.
-pub(super) fn step(view: &View<'_>) -> Option<Step> {
+pub(super) fn step(view: &SwarmInput<'_>) -> Option<Step> {
     let known_for = view.stopping.filter(|_| view.role == Role::Server)?;
     let stop = view.records.stop_of(view.me)?;
     let changing = stop.value.half_demoted && view.engine.manager;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::failover::{Changing, StandIns};
+use super::failover::{Changing, TemporaryReplicas};
 use super::forward::Forwarded;
 use super::pausing::Paused;
 use super::records::{Indexed, Records};
@@ -18,7 +18,7 @@ use super::types::{
 use crate::model::{Member, NodeId, Role};
 
 #[derive(Clone, Copy, Debug)]
-pub struct View<'a> {
+pub struct SwarmInput<'a> {
     pub me: NodeId,
     /// Servers create and manage the Swarm.
     pub role: Role,
@@ -110,7 +110,7 @@ pub enum Step {
     /// Remove a node from the Swarm.
     Remove(String),
     /// Have a service run so many tasks more than it was asked to.
-    SetStandIns(StandIns),
+    SetTemporaryReplicas(TemporaryReplicas),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -133,7 +133,7 @@ impl Plan {
     }
 }
 
-impl<'a> View<'a> {
+impl<'a> SwarmInput<'a> {
     /// The id of the cluster's Swarm.
     pub(super) fn recorded(&self) -> Option<&'a str> {
         let written = self

@@ -11,22 +11,22 @@ use crate::model::{ClusterStatus, MemberSummary, NodeId};
 use crate::plan::health;
 use crate::plan::registry::Digest;
 use crate::plan::swarm::{EngineVersion, RecordError, decode, encode};
-pub use upgrade_order::Wishes;
+pub use upgrade_order::UpgradeRequest;
 pub use watcher::Watcher;
 
 mod upgrade_order;
 mod watcher;
 
-/// Key of [`Roll`] in the internal entries.
+/// Key of [`RollingUpgrade`] in the internal entries.
 pub const ROLL: &str = "upgrade/roll";
 /// A command that was not heard for so long (in milliseconds) is gone, and another may go on.
 const DRIVER_SILENT: u64 = 20_000;
 
 /// All times are in Unix milliseconds, by the clock of the machine where the command runs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Roll {
+pub struct RollingUpgrade {
     pub begun: u64,
-    pub state: RollState,
+    pub state: UpgradeState,
     /// In their order; but raft's leader is the last server, whoever that is then.
     pub machines: Vec<Machine>,
     /// What failed when it began, and so stops nothing.
@@ -48,7 +48,7 @@ pub struct Roll {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", tag = "is")]
-pub enum RollState {
+pub enum UpgradeState {
     Running,
     /// After the machine in hand.
     Paused,
@@ -113,7 +113,7 @@ pub enum Step {
     },
 }
 
-impl Roll {
+impl RollingUpgrade {
     pub fn read(record: Option<&Bytes>) -> Result<Option<Self>, RecordError> {
         record.map(|bytes| decode(ROLL, bytes)).transpose()
     }
@@ -126,7 +126,7 @@ impl Roll {
     /// its whole time. `accepted`: more machines whose data may be lost.
     #[must_use]
     pub fn goes_on(mut self, driver: Driver, accepted: &BTreeSet<String>) -> Self {
-        let has_stopped = matches!(self.state, RollState::Stopped { .. });
+        let has_stopped = matches!(self.state, UpgradeState::Stopped { .. });
         for machine in &mut self.machines {
             let step = match &machine.step {
                 Step::Installs => Step::Fetches,
@@ -139,7 +139,7 @@ impl Roll {
         }
         self.accepted.extend(accepted.iter().cloned());
         Self {
-            state: RollState::Running,
+            state: UpgradeState::Running,
             driver,
             ..self
         }
@@ -204,8 +204,8 @@ impl Roll {
     /// Whether another command than `id` drives it.
     #[must_use]
     pub fn is_driven_by_another(&self, id: &str, now: u64) -> bool {
-        let finishes = self.state == RollState::Paused && self.in_hand().next().is_some();
-        (self.state == RollState::Running || finishes)
+        let finishes = self.state == UpgradeState::Paused && self.in_hand().next().is_some();
+        (self.state == UpgradeState::Running || finishes)
             && self.driver.id != id
             && now.saturating_sub(self.driver.heard) < DRIVER_SILENT
     }

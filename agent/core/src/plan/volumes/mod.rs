@@ -21,7 +21,7 @@ pub use next::{Job, Next, next};
 pub use passes::{LONGEST_STOP, is_last_live_pass};
 pub use pins::{HERE, Service, constraint, groups, is_name, label, misuse, pinned_by};
 pub use records::{
-    Copy, Failure, Home, Kind, Repository, Schedule, VOLUMES, Volume, Volumes, Wish,
+    Backup, Failure, Home, Kind, Repository, Schedule, VOLUMES, Volume, VolumeRequest, Volumes,
 };
 pub use summary::{Summary, pinned};
-pub use view::{Node, View};
+pub use view::{Node, VolumesInput};

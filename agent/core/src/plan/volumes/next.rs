@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 
 use super::pins::constraint;
-use super::records::{Kind, Volume, Wish};
-use super::view::{Node, View};
+use super::records::{Kind, Volume, VolumeRequest};
+use super::view::{Node, VolumesInput};
 use crate::model::NodeId;
 use crate::plan::health::list;
 
 /// Milliseconds. By then a new database has made its files.
-const FIRST_COPY: u64 = 60_000;
+const FIRST_BACKUP: u64 = 60_000;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Job {
@@ -22,7 +22,7 @@ pub enum Job {
         /// However long the services are away for it.
         urgent: bool,
     },
-    Copy {
+    Backup {
         keeper: NodeId,
     },
     Restore {
@@ -41,7 +41,7 @@ impl Job {
         match self {
             Self::Adopt(..) | Self::Label => Kind::Pin,
             Self::Move { .. } => Kind::Move,
-            Self::Copy { .. } => Kind::Copy,
+            Self::Backup { .. } => Kind::Backup,
             Self::Restore { .. } => Kind::Restore,
             Self::SetAside(..) => Kind::Cleanup,
         }
@@ -59,13 +59,13 @@ pub enum Next {
 }
 
 struct Group<'a> {
-    view: &'a View<'a>,
+    view: &'a VolumesInput<'a>,
     names: &'a BTreeSet<String>,
     volumes: Vec<(&'a str, &'a Volume)>,
 }
 
 #[must_use]
-pub fn next(view: &View<'_>, names: &BTreeSet<String>) -> Next {
+pub fn next(view: &VolumesInput<'_>, names: &BTreeSet<String>) -> Next {
     let recorded = view.volumes.volumes.iter();
     let volumes = recorded.filter(|(name, _)| names.contains(*name));
     let volumes = volumes.map(|(name, one)| (name.as_str(), one)).collect();
@@ -85,7 +85,7 @@ impl Group<'_> {
     fn next(&self) -> Next {
         let mut all = self.volumes.iter();
         let wish = all.find_map(|(_, volume)| volume.wish.as_ref());
-        if let Some(&Wish::Restore { time, to, lost }) = wish {
+        if let Some(&VolumeRequest::Restore { time, to, lost }) = wish {
             return start(Kind::Restore, self.restore(time, to, lost));
         }
         let mut homes = Vec::new();
@@ -110,7 +110,7 @@ impl Group<'_> {
         }
         let copy = || {
             let keeper = self.view.keeper(name, volume);
-            start(Kind::Copy, keeper.map(|keeper| Job::Copy { keeper }))
+            start(Kind::Backup, keeper.map(|keeper| Job::Backup { keeper }))
         };
         let away = |preferred: &[NodeId]| {
             let is_preferred = |node: &Node| match preferred {
@@ -122,8 +122,10 @@ impl Group<'_> {
         };
         let is_drained = home.swarm["Spec"]["Availability"] == "drain";
         match wish {
-            Some(Wish::Move(to)) => self.move_to(home, self.view.checked(self.names, *to), false),
-            Some(Wish::Evacuate(preferred)) => away(preferred),
+            Some(VolumeRequest::Move(to)) => {
+                self.move_to(home, self.view.checked(self.names, *to), false)
+            }
+            Some(VolumeRequest::Evacuate(preferred)) => away(preferred),
             Some(_) => copy(),
             None if homes.iter().any(|other| other.id != home.id) => Next::Blocked(format!(
                 "a service needs it with volumes on other nodes: `swarmer volume move {name} NODE` brings them together"
@@ -131,14 +133,19 @@ impl Group<'_> {
             None if is_drained && self.may_try(Kind::Move) => away(&[]),
             None => match self.outdated() {
                 Some(job) if self.may_try(Kind::Cleanup) => Next::Start(job),
-                _ if self.is_copy_due() && self.may_try(Kind::Copy) => copy(),
+                _ if self.is_backup_due() && self.may_try(Kind::Backup) => copy(),
                 _ => Next::Nothing,
             },
         }
     }
 
     /// The node that has the volume's data, or is to have it.
-    fn home(&self, name: &str, volume: &Volume, wish: Option<&Wish>) -> Result<&Node, String> {
+    fn home(
+        &self,
+        name: &str,
+        volume: &Volume,
+        wish: Option<&VolumeRequest>,
+    ) -> Result<&Node, String> {
         let Some(home) = &volume.home else {
             let id = self.first_home(name, wish)?;
             let node = self.view.node(id).filter(|node| node.holdings.is_some());
@@ -147,7 +154,7 @@ impl Group<'_> {
         match self.view.node(home.node) {
             Some(node) if node.has(name, volume) => Ok(node),
             Some(node) if node.holdings.is_some() => match wish {
-                Some(Wish::Move(to)) if *to == node.id => Ok(node),
+                Some(VolumeRequest::Move(to)) if *to == node.id => Ok(node),
                 _ => Err(format!(
                     "its folder on {0} is gone or replaced: `swarmer volume move {name} {0}` accepts what is there, even nothing",
                     home.name
@@ -160,7 +167,7 @@ impl Group<'_> {
     }
 
     /// Where its data is. A new folder is made only if no node can have any (V1).
-    fn first_home(&self, name: &str, wish: Option<&Wish>) -> Result<NodeId, String> {
+    fn first_home(&self, name: &str, wish: Option<&VolumeRequest>) -> Result<NodeId, String> {
         let nodes = |test: &dyn Fn(&Node) -> bool| -> Vec<&Node> {
             self.view.nodes.iter().filter(|node| test(node)).collect()
         };
@@ -174,8 +181,10 @@ impl Group<'_> {
             ))
         };
         match (&with_data[..], wish) {
-            ([], Some(Wish::Move(to))) => self.view.checked(self.names, *to),
-            (some, Some(Wish::Move(to))) if some.iter().any(|node| node.id == *to) => Ok(*to),
+            ([], Some(VolumeRequest::Move(to))) => self.view.checked(self.names, *to),
+            (some, Some(VolumeRequest::Move(to))) if some.iter().any(|node| node.id == *to) => {
+                Ok(*to)
+            }
             ([only], _) if silent.is_empty() || only.holding(name).in_use => Ok(only.id),
             ([_, _, ..], _) => ask("it has data on", &with_data),
             _ if !silent.is_empty() => ask("there is no answer about its data from", &silent),
@@ -202,10 +211,10 @@ impl Group<'_> {
     }
 
     fn restore(&self, time: u64, to: Option<NodeId>, lost: bool) -> Result<Job, String> {
-        let has_copy = |volume: &Volume| volume.copies.iter().any(|copy| copy.time == time);
+        let has_backup = |volume: &Volume| volume.copies.iter().any(|copy| copy.time == time);
         let all = || self.volumes.iter();
         let (name, volume) = all()
-            .find(|(_, one)| has_copy(one))
+            .find(|(_, one)| has_backup(one))
             .ok_or("that copy is gone")?;
         let is_home = |node: &Node| all().any(|(_, one)| one.is_on(node.id));
         let to = match to {
@@ -229,12 +238,12 @@ impl Group<'_> {
         })
     }
 
-    fn is_copy_due(&self) -> bool {
+    fn is_backup_due(&self) -> bool {
         self.volumes.iter().any(|(_, volume)| {
             let every = volume.schedule.every;
             let (then, pause) = match volume.copies.last() {
                 Some(newest) => (newest.time, every),
-                None => (volume.since, every.min(FIRST_COPY)),
+                None => (volume.since, every.min(FIRST_BACKUP)),
             };
             // A clock that was ahead must not stop the copies.
             every > 0 && self.view.now.abs_diff(then) >= pause
@@ -242,7 +251,7 @@ impl Group<'_> {
     }
 
     /// Nobody is kept waiting behind a job that fails again and again.
-    fn pin(&self, job: Job, wish: Option<&Wish>) -> Next {
+    fn pin(&self, job: Job, wish: Option<&VolumeRequest>) -> Next {
         let mut all = self.volumes.iter();
         match wish.zip(all.find_map(|(_, one)| one.failures.get(&Kind::Pin))) {
             _ if self.may_try(Kind::Pin) => Next::Start(job),
@@ -257,7 +266,7 @@ impl Group<'_> {
             let pause = match kind {
                 Kind::Pin => 2_000,
                 // Each try may pause the containers.
-                Kind::Copy => (volume.schedule.every / 3).clamp(10_000, 300_000),
+                Kind::Backup => (volume.schedule.every / 3).clamp(10_000, 300_000),
                 _ => 10_000,
             };
             let failure = volume.failures.get(&kind);

@@ -34,10 +34,10 @@ pub struct Volume {
     pub key: String,
     pub schedule: Schedule,
     /// The oldest first.
-    pub copies: Vec<Copy>,
+    pub copies: Vec<Backup>,
     /// Where `copies` are. It follows the schedule's with the first copy that succeeds there.
     pub repository: Repository,
-    pub wish: Option<Wish>,
+    pub wish: Option<VolumeRequest>,
     /// The one job that may change the volume, by its random ticket.
     pub job: Option<(Kind, u64)>,
     /// The last job of each kind, if it has failed.
@@ -95,7 +95,7 @@ impl Repository {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Copy {
+pub struct Backup {
     /// The same for all volumes that were copied together.
     pub time: u64,
     /// restic's id.
@@ -109,11 +109,12 @@ pub struct Copy {
 /// What an operator, or a node that leaves, has asked for.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Wish {
+pub enum VolumeRequest {
     Move(NodeId),
     /// To any other node, best one of these, however long the services are away for it.
     Evacuate(Vec<NodeId>),
-    Copy,
+    #[serde(rename = "copy")]
+    Backup,
     Restore {
         /// Of the copy.
         time: u64,
@@ -128,7 +129,8 @@ pub enum Wish {
 pub enum Kind {
     Pin,
     Move,
-    Copy,
+    #[serde(rename = "copy")]
+    Backup,
     Restore,
     Cleanup,
 }
@@ -139,19 +141,19 @@ impl Kind {
         match self {
             Self::Pin => "pinned",
             Self::Move => "moved",
-            Self::Copy => "copied",
+            Self::Backup => "copied",
             Self::Restore => "restored",
             Self::Cleanup => "set aside on a former home",
         }
     }
 }
 
-impl Wish {
+impl VolumeRequest {
     #[must_use]
     pub fn kind(&self) -> Kind {
         match self {
             Self::Move(_) | Self::Evacuate(_) => Kind::Move,
-            Self::Copy => Kind::Copy,
+            Self::Backup => Kind::Backup,
             Self::Restore { .. } => Kind::Restore,
         }
     }
@@ -179,11 +181,11 @@ impl Volume {
         self.job = None;
         match (self.wish.take_if(|wish| wish.kind() == kind), &failure) {
             // Its machine may end all the same.
-            (Some(Wish::Evacuate(_)), Some(_)) if self.schedule.every > 0 => {
-                self.wish = Some(Wish::Copy)
+            (Some(VolumeRequest::Evacuate(_)), Some(_)) if self.schedule.every > 0 => {
+                self.wish = Some(VolumeRequest::Backup)
             }
             // A mistyped address must not end the copies.
-            (Some(Wish::Copy), Some(_)) => self.schedule.to = self.repository.clone(),
+            (Some(VolumeRequest::Backup), Some(_)) => self.schedule.to = self.repository.clone(),
             _ => {}
         }
         match failure {
@@ -203,7 +205,7 @@ impl Volumes {
     }
 
     /// Records a wish, and cancels the job that works on the volume, with its wish.
-    pub fn ask(&mut self, name: &str, wish: &Wish, time: u64) {
+    pub fn ask(&mut self, name: &str, wish: &VolumeRequest, time: u64) {
         let running = self.volumes.get(name).and_then(Volume::ticket);
         for (other, volume) in &mut self.volumes {
             if other == name || running.is_some() && volume.ticket() == running {

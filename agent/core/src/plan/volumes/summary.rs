@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::records::{Copy, Failure, Kind, Volume, Volumes, Wish};
+use super::records::{Backup, Failure, Kind, Volume, VolumeRequest, Volumes};
 use crate::model::{ClusterStatus, NodeId, duration, facts};
 
 /// Fields are as in [`Volume`].
@@ -19,7 +19,7 @@ pub struct Summary {
     pub services: BTreeSet<String>,
     pub bytes: Option<u64>,
     pub every: u64,
-    pub newest: Option<Copy>,
+    pub newest: Option<Backup>,
     /// What was asked for, or else what runs.
     pub doing: Option<Kind>,
     pub failures: BTreeMap<Kind, Failure>,
@@ -31,7 +31,7 @@ impl Summary {
     #[must_use]
     pub fn of(name: &str, volume: &Volume) -> Self {
         let home = volume.home.as_ref();
-        let asked = volume.wish.as_ref().map(Wish::kind);
+        let asked = volume.wish.as_ref().map(VolumeRequest::kind);
         Self {
             name: name.to_owned(),
             home: home.map(|home| home.name.clone()).unwrap_or_default(),

@@ -19,8 +19,8 @@ struct World {
     now: u64,
 }
 
-fn copy(time: u64) -> Copy {
-    Copy {
+fn copy(time: u64) -> Backup {
+    Backup {
         time,
         snapshot: time.to_string(),
         paused: 0,
@@ -80,7 +80,7 @@ impl World {
 
     fn next(&self) -> Next {
         let volumes = [("db".to_owned(), self.volume.clone())].into();
-        let view = View {
+        let view = VolumesInput {
             volumes: &Volumes { volumes },
             services: std::slice::from_ref(&self.service),
             nodes: &self.nodes,
@@ -111,9 +111,9 @@ fn v1_the_first_home_is_where_the_data_is() {
     world.starts(adopt(W1));
     world.data(2, "db");
     world.says("it has data on w1 and w2");
-    world.volume.wish = Some(Wish::Move(S1));
+    world.volume.wish = Some(VolumeRequest::Move(S1));
     world.says("it has data on w1 and w2");
-    world.volume.wish = Some(Wish::Move(W2));
+    world.volume.wish = Some(VolumeRequest::Move(W2));
     world.starts(adopt(W2));
 
     let mut world = World::new();
@@ -130,10 +130,10 @@ fn v1_a_lost_home_is_replaced_only_on_request() {
     world.says("its folder on w1 is gone");
     world.nodes[1].holdings = None;
     world.says("its home w1 does not answer");
-    world.volume.wish = Some(Wish::Move(W2));
+    world.volume.wish = Some(VolumeRequest::Move(W2));
     world.says("its home w1 does not answer");
     let (time, lost) = (0, true);
-    world.volume.wish = Some(Wish::Restore {
+    world.volume.wish = Some(VolumeRequest::Restore {
         time,
         to: None,
         lost,
@@ -154,7 +154,7 @@ fn v1_a_lost_home_is_replaced_only_on_request() {
 fn v2_after_a_job_that_broke_off_the_services_start_first() {
     let mut world = World::settled();
     world.volume.stopped = true;
-    world.volume.wish = Some(Wish::Move(W2));
+    world.volume.wish = Some(VolumeRequest::Move(W2));
     world.starts(Job::Label);
 }
 
@@ -170,7 +170,7 @@ fn v4_only_a_former_home_s_folder_is_set_aside() {
 #[test]
 fn a_volume_moves_only_where_its_service_starts_with_all_its_data() {
     let mut world = World::settled();
-    world.volume.wish = Some(Wish::Move(S1));
+    world.volume.wish = Some(VolumeRequest::Move(S1));
     world.says("s1 does not meet `node.role == worker` of shop");
     world.volume.wish = None;
     world.nodes[1].swarm["Spec"]["Availability"] = json!("drain");
@@ -189,12 +189,12 @@ fn a_volume_moves_only_where_its_service_starts_with_all_its_data() {
 fn copies_follow_the_schedule_and_wait_after_a_failure() {
     let mut world = World::settled();
     world.now = 15 * MINUTE;
-    world.starts(Job::Copy { keeper: S1 });
+    world.starts(Job::Backup { keeper: S1 });
     let (time, why) = (world.now, "full".to_owned());
-    world.volume.end(Kind::Copy, Some(Failure { time, why }));
+    world.volume.end(Kind::Backup, Some(Failure { time, why }));
     assert_eq!(world.next(), Next::Nothing);
     world.now += 5 * MINUTE;
-    world.starts(Job::Copy { keeper: S1 });
+    world.starts(Job::Backup { keeper: S1 });
     world.volume.schedule.every = 0;
     assert_eq!(world.next(), Next::Nothing);
 }
@@ -207,7 +207,7 @@ fn hourly_and_daily_copies_stay_for_a_month_of_copies() {
         copies = kept(&copies, false);
     }
     let newest = (30 * 96 - 1) * 15 * MINUTE;
-    let ages = |copies: &[Copy]| -> Vec<u64> {
+    let ages = |copies: &[Backup]| -> Vec<u64> {
         copies
             .iter()
             .rev()
@@ -223,12 +223,12 @@ fn hourly_and_daily_copies_stay_for_a_month_of_copies() {
             .collect::<Vec<_>>()
     );
     assert_eq!(ages(&kept(&copies, true)), [0, 1, 24]);
-    let asked = Copy {
+    let asked = Backup {
         asked: true,
         ..copy(0)
     };
     let later = (1..9).map(|minutes| copy(minutes * MINUTE));
-    let all: Vec<Copy> = [asked.clone()].into_iter().chain(later).collect();
+    let all: Vec<Backup> = [asked.clone()].into_iter().chain(later).collect();
     assert_eq!(kept(&all, true), [asked, copy(8 * MINUTE)]);
 }
 
@@ -236,15 +236,15 @@ fn hourly_and_daily_copies_stay_for_a_month_of_copies() {
 fn no_wish_ends_without_a_word_and_who_can_not_move_is_copied() {
     let volumes = [("db".to_owned(), World::settled().volume)].into();
     let mut all = Volumes { volumes };
-    all.ask("db", &Wish::Copy, 1);
-    all.ask("db", &Wish::Evacuate(Vec::new()), 2);
+    all.ask("db", &VolumeRequest::Backup, 1);
+    all.ask("db", &VolumeRequest::Evacuate(Vec::new()), 2);
     let volume = all.volumes.get_mut("db").unwrap();
-    let failure = volume.failures[&Kind::Copy].clone();
+    let failure = volume.failures[&Kind::Backup].clone();
     assert_eq!(failure.why, "db is to be moved instead");
     volume.end(Kind::Move, Some(failure.clone()));
-    assert_eq!(volume.wish, Some(Wish::Copy));
+    assert_eq!(volume.wish, Some(VolumeRequest::Backup));
     volume.schedule.to.shown = "s3:mistyped".into();
-    volume.end(Kind::Copy, Some(failure));
+    volume.end(Kind::Backup, Some(failure));
     assert!(volume.wish.is_none() && volume.schedule.to.is_own());
 }
 

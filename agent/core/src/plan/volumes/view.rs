@@ -23,7 +23,7 @@ pub struct Node {
     pub holdings: Option<Holdings>,
 }
 
-pub struct View<'a> {
+pub struct VolumesInput<'a> {
     pub volumes: &'a Volumes,
     pub services: &'a [Service],
     pub nodes: &'a [Node],
@@ -64,7 +64,7 @@ impl Node {
     }
 }
 
-impl<'a> View<'a> {
+impl<'a> VolumesInput<'a> {
     #[must_use]
     pub fn node(&self, id: NodeId) -> Option<&'a Node> {
         self.nodes.iter().find(|node| node.id == id)
@@ -142,7 +142,7 @@ impl<'a> View<'a> {
         let servers = self.nodes.iter().filter(|node| node.server && node.stays());
         let best = servers.max_by_key(|node| {
             let is_other = !volume.is_on(node.id);
-            let failure = volume.failures.get(&Kind::Copy);
+            let failure = volume.failures.get(&Kind::Backup);
             let has_failed =
                 failure.is_some_and(|one| one.why.starts_with(&format!("{}: ", node.name)));
             (

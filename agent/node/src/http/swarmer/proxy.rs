@@ -6,18 +6,18 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::http::base::{Api, Outcome, Problem, Reply, Request};
-use crate::proxy::{self, EntryError};
+use crate::proxy::{self, ProxyError};
 use swarmer_core::model::{Member, Requester, Topic};
 use swarmer_core::plan::proxy::{CHALLENGES, Certificate, Setting};
 
 const NEWS: Duration = Duration::from_secs(5);
 
-impl From<EntryError> for Problem {
-    fn from(error: EntryError) -> Self {
+impl From<ProxyError> for Problem {
+    fn from(error: ProxyError) -> Self {
         match error {
-            EntryError::Store(error) => Self::Store(error),
-            EntryError::Wrong(why) => Self::Bad(why),
-            EntryError::Pki(error) => Self::Bad(error.to_string()),
+            ProxyError::Store(error) => Self::Store(error),
+            ProxyError::Wrong(why) => Self::Bad(why),
+            ProxyError::Pki(error) => Self::Bad(error.to_string()),
             other => Self::Failed(other.to_string()),
         }
     }

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use super::swarm_services::tell;
 use crate::deploys::{Content, DeployError};
-use crate::docker::{EngineError, GoingBack};
+use crate::docker::{EngineError, RollbackOptions};
 use crate::http::base::{Api, Outcome, Problem, Reply, Request, parse_uint};
 use crate::proxy;
 use swarmer_core::config::{self, ComposeFile, ConfigErrors};
@@ -129,7 +129,7 @@ pub(crate) async fn deploy(api: Api, request: Request) -> Outcome {
         let earlier = deploys.earlier(name, number, query.has("secrets"));
         let (mut content, number) = earlier.await?;
         let jobs = query.has("jobs");
-        content.options.back = Some(GoingBack { jobs });
+        content.options.back = Some(RollbackOptions { jobs });
         content.options.logins.extend(logins.logins);
         let plan = carry_out(&api, &request, content, Some(number)).await?;
         return Ok(Reply::json(request.pretty(), &plan));

@@ -11,7 +11,7 @@ use swarmer_runtime::pki::Token;
 /// What can be shown of a token at any time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "PascalCase")]
-struct View {
+struct TokenSummary {
     /// Its public id, 16 hexadecimal digits.
     #[serde(rename = "ID")]
     id: String,
@@ -28,7 +28,7 @@ struct View {
 struct Created {
     token: String,
     #[serde(flatten)]
-    view: View,
+    view: TokenSummary,
 }
 
 impl From<AuthorityError> for Problem {
@@ -40,8 +40,8 @@ impl From<AuthorityError> for Problem {
     }
 }
 
-fn view(row: &TokenRow, state: &State) -> View {
-    View {
+fn view(row: &TokenRow, state: &State) -> TokenSummary {
+    TokenSummary {
         id: row.id.to_string(),
         role: row.role,
         description: row.description.clone(),
@@ -50,7 +50,7 @@ fn view(row: &TokenRow, state: &State) -> View {
     }
 }
 
-fn view_of(api: &Api, id: TokenId) -> Option<View> {
+fn view_of(api: &Api, id: TokenId) -> Option<TokenSummary> {
     let state = api.store().state();
     state.token(id).map(|row| view(row, &state))
 }
@@ -59,7 +59,7 @@ pub(crate) async fn list(api: Api, request: Request) -> Outcome {
     api.parts().authority()?;
     api.store().linearize().await?;
     let state = api.store().state();
-    let views: Vec<View> = state.tokens().map(|row| view(row, &state)).collect();
+    let views: Vec<TokenSummary> = state.tokens().map(|row| view(row, &state)).collect();
     Ok(Reply::json(request.pretty(), &views))
 }
 

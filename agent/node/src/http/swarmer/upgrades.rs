@@ -8,7 +8,7 @@ use crate::machine::package::PackageError;
 use crate::upgrade::{self, UpgradeError};
 use swarmer_core::model::{MemberStatus, Requester};
 use swarmer_core::plan::registry::Digest;
-use swarmer_core::plan::upgrade::rolling::Roll;
+use swarmer_core::plan::upgrade::rolling::RollingUpgrade;
 use swarmer_core::plan::upgrade::settings::Settings;
 
 #[derive(Deserialize)]
@@ -16,7 +16,7 @@ use swarmer_core::plan::upgrade::settings::Settings;
 struct Kept {
     /// Of the record that this one replaces; 0: there is none.
     index: u64,
-    roll: Roll,
+    roll: RollingUpgrade,
 }
 
 impl From<UpgradeError> for Problem {

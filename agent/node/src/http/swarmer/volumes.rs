@@ -8,7 +8,7 @@ use crate::http::base::{Api, Outcome, Problem, Reply, Request, parse_uint};
 use crate::volumes::VolumeError;
 use crate::volumes::record::{self, Environment};
 use swarmer_core::model::{MemberStatus, NewEvent, NodeId, Requester, Subject};
-use swarmer_core::plan::volumes::{Kind, Summary, Volume, Wish};
+use swarmer_core::plan::volumes::{Kind, Summary, Volume, VolumeRequest};
 use swarmer_runtime::task::{Chain, clock};
 
 /// Milliseconds: each copy pauses containers.
@@ -74,11 +74,11 @@ pub(crate) async fn key(api: Api, request: Request) -> Outcome {
 pub(crate) async fn move_to(api: Api, request: Request) -> Outcome {
     let (name, _) = named(&api, &request).await?;
     let preferred = request.query.get("prefer").unwrap_or_default().split(',');
-    let away = Wish::Evacuate(preferred.filter_map(|id| id.parse().ok()).collect());
+    let away = VolumeRequest::Evacuate(preferred.filter_map(|id| id.parse().ok()).collect());
     ask(
         &api,
         name,
-        &target(&api, &request)?.map_or(away, Wish::Move),
+        &target(&api, &request)?.map_or(away, VolumeRequest::Move),
     )
     .await
 }
@@ -94,10 +94,10 @@ pub(crate) async fn restore(api: Api, request: Request) -> Outcome {
     let lost = home.is_none_or(|home| home.status != MemberStatus::Alive);
     let to = target(&api, &request)?;
     tell(&api, &request, format!("volume {name} is to be restored")).await;
-    ask(&api, name, &Wish::Restore { time, to, lost }).await
+    ask(&api, name, &VolumeRequest::Restore { time, to, lost }).await
 }
 
-async fn ask(api: &Api, name: &str, wish: &Wish) -> Outcome {
+async fn ask(api: &Api, name: &str, wish: &VolumeRequest) -> Outcome {
     record::change(api.store(), |all| {
         all.ask(name, wish, clock::unix_millis());
         Ok(())
@@ -140,8 +140,8 @@ pub(crate) async fn copy(api: Api, request: Request) -> Outcome {
             volume.repository = schedule.to.clone();
         }
         match change.every {
-            Some(0) => drop(volume.failures.remove(&Kind::Copy)),
-            _ => all.ask(name, &Wish::Copy, clock::unix_millis()),
+            Some(0) => drop(volume.failures.remove(&Kind::Backup)),
+            _ => all.ask(name, &VolumeRequest::Backup, clock::unix_millis()),
         }
         Ok(())
     })

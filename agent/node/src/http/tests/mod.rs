@@ -147,7 +147,7 @@ impl Leader for MemoryLeader {
                 }
                 Question::SwarmJoin => Answer::SwarmJoin(None),
                 Question::SwarmServices => Answer::SwarmServices(Vec::new()),
-                Question::Entry(_) => Answer::Entry(String::new()),
+                Question::Proxy(_) => Answer::Proxy(String::new()),
                 Question::Leaving(_) => Answer::Volumes(String::new()),
                 Question::WorkerToken(..) => Answer::WorkerToken(false),
                 Question::Status => Answer::Status(StatusReport {

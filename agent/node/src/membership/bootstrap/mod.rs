@@ -20,7 +20,7 @@ use crate::local_node::LocalNode;
 use swarmer_clouds::Sources;
 use swarmer_core::model::{ClusterId, NodeId};
 use swarmer_core::plan::membership::bootstrap::{
-    Answers, BootstrapState, Proposal, ServerInfo, Step, View, plan,
+    Answers, BootstrapInput, BootstrapState, Proposal, ServerInfo, Step, plan,
 };
 use swarmer_runtime::disk::{DataDir, DiskError};
 use swarmer_runtime::pki::{Csr, Token};
@@ -254,7 +254,7 @@ impl Bootstrap {
     }
 
     /// Calls `decide` with everything that this server knows.
-    fn with_view<T>(&self, decide: impl FnOnce(&View<'_>) -> T) -> T {
+    fn with_view<T>(&self, decide: impl FnOnce(&BootstrapInput<'_>) -> T) -> T {
         let me = self.server_info();
         // Servers that called this one count as well as those that it called.
         let inner = self.lock();
@@ -278,7 +278,7 @@ impl Bootstrap {
         }
         let (silence, unresolved) = (inner.alive.elapsed(), inner.unresolved);
         drop(inner);
-        decide(&View {
+        decide(&BootstrapInput {
             me: &me,
             own: self.node.rpc(),
             answers: &answers,

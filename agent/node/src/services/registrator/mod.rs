@@ -20,7 +20,7 @@ use crate::swarm::{JoinInfo, JoinInfoError};
 use swarmer_core::config::Registrator;
 use swarmer_core::plan::proxy::Task;
 use swarmer_core::plan::services::registrator::{
-    Container, Desired, Step, Stopping, View, desired, plan, suspend,
+    Container, Desired, RegistratorInput, Step, Stopping, desired, plan, suspend,
 };
 use swarmer_core::plan::swarm::SwarmService;
 use swarmer_runtime::disk::DiskError;
@@ -263,7 +263,7 @@ impl RegistratorLoop {
         }
         self.tell_tasks(true);
         let local = &self.local;
-        let mut desired = desired(&View {
+        let mut desired = desired(&RegistratorInput {
             config: &self.config,
             node: &local.node().name,
             address: self.address,

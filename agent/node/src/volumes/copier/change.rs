@@ -14,7 +14,7 @@ pub(super) type RawPath = Vec<u8>;
 
 /// What has a name in a folder.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Entry {
+pub(crate) enum FileKind {
     Folder,
     File(FileId),
     Symlink(Vec<u8>),
@@ -32,7 +32,7 @@ pub(crate) enum Change {
     Forget(FileId),
     /// A folder is empty by then.
     Remove(RawPath),
-    Add(RawPath, Entry),
+    Add(RawPath, FileKind),
     /// Of what is no file.
     Attributes(RawPath, Attributes),
 }

@@ -10,7 +10,7 @@ use rustix::fs::{self as raw, AtFlags, FileType, Mode, OFlags};
 use rustix::io::Errno;
 
 use super::attributes::Attributes;
-use super::change::{Change, Entry, FileId, VERSION};
+use super::change::{Change, FileId, FileKind, VERSION};
 use super::tree::{naming, open_in, parent_in, remove_all};
 use swarmer_runtime::disk;
 
@@ -121,15 +121,15 @@ impl Mirror {
         }?)
     }
 
-    fn add(&self, path: &[u8], entry: Entry) -> io::Result<()> {
+    fn add(&self, path: &[u8], entry: FileKind) -> io::Result<()> {
         let (folder, name) = parent_in(&self.data, path)?;
         Ok(match entry {
-            Entry::Folder => raw::mkdirat(folder, name, Mode::RWXU),
-            Entry::File(id) => {
+            FileKind::Folder => raw::mkdirat(folder, name, Mode::RWXU),
+            FileKind::File(id) => {
                 raw::linkat(&self.files, name_of(id), folder, name, AtFlags::empty())
             }
-            Entry::Symlink(target) => raw::symlinkat(target, folder, name),
-            Entry::Pipe => raw::mknodat(folder, name, FileType::Fifo, Mode::RWXU, 0),
+            FileKind::Symlink(target) => raw::symlinkat(target, folder, name),
+            FileKind::Pipe => raw::mknodat(folder, name, FileType::Fifo, Mode::RWXU, 0),
         }?)
     }
 

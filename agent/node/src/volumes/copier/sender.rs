@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use twox_hash::XxHash3_128;
 
 use super::attributes::Attributes;
-use super::change::{Change, Entry, FileId, RawPath, VERSION};
+use super::change::{Change, FileId, FileKind, RawPath, VERSION};
 use super::tree::{naming, open_in};
 use swarmer_runtime::pki::random;
 use swarmer_runtime::task::clock;
@@ -37,7 +37,7 @@ pub(crate) struct Sender {
     /// When all was last written to the disk, in Unix milliseconds.
     synced: i64,
     /// Without a stamp: it may change without getting another one.
-    entries: BTreeMap<RawPath, (Entry, Option<Stamp>)>,
+    entries: BTreeMap<RawPath, (FileKind, Option<Stamp>)>,
     files: HashMap<FileId, (Option<Stamp>, Vec<u128>)>,
 }
 
@@ -54,7 +54,7 @@ struct Walk<'a> {
     known: &'a mut Sender,
     send: &'a mut dyn FnMut(Vec<Change>) -> io::Result<()>,
     batch: (Vec<Change>, usize),
-    entries: BTreeMap<RawPath, (Entry, Option<Stamp>)>,
+    entries: BTreeMap<RawPath, (FileKind, Option<Stamp>)>,
     files: HashSet<FileId>,
     attributes: Vec<(RawPath, Attributes)>,
     pass: Pass,
@@ -66,7 +66,7 @@ impl Sender {
         Self {
             seed: random::u64(),
             synced: 0,
-            entries: [(b".".to_vec(), (Entry::Folder, None))].into(),
+            entries: [(b".".to_vec(), (FileKind::Folder, None))].into(),
             files: HashMap::new(),
         }
     }
@@ -155,7 +155,8 @@ impl Walk<'_> {
                 self.files.insert(id);
                 self.pass.bytes += about.len();
             }
-            self.entries.insert(path.to_vec(), (Entry::File(id), None));
+            self.entries
+                .insert(path.to_vec(), (FileKind::File(id), None));
             return Ok(inside);
         } else if kind.is_dir() {
             let folder = reopen(root, path, &about)?;
@@ -166,11 +167,11 @@ impl Walk<'_> {
                     name => inside.push([path, b"/", name].concat()),
                 }
             }
-            Entry::Folder
+            FileKind::Folder
         } else if kind.is_symlink() {
-            Entry::Symlink(readlinkat(&found, "", Vec::new())?.into_bytes())
+            FileKind::Symlink(readlinkat(&found, "", Vec::new())?.into_bytes())
         } else if kind.is_fifo() {
-            Entry::Pipe
+            FileKind::Pipe
         } else if kind.is_socket() {
             // It ends with the program that listens.
             return Ok(inside);

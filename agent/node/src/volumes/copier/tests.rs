@@ -11,7 +11,7 @@ use proptest::prelude::*;
 use rustix::fs::{CWD, FileType, Mode, XattrFlags, lgetxattr, mknodat, setxattr};
 use tempfile::TempDir;
 
-use super::change::Entry;
+use super::change::FileKind;
 use super::*;
 
 struct Pair {
@@ -156,14 +156,14 @@ fn a_sender_can_not_write_outside_of_the_mirror() {
     let apply = |change| pair.mirror.apply(vec![change]);
     apply(Change::Add(
         b"./out".to_vec(),
-        Entry::Symlink(outside.clone()),
+        FileKind::Symlink(outside.clone()),
     ))
     .unwrap();
     let before = listing(&pair.path(""));
     for way in [&b"./out/"[..], b"./../../from/", &outside] {
         let path = |name: &[u8]| [way, name].concat();
         let other = attributes::Attributes::basic(&fs::metadata("/").unwrap());
-        assert!(apply(Change::Add(path(b"new"), Entry::Folder)).is_err());
+        assert!(apply(Change::Add(path(b"new"), FileKind::Folder)).is_err());
         assert!(apply(Change::Attributes(path(b"mine"), other)).is_err());
         assert!(apply(Change::Remove(path(b"mine"))).is_err());
     }

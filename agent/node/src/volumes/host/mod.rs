@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
-use volume_dir::Shelf;
+use volume_dir::VolumeDir;
 
 use super::error::{Result, refused};
 use crate::docker::{Engine as _, LocalEngine};
@@ -39,7 +39,7 @@ pub struct Host {
     root: Mutex<Option<PathBuf>>,
     leaving: AtomicBool,
     /// A volume is locked for a ticket while anything has its shelf.
-    locks: Mutex<BTreeMap<String, (u64, Weak<Shelf>)>>,
+    locks: Mutex<BTreeMap<String, (u64, Weak<VolumeDir>)>>,
 }
 
 async fn blocking<T: Send + 'static>(
@@ -82,18 +82,18 @@ impl Host {
     /// Whether any job has ever been here. It needs no engine that answers.
     pub(super) fn may_have_volumes(&self) -> bool {
         let root = self.root.lock().unwrap_or_else(PoisonError::into_inner);
-        !Shelf::all(root.as_deref().unwrap_or(Path::new("/var/lib/docker"))).is_empty()
+        !VolumeDir::all(root.as_deref().unwrap_or(Path::new("/var/lib/docker"))).is_empty()
     }
 
     pub(super) async fn look(&self) -> Result<Holdings> {
         let (volumes, root) = (self.engine.volumes().await?, self.root().await?);
         let leaving = self.leaving.load(Ordering::SeqCst);
         blocking(move || {
-            let shelves = Shelf::all(&root).into_iter();
+            let shelves = VolumeDir::all(&root).into_iter();
             let shelves = shelves.map(|shelf| (shelf.volume.clone(), shelf.holding()));
             let mut found: BTreeMap<_, _> = shelves.collect();
             for volume in volumes {
-                let mut holding = Shelf::new(&root, &volume.name).holding();
+                let mut holding = VolumeDir::new(&root, &volume.name).holding();
                 holding.in_use = volume.used_by.is_some();
                 found.insert(volume.name, holding);
             }
@@ -116,7 +116,7 @@ impl Host {
         Ok(known().insert(root.into()).clone())
     }
 
-    fn try_lock(&self, shelf: &Shelf, ticket: u64) -> Option<Arc<Shelf>> {
+    fn try_lock(&self, shelf: &VolumeDir, ticket: u64) -> Option<Arc<VolumeDir>> {
         let mut locks = self.locks.lock().unwrap_or_else(PoisonError::into_inner);
         let (holder, held) = locks.entry(shelf.volume.clone()).or_default();
         if let Some(held) = held.upgrade() {
@@ -127,11 +127,11 @@ impl Host {
         Some(new)
     }
 
-    async fn lock(&self, volume: &str, ticket: u64) -> Result<Arc<Shelf>> {
+    async fn lock(&self, volume: &str, ticket: u64) -> Result<Arc<VolumeDir>> {
         if !is_name(volume) {
             return Err(refused(format!("{volume:?} can't name a volume")));
         }
-        let (shelf, begun) = (Shelf::new(&self.root().await?, volume), clock::now());
+        let (shelf, begun) = (VolumeDir::new(&self.root().await?, volume), clock::now());
         while begun.elapsed() < LOCKED_WITHIN {
             if let Some(shelf) = self.try_lock(&shelf, ticket) {
                 return blocking(|| shelf.make().map(|()| shelf)).await;
@@ -142,7 +142,7 @@ impl Host {
     }
 
     /// Unless a job works on it.
-    async fn tidy(&self, shelf: &Shelf) {
+    async fn tidy(&self, shelf: &VolumeDir) {
         let Some(locked) = self.try_lock(shelf, random::u64()) else {
             return;
         };
@@ -171,7 +171,7 @@ impl Round for Upkeep {
         let Ok(root) = self.0.root().await else {
             return Ok(Next::After(Duration::from_secs(2)));
         };
-        for shelf in Shelf::all(&root) {
+        for shelf in VolumeDir::all(&root) {
             self.0.tidy(&shelf).await;
         }
         Ok(Next::OnTick)
@@ -183,7 +183,7 @@ impl Round for Upkeep {
 pub(crate) async fn bar_others(engine: &LocalEngine, state: &State, me: NodeId) -> Result {
     let root = engine.info().await?.root;
     for (name, volume) in Volumes::read(state)?.0.volumes {
-        let shelf = Shelf::new(Path::new(&root), &name);
+        let shelf = VolumeDir::new(Path::new(&root), &name);
         let is_elsewhere = |home: &Home| home.node != me && shelf.holding().mark != Some(home.mark);
         if volume.home.as_ref().is_some_and(is_elsewhere)
             && engine.local_volume(&name).await?.is_some()

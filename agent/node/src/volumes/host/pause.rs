@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use tokio::sync::oneshot;
 
-use super::volume_dir::{PAUSED, Shelf};
+use super::volume_dir::{PAUSED, VolumeDir};
 use crate::docker::LocalEngine;
 use crate::volumes::error::{Result, refused};
 use swarmer_core::plan::volumes::LONGEST_STOP;
@@ -18,7 +18,7 @@ pub(super) struct Pause {
 }
 
 impl Pause {
-    pub(super) async fn begin(engine: Arc<LocalEngine>, shelf: Arc<Shelf>) -> Result<Self> {
+    pub(super) async fn begin(engine: Arc<LocalEngine>, shelf: Arc<VolumeDir>) -> Result<Self> {
         let ((end, ended), (begin, begun)) = (oneshot::channel(), oneshot::channel());
         let task = task::spawn("pause for a copy", async move {
             let stood_still = hold(&engine, &shelf, begin, ended).await;
@@ -40,7 +40,7 @@ impl Pause {
 
 async fn hold(
     engine: &LocalEngine,
-    shelf: &Shelf,
+    shelf: &VolumeDir,
     begin: oneshot::Sender<()>,
     ended: oneshot::Receiver<()>,
 ) -> Result {
@@ -69,7 +69,7 @@ async fn hold(
 }
 
 /// Those that a person has paused stay so.
-pub(super) async fn resume(engine: &LocalEngine, shelf: &Shelf) -> Result {
+pub(super) async fn resume(engine: &LocalEngine, shelf: &VolumeDir) -> Result {
     let Ok(ours) = fs::read_to_string(shelf.path(PAUSED)) else {
         return Ok(());
     };

@@ -12,7 +12,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use tokio::process::Command;
 
-use super::volume_dir::{MIRROR, RESTORED, Shelf};
+use super::volume_dir::{MIRROR, RESTORED, VolumeDir};
 use super::{Host, blocking};
 use crate::membership::credentials;
 use crate::registry::Images;
@@ -30,7 +30,7 @@ const OPENS_WITHIN: Duration = Duration::from_secs(45);
 const ENDS_WITHIN: Duration = Duration::from_hours(24);
 
 pub(super) struct Restic<'h> {
-    shelf: Arc<Shelf>,
+    shelf: Arc<VolumeDir>,
     environment: Environment,
     flags: Vec<String>,
     /// If the repository is the cluster's own.
@@ -51,7 +51,7 @@ impl Drop for Interrupt {
 impl<'h> Restic<'h> {
     pub(super) fn new(
         host: &'h Host,
-        shelf: Arc<Shelf>,
+        shelf: Arc<VolumeDir>,
         mut environment: Environment,
     ) -> Result<Self> {
         let (mut flags, mut own) = (Vec::new(), None);

@@ -12,7 +12,7 @@ use tokio::sync::mpsc;
 
 use super::pause::Pause;
 use super::restic::Restic;
-use super::volume_dir::{MIRROR, RESTORED, SENT, Shelf};
+use super::volume_dir::{MIRROR, RESTORED, SENT, VolumeDir};
 use super::{Host, blocking};
 use crate::docker::Containers as _;
 use crate::volumes::copier::{Change, DATA, Mirror, Pass, Sender};
@@ -29,7 +29,7 @@ const COMMAND_TAKES: Duration = Duration::from_hours(1);
 
 struct Session<'h> {
     host: &'h Host,
-    shelf: Option<Arc<Shelf>>,
+    shelf: Option<Arc<VolumeDir>>,
     sender: Option<Sender>,
     mirror: Option<Mirror>,
     pause: Option<Pause>,
@@ -88,14 +88,14 @@ impl Session<'_> {
         Ok(())
     }
 
-    fn shelf(&self) -> Result<Arc<Shelf>> {
+    fn shelf(&self) -> Result<Arc<VolumeDir>> {
         self.shelf.clone().ok_or_else(out_of_turn)
     }
 
     /// The volume stays locked until `work` has ended, also if the stream ends before.
     async fn on_disk<T: Send + 'static>(
         &self,
-        work: impl FnOnce(&Shelf) -> Result<T> + Send + 'static,
+        work: impl FnOnce(&VolumeDir) -> Result<T> + Send + 'static,
     ) -> Result<T> {
         let shelf = self.shelf()?;
         blocking(move || work(&shelf)).await
@@ -205,8 +205,9 @@ impl Session<'_> {
             CopierOrder::Token => return Ok(json!(Mirror::token(&self.shelf()?.path(MIRROR)))),
             CopierOrder::Send(token) => {
                 let token = token.filter(|_| !self.sends_restored);
-                let read =
-                    move |shelf: &Shelf| Sender::decode(&fs::read(shelf.path(SENT)).ok()?, token?);
+                let read = move |shelf: &VolumeDir| {
+                    Sender::decode(&fs::read(shelf.path(SENT)).ok()?, token?)
+                };
                 let known = self.on_disk(move |shelf| Ok(read(shelf))).await?;
                 let answer = json!(known.is_some());
                 self.sender = Some(known.unwrap_or_else(Sender::new));

@@ -29,7 +29,7 @@ pub(super) const PAUSED: &str = "paused";
 const KEPT: Duration = Duration::from_hours(7 * 24);
 
 #[derive(Clone)]
-pub(super) struct Shelf {
+pub(super) struct VolumeDir {
     pub(super) volume: String,
     live: PathBuf,
     folder: PathBuf,
@@ -56,7 +56,7 @@ fn rename(from: &Path, to: &Path) -> Result {
     Ok(())
 }
 
-impl Shelf {
+impl VolumeDir {
     /// `root`: the engine's data folder.
     pub(super) fn new(root: &Path, volume: &str) -> Self {
         Self {
@@ -204,7 +204,7 @@ mod tests {
     #[test]
     fn v4_only_what_another_node_has_is_deleted_after_a_week() {
         let root = tempfile::tempdir().unwrap();
-        let shelf = Shelf::new(root.path(), "db");
+        let shelf = VolumeDir::new(root.path(), "db");
         shelf.make().unwrap();
         let [moved, diverged] = [true, false].map(|moved| {
             shelf.adopt(7).unwrap();

@@ -12,7 +12,7 @@ use crate::volumes::link::Link;
 use crate::volumes::orders::{ContainerOrder, CopierOrder, FolderOrder, Order, ResticOrder};
 use crate::volumes::record;
 use swarmer_core::model::{NodeId, duration};
-use swarmer_core::plan::volumes::{Copy, Volume, kept};
+use swarmer_core::plan::volumes::{Backup, Volume, kept};
 use swarmer_runtime::pki::random;
 use swarmer_runtime::task::{Chain, clock};
 
@@ -53,7 +53,7 @@ impl Work {
             let snapshot = self
                 .restic(&mut transfer.to, volume, ResticOrder::Backup(time))
                 .await?;
-            let copy = Copy {
+            let copy = Backup {
                 time,
                 snapshot,
                 paused,
@@ -106,7 +106,7 @@ impl Work {
         time: u64,
         short: bool,
     ) -> Result {
-        let is_due = |copy: &Copy| copy.time / PRUNE_EVERY != time / PRUNE_EVERY;
+        let is_due = |copy: &Backup| copy.time / PRUNE_EVERY != time / PRUNE_EVERY;
         let prune = short || before.copies.last().is_some_and(is_due);
         let oldest = before
             .copies

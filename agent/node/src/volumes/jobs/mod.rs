@@ -52,7 +52,7 @@ impl Work {
             Job::Adopt(name, node) => self.adopt(&name, node).await,
             Job::Label => self.start_services().await,
             Job::Move { to, urgent } => self.move_to(to, urgent).await,
-            Job::Copy { keeper } => self.copy(keeper).await,
+            Job::Backup { keeper } => self.copy(keeper).await,
             Job::Restore {
                 keeper,
                 to,

@@ -131,7 +131,7 @@ impl Work {
         }
         self.commit(|name, volume| {
             // A job that goes on after this one must not restore again.
-            volume.wish.take_if(|wish| wish.kind() != Kind::Copy);
+            volume.wish.take_if(|wish| wish.kind() != Kind::Backup);
             if let Some(transfer) = transfers.iter().find(|one| one.volume == name) {
                 let (node, name) = (transfer.to.node, transfer.to.name.clone());
                 volume.home = Some(Home { node, name, mark });

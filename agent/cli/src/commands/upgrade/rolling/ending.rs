@@ -2,20 +2,20 @@
 
 use std::time::Duration;
 
-use super::super::node_actions::Acts;
+use super::super::node_actions::NodeActions;
 use super::super::swarm::{self, Leader, Spreading};
 use super::super::text;
-use super::Driving;
+use super::Orchestrator;
 use crate::commands::failure::Failure;
 use crate::commands::output;
 use swarmer_core::model::ClusterStatus;
-use swarmer_core::plan::upgrade::rolling::{Machine, RollState, Step};
+use swarmer_core::plan::upgrade::rolling::{Machine, Step, UpgradeState};
 use swarmer_runtime::task::clock;
 
 /// So long the roll waits for a newer engine to lead the Swarm. It is right without that, too.
 const LEADS_WITHIN: Duration = Duration::from_secs(180);
 
-impl Driving<'_> {
+impl Orchestrator<'_> {
     /// Once a new server is whole, its engine is to lead the Swarm, and not an older one. True: the managers are
     /// changing.
     pub(super) async fn hand_over(&mut self, status: &ClusterStatus) -> Result<bool, Failure> {
@@ -24,7 +24,9 @@ impl Driving<'_> {
         if since.elapsed() > LEADS_WITHIN || !self.roll.machines.iter().any(is_new) {
             return Ok(false);
         }
-        let led = Acts::of(self.connect, status, &self.roll).hand_over().await;
+        let led = NodeActions::of(self.connect, status, &self.roll)
+            .hand_over()
+            .await;
         match led {
             Ok(Leader::IsNewest) => Ok(false),
             Ok(Leader::Later) => Ok(true),
@@ -49,7 +51,7 @@ impl Driving<'_> {
         let silent: Vec<&str> = self.roll.names_at(&Step::Waits);
         if !silent.is_empty() {
             let names = silent.join(", ");
-            self.roll.state = RollState::Paused;
+            self.roll.state = UpgradeState::Paused;
             self.keep(status).await?;
             return Err(Failure::not(
                 format!("all others are done, but these don't answer: {names}"),
@@ -76,7 +78,7 @@ impl Driving<'_> {
             }
         }
         let unknown = self.compare(status).await;
-        self.roll.state = RollState::Ended;
+        self.roll.state = UpgradeState::Ended;
         self.keep(status).await?;
         for line in text::end(&self.roll, status, unknown) {
             output::line(&line)?;
@@ -86,7 +88,7 @@ impl Driving<'_> {
 
     /// True: services are still getting new tasks.
     async fn spread(&mut self, status: &ClusterStatus) -> Result<bool, Failure> {
-        let acts = Acts::of(self.connect, status, &self.roll);
+        let acts = NodeActions::of(self.connect, status, &self.roll);
         let spreading = match &mut self.spreading {
             Some(spreading) => spreading,
             none => none.insert(Spreading::begin(&acts).await?),

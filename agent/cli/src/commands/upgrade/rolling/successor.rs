@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use super::super::node_actions::Acts;
+use super::super::node_actions::NodeActions;
 use super::super::{check, text};
-use super::{Driving, Led};
+use super::{Led, Orchestrator};
 use crate::commands::failure::Failure;
 use swarmer_core::model::{ClusterStatus, MemberSummary};
 use swarmer_core::plan::upgrade::rolling::{Machine, Step};
@@ -13,7 +13,7 @@ use swarmer_runtime::task::clock;
 /// So often in a row the user's check may fail.
 const MISSES: u32 = 3;
 
-impl Driving<'_> {
+impl Orchestrator<'_> {
     /// Runs the user's command, unless the next machine is there already.
     pub(super) async fn replace(
         &mut self,
@@ -87,7 +87,7 @@ impl Driving<'_> {
         if !obstacles.is_empty() {
             return Ok(stops(obstacles.join("; ")));
         }
-        let acts = Acts::of(self.connect, status, &self.roll);
+        let acts = NodeActions::of(self.connect, status, &self.roll);
         let engine = match acts.engine(new).await {
             Ok(engine) => engine,
             Err(failure) => return Ok(stops(failure.to_string())),

@@ -3,14 +3,14 @@
 use super::super::super::connect;
 use super::super::super::failure::Failure;
 use super::super::super::volume::{VOLUMES, path};
-use super::super::node_actions::Acts;
-use super::{Driving, Led};
+use super::super::node_actions::NodeActions;
+use super::{Led, Orchestrator};
 use swarmer_core::model::{ClusterStatus, NodeId};
 use swarmer_core::plan::volumes::{Kind, Summary, pinned};
 use swarmer_runtime::http_client::Request;
 use swarmer_runtime::task::clock;
 
-impl Driving<'_> {
+impl Orchestrator<'_> {
     /// `None`: it has none.
     pub(super) async fn move_volumes(
         &mut self,
@@ -20,7 +20,7 @@ impl Driving<'_> {
         if pinned(status).is_empty() {
             return Ok(None);
         }
-        let acts = Acts::of(self.connect, status, &self.roll);
+        let acts = NodeActions::of(self.connect, status, &self.roll);
         let server = acts.client(acts.newest(None)?)?;
         let all: Vec<Summary> = connect::read(&server, VOLUMES).await?;
         let Some(volume) = all.iter().find(|volume| volume.node == Some(node)) else {

@@ -16,7 +16,7 @@ pub const CAUGHT_UP: u64 = 100;
 const ENGINE_LEAVES_WITHIN: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Debug)]
-pub struct View<'a> {
+pub struct AutopilotInput<'a> {
     pub leader: NodeId,
     /// How many voters the cluster should have.
     pub expect: usize,
@@ -66,7 +66,7 @@ pub enum Step {
 
 /// Decides the next change, if any.
 #[must_use]
-pub fn plan(view: &View<'_>) -> Option<Step> {
+pub fn plan(view: &AutopilotInput<'_>) -> Option<Step> {
     let status = |node: &NodeId| view.members.get(node).map(|member| member.status);
     let known = |node: &NodeId| view.voters.contains(node) || view.learners.contains(node);
     let new = view.members.values().find(|member| {
@@ -141,7 +141,7 @@ pub fn plan(view: &View<'_>) -> Option<Step> {
 /// The only voter leaves. It can't transfer leadership to a learner, so the learner replaces it in
 /// one change, and the leader steps down when that is committed.
 fn replace_last_voter(
-    view: &View<'_>,
+    view: &AutopilotInput<'_>,
     successor: Option<NodeId>,
     status: &impl Fn(&NodeId) -> Option<MemberStatus>,
 ) -> Option<Step> {
@@ -152,7 +152,7 @@ fn replace_last_voter(
 
 /// After `expect` was lowered, voters beyond it are removed one at a time: failed ones first, then
 /// those with the highest ids, never the leader, and only if a majority of the rest is alive.
-fn remove_surplus(view: &View<'_>, alive: &impl Fn(&NodeId) -> bool) -> Option<Step> {
+fn remove_surplus(view: &AutopilotInput<'_>, alive: &impl Fn(&NodeId) -> bool) -> Option<Step> {
     if view.voters.len() <= view.expect.max(1) {
         return None;
     }
@@ -167,7 +167,7 @@ fn remove_surplus(view: &View<'_>, alive: &impl Fn(&NodeId) -> bool) -> Option<S
 /// A voter that leaves or is no longer a member is removed even without a replacement, if a
 /// majority of the rest is alive. A failed one stays a voter until there is a replacement.
 fn remove_without_replacement(
-    view: &View<'_>,
+    view: &AutopilotInput<'_>,
     status: &impl Fn(&NodeId) -> Option<MemberStatus>,
     alive: &impl Fn(&NodeId) -> bool,
 ) -> Option<Step> {

@@ -78,7 +78,7 @@ impl Cluster {
     }
 
     fn plan(&self) -> Option<Step> {
-        plan(&View {
+        plan(&AutopilotInput {
             leader: id(self.leader),
             expect: self.expect,
             voters: &self.voters,

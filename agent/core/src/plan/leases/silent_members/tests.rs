@@ -206,7 +206,7 @@ fn r10_a_terminated_voter_keeps_its_vote_while_the_quorum_needs_it() {
             let member = member(at as u128 + 1, (*status)?);
             Some((member.id, member))
         });
-        autopilot::plan(&autopilot::View {
+        autopilot::plan(&autopilot::AutopilotInput {
             leader: NodeId::from_u128(1),
             expect: statuses.len(),
             voters: &ids(|_| true),

@@ -91,7 +91,7 @@ pub enum Step {
 }
 
 #[derive(Clone, Debug)]
-pub struct View<'a> {
+pub struct BootstrapInput<'a> {
     pub me: &'a ServerInfo,
     /// This node's address, which `join` may contain.
     pub own: SocketAddr,
@@ -104,7 +104,7 @@ pub struct View<'a> {
 }
 
 #[must_use]
-pub fn plan(view: &View<'_>) -> Step {
+pub fn plan(view: &BootstrapInput<'_>) -> Step {
     if let Some(cluster) = orphaned_proposal(view) {
         return Step::Abandon(cluster);
     }
@@ -116,7 +116,7 @@ pub fn plan(view: &View<'_>) -> Step {
     }
 }
 
-impl View<'_> {
+impl BootstrapInput<'_> {
     fn others(&self) -> impl Iterator<Item = (SocketAddr, &ServerInfo)> {
         self.answers.iter().filter_map(|(address, answer)| {
             let server = answer.as_ref()?;
@@ -195,7 +195,7 @@ impl View<'_> {
     }
 }
 
-fn plan_blank(view: &View<'_>) -> Step {
+fn plan_blank(view: &BootstrapInput<'_>) -> Step {
     if let Some((cluster, address)) = view.existing_cluster() {
         return Step::Join(cluster, address);
     }
@@ -235,7 +235,7 @@ fn plan_blank(view: &View<'_>) -> Step {
     }
 }
 
-fn servers<'a>(view: &'a View<'_>) -> BTreeMap<NodeId, &'a ServerInfo> {
+fn servers<'a>(view: &'a BootstrapInput<'_>) -> BTreeMap<NodeId, &'a ServerInfo> {
     view.others()
         .map(|(_, server)| server)
         .chain([view.me])
@@ -245,14 +245,14 @@ fn servers<'a>(view: &'a View<'_>) -> BTreeMap<NodeId, &'a ServerInfo> {
 }
 
 /// How many servers there may be: those that answered, and all addresses that may be another.
-fn all_servers(view: &View<'_>, servers: &BTreeMap<NodeId, &ServerInfo>) -> usize {
+fn all_servers(view: &BootstrapInput<'_>, servers: &BTreeMap<NodeId, &ServerInfo>) -> usize {
     servers.len() + unknown_addresses(view, servers).len() + view.unresolved
 }
 
 /// A proposal that another member has abandoned, and that includes this server, which never
 /// promised. The proposer may have lost its disk before it asked. Such a proposal ends only when
 /// enough members abandon it, so this one does, too.
-fn orphaned_proposal(view: &View<'_>) -> Option<ClusterId> {
+fn orphaned_proposal(view: &BootstrapInput<'_>) -> Option<ClusterId> {
     let own = match &view.me.state {
         BootstrapState::Promised(proposal) => Some(proposal.cluster),
         BootstrapState::Member(_) | BootstrapState::Founder(_) => return None,
@@ -273,7 +273,7 @@ fn orphaned_proposal(view: &View<'_>) -> Option<ClusterId> {
 
 /// Whether this server may promise itself to `proposal`. It checks for itself, since the proposer
 /// may know fewer servers. The error is the reason why not.
-pub fn may_promise(view: &View<'_>, proposal: &Proposal) -> Result<(), String> {
+pub fn may_promise(view: &BootstrapInput<'_>, proposal: &Proposal) -> Result<(), String> {
     let me = view.me;
     let expect = me.expect as usize;
     if !proposal.members.contains(&me.node) || !proposal.members.contains(&proposal.proposer) {
@@ -307,7 +307,7 @@ pub fn may_promise(view: &View<'_>, proposal: &Proposal) -> Result<(), String> {
 
 /// Known addresses without an answer: each may be a server.
 fn unknown_addresses(
-    view: &View<'_>,
+    view: &BootstrapInput<'_>,
     servers: &BTreeMap<NodeId, &ServerInfo>,
 ) -> BTreeSet<SocketAddr> {
     let known = servers
@@ -321,7 +321,7 @@ fn unknown_addresses(
         .collect()
 }
 
-fn plan_promised(view: &View<'_>, proposal: &Proposal) -> Step {
+fn plan_promised(view: &BootstrapInput<'_>, proposal: &Proposal) -> Step {
     let me = view.me;
     if view.has_abandoned(proposal.proposer, proposal) || view.has_failed(proposal) {
         return Step::Reset(proposal.cluster);
@@ -358,7 +358,7 @@ fn plan_promised(view: &View<'_>, proposal: &Proposal) -> Step {
     ))
 }
 
-fn plan_founder(view: &View<'_>, proposal: &Proposal) -> Step {
+fn plan_founder(view: &BootstrapInput<'_>, proposal: &Proposal) -> Step {
     let (have, lack): (BTreeSet<NodeId>, BTreeSet<NodeId>) = proposal
         .members
         .iter()
@@ -372,7 +372,7 @@ fn plan_founder(view: &View<'_>, proposal: &Proposal) -> Step {
     Step::SendCredentials(lack)
 }
 
-fn plan_proposer(view: &View<'_>, proposal: &Proposal) -> Step {
+fn plan_proposer(view: &BootstrapInput<'_>, proposal: &Proposal) -> Step {
     let promised = |node: &NodeId| match view.server(*node).map(|server| &server.state) {
         Some(BootstrapState::Promised(theirs)) => theirs.cluster == proposal.cluster,
         _ => false,

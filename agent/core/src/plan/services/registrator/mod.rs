@@ -34,7 +34,7 @@ use crate::model::{ServiceAddress, ServiceRow, Weights, is_reserved};
 use crate::plan::swarm::SwarmService;
 
 #[derive(Clone, Copy, Debug)]
-pub struct View<'a> {
+pub struct RegistratorInput<'a> {
     pub config: &'a Registrator,
     pub node: &'a str,
     pub address: IpAddr,
@@ -64,7 +64,7 @@ pub struct Desired {
 
 /// The services that should be registered for the containers.
 #[must_use]
-pub fn desired(view: &View<'_>) -> Desired {
+pub fn desired(view: &RegistratorInput<'_>) -> Desired {
     let mut builder = Builder {
         view,
         desired: Desired::default(),
@@ -107,7 +107,7 @@ impl<'a> Warnings<'a> {
 }
 
 struct Builder<'a> {
-    view: &'a View<'a>,
+    view: &'a RegistratorInput<'a>,
     desired: Desired,
 }
 

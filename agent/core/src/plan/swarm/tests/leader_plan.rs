@@ -381,7 +381,7 @@ fn s6_a_silent_node_s_services_get_stand_ins_until_it_is_back() {
     let changes = |steps: Vec<Step>| {
         let steps = steps.into_iter();
         let changes = steps.filter_map(|step| match step {
-            Step::SetStandIns(wanted) => Some((wanted.service, wanted.count)),
+            Step::SetTemporaryReplicas(wanted) => Some((wanted.service, wanted.count)),
             _ => None,
         });
         changes.collect::<Vec<_>>()

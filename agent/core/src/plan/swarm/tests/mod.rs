@@ -49,8 +49,8 @@ impl Scenario {
         self.see(plan)
     }
 
-    fn see<T>(&self, decide: impl FnOnce(&View<'_>) -> T) -> T {
-        decide(&View {
+    fn see<T>(&self, decide: impl FnOnce(&SwarmInput<'_>) -> T) -> T {
+        decide(&SwarmInput {
             me: self.me,
             role: if self.worker {
                 Role::Worker

@@ -37,11 +37,11 @@ fn driver(id: &str, heard: u64) -> Driver {
     Driver { id, heard }
 }
 
-fn plan(status: &ClusterStatus) -> Roll {
-    Roll::plan(status, &Wishes::default(), driver("a", 1000))
+fn plan(status: &ClusterStatus) -> RollingUpgrade {
+    RollingUpgrade::plan(status, &UpgradeRequest::default(), driver("a", 1000))
 }
 
-fn next(roll: &Roll, status: &ClusterStatus, most: usize) -> Vec<String> {
+fn next(roll: &RollingUpgrade, status: &ClusterStatus, most: usize) -> Vec<String> {
     let next = roll.next(status, most).into_iter();
     next.map(|one| one.name.clone()).collect()
 }
@@ -137,11 +137,11 @@ fn a_service_stops_only_if_its_data_is_on_a_machine_that_is_replaced() {
     let single = ["db".to_owned(), "web".to_owned()];
     let stops = |accepted: &[&str]| {
         let accepted = accepted.iter().map(|name| (*name).to_owned()).collect();
-        let wishes = Wishes {
+        let wishes = UpgradeRequest {
             accepted,
-            ..Wishes::default()
+            ..UpgradeRequest::default()
         };
-        let roll = Roll::plan(&status, &wishes, driver("a", 1));
+        let roll = RollingUpgrade::plan(&status, &wishes, driver("a", 1));
         roll.stops(&status, &single).join(" ")
     };
     assert_eq!(
@@ -185,7 +185,7 @@ fn only_what_began_to_fail_later_is_in_the_way() {
 fn a_successor_has_the_same_name_or_a_new_one() {
     let mut status = status();
     let mut roll = plan(&status);
-    let of = |roll: &Roll, status: &ClusterStatus, name: &str| {
+    let of = |roll: &RollingUpgrade, status: &ClusterStatus, name: &str| {
         let machine = roll.machines.iter().find(|one| one.name == name).unwrap();
         roll.successor(machine, status)
             .map(|member| member.id.0.as_u128())
@@ -228,11 +228,11 @@ fn only_new_machines_get_the_old_image_again() {
     let status = status();
     let mut roll = plan(&status);
     roll.machines[1].successor = Some(NodeId::from_u128(4));
-    let wishes = Wishes {
+    let wishes = UpgradeRequest {
         only: Some(roll.new_machines()),
-        ..Wishes::default()
+        ..UpgradeRequest::default()
     };
-    let undoing = Roll::plan(&status, &wishes, driver("a", 1));
+    let undoing = RollingUpgrade::plan(&status, &wishes, driver("a", 1));
     let names: Vec<&str> = undoing
         .machines
         .iter()
@@ -248,7 +248,7 @@ fn data_that_only_one_node_has_is_left_alone_until_somebody_accepts_it() {
     status.members[4]
         .report
         .insert(facts::VOLUMES.to_owned(), volumes);
-    let step = |roll: &Roll| {
+    let step = |roll: &RollingUpgrade| {
         let machine = roll.machines.iter().find(|one| one.name == "w2").unwrap();
         machine.step.clone()
     };
@@ -256,11 +256,11 @@ fn data_that_only_one_node_has_is_left_alone_until_somebody_accepts_it() {
         panic!("it is not left out");
     };
     assert!(why.contains("db-data"), "{why}");
-    let wishes = Wishes {
+    let wishes = UpgradeRequest {
         accepted: BTreeSet::from(["w2".to_owned()]),
-        ..Wishes::default()
+        ..UpgradeRequest::default()
     };
-    let roll = Roll::plan(&status, &wishes, driver("a", 1));
+    let roll = RollingUpgrade::plan(&status, &wishes, driver("a", 1));
     assert_eq!(step(&roll), Step::Waits);
     status
         .members
@@ -278,7 +278,7 @@ fn one_command_drives_and_another_goes_on_when_it_is_gone() {
     assert!(!roll.is_driven_by_another("a", 2000));
     assert!(roll.is_driven_by_another("b", 2000));
     assert!(!roll.is_driven_by_another("b", 30_000));
-    let read = Roll::read(Some(&roll.encode().unwrap())).unwrap();
+    let read = RollingUpgrade::read(Some(&roll.encode().unwrap())).unwrap();
     assert_eq!(read, Some(roll));
 }
 
@@ -289,22 +289,22 @@ fn a_package_is_installed_on_all_machines_and_they_stay() {
     status.members[4]
         .report
         .insert(facts::VOLUMES.to_owned(), volumes);
-    let wishes = Wishes {
+    let wishes = UpgradeRequest {
         package: Digest::parse(&format!("sha256:{}", "0f".repeat(32))),
-        ..Wishes::default()
+        ..UpgradeRequest::default()
     };
-    let mut roll = Roll::plan(&status, &wishes, driver("a", 1));
+    let mut roll = RollingUpgrade::plan(&status, &wishes, driver("a", 1));
     assert_eq!(roll.names_at(&Step::Waits).len(), 5, "no data is lost");
     assert_eq!(roll.first_step(), Step::Fetches);
     let new = roll.successor(&roll.machines[0], &status).map(|new| new.id);
     assert_eq!(new, Some(roll.machines[0].id));
 
     roll.machines[0].begins(Step::Installs, 2);
-    roll.state = RollState::Stopped {
+    roll.state = UpgradeState::Stopped {
         why: "it has the package before again".into(),
     };
     let roll = roll.goes_on(driver("b", 3), &BTreeSet::new());
-    assert_eq!(roll.state, RollState::Running);
+    assert_eq!(roll.state, UpgradeState::Running);
     assert_eq!(roll.machines[0].step, Step::Fetches, "it is tried again");
 }
 
@@ -313,7 +313,7 @@ fn a_roll_that_goes_on_tries_again_what_has_failed() {
     let mut roll = plan(&status());
     roll.machines[0].begins(Step::Joins, 2);
     roll.machines[1].step = Step::LeftOut { why: "db".into() };
-    roll.state = RollState::Stopped {
+    roll.state = UpgradeState::Stopped {
         why: "no new machine has joined".into(),
     };
     let accepted = BTreeSet::from([roll.machines[1].name.clone()]);
@@ -367,7 +367,7 @@ fn a_known_failure_may_change_its_numbers() {
 #[test]
 fn a_paused_command_still_drives_the_machine_in_hand() {
     let mut roll = plan(&status());
-    roll.state = RollState::Paused;
+    roll.state = UpgradeState::Paused;
     assert!(!roll.is_driven_by_another("b", 1001));
     roll.machines[0].step = Step::IsReplaced;
     assert!(roll.is_driven_by_another("b", 1001));

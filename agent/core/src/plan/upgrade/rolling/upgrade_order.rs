@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::{Driver, Machine, Roll, RollState, Step, in_the_way};
+use super::{Driver, Machine, RollingUpgrade, Step, UpgradeState, in_the_way};
 use crate::model::{ClusterStatus, MemberSummary, NodeId};
 use crate::plan::health;
 use crate::plan::registry::Digest;
@@ -11,7 +11,7 @@ use crate::plan::services::volumes;
 
 /// What a person wants of a roll.
 #[derive(Clone, Debug, Default)]
-pub struct Wishes {
+pub struct UpgradeRequest {
     /// Machines whose data may be lost.
     pub accepted: BTreeSet<String>,
     /// All others stay as they are.
@@ -20,10 +20,10 @@ pub struct Wishes {
     pub package: Option<Digest>,
 }
 
-impl Roll {
+impl RollingUpgrade {
     /// One worker first, as a canary; then the other workers, then the servers.
     #[must_use]
-    pub fn plan(status: &ClusterStatus, wishes: &Wishes, driver: Driver) -> Self {
+    pub fn plan(status: &ClusterStatus, wishes: &UpgradeRequest, driver: Driver) -> Self {
         let wanted = |member: &&MemberSummary| {
             let only = wishes.only.as_ref();
             only.is_none_or(|only| only.contains(&member.id))
@@ -52,7 +52,7 @@ impl Roll {
         };
         Self {
             begun: now,
-            state: RollState::Running,
+            state: UpgradeState::Running,
             machines: members.into_iter().map(machine).collect(),
             known: in_the_way(status).collect(),
             driver,

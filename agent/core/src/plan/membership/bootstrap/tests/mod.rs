@@ -108,8 +108,8 @@ impl Knowledge {
         self
     }
 
-    fn view(&self) -> View<'_> {
-        View {
+    fn view(&self) -> BootstrapInput<'_> {
+        BootstrapInput {
             me: &self.me,
             own: self.me.member.rpc(),
             answers: &self.answers,

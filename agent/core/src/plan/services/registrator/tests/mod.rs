@@ -56,7 +56,7 @@ pub(super) fn with(
     containers: &[Container],
     swarm: &[SwarmService],
 ) -> Desired {
-    desired(&View {
+    desired(&RegistratorInput {
         config,
         node: NODE,
         address: "192.168.101.11".parse().unwrap(),

@@ -335,7 +335,7 @@ impl Simulation {
         }
     }
 
-    fn with_view<T>(&self, at: usize, decide: impl FnOnce(&View<'_>) -> T) -> T {
+    fn with_view<T>(&self, at: usize, decide: impl FnOnce(&BootstrapInput<'_>) -> T) -> T {
         let server = &self.servers[at];
         let mut answers = server.answers.clone();
         for (info, when) in server.callers.values() {
@@ -349,7 +349,7 @@ impl Simulation {
             }
             answers.insert(info.member.rpc(), Some(info.clone()));
         }
-        decide(&View {
+        decide(&BootstrapInput {
             me: &server.me,
             own: server.own,
             answers: &answers,
