@@ -1,8 +1,17 @@
 //! The program `swarmer`.
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
 
+mod atomic_file;
+mod client;
 mod commands;
+mod console;
 mod demo;
+mod failure;
+mod systemd;
+mod terminal;
+mod text_file;
+mod upgrade;
+mod web_ui;
 
 fn main() -> std::process::ExitCode {
     commands::main()

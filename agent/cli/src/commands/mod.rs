@@ -1,80 +1,32 @@
-//! Floor 7: the command line.
+//! The command line.
 //!
 //! Results go to standard output, everything else to standard error. An error says what to do next.
 //! Exit codes: 2 for a wrong command line, 78 for a wrong configuration, 1 for any other failure.
 //! Secrets are printed only by the commands that exist to print one.
 
-mod agent;
-mod atomic_file;
-mod ca;
-mod catalog;
-mod certificate;
-mod child;
-mod cloud_init;
-mod cluster_status;
-mod cluster_token;
+mod applications;
+mod cluster;
 mod command_line;
-mod config;
-mod connect;
-mod consent;
-mod console;
-mod console_text;
-mod deploy;
-mod deploy_pins;
-mod discover;
-mod dns;
-mod dns_explain;
-mod dns_snippet;
-mod docker;
-mod docker_logins;
-mod engine_unit;
-mod event;
-mod failure;
-mod kv;
-mod kv_consul;
-mod kv_export;
-mod leave;
-mod limits;
-mod lock;
-mod log_level;
-mod login;
-mod members;
-mod operator_files;
-mod output;
-mod package_unit;
-mod proxy;
-mod registry;
-mod service_files;
-mod services;
-mod snapshot;
-mod stack;
-mod stack_client;
-mod status;
-mod status_text;
-mod swarm;
-mod table;
+mod discovery;
+mod node;
 #[cfg(test)]
 mod test_released;
-mod text_file;
-mod token;
-mod trust;
-mod trust_plan;
-mod ui;
-mod upgrade;
-mod version;
-mod volume;
-mod watch;
-mod why;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{CommandFactory as _, Parser, Subcommand};
 
-use connect::{Common, Connect};
-use failure::Failure;
+use applications::{certificate, deploy, docker, proxy, registry, stack, volume};
+use cluster::{ca, cloud_init, leave, limits, login, members, snapshot, status, swarm, token, why};
+use discovery::{catalog, dns, event, kv, lock, services, watch};
+use node::{agent, config, discover, log_level, trust, version};
 
-use crate::demo;
+use crate::client::connect::{Common, Connect};
+use crate::failure::Failure;
+use crate::systemd::{engine_unit, package_unit};
+use crate::terminal::output;
+use crate::{console, demo, upgrade, web_ui};
 use swarmer_runtime::task;
 
 /// Docker Swarm clusters with service discovery, DNS, a key-value store and an image registry.
@@ -149,7 +101,7 @@ enum Command {
     #[command(subcommand)]
     Certificate(certificate::CertificateCommand),
     /// Open the web page on this machine, with an operator's rights.
-    Ui(ui::Arguments),
+    Ui(web_ui::Arguments),
     /// Run the docker command on a cluster, over TLS: swarmer docker STACK:DC service ls
     Docker(docker::Arguments),
     /// Show which servers `join` finds, and why it leaves out others.
@@ -253,7 +205,7 @@ async fn run(command: Command, connect: &Connect<'_>) -> Result<(), Failure> {
         Command::Registry(command) => registry::run(&command, connect).await,
         Command::Proxy(arguments) => proxy::run(&arguments, connect).await,
         Command::Certificate(command) => certificate::run(&command, connect).await,
-        Command::Ui(arguments) => ui::run(&arguments, connect).await,
+        Command::Ui(arguments) => web_ui::run(&arguments, connect).await,
         Command::Discover(arguments) => discover::run(&arguments, connect).await,
         Command::Dns(command) => dns::run(&command, connect).await,
         Command::Docker(arguments) => docker::run(&arguments, connect).await,

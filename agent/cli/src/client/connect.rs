@@ -1,0 +1,290 @@
+//! Which agent a command talks to, and how.
+
+use std::convert::Infallible;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use serde::de::DeserializeOwned;
+
+use super::operator_files::OperatorFiles;
+use crate::failure::Failure;
+use crate::text_file;
+use swarmer_core::config::{Config, Secret};
+use swarmer_core::model::duration::{NEVER, ago};
+use swarmer_node::store::StoreError;
+use swarmer_runtime::http_client::{
+    AgentClient, Answer, DEFAULT_HTTP, Request, Target, host_and_port,
+};
+use swarmer_runtime::pki::{CertStore, tls};
+
+const HTTP_PORT: u16 = 8500;
+const HTTPS_PORT: u16 = 8501;
+/// The agent's socket in its data folder. Root is an operator there.
+const SOCKET: &str = "swarmer.sock";
+const DATA_FOLDER: &str = "/var/lib/swarmer";
+/// A token for HTTPS without a certificate, and for `login`.
+pub(crate) const TOKEN: &str = "SWARMER_TOKEN";
+
+/// The options of every command.
+#[derive(Args, Clone, Debug, Default)]
+pub(crate) struct Common {
+    /// Ask the agent at this address instead of 127.0.0.1:8500 (https://ADDR: with TLS)
+    #[arg(
+        long,
+        alias = "http-addr",
+        global = true,
+        env = "SWARMER_HTTP",
+        value_name = "ADDR"
+    )]
+    pub(crate) http: Option<String>,
+    /// Connect to an agent through this unix socket, as an operator
+    #[arg(long, global = true, value_name = "PATH")]
+    pub(crate) socket: Option<PathBuf>,
+    /// Ask a cluster's servers, as the operator that `swarmer login` made you (or the folder of its files)
+    #[arg(long, global = true, env = "SWARMER_CLUSTER", value_name = "STACK:DC")]
+    pub(crate) cluster: Option<String>,
+    /// The CA to trust with https://, as `swarmer ca show` prints it
+    #[arg(long, global = true, env = "SWARMER_CA", value_name = "FILE")]
+    pub(crate) ca_file: Option<PathBuf>,
+    /// A token for `login`, or for https:// without a certificate; better in SWARMER_TOKEN, where
+    /// other users don't see it
+    #[arg(long, global = true, hide = true, value_parser = secret)]
+    pub(crate) token: Option<Secret>,
+    /// Fail unless the agent is in this data center
+    #[arg(long, global = true, hide = true, value_name = "DC")]
+    pub(crate) datacenter: Option<String>,
+    /// Print JSON, for programs
+    #[arg(long, global = true)]
+    pub(crate) json: bool,
+}
+
+fn secret(text: &str) -> Result<Secret, Infallible> {
+    Ok(Secret::new(text))
+}
+
+impl Common {
+    /// With what the environment says, ours before Consul's. clap reads one variable for a flag.
+    pub(crate) fn with_environment(mut self, variable: impl Fn(&str) -> Option<String>) -> Self {
+        let variable = |name| variable(name).filter(|text| !text.is_empty());
+        if self.token.is_none() {
+            let token = variable(TOKEN).or_else(|| variable("CONSUL_HTTP_TOKEN"));
+            self.token = token.map(Secret::new);
+        }
+        if self.http.is_none() && self.socket.is_none() && self.cluster.is_none() {
+            // Where this agent is anyway, operators' requests go through its socket.
+            let here = |at: &String| {
+                let at = at.strip_prefix("http://").unwrap_or(at);
+                [DEFAULT_HTTP, "localhost:8500"].contains(&at)
+            };
+            self.http = variable("CONSUL_HTTP_ADDR").filter(|at| !here(at));
+        }
+        let socket = self.http.as_ref().and_then(|at| at.strip_prefix("unix://"));
+        if let Some(path) = socket.map(PathBuf::from) {
+            self.socket.get_or_insert(path);
+            self.http = None;
+        }
+        self
+    }
+}
+
+pub(crate) struct Connect<'c> {
+    common: &'c Common,
+    cluster: Option<String>,
+}
+
+impl<'c> Connect<'c> {
+    pub(crate) fn new(common: &'c Common) -> Self {
+        Self {
+            common,
+            cluster: common.cluster.clone(),
+        }
+    }
+
+    /// The same, but to `cluster` if one was named.
+    pub(crate) fn to(&self, cluster: Option<&String>) -> Self {
+        Self {
+            common: self.common,
+            cluster: cluster.or(self.cluster.as_ref()).cloned(),
+        }
+    }
+
+    pub(crate) fn token(&self) -> Option<&Secret> {
+        self.common.token.as_ref()
+    }
+
+    pub(crate) fn json(&self) -> bool {
+        self.common.json
+    }
+
+    /// The unix socket of the agent with this configuration, unless another was named.
+    pub(crate) fn socket_of(&self, config: &Config) -> PathBuf {
+        let named = self.common.socket.clone();
+        named.unwrap_or_else(|| config.data_dir.join(SOCKET))
+    }
+
+    /// The operator's files, if a cluster was named.
+    pub(crate) fn files(&self) -> Result<Option<OperatorFiles>, Failure> {
+        self.cluster.as_deref().map(OperatorFiles::find).transpose()
+    }
+
+    /// For requests that any program on the node may make.
+    pub(crate) fn client(&self) -> Result<AgentClient, Failure> {
+        let client = self.agent()?;
+        Ok(client.with_datacenter(self.common.datacenter.clone()))
+    }
+
+    fn agent(&self) -> Result<AgentClient, Failure> {
+        if let Some(path) = &self.common.socket {
+            return Ok(AgentClient::new(Target::Socket(path.clone())));
+        }
+        if let Some(files) = self.files()? {
+            return Ok(AgentClient::new(files.target()?));
+        }
+        let Some(text) = &self.common.http else {
+            return Ok(AgentClient::new(Target::Plain(DEFAULT_HTTP.to_owned())));
+        };
+        match text.strip_prefix("https://") {
+            Some(at) => self.https(at),
+            None => {
+                let at = text.strip_prefix("http://").unwrap_or(text);
+                let at = host_and_port(at.trim_end_matches('/'), HTTP_PORT)?;
+                Ok(AgentClient::new(Target::Plain(at)))
+            }
+        }
+    }
+
+    /// For the agent at this HTTPS address, with the same certificate or token.
+    pub(crate) fn client_at(&self, address: SocketAddr) -> Result<AgentClient, Failure> {
+        match self.files()? {
+            Some(files) => Ok(AgentClient::new(files.node(address)?)),
+            None => self.https(&address.to_string()),
+        }
+    }
+
+    fn https(&self, at: &str) -> Result<AgentClient, Failure> {
+        let at = host_and_port(at.trim_end_matches('/'), HTTPS_PORT)?;
+        let Some(path) = &self.common.ca_file else {
+            return Err(Failure::usage(
+                "https:// needs --ca-file, the cluster's CA",
+                "`swarmer ca show` on a node prints it; `swarmer login ADDRESS` fetches it with a token",
+            ));
+        };
+        let ca = text_file::read(path)?;
+        let certificates = CertStore::empty();
+        certificates.trust(&ca)?;
+        let config = tls::https_client_config(certificates)?;
+        let target = Target::Tls {
+            servers: vec![at],
+            config,
+        };
+        Ok(AgentClient::new(target).with_token(self.common.token.clone()))
+    }
+
+    /// Whether a cluster or an address was named, instead of this machine's agent.
+    pub(crate) fn is_from_outside(&self) -> bool {
+        self.common.socket.is_none() && (self.cluster.is_some() || self.common.http.is_some())
+    }
+
+    /// For requests in which operators may ask for more than others: root's go through the agent's
+    /// socket by default. Nobody else sees it.
+    pub(crate) fn registration(&self) -> Result<AgentClient, Failure> {
+        if !Path::new(DATA_FOLDER).join(SOCKET).exists() {
+            return self.client();
+        }
+        let client = self.operator()?;
+        Ok(client.with_datacenter(self.common.datacenter.clone()))
+    }
+
+    /// For operators' requests: by default through the agent's socket.
+    pub(crate) fn operator(&self) -> Result<AgentClient, Failure> {
+        if self.common.socket.is_none() && !self.is_from_outside() {
+            return Ok(AgentClient::new(Target::Socket(
+                Path::new(DATA_FOLDER).join(SOCKET),
+            )));
+        }
+        self.client()
+    }
+}
+
+/// Sends a request. Any status but 2xx is an error.
+pub(crate) async fn ask(client: &AgentClient, request: Request<'_>) -> Result<Answer, Failure> {
+    let answer = client.send(request).await?;
+    if answer.is_success() {
+        return Ok(answer);
+    }
+    Err(refused(&answer))
+}
+
+/// Like [`ask`] for a read, but without a leader the node answers with what it knows itself, and how old
+/// that is is said. People want to read what happened just then.
+pub(crate) async fn ask_anyway(client: &AgentClient, path: &str) -> Result<Answer, Failure> {
+    match ask(client, Request::get(path)).await {
+        Err(Failure::Refused { text, .. }) if text == StoreError::NoLeader.to_string() => {}
+        answer => return answer,
+    }
+    let more = if path.contains('?') { '&' } else { '?' };
+    let answer = ask(client, Request::get(&format!("{path}{more}stale"))).await?;
+    let contact = ago(answer.contact.unwrap_or(NEVER));
+    eprintln!(
+        "the cluster has no leader: this is what {} knows; last contact with one: {contact}",
+        answer.from
+    );
+    Ok(answer)
+}
+
+pub(crate) fn refused(answer: &Answer) -> Failure {
+    Failure::Refused {
+        from: answer.from.clone(),
+        status: answer.status,
+        text: match answer.text() {
+            text if text.is_empty() => "it gave no reason".to_owned(),
+            text => text,
+        },
+    }
+}
+
+pub(crate) async fn read<T: DeserializeOwned>(
+    client: &AgentClient,
+    path: &str,
+) -> Result<T, Failure> {
+    let answer = ask(client, Request::get(path)).await?;
+    parse(&answer)
+}
+
+pub(crate) fn parse<T: DeserializeOwned>(answer: &Answer) -> Result<T, Failure> {
+    answer
+        .json()
+        .map_err(|error| Failure::garbled(answer, &error))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn consul_s_variables_are_read_where_nothing_else_is_said() {
+        let consul = |name: &str| match name {
+            "CONSUL_HTTP_ADDR" => Some("a:1".to_owned()),
+            "CONSUL_HTTP_TOKEN" => Some("t".to_owned()),
+            _ => None,
+        };
+        let common = Common::default().with_environment(consul);
+        assert_eq!(common.http.as_deref(), Some("a:1"));
+        assert_eq!(common.token.unwrap().expose(), "t");
+        let here = Common::default().with_environment(|_| Some("http://127.0.0.1:8500".into()));
+        assert_eq!(here.http, None);
+        let named = Common {
+            cluster: Some("a:b".to_owned()),
+            ..Common::default()
+        };
+        assert_eq!(named.with_environment(consul).http, None);
+        let socket = Common {
+            http: Some("unix:///run/x".to_owned()),
+            ..Common::default()
+        };
+        let socket = socket.with_environment(|_| None);
+        assert_eq!(socket.socket.as_deref(), Some(Path::new("/run/x")));
+        assert_eq!(socket.http, None);
+    }
+}

@@ -1,0 +1,88 @@
+//! Requests to the key-value store.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use serde::Deserialize;
+
+use super::connect;
+use crate::failure::Failure;
+use swarmer_runtime::http_client::{AgentClient, Answer, Request, escape_path};
+
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct KeyValue {
+    pub(crate) key: String,
+    #[serde(default)]
+    pub(crate) flags: u64,
+    /// Base 64.
+    pub(crate) value: Option<String>,
+    #[serde(default)]
+    pub(crate) create_index: u64,
+    #[serde(default)]
+    pub(crate) modify_index: u64,
+    #[serde(default)]
+    pub(crate) lock_index: u64,
+    pub(crate) session: Option<String>,
+}
+
+impl KeyValue {
+    pub(crate) fn bytes(&self) -> Vec<u8> {
+        let value = self.value.as_deref().unwrap_or_default();
+        STANDARD.decode(value).unwrap_or_default()
+    }
+}
+
+pub(crate) fn path(key: &str) -> String {
+    format!("/v1/kv/{}", escape_path(key))
+}
+
+/// `GET path`; 404 becomes an error that names the key.
+pub(crate) async fn found(client: &AgentClient, path: &str, key: &str) -> Result<Answer, Failure> {
+    let answer = client.send(Request::get(path)).await?;
+    match answer.status {
+        200 => Ok(answer),
+        404 => Err(Failure::not(
+            format!("there is no key {key:?}"),
+            "`swarmer kv list` shows the keys",
+        )),
+        _ => Err(connect::refused(&answer)),
+    }
+}
+
+pub(crate) async fn put(
+    client: &AgentClient,
+    key: &str,
+    body: Vec<u8>,
+    cas: Option<u64>,
+    flags: Option<u64>,
+) -> Result<(), Failure> {
+    let mut query = Vec::new();
+    query.extend(cas.map(|index| format!("cas={index}")));
+    query.extend(flags.map(|flags| format!("flags={flags}")));
+    let path = format!("{}?{}", path(key), query.join("&"));
+    let answer = connect::ask(client, Request::put(&path, body)).await?;
+    check_applied(&answer, key, cas)
+}
+
+pub(crate) async fn count_keys(client: &AgentClient) -> Result<usize, Failure> {
+    let answer = client.send(Request::get("/v1/kv/?keys")).await?;
+    match answer.status {
+        200 => connect::parse::<Vec<String>>(&answer).map(|keys| keys.len()),
+        404 => Ok(0),
+        _ => Err(connect::refused(&answer)),
+    }
+}
+
+pub(crate) fn check_applied(answer: &Answer, key: &str, cas: Option<u64>) -> Result<(), Failure> {
+    if answer.text() == "true" {
+        return Ok(());
+    }
+    let why = cas.map_or("the cluster refused".to_owned(), |index| {
+        format!("it was not last changed at index {index}")
+    });
+    Err(Failure::not(
+        format!("{key:?} was not changed: {why}"),
+        "`swarmer kv get --json KEY` shows its ModifyIndex",
+    ))
+}
+

@@ -1,0 +1,10 @@
+//! The client of the agents' HTTP API: which agent to ask, with which credentials.
+
+pub(crate) mod cluster_status;
+pub(crate) mod connect;
+pub(crate) mod docker_logins;
+pub(crate) mod kv;
+pub(crate) mod operator_files;
+pub(crate) mod poll;
+pub(crate) mod stacks;
+pub(crate) mod volumes;

@@ -1,0 +1,304 @@
+//! The operator's files of a cluster: `~/.swarmer/<stack>/<dc>/`.
+
+use std::fs;
+use std::net::SocketAddr;
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use rustls::pki_types::PrivatePkcs8KeyDer;
+use rustls::pki_types::pem::PemObject as _;
+use serde::{Deserialize, Serialize};
+
+use crate::atomic_file;
+use crate::failure::Failure;
+use swarmer_core::model::Name;
+use swarmer_node::membership::join_messages::Login;
+use swarmer_runtime::http_client::Target;
+use swarmer_runtime::pki::{CertStore, tls};
+use swarmer_runtime::pki::{NodeKey, Validity};
+use swarmer_runtime::task::clock;
+
+const CA: &str = "ca.pem";
+const CERTIFICATE: &str = "cert.pem";
+const KEY: &str = "key.pem";
+const CLUSTER: &str = "cluster.json";
+const VERSION: u32 = 1;
+const DNS_PORT: u16 = 53;
+const DOCKER_PORT: u16 = 2376;
+
+/// `cluster.json`: where the servers are, refreshed at use.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ClusterFile {
+    pub(crate) version: u32,
+    pub(crate) stack: String,
+    pub(crate) dc: String,
+    /// The HTTPS addresses of the servers.
+    pub(crate) servers: Vec<SocketAddr>,
+    /// The DNS addresses of the nodes, servers first. Empty until the first status was fetched.
+    #[serde(default)]
+    pub(crate) dns: Vec<SocketAddr>,
+    /// The same for the nodes' Docker Engines.
+    #[serde(default)]
+    pub(crate) docker: Vec<SocketAddr>,
+    /// The raft index at which these addresses were read. A new server that still catches up answers with old ones.
+    #[serde(default)]
+    pub(crate) applied: u64,
+}
+
+impl ClusterFile {
+    /// The DNS addresses of the nodes; until they are known, the servers with the default port.
+    pub(crate) fn dns(&self) -> Vec<SocketAddr> {
+        self.or_servers(&self.dns, DNS_PORT)
+    }
+
+    /// The Docker Engines of the nodes; until they are known, the servers with the default port.
+    pub(crate) fn docker(&self) -> Vec<SocketAddr> {
+        self.or_servers(&self.docker, DOCKER_PORT)
+    }
+
+    fn or_servers(&self, known: &[SocketAddr], port: u16) -> Vec<SocketAddr> {
+        if !known.is_empty() {
+            return known.to_vec();
+        }
+        let servers = self.servers.iter();
+        servers
+            .map(|server| SocketAddr::new(server.ip(), port))
+            .collect()
+    }
+}
+
+/// The addresses of a cluster's nodes, as in [`ClusterFile`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Addresses {
+    pub(crate) servers: Vec<SocketAddr>,
+    pub(crate) dns: Vec<SocketAddr>,
+    pub(crate) docker: Vec<SocketAddr>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct OperatorFiles {
+    folder: PathBuf,
+}
+
+impl OperatorFiles {
+    /// By `STACK:DC`, or by the folder itself (with a `/` in it).
+    pub(crate) fn find(cluster: &str) -> Result<Self, Failure> {
+        let files = if cluster.contains('/') {
+            Self::at(PathBuf::from(cluster))
+        } else {
+            let (stack, dc) = cluster
+                .split_once(':')
+                .ok_or_else(|| not_a_cluster(cluster))?;
+            let name = |text| Name::new(text).map_err(|_| not_a_cluster(cluster));
+            Self::of(&name(stack)?, &name(dc)?)?
+        };
+        if files.path(CLUSTER).is_file() {
+            return Ok(files);
+        }
+        Err(Failure::not(
+            format!(
+                "not logged in to {cluster}: there is no {}",
+                files.path(CLUSTER).display()
+            ),
+            "`swarmer login ADDRESS`, with the address of one of its servers, makes it",
+        ))
+    }
+
+    /// Those of a cluster in the user's home folder.
+    pub(crate) fn of(stack: &Name, dc: &Name) -> Result<Self, Failure> {
+        let home = std::env::var_os("HOME").filter(|home| !home.is_empty());
+        let Some(home) = home else {
+            return Err(Failure::usage(
+                "the environment has no HOME, in which ~/.swarmer would be",
+                "name the folder: `swarmer login --dir DIR`, and later --cluster DIR/",
+            ));
+        };
+        let folder = Path::new(&home).join(".swarmer");
+        Ok(Self::at(folder.join(stack.as_str()).join(dc.as_str())))
+    }
+
+    pub(crate) fn at(folder: PathBuf) -> Self {
+        Self { folder }
+    }
+
+    pub(crate) fn folder(&self) -> &Path {
+        &self.folder
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.folder.join(name)
+    }
+
+    fn read(&self, name: &str) -> Result<String, Failure> {
+        let path = self.path(name);
+        fs::read_to_string(&path).map_err(|error| Failure::file("read", path.display(), error))
+    }
+
+    /// The CA's certificate, PEM.
+    pub(crate) fn ca(&self) -> Result<String, Failure> {
+        self.read(CA)
+    }
+
+    pub(crate) fn cluster(&self) -> Result<ClusterFile, Failure> {
+        let text = self.read(CLUSTER)?;
+        serde_json::from_str(&text)
+            .map_err(|error| Failure::file("read", self.path(CLUSTER).display(), error.into()))
+    }
+
+    /// The cluster's servers, with the operator's certificate.
+    pub(crate) fn target(&self) -> Result<Target, Failure> {
+        let servers = self.cluster()?.servers;
+        Ok(Target::Tls {
+            servers: servers.iter().map(ToString::to_string).collect(),
+            config: tls::https_client_config(self.certificates()?)?,
+        })
+    }
+
+    /// One node of the cluster, with the same certificate.
+    pub(crate) fn node(&self, address: SocketAddr) -> Result<Target, Failure> {
+        Ok(Target::Tls {
+            servers: vec![address.to_string()],
+            config: tls::https_node_client_config(self.certificates()?)?,
+        })
+    }
+
+    fn certificates(&self) -> Result<Arc<CertStore>, Failure> {
+        let cluster = self.cluster()?;
+        let certificate = self.read(CERTIFICATE)?;
+        if Validity::of_pem(&certificate)?.is_over(clock::wall()) {
+            let server = cluster.servers.first();
+            let address = server.map_or("ADDRESS".to_owned(), |server| server.ip().to_string());
+            return Err(Failure::not(
+                format!(
+                    "your certificate for {}:{} has expired",
+                    cluster.stack, cluster.dc
+                ),
+                format!("`swarmer login {address}` gets a new one"),
+            ));
+        }
+        let certificates = CertStore::empty();
+        certificates.trust(&self.ca()?)?;
+        certificates.replace(&certificate, &self.key()?)?;
+        Ok(certificates)
+    }
+
+    fn key(&self) -> Result<NodeKey, Failure> {
+        let pem = self.read(KEY)?;
+        let der = PrivatePkcs8KeyDer::from_pem_slice(pem.as_bytes()).map_err(|_| {
+            Failure::not(
+                format!("{} is not a private key", self.path(KEY).display()),
+                "`swarmer login ADDRESS` makes a new one",
+            )
+        })?;
+        Ok(NodeKey::from_der(der.secret_pkcs8_der())?)
+    }
+
+    /// Saves the result of a login.
+    pub(crate) fn save(&self, login: &Login, key: &NodeKey) -> Result<(), Failure> {
+        fs::DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(&self.folder)
+            .map_err(|error| Failure::file("make", self.folder.display(), error))?;
+        self.write(KEY, &key.pem(), 0o600)?;
+        self.write(CA, &login.ca, 0o644)?;
+        self.write(CERTIFICATE, &login.certificate, 0o644)?;
+        self.save_cluster(&ClusterFile {
+            version: VERSION,
+            stack: login.stack.clone(),
+            dc: login.dc.clone(),
+            servers: login.servers.clone(),
+            dns: Vec::new(),
+            docker: Vec::new(),
+            applied: 0,
+        })
+    }
+
+    /// Saves the nodes' current addresses for the next command, unless a newer state said others.
+    pub(crate) fn refresh(&self, found: Addresses, applied: u64) -> Result<(), Failure> {
+        let present = self.cluster()?;
+        let Addresses {
+            servers,
+            dns,
+            docker,
+        } = found;
+        let next = ClusterFile {
+            servers,
+            dns,
+            docker,
+            applied: present.applied,
+            ..present.clone()
+        };
+        // The index alone changes all the time.
+        if next.servers.is_empty() || present == next || applied < present.applied {
+            return Ok(());
+        }
+        self.save_cluster(&ClusterFile { applied, ..next })
+    }
+
+    fn save_cluster(&self, cluster: &ClusterFile) -> Result<(), Failure> {
+        let text = serde_json::to_string_pretty(cluster)
+            .map_err(|error| Failure::file("write", self.path(CLUSTER).display(), error.into()))?;
+        self.write(CLUSTER, &format!("{text}\n"), 0o644)
+    }
+
+    fn write(&self, name: &str, text: &str, mode: u32) -> Result<(), Failure> {
+        let path = self.path(name);
+        atomic_file::replace(&path, text.as_bytes(), mode)
+            .map_err(|error| Failure::file("write", path.display(), error))
+    }
+}
+
+fn not_a_cluster(cluster: &str) -> Failure {
+    Failure::usage(
+        format!("{cluster:?} is not a cluster"),
+        "use STACK:DC, as in vagrant:dev, or the path of a folder that `swarmer login --dir` filled",
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// As `swarmer login` of version 0.1.0 wrote it, and as its next command did.
+    #[test]
+    fn the_cluster_file_of_0_1_0_is_read() {
+        let folder = tempfile::tempdir().unwrap();
+        let files = OperatorFiles::at(folder.path().to_owned());
+        let text = r#"{"version": 1, "stack": "shop", "dc": "dc1", "servers": ["10.0.0.1:8501"]}"#;
+        fs::write(folder.path().join("cluster.json"), text).unwrap();
+        let found = files.cluster().unwrap();
+        assert_eq!((found.stack.as_str(), found.dc.as_str()), ("shop", "dc1"));
+        assert_eq!(found.dns(), ["10.0.0.1:53".parse().unwrap()]);
+        let text = text.replace(
+            '}',
+            r#", "dns": ["10.0.0.2:8600"], "docker": ["10.0.0.2:1"]}"#,
+        );
+        fs::write(folder.path().join("cluster.json"), text).unwrap();
+        let found = files.cluster().unwrap();
+        assert_eq!(found.servers, ["10.0.0.1:8501".parse().unwrap()]);
+        assert_eq!(found.dns(), ["10.0.0.2:8600".parse().unwrap()]);
+        assert_eq!(found.docker(), ["10.0.0.2:1".parse().unwrap()]);
+    }
+
+    #[test]
+    fn a_server_that_catches_up_does_not_bring_old_addresses_back() {
+        let folder = tempfile::tempdir().unwrap();
+        let files = OperatorFiles::at(folder.path().to_owned());
+        let text = r#"{"version": 1, "stack": "shop", "dc": "dc1", "servers": ["10.0.0.1:8501"]}"#;
+        fs::write(folder.path().join("cluster.json"), text).unwrap();
+        for (address, applied, kept) in [
+            ("10.0.0.2:8501", 70, "10.0.0.2:8501"),
+            ("10.0.0.1:8501", 9, "10.0.0.2:8501"),
+            ("10.0.0.3:8501", 71, "10.0.0.3:8501"),
+        ] {
+            let found = Addresses {
+                servers: vec![address.parse().unwrap()],
+                ..Addresses::default()
+            };
+            files.refresh(found, applied).unwrap();
+            assert_eq!(files.cluster().unwrap().servers, [kept.parse().unwrap()]);
+        }
+    }
+}

@@ -1,0 +1,326 @@
+//! How a stack gets into the cluster: its plan is shown, the cluster takes it over, and this command watches.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::connect::{self, Connect};
+use super::docker_logins;
+use crate::failure::Failure;
+use crate::terminal::output;
+use swarmer_core::plan::deploys::DeploySummary;
+use swarmer_core::plan::docker::stack_changes::{Act, StackPlan};
+use swarmer_runtime::http_client::{AgentClient, Request, escape_path};
+use swarmer_runtime::task::clock;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// Docker takes a few services within this time.
+const FIRST_POLLS: Duration = Duration::from_millis(100);
+/// So long all instances must run: one that ends at once has failed.
+const STABLE: Duration = Duration::from_secs(5);
+
+pub(crate) struct StackClient<'c> {
+    client: AgentClient,
+    name: &'c str,
+    path: String,
+    timeout: Duration,
+    json: bool,
+}
+
+/// What the page shows of a service too.
+#[derive(Deserialize)]
+struct Progress {
+    name: String,
+    running: u64,
+    desired: u64,
+    /// Tasks that have ended well, as a job's do.
+    #[serde(default)]
+    ended: u64,
+    /// Tasks that have failed for good.
+    #[serde(default)]
+    given_up: u64,
+    update: Option<String>,
+    errors: Vec<TaskError>,
+}
+
+#[derive(Deserialize)]
+struct TaskError {
+    node: String,
+    error: String,
+}
+
+impl<'c> StackClient<'c> {
+    pub(crate) fn new(
+        connect: &Connect<'_>,
+        name: &'c str,
+        timeout: Duration,
+    ) -> Result<Self, Failure> {
+        Ok(Self {
+            client: connect.operator()?,
+            name,
+            path: format!("/v1/swarmer/stacks/{}", escape_path(name)),
+            timeout,
+            json: connect.json(),
+        })
+    }
+
+    async fn put(&self, query: &str, body: &Value) -> Result<StackPlan, Failure> {
+        let path = format!("{}?{query}", self.path);
+        let answer = connect::ask(&self.client, Request::put(&path, body.to_string())).await?;
+        connect::parse(&answer)
+    }
+
+    /// What it would change. The body gets this user's logins for the registries that want one.
+    pub(crate) async fn plan(&self, query: &str, body: &mut Value) -> Result<StackPlan, Failure> {
+        let query = format!("dry_run&{query}");
+        let plan = self.put(&query, body).await?;
+        let logins = docker_logins::of(&plan.want_login)?;
+        if logins.is_empty() {
+            return Ok(plan);
+        }
+        body["logins"] = json!(logins);
+        self.put(&query, body).await
+    }
+
+    /// Prints the plan; an error, if it can't work. `file`: which the lines are of.
+    pub(crate) fn show(&self, plan: &StackPlan, file: Option<&Path>) -> Result<(), Failure> {
+        if !self.json {
+            output::raw(describe(plan, self.name).as_bytes())?;
+        }
+        let fails = plan.problems.iter().filter(|one| one.fails);
+        let fails = fails.map(|problem| match (file, problem.line) {
+            (Some(file), Some(line)) => format!("{}:{line}: {}", file.display(), problem.what),
+            _ => problem.what.clone(),
+        });
+        let fails: Vec<String> = fails.collect();
+        match fails.is_empty() {
+            true => Ok(()),
+            false => Err(Failure::not(fails.join("\n"), "nothing was changed")),
+        }
+    }
+
+    /// Returns when the cluster has taken it over, and goes on without this command.
+    pub(crate) async fn begin(&self, query: &str, body: &Value) -> Result<StackPlan, Failure> {
+        self.put(&format!("detach&{query}"), body).await
+    }
+
+    /// Waits until it is in the Swarm, and unless `detach` until all instances run.
+    pub(crate) async fn finish(&self, plan: &StackPlan, detach: bool) -> Result<(), Failure> {
+        if let Some(number) = plan.number {
+            self.carried_out(number).await?;
+        }
+        let changed = plan.services.iter().filter(|one| one.is_written());
+        let changed = changed.map(|one| one.name.as_str()).collect();
+        match detach {
+            true => Ok(()),
+            false => wait(&self.client, &changed, self.timeout).await,
+        }
+    }
+
+    async fn carried_out(&self, number: u64) -> Result<(), Failure> {
+        let (begun, name) = (clock::now(), self.name);
+        let history = format!("`swarmer stack history {name}` shows what came of it");
+        let mut pause = FIRST_POLLS;
+        loop {
+            let is_late = clock::now().duration_since(begun) > self.timeout;
+            match connect::read::<Vec<DeploySummary>>(&self.client, &self.path).await {
+                Ok(deploys) => {
+                    let deploy = deploys.into_iter().find(|one| one.number == number);
+                    match deploy.map(|one| (one.state, one.error)) {
+                        Some((state, _)) if state == "wanted" => {}
+                        Some((_, Some(error))) => return Err(Failure::not(error, history)),
+                        Some((state, None)) if state != "replaced" => return Ok(()),
+                        _ => {
+                            let newer = format!("a newer deploy of {name} came first");
+                            return Err(Failure::not(newer, history));
+                        }
+                    }
+                }
+                // The agent may be starting again, or the cluster elects a leader.
+                Err(failure) if is_late => return Err(failure),
+                Err(_) => {}
+            }
+            if is_late {
+                return Err(Failure::TimedOut {
+                    found: format!("deploy {number} of {name} is not in the Swarm yet"),
+                    next: format!("the cluster goes on; {history}"),
+                });
+            }
+            tokio::time::sleep(pause).await;
+            pause = (pause * 2).min(POLL_INTERVAL);
+        }
+    }
+
+    /// Undoes a deploy that has failed, once. The result is what to tell.
+    pub(crate) async fn go_back(
+        &self,
+        failed: &StackPlan,
+        failure: &Failure,
+    ) -> Result<Failure, Failure> {
+        let by_hand = format!("`swarmer stack back {}` does it all the same", self.name);
+        if !failed.lasting.is_empty() {
+            let lasting = failed.lasting.join(", ");
+            let found = format!("{failure}\nit does not go back by itself: {lasting} would stay");
+            return Ok(Failure::not(found, by_hand));
+        }
+        eprintln!("{failure}");
+        let back = self.begin("back", &json!({})).await?;
+        self.finish(&back, false).await?;
+        let to = back.back_to.unwrap_or_default();
+        Ok(Failure::not(
+            format!("{} has failed, and is back at deploy {to}", self.name),
+            format!("`swarmer stack history {}` lists its deploys", self.name),
+        ))
+    }
+}
+
+fn describe(plan: &StackPlan, stack: &str) -> String {
+    let mut text = String::new();
+    let mut kept = 0;
+    for service in &plan.services {
+        let name = service.name.strip_prefix(stack).unwrap_or(&service.name);
+        let name = name.trim_start_matches('_');
+        let act = match service.act {
+            Act::Keep => {
+                kept += 1;
+                continue;
+            }
+            Act::Create => " (new)",
+            Act::Remove => " (removed)",
+            Act::Update | Act::Leave => "",
+        };
+        text.push_str(&format!("{name}{act}\n"));
+        for change in &service.changes {
+            text.push_str(&format!("  {change}\n"));
+        }
+        text.push_str(&format!("  {}\n", service.how));
+    }
+    if let Some(number) = plan.back_to {
+        text.insert_str(0, &format!("{stack} goes back to deploy {number}\n"));
+    }
+    for made in &plan.made {
+        text.push_str(&format!("{made} (new)\n"));
+    }
+    for host in &plan.logins {
+        text.push_str(&format!("sends your login for {host}\n"));
+    }
+    for address in &plan.addresses {
+        text.push_str(&format!("from outside: {address}\n"));
+    }
+    match kept {
+        0 => {}
+        1 => text.push_str("1 service stays as it is\n"),
+        kept => text.push_str(&format!("{kept} services stay as they are\n")),
+    }
+    for problem in plan.problems.iter().filter(|problem| !problem.fails) {
+        text.push_str(&format!("warning: {}\n", problem.what));
+    }
+    text
+}
+
+/// Whether Docker has stopped or undone an update, by its own word for how that goes.
+pub(crate) fn update_has_failed(update: &str) -> bool {
+    ["paused", "rollback"]
+        .iter()
+        .any(|end| update.starts_with(end))
+}
+
+/// Until all instances of these services run, and go on running.
+async fn wait(
+    client: &AgentClient,
+    services: &BTreeSet<&str>,
+    timeout: Duration,
+) -> Result<(), Failure> {
+    let begun = clock::now();
+    let mut said = BTreeSet::new();
+    let mut all_run_since: Option<Instant> = None;
+    let mut given_up_since: BTreeMap<String, Instant> = BTreeMap::new();
+    while !services.is_empty() {
+        let all: Vec<Progress> = connect::read(client, "/v1/swarmer/swarm/services/").await?;
+        let own = all.iter();
+        let own = own.filter(|one| services.contains(one.name.as_str()));
+        let waiting: Vec<String> = own
+            .clone()
+            .filter_map(|one| one.waits_for(&mut said).transpose())
+            .collect::<Result<_, _>>()?;
+        let now = clock::now();
+        for one in own {
+            // Until the update has reached them, tasks of the version before are there, too.
+            if one.given_up == 0 || one.update.is_some() {
+                given_up_since.remove(&one.name);
+                continue;
+            }
+            let since = *given_up_since.entry(one.name.clone()).or_insert(now);
+            if now.duration_since(since) >= STABLE {
+                return Err(one.has_failed());
+            }
+        }
+        match waiting.is_empty() {
+            false => all_run_since = None,
+            true if now.duration_since(*all_run_since.get_or_insert(now)) >= STABLE => break,
+            true => {}
+        }
+        if now.duration_since(begun) > timeout {
+            return Err(Failure::TimedOut {
+                found: format!("not all instances run: {}", waiting.join("; ")),
+                next: "Docker goes on trying; `swarmer ui` shows why, with the logs".to_owned(),
+            });
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    Ok(())
+}
+
+impl Progress {
+    fn has_failed(&self) -> Failure {
+        let mut errors = self.errors.iter().map(TaskError::line);
+        let why = errors.next().unwrap_or_default();
+        Failure::not(
+            format!("{} has failed, and is not started again: {why}", self.name),
+            "`swarmer ui` shows the service's log",
+        )
+    }
+
+    /// `None`: all instances run. Says on standard error what was not said before.
+    fn waits_for(&self, said: &mut BTreeSet<String>) -> Result<Option<String>, Failure> {
+        let update = self.update.as_deref().unwrap_or_default();
+        if update_has_failed(update) {
+            let mut errors = self.errors.iter().map(TaskError::line);
+            let why = errors.next().unwrap_or_else(|| update.to_owned());
+            return Err(Failure::not(
+                format!(
+                    "{}: the update failed and was stopped or undone: {why}",
+                    self.name
+                ),
+                "`swarmer ui` shows the service's log",
+            ));
+        }
+        let (running, desired) = (self.running, self.desired);
+        let text = match (desired, self.ended) {
+            (0, 1..) => format!("{} has ended well", self.name),
+            _ => format!("{}: {running} of {desired} instances run", self.name),
+        };
+        for text in [text.clone()].into_iter().chain(
+            self.errors
+                .iter()
+                .map(|error| format!("{}: {}", self.name, error.line())),
+        ) {
+            if said.insert(text.clone()) {
+                eprintln!("{text}");
+            }
+        }
+        Ok((running < desired || !update.is_empty()).then_some(text))
+    }
+}
+
+impl TaskError {
+    fn line(&self) -> String {
+        match self.node.as_str() {
+            "" => self.error.clone(),
+            node => format!("{} on {node}", self.error),
+        }
+    }
+}

@@ -1,0 +1,176 @@
+//! `swarmer deploy`.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use clap::Args;
+use serde_json::{Value, json};
+
+use super::deploy_pins;
+use crate::client::connect::Connect;
+use crate::client::poll;
+use crate::client::stacks::StackClient;
+use crate::failure::Failure;
+use crate::terminal::consent;
+use crate::terminal::output;
+use crate::text_file;
+use swarmer_core::config::{ComposeFile, Stack, name_in_compose_file};
+use swarmer_core::plan::docker::stack_changes::Act;
+
+/// Files that are called so say nothing about what is in them.
+const COMMON_NAMES: [&str; 4] = ["compose", "docker-compose", "stack", "docker-stack"];
+
+#[derive(Args)]
+pub(crate) struct Arguments {
+    /// The Compose file
+    #[arg(value_name = "FILE")]
+    file: PathBuf,
+    /// The stack's name; otherwise the file's, or its folder's if that is called compose.yml or so
+    #[arg(long)]
+    name: Option<String>,
+    /// Only say what would change
+    #[arg(long)]
+    dry_run: bool,
+    /// Remove services of this stack that the file does not have any more
+    #[arg(long)]
+    prune: bool,
+    /// Write the constraints into the file with which services of one task stay with their volumes
+    #[arg(long)]
+    pin: bool,
+    /// Don't ask; --prune needs it where there is no terminal
+    #[arg(long)]
+    yes: bool,
+    /// Don't wait until all instances run
+    #[arg(long)]
+    detach: bool,
+    /// If not all instances run in time, go back to the deploy before, unless that could lose data
+    #[arg(long, conflicts_with = "detach")]
+    back_on_failure: bool,
+    /// How long to wait, as in 90s or 2m
+    #[arg(long, default_value = "10m")]
+    timeout: String,
+}
+
+pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Failure> {
+    let timeout = poll::timeout(&arguments.timeout)?;
+    let text = text_file::read(&arguments.file)?;
+    let name = match (&arguments.name, name_in_compose_file(&text)) {
+        (Some(name), _) => name.clone(),
+        (None, Some(name)) => valid(&name, &arguments.file)?,
+        (None, None) => name_of(&arguments.file)?,
+    };
+    let (mut body, content) = read(&arguments.file, &text, &name)?;
+    let may_ask = !(arguments.dry_run || arguments.yes || connect.json());
+    if let Some(text) = deploy_pins::offer(&text, &content, arguments.pin, may_ask)? {
+        body = read(&arguments.file, &text, &name)?.0;
+        if !arguments.dry_run {
+            let saved = deploy_pins::save(&arguments.file, &text);
+            saved.map_err(|error| Failure::file("write", arguments.file.display(), error))?;
+        }
+    }
+    let stack = StackClient::new(connect, &name, timeout)?;
+    let prune = if arguments.prune { "prune" } else { "" };
+    let plan = stack.plan(prune, &mut body).await?;
+    stack.show(&plan, Some(&arguments.file))?;
+    if arguments.dry_run {
+        return if connect.json() {
+            output::json(&plan)
+        } else {
+            Ok(())
+        };
+    }
+    let removed = plan.services.iter().filter(|one| one.act == Act::Remove);
+    let removed: Vec<String> = removed.map(|one| one.name.clone()).collect();
+    if !removed.is_empty() {
+        let act = format!("Remove {}", removed.join(", "));
+        consent::confirm(&act, &[], arguments.yes, connect.json())?;
+    }
+    let plan = stack.begin(prune, &body).await?;
+    match stack.finish(&plan, arguments.detach).await {
+        Err(failure) if arguments.back_on_failure => {
+            return Err(stack.go_back(&plan, &failure).await?);
+        }
+        done => done?,
+    }
+    match connect.json() {
+        true => output::json(&plan),
+        false => output::line(&format!("{name} is deployed")),
+    }
+}
+
+/// `docker-compose.prod.yml` is called as its folder is, too.
+fn name_of(file: &Path) -> Result<String, Failure> {
+    let own = file.file_stem().unwrap_or_default().to_string_lossy();
+    let first = own.split('.').next().unwrap_or_default();
+    if !COMMON_NAMES.contains(&first) {
+        return valid(&own, file);
+    }
+    let folder = folder_of(file)?;
+    let folder = folder.file_name().unwrap_or_default();
+    valid(&folder.to_string_lossy(), file)
+}
+
+/// A name that Docker does not take is made valid as Compose makes it.
+fn valid(name: &str, file: &Path) -> Result<String, Failure> {
+    let fits = |c: &char| c.is_ascii_alphanumeric() || *c == '-' || *c == '_';
+    if !name.is_empty() && name.chars().all(|c| fits(&c)) {
+        return Ok(name.to_owned());
+    }
+    let lower = name.to_lowercase();
+    let made: String = lower.chars().filter(fits).collect();
+    let made = made.trim_start_matches(['-', '_']);
+    match made.is_empty() {
+        false => Ok(made.to_owned()),
+        true => Err(Failure::not(
+            format!("{} does not say what its stack is called", file.display()),
+            "say it with --name",
+        )),
+    }
+}
+
+fn folder_of(file: &Path) -> Result<PathBuf, Failure> {
+    let file =
+        std::path::absolute(file).map_err(|error| Failure::file("find", file.display(), error))?;
+    Ok(file.parent().unwrap_or(Path::new("/")).to_owned())
+}
+
+/// The request's body: the file, and all that it refers to here. And what it means.
+fn read(file: &Path, text: &str, name: &str) -> Result<(Value, Stack), Failure> {
+    let folder = folder_of(file)?;
+    let (variables, files) = (RefCell::new(BTreeMap::new()), RefCell::new(BTreeMap::new()));
+    let variable = |name: &str| {
+        let value = std::env::var(name).ok()?;
+        variables
+            .borrow_mut()
+            .insert(name.to_owned(), value.clone());
+        Some(value)
+    };
+    let content = |path: &str| {
+        let content = std::fs::read(folder.join(path)).ok()?;
+        files
+            .borrow_mut()
+            .insert(path.to_owned(), STANDARD.encode(&content));
+        Some(content)
+    };
+    let (label, folder) = (file.display().to_string(), folder.display().to_string());
+    let compose = ComposeFile {
+        name: &label,
+        text,
+        stack: name,
+        folder: Some(&folder),
+        variable: &variable,
+        file: &content,
+    };
+    let stack = compose.read().map_err(Failure::Config)?;
+    let body = json!({
+        "compose": text,
+        "name": label,
+        "variables": variables,
+        "files": files,
+        "folder": folder,
+    });
+    Ok((body, stack))
+}

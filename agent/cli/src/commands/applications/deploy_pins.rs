@@ -1,0 +1,62 @@
+//! `swarmer deploy` offers to pin services to their volumes, in the Compose file itself.
+
+use std::fs;
+use std::io::{self, IsTerminal as _};
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+
+use crate::atomic_file;
+use crate::failure::Failure;
+use crate::terminal::consent;
+use swarmer_core::config::{Stack, encode_like};
+use swarmer_core::plan::docker::stack_changes::name_in_file;
+use swarmer_core::plan::volumes::{Service, missing_pins, with_pins};
+
+/// The file's text with all pins that it lacks, if these are `wanted`, or somebody says so when `asked`.
+pub(crate) fn offer(
+    text: &str,
+    stack: &Stack,
+    wanted: bool,
+    asked: bool,
+) -> Result<Option<String>, Failure> {
+    let (mut changed, mut lines) = (text.to_owned(), Vec::new());
+    for (name, spec) in &stack.services {
+        let pins = missing_pins(&Service::of(name, spec));
+        let (short, shown) = (
+            name_in_file(name, &stack.name).unwrap_or(name),
+            pins.join(", "),
+        );
+        if pins.is_empty() {
+            continue;
+        }
+        match with_pins(&changed, short, &pins) {
+            Some(with) => {
+                changed = with;
+                lines.push(format!("{short} stays with its data, and the data is copied, with the constraint {shown}"));
+            }
+            None if wanted => {
+                return Err(Failure::not(
+                    format!(
+                        "nothing was changed: `deploy` of {short} is written with braces or anchors"
+                    ),
+                    format!(
+                        "add to its deploy.placement.constraints yourself, in place of a node.hostname: {shown}"
+                    ),
+                ));
+            }
+            None => {}
+        }
+    }
+    let agrees = || {
+        let act = "Write that into the file, in place of any node.hostname";
+        asked && io::stdin().is_terminal() && consent::confirm(act, &lines, false, false).is_ok()
+    };
+    Ok((!lines.is_empty() && (wanted || agrees())).then_some(changed))
+}
+
+/// In the encoding that the file has.
+pub(crate) fn save(file: &Path, text: &str) -> io::Result<()> {
+    let file = fs::canonicalize(file)?;
+    let mode = fs::metadata(&file)?.permissions().mode();
+    atomic_file::replace(&file, &encode_like(&fs::read(&file)?, text), mode)
+}

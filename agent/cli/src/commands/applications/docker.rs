@@ -1,0 +1,252 @@
+//! `swarmer docker`: the docker command line, on a cluster's engines.
+
+use std::ffi::OsString;
+use std::net::SocketAddr;
+use std::os::unix::process::CommandExt as _;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use clap::Args;
+use serde_json::json;
+
+use crate::client::cluster_status;
+use crate::client::connect::Connect;
+use crate::client::operator_files::OperatorFiles;
+use crate::failure::Failure;
+use crate::terminal::output;
+use swarmer_core::model::{ClusterStatus, MemberSummary};
+use swarmer_runtime::http_client::{AgentClient, ClientError, Request};
+
+const DOCKER: &str = "docker";
+/// For one engine's answer to a ping.
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+#[derive(Args)]
+pub(crate) struct Arguments {
+    /// A cluster that you are logged in to
+    #[arg(value_name = "STACK:DC")]
+    of: String,
+    /// This node's engine, instead of the first manager's that answers
+    #[arg(long, value_name = "NAME")]
+    node: Option<String>,
+    /// Run nothing: print the environment, as in eval "$(swarmer docker STACK:DC --env)"
+    #[arg(long)]
+    env: bool,
+    /// Docker's arguments; `--` before them is allowed
+    #[arg(
+        value_name = "ARGS",
+        trailing_var_arg = true,
+        allow_hyphen_values = true
+    )]
+    words: Vec<OsString>,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+struct Engine {
+    node: Option<String>,
+    at: SocketAddr,
+}
+
+pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Failure> {
+    let connect = connect.to(Some(&arguments.of));
+    let files = OperatorFiles::find(&arguments.of)?;
+    let prints = arguments.env || connect.json();
+    let program = match prints {
+        true => None,
+        false => Some(program()?),
+    };
+    let engines = engines(arguments, &connect, &files).await?;
+    let engine = first_that_answers(&engines, &files, &arguments.of).await?;
+    let host = format!("tcp://{}", engine.at);
+    let folder = std::path::absolute(files.folder())
+        .map_err(|error| Failure::file("find", files.folder().display(), error))?;
+    let Some(program) = program else {
+        return print(&host, engine, &folder, connect.json());
+    };
+    let mut command = Command::new(program);
+    command
+        .args(&arguments.words)
+        .env("DOCKER_HOST", host)
+        .env("DOCKER_TLS_VERIFY", "1")
+        .env("DOCKER_CERT_PATH", folder)
+        .env_remove("DOCKER_CONTEXT");
+    // exec: signals, terminal and exit code are docker's own.
+    Err(Failure::file("run", DOCKER, command.exec()))
+}
+
+fn program() -> Result<PathBuf, Failure> {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let mut found = std::env::split_paths(&path).map(|folder| folder.join(DOCKER));
+    found.find(|file| file.is_file()).ok_or_else(|| {
+        Failure::not(
+            "there is no docker command on this machine",
+            "install Docker's command line (Debian: apt install docker.io or docker-ce-cli); it needs no engine here",
+        )
+    })
+}
+
+async fn engines(
+    arguments: &Arguments,
+    connect: &Connect<'_>,
+    files: &OperatorFiles,
+) -> Result<Vec<Engine>, Failure> {
+    let status = cluster_status::fetch(connect).await;
+    match (&arguments.node, status) {
+        (Some(name), Ok((_, status))) => named(&status, name, &arguments.of).map(|one| vec![one]),
+        (Some(_), Err(failure)) => Err(failure),
+        (None, Ok((_, status))) => Ok(by_preference(&status)),
+        // Engines may answer even if no agent does.
+        (None, Err(Failure::Client(_) | Failure::Refused { .. })) => {
+            let known = files.cluster()?.docker().into_iter();
+            Ok(known.map(|at| Engine { node: None, at }).collect())
+        }
+        (None, Err(failure)) => Err(failure),
+    }
+}
+
+fn named(status: &ClusterStatus, name: &str, cluster: &str) -> Result<Engine, Failure> {
+    let member = status.members.iter().find(|member| member.name == name);
+    let Some(member) = member else {
+        let names: Vec<&str> = status.members.iter().map(|m| m.name.as_str()).collect();
+        return Err(Failure::not(
+            format!("{cluster} has no node {name}"),
+            format!("it has {}", names.join(", ")),
+        ));
+    };
+    engine_of(member).ok_or_else(|| {
+        Failure::not(
+            format!("{name} has no Docker Engine: its file says docker: {{enabled: false}}"),
+            "leave --node out to have one chosen",
+        )
+    })
+}
+
+/// Managers first: only they answer `docker service` and `docker node`.
+fn by_preference(status: &ClusterStatus) -> Vec<Engine> {
+    let mut members: Vec<&MemberSummary> = status.members.iter().collect();
+    members.sort_by_key(|member| {
+        (
+            member.status != "alive",
+            member.reported("swarm") != "manager",
+            member.role != "server",
+        )
+    });
+    members.into_iter().filter_map(engine_of).collect()
+}
+
+fn engine_of(member: &MemberSummary) -> Option<Engine> {
+    Some(Engine {
+        node: Some(member.name.clone()),
+        at: member.address_of(|ports| ports.docker)?,
+    })
+}
+
+async fn first_that_answers<'e>(
+    engines: &'e [Engine],
+    files: &OperatorFiles,
+    cluster: &str,
+) -> Result<&'e Engine, Failure> {
+    let mut failed = Vec::new();
+    for engine in engines {
+        let client = AgentClient::new(files.node(engine.at)?);
+        let ping = Request::get("/_ping");
+        failed.push(match client.with_timeout(TIMEOUT).send(ping).await {
+            Ok(answer) if answer.is_success() => return Ok(engine),
+            Ok(answer) => format!("{}: {}", engine.at, message(&answer.text())),
+            Err(ClientError::Unreachable(why)) => {
+                let why: Vec<String> = why.iter().map(ToString::to_string).collect();
+                why.join("; ")
+            }
+            Err(error) => error.to_string(),
+        });
+    }
+    if failed.is_empty() {
+        return Err(Failure::not(
+            format!("no node of {cluster} has a Docker Engine"),
+            "the agent looks after an engine unless its file says docker: {enabled: false}",
+        ));
+    }
+    Err(Failure::not(
+        format!(
+            "no Docker Engine of {cluster} answers: {}",
+            failed.join("; ")
+        ),
+        format!(
+            "`swarmer status {cluster}` shows the nodes; their agents must be reached on port 2376"
+        ),
+    ))
+}
+
+/// The message in an error of the engine's API.
+fn message(text: &str) -> String {
+    let read: Result<serde_json::Value, _> = serde_json::from_str(text);
+    let message = read
+        .ok()
+        .and_then(|value| Some(value.get("message")?.as_str()?.to_owned()));
+    message.unwrap_or_else(|| text.to_owned())
+}
+
+fn print(host: &str, engine: &Engine, folder: &Path, as_json: bool) -> Result<(), Failure> {
+    let folder = folder.display().to_string();
+    if as_json {
+        return output::json(&json!({
+            "node": engine.node, "host": host, "tls_verify": true, "cert_path": folder,
+        }));
+    }
+    let quoted = folder.replace('\'', r"'\''");
+    output::line(&format!(
+        "export DOCKER_HOST='{host}'\nexport DOCKER_TLS_VERIFY='1'\nexport DOCKER_CERT_PATH='{quoted}'\nunset DOCKER_CONTEXT"
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use swarmer_core::model::Ports;
+
+    fn member(name: &str, role: &str, status: &str, swarm: &str, port: u16) -> MemberSummary {
+        MemberSummary {
+            name: name.into(),
+            role: role.into(),
+            status: status.into(),
+            address: "10.0.0.1".into(),
+            ports: Ports {
+                docker: port,
+                ..Ports::default()
+            },
+            report: [("swarm".to_owned(), swarm.to_owned())].into(),
+            ..MemberSummary::default()
+        }
+    }
+
+    #[test]
+    fn live_managers_come_first_and_nodes_without_an_engine_are_left_out() {
+        let status = ClusterStatus {
+            members: vec![
+                member("w1", "worker", "alive", "worker", 1),
+                member("s1", "server", "failed", "manager", 2),
+                member("s2", "server", "alive", "worker", 3),
+                member("s3", "server", "alive", "manager", 4),
+                member("w2", "worker", "alive", "off", 0),
+            ],
+            ..ClusterStatus::default()
+        };
+        let ports: Vec<u16> = by_preference(&status)
+            .iter()
+            .map(|one| one.at.port())
+            .collect();
+        assert_eq!(ports, [4, 3, 1, 2]);
+        assert_eq!(named(&status, "w1", "a:b").unwrap().at.port(), 1);
+        let said = named(&status, "w2", "a:b").unwrap_err().to_string();
+        assert!(said.contains("no Docker Engine"), "{said}");
+        let said = named(&status, "w9", "a:b").unwrap_err();
+        assert!(said.to_string().contains("no node w9"), "{said}");
+    }
+
+    #[test]
+    fn an_engine_s_error_message_is_extracted() {
+        assert_eq!(message("{\"message\":\"no\"}"), "no");
+        assert_eq!(message("gateway timeout"), "gateway timeout");
+    }
+}

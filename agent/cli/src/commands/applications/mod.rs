@@ -1,0 +1,10 @@
+//! Commands that deploy and run applications.
+
+pub(crate) mod certificate;
+pub(crate) mod deploy;
+mod deploy_pins;
+pub(crate) mod docker;
+pub(crate) mod proxy;
+pub(crate) mod registry;
+pub(crate) mod stack;
+pub(crate) mod volume;

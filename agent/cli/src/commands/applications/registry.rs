@@ -1,0 +1,349 @@
+//! `swarmer registry`.
+
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use crate::client::connect::{self, Connect};
+use crate::failure::Failure;
+use crate::terminal::consent::Yes;
+use crate::terminal::output;
+use crate::terminal::table::Table;
+use swarmer_core::model::duration;
+use swarmer_core::plan::registry::{ImageName, ImageSummary, Retention};
+use swarmer_runtime::http_client::{Request, escape, escape_path};
+use swarmer_runtime::task::clock;
+
+const IMAGES: &str = "/v1/swarmer/images";
+const POLICY: &str = "/v1/swarmer/images-policy";
+const DAY: Duration = Duration::from_hours(24);
+/// How many images a question lists.
+const NAMED: usize = 20;
+const SHORT: usize = "sha256:".len() + 12;
+
+/// The images in the cluster's registry.
+#[derive(Subcommand)]
+pub(crate) enum RegistryCommand {
+    /// List the repositories (operators only).
+    Ls,
+    /// List a repository's tags, the newest first (operators only).
+    Tags { repository: String },
+    /// Print an image's manifest (operators only).
+    Inspect {
+        /// REPOSITORY[:TAG] or REPOSITORY@DIGEST
+        image: String,
+    },
+    /// Remove an image, or a whole repository (operators only).
+    Rm {
+        /// REPOSITORY:TAG, REPOSITORY@DIGEST or REPOSITORY
+        image: String,
+        /// Although a service uses it
+        #[arg(long)]
+        force: bool,
+        #[command(flatten)]
+        yes: Yes,
+    },
+    /// Remove old images that no service uses (operators only).
+    Prune {
+        #[command(flatten)]
+        rule: Rule,
+        /// Only list them
+        #[arg(long)]
+        dry_run: bool,
+        #[command(flatten)]
+        yes: Yes,
+    },
+    /// Show what the cluster removes by itself, once an hour; or change that (operators only).
+    Policy {
+        #[command(subcommand)]
+        change: Option<PolicyChange>,
+    },
+}
+
+#[derive(Subcommand)]
+pub(crate) enum PolicyChange {
+    /// Set the rule for some repositories. The first rule that fits one counts.
+    Set {
+        #[command(flatten)]
+        rule: Rule,
+        #[command(flatten)]
+        yes: Yes,
+    },
+    /// Remove a rule.
+    Rm { repositories: String },
+}
+
+#[derive(Args)]
+pub(crate) struct Rule {
+    /// Of which repositories: a name, or a pattern like 'team/*'
+    #[arg(default_value = "*")]
+    repositories: String,
+    /// So many of the newest tags of each stay
+    #[arg(long, value_name = "N", required_unless_present = "older_than")]
+    keep: Option<usize>,
+    /// What was pushed since then stays: 30d, 12h
+    #[arg(long, value_name = "AGE", value_parser = age)]
+    older_than: Option<Duration>,
+}
+
+/// Go's durations, and days.
+fn age(text: &str) -> Result<Duration, String> {
+    if let Some(days) = text.strip_suffix('d') {
+        let days: Result<u32, _> = days.parse();
+        return days
+            .map(|days| DAY * days)
+            .map_err(|error| error.to_string());
+    }
+    duration::parse(text).map_err(|error| error.to_string())
+}
+
+impl Rule {
+    fn retention(&self) -> Retention {
+        Retention {
+            repository: self.repositories.clone(),
+            keep: self.keep,
+            older_than: self.older_than.map(|age| age.as_secs()),
+        }
+    }
+}
+
+pub(crate) async fn run(command: &RegistryCommand, connect: &Connect<'_>) -> Result<(), Failure> {
+    match command {
+        RegistryCommand::Ls => repositories(connect).await,
+        RegistryCommand::Tags { repository } => tags(repository, connect).await,
+        RegistryCommand::Inspect { image } => {
+            let path = format!("{IMAGES}/{}", escape_path(image));
+            output::json(&ask::<Value>(connect, Request::get(&path)).await?)
+        }
+        RegistryCommand::Rm { image, force, yes } => {
+            if yes.is_needed() {
+                let images: Vec<ImageSummary> = ask(connect, Request::get(IMAGES)).await?;
+                let images = named(images, image);
+                confirm(&format!("Remove {image}"), &images, yes)?;
+            }
+            let force = if *force { "?force" } else { "" };
+            let path = format!("{IMAGES}/{}{force}", escape_path(image));
+            let gone = ask(connect, Request::delete(&path)).await?;
+            show(gone, "nothing was removed", connect)
+        }
+        RegistryCommand::Prune { rule, dry_run, yes } => {
+            let rule = rule.retention();
+            if !dry_run && yes.is_needed() {
+                let images = prune(&rule, true, connect).await?;
+                confirm("Remove them", &images, yes)?;
+            }
+            let gone = prune(&rule, *dry_run, connect).await?;
+            show(gone, "no image is old enough", connect)
+        }
+        RegistryCommand::Policy { change } => policy(change.as_ref(), connect).await,
+    }
+}
+
+async fn ask<T: for<'a> Deserialize<'a>>(
+    connect: &Connect<'_>,
+    request: Request<'_>,
+) -> Result<T, Failure> {
+    connect::parse(&connect::ask(&connect.operator()?, request).await?)
+}
+
+async fn repositories(connect: &Connect<'_>) -> Result<(), Failure> {
+    let images: Vec<ImageSummary> = ask(connect, Request::get(IMAGES)).await?;
+    if connect.json() {
+        return output::json(&images);
+    }
+    if images.is_empty() {
+        return output::line("there are no images yet: `docker push` puts them there");
+    }
+    let mut table = Table::new(&["REPOSITORY", "TAGS", "LARGEST", "LAST PUSH"]);
+    for images in images.chunk_by(|one, next| one.repository == next.repository) {
+        let tags = images.iter().filter(|image| image.tag.is_some()).count();
+        let largest = images.iter().map(|image| image.bytes).max();
+        let last = images.iter().map(|image| image.pushed).max();
+        table.row([
+            images
+                .first()
+                .map(|image| image.repository.clone())
+                .unwrap_or_default(),
+            tags.to_string(),
+            size(largest.unwrap_or_default()),
+            since(last.unwrap_or_default()),
+        ]);
+    }
+    output::raw(table.render().as_bytes())
+}
+
+async fn tags(repository: &str, connect: &Connect<'_>) -> Result<(), Failure> {
+    let mut images: Vec<ImageSummary> = ask(connect, Request::get(IMAGES)).await?;
+    images.retain(|image| image.repository == repository);
+    images.sort_by_key(|image| std::cmp::Reverse(image.pushed));
+    if images.is_empty() {
+        let found = format!("there is no repository {repository:?}");
+        return Err(Failure::not(found, "`swarmer registry ls` lists them"));
+    }
+    show(images, "", connect)
+}
+
+/// `none`: what to say if there are none.
+fn show(images: Vec<ImageSummary>, none: &str, connect: &Connect<'_>) -> Result<(), Failure> {
+    if connect.json() {
+        return output::json(&images);
+    }
+    if images.is_empty() {
+        return output::line(none);
+    }
+    let mut table = Table::new(&["REPOSITORY", "TAG", "SIZE", "PUSHED", "DIGEST"]);
+    for image in images {
+        let digest = image.digest.as_str();
+        table.row([
+            image.repository,
+            image.tag.unwrap_or_default(),
+            size(image.bytes),
+            since(image.pushed),
+            digest.get(..SHORT).unwrap_or(digest).to_owned(),
+        ]);
+    }
+    output::raw(table.render().as_bytes())
+}
+
+/// What `image` names of these.
+fn named(mut images: Vec<ImageSummary>, image: &str) -> Vec<ImageSummary> {
+    let Some(image) = ImageName::parse_own(image) else {
+        return Vec::new();
+    };
+    images.retain(|one| {
+        let is_tag = image.tag.is_none() || image.tag == one.tag;
+        let is_content =
+            image.tag.is_some() || image.digest.as_ref().is_none_or(|it| *it == one.digest);
+        one.repository == image.repository && is_tag && is_content
+    });
+    images
+}
+
+/// Says which images go. If none does, there is nothing to ask.
+fn confirm(act: &str, images: &[ImageSummary], yes: &Yes) -> Result<(), Failure> {
+    if images.is_empty() {
+        return Ok(());
+    }
+    let name = |image: &ImageSummary| match &image.tag {
+        Some(tag) => format!("{}:{tag}", image.repository),
+        None => format!("{}@{}", image.repository, image.digest),
+    };
+    let mut costs: Vec<String> = images.iter().take(NAMED).map(name).collect();
+    if let Some(more @ 1..) = images.len().checked_sub(NAMED) {
+        costs.push(format!("and {more} more"));
+    }
+    costs.push("No node can pull what is removed, and no service can be rolled back to it.".into());
+    yes.to(act, &costs)
+}
+
+async fn prune(
+    rule: &Retention,
+    dry_run: bool,
+    connect: &Connect<'_>,
+) -> Result<Vec<ImageSummary>, Failure> {
+    let numbers = [
+        ("keep", rule.keep.map(|keep| keep as u64)),
+        ("older_than", rule.older_than),
+        ("dry_run", dry_run.then_some(1)),
+    ];
+    let numbers = numbers
+        .into_iter()
+        .filter_map(|(key, value)| Some(format!("&{key}={}", value?)));
+    let path = format!(
+        "{IMAGES}-prune?repository={}{}",
+        escape(&rule.repository),
+        numbers.collect::<String>()
+    );
+    ask(connect, Request::put(&path, "")).await
+}
+
+async fn policy(change: Option<&PolicyChange>, connect: &Connect<'_>) -> Result<(), Failure> {
+    let mut rules: Vec<Retention> = ask(connect, Request::get(POLICY)).await?;
+    let (changed, new) = match change {
+        Some(PolicyChange::Set { rule, yes }) => {
+            if yes.is_needed() {
+                let images = prune(&rule.retention(), true, connect).await?;
+                confirm("Have the cluster remove them within an hour", &images, yes)?;
+            }
+            (&rule.repositories, Some(rule.retention()))
+        }
+        Some(PolicyChange::Rm { repositories }) => (repositories, None),
+        None => return show_policy(&rules, connect),
+    };
+    match (
+        rules.iter().position(|rule| rule.repository == *changed),
+        new,
+    ) {
+        (Some(at), Some(new)) => rules[at] = new,
+        (Some(at), None) => drop(rules.remove(at)),
+        (None, Some(new)) => rules.push(new),
+        (None, None) => {
+            let found = format!("there is no rule for {changed:?}");
+            return Err(Failure::not(found, "`swarmer registry policy` lists them"));
+        }
+    }
+    // What names fewer repositories counts before what names more.
+    rules.sort_by_key(|rule| {
+        (
+            rule.repository.contains('*'),
+            std::cmp::Reverse(rule.repository.len()),
+        )
+    });
+    let body = json!(rules).to_string();
+    let rules: Vec<Retention> = ask(connect, Request::put(POLICY, body)).await?;
+    show_policy(&rules, connect)
+}
+
+fn show_policy(rules: &[Retention], connect: &Connect<'_>) -> Result<(), Failure> {
+    if connect.json() {
+        return output::json(&rules);
+    }
+    if rules.is_empty() {
+        return output::line("the cluster removes no images by itself");
+    }
+    let mut table = Table::new(&["REPOSITORIES", "KEEP", "OLDER THAN"]);
+    for rule in rules {
+        table.row([
+            rule.repository.clone(),
+            rule.keep.map(|keep| keep.to_string()).unwrap_or_default(),
+            rule.older_than
+                .map(|age| duration::age(age * 1000))
+                .unwrap_or_default(),
+        ]);
+    }
+    output::raw(table.render().as_bytes())
+}
+
+/// As Docker writes it.
+pub(crate) fn size(bytes: u64) -> String {
+    match bytes {
+        0..1_000_000 => format!("{} kB", bytes.div_ceil(1000)),
+        1_000_000..1_000_000_000 => format!("{} MB", bytes / 1_000_000),
+        _ => format!("{}.{} GB", bytes / 1_000_000_000, bytes / 100_000_000 % 10),
+    }
+}
+
+/// `then` is in Unix seconds.
+fn since(then: u64) -> String {
+    let now = clock::unix_millis();
+    format!(
+        "{} ago",
+        duration::age(now.saturating_sub(then.saturating_mul(1000)))
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sizes_and_ages_read_as_people_write_them() {
+        let sizes = [1, 4_500, 5_000_000, 1_250_000_000].map(size);
+        assert_eq!(sizes, ["1 kB", "5 kB", "5 MB", "1.2 GB"]);
+        assert_eq!(age("30d"), Ok(DAY * 30));
+        assert_eq!(age("12h"), Ok(DAY / 2));
+        assert!(age("soon").is_err() && age("-1d").is_err());
+    }
+}

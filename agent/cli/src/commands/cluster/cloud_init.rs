@@ -1,0 +1,79 @@
+//! `swarmer cloud-init`.
+
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use serde_json::json;
+
+use super::cluster_token;
+use crate::atomic_file;
+use crate::client::connect::Connect;
+use crate::failure::Failure;
+use crate::terminal::output;
+use crate::text_file;
+use swarmer_core::cloud_init::Seed;
+use swarmer_core::config::{Machine, Secret, Servers};
+use swarmer_core::model::Name;
+
+#[derive(Args)]
+pub(crate) struct Arguments {
+    /// The machine's name in the list.
+    node: String,
+    /// The list of the cluster's machines.
+    #[arg(long, value_name = "FILE", default_value = "servers.yml")]
+    from: PathBuf,
+    /// Write a seed CD there, with the machine's static address too, instead of printing its user-data
+    #[arg(long, value_name = "FILE")]
+    iso: Option<PathBuf>,
+    /// The cluster's server token, or that of the machine's role, instead of ~/.swarmer/STACK/DC/token (which is made if it is missing)
+    #[arg(long, value_name = "FILE")]
+    token_file: Option<PathBuf>,
+}
+
+pub(crate) fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Failure> {
+    let servers = read(&arguments.from)?;
+    let machine = find(&servers, arguments)?;
+    let token_file = arguments.token_file.as_deref();
+    let token = cluster_token::of(&servers.stack, &servers.dc, machine.role, token_file)?;
+    let seed = Seed::new(&servers, machine, &Secret::new(token.expose()));
+    if let Some(path) = &arguments.iso {
+        // For its owner only: there is a token in it.
+        atomic_file::replace(path, &seed.iso(), 0o600)
+            .map_err(|error| Failure::file("write", path.display(), error))?;
+    }
+    match &arguments.iso {
+        Some(path) if connect.json() => output::json(&json!({"iso": path})),
+        Some(path) => output::line(&format!(
+            "{} is the seed of {}, a {} of {}:{}",
+            path.display(),
+            machine.name,
+            machine.role,
+            servers.stack,
+            servers.dc
+        )),
+        None if connect.json() => output::json(&json!({
+            "user_data": seed.user_data,
+            "meta_data": seed.meta_data,
+            "network_config": seed.network_config,
+        })),
+        None => output::raw(seed.user_data.as_bytes()),
+    }
+}
+
+pub(crate) fn read(file: &Path) -> Result<Servers, Failure> {
+    let path = file.display().to_string();
+    let text = text_file::read(file)?;
+    Servers::parse(&path, &text).map_err(Failure::Config)
+}
+
+fn find<'s>(servers: &'s Servers, arguments: &Arguments) -> Result<&'s Machine, Failure> {
+    let name = Name::new(&arguments.node).ok();
+    let machine = name.and_then(|name| servers.machine(&name));
+    machine.ok_or_else(|| {
+        let names = servers.servers.iter().map(|one| one.name.as_str());
+        Failure::usage(
+            format!("{} has no {:?}", arguments.from.display(), arguments.node),
+            format!("it has {}", names.collect::<Vec<_>>().join(", ")),
+        )
+    })
+}

@@ -1,0 +1,95 @@
+//! `swarmer limits`.
+
+use clap::{Args, Subcommand};
+use serde_json::json;
+
+use crate::client::cluster_status;
+use crate::client::connect::{self, Connect};
+use crate::failure::Failure;
+use crate::terminal::output;
+use crate::terminal::table::Table;
+use swarmer_core::model::{ClusterStatus, Resource};
+use swarmer_runtime::http_client::Request;
+
+const MIB: u64 = 1 << 20;
+
+#[derive(Args)]
+#[command(args_conflicts_with_subcommands = true)]
+pub(crate) struct Arguments {
+    /// A cluster that you are logged in to, instead of this node's
+    #[arg(value_name = "STACK:DC")]
+    of: Option<String>,
+    #[command(subcommand)]
+    act: Option<Act>,
+}
+
+#[derive(Subcommand)]
+enum Act {
+    /// Change a limit (operators only).
+    Set {
+        /// keys, sessions or services
+        resource: Resource,
+        /// How many there may be
+        #[arg(long, required_unless_present = "mib")]
+        number: Option<u64>,
+        /// How much memory they may take
+        #[arg(long)]
+        mib: Option<u64>,
+    },
+}
+
+pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Failure> {
+    match &arguments.act {
+        Some(Act::Set {
+            resource,
+            number,
+            mib,
+        }) => set(*resource, *number, *mib, connect).await,
+        None => show(&connect.to(arguments.of.as_ref())).await,
+    }
+}
+
+async fn show(connect: &Connect<'_>) -> Result<(), Failure> {
+    let (_, status) = cluster_status::fetch(connect).await?;
+    if connect.json() {
+        return output::json(&json!({"stored": status.stored, "limits": status.limits}));
+    }
+    output::raw(table(&status).render().as_bytes())
+}
+
+fn table(status: &ClusterStatus) -> Table {
+    let mut table = Table::new(&["OF", "STORED", "LIMIT", "MIB", "LIMIT"]);
+    for resource in Resource::ALL {
+        let (stored, limit) = (status.stored.of(resource), status.limits.of(resource));
+        table.row([
+            resource.to_string(),
+            stored.number.to_string(),
+            limit.number.to_string(),
+            stored.bytes.div_ceil(MIB).to_string(),
+            (limit.bytes / MIB).to_string(),
+        ]);
+    }
+    table
+}
+
+async fn set(
+    resource: Resource,
+    number: Option<u64>,
+    mib: Option<u64>,
+    connect: &Connect<'_>,
+) -> Result<(), Failure> {
+    let bytes = mib.map(|mib| mib.saturating_mul(MIB));
+    let query = [("number", number), ("bytes", bytes)];
+    let query = query
+        .into_iter()
+        .filter_map(|(key, value)| Some(format!("{key}={}", value?)));
+    let query = query.collect::<Vec<_>>().join("&");
+    let path = format!("/v1/swarmer/limits/{resource}?{query}");
+    connect::ask(&connect.operator()?, Request::put(&path, "")).await?;
+    match connect.json() {
+        true => output::json(&json!({"set": resource})),
+        false => output::line(&format!(
+            "the limit for {resource} is changed; `swarmer limits` shows it"
+        )),
+    }
+}

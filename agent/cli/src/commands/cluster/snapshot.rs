@@ -1,0 +1,196 @@
+//! `swarmer snapshot`. A saved file is read back and checked before it gets its name.
+
+use std::fs;
+use std::io::Write as _;
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use clap::Subcommand;
+use serde_json::json;
+
+use crate::client::connect::{self, Connect};
+use crate::client::kv::count_keys;
+use crate::failure::Failure;
+use crate::terminal::consent::Yes;
+use crate::terminal::output;
+use swarmer_core::model::Saved;
+use swarmer_node::store::archive::{self, Meta};
+use swarmer_runtime::http_client::Request;
+
+const PATH: &str = "/v1/snapshot";
+/// A large state takes long to be packed and sent.
+const TIMEOUT: Duration = Duration::from_secs(600);
+
+/// Snapshots of the state.
+#[derive(Subcommand)]
+pub(crate) enum SnapshotCommand {
+    /// Save the state to a file (operators only).
+    Save {
+        /// The file; it must not be there yet.
+        file: PathBuf,
+    },
+    /// Save the newest copy of the Docker Swarm's state to a file (operators only).
+    SaveSwarm {
+        /// The file; it must not be there yet.
+        file: PathBuf,
+    },
+    /// Put the state of a file in place of the cluster's (operators only).
+    Restore {
+        /// The file.
+        file: PathBuf,
+        #[command(flatten)]
+        yes: Yes,
+    },
+    /// Check a file, and say what is in it.
+    Inspect {
+        /// The file.
+        file: PathBuf,
+    },
+}
+
+pub(crate) async fn run(command: &SnapshotCommand, connect: &Connect<'_>) -> Result<(), Failure> {
+    match command {
+        SnapshotCommand::Save { file } => save(file, connect).await,
+        SnapshotCommand::SaveSwarm { file } => save_swarm(file, connect).await,
+        SnapshotCommand::Restore { file, yes } => restore(file, yes, connect).await,
+        SnapshotCommand::Inspect { file } => {
+            let bytes = read(file)?;
+            let (meta, saved) = check(file, &bytes)?;
+            report("checked", file, &meta, &saved, connect)
+        }
+    }
+}
+
+async fn save_swarm(file: &Path, connect: &Connect<'_>) -> Result<(), Failure> {
+    must_be_new(file)?;
+    let client = connect.operator()?.with_timeout(TIMEOUT);
+    let answer = connect::ask(&client, Request::get("/v1/swarmer/swarm-copy")).await?;
+    write(file, &answer.body)?;
+    match connect.json() {
+        true => output::json(&json!({"saved": file, "bytes": answer.body.len()})),
+        false => output::line(&format!(
+            "saved the Swarm's state, {} bytes, to {}: it holds the Swarm's CA and secrets",
+            answer.body.len(),
+            file.display()
+        )),
+    }
+}
+
+fn must_be_new(file: &Path) -> Result<(), Failure> {
+    if !file.exists() {
+        return Ok(());
+    }
+    Err(Failure::not(
+        format!("{} exists already", file.display()),
+        "name another file: a good snapshot must not be overwritten by one that may be bad",
+    ))
+}
+
+async fn save(file: &Path, connect: &Connect<'_>) -> Result<(), Failure> {
+    must_be_new(file)?;
+    let client = connect.operator()?.with_timeout(TIMEOUT);
+    let answer = connect::ask(&client, Request::get(PATH)).await?;
+    let mut name = file.as_os_str().to_owned();
+    name.push(".unverified");
+    let beside = PathBuf::from(name);
+    let written = write(&beside, &answer.body).and_then(|()| read(&beside));
+    let checked = written.and_then(|bytes| check(&beside, &bytes));
+    let done = checked.and_then(|found| {
+        fs::rename(&beside, file)
+            .map_err(|error| Failure::file("make", file.display(), error))
+            .map(|()| found)
+    });
+    match done {
+        Ok((meta, saved)) => report("saved", file, &meta, &saved, connect),
+        Err(failure) => {
+            let _ = fs::remove_file(&beside);
+            Err(failure)
+        }
+    }
+}
+
+async fn restore(file: &Path, yes: &Yes, connect: &Connect<'_>) -> Result<(), Failure> {
+    let bytes = read(file)?;
+    let (meta, saved) = check(file, &bytes)?;
+    let client = connect.operator()?.with_timeout(TIMEOUT);
+    if yes.is_needed() {
+        let present = count_keys(&client).await?;
+        let costs = [
+            format!(
+                "The cluster's {present} keys are deleted, and the {} of the file take their place: what was written after it was saved is lost.",
+                saved.entries.len()
+            ),
+            "Locks are released, and services that were registered without an agent become those of the file.".to_owned(),
+        ];
+        yes.to(&format!("Restore {}", file.display()), &costs)?;
+    }
+    connect::ask(&client, Request::put(PATH, bytes)).await?;
+    report("restored", file, &meta, &saved, connect)
+}
+
+fn read(file: &Path) -> Result<Vec<u8>, Failure> {
+    fs::read(file).map_err(|error| Failure::file("read", file.display(), error))
+}
+
+/// For its owner only: values may be secrets.
+fn write(file: &Path, bytes: &[u8]) -> Result<(), Failure> {
+    fs::OpenOptions::new()
+        .write(true)
+        .create(true)
+        .truncate(true)
+        .mode(0o600)
+        .open(file)
+        .and_then(|mut out| out.write_all(bytes).and_then(|()| out.sync_all()))
+        .map_err(|error| Failure::file("write", file.display(), error))
+}
+
+fn check(file: &Path, bytes: &[u8]) -> Result<(Meta, Saved), Failure> {
+    archive::unpack(bytes).map_err(|error| {
+        Failure::not(
+            format!("{}: {error}", file.display()),
+            "`swarmer snapshot save FILE` makes one",
+        )
+    })
+}
+
+fn report(
+    what: &str,
+    file: &Path,
+    meta: &Meta,
+    saved: &Saved,
+    connect: &Connect<'_>,
+) -> Result<(), Failure> {
+    let (keys, registrations) = (saved.entries.len(), saved.registrations.len());
+    if connect.json() {
+        return output::json(&json!({
+            what: file.display().to_string(),
+            "id": meta.id,
+            "index": meta.index,
+            "term": meta.term,
+            "size": meta.size,
+            "keys": keys,
+            "registrations": registrations,
+        }));
+    }
+    output::line(&format!(
+        "{what} {}: index {}, {keys} keys, {registrations} registrations, {} bytes of state; its checksums are right",
+        file.display(),
+        meta.index,
+        meta.size
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_error_names_the_file_that_is_not_a_snapshot() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("x.snap");
+        write(&file, b"not a snapshot").unwrap();
+        let failure = check(&file, &read(&file).unwrap()).unwrap_err();
+        assert!(failure.to_string().contains("x.snap: "), "{failure}");
+    }
+}

@@ -1,0 +1,167 @@
+//! `swarmer token`.
+
+use std::io::IsTerminal as _;
+
+use clap::Subcommand;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use crate::client::connect::{self, Connect, TOKEN};
+use crate::failure::Failure;
+use crate::terminal::consent::Yes;
+use crate::terminal::output;
+use crate::terminal::table::Table;
+use crate::text_file;
+use swarmer_core::model::Role;
+use swarmer_runtime::http_client::{Request, escape_path};
+use swarmer_runtime::pki::Token;
+
+/// Create, list and revoke join tokens.
+#[derive(Subcommand)]
+pub(crate) enum TokenCommand {
+    /// Make a server token, before there is a cluster.
+    New,
+    /// Make the worker or operator token that belongs to a server token (SWARMER_TOKEN or standard input).
+    Derive {
+        /// worker or operator
+        role: Role,
+    },
+    /// Make another token for a role (operators only); it is shown this once.
+    Create {
+        /// server, worker or operator
+        role: Role,
+        /// What it is for
+        #[arg(long, default_value = "")]
+        description: String,
+    },
+    /// Make a new token for a role and revoke all others of it (operators only). Running nodes are not touched.
+    Rotate {
+        /// server, worker or operator
+        role: Role,
+        #[command(flatten)]
+        yes: Yes,
+    },
+    /// Revoke a token: nobody can join with it any more, and operators who logged in with it are logged out (operators only).
+    Revoke {
+        /// Its id, as `list` shows it.
+        id: String,
+        #[command(flatten)]
+        yes: Yes,
+    },
+    /// List the tokens' ids (operators only).
+    List,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Row {
+    #[serde(rename = "ID")]
+    id: String,
+    role: Role,
+    description: String,
+    revoked: bool,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Made {
+    token: String,
+}
+
+pub(crate) async fn run(command: &TokenCommand, connect: &Connect<'_>) -> Result<(), Failure> {
+    const TOKENS: &str = "/v1/swarmer/tokens";
+    match command {
+        TokenCommand::New => show(&Token::generate_server(), connect),
+        TokenCommand::Derive { role } => show(&server_token()?.derive(*role)?, connect),
+        TokenCommand::Create { role, description } => {
+            let body = json!({"Role": role, "Description": description});
+            make(&format!("{TOKENS}/create"), &body, connect).await
+        }
+        TokenCommand::Rotate { role, yes } => {
+            let costs = [revoked(*role, "All other tokens of this role are")];
+            yes.to(&format!("Make a new {role} token"), &costs)?;
+            make(&format!("{TOKENS}/rotate"), &json!({"Role": role}), connect).await
+        }
+        TokenCommand::Revoke { id, yes } => {
+            if yes.is_needed() {
+                let rows: Vec<Row> = connect::read(&connect.operator()?, TOKENS).await?;
+                if let Some(row) = rows.iter().find(|row| row.id == *id && !row.revoked) {
+                    let costs = [revoked(row.role, "It is")];
+                    yes.to(&format!("Revoke the {} token {id}", row.role), &costs)?;
+                }
+            }
+            let path = format!("{TOKENS}/revoke/{}", escape_path(id));
+            let answer = connect::ask(&connect.operator()?, Request::put(&path, "")).await?;
+            match connect.json() {
+                true => output::json(&connect::parse::<Value>(&answer)?),
+                false => output::line(&format!(
+                    "{id} is revoked: no node can join with it, and no operator is logged in with it"
+                )),
+            }
+        }
+        TokenCommand::List => {
+            let answer = connect::ask(&connect.operator()?, Request::get(TOKENS)).await?;
+            if connect.json() {
+                return output::json(&connect::parse::<Value>(&answer)?);
+            }
+            let rows: Vec<Row> = connect::parse(&answer)?;
+            let mut table = Table::new(&["ID", "ROLE", "STATE", "DESCRIPTION"]);
+            for row in rows {
+                let state = if row.revoked { "revoked" } else { "valid" };
+                table.row([
+                    row.id,
+                    row.role.to_string(),
+                    state.to_owned(),
+                    row.description,
+                ]);
+            }
+            output::raw(table.render().as_bytes())
+        }
+    }
+}
+
+/// What that costs; running nodes have certificates.
+fn revoked(role: Role, which: &str) -> String {
+    let lost = match role {
+        Role::Operator => "operators who logged in with one are logged out",
+        Role::Server | Role::Worker => "machines that start with one can't join",
+    };
+    format!("{which} revoked for good: {lost}. Running nodes are not touched.")
+}
+
+fn show(token: &Token, connect: &Connect<'_>) -> Result<(), Failure> {
+    match connect.json() {
+        true => output::json(&json!({
+            "token": token.expose(), "role": token.role(), "id": token.id().to_string(),
+        })),
+        false => output::line(&token.expose()),
+    }
+}
+
+async fn make(path: &str, body: &Value, connect: &Connect<'_>) -> Result<(), Failure> {
+    let request = Request::put(path, body.to_string());
+    let answer = connect::ask(&connect.operator()?, request).await?;
+    if connect.json() {
+        return output::json(&connect::parse::<Value>(&answer)?);
+    }
+    output::line(&connect::parse::<Made>(&answer)?.token)
+}
+
+fn server_token() -> Result<Token, Failure> {
+    let text = match std::env::var(TOKEN) {
+        Ok(text) => text,
+        Err(_) => {
+            if std::io::stdin().is_terminal() {
+                eprintln!("swarmer: paste the server token, then press Ctrl-D");
+            }
+            text_file::input("-")?
+        }
+    };
+    if text.trim().is_empty() {
+        return Err(Failure::usage(
+            "there is no server token in SWARMER_TOKEN nor on standard input",
+            "`swarmer token new` makes one",
+        ));
+    }
+    Ok(text.trim().parse()?)
+}

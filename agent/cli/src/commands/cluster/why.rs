@@ -1,0 +1,122 @@
+//! `swarmer why`.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+
+use clap::Args;
+
+use crate::client::cluster_status;
+use crate::client::connect::{self, Connect};
+use crate::commands::discovery::services::Node;
+use crate::failure::Failure;
+use crate::terminal::output;
+use crate::terminal::status_text;
+use swarmer_core::model::{EventSummary, Finding};
+use swarmer_runtime::http_client::{AgentClient, escape_path};
+use swarmer_runtime::task::clock;
+
+#[derive(Args)]
+pub(crate) struct Arguments {
+    /// A node or a service, with what led to its events; without it, all events
+    #[arg(value_name = "NODE|SERVICE")]
+    subject: Option<String>,
+    /// How many events at most, the newest
+    #[arg(long, default_value_t = 50)]
+    limit: u32,
+}
+
+pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Failure> {
+    let mut path = format!("/v1/swarmer/events?limit={}", arguments.limit);
+    if let Some(subject) = &arguments.subject {
+        path.push_str(&format!("&subject={}", escape_path(subject)));
+    }
+    let client = connect.client()?;
+    let answer = connect::ask_anyway(&client, &path).await?;
+    let mut events: Vec<EventSummary> = connect::parse(&answer)?;
+    if connect.json() {
+        return output::json(&events);
+    }
+    let (_, status) = cluster_status::fetch_from(&client).await?;
+    let about = |finding: &&Finding| match &arguments.subject {
+        Some(subject) => finding.subject.eq_ignore_ascii_case(subject),
+        None => true,
+    };
+    let mut now = String::new();
+    for finding in status.findings.iter().filter(about) {
+        status_text::describe(&mut now, finding);
+    }
+    if events.is_empty() && !now.is_empty() {
+        return output::raw(now.trim_start().as_bytes());
+    }
+    if events.is_empty() {
+        if let Some(subject) = &arguments.subject
+            && !exists(&client, subject).await?
+        {
+            return Err(Failure::not(
+                format!("there is no node or service {subject:?}"),
+                "`swarmer members` and `swarmer services` list them",
+            ));
+        }
+        let about = arguments.subject.as_deref().unwrap_or("the cluster");
+        return output::line(&format!("nothing has happened to {about} yet"));
+    }
+    // As in a log, the newest is the nearest to the prompt.
+    events.reverse();
+    output::raw((render(&events) + &now).as_bytes())
+}
+
+/// Whether the catalog has a node or service of this name.
+async fn exists(client: &AgentClient, name: &str) -> Result<bool, Failure> {
+    let answer = connect::ask_anyway(client, "/v1/catalog/services").await?;
+    let services: BTreeMap<String, Vec<String>> = connect::parse(&answer)?;
+    let answer = connect::ask_anyway(client, "/v1/catalog/nodes").await?;
+    let nodes: Vec<Node> = connect::parse(&answer)?;
+    let mut names = services.keys().chain(nodes.iter().map(|node| &node.node));
+    Ok(names.any(|known| known.eq_ignore_ascii_case(name)))
+}
+
+fn render(events: &[EventSummary]) -> String {
+    let mut text = String::new();
+    for event in events {
+        let more = [&event.seen, &event.decided].into_iter();
+        let more: Vec<&str> = more
+            .map(String::as_str)
+            .filter(|more| !more.is_empty())
+            .collect();
+        let _ = writeln!(text, "{}  {}", clock::utc(event.time), event.what);
+        if !more.is_empty() {
+            let _ = writeln!(text, "{:21}{}", "", more.join("; "));
+        }
+        let after = event.cause.map(|cause| format!(", follows {cause}"));
+        let after = after.unwrap_or_default();
+        let _ = writeln!(
+            text,
+            "{:21}by {}, raft index {}{after}",
+            "", event.by, event.index
+        );
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_event_has_its_evidence_and_its_cause() {
+        let event = EventSummary {
+            index: 12,
+            time: 1_700_000_000_000,
+            what: "s1 stays silent".to_owned(),
+            seen: "it was silent".to_owned(),
+            by: "the leader".to_owned(),
+            cause: Some(9),
+            ..EventSummary::default()
+        };
+        let expected = "2023-11-14 22:13:20  s1 stays silent
+                     it was silent
+                     by the leader, raft index 12, follows 9
+";
+        assert_eq!(render(&[event]), expected);
+    }
+}

@@ -1,0 +1,219 @@
+//! `swarmer dns`: a cluster's names on an operator's machine.
+
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+use ipnet::IpNet;
+use serde_json::json;
+
+use super::dns_explain;
+use super::dns_snippet;
+use crate::client::cluster_status;
+use crate::client::connect::Connect;
+use crate::client::operator_files::{ClusterFile, OperatorFiles};
+use crate::failure::Failure;
+use crate::terminal::output;
+use swarmer_core::model::Name;
+use swarmer_node::dns::{Dns, DnsConfig, DnsError, Nodes, resolv_conf};
+use swarmer_runtime::task::{self, Shutdown};
+
+/// How often the list of nodes is fetched.
+const REFRESH: Duration = Duration::from_secs(30);
+
+/// Resolve a cluster's DNS names on this machine.
+#[derive(Subcommand)]
+pub(crate) enum DnsCommand {
+    /// Run a DNS server here that asks the cluster's nodes for its names, and this machine's resolvers for all others.
+    Serve(Serve),
+    /// Print the configuration with which this machine's resolver forwards the cluster's names to `swarmer dns serve`.
+    Snippet(dns_snippet::Arguments),
+    /// Tell why a node's DNS answers a name as it does: which instances there are, and which are left out.
+    Explain(dns_explain::Arguments),
+}
+
+#[derive(Args)]
+pub(crate) struct Serve {
+    /// A cluster that you are logged in to
+    #[arg(value_name = "STACK:DC")]
+    of: String,
+    /// Where to listen, UDP and TCP
+    #[arg(long, value_name = "ADDR:PORT", default_value_t = dns_snippet::LISTEN)]
+    listen: SocketAddr,
+    /// The resolver for all other names, instead of those in /etc/resolv.conf (repeatable)
+    #[arg(long, value_name = "ADDR[:PORT]")]
+    resolver: Vec<String>,
+}
+
+pub(crate) async fn run(command: &DnsCommand, connect: &Connect<'_>) -> Result<(), Failure> {
+    match command {
+        DnsCommand::Serve(arguments) => serve(arguments, connect).await,
+        DnsCommand::Snippet(arguments) => dns_snippet::run(arguments, connect),
+        DnsCommand::Explain(arguments) => dns_explain::run(arguments, connect).await,
+    }
+}
+
+/// The stack and the datacenter.
+pub(crate) fn names(cluster: &ClusterFile) -> Result<(Name, Name), Failure> {
+    let name = |text: &str| {
+        Name::new(text).map_err(|error| {
+            Failure::not(
+                format!("cluster.json: {error}"),
+                "`swarmer login ADDRESS` writes it anew",
+            )
+        })
+    };
+    Ok((name(&cluster.stack)?, name(&cluster.dc)?))
+}
+
+async fn serve(arguments: &Serve, connect: &Connect<'_>) -> Result<(), Failure> {
+    let files = OperatorFiles::find(&arguments.of)?;
+    let cluster = files.cluster()?;
+    let (stack, dc) = names(&cluster)?;
+    let recursors = match arguments.resolver.as_slice() {
+        // systemd-resolved sends its queries to us, so it must not get ours.
+        [] => resolv_conf::nameservers(&[resolv_conf::STUB]),
+        named => named
+            .iter()
+            .map(|text| resolver(text))
+            .collect::<Result<_, _>>()?,
+    };
+    let nodes = Arc::new(Nodes::new(cluster.dns()));
+    let config = DnsConfig {
+        dc,
+        stack,
+        listen: vec![arguments.listen.ip()],
+        listen_later: Vec::new(),
+        port: arguments.listen.port(),
+        recursors: recursors.clone(),
+        recurse_for: own_networks(),
+        recurse_for_later: Vec::new(),
+        registry: None,
+        ttl: 0,
+    };
+    let dns = Dns::forwarder(config, Arc::clone(&nodes)).map_err(|error| cannot_listen(&error))?;
+    let at = dns.addresses();
+    announce(&arguments.of, &at, &cluster.dns(), &recursors, connect)?;
+    let serving = task::spawn("dns", dns.serve(Shutdown::new()));
+    let refresh = refresh(&arguments.of, connect, &files, &nodes);
+    tokio::select! {
+        _ = serving.join() => Err(Failure::not("the DNS listener ended", "")),
+        failed = refresh => failed,
+    }
+}
+
+fn announce(
+    of: &str,
+    at: &[SocketAddr],
+    nodes: &[SocketAddr],
+    resolvers: &[SocketAddr],
+    connect: &Connect<'_>,
+) -> Result<(), Failure> {
+    if connect.json() {
+        return output::json(&json!({"listen": at, "nodes": nodes, "resolvers": resolvers}));
+    }
+    let list = |all: &[SocketAddr]| {
+        let all: Vec<String> = all.iter().map(ToString::to_string).collect();
+        match all.is_empty() {
+            true => "none".to_owned(),
+            false => all.join(", "),
+        }
+    };
+    output::line(&format!(
+        "DNS on {}: names of {of} by {}, others by {}\n`swarmer dns snippet {of} --for systemd-resolved` (or dnsmasq, NetworkManager) points this machine at it",
+        list(at),
+        list(nodes),
+        list(resolvers)
+    ))
+}
+
+/// Keeps the list of nodes up to date. Reports a failure once, and once that it is over.
+async fn refresh(
+    of: &str,
+    connect: &Connect<'_>,
+    files: &OperatorFiles,
+    nodes: &Nodes,
+) -> Result<(), Failure> {
+    let of = of.to_owned();
+    let connect = connect.to(Some(&of));
+    let mut failing = false;
+    loop {
+        match cluster_status::fetch(&connect).await {
+            Ok(_) => {
+                nodes.replace(files.cluster()?.dns());
+                if std::mem::take(&mut failing) {
+                    eprintln!("swarmer: the nodes of {of} can be listed again");
+                }
+            }
+            Err(failure) => {
+                if !std::mem::replace(&mut failing, true) {
+                    eprintln!(
+                        "swarmer: {failure}\n  queries still go to the nodes that were known before"
+                    );
+                }
+            }
+        }
+        tokio::time::sleep(REFRESH).await;
+    }
+}
+
+fn cannot_listen(error: &DnsError) -> Failure {
+    let next = "choose another address with --listen ADDR:PORT";
+    match error {
+        DnsError::InUse { address, transport } => Failure::not(
+            format!("another program listens on {address} ({transport})"),
+            format!("`ss -lnp 'sport = :{}'` names it; {next}", address.port()),
+        ),
+        DnsError::NotAllowed { address, .. } => Failure::not(
+            format!("this user may not listen on {address}: ports below 1024 are root's"),
+            next,
+        ),
+        other => Failure::not(other.to_string(), next),
+    }
+}
+
+fn resolver(text: &str) -> Result<SocketAddr, Failure> {
+    let whole = text.parse();
+    whole
+        .or_else(|_| text.parse().map(|ip: IpAddr| SocketAddr::new(ip, 53)))
+        .map_err(|_| {
+            Failure::usage(
+                format!("--resolver: {text:?} is not an address"),
+                "use ADDR or ADDR:PORT, as in 192.0.2.53",
+            )
+        })
+}
+
+/// Recursion is allowed for these: this machine, its containers and its virtual machines.
+fn own_networks() -> Vec<IpNet> {
+    let interfaces = if_addrs::get_if_addrs().unwrap_or_default();
+    let own = interfaces.iter().filter_map(|interface| {
+        let (ip, prefix) = match &interface.addr {
+            if_addrs::IfAddr::V4(v4) => (IpAddr::V4(v4.ip), v4.prefixlen),
+            if_addrs::IfAddr::V6(v6) => (IpAddr::V6(v6.ip), v6.prefixlen),
+        };
+        IpNet::new(ip, prefix).ok()
+    });
+    let loopback = [
+        IpNet::new(Ipv4Addr::LOCALHOST.into(), 8),
+        IpNet::new(std::net::Ipv6Addr::LOCALHOST.into(), 128),
+    ];
+    own.chain(loopback.into_iter().flatten())
+        .map(|network| network.trunc())
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_resolver_is_an_address_with_or_without_a_port() {
+        let at = |text| resolver(text).map(|at| at.to_string()).ok();
+        assert_eq!(at("192.0.2.1").as_deref(), Some("192.0.2.1:53"));
+        assert_eq!(at("192.0.2.1:54").as_deref(), Some("192.0.2.1:54"));
+        assert_eq!(at("::1").as_deref(), Some("[::1]:53"));
+        assert_eq!(at("dns.example"), None);
+    }
+}

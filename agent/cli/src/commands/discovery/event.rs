@@ -1,0 +1,73 @@
+//! `swarmer event`.
+
+use clap::Args;
+use serde_json::Value;
+
+use crate::client::connect::{self, Connect};
+use crate::failure::Failure;
+use crate::terminal::output;
+use swarmer_runtime::http_client::{Request, escape, escape_path};
+
+#[derive(Args)]
+pub(crate) struct Arguments {
+    /// The event's name
+    #[arg(long)]
+    name: String,
+    /// Only for nodes whose name matches this regular expression
+    #[arg(long, value_name = "REGEX")]
+    node: Option<String>,
+    /// Only for nodes with a service whose name matches
+    #[arg(long, value_name = "REGEX")]
+    service: Option<String>,
+    /// Only for nodes with such a service that has a matching tag
+    #[arg(long, value_name = "REGEX", requires = "service")]
+    tag: Option<String>,
+    /// What the receivers get with it
+    payload: Option<String>,
+}
+
+pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Failure> {
+    let payload = arguments.payload.clone().unwrap_or_default();
+    let path = path(arguments);
+    let answer = connect::ask(&connect.client()?, Request::put(&path, payload)).await?;
+    let event: Value = connect::parse(&answer)?;
+    match connect.json() {
+        true => output::json(&event),
+        false => output::line(&format!(
+            "Event ID: {}",
+            event["ID"].as_str().unwrap_or("-")
+        )),
+    }
+}
+
+fn path(arguments: &Arguments) -> String {
+    let filters = [
+        ("node", &arguments.node),
+        ("service", &arguments.service),
+        ("tag", &arguments.tag),
+    ];
+    let filters = filters.iter().filter_map(|(name, value)| {
+        let value = value.as_ref()?;
+        Some(format!("{name}={}", escape(value)))
+    });
+    let filters: Vec<String> = filters.collect();
+    let name = escape_path(&arguments.name);
+    format!("/v1/event/fire/{name}?{}", filters.join("&"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_filters_are_in_the_query() {
+        let arguments = Arguments {
+            name: "deploy".to_owned(),
+            node: Some("^w".to_owned()),
+            service: None,
+            tag: None,
+            payload: None,
+        };
+        assert_eq!(path(&arguments), "/v1/event/fire/deploy?node=%5Ew");
+    }
+}

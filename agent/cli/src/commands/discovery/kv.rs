@@ -1,0 +1,310 @@
+//! `swarmer kv`.
+
+use std::io::IsTerminal as _;
+use std::path::Path;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use clap::{Args, Subcommand};
+use serde_json::{Value, json};
+
+use super::kv_consul::Shown;
+use super::kv_export;
+use crate::client::connect::{self, Connect};
+use crate::client::kv::{KeyValue, check_applied, count_keys, found, path, put};
+use crate::failure::Failure;
+use crate::terminal::consent;
+use crate::terminal::output;
+use crate::text_file;
+use swarmer_runtime::http_client::{AgentClient, Answer, Request, escape_path};
+
+/// Keys and values.
+#[derive(Subcommand)]
+pub(crate) enum KvCommand {
+    /// Print a value; all of a prefix with --recurse.
+    Get(Get),
+    /// Write a value.
+    Put(Put),
+    /// Delete a key; all of a prefix with --recurse.
+    Delete(Delete),
+    /// List the keys that begin with a prefix.
+    List {
+        /// The prefix; all keys without it.
+        #[arg(default_value = "")]
+        prefix: String,
+        /// Cut each key behind the first of these that follows the prefix, as in a folder
+        #[arg(long, value_name = "TEXT")]
+        separator: Option<String>,
+    },
+    /// Print all of a prefix as JSON, for `import` (and as Consul's command prints it).
+    Export {
+        /// The prefix; all keys without it.
+        #[arg(default_value = "")]
+        prefix: String,
+    },
+    /// Write what `export` printed.
+    Import {
+        /// A file; `-` is standard input.
+        #[arg(default_value = "-")]
+        file: String,
+        /// Put this before every key
+        #[arg(long, default_value = "")]
+        prefix: String,
+        #[arg(long, hide = true)]
+        as_consul: bool,
+    },
+}
+
+#[derive(Args)]
+pub(crate) struct Get {
+    /// The key, or the prefix.
+    #[arg(required_unless_present_any = ["recurse", "keys"], default_value = "", hide_default_value = true)]
+    key: String,
+    /// Every key with this prefix, as KEY: VALUE
+    #[arg(long)]
+    recurse: bool,
+    /// From this node's copy, which may be old, also without a leader
+    #[arg(long)]
+    stale: bool,
+    /// The value's bytes and nothing else, not even a line feed
+    #[arg(long, conflicts_with = "recurse")]
+    raw: bool,
+    /// The same as `kv list`, as Consul's command has it
+    #[arg(long, hide = true, conflicts_with_all = ["recurse", "raw"])]
+    keys: bool,
+    #[arg(long, hide = true, requires = "keys")]
+    separator: Option<String>,
+    #[command(flatten)]
+    shown: Shown,
+}
+
+#[derive(Args)]
+pub(crate) struct Put {
+    /// The key.
+    key: String,
+    /// The value; `@FILE` reads a file; without it or with `-`: standard input.
+    #[arg(allow_hyphen_values = true)]
+    value: Option<String>,
+    /// Only if the key was last changed at this index (0: only if it is not there)
+    #[arg(long, value_name = "INDEX", alias = "modify-index")]
+    cas: Option<u64>,
+    /// A number that is kept with the value
+    #[arg(long)]
+    flags: Option<u64>,
+    /// The value is in base 64, as Consul's command has it
+    #[arg(long, hide = true)]
+    base64: bool,
+    #[arg(long, hide = true)]
+    as_consul: bool,
+}
+
+#[derive(Args)]
+pub(crate) struct Delete {
+    /// The key, or the prefix.
+    key: String,
+    /// Every key with this prefix
+    #[arg(long, conflicts_with = "cas")]
+    recurse: bool,
+    /// Only if the key was last changed at this index
+    #[arg(long, value_name = "INDEX", alias = "modify-index")]
+    cas: Option<u64>,
+    /// Don't ask before all keys are deleted; needed where there is no terminal
+    #[arg(long, requires = "recurse")]
+    yes: bool,
+    #[arg(long, hide = true)]
+    as_consul: bool,
+}
+
+pub(crate) async fn run(command: KvCommand, connect: &Connect<'_>) -> Result<(), Failure> {
+    let client = connect.client()?;
+    let json = connect.json();
+    match command {
+        KvCommand::Get(get) => get.run(&client, json).await,
+        KvCommand::Put(put) => put.run(&client, json).await,
+        KvCommand::Delete(delete) => delete.run(&client, json).await,
+        KvCommand::List { prefix, separator } => {
+            list(&client, &prefix, separator.as_deref(), json).await
+        }
+        KvCommand::Export { prefix } => {
+            let prefix = stored(&client, prefix).await?;
+            kv_export::export(&client, &prefix).await
+        }
+        KvCommand::Import {
+            file,
+            prefix,
+            as_consul,
+        } => {
+            let text = exported(&file)?;
+            kv_export::import(&client, &text, &prefix, (json, as_consul)).await
+        }
+    }
+}
+
+impl Get {
+    async fn run(self, client: &AgentClient, json: bool) -> Result<(), Failure> {
+        let as_consul = self.shown.as_consul;
+        if self.keys {
+            let of_consul = as_consul.then(|| "/".to_owned());
+            let separator = self.separator.or(of_consul);
+            let separator = separator.filter(|text| !text.is_empty());
+            let listed = list(client, &self.key, separator.as_deref(), json).await;
+            return none_is_fine(listed, as_consul);
+        }
+        let key = stored(client, self.key).await?;
+        let stale = if self.stale { "&stale" } else { "" };
+        let recurse = if self.recurse { "recurse" } else { "" };
+        let path = format!("{}?{recurse}{stale}", path(&key));
+        match found(client, &path, &key).await {
+            Ok(answer) if as_consul && !json && !self.raw => {
+                let entries: Vec<KeyValue> = connect::parse(&answer)?;
+                self.shown.print(&entries, self.recurse)
+            }
+            Ok(answer) => show(&answer, json, self.raw, self.recurse),
+            Err(failure) => none_is_fine(Err(failure), as_consul && self.recurse),
+        }
+    }
+}
+
+impl Put {
+    async fn run(self, client: &AgentClient, json: bool) -> Result<(), Failure> {
+        let mut body = match self.value {
+            // Nobody types there: in Consul the value is empty.
+            None if self.as_consul && std::io::stdin().is_terminal() => Vec::new(),
+            value => input(value.as_deref().unwrap_or("-"))?,
+        };
+        if self.base64 {
+            let wrong = |error| Failure::not(format!("the value is not base 64: {error}"), "");
+            body = STANDARD.decode(body.trim_ascii()).map_err(wrong)?;
+        }
+        put(client, &self.key, body, self.cas, self.flags).await?;
+        match self.as_consul && !json {
+            true => output::line(&format!("Success! Data written to: {}", self.key)),
+            false => done("wrote", &self.key, json),
+        }
+    }
+}
+
+impl Delete {
+    async fn run(self, client: &AgentClient, json: bool) -> Result<(), Failure> {
+        let key = stored(client, self.key).await?;
+        if self.recurse && key.is_empty() {
+            confirm_all(client, self.yes, json).await?;
+        }
+        let cas = self.cas.map(|index| format!("cas={index}"));
+        let recurse = if self.recurse { "recurse" } else { "" };
+        let path = format!("{}?{recurse}{}", path(&key), cas.unwrap_or_default());
+        let answer = connect::ask(client, Request::delete(&path)).await?;
+        check_applied(&answer, &key, self.cas)?;
+        let what = if self.recurse {
+            "keys with prefix"
+        } else {
+            "key"
+        };
+        match self.as_consul && !json {
+            true => output::line(&format!("Success! Deleted {what}: {key}")),
+            false => done("deleted", &key, json),
+        }
+    }
+}
+
+/// The key or prefix as it is stored. Consul's command drops a first `/`, and keys may begin with one.
+async fn stored(client: &AgentClient, key: String) -> Result<String, Failure> {
+    let Some(bare) = key.strip_prefix('/') else {
+        return Ok(key);
+    };
+    let answer = client
+        .send(Request::get(&format!("{}?keys", path(&key))))
+        .await?;
+    Ok(match answer.status {
+        404 => bare.to_owned(),
+        _ => key,
+    })
+}
+
+/// Where Consul's command prints nothing, and succeeds.
+fn none_is_fine(result: Result<(), Failure>, is_fine: bool) -> Result<(), Failure> {
+    match result {
+        Err(Failure::Not { .. }) if is_fine => Ok(()),
+        other => other,
+    }
+}
+
+/// What `import` reads: a file, or as in Consul `@FILE` or the JSON itself.
+fn exported(input: &str) -> Result<String, Failure> {
+    if input.trim_start().starts_with('[') && !Path::new(input).exists() {
+        return Ok(input.to_owned());
+    }
+    let named = input
+        .strip_prefix('@')
+        .filter(|_| !Path::new(input).exists());
+    text_file::input(named.unwrap_or(input))
+}
+
+async fn list(
+    client: &AgentClient,
+    prefix: &str,
+    separator: Option<&str>,
+    json: bool,
+) -> Result<(), Failure> {
+    let prefix = &stored(client, prefix.to_owned()).await?;
+    let cut = separator.map(|text| format!("&separator={}", escape_path(text)));
+    let path = format!("{}?keys{}", path(prefix), cut.unwrap_or_default());
+    let answer = found(client, &path, prefix).await?;
+    let keys: Vec<String> = connect::parse(&answer)?;
+    match json {
+        true => output::json(&keys),
+        false => output::raw(lines(&keys).as_bytes()),
+    }
+}
+
+fn lines(keys: &[String]) -> String {
+    keys.iter().map(|key| format!("{key}\n")).collect()
+}
+
+fn show(answer: &Answer, json: bool, raw: bool, recurse: bool) -> Result<(), Failure> {
+    if json {
+        let entries: Vec<Value> = connect::parse(answer)?;
+        return match entries.as_slice() {
+            [one] if !recurse => output::json(one),
+            all => output::json(&all),
+        };
+    }
+    let entries: Vec<KeyValue> = connect::parse(answer)?;
+    let mut out = Vec::new();
+    for entry in entries {
+        if recurse {
+            out.extend_from_slice(format!("{}: ", entry.key).as_bytes());
+        }
+        out.extend_from_slice(&entry.bytes());
+        if !raw {
+            out.push(b'\n');
+        }
+    }
+    output::raw(&out)
+}
+
+/// An empty prefix is every key, perhaps because a script's variable was empty.
+async fn confirm_all(client: &AgentClient, yes: bool, json: bool) -> Result<(), Failure> {
+    match count_keys(client).await? {
+        0 => Ok(()),
+        keys => {
+            let act = format!("Delete all {keys} keys of the cluster");
+            consent::confirm(&act, &[], yes, json)
+        }
+    }
+}
+
+fn done(what: &str, key: &str, json: bool) -> Result<(), Failure> {
+    match json {
+        true => output::json(&json!({what: key})),
+        false => output::line(&format!("{what} {key}")),
+    }
+}
+
+fn input(value: &str) -> Result<Vec<u8>, Failure> {
+    match value.strip_prefix('@') {
+        Some(file) => text_file::bytes(file),
+        None if value == "-" => text_file::bytes("-"),
+        None => Ok(value.as_bytes().to_vec()),
+    }
+}

@@ -1,0 +1,232 @@
+//! `swarmer lock`: a command that runs on one node at a time, or on so many.
+//!
+//! The lock is what Consul's command makes at the same place, so both exclude each other. A session
+//! holds it, which is renewed as long as the command runs.
+
+mod one;
+mod several;
+
+use std::io::IsTerminal as _;
+use std::process::Stdio;
+use std::time::Duration;
+
+use clap::{ArgAction, Args};
+use serde::Deserialize;
+use serde_json::json;
+use tokio::signal::unix::{SignalKind, signal};
+
+use super::child;
+use crate::client::connect::{self, Connect};
+use crate::failure::Failure;
+use swarmer_core::model::duration;
+use swarmer_runtime::http_client::{AgentClient, Request};
+use swarmer_runtime::task::clock;
+
+/// After so long without a renewal the command is ended. The lock is free no sooner than 15 s later:
+/// with one holder by Consul's lock delay, with several because their sessions live longer.
+const TTL: Duration = Duration::from_secs(15);
+const RENEW_EVERY: Duration = Duration::from_secs(5);
+/// For one renewal.
+const PATIENCE: Duration = Duration::from_secs(3);
+const RETRY_AFTER: Duration = Duration::from_secs(1);
+/// How long a server holds a query until the key changes.
+const POLL: &str = "10s";
+
+#[derive(Args)]
+pub(crate) struct Arguments {
+    /// The lock's name: the key PREFIX/.lock is held
+    prefix: String,
+    /// So many may run it at once
+    #[arg(short = 'n', value_name = "NUMBER", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
+    holders: u32,
+    /// Give up if the lock is not free within this time, as in 30s
+    #[arg(long, value_name = "TIME", value_parser = time)]
+    timeout: Option<Duration>,
+    /// Flags of Consul's command for what is always so here
+    #[arg(long = "child-exit-code", aliases = ["pass-stdin", "verbose"], hide = true, action = ArgAction::Count)]
+    _always: u8,
+    /// The command and its arguments; a single word is given to the shell
+    #[arg(value_name = "COMMAND", trailing_var_arg = true, required = true)]
+    words: Vec<String>,
+}
+
+/// Why the command must not go on.
+enum End {
+    Lost(&'static str),
+    /// This program was told to end.
+    Signal,
+}
+
+struct Session {
+    client: AgentClient,
+    id: String,
+}
+
+enum Lock {
+    One(one::Lock),
+    Several(several::Semaphore),
+}
+
+pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Failure> {
+    let name = format!("Lock for {:?}", arguments.words.join(" "));
+    let ttl = if arguments.holders == 1 { TTL } else { 2 * TTL };
+    let session = Session::create(connect.client()?, &name, ttl).await?;
+    let prefix = arguments.prefix.trim_matches('/').to_owned();
+    let key = format!("{prefix}/.lock");
+    let lock = match arguments.holders {
+        1 => Lock::One(one::Lock { session, key }),
+        limit => Lock::Several(several::Semaphore {
+            session,
+            prefix,
+            key,
+            limit,
+        }),
+    };
+    let result = lock.hold(arguments).await;
+    if let Err(failure) = lock.release().await {
+        let (key, seconds) = (lock.key(), 2 * TTL.as_secs());
+        eprintln!("swarmer: {key} is free only in {seconds} s: {failure}");
+    }
+    result
+}
+
+impl Lock {
+    async fn hold(&self, arguments: &Arguments) -> Result<(), Failure> {
+        let mut ending = std::pin::pin!(self.session().ending());
+        let timeout = arguments.timeout.unwrap_or(Duration::MAX);
+        tokio::select! {
+            end = &mut ending => return Err(self.ended(&end)),
+            acquired = tokio::time::timeout(timeout, self.acquire()) => match acquired {
+                Ok(acquired) => acquired?,
+                Err(_) => return Err(Failure::TimedOut {
+                    found: format!("{} was not free in time", self.key()),
+                    next: format!("`swarmer kv get --json {}` shows the session that holds it", self.key()),
+                }),
+            },
+        }
+        let mut command = child::command(&arguments.words);
+        command.env("CONSUL_LOCK_HELD", "true");
+        // So that all that it has started can be ended with it.
+        command.process_group(0);
+        // A background process that reads the terminal would be stopped.
+        let input = match std::io::stdin().is_terminal() {
+            true => Stdio::null(),
+            false => Stdio::inherit(),
+        };
+        let mut child = child::start(command, &arguments.words, input)?;
+        let failed = |error| Failure::file("wait for", arguments.words.join(" "), error);
+        let end = tokio::select! {
+            status = child.wait() => return Failure::of_child(child::code(status.map_err(failed)?)),
+            end = &mut ending => end,
+            end = self.lost() => end,
+        };
+        let status = child::stop(&mut child).await.map_err(failed)?;
+        match end {
+            End::Signal => Failure::of_child(child::code(status)),
+            End::Lost(_) => Err(self.ended(&end)),
+        }
+    }
+
+    fn ended(&self, end: &End) -> Failure {
+        match end {
+            End::Lost(why) => Failure::not(
+                format!("the lock {} was lost: {why}", self.key()),
+                "the command does not run any more; `swarmer status` shows the cluster's state",
+            ),
+            End::Signal => Failure::not("ended by a signal while it waited for the lock", ""),
+        }
+    }
+
+    fn key(&self) -> &str {
+        match self {
+            Self::One(lock) => &lock.key,
+            Self::Several(lock) => &lock.key,
+        }
+    }
+
+    fn session(&self) -> &Session {
+        match self {
+            Self::One(lock) => &lock.session,
+            Self::Several(lock) => &lock.session,
+        }
+    }
+
+    async fn acquire(&self) -> Result<(), Failure> {
+        match self {
+            Self::One(lock) => lock.acquire().await,
+            Self::Several(lock) => lock.acquire().await,
+        }
+    }
+
+    async fn lost(&self) -> End {
+        match self {
+            Self::One(lock) => lock.lost().await,
+            Self::Several(lock) => lock.lost().await,
+        }
+    }
+
+    async fn release(&self) -> Result<(), Failure> {
+        match self {
+            Self::One(lock) => lock.release().await,
+            Self::Several(lock) => lock.release().await,
+        }
+    }
+}
+
+impl Session {
+    async fn create(client: AgentClient, name: &str, ttl: Duration) -> Result<Self, Failure> {
+        #[derive(Deserialize)]
+        struct Created {
+            #[serde(rename = "ID")]
+            id: String,
+        }
+        let body = json!({"Name": name, "TTL": format!("{}s", ttl.as_secs())});
+        let request = Request::json("PUT", "/v1/session/create", &body);
+        let Created { id } = connect::parse(&connect::ask(&client, request).await?)?;
+        Ok(Self { client, id })
+    }
+
+    async fn destroy(&self) -> Result<(), Failure> {
+        let path = format!("/v1/session/destroy/{}", self.id);
+        connect::ask(&self.client, Request::put(&path, "")).await?;
+        Ok(())
+    }
+
+    /// Renews the session until that fails for too long, or until a signal comes.
+    async fn ending(&self) -> End {
+        let (Ok(mut interrupt), Ok(mut terminate)) = (
+            signal(SignalKind::interrupt()),
+            signal(SignalKind::terminate()),
+        ) else {
+            return End::Lost("signals can't be received");
+        };
+        tokio::select! {
+            _ = interrupt.recv() => End::Signal,
+            _ = terminate.recv() => End::Signal,
+            end = self.renew() => end,
+        }
+    }
+
+    async fn renew(&self) -> End {
+        let client = self.client.clone().with_timeout(PATIENCE);
+        let path = format!("/v1/session/renew/{}", self.id);
+        let mut renewed = clock::now();
+        let mut pause = RENEW_EVERY;
+        loop {
+            tokio::time::sleep(pause).await;
+            let sent = clock::now();
+            match client.send(Request::put(&path, "")).await {
+                Ok(answer) if answer.is_success() => (renewed, pause) = (sent, RENEW_EVERY),
+                Ok(answer) if answer.status == 404 => return End::Lost("its session has ended"),
+                _ if clock::now().duration_since(renewed) >= TTL => {
+                    return End::Lost("no agent has renewed its session");
+                }
+                _ => pause = RETRY_AFTER,
+            }
+        }
+    }
+}
+
+fn time(text: &str) -> Result<Duration, String> {
+    duration::parse(text).map_err(|error| error.to_string())
+}

@@ -1,0 +1,170 @@
+//! `swarmer trust`: makes this machine trust a cluster's CA.
+
+use std::fmt::Write as _;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use clap::Args;
+use serde_json::json;
+
+use super::trust_plan::{self as plan, Family, Step};
+use crate::client::connect::Connect;
+use crate::client::operator_files::OperatorFiles;
+use crate::failure::Failure;
+use crate::terminal::consent::confirm;
+use crate::terminal::output;
+use swarmer_runtime::pki::CertStore;
+
+#[derive(Args)]
+pub(crate) struct Arguments {
+    /// A cluster that you are logged in to (or the folder of its files)
+    #[arg(value_name = "STACK:DC")]
+    of: String,
+    /// Show what would be done, and do nothing
+    #[arg(long)]
+    dry_run: bool,
+    /// Remove the CA again
+    #[arg(long)]
+    undo: bool,
+    /// Don't ask
+    #[arg(long, conflicts_with = "dry_run")]
+    yes: bool,
+    /// The registry's port
+    #[arg(long, value_name = "PORT", default_value_t = 5000)]
+    registry_port: u16,
+    /// The system below this folder, such as an image that is being made: files only
+    #[arg(long, value_name = "DIR", default_value = "/")]
+    root: PathBuf,
+}
+
+struct Plan {
+    steps: Vec<Step>,
+    /// Makes the system reload its CAs, if one of its files changes.
+    command: Option<&'static str>,
+}
+
+impl Plan {
+    fn is_nothing(&self) -> bool {
+        !self.steps.iter().any(Step::changes)
+    }
+}
+
+pub(crate) fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Failure> {
+    let files = OperatorFiles::find(&arguments.of)?;
+    let ca = files.ca()?;
+    // Anything but a CA must not get into the system's trust store.
+    CertStore::empty().trust(&ca)?;
+    let cluster = files.cluster()?;
+    let plan = make(arguments, &cluster.stack, &cluster.dc, &ca)?;
+    let summary = summary(arguments, &plan);
+    if arguments.dry_run || plan.is_nothing() {
+        return match connect.json() {
+            true => print(&plan, false),
+            false => output::raw(summary.as_bytes()),
+        };
+    }
+    if arguments.root == Path::new("/") && !rustix::process::geteuid().is_root() {
+        return Err(needs_root(arguments, &files));
+    }
+    let lines: Vec<String> = summary.lines().map(str::to_owned).collect();
+    confirm("Do it", &lines, arguments.yes, connect.json())?;
+    for step in &plan.steps {
+        step.apply(&ca)
+            .map_err(|error| Failure::file("change", step.file.display(), error))?;
+    }
+    if let Some(command) = plan.command {
+        execute(command)?;
+    }
+    match connect.json() {
+        true => print(&plan, true),
+        false => output::line(match arguments.undo {
+            true => "done: this machine no longer trusts that CA",
+            false => {
+                "done; restart running programs; those with their own list of CAs (browsers, Java) need it added there"
+            }
+        }),
+    }
+}
+
+fn make(arguments: &Arguments, stack: &str, dc: &str, ca: &str) -> Result<Plan, Failure> {
+    let root = &arguments.root;
+    let family = plan::family(root).ok_or_else(|| {
+        Failure::not(
+            format!(
+                "{} has neither usr/local/share/ca-certificates nor etc/pki/ca-trust/source/anchors, so its way to keep CAs is unknown",
+                root.display()
+            ),
+            "install the package ca-certificates; elsewhere, `swarmer ca show` prints the CA for your system's own way",
+        )
+    })?;
+    let step = |file| match arguments.undo {
+        true => plan::remove(file),
+        false => plan::install(file, ca),
+    };
+    let system = step(plan::system_file(root, family, stack, dc));
+    let command = command(arguments, family, &system);
+    let docker = plan::docker_files(root, stack, dc, arguments.registry_port);
+    let mut steps = vec![system];
+    steps.extend(docker.into_iter().map(step));
+    Ok(Plan { steps, command })
+}
+
+/// Nothing is run for a system below another root.
+fn command(arguments: &Arguments, family: Family, system: &Step) -> Option<&'static str> {
+    (system.changes() && arguments.root == Path::new("/")).then_some(family.command)
+}
+
+fn summary(arguments: &Arguments, plan: &Plan) -> String {
+    let mut text = String::new();
+    for step in &plan.steps {
+        let _ = writeln!(text, "{}", step.description());
+    }
+    if let Some(command) = plan.command {
+        let _ = writeln!(text, "run      {command}");
+    }
+    if plan.is_nothing() {
+        text.push_str("nothing needs to be done\n");
+    } else if !arguments.undo {
+        let _ = writeln!(
+            text,
+            "From then on programs on this machine trust every certificate that the servers of {} sign, for any name.",
+            arguments.of
+        );
+    }
+    text
+}
+
+/// Root has another home folder, so the command names the folder of the files.
+fn needs_root(arguments: &Arguments, files: &OperatorFiles) -> Failure {
+    let folder = std::path::absolute(files.folder()).unwrap_or(files.folder().to_owned());
+    let undo = if arguments.undo { " --undo" } else { "" };
+    Failure::not(
+        "only root may change what this machine trusts",
+        format!(
+            "sudo swarmer trust {}{undo}; --dry-run shows what it does, without root",
+            folder.display()
+        ),
+    )
+}
+
+fn execute(command: &str) -> Result<(), Failure> {
+    let ran = Command::new(command)
+        .output()
+        .map_err(|error| Failure::file("run", command, error))?;
+    if ran.status.success() {
+        return Ok(());
+    }
+    let said = String::from_utf8_lossy(&ran.stderr);
+    Err(Failure::not(
+        format!("{command} failed ({}): {}", ran.status, said.trim()),
+        format!("the files are in place: run {command} again when it works"),
+    ))
+}
+
+fn print(plan: &Plan, done: bool) -> Result<(), Failure> {
+    output::json(&json!({
+        "steps": plan.steps,
+        "command": plan.command,
+        "done": done,
+    }))
+}

@@ -1,0 +1,179 @@
+//! Errors of the commands, each with what to do next.
+
+use std::io;
+use std::process::ExitCode;
+
+use swarmer_core::config::{ConfigErrors, EX_CONFIG};
+use swarmer_node::membership::join_client::JoinError;
+use swarmer_runtime::http_client::{Answer, ClientError, TargetError};
+use swarmer_runtime::pki::{PkiError, TokenError};
+use swarmer_runtime::task::Chain;
+
+/// The exit code for a wrong command line, as clap has it.
+const EX_USAGE: u8 = 2;
+const FAILURE: u8 = 1;
+/// What `--wait-healthy` waits for did not happen in time.
+const TIMED_OUT: u8 = 3;
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Failure {
+    #[error("{0}")]
+    Client(#[source] ClientError),
+    #[error("{from} refused ({status}): {text}")]
+    Refused {
+        from: String,
+        status: u16,
+        text: String,
+    },
+    /// The request succeeded, but its result is not what was asked for.
+    #[error("{found}")]
+    Not { found: String, next: String },
+    #[error("{found}")]
+    TimedOut { found: String, next: String },
+    /// A command that this one ran has failed, and has said why itself.
+    #[error("exit code {0}")]
+    Child(u8),
+    #[error("can't {act} {path}: {cause}")]
+    File {
+        act: &'static str,
+        path: String,
+        #[source]
+        cause: io::Error,
+    },
+    /// A wrong command line, beyond what clap checks.
+    #[error("{found}")]
+    Usage { found: String, next: String },
+    #[error("{0}")]
+    Config(#[source] ConfigErrors),
+    #[error("{0}")]
+    Join(#[source] JoinError),
+    #[error("{0}")]
+    Pki(#[from] PkiError),
+    #[error("{0}")]
+    Token(#[from] TokenError),
+}
+
+impl From<ClientError> for Failure {
+    fn from(error: ClientError) -> Self {
+        Self::Client(error)
+    }
+}
+
+impl From<TargetError> for Failure {
+    fn from(error: TargetError) -> Self {
+        Self::Usage {
+            found: error.to_string(),
+            next: String::new(),
+        }
+    }
+}
+
+impl Failure {
+    pub(crate) fn file(act: &'static str, path: impl ToString, cause: io::Error) -> Self {
+        Self::File {
+            act,
+            path: path.to_string(),
+            cause,
+        }
+    }
+
+    pub(crate) fn not(found: impl Into<String>, next: impl Into<String>) -> Self {
+        Self::Not {
+            found: found.into(),
+            next: next.into(),
+        }
+    }
+
+    pub(crate) fn usage(found: impl Into<String>, next: impl Into<String>) -> Self {
+        Self::Usage {
+            found: found.into(),
+            next: next.into(),
+        }
+    }
+
+    /// The result of a command that this one ran.
+    pub(crate) fn of_child(code: u8) -> Result<(), Self> {
+        match code {
+            0 => Ok(()),
+            code => Err(Self::Child(code)),
+        }
+    }
+
+    /// For an answer that can't be parsed.
+    pub(crate) fn garbled(answer: &Answer, why: &serde_json::Error) -> Self {
+        Self::not(
+            format!(
+                "{} sent what this version does not understand: {why}",
+                answer.from
+            ),
+            "is it a Swarmer agent, and of this version? `swarmer version` shows both",
+        )
+    }
+
+    /// Prints the error and returns the exit code.
+    pub(crate) fn report(&self) -> ExitCode {
+        if let Self::Child(code) = self {
+            return ExitCode::from(*code);
+        }
+        let text = match self {
+            Self::Join(error) => Chain(error).to_string(),
+            other => other.to_string(),
+        };
+        eprintln!("swarmer: {text}");
+        if let Some(next) = self.next() {
+            eprintln!("  {next}");
+        }
+        ExitCode::from(match self {
+            Self::Usage { .. } => EX_USAGE,
+            Self::Config(_) => EX_CONFIG,
+            Self::TimedOut { .. } => TIMED_OUT,
+            _ => FAILURE,
+        })
+    }
+
+    /// What to do next.
+    fn next(&self) -> Option<String> {
+        let next = match self {
+            Self::Client(error) => return next_of(error).map(str::to_owned),
+            Self::Refused { status: 403, .. } => OPERATORS_ONLY,
+            Self::Refused { status: 500.., .. } => {
+                "`swarmer status` shows whether the cluster has a leader"
+            }
+            Self::TimedOut { next, .. } => next,
+            Self::Not { next, .. } | Self::Usage { next, .. } if !next.is_empty() => next,
+            Self::Join(JoinError::Rpc(_)) => {
+                "ADDRESS is a server's address, with its RPC port if that is not 8300"
+            }
+            Self::Join(JoinError::Impostor { .. }) => {
+                "use this cluster's operator token: `swarmer token derive operator` makes it from the server token"
+            }
+            _ => return None,
+        };
+        Some(next.to_owned())
+    }
+}
+
+const OPERATORS_ONLY: &str = "allowed are root on a node, through its socket (--socket PATH), and operators: `swarmer login ADDRESS`, and then --cluster STACK:DC";
+
+fn next_of(error: &ClientError) -> Option<&'static str> {
+    match error {
+        ClientError::Unreachable(failed) if failed.iter().any(|one| one.denied) => {
+            Some(OPERATORS_ONLY)
+        }
+        ClientError::Unreachable(failed)
+            if failed.iter().any(|one| one.why.contains("certificate")) =>
+        {
+            Some(
+                "the certificates of one side have expired or are another cluster's: `swarmer login ADDRESS` gets new ones",
+            )
+        }
+        ClientError::Unreachable(_) => Some(
+            "is the agent running? `systemctl status swarmer` and `journalctl -u swarmer` show it; if it is elsewhere: --http ADDR, or `swarmer login ADDRESS` and then --cluster STACK:DC",
+        ),
+        ClientError::Late { .. } => Some("`swarmer status` shows whether the cluster has a leader"),
+        ClientError::Broken { .. } => {
+            Some("is that the agent's HTTP port? 8500 is plain, 8501 is TLS (https://ADDR)")
+        }
+        ClientError::Request { .. } => None,
+    }
+}

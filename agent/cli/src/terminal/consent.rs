@@ -1,0 +1,103 @@
+//! Asks before something is done that can't be undone.
+
+use std::io::{self, BufRead as _, IsTerminal as _, Write as _};
+
+use clap::Args;
+
+use super::output;
+use crate::failure::Failure;
+use swarmer_core::model::Price;
+
+/// For acts that may cost the cluster its quorum.
+#[derive(Args)]
+pub(crate) struct Consent {
+    /// Don't ask; needed where there is no terminal
+    #[arg(long)]
+    yes: bool,
+    /// Do it although that is lost: cluster, quorum or swarm, as the refusal says
+    #[arg(long, value_name = "LOSS")]
+    force: Option<String>,
+}
+
+impl Consent {
+    /// Shows what `act` costs and asks; returns the query that accepts the price.
+    pub(crate) fn to(&self, act: &str, price: &Price, json: bool) -> Result<String, Failure> {
+        let Some(loss) = &price.loses else {
+            confirm(act, &price.costs, self.yes, json)?;
+            return Ok(String::new());
+        };
+        if self.force.as_ref() != Some(loss) {
+            return Err(Failure::not(
+                format!("nothing was changed. {act}? {}", price.costs.join(" ")),
+                format!("to accept that: --force {loss}"),
+            ));
+        }
+        confirm(act, &price.costs, self.yes, json)?;
+        Ok(format!("?force={loss}"))
+    }
+}
+
+/// For acts that scripts do without a question, since version 0.1.0 had none.
+#[derive(Args)]
+pub(crate) struct Yes {
+    /// Don't ask
+    #[arg(long)]
+    yes: bool,
+}
+
+impl Yes {
+    pub(crate) fn is_needed(&self) -> bool {
+        !self.yes && io::stdin().is_terminal()
+    }
+
+    /// Shows what `act` costs and asks, if there is a terminal to ask on.
+    pub(crate) fn to(&self, act: &str, costs: &[String]) -> Result<(), Failure> {
+        match self.is_needed() {
+            true => ask(act, &together(costs)),
+            false => Ok(()),
+        }
+    }
+}
+
+fn together(lines: &[String]) -> String {
+    lines.iter().map(|line| format!("{line}\n")).collect()
+}
+
+/// Shows `lines` and asks whether to do `act`, unless `yes`. `json`: programs don't read the lines.
+pub(crate) fn confirm(act: &str, lines: &[String], yes: bool, json: bool) -> Result<(), Failure> {
+    let text = together(lines);
+    if yes {
+        return match json {
+            true => Ok(()),
+            false => output::raw(text.as_bytes()),
+        };
+    }
+    if !io::stdin().is_terminal() {
+        show(&text)?;
+        return Err(Failure::not(
+            format!("nothing was changed. {act}? There is no terminal to ask on"),
+            "give --yes",
+        ));
+    }
+    ask(act, &text)
+}
+
+fn show(text: &str) -> Result<(), Failure> {
+    let mut err = io::stderr().lock();
+    let shown = err.write_all(text.as_bytes()).and_then(|()| err.flush());
+    shown.map_err(|error| Failure::file("write to", "standard error", error))
+}
+
+fn ask(act: &str, text: &str) -> Result<(), Failure> {
+    show(&format!("{text}{act}? [y/N] "))?;
+    let mut answer = String::new();
+    let read = io::stdin().lock().read_line(&mut answer);
+    read.map_err(|error| Failure::file("read", "standard input", error))?;
+    match answer.trim() {
+        "y" | "Y" | "yes" => Ok(()),
+        _ => Err(Failure::not(
+            "nothing was changed",
+            "answer y, or give --yes",
+        )),
+    }
+}

@@ -1,0 +1,44 @@
+//! Standard output. A reader that closes the pipe (`| head`) is not an error.
+
+use std::io::{self, IsTerminal as _, Write as _};
+
+use serde::Serialize;
+
+use crate::failure::Failure;
+
+/// Moves the cursor to the upper left corner and clears the screen (ECMA-48).
+const CLEAR: &str = "\x1b[H\x1b[2J";
+
+/// Shows `text` in place of what was there before, if this is a terminal.
+pub(crate) fn screen(text: &str) -> Result<(), Failure> {
+    let clear = if io::stdout().is_terminal() {
+        CLEAR
+    } else {
+        ""
+    };
+    raw(format!("{clear}{text}").as_bytes())
+}
+
+pub(crate) fn raw(bytes: &[u8]) -> Result<(), Failure> {
+    let mut out = io::stdout().lock();
+    match out.write_all(bytes).and_then(|()| out.flush()) {
+        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
+            Err(Failure::file("write to", "standard output", error))
+        }
+        _ => Ok(()),
+    }
+}
+
+pub(crate) fn line(text: &str) -> Result<(), Failure> {
+    raw(format!("{text}\n").as_bytes())
+}
+
+pub(crate) fn json(value: &impl Serialize) -> Result<(), Failure> {
+    raw(pretty(value)?.as_bytes())
+}
+
+pub(crate) fn pretty(value: &impl Serialize) -> Result<String, Failure> {
+    let text = serde_json::to_string_pretty(value)
+        .map_err(|error| Failure::file("write to", "standard output", error.into()))?;
+    Ok(text + "\n")
+}

@@ -1,0 +1,283 @@
+//! The text of `swarmer status`.
+
+use std::fmt::Write as _;
+
+use super::table::Table;
+use swarmer_core::model::duration::{age, ago};
+use swarmer_core::model::{ClusterStatus, Finding, MemberSummary, Severity, facts};
+use swarmer_core::plan::health;
+use swarmer_runtime::task::clock;
+
+/// `answering`: without a leader, which of the members answer from here, in their order.
+pub(crate) fn render(status: &ClusterStatus, answering: Option<&[bool]>) -> String {
+    let mut text = String::new();
+    let cluster = status.cluster.as_deref().unwrap_or("not formed yet");
+    let _ = writeln!(
+        text,
+        "cluster   {}:{} ({cluster}), asked {}",
+        status.stack, status.dc, status.node
+    );
+    let _ = writeln!(text, "leader    {}", leader(status));
+    if !status.voters.is_empty() {
+        let _ = writeln!(text, "voters    {}", voters(status));
+    }
+    let mut members = status.members.iter();
+    if let Some(server) = members.find(|m| m.report.contains_key(facts::IMAGES_MISSING)) {
+        let (dc, stack, port) = (&status.dc, &status.stack, server.ports.registry);
+        let _ = writeln!(text, "registry  registry.service.{dc}.{stack}:{port}");
+    }
+    let _ = writeln!(text, "health    {}", health::summary(&status.findings));
+    for finding in &status.findings {
+        describe(&mut text, finding);
+    }
+    if status.cluster.is_none() {
+        return text;
+    }
+    text.push('\n');
+    match answering {
+        None => text.push_str(&table(status).render()),
+        Some(answering) => without_leader(&mut text, status, answering),
+    }
+    text
+}
+
+/// The finding and, below it, what else is known: each a sentence.
+pub(crate) fn describe(text: &mut String, finding: &Finding) {
+    let severity = match finding.severity {
+        Severity::Fails => "FAILS",
+        Severity::Warns => "warns",
+    };
+    let since = finding.since.map(|since| format!(", for {}", age(since)));
+    let since = since.unwrap_or_default();
+    let _ = writeln!(text, "\n{severity:<10}{finding}{since}");
+    for more in [&finding.evidence, &finding.cost, &finding.next] {
+        if !more.is_empty() {
+            let _ = writeln!(text, "{:<10}{more}", "");
+        }
+    }
+}
+
+fn leader(status: &ClusterStatus) -> String {
+    let contact = ago(status.leader_contact);
+    match (&status.leader, &status.problem) {
+        (Some(leader), None) => format!("{leader} (term {})", status.term),
+        (Some(leader), Some(_)) => format!("{leader} was the leader, last contact {contact}"),
+        (None, _) if status.cluster.is_none() => "none yet".to_owned(),
+        (None, _) => format!("NONE, last contact with one {contact}"),
+    }
+}
+
+fn voters(status: &ClusterStatus) -> String {
+    let spare = health::spare_servers(status);
+    let mut text = format!("{} ({spare} may fail)", status.voters.join(", "));
+    if !status.learners.is_empty() {
+        let _ = write!(text, "; catching up: {}", status.learners.join(", "));
+    }
+    text
+}
+
+/// How long a certificate is valid that ends at `expires` (Unix seconds).
+fn certificate(expires: &str, now: u64) -> String {
+    match expires.parse::<u64>() {
+        Ok(expires) if expires > now => age((expires - now).saturating_mul(1000)),
+        Ok(_) => "EXPIRED".to_owned(),
+        // Not reported.
+        Err(_) => String::new(),
+    }
+}
+
+fn table(status: &ClusterStatus) -> Table {
+    let mut table = Table::new(&[
+        "NODE",
+        "ROLE",
+        "ADDRESS",
+        "STATE",
+        "LEASE",
+        "SWARM",
+        "CERTIFICATE",
+        "VERSION",
+    ]);
+    let now = clock::unix_millis() / 1000;
+    for member in &status.members {
+        let alive = member.status == "alive";
+        // The last report of a dead node is outdated.
+        let reported = |key| match alive {
+            true => member.reported(key),
+            false => String::new(),
+        };
+        let state = match state(status, member) {
+            SILENT => format!("{SILENT} for {}", age(member.since)),
+            state => state.to_owned(),
+        };
+        table.row([
+            member.name.clone(),
+            member.raft_role().to_owned(),
+            member.address.clone(),
+            state,
+            member.lease_age.map(age).unwrap_or_default(),
+            reported(facts::SWARM),
+            certificate(&member.reported(facts::CERTIFICATE_EXPIRES), now),
+            member.version.clone(),
+        ]);
+    }
+    table
+}
+
+const SILENT: &str = "silent";
+
+/// `passes`, or what the findings say of it; a node that does not answer is silent, not dead.
+pub(crate) fn state(status: &ClusterStatus, member: &MemberSummary) -> &'static str {
+    let mut findings = status.findings.iter();
+    let worst = findings.find(|finding| finding.subject == member.name);
+    match (member.status.as_str(), worst.map(|worst| worst.severity)) {
+        ("lapsed" | "failed", _) => SILENT,
+        ("leaving", _) => "leaving",
+        (_, Some(Severity::Fails)) if member.health.as_deref() != Some("passing") => "starting",
+        (_, Some(Severity::Fails)) => "fails",
+        (_, Some(Severity::Warns)) => "warns",
+        (_, None) => "passes",
+    }
+}
+
+/// The members as this node last knew them, and which of them can be reached from here.
+fn without_leader(text: &mut String, status: &ClusterStatus, answering: &[bool]) {
+    let mut table = Table::new(&["NODE", "ROLE", "ADDRESS", "LAST KNOWN", "ANSWERS HERE"]);
+    let (mut servers, mut silent) = (0, Vec::new());
+    for (member, answers) in status.members.iter().zip(answering) {
+        if member.role == "server" {
+            servers += 1;
+            if !answers {
+                silent.push(member.name.as_str());
+            }
+        }
+        table.row([
+            member.name.clone(),
+            member.role.clone(),
+            format!("{}:{}", member.address, member.ports.rpc),
+            state(status, member).to_owned(),
+            if *answers { "yes" } else { "NO" }.to_owned(),
+        ]);
+    }
+    text.push_str(&table.render());
+    let _ = writeln!(
+        text,
+        "\n{} of {servers} servers answer on their RPC port from here.",
+        servers - silent.len(),
+    );
+    if !silent.is_empty() {
+        let _ = writeln!(text, "Start again, or connect: {}.", silent.join(", "));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use swarmer_core::model::MemberSummary;
+
+    fn member(name: &str, leader: bool) -> MemberSummary {
+        MemberSummary {
+            name: name.into(),
+            role: "server".into(),
+            status: "alive".into(),
+            health: Some("passing".into()),
+            leader,
+            voter: true,
+            lease_age: Some(340),
+            report: [(facts::SWARM, "manager"), (facts::IMAGES_MISSING, "0")]
+                .map(|(fact, text)| (fact.to_owned(), text.to_owned()))
+                .into(),
+            ..MemberSummary::default()
+        }
+    }
+
+    /// With its findings, as the agent sends it.
+    fn judged(mut status: ClusterStatus) -> ClusterStatus {
+        status.findings = health::findings(&status);
+        status
+    }
+
+    #[test]
+    fn a_healthy_cluster_is_summarized() {
+        let status = ClusterStatus {
+            cluster: Some("c1".into()),
+            stack: "vagrant".into(),
+            dc: "dev".into(),
+            node: "a".into(),
+            expect: Some(2),
+            leader: Some("a".into()),
+            voters: vec!["a".into(), "b".into()],
+            members: vec![member("a", true), member("b", false)],
+            term: 4,
+            ..ClusterStatus::default()
+        };
+        let text = render(&status, None);
+        for part in [
+            "vagrant:dev",
+            "leader    a (term 4)",
+            "a, b (0 may fail)",
+            "registry.service.dev.vagrant:0",
+            "all well",
+            "340 ms  manager",
+        ] {
+            assert!(text.contains(part), "{part:?} is not in\n{text}");
+        }
+    }
+
+    #[test]
+    fn a_finding_says_what_it_costs_and_what_to_do() {
+        let mut silent = member("b", false);
+        (silent.status, silent.since) = ("lapsed".into(), 12_000);
+        let status = judged(ClusterStatus {
+            cluster: Some("c1".into()),
+            leader: Some("a".into()),
+            expect: Some(2),
+            voters: vec!["a".into(), "b".into()],
+            members: vec![member("a", true), silent],
+            ..ClusterStatus::default()
+        });
+        let text = render(&status, None);
+        for part in [
+            "health    b is silent",
+            "FAILS     b is silent, for 12 s",
+            "          If one more server fails, nothing can be written.",
+            "swarmer members remove b",
+            "silent for 12 s",
+        ] {
+            assert!(text.contains(part), "{part:?} is not in\n{text}");
+        }
+    }
+
+    #[test]
+    fn a_certificate_is_shown_by_the_time_that_is_left() {
+        assert_eq!(certificate("259200", 0), "3 d");
+        assert_eq!(certificate("259200", 255_600), "60 min");
+        assert_eq!(certificate("259200", 259_200), "EXPIRED");
+        assert_eq!(certificate("", 7), "");
+    }
+
+    #[test]
+    fn without_a_leader_it_says_so_and_since_when() {
+        let status = ClusterStatus {
+            cluster: Some("c1".into()),
+            leader_contact: 12_000,
+            node: "b".into(),
+            members: vec![member("a", false), member("b", false)],
+            problem: Some("no leader".into()),
+            expect: Some(3),
+            ..ClusterStatus::default()
+        };
+        let text = render(&judged(status), Some(&[true, false]));
+        assert!(
+            text.contains("NONE, last contact with one 12 s ago"),
+            "{text}"
+        );
+        assert!(text.contains("1 of 2 servers answer"), "{text}");
+        assert!(text.contains("2 must reach one another"), "{text}");
+        assert!(text.contains("Start again, or connect: b."), "{text}");
+        let text = render(&judged(ClusterStatus::default()), None);
+        assert!(
+            text.contains("none yet") && text.contains("journalctl"),
+            "{text}"
+        );
+    }
+}

@@ -1,0 +1,433 @@
+//! `swarmer upgrade`: replaces all machines, one after another, and stops when something is wrong.
+
+mod check;
+mod current_node;
+mod node_actions;
+mod package;
+mod rolling;
+mod state_store;
+mod swarm;
+mod text;
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::prelude::BASE64_URL_SAFE_NO_PAD;
+use clap::{Args, Subcommand};
+use serde::Deserialize;
+
+use crate::client::cluster_status;
+use crate::client::connect::{self, Connect};
+use crate::client::poll::timeout as duration;
+use crate::failure::Failure;
+use crate::terminal::consent::confirm;
+use crate::terminal::output;
+use node_actions::NodeActions;
+use rolling::Orchestrator;
+use state_store::StateStore;
+use swarmer_core::model::{ClusterStatus, MemberSummary};
+use swarmer_core::plan::upgrade::rolling::{
+    Driver, Machine, RollingUpgrade, Step, UpgradeRequest, UpgradeState,
+};
+use swarmer_runtime::http_client::Request;
+use swarmer_runtime::pki::random;
+use swarmer_runtime::task::clock;
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The servers that hold their lease.
+fn servers(status: &ClusterStatus) -> impl Iterator<Item = &MemberSummary> {
+    let members = status.members.iter();
+    members.filter(|member| member.role == "server" && member.status == "alive")
+}
+
+#[derive(Args)]
+#[command(args_conflicts_with_subcommands = true)]
+pub(crate) struct Arguments {
+    #[command(flatten)]
+    wanted: Wanted,
+    #[command(subcommand)]
+    act: Option<Act>,
+}
+
+#[derive(Args)]
+struct Wanted {
+    /// Makes the next machine in place of {name}, which has left: 'vagrant destroy -f {name} && vagrant up {name}'. Without it you are told which to replace
+    #[arg(long, value_name = "COMMAND")]
+    replace: Option<String>,
+    /// For hosts with Swarmer's package, which stay: installs this one of a newer version on each, and the one before again where the agent is not whole in time
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["replace", "accept_loss", "same_versions"])]
+    deb: Option<PathBuf>,
+    /// Your own gate: a URL that must answer well, or a command that must succeed, while each new machine is watched
+    #[arg(long, value_name = "URL|COMMAND")]
+    check: Option<String>,
+    /// How long each new machine is watched; the first one twice as long
+    #[arg(long, value_name = "TIME", default_value = "5m")]
+    bake: String,
+    /// How long a node's tasks have to move to other nodes
+    #[arg(long, value_name = "TIME", default_value = "5m")]
+    drain_timeout: String,
+    /// How long a new machine has until it is whole
+    #[arg(long, value_name = "TIME", default_value = "30m")]
+    timeout: String,
+    /// The new image has the same versions of agent and engine, and only newer packages
+    #[arg(long)]
+    same_versions: bool,
+    /// Replace this node although its data is lost with it; may be repeated
+    #[arg(long, value_name = "NODE")]
+    accept_loss: Vec<String>,
+    /// Replace so many workers together, once the first machine is done; servers always one by one
+    #[arg(long, value_name = "N", default_value = "1", value_parser = clap::value_parser!(u16).range(1..))]
+    max_unavailable: u16,
+    /// In the end give replicated services without volumes new tasks, one service after another: the Swarm never moves a task by itself
+    #[arg(long)]
+    spread: bool,
+    /// Don't ask; needed where there is no terminal
+    #[arg(long)]
+    yes: bool,
+}
+
+#[derive(Subcommand)]
+enum Act {
+    /// Show how far it is
+    Status {
+        /// Show it again whenever it changes
+        #[arg(long)]
+        watch: bool,
+    },
+    /// Stop after the machine in hand
+    Pause,
+    /// Go on with one that was paused, has stopped, or whose command is gone
+    Resume(Wanted),
+    /// The same with the old image, for the machines that are new
+    Undo(Wanted),
+    /// End it; the other machines stay as they are
+    Abort,
+    /// Say that no node will go back to an older version, instead of waiting a day after the last one
+    /// was replaced (operators only)
+    Finish,
+}
+
+#[derive(Deserialize, serde::Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Finished {
+    version: String,
+    /// The oldest version that can read what the cluster writes.
+    oldest_reader: String,
+}
+
+pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Failure> {
+    match &arguments.act {
+        None => drive(Begins::Anything, &arguments.wanted, connect).await,
+        Some(Act::Resume(wanted)) => drive(Begins::Nothing, wanted, connect).await,
+        Some(Act::Undo(wanted)) => drive(Begins::Undoing, wanted, connect).await,
+        Some(Act::Status { watch }) => status(*watch, connect).await,
+        Some(Act::Pause) => set(connect, UpgradeState::Paused).await,
+        Some(Act::Abort) => set(connect, UpgradeState::Ended).await,
+        Some(Act::Finish) => finish(connect).await,
+    }
+}
+
+/// What a command may begin, if there is nothing to go on with.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Begins {
+    Anything,
+    Nothing,
+    /// The way back, also in the middle of an upgrade.
+    Undoing,
+}
+
+async fn drive(begins: Begins, wanted: &Wanted, connect: &Connect<'_>) -> Result<(), Failure> {
+    let options = rolling::Options {
+        replace: wanted.replace.as_deref(),
+        check: wanted.check.as_deref(),
+        bake: duration(&wanted.bake)?,
+        drain: duration(&wanted.drain_timeout)?,
+        joins: duration(&wanted.timeout)?,
+        same_versions: wanted.same_versions,
+        together: usize::from(wanted.max_unavailable),
+        spread: wanted.spread,
+    };
+    let mut kept = StateStore::of(connect)?;
+    let status = cluster_status::fetch_newest(connect).await?;
+    let id = BASE64_URL_SAFE_NO_PAD.encode(random::bytes::<8>());
+    let now = clock::unix_millis();
+    let driver = Driver {
+        id: id.clone(),
+        heard: now,
+    };
+    let accepted = wanted.accept_loss.iter().cloned().collect();
+    let last = undriven(&mut kept, &status, &id).await?;
+    let goes_on =
+        |roll: &RollingUpgrade| roll.state != UpgradeState::Ended && begins != Begins::Undoing;
+    let roll = match last.clone().filter(goes_on) {
+        Some(roll) => {
+            is_the_same(&roll, begins, wanted)?;
+            output::line("going on with the upgrade that was begun")?;
+            roll.goes_on(driver, &accepted)
+        }
+        None if begins == Begins::Nothing => return Err(none()),
+        None => {
+            let mut unfinished = last
+                .clone()
+                .filter(|last| last.state != UpgradeState::Ended);
+            if let Some(unfinished) = &mut unfinished {
+                fill_emptied(connect, &status, unfinished).await?;
+            }
+            let wishes = wishes(begins, wanted, last, &status, connect).await?;
+            let mut roll = RollingUpgrade::plan(&status, &wishes, driver);
+            ask(&mut roll, wanted, &options, &status, connect).await?;
+            keep_settings(&kept, connect, &status, &roll, unfinished).await?;
+            roll
+        }
+    };
+    kept.save(&status, &roll).await?;
+    let newest = status.applied;
+    Orchestrator::new(connect, options, kept, roll, newest)
+        .run()
+        .await
+}
+
+/// A new command must not silently go on with another upgrade than it was given.
+fn is_the_same(roll: &RollingUpgrade, begins: Begins, wanted: &Wanted) -> Result<(), Failure> {
+    let package = wanted.deb.as_deref().map(package::digest).transpose()?;
+    let says = begins == Begins::Anything || package.is_some();
+    if !says || package == roll.package {
+        return Ok(());
+    }
+    Err(Failure::not(
+        "another upgrade was begun and has not ended",
+        "`swarmer upgrade resume` goes on with it, `swarmer upgrade abort` ends it",
+    ))
+}
+
+/// Machines that were to be replaced and stay take tasks again. True: there was one.
+async fn fill_emptied(
+    connect: &Connect<'_>,
+    status: &ClusterStatus,
+    roll: &mut RollingUpgrade,
+) -> Result<bool, Failure> {
+    let acts = NodeActions::of(connect, status, roll);
+    let stays = |machine: &Machine| {
+        let is_leaving = |one: &MemberSummary| one.id == machine.id && one.status == "leaving";
+        matches!(machine.step, Step::Empties | Step::Leaves)
+            && !status.members.iter().any(is_leaving)
+    };
+    let mut filled = false;
+    for machine in roll.machines.iter_mut().filter(|machine| stays(machine)) {
+        acts.fill(machine).await?;
+        machine.begins(Step::Waits, clock::unix_millis());
+        filled = true;
+    }
+    Ok(filled)
+}
+
+/// What is wanted of a new roll.
+async fn wishes(
+    begins: Begins,
+    wanted: &Wanted,
+    last: Option<RollingUpgrade>,
+    status: &ClusterStatus,
+    connect: &Connect<'_>,
+) -> Result<UpgradeRequest, Failure> {
+    Ok(UpgradeRequest {
+        accepted: wanted.accept_loss.iter().cloned().collect(),
+        only: match begins {
+            Begins::Undoing => Some(last.ok_or_else(none)?.new_machines()),
+            Begins::Anything | Begins::Nothing => None,
+        },
+        package: match &wanted.deb {
+            Some(file) => Some(package::push(connect, status, file).await?),
+            None => None,
+        },
+    })
+}
+
+/// Shows the plan, and asks whether to begin.
+async fn ask(
+    roll: &mut RollingUpgrade,
+    wanted: &Wanted,
+    options: &rolling::Options<'_>,
+    status: &ClusterStatus,
+    connect: &Connect<'_>,
+) -> Result<(), Failure> {
+    let acts = NodeActions::new(connect, status);
+    acts.learn_engines(roll).await;
+    let outlook = text::Outlook {
+        status,
+        bake: options.bake,
+        together: options.together,
+        single: match roll.package {
+            // Nothing of them stops.
+            Some(_) => Vec::new(),
+            None => acts.single().await,
+        },
+    };
+    let lines = text::plan(roll, &outlook);
+    let count = roll.names_at(&Step::Waits).len();
+    if count == 0 {
+        return Err(Failure::not(lines.join("\n"), "no machine can be replaced"));
+    }
+    let act = match roll.package {
+        Some(_) => "Install the package on",
+        None => "Replace",
+    };
+    let act = format!("{act} {count} machines of {}:{}", status.stack, status.dc);
+    confirm(&act, &lines, wanted.yes, connect.json())
+}
+
+/// Keeps which fields the services have: an older engine may drop some. What an `unfinished` roll before this one
+/// has kept still counts. That they can't be kept stops no roll.
+async fn keep_settings(
+    kept: &StateStore<'_>,
+    connect: &Connect<'_>,
+    status: &ClusterStatus,
+    roll: &RollingUpgrade,
+    unfinished: Option<RollingUpgrade>,
+) -> Result<(), Failure> {
+    let keeping = async {
+        let Some(mut settings) = swarm::settings(connect, status, roll).await? else {
+            return Ok(());
+        };
+        if let Some(last) = unfinished
+            && let Some(earlier) = kept.load_settings(status, last.begun).await?
+        {
+            settings = settings.and(earlier);
+        }
+        kept.save_settings(status, &settings.bounded()).await
+    };
+    match keeping.await {
+        Ok(()) => Ok(()),
+        Err(failure) => output::line(&format!(
+            "if an older engine drops fields of services, nobody will be able to say which: {failure}"
+        )),
+    }
+}
+
+/// The last roll, once no other command drives it.
+async fn undriven(
+    kept: &mut StateStore<'_>,
+    status: &ClusterStatus,
+    id: &str,
+) -> Result<Option<RollingUpgrade>, Failure> {
+    let mut heard = None;
+    loop {
+        let roll = kept.load(status).await?;
+        let driven = |roll: &&RollingUpgrade| roll.is_driven_by_another(id, clock::unix_millis());
+        let Some(now) = roll.as_ref().filter(driven).map(|roll| roll.driver.heard) else {
+            return Ok(roll);
+        };
+        if heard.is_some_and(|heard| heard != now) {
+            return Err(Failure::not(
+                "another terminal is upgrading this cluster",
+                "`swarmer upgrade status --watch` shows it, `swarmer upgrade pause` stops it",
+            ));
+        }
+        if heard.is_none() {
+            output::line("another terminal was at it a moment ago: waiting whether it still is")?;
+        }
+        heard = Some(now);
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+fn none() -> Failure {
+    Failure::not(
+        "no upgrade was begun",
+        "`swarmer upgrade --replace COMMAND` begins one",
+    )
+}
+
+async fn status(watch: bool, connect: &Connect<'_>) -> Result<(), Failure> {
+    let mut shown = String::new();
+    loop {
+        let (_, status) = cluster_status::fetch(connect).await?;
+        let roll = StateStore::of(connect)?
+            .load(&status)
+            .await?
+            .ok_or_else(none)?;
+        if connect.json() {
+            return output::json(&roll);
+        }
+        let text = text::state(&roll, clock::unix_millis());
+        if !watch {
+            output::raw(text.as_bytes())?;
+        } else if text != shown {
+            output::screen(&text)?;
+            shown = text;
+        }
+        match &roll.state {
+            UpgradeState::Stopped { why } => return Err(Failure::not(why, text::GO_ON)),
+            UpgradeState::Running if watch => tokio::time::sleep(POLL_INTERVAL).await,
+            _ => return Ok(()),
+        }
+    }
+}
+
+/// Tells the command that drives it, wherever that runs.
+async fn set(connect: &Connect<'_>, state: UpgradeState) -> Result<(), Failure> {
+    let mut roll = change(connect, |roll| {
+        // What has stopped or ended can't pause.
+        if state == UpgradeState::Ended || roll.state == UpgradeState::Running {
+            roll.state = state.clone();
+        }
+    })
+    .await?;
+    if roll.state != state {
+        return Err(Failure::not(
+            "no upgrade runs now",
+            "`swarmer upgrade status` says more",
+        ));
+    }
+    let hand: Vec<String> = roll.in_hand().map(|one| one.name.clone()).collect();
+    let hand = (!hand.is_empty()).then(|| hand.join(", "));
+    if state == UpgradeState::Ended {
+        // The command that drives it has heard it by then.
+        tokio::time::sleep(POLL_INTERVAL * 2).await;
+        let (_, status) = cluster_status::fetch(connect).await?;
+        if fill_emptied(connect, &status, &mut roll).await? {
+            let machines = roll.machines.clone();
+            change(connect, |roll| roll.machines.clone_from(&machines)).await?;
+        }
+    }
+    let rest = match (state, hand) {
+        (UpgradeState::Paused, Some(name)) => format!("it stops after {name}"),
+        (UpgradeState::Paused, None) => "it is paused".to_owned(),
+        (_, Some(name)) => {
+            format!("it has ended; in hand was {name}: `swarmer status` says whether all is whole")
+        }
+        (_, None) => "it has ended; the other machines stay as they are".to_owned(),
+    };
+    output::line(&rest)
+}
+
+/// Changes the state of the roll, again if another command was faster.
+async fn change(
+    connect: &Connect<'_>,
+    act: impl Fn(&mut RollingUpgrade),
+) -> Result<RollingUpgrade, Failure> {
+    loop {
+        let (_, status) = cluster_status::fetch(connect).await?;
+        let mut kept = StateStore::of(connect)?;
+        let mut roll = kept.load(&status).await?.ok_or_else(none)?;
+        act(&mut roll);
+        match kept.save(&status, &roll).await {
+            Err(Failure::Refused { status: 400, .. }) => {}
+            done => return done.map(|()| roll),
+        }
+    }
+}
+
+async fn finish(connect: &Connect<'_>) -> Result<(), Failure> {
+    let request = Request::put("/v1/swarmer/upgrade/finish", "");
+    let answer = connect::ask(&connect.operator()?, request).await?;
+    let finished: Finished = connect::parse(&answer)?;
+    if connect.json() {
+        return output::json(&finished);
+    }
+    output::line(&format!(
+        "finished: nodes can join, and go back to, version {} and later",
+        finished.oldest_reader
+    ))
+}

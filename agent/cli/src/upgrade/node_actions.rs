@@ -1,0 +1,307 @@
+//! What is done with one node: its tasks move, and it leaves. All of it is there since version 0.1.0.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::Deserialize;
+
+use super::state_store::keeps_rolls;
+use crate::client::connect::{self, Connect};
+use crate::failure::Failure;
+use swarmer_core::model::{ClusterStatus, MemberSummary, NodeId, Price, facts};
+use swarmer_core::plan::services::volumes::Volume;
+use swarmer_core::plan::swarm::{EngineRole, EngineVersion};
+use swarmer_core::plan::upgrade::drain::{self, Moving, Next};
+use swarmer_core::plan::upgrade::rolling::{Machine, RollingUpgrade, Step};
+use swarmer_runtime::http_client::{AgentClient, Request, escape_path};
+
+const LEAVE: &str = "/v1/swarmer/leave";
+const SERVICES: &str = "/v1/swarmer/swarm/services/";
+
+pub(super) struct NodeActions<'a> {
+    pub(super) connect: &'a Connect<'a>,
+    pub(super) status: &'a ClusterStatus,
+    /// Of the engines, as far as the roll knows them.
+    engines: BTreeMap<NodeId, EngineVersion>,
+}
+
+#[derive(Deserialize)]
+struct SwarmNode {
+    availability: String,
+    engine: String,
+    tasks: Vec<Task>,
+}
+
+#[derive(Deserialize)]
+struct Task {
+    service: String,
+    state: String,
+    global: bool,
+}
+
+#[derive(Deserialize)]
+pub(super) struct Service {
+    pub(super) name: String,
+    /// `None`: one on each node.
+    pub(super) replicas: Option<u64>,
+    pub(super) running: u64,
+    pub(super) desired: u64,
+    /// How its last update goes; `None`: it is over.
+    pub(super) update: Option<String>,
+}
+
+fn path(node: &str) -> String {
+    format!("/v1/swarmer/swarm/nodes/{}", escape_path(node))
+}
+
+impl<'a> NodeActions<'a> {
+    pub(super) fn new(connect: &'a Connect<'a>, status: &'a ClusterStatus) -> Self {
+        Self {
+            connect,
+            status,
+            engines: BTreeMap::new(),
+        }
+    }
+
+    pub(super) fn of(
+        connect: &'a Connect<'a>,
+        status: &'a ClusterStatus,
+        roll: &RollingUpgrade,
+    ) -> Self {
+        Self {
+            engines: roll.engines(),
+            ..Self::new(connect, status)
+        }
+    }
+
+    /// The server over which the Swarm is changed: a manager, and the newest, since an older engine drops fields
+    /// of services that it does not know.
+    pub(super) fn newest(&self, not: Option<NodeId>) -> Result<&'a MemberSummary, Failure> {
+        let servers = super::servers(self.status).filter(|server| Some(server.id) != not);
+        let newest = servers.max_by_key(|server| {
+            let manages = EngineRole::reported(&server.report) == Some(EngineRole::Manager);
+            let version = semver::Version::parse(&server.version).ok();
+            (manages, version, self.engines.get(&server.id))
+        });
+        newest.ok_or_else(|| Failure::not("no other server answers", ""))
+    }
+
+    /// The newest other server, and the name by which it finds this node in the Swarm. One of 0.1.0 looks for a
+    /// host name, which a predecessor that is still listed has, too.
+    fn server(&self, member: &MemberSummary) -> Result<(AgentClient, String), Failure> {
+        let server = self.newest(Some(member.id))?;
+        let id = member.reported(facts::SWARM_NODE);
+        let name = match keeps_rolls(&server.version) || id.is_empty() {
+            true => member.name.clone(),
+            false => id,
+        };
+        Ok((self.client(server)?, name))
+    }
+
+    pub(super) fn client(&self, server: &MemberSummary) -> Result<AgentClient, Failure> {
+        client_of(self.connect, server)
+    }
+
+    pub(super) fn is_in_swarm(member: &MemberSummary) -> bool {
+        let role = EngineRole::reported(&member.report);
+        matches!(
+            role,
+            Some(EngineRole::Manager | EngineRole::Worker | EngineRole::NoQuorum)
+        )
+    }
+
+    /// The version of the node's engine.
+    pub(super) async fn engine(&self, member: &MemberSummary) -> Result<String, Failure> {
+        if !Self::is_in_swarm(member) {
+            return Ok(String::new());
+        }
+        let (server, name) = self.server(member)?;
+        let node: SwarmNode = connect::read(&server, &path(&name)).await?;
+        Ok(node.engine)
+    }
+
+    /// The servers' engines are known from the beginning, since the newest is asked.
+    pub(super) async fn learn_engines(&self, roll: &mut RollingUpgrade) {
+        for server in super::servers(self.status) {
+            let engine = self.engine(server).await;
+            if let (Ok(engine), Some(machine)) = (engine, roll.machine(server.id)) {
+                machine.engine = engine;
+            }
+        }
+    }
+
+    /// The services with one instance. Without a Swarm there is none.
+    pub(super) async fn single(&self) -> Vec<String> {
+        let services = self.services().await.unwrap_or_default();
+        let single = services.into_iter().filter(|one| one.replicas == Some(1));
+        single.map(|one| one.name).collect()
+    }
+
+    /// The Swarm's services.
+    pub(super) async fn services(&self) -> Result<Vec<Service>, Failure> {
+        connect::read(&self.client(self.newest(None)?)?, SERVICES).await
+    }
+
+    /// One step to a node without tasks; true: it has none, or it is `late` and they end with it.
+    pub(super) async fn empty(
+        &self,
+        roll: &mut RollingUpgrade,
+        member: &MemberSummary,
+        late: bool,
+    ) -> Result<bool, Failure> {
+        if !Self::is_in_swarm(member) {
+            return Ok(true);
+        }
+        let (server, name) = self.server(member)?;
+        let node: SwarmNode = connect::read(&server, &path(&name)).await?;
+        let mut here = node.running();
+        // Their tasks are about to end, too.
+        let emptied = roll.in_hand().filter(|one| one.step == Step::Empties);
+        let others: Vec<Machine> = emptied.filter(|one| one.id != member.id).cloned().collect();
+        for other in &others {
+            let mut members = self.status.members.iter();
+            let Some(other) = members.find(|one| one.id == other.id) else {
+                continue;
+            };
+            let (server, name) = self.server(other)?;
+            let other: SwarmNode = connect::read(&server, &path(&name)).await?;
+            for (service, count) in other.running() {
+                here.entry(service).and_modify(|all| *all += count);
+            }
+        }
+        let moving = match late || here.is_empty() {
+            true => Vec::new(),
+            false => moving(member, &here, connect::read(&server, SERVICES).await?),
+        };
+        let asked = others.iter().flat_map(|other| other.more.keys());
+        let asked = asked.map(String::as_str).collect();
+        let Some(machine) = roll.machine(member.id) else {
+            return Ok(true);
+        };
+        machine.engine = node.engine;
+        let next = match late {
+            true => Next::Done,
+            false => drain::next(&node.availability, &moving, &machine.more, &asked),
+        };
+        match next {
+            Next::Pause => set(&server, &name, "pause").await?,
+            Next::Drain => set(&server, &name, "drain").await?,
+            Next::Remember(service, replicas) => drop(machine.more.insert(service, replicas)),
+            Next::Scale(service, replicas) => scale(&server, &service, replicas).await?,
+            Next::Wait => {}
+            Next::Done => {
+                self.give_back(&server, machine).await?;
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// The services are to have as many replicas again as somebody wants.
+    async fn give_back(&self, server: &AgentClient, machine: &mut Machine) -> Result<(), Failure> {
+        if machine.more.is_empty() {
+            return Ok(());
+        }
+        let services: Vec<Service> = connect::read(server, SERVICES).await?;
+        while let Some((name, replicas)) = machine.more.first_key_value() {
+            // Unless somebody has scaled or removed it meanwhile.
+            let mut same = services.iter().filter(|service| service.name == *name);
+            if same.any(|service| service.replicas == Some(replicas + 1)) {
+                scale(server, name, *replicas).await?;
+            }
+            machine.more.pop_first();
+        }
+        Ok(())
+    }
+
+    /// The node takes tasks again.
+    pub(super) async fn fill(&self, machine: &mut Machine) -> Result<(), Failure> {
+        let member = self.status.members.iter().find(|one| one.id == machine.id);
+        let Some(member) = member.filter(|member| Self::is_in_swarm(member)) else {
+            return Ok(());
+        };
+        let (server, name) = self.server(member)?;
+        set(&server, &name, "active").await?;
+        self.give_back(&server, machine).await
+    }
+
+    /// Asks the node to leave.
+    pub(super) async fn leave(&self, member: &MemberSummary) -> Result<(), Failure> {
+        let node = self.client(member)?;
+        let price: Price = connect::read(&node, LEAVE).await?;
+        if let Some(loss) = &price.loses {
+            let costs = price.costs.join(" ");
+            return Err(Failure::not(
+                format!("its {loss} would be lost. {costs}"),
+                "",
+            ));
+        }
+        connect::ask(&node, Request::put(LEAVE, "")).await.map(drop)
+    }
+}
+
+/// For the node's own agent.
+pub(super) fn client_of(
+    connect: &Connect<'_>,
+    member: &MemberSummary,
+) -> Result<AgentClient, Failure> {
+    let address = member.address_of(|ports| ports.https);
+    let none = || Failure::not(format!("{} has no HTTPS port", member.name), "");
+    connect.client_at(address.ok_or_else(none)?)
+}
+
+impl SwarmNode {
+    /// How many tasks of each service run here that can move.
+    fn running(&self) -> BTreeMap<String, u64> {
+        let mut running = BTreeMap::new();
+        for task in &self.tasks {
+            if !task.global && task.state == "running" {
+                *running.entry(task.service.clone()).or_default() += 1;
+            }
+        }
+        running
+    }
+}
+
+fn moving(
+    member: &MemberSummary,
+    here: &BTreeMap<String, u64>,
+    services: Vec<Service>,
+) -> Vec<Moving> {
+    let volumes = member.reported(facts::VOLUMES);
+    let volumes = volumes
+        .split(',')
+        .filter_map(|one| one.parse::<Volume>().ok());
+    let with_data: BTreeSet<String> = volumes.filter_map(|volume| volume.used_by).collect();
+    let moving = services.into_iter().filter_map(|service| {
+        Some(Moving {
+            replicas: service.replicas?,
+            running: service.running,
+            here: *here.get(&service.name)?,
+            has_data: with_data.contains(&service.name),
+            name: service.name,
+        })
+    });
+    moving.collect()
+}
+
+async fn set(server: &AgentClient, node: &str, availability: &str) -> Result<(), Failure> {
+    let path = format!("{}?availability={availability}", path(node));
+    connect::ask(server, Request::put(&path, ""))
+        .await
+        .map(drop)
+}
+
+/// Replaces the service's tasks, as its update policy says.
+pub(super) async fn restart(server: &AgentClient, service: &str) -> Result<(), Failure> {
+    let path = format!("{SERVICES}{}?restart", escape_path(service));
+    connect::ask(server, Request::put(&path, ""))
+        .await
+        .map(drop)
+}
+
+async fn scale(server: &AgentClient, service: &str, replicas: u64) -> Result<(), Failure> {
+    let path = format!("{SERVICES}{}?replicas={replicas}", escape_path(service));
+    connect::ask(server, Request::put(&path, ""))
+        .await
+        .map(drop)
+}

@@ -1,0 +1,345 @@
+//! Drives a roll: one look at the cluster, one step, and both are kept before the next.
+
+mod ending;
+mod successor;
+mod volumes;
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use super::current_node::CurrentNode;
+use super::node_actions::NodeActions;
+use super::package::Host;
+use super::state_store::StateStore;
+use super::swarm::Spreading;
+use super::text;
+use crate::client::cluster_status;
+use crate::client::connect::Connect;
+use crate::failure::Failure;
+use crate::terminal::output;
+use swarmer_core::model::{ClusterStatus, NodeId};
+use swarmer_core::plan::health::spare_servers;
+use swarmer_core::plan::membership::removal::may_have_last_copies;
+use swarmer_core::plan::upgrade::rolling::{Machine, RollingUpgrade, Step, UpgradeState};
+use swarmer_runtime::task::clock;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// How often the cluster is told that this command still drives the roll.
+const HEARTBEAT: u64 = 5_000;
+/// After so many milliseconds without a look this machine slept.
+const ASLEEP: u64 = 60_000;
+/// A node that could not leave yet is asked again.
+const LEAVES_AGAIN: Duration = Duration::from_secs(60);
+
+pub(super) struct Options<'o> {
+    pub(super) replace: Option<&'o str>,
+    pub(super) check: Option<&'o str>,
+    pub(super) bake: Duration,
+    pub(super) drain: Duration,
+    pub(super) joins: Duration,
+    pub(super) same_versions: bool,
+    /// How many workers are replaced together.
+    pub(super) together: usize,
+    pub(super) spread: bool,
+}
+
+pub(super) struct Orchestrator<'c> {
+    connect: &'c Connect<'c>,
+    options: Options<'c>,
+    kept: StateStore<'c>,
+    roll: RollingUpgrade,
+    /// Of the machines in hand.
+    hands: BTreeMap<NodeId, CurrentNode>,
+    /// When the Swarm's leader was asked first to hand over, since the last machine was done.
+    leads_since: Option<Instant>,
+    spreading: Option<Spreading>,
+    /// The highest raft index that a status was read at. A new server that still catches up answers from an older
+    /// state, where members that joined later seem to be gone.
+    newest: u64,
+    /// When the cluster was looked at last, in Unix milliseconds.
+    looked: u64,
+    /// Said last of each machine, so that nothing is said twice.
+    said: BTreeMap<String, String>,
+}
+
+/// What one look at the machine in hand has led to.
+pub(super) enum Led {
+    /// Not yet, for this reason.
+    Waits(String),
+    To(Step),
+    /// Something is wrong: the roll stops.
+    Stops(String),
+}
+
+impl<'c> Orchestrator<'c> {
+    pub(super) fn new(
+        connect: &'c Connect<'c>,
+        options: Options<'c>,
+        kept: StateStore<'c>,
+        roll: RollingUpgrade,
+        newest: u64,
+    ) -> Self {
+        let replaced = roll.in_hand().filter(|one| one.step == Step::IsReplaced);
+        Self {
+            connect,
+            options,
+            kept,
+            hands: replaced
+                .map(|one| (one.id, CurrentNode::inherited()))
+                .collect(),
+            roll,
+            leads_since: None,
+            spreading: None,
+            newest,
+            looked: clock::unix_millis(),
+            said: BTreeMap::new(),
+        }
+    }
+
+    pub(super) async fn run(mut self) -> Result<(), Failure> {
+        loop {
+            // While a leader is replaced, nobody answers for a moment.
+            match cluster_status::fetch(self.connect).await {
+                Ok((_, status)) if status.applied < self.newest || status.is_outdated() => {}
+                Ok((_, status)) => {
+                    self.newest = status.applied;
+                    self.wake();
+                    self.hear(&status).await?;
+                    if self.look(&status).await? {
+                        return Ok(());
+                    }
+                }
+                Err(failure) => self.say("", &format!("waiting: {failure}"))?,
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// A laptop that slept has not seen whether anything failed meanwhile.
+    fn wake(&mut self) {
+        let now = clock::unix_millis();
+        let slept = now.saturating_sub(std::mem::replace(&mut self.looked, now));
+        if slept > ASLEEP {
+            self.roll.has_slept(slept);
+        }
+    }
+
+    /// Takes over what other terminals have decided, and tells them that this one is here.
+    async fn hear(&mut self, status: &ClusterStatus) -> Result<(), Failure> {
+        self.obey(status).await?;
+        let now = clock::unix_millis();
+        let is_due = now.saturating_sub(self.roll.driver.heard) >= HEARTBEAT;
+        if !is_due || self.roll.state == UpgradeState::Ended {
+            return Ok(());
+        }
+        self.roll.driver.heard = now;
+        self.keep(status).await
+    }
+
+    async fn obey(&mut self, status: &ClusterStatus) -> Result<(), Failure> {
+        let Some(kept) = self.kept.load(status).await? else {
+            return Ok(());
+        };
+        if kept.driver.id != self.roll.driver.id {
+            self.finish_making().await?;
+            let next = "`swarmer upgrade status --watch` shows it";
+            return Err(Failure::not("another terminal goes on with it", next));
+        }
+        self.roll.state = kept.state;
+        Ok(())
+    }
+
+    async fn keep(&mut self, status: &ClusterStatus) -> Result<(), Failure> {
+        loop {
+            match self.kept.save(status, &self.roll).await {
+                // Another terminal has paused or ended it. What has ended is no longer this command's.
+                Err(Failure::Refused { status: 400, .. }) => {
+                    self.obey(status).await?;
+                    if self.roll.state == UpgradeState::Ended {
+                        return Ok(());
+                    }
+                }
+                // No leader: it is in the operator's files, and the next time in the cluster.
+                Err(Failure::Client(_) | Failure::Refused { status: 500.., .. }) => return Ok(()),
+                other => return other,
+            }
+        }
+    }
+
+    /// One step of each machine in hand; true at the end.
+    async fn look(&mut self, status: &ClusterStatus) -> Result<bool, Failure> {
+        if self.roll.state == UpgradeState::Ended {
+            self.finish_making().await?;
+            output::line("the upgrade was ended")?;
+            return Ok(true);
+        }
+        let hand: Vec<Machine> = self.roll.in_hand().cloned().collect();
+        for machine in &hand {
+            let led = self.advance(machine, status).await?;
+            self.follow(machine, led, status).await?;
+        }
+        if !hand.is_empty() {
+            return Ok(false);
+        }
+        if self.roll.state == UpgradeState::Paused {
+            output::line("paused; `swarmer upgrade resume` goes on")?;
+            return Ok(true);
+        }
+        let obstacles = self.roll.obstacles(status);
+        if !obstacles.is_empty() {
+            self.say("", &format!("waiting: {}", obstacles.join("; ")))?;
+            return Ok(false);
+        }
+        if self.hand_over(status).await? {
+            return Ok(false);
+        }
+        self.roll.recognise(status);
+        let next = self.roll.next(status, self.options.together);
+        let next: Vec<(NodeId, String)> =
+            next.iter().map(|one| (one.id, one.name.clone())).collect();
+        if next.is_empty() {
+            return self.end(status).await;
+        }
+        let mut taken = Vec::new();
+        for (id, name) in next {
+            let step = match self.roll.must_stay(status, id, &taken) {
+                Some(why) => Step::LeftOut { why },
+                None => self.roll.first_step(),
+            };
+            taken.push(id);
+            self.say(&name, &text::step(&step))?;
+            if let Some(machine) = self.roll.machine(id) {
+                machine.begins(step, clock::unix_millis());
+            }
+        }
+        self.keep(status).await?;
+        Ok(false)
+    }
+
+    async fn follow(
+        &mut self,
+        machine: &Machine,
+        led: Led,
+        status: &ClusterStatus,
+    ) -> Result<(), Failure> {
+        match led {
+            Led::Waits(why) => self.say(&machine.name, &why),
+            Led::To(step) => {
+                self.hands.remove(&machine.id);
+                self.said.remove("");
+                self.leads_since = None;
+                // Before, a new machine may be another's.
+                let is_there = matches!(step, Step::Joins | Step::IsWatched | Step::Done);
+                let successor = self.roll.successor(machine, status);
+                let successor = successor.map(|new| new.id).filter(|_| is_there);
+                if let Some(machine) = self.roll.machine(machine.id) {
+                    machine.successor = successor;
+                    machine.begins(step, clock::unix_millis());
+                    let (name, text) = (machine.name.clone(), text::step(&machine.step));
+                    self.say(&name, &text)?;
+                }
+                self.keep(status).await
+            }
+            Led::Stops(why) => {
+                let why = format!("{}: {why}", machine.name);
+                self.roll.state = UpgradeState::Stopped { why: why.clone() };
+                self.keep(status).await?;
+                self.finish_making().await?;
+                Err(Failure::not(why, text::GO_ON))
+            }
+        }
+    }
+
+    /// A machine that is half made helps nobody, so the user's commands end in any case.
+    async fn finish_making(&mut self) -> Result<(), Failure> {
+        let making = self.hands.values_mut().filter(|hand| hand.is_making());
+        for hand in making {
+            output::line("waiting for your command, which is making another machine")?;
+            hand.finish().await;
+        }
+        Ok(())
+    }
+
+    async fn advance(&mut self, machine: &Machine, status: &ClusterStatus) -> Result<Led, Failure> {
+        let took = Duration::from_millis(clock::unix_millis().saturating_sub(machine.since));
+        let member = status.members.iter().find(|one| one.id == machine.id);
+        if machine.step == Step::Empties && member.is_some() {
+            let moving = self.move_volumes(machine.id, status).await;
+            if let Some(led) = moving.unwrap_or_else(|why| Some(Led::Waits(why.to_string()))) {
+                return Ok(led);
+            }
+        }
+        let acts = NodeActions::of(self.connect, status, &self.roll);
+        match (&machine.step, member) {
+            (Step::Empties | Step::Leaves, None) => Ok(Led::To(Step::IsReplaced)),
+            (Step::Empties, Some(member)) => {
+                let late = took >= self.options.drain;
+                match acts.empty(&mut self.roll, member, late).await {
+                    Ok(true) => Ok(Led::To(Step::Leaves)),
+                    Ok(false) => {
+                        self.keep(status).await?;
+                        Ok(Led::Waits("its tasks move".to_owned()))
+                    }
+                    Err(failure) if !late => Ok(Led::Waits(failure.to_string())),
+                    Err(failure) => Ok(Led::Stops(failure.to_string())),
+                }
+            }
+            (Step::Leaves, Some(member)) => {
+                if may_have_last_copies(status, member) {
+                    return Ok(Led::Waits("another server copies its images".to_owned()));
+                }
+                let hand = self.hands.entry(machine.id).or_default();
+                let is_asked = hand.asked.is_some_and(|at| at.elapsed() < LEAVES_AGAIN);
+                if member.status == "leaving" && is_asked {
+                    return Ok(Led::Waits("leaves the cluster".to_owned()));
+                }
+                hand.asked = Some(clock::now());
+                match acts.leave(member).await {
+                    Err(Failure::Not { .. }) if member.status == "leaving" => {
+                        Ok(Led::Waits("leaves once the others can spare it".to_owned()))
+                    }
+                    Ok(()) => Ok(Led::Waits("leaves the cluster".to_owned())),
+                    Err(Failure::Not { found, .. }) => Ok(Led::Stops(found)),
+                    Err(failure) if took >= self.options.drain => {
+                        Ok(Led::Stops(failure.to_string()))
+                    }
+                    Err(failure) => Ok(Led::Waits(failure.to_string())),
+                }
+            }
+            (Step::Fetches | Step::Installs, _) => {
+                let (Some(member), Some(package)) = (member, &self.roll.package) else {
+                    return Ok(Led::Stops("it has left the cluster".to_owned()));
+                };
+                let is_needed =
+                    member.voter && status.voters.len() > 2 && spare_servers(status) == 0;
+                if machine.step == Step::Fetches && is_needed {
+                    let why = "waits: the other servers can't spare it now";
+                    return Ok(Led::Waits(why.to_owned()));
+                }
+                let host = Host::new(self.connect, member, package)?;
+                Ok(host.step(&machine.step, took, self.options.joins).await)
+            }
+            (Step::IsReplaced, _) => self.replace(machine, status).await,
+            (Step::Joins, _) => self.joins(machine, status, took).await,
+            (Step::IsWatched, _) => self.watch(machine, status, took).await,
+            (Step::Waits | Step::Done | Step::LeftOut { .. }, _) => Ok(Led::To(Step::Done)),
+        }
+    }
+
+    /// `name`: of the machine that it is about; empty: it is about all.
+    fn say(&mut self, name: &str, text: &str) -> Result<(), Failure> {
+        let before = self.said.insert(name.to_owned(), text.to_owned());
+        if before.is_some_and(|before| before == text) {
+            return Ok(());
+        }
+        self.roll.now = match name {
+            "" => text.to_owned(),
+            name => format!("{name}: {text}"),
+        };
+        output::line(&format!(
+            "{}  {}",
+            clock::utc(clock::unix_millis()),
+            self.roll.now
+        ))
+    }
+}

@@ -1,0 +1,123 @@
+//! What comes between the machines and after the last one: who leads the Swarm, and what became of its services.
+
+use std::time::Duration;
+
+use super::Orchestrator;
+use crate::failure::Failure;
+use crate::terminal::output;
+use crate::upgrade::node_actions::NodeActions;
+use crate::upgrade::swarm::{self, Leader, Spreading};
+use crate::upgrade::text;
+use swarmer_core::model::ClusterStatus;
+use swarmer_core::plan::upgrade::rolling::{Machine, Step, UpgradeState};
+use swarmer_runtime::task::clock;
+
+/// So long the roll waits for a newer engine to lead the Swarm. It is right without that, too.
+const LEADS_WITHIN: Duration = Duration::from_secs(180);
+
+impl Orchestrator<'_> {
+    /// Once a new server is whole, its engine is to lead the Swarm, and not an older one. True: the managers are
+    /// changing.
+    pub(super) async fn hand_over(&mut self, status: &ClusterStatus) -> Result<bool, Failure> {
+        let is_new = |one: &Machine| one.role == "server" && one.step == Step::Done;
+        let since = *self.leads_since.get_or_insert_with(clock::now);
+        if since.elapsed() > LEADS_WITHIN || !self.roll.machines.iter().any(is_new) {
+            return Ok(false);
+        }
+        let led = NodeActions::of(self.connect, status, &self.roll)
+            .hand_over()
+            .await;
+        match led {
+            Ok(Leader::IsNewest) => Ok(false),
+            Ok(Leader::Later) => Ok(true),
+            Ok(Leader::Was(name)) => {
+                let text = "hands the Swarm's leadership over, since a newer engine is there";
+                self.say(&name, text).map(|()| true)
+            }
+            Ok(Leader::Stays(why)) => {
+                let text = format!("an older engine leads the Swarm until it is replaced: {why}");
+                self.say("", &text).map(|()| false)
+            }
+            // While the managers elect a leader.
+            Err(failure) => {
+                let text = format!("the Swarm's leader is to change: {failure}");
+                self.say("", &text).map(|()| true)
+            }
+        }
+    }
+
+    pub(super) async fn end(&mut self, status: &ClusterStatus) -> Result<bool, Failure> {
+        self.roll.leave_out_removed(status);
+        let silent: Vec<&str> = self.roll.names_at(&Step::Waits);
+        if !silent.is_empty() {
+            let names = silent.join(", ");
+            self.roll.state = UpgradeState::Paused;
+            self.keep(status).await?;
+            return Err(Failure::not(
+                format!("all others are done, but these don't answer: {names}"),
+                "`swarmer upgrade resume` replaces them when they are back; `swarmer upgrade abort` ends it without them",
+            ));
+        }
+        let spread = match self.options.spread {
+            true => self.spread(status).await,
+            false => Ok(false),
+        };
+        match &spread {
+            Ok(false) => {}
+            Ok(true) => return Ok(false),
+            // The machines are new all the same.
+            Err(
+                Failure::Not { .. }
+                | Failure::Refused {
+                    status: 400..=499, ..
+                },
+            ) => {}
+            Err(failure) => {
+                self.say("", &format!("waiting: {failure}"))?;
+                return Ok(false);
+            }
+        }
+        let unknown = self.compare(status).await;
+        self.roll.state = UpgradeState::Ended;
+        self.keep(status).await?;
+        for line in text::end(&self.roll, status, unknown) {
+            output::line(&line)?;
+        }
+        spread.map(|_| true)
+    }
+
+    /// True: services are still getting new tasks.
+    async fn spread(&mut self, status: &ClusterStatus) -> Result<bool, Failure> {
+        let acts = NodeActions::of(self.connect, status, &self.roll);
+        let spreading = match &mut self.spreading {
+            Some(spreading) => spreading,
+            none => none.insert(Spreading::begin(&acts).await?),
+        };
+        let text = spreading.go_on(&acts).await?;
+        match &text {
+            Some(text) => self.say("", text).map(|()| true),
+            None => Ok(false),
+        }
+    }
+
+    /// Finds out which fields services have lost to an older engine, or why that can't be said.
+    async fn compare(&mut self, status: &ClusterStatus) -> Option<String> {
+        if !self.roll.has_older_engines() {
+            return None;
+        }
+        let before = self.kept.load_settings(status, self.roll.begun).await;
+        let before = match before {
+            Ok(Some(before)) => before,
+            Ok(None) => return Some("what services had before was not kept".to_owned()),
+            Err(failure) => return Some(failure.to_string()),
+        };
+        match swarm::settings(self.connect, status, &self.roll).await {
+            Ok(now) => {
+                self.roll.lost = before.lost(&now.unwrap_or_default());
+                (before.left_out > 0)
+                    .then(|| format!("{} services were too many to keep", before.left_out))
+            }
+            Err(failure) => Some(failure.to_string()),
+        }
+    }
+}

@@ -1,0 +1,137 @@
+//! The machine that comes in place of another: how it is made, and whether it is whole.
+
+use std::time::Duration;
+
+use super::{Led, Orchestrator};
+use crate::failure::Failure;
+use crate::upgrade::node_actions::NodeActions;
+use crate::upgrade::{check, text};
+use swarmer_core::model::{ClusterStatus, MemberSummary};
+use swarmer_core::plan::upgrade::rolling::{Machine, Step};
+use swarmer_runtime::task::clock;
+
+/// So often in a row the user's check may fail.
+const MISSES: u32 = 3;
+
+impl Orchestrator<'_> {
+    /// Runs the user's command, unless the next machine is there already.
+    pub(super) async fn replace(
+        &mut self,
+        machine: &Machine,
+        status: &ClusterStatus,
+    ) -> Result<Led, Failure> {
+        let name = &machine.name;
+        // A member's name has nothing that a shell reads.
+        let command = self
+            .options
+            .replace
+            .map(|text| text.replace("{name}", name));
+        let hand = self.hands.entry(machine.id).or_default();
+        match hand.made()? {
+            Some(code) if code.success() => return Ok(Led::To(Step::Joins)),
+            Some(code) => {
+                return Ok(Led::Stops(format!(
+                    "the command to replace it ended with {code}"
+                )));
+            }
+            None => {}
+        }
+        // A machine with a new name may have come for another one, whose command this one has run.
+        let is_its_own =
+            |new: &MemberSummary| new.name == *name || command.is_none() || hand.is_inherited();
+        let successor = self.roll.successor(machine, status);
+        if !hand.is_making() && successor.is_some_and(is_its_own) {
+            return Ok(Led::To(Step::Joins));
+        }
+        let Some(command) = command else {
+            return Ok(Led::Waits(format!("has left: replace {name} now")));
+        };
+        if !hand.is_making() {
+            if hand.may_come() {
+                let why = "was just being replaced; it may still come";
+                return Ok(Led::Waits(why.to_owned()));
+            }
+            hand.make(&command, name)?;
+        }
+        Ok(Led::Waits(command))
+    }
+
+    /// Until the new machine is there, has another system, and nothing new fails.
+    pub(super) async fn joins(
+        &mut self,
+        machine: &Machine,
+        status: &ClusterStatus,
+        took: Duration,
+    ) -> Result<Led, Failure> {
+        if let Some(other) = self.roll.is_waited_for() {
+            let why = format!("is there; {} is still away", other.name);
+            // Its own time begins when all are there.
+            if let Some(machine) = self.roll.machine(machine.id) {
+                machine.since = clock::unix_millis();
+            }
+            return Ok(Led::Waits(why));
+        }
+        let late = took >= self.options.joins;
+        let stops = |why: String| match late {
+            true => Led::Stops(format!("{why}, after {} s", took.as_secs())),
+            false => Led::Waits(why),
+        };
+        let Some(new) = self.roll.successor(machine, status) else {
+            return Ok(stops("no new machine has joined".to_owned()));
+        };
+        // So that it can be undone, whatever is wrong with it.
+        if let Some(machine) = self.roll.machine(machine.id) {
+            machine.successor = Some(new.id);
+        }
+        let obstacles = self.roll.obstacles(status);
+        if !obstacles.is_empty() {
+            return Ok(stops(obstacles.join("; ")));
+        }
+        let acts = NodeActions::of(self.connect, status, &self.roll);
+        let engine = match acts.engine(new).await {
+            Ok(engine) => engine,
+            Err(failure) => return Ok(stops(failure.to_string())),
+        };
+        if machine.is_the_same_system(&new.version, &engine) && !self.options.same_versions {
+            return Ok(Led::Stops(format!(
+                "the new machine has the old system (version {}): was it made from the new image? If only its packages are newer: --same-versions",
+                new.version
+            )));
+        }
+        if let Some(machine) = self.roll.machine(machine.id) {
+            machine.new_engine = engine;
+        }
+        match check::fails(self.options.check).await {
+            Some(why) => Ok(stops(why)),
+            None => Ok(Led::To(Step::IsWatched)),
+        }
+    }
+
+    pub(super) async fn watch(
+        &mut self,
+        machine: &Machine,
+        status: &ClusterStatus,
+        took: Duration,
+    ) -> Result<Led, Failure> {
+        let obstacles = self.roll.obstacles(status);
+        let hand = self.hands.entry(machine.id).or_default();
+        let late = hand.watcher.look(&obstacles, clock::unix_millis());
+        if !late.is_empty() {
+            return Ok(Led::Stops(format!(
+                "since its successor is there, {}",
+                late.join("; ")
+            )));
+        }
+        hand.misses = match check::fails(self.options.check).await {
+            None => 0,
+            Some(why) if hand.misses + 1 >= MISSES => return Ok(Led::Stops(why)),
+            Some(_) => hand.misses + 1,
+        };
+        let is_first = self.roll.names_at(&Step::Done).is_empty();
+        let bake = self.options.bake * if is_first { 2 } else { 1 };
+        match took >= bake && obstacles.is_empty() && hand.misses == 0 {
+            true => Ok(Led::To(Step::Done)),
+            false => Ok(Led::Waits(text::step(&machine.step))),
+        }
+    }
+}

@@ -1,0 +1,53 @@
+//! A machine's pinned volumes move before it is drained, since that would stop their services for the whole copy.
+
+use super::{Led, Orchestrator};
+use crate::client::connect;
+use crate::client::volumes::{VOLUMES, path};
+use crate::failure::Failure;
+use crate::upgrade::node_actions::NodeActions;
+use swarmer_core::model::{ClusterStatus, NodeId};
+use swarmer_core::plan::volumes::{Kind, Summary, pinned};
+use swarmer_runtime::http_client::Request;
+use swarmer_runtime::task::clock;
+
+impl Orchestrator<'_> {
+    /// `None`: it has none.
+    pub(super) async fn move_volumes(
+        &mut self,
+        node: NodeId,
+        status: &ClusterStatus,
+    ) -> Result<Option<Led>, Failure> {
+        if pinned(status).is_empty() {
+            return Ok(None);
+        }
+        let acts = NodeActions::of(self.connect, status, &self.roll);
+        let server = acts.client(acts.newest(None)?)?;
+        let all: Vec<Summary> = connect::read(&server, VOLUMES).await?;
+        let Some(volume) = all.iter().find(|volume| volume.node == Some(node)) else {
+            return Ok(None);
+        };
+        let (name, hand) = (&volume.name, self.hands.entry(node).or_default());
+        match volume.failures.get(&Kind::Move) {
+            _ if volume.is_moving() => {}
+            Some(failure) if hand.moving.as_ref() == Some(name) => {
+                return Ok(Some(Led::Stops(format!(
+                    "volume {name} was not moved: {}",
+                    failure.why
+                ))));
+            }
+            _ => {
+                // From a new machine it need not move again.
+                let new = self.roll.machines.iter().filter_map(|one| one.successor);
+                let new: Vec<String> = new.map(|id| id.to_string()).collect();
+                let path = format!("{}?prefer={}", path("-move", name), new.join(","));
+                connect::ask(&server, Request::put(&path, "")).await?;
+                hand.moving = Some(name.clone());
+            }
+        }
+        // The time for its tasks begins afterwards.
+        if let Some(machine) = self.roll.machine(node) {
+            machine.since = clock::unix_millis();
+        }
+        Ok(Some(Led::Waits(format!("volume {name} moves"))))
+    }
+}

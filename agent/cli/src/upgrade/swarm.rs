@@ -1,0 +1,159 @@
+//! What a roll does for the Swarm as a whole: a newer engine leads it, no service loses fields without a word,
+//! and in the end tasks spread over the nodes again.
+
+use std::time::{Duration, Instant};
+
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::node_actions::{self, NodeActions, Service};
+use super::state_store::keeps_rolls;
+use crate::client::connect::{self, Connect};
+use crate::client::stacks::update_has_failed;
+use crate::failure::Failure;
+use swarmer_core::model::ClusterStatus;
+use swarmer_core::plan::upgrade::rolling::RollingUpgrade;
+use swarmer_core::plan::upgrade::settings::Settings;
+use swarmer_core::plan::upgrade::spread::may_spread;
+use swarmer_runtime::http_client::Request;
+use swarmer_runtime::task::clock;
+
+const LEADER: &str = "/v1/swarmer/swarm/leader";
+/// Docker begins an update within this time.
+const BEGINS_WITHIN: Duration = Duration::from_secs(5);
+
+/// Who leads the Swarm.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Seat {
+    /// The node whose older engine leads, and can hand over.
+    outdated: Option<String>,
+    /// An older engine leads, and the managers can't change now.
+    later: bool,
+}
+
+pub(super) enum Leader {
+    IsNewest,
+    /// This node's engine has just handed over.
+    Was(String),
+    /// The managers can't change now.
+    Later,
+    /// An older engine goes on leading, for this reason.
+    Stays(String),
+}
+
+impl NodeActions<'_> {
+    /// The services as Docker itself has them, over the port for operators that every version has. `None`:
+    /// there is no Swarm.
+    async fn specs(&self) -> Result<Option<Value>, Failure> {
+        let manager = self.newest(None)?;
+        if !Self::is_in_swarm(manager) {
+            return Ok(None);
+        }
+        let address = manager.address_of(|ports| ports.docker);
+        let address = address
+            .ok_or_else(|| Failure::not(format!("{} has no Docker port", manager.name), ""))?;
+        let engine = self.connect.client_at(address)?;
+        connect::read(&engine, "/services").await.map(Some)
+    }
+
+    /// Has an older engine that leads the Swarm hand over, if its agent says that this is safe.
+    pub(super) async fn hand_over(&self) -> Result<Leader, Failure> {
+        let server = self.newest(None)?;
+        if !Self::is_in_swarm(server) || !keeps_rolls(&server.version) {
+            return Ok(Leader::IsNewest);
+        }
+        let seat: Seat = connect::read(&self.client(server)?, LEADER).await?;
+        let mut servers = super::servers(self.status);
+        let leader = servers.find(|server| Some(&server.name) == seat.outdated.as_ref());
+        let Some(leader) = leader else {
+            // Of two managers none can be spared.
+            let waits = seat.later && super::servers(self.status).count() > 2;
+            return Ok(if waits {
+                Leader::Later
+            } else {
+                Leader::IsNewest
+            });
+        };
+        let name = leader.name.clone();
+        if !keeps_rolls(&leader.version) {
+            let version = &leader.version;
+            return Ok(Leader::Stays(format!("{name}'s agent is of {version}")));
+        }
+        match connect::ask(&self.client(leader)?, Request::put(LEADER, "")).await {
+            Ok(_) => Ok(Leader::Was(name)),
+            Err(Failure::Refused {
+                status: 400, text, ..
+            }) => Ok(Leader::Stays(format!("{name}: {text}"))),
+            Err(failure) => Err(failure),
+        }
+    }
+}
+
+/// Which fields the services have now.
+pub(super) async fn settings(
+    connect: &Connect<'_>,
+    status: &ClusterStatus,
+    roll: &RollingUpgrade,
+) -> Result<Option<Settings>, Failure> {
+    let specs = NodeActions::of(connect, status, roll).specs().await?;
+    Ok(specs.map(|specs| Settings::of(&specs, roll.begun)))
+}
+
+/// Services get new tasks, one after another.
+pub(super) struct Spreading {
+    left: Vec<String>,
+    /// Its tasks are being replaced, since then.
+    now: Option<(String, Instant)>,
+}
+
+impl Spreading {
+    pub(super) async fn begin(acts: &NodeActions<'_>) -> Result<Self, Failure> {
+        let mut left = may_spread(&acts.specs().await?.unwrap_or_default());
+        left.reverse();
+        Ok(Self { left, now: None })
+    }
+
+    /// One look; returns what it does. `None`: all are done.
+    pub(super) async fn go_on(
+        &mut self,
+        acts: &NodeActions<'_>,
+    ) -> Result<Option<String>, Failure> {
+        if let Some((name, since)) = &self.now {
+            let services = acts.services().await?;
+            let service = services.iter().find(|service| service.name == *name);
+            if since.elapsed() < BEGINS_WITHIN || service.is_some_and(is_updating) {
+                return Ok(Some(format!("{name} gets new tasks, to spread them")));
+            }
+            if let Some(why) = service.and_then(failed) {
+                return Err(Failure::not(
+                    format!("all machines are new, but {name} could not get new tasks: {why}"),
+                    format!(
+                        "`docker service ps {name}` says more; the services after it are as they were"
+                    ),
+                ));
+            }
+        }
+        self.now = match self.left.pop() {
+            Some(name) => {
+                let server = acts.client(acts.newest(None)?)?;
+                node_actions::restart(&server, &name).await?;
+                Some((name, clock::now()))
+            }
+            None => None,
+        };
+        let name = self.now.as_ref().map(|(name, _)| name);
+        Ok(name.map(|name| format!("{name} gets new tasks, to spread them")))
+    }
+}
+
+/// Why Docker has stopped or undone the update.
+fn failed(service: &Service) -> Option<String> {
+    let update = service.update.clone();
+    update.filter(|update| update_has_failed(update))
+}
+
+fn is_updating(service: &Service) -> bool {
+    let goes_on = service.update.is_some() || service.running < service.desired;
+    goes_on && failed(service).is_none()
+}
