@@ -4,9 +4,10 @@
 use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 
 use super::{Machine, Provider, ProviderError};
@@ -145,7 +146,7 @@ impl Cloud {
     }
 
     fn lock(&self) -> MutexGuard<'_, QueryState> {
-        self.query.lock().unwrap_or_else(PoisonError::into_inner)
+        self.query.lock()
     }
 }
 

@@ -2,8 +2,9 @@
 
 use std::collections::HashMap;
 use std::fmt;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
+use parking_lot::RwLock;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 
@@ -18,7 +19,7 @@ impl Certificates {
         let certified = keys
             .map(|keys| certified(&keys.chain, &keys.key))
             .transpose();
-        let mut all = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.write();
         match certified {
             Ok(Some(certified)) => drop(all.insert(name.to_owned(), certified)),
             Ok(None) => drop(all.remove(name)),
@@ -29,7 +30,7 @@ impl Certificates {
     /// The name's own, or that of its wildcard.
     pub(crate) fn find(&self, host: &str) -> Option<Arc<CertifiedKey>> {
         let host = host.trim_end_matches('.').to_ascii_lowercase();
-        let all = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let all = self.0.read();
         let wildcard = || {
             let (_, domain) = host.split_once('.')?;
             all.get(&format!("*.{domain}"))

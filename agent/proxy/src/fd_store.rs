@@ -4,9 +4,9 @@
 use std::collections::HashMap;
 use std::net::TcpListener;
 use std::os::fd::AsFd;
-use std::sync::{Mutex, PoisonError};
 
 use listenfd::ListenFd;
+use parking_lot::Mutex;
 
 use swarmer_runtime::notify::NotifySocket;
 
@@ -31,7 +31,7 @@ impl FdStore {
 
     /// The port as the process before had it.
     pub(crate) fn take(&self, port: u16) -> Option<TcpListener> {
-        let mut left = self.left.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut left = self.left.lock();
         left.remove(&port)
     }
 

@@ -1,8 +1,7 @@
 //! How many requests each service has answered, by the class of the status. The agent shows it in its metrics.
 
-use std::sync::{Mutex, PoisonError};
-
 use hyper::StatusCode;
+use parking_lot::Mutex;
 
 use swarmer_core::plan::proxy::Answers;
 
@@ -12,7 +11,7 @@ pub(crate) struct Counters(Mutex<Answers>);
 impl Counters {
     pub(crate) fn add(&self, service: &str, status: StatusCode) {
         let class = usize::from(status.as_u16() / 100).saturating_sub(1);
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock();
         if !all.contains_key(service) {
             all.insert(service.to_owned(), Default::default());
         }
@@ -23,7 +22,7 @@ impl Counters {
     }
 
     pub(crate) fn now(&self) -> Answers {
-        let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let all = self.0.lock();
         all.clone()
     }
 }

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,6 +11,7 @@ use http_body_util::{BodyExt as _, Empty};
 use hyper::client::conn::http2::{self, SendRequest};
 use hyper::{Request, StatusCode};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use parking_lot::Mutex;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
@@ -95,8 +96,8 @@ impl Peers {
         None
     }
 
-    fn all(&self) -> std::sync::MutexGuard<'_, HashMap<NodeId, SendRequest<Empty<Bytes>>>> {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+    fn all(&self) -> parking_lot::MutexGuard<'_, HashMap<NodeId, SendRequest<Empty<Bytes>>>> {
+        self.open.lock()
     }
 }
 

@@ -2,10 +2,11 @@
 //! ports: each stays taken for a minute.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use hyper::client::conn::http1::SendRequest;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::idle_timeout::MayIdle;
@@ -31,7 +32,7 @@ pub(crate) struct ConnectionPool(Mutex<HashMap<To, Vec<(Connection, Instant)>>>)
 
 impl ConnectionPool {
     pub(crate) fn take(&self, to: &To) -> Option<Connection> {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock();
         let idle = all.get_mut(to)?;
         idle.retain(is_open);
         let ready = idle.iter().rposition(|(one, _)| one.sender.is_ready());
@@ -40,7 +41,7 @@ impl ConnectionPool {
 
     /// It may still be busy with the rest of its answer.
     pub(crate) fn put(&self, to: To, connection: Connection) {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock();
         let idle = all.entry(to).or_default();
         if idle.len() < MOST {
             idle.push((connection, Instant::from_std(clock::now())));
@@ -51,7 +52,7 @@ impl ConnectionPool {
     pub(crate) async fn clean(self: Arc<Self>) {
         loop {
             tokio::time::sleep(LONGEST).await;
-            let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut all = self.0.lock();
             all.retain(|_, idle| {
                 idle.retain(is_open);
                 !idle.is_empty()

@@ -3,10 +3,11 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
 use ipnet::IpNet;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::certificates::Certificates;
@@ -105,7 +106,7 @@ impl Shared {
             AgentMessage::Challenges(all) => self.change(|view| view.challenges = Arc::new(all)),
         }
         let view = self.now();
-        let mut all = self.troubles.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.troubles.lock();
         let before = all.len();
         all.retain(|about, trouble| view.has(about, trouble));
         if all.len() < before {
@@ -116,7 +117,7 @@ impl Shared {
     /// Remembers what is wrong with `about`, or that it is well again.
     pub(crate) fn trouble(&self, about: &str, trouble: Option<Trouble>) {
         let trouble = trouble.filter(|trouble| self.now().has(about, trouble));
-        let mut all = self.troubles.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.troubles.lock();
         if all.get(about) == trouble.as_ref() {
             return;
         }

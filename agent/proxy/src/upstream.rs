@@ -3,9 +3,10 @@
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 
@@ -159,7 +160,7 @@ struct Waits<'h> {
 
 impl<'h> Waits<'h> {
     fn begin(all: &'h Mutex<HashMap<String, Line>>, service: &str) -> Option<Self> {
-        let mut lines = all.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut lines = all.lock();
         let line = lines.entry(service.to_owned()).or_insert_with(|| Line {
             count: 0,
             gate: Arc::new(Semaphore::new(AT_ONCE)),
@@ -175,7 +176,7 @@ impl<'h> Waits<'h> {
 
 impl Drop for Waits<'_> {
     fn drop(&mut self) {
-        let mut lines = self.all.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut lines = self.all.lock();
         if let Some(line) = lines.get_mut(&self.service) {
             line.count -= 1;
             if line.count == 0 {

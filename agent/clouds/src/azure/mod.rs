@@ -10,10 +10,10 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::PathBuf;
-use std::sync::{Mutex, PoisonError};
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
 
 use super::request;
 use super::{Machine, MachineStatus, Provider, ProviderError, SkipReason};
@@ -143,7 +143,7 @@ impl Azure {
         };
         let path = format!("{}{path}", self.root());
         let all: Vec<Vm> = self.manager.list(MACHINES, path).await?;
-        let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut seen = self.seen.lock();
         seen.extend(
             all.iter()
                 .filter_map(|vm| Some((vm.unique_id()?, vm.id.clone()))),
@@ -204,7 +204,7 @@ impl Azure {
         let interfaces = self.interfaces().await?;
         let is_listed = |resource: &String| machines.contains_key(resource);
         let resource = {
-            let seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
+            let seen = self.seen.lock();
             seen.get(&id).cloned()
         };
         let Some(resource) = resource.filter(|_| interfaces.keys().any(is_listed)) else {

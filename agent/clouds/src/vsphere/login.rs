@@ -1,8 +1,9 @@
 //! User and password for vCenter, read for each login, so that a changed password needs no restart.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 use super::KIND;
 use crate::{ProviderError, guestinfo};
@@ -56,7 +57,7 @@ impl Login {
             user: self.user.get(call, "user").await?,
             password: self.password.get(call, "password").await?,
         };
-        let refused = self.refused.lock().unwrap_or_else(PoisonError::into_inner);
+        let refused = self.refused.lock();
         match &*refused {
             Some(last) if last.credentials == credentials && last.at.elapsed() < LOCKOUT => {
                 Err(last.error.clone())
@@ -75,7 +76,7 @@ impl Login {
             at: clock::now(),
             error: error.clone(),
         };
-        *self.refused.lock().unwrap_or_else(PoisonError::into_inner) = Some(refused);
+        *self.refused.lock() = Some(refused);
         error
     }
 }

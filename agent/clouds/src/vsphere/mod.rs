@@ -6,11 +6,12 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
 use uuid::Uuid;
 
 use super::request::one_line;
@@ -99,7 +100,7 @@ impl Vsphere {
             machines.retain(|vm| vm.parent.as_ref().is_some_and(|at| folders.contains(at)));
         }
         machines.sort_by(|one, other| one.name.cmp(&other.name));
-        let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut seen = self.seen.lock();
         for vm in &machines {
             if let Some(uuid) = &vm.instance_uuid {
                 seen.insert(uuid.clone(), vm.reference.clone());
@@ -128,7 +129,7 @@ impl Vsphere {
             return Ok(MachineStatus::Unknown);
         }
         let reference = {
-            let seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
+            let seen = self.seen.lock();
             seen.get(&uuid).cloned()
         };
         match reference {

@@ -1,7 +1,6 @@
 //! Finding the machines with a tag.
 
-use std::sync::{Mutex, PoisonError};
-
+use parking_lot::Mutex;
 use serde::Deserialize;
 
 use super::rest::Rest;
@@ -57,12 +56,12 @@ impl Tag {
     }
 
     fn known(&self) -> Option<String> {
-        let id = self.id.lock().unwrap_or_else(PoisonError::into_inner);
+        let id = self.id.lock();
         id.clone()
     }
 
     fn know(&self, id: String) {
-        *self.id.lock().unwrap_or_else(PoisonError::into_inner) = Some(id);
+        *self.id.lock() = Some(id);
     }
 
     async fn find(&self, rest: &Rest) -> Result<String, ProviderError> {

@@ -2,8 +2,9 @@
 //! It cannot be turned off.
 
 use std::fmt::Write as _;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use ring::digest::{self, SHA1_FOR_LEGACY_USE_ONLY, SHA256};
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -98,14 +99,11 @@ impl Trust {
 
     /// Why the last certificate was refused, if one was since the last call.
     pub(super) fn take_refusal(&self) -> Option<String> {
-        self.refused
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .take()
+        self.refused.lock().take()
     }
 
     fn refuse(&self, why: String) {
-        *self.refused.lock().unwrap_or_else(PoisonError::into_inner) = Some(why);
+        *self.refused.lock() = Some(why);
     }
 }
 

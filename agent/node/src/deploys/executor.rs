@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::FutureExt as _;
+use parking_lot::Mutex;
 
 use super::{DeployError, Deploys};
 use crate::docker::{EngineError, GoOn};
@@ -92,24 +93,20 @@ impl Executor {
     fn go_on(&self, stack: String) {
         let (deploys, busy) = (Arc::clone(&self.deploys), Arc::clone(&self.busy));
         let log = Arc::clone(&self.log);
-        if !lock(&busy).insert(stack.clone()) {
+        if !busy.lock().insert(stack.clone()) {
             return;
         }
         let work = async move {
             if let Err(error) = deploys.take_turns(&stack).await {
                 let why = Chain(&error).to_string();
-                if lock(&log).is_due(&why) {
+                if log.lock().is_due(&why) {
                     tracing::warn!(stack, "cannot go on with a deploy: {why}");
                 }
             }
-            lock(&busy).remove(&stack);
+            busy.lock().remove(&stack);
         };
         let _ = task::spawn("deploy", work);
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Deploys {
@@ -220,7 +217,7 @@ impl Deploys {
             })
         });
         let is_stable = {
-            let mut running = lock(&self.running);
+            let mut running = self.running.lock();
             if !all_run {
                 running.remove(stack);
                 return Ok(());
@@ -229,7 +226,7 @@ impl Deploys {
             clock::now().duration_since(*since) >= STABLE
         };
         if is_stable {
-            lock(&self.running).remove(stack);
+            self.running.lock().remove(stack);
             let ran = |deploy: &mut Deploy| deploy.ran = true;
             self.change_row(stack, deploy.number, ran).await?;
         }

@@ -8,10 +8,11 @@ mod executor;
 mod rollback;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Instant;
 
 use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
 
 pub use content::{Content, ContentError};
 pub use executor::run;

@@ -1,7 +1,8 @@
 //! The addresses of services, by question. They hold until anything in the catalog changes.
 
 use std::collections::HashMap;
-use std::sync::{PoisonError, RwLock};
+
+use parking_lot::RwLock;
 
 use super::record::{Answer, Data};
 use swarmer_core::state::Catalog;
@@ -22,7 +23,7 @@ struct Answers {
 impl Cache {
     /// `question`: name, type and class as they came.
     pub(super) fn get(&self, catalog: &Catalog, question: &[u8]) -> Option<Answer> {
-        let known = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let known = self.0.read();
         let answer = known.by_question.get(question);
         answer.filter(|_| known.catalog.is_same(catalog)).cloned()
     }
@@ -34,7 +35,7 @@ impl Cache {
         {
             return;
         }
-        let mut known = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.0.write();
         if known.records >= MOST_RECORDS || !known.catalog.is_same(catalog) {
             *known = Answers {
                 catalog: catalog.clone(),

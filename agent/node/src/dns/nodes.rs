@@ -2,11 +2,11 @@
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{PoisonError, RwLock};
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
+use parking_lot::RwLock;
 use tokio::sync::Semaphore;
 
 use super::recurse::{ask, put_id};
@@ -38,10 +38,7 @@ impl Nodes {
     }
 
     pub fn replace(&self, addresses: Vec<SocketAddr>) {
-        let mut current = self
-            .addresses
-            .write()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.addresses.write();
         if *current != addresses {
             *current = addresses;
             self.first.store(0, Ordering::Relaxed);
@@ -90,10 +87,7 @@ impl Nodes {
 
     /// All nodes with their numbers, beginning with the one that is asked first.
     fn order(&self) -> Vec<(usize, SocketAddr)> {
-        let addresses = self
-            .addresses
-            .read()
-            .unwrap_or_else(PoisonError::into_inner);
+        let addresses = self.addresses.read();
         let mut order: Vec<_> = addresses.iter().copied().enumerate().collect();
         if !order.is_empty() {
             let first = self.first.load(Ordering::Relaxed) % order.len();

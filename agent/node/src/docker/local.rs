@@ -3,7 +3,6 @@
 use std::future::Future;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use bollard::models::{
@@ -18,6 +17,7 @@ use bollard::query_parameters::{
 use bollard::{API_DEFAULT_VERSION, Docker};
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use parking_lot::Mutex;
 
 use super::error::EngineError;
 use super::{Engine, NodeChange, reach, read};
@@ -106,14 +106,12 @@ impl LocalEngine {
         answer
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, Option<Docker>> {
-        self.client.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> parking_lot::MutexGuard<'_, Option<Docker>> {
+        self.client.lock()
     }
 
-    fn last_info(&self) -> std::sync::MutexGuard<'_, Option<EngineInfo>> {
-        self.last_info
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+    fn last_info(&self) -> parking_lot::MutexGuard<'_, Option<EngineInfo>> {
+        self.last_info.lock()
     }
 
     /// The last `info`, once the engine answers as a manager of the same Swarm. All who ask for `info` share

@@ -3,9 +3,10 @@
 
 use std::collections::VecDeque;
 use std::io::{self, IsTerminal as _};
-use std::sync::{LazyLock, Mutex, OnceLock, PoisonError};
+use std::sync::{LazyLock, OnceLock};
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tokio::sync::broadcast;
 use tracing::level_filters::LevelFilter;
 use tracing::{Level, Metadata};
@@ -59,14 +60,14 @@ pub fn follow() -> broadcast::Receiver<LogLine> {
 
 /// What was logged last, the oldest first.
 pub fn last_lines() -> Vec<LogLine> {
-    let last = LAST.lock().unwrap_or_else(PoisonError::into_inner);
+    let last = LAST.lock();
     last.lines.iter().cloned().collect()
 }
 
 /// Keeps a line, and sends it to all who follow.
 pub(crate) fn tell(line: LogLine) {
     if is_kept(line.0) {
-        let mut last = LAST.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = LAST.lock();
         last.add(line.clone());
     }
     let _ = LINES.send(line);

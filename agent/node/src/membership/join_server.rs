@@ -1,12 +1,13 @@
 //! The server side of a join. Both servers with and without a cluster answer here, as a [`Host`].
 
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::join_messages::{FounderBundle, JoinCall, JoinReply, VERSION};
@@ -258,6 +259,6 @@ async fn serve_proven(
     }
 }
 
-fn lock(stage: &Mutex<Stage>) -> std::sync::MutexGuard<'_, Stage> {
-    stage.lock().unwrap_or_else(PoisonError::into_inner)
+fn lock(stage: &Mutex<Stage>) -> parking_lot::MutexGuard<'_, Stage> {
+    stage.lock()
 }

@@ -3,8 +3,9 @@
 
 use std::collections::HashMap;
 use std::net::IpAddr;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 use swarmer_core::model::{Name, NewEvent, Subject};
 
@@ -38,10 +39,7 @@ impl RefusedJoins {
     /// Counts a refusal. Returns the event that tells it, and those before it, if one is due.
     pub fn event(&self, from: IpAddr, name: &str, why: &str, now: Instant) -> Option<NewEvent> {
         let from = from.to_canonical();
-        let mut counts = self
-            .by_address
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut counts = self.by_address.lock();
         if counts.len() >= ADDRESSES {
             counts.retain(|_, count| count.told_lately(now));
         }

@@ -3,9 +3,10 @@
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use rustls::ClientConfig;
 use tokio::sync::oneshot;
 
@@ -106,7 +107,7 @@ impl Peers {
 
     /// Drops this connection, unless another has replaced it already.
     fn forget(&self, address: SocketAddr, bad: &Calls) {
-        let mut all = self.calls.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.calls.lock();
         if all
             .get(&address)
             .is_some_and(|(_, calls)| calls.is_same(bad))
@@ -117,14 +118,11 @@ impl Peers {
 
     /// Drops all connections, so that new ones use the renewed certificate.
     pub fn forget_all(&self) {
-        self.calls
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clear();
+        self.calls.lock().clear();
     }
 
     fn present(&self, node: NodeId, address: SocketAddr) -> Option<Calls> {
-        let calls = self.calls.lock().unwrap_or_else(PoisonError::into_inner);
+        let calls = self.calls.lock();
         let (who, calls) = calls.get(&address)?;
         (*who == node && !calls.is_closed()).then(|| calls.clone())
     }
@@ -152,7 +150,7 @@ impl Peers {
 
     async fn connect_once(&self, node: NodeId, address: SocketAddr) -> Result<Calls, PeersError> {
         let turn = {
-            let mut dialing = self.dialing.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut dialing = self.dialing.lock();
             Arc::clone(dialing.entry(address).or_default())
         };
         let _turn = tokio::time::timeout(TURN, turn.lock()).await;
@@ -160,7 +158,7 @@ impl Peers {
             return Ok(calls);
         }
         let calls = Calls::over(self.dial(node, address, DIAL).await?);
-        let mut all = self.calls.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.calls.lock();
         all.insert(address, (node, calls.clone()));
         Ok(calls)
     }

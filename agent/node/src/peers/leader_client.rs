@@ -5,11 +5,12 @@ mod reads;
 mod servers;
 
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
+use parking_lot::{Mutex, MutexGuard, RwLock};
 
 use super::connections::{Peers, PeersError};
 use super::messages::{Call, CallError, CallReply, ServerList};
@@ -85,7 +86,7 @@ impl LeaderClient {
         if let Some(raft) = &self.raft {
             list.servers.remove(&raft.id());
         }
-        let mut servers = self.servers.write().unwrap_or_else(PoisonError::into_inner);
+        let mut servers = self.servers.write();
         servers.set(list);
     }
 
@@ -98,16 +99,12 @@ impl LeaderClient {
     /// Workers: the last known leader.
     #[must_use]
     pub fn known_leader(&self) -> Option<NodeId> {
-        self.servers
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-            .list
-            .leader
+        self.servers.read().list.leader
     }
 
     /// Workers: server `from` reports that it heard from the leader `age` ago.
     pub fn heard_server(&self, from: NodeId, leader: Option<NodeId>, age: Duration) {
-        let mut servers = self.servers.write().unwrap_or_else(PoisonError::into_inner);
+        let mut servers = self.servers.write();
         servers.preferred = Some(from);
         // Other servers may have one.
         servers.list.leader = leader.or(servers.list.leader);
@@ -121,8 +118,7 @@ impl LeaderClient {
     }
 
     fn confirmed_at(&self) -> MutexGuard<'_, Option<Instant>> {
-        let confirmed = self.confirmed.lock();
-        confirmed.unwrap_or_else(PoisonError::into_inner)
+        self.confirmed.lock()
     }
 
     /// Whether a leader has renewed this node's lease so lately that a server without a leader must
@@ -136,7 +132,7 @@ impl LeaderClient {
     /// The servers, in the order in which this node tries them.
     #[must_use]
     pub fn candidates(&self) -> Vec<(NodeId, SocketAddr)> {
-        let servers = self.servers.read().unwrap_or_else(PoisonError::into_inner);
+        let servers = self.servers.read();
         servers.candidates()
     }
 
@@ -274,7 +270,7 @@ impl LeaderClient {
 
     /// Workers: prefer another server from now on.
     pub fn avoid(&self, node: NodeId) {
-        let mut servers = self.servers.write().unwrap_or_else(PoisonError::into_inner);
+        let mut servers = self.servers.write();
         servers.avoid(node);
     }
 
@@ -430,7 +426,7 @@ impl Leader for LeaderClient {
                 (leader, age)
             }
             None => {
-                let servers = self.servers.read().unwrap_or_else(PoisonError::into_inner);
+                let servers = self.servers.read();
                 let age = servers.heard.map_or(Duration::MAX, since);
                 (servers.list.leader, age)
             }

@@ -1,7 +1,8 @@
 //! Numbers for requests, so that a retry is known as one (rule R8).
 
 use std::collections::BTreeSet;
-use std::sync::{Mutex, PoisonError};
+
+use parking_lot::Mutex;
 
 use swarmer_core::model::{BootId, NodeId, RequestId};
 
@@ -37,7 +38,7 @@ impl Requests {
 
     #[must_use]
     pub fn begin(&self) -> OpenRequest<'_> {
-        let mut inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut inner = self.inner.lock();
         let seq = inner.next;
         inner.next += 1;
         inner.open.insert(seq);
@@ -54,11 +55,7 @@ impl Requests {
 
 impl Drop for OpenRequest<'_> {
     fn drop(&mut self) {
-        let mut inner = self
-            .requests
-            .inner
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut inner = self.requests.inner.lock();
         inner.open.remove(&self.id.seq);
     }
 }

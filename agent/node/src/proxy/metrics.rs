@@ -1,7 +1,8 @@
 //! What the entry on this node has answered, for this agent's metrics.
 
 use std::fmt::Write as _;
-use std::sync::{Mutex, PoisonError};
+
+use parking_lot::Mutex;
 
 use swarmer_core::plan::proxy::Answers;
 
@@ -10,12 +11,12 @@ pub struct ProxyMetrics(Mutex<Answers>);
 
 impl ProxyMetrics {
     pub(super) fn set(&self, answers: Answers) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = answers;
+        *self.0.lock() = answers;
     }
 
     /// Appends them in Prometheus' text format.
     pub fn append(&self, text: &mut String) {
-        let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let all = self.0.lock();
         if all.is_empty() {
             return;
         }

@@ -5,8 +5,9 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use ring::digest::{SHA256, digest};
 
 use super::format::SnapshotHeader;
@@ -125,7 +126,7 @@ impl Snapshots {
     /// Makes `bytes`, which cover the log up to `index`, the latest snapshot, unless there is a
     /// later one. On disk when it returns.
     pub fn write(&self, bytes: &[u8], index: u64) -> Result<(), SnapshotError> {
-        let mut latest = self.latest.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut latest = self.latest.lock();
         if latest.is_some_and(|present| present > index) {
             return Ok(());
         }

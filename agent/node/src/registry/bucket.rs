@@ -7,7 +7,7 @@ use std::fs::File;
 use std::future::Future;
 use std::io::{self, Read};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use futures_util::TryStreamExt as _;
@@ -21,6 +21,7 @@ use object_store::client::{
 };
 use object_store::path::Path;
 use object_store::{ObjectStore as _, ObjectStoreExt as _, WriteMultipart};
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 
 use super::takeover::{self, OldImage};
@@ -92,7 +93,7 @@ impl Bucket {
     }
 
     fn known(&self) -> MutexGuard<'_, BTreeMap<Digest, u64>> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+        self.known.lock()
     }
 
     pub(super) fn length(&self, digest: &Digest) -> Option<u64> {

@@ -4,10 +4,11 @@
 pub mod authorization;
 pub mod raft_calls;
 
-use std::sync::{Arc, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, OnceLock};
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
+use parking_lot::RwLock;
 
 use super::leases::server::{LeaseKeeper, Renewer};
 use super::membership::authority::Authority;
@@ -72,7 +73,7 @@ struct Caller {
 impl RpcServer {
     /// Who answers nodes that want to join.
     pub fn set_host(&self, host: Arc<dyn Host>) {
-        *self.host.write().unwrap_or_else(PoisonError::into_inner) = Some(host);
+        *self.host.write() = Some(host);
     }
 
     /// Makes this node tell clients without a certificate that it is a worker.
@@ -97,17 +98,11 @@ impl RpcServer {
 
     /// What members can call.
     pub fn set_services(&self, services: Arc<Services>) {
-        *self
-            .services
-            .write()
-            .unwrap_or_else(PoisonError::into_inner) = Some(services);
+        *self.services.write() = Some(services);
     }
 
     fn services(&self) -> Option<Arc<Services>> {
-        self.services
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.services.read().clone()
     }
 }
 
@@ -115,11 +110,7 @@ impl Handler for RpcServer {
     fn serve(self: Arc<Self>, peer: Peer, incoming: Incoming) -> BoxFuture<'static, ()> {
         async move {
             if peer.alpn == ALPN_JOIN {
-                let host = self
-                    .host
-                    .read()
-                    .unwrap_or_else(PoisonError::into_inner)
-                    .clone();
+                let host = self.host.read().clone();
                 match (host, self.worker.get()) {
                     (Some(host), _) => {
                         let log = Arc::clone(&self.refusals);

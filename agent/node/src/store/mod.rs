@@ -14,9 +14,10 @@ mod leader;
 mod watch;
 mod watched_prefixes;
 
-use std::sync::{Arc, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use parking_lot::RwLock;
 use tokio::sync::watch as signal;
 
 pub use leader::{
@@ -67,21 +68,13 @@ impl Store {
     /// The present copy. It never changes; later ones replace it.
     #[must_use]
     pub fn state(&self) -> Arc<State> {
-        Arc::clone(
-            &self
-                .published
-                .read()
-                .unwrap_or_else(PoisonError::into_inner),
-        )
+        Arc::clone(&self.published.read())
     }
 
     /// The copy, and the raft index that it has reached.
     #[must_use]
     pub fn state_at(&self) -> (Arc<State>, u64) {
-        let published = self
-            .published
-            .read()
-            .unwrap_or_else(PoisonError::into_inner);
+        let published = self.published.read();
         (Arc::clone(&published), *self.applied.borrow())
     }
 
@@ -103,20 +96,14 @@ impl Store {
     /// Publishes a newer copy, which has reached raft index `index`, and wakes whoever waits for
     /// these changes.
     pub fn publish(&self, state: State, index: u64, changed: &[Topic]) {
-        *self
-            .published
-            .write()
-            .unwrap_or_else(PoisonError::into_inner) = Arc::new(state);
+        *self.published.write() = Arc::new(state);
         self.applied.send_replace(index);
         self.watches.wake(changed);
     }
 
     /// Publishes a copy from a snapshot, and wakes all waiters.
     pub fn replace(&self, state: State, index: u64) {
-        *self
-            .published
-            .write()
-            .unwrap_or_else(PoisonError::into_inner) = Arc::new(state);
+        *self.published.write() = Arc::new(state);
         self.applied.send_replace(index);
         self.watches.wake_all();
     }

@@ -1,7 +1,8 @@
 //! The status report that a node sends with its lease: for `swarmer status`, never for decisions.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
+
+use parking_lot::Mutex;
 
 use swarmer_core::model::facts;
 use swarmer_runtime::task::clock;
@@ -15,7 +16,7 @@ pub struct Report {
 impl Report {
     pub fn set(&self, key: &str, value: impl Into<String>) {
         let value = value.into();
-        let mut inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut inner = self.inner.lock();
         if inner.0.get(key) != Some(&value) {
             inner.0.insert(key.to_owned(), value);
             inner.1 += 1;
@@ -24,13 +25,13 @@ impl Report {
 
     /// Has the facts sent again although they are the same, for the sake of the clock.
     pub fn send_again(&self) {
-        let mut inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut inner = self.inner.lock();
         inner.1 += 1;
     }
 
     /// All facts and the time, if they changed since `version`, and their version now.
     pub fn since(&self, version: u64) -> (Option<BTreeMap<String, String>>, u64) {
-        let inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
+        let inner = self.inner.lock();
         let changed = (inner.1 != version).then(|| {
             let mut facts = inner.0.clone();
             facts.insert(facts::CLOCK.to_owned(), clock::unix_millis().to_string());
@@ -41,10 +42,6 @@ impl Report {
 
     #[must_use]
     pub fn all(&self) -> BTreeMap<String, String> {
-        self.inner
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .0
-            .clone()
+        self.inner.lock().0.clone()
     }
 }

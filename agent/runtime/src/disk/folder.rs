@@ -1,8 +1,9 @@
 //! The data folder and the node's id in it.
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -112,11 +113,7 @@ impl DataDir {
         {
             atomic::make_folder(folder)?;
         }
-        let _writing = self
-            .inner
-            .writing
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let _writing = self.inner.writing.lock();
         atomic::replace(&path, bytes, mode)
     }
 

@@ -2,8 +2,9 @@
 //! new CA needs a restart.
 
 use std::fmt;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
+use parking_lot::RwLock;
 use rustls::SignatureScheme;
 use rustls::client::ResolvesClientCert;
 use rustls::pki_types::CertificateDer;
@@ -122,7 +123,7 @@ impl CertStore {
     }
 
     fn put(&self, change: impl FnOnce(Present) -> Present) -> Result<(), PkiError> {
-        let mut present = self.present.write().unwrap_or_else(PoisonError::into_inner);
+        let mut present = self.present.write();
         let next = change(present.clone());
         if let (Some(own), Some(trust)) = (&next.own, &next.trust) {
             let (certificate, ca) = (own.cluster, trust.cluster());
@@ -135,7 +136,7 @@ impl CertStore {
     }
 
     fn present(&self) -> Present {
-        let present = self.present.read().unwrap_or_else(PoisonError::into_inner);
+        let present = self.present.read();
         present.clone()
     }
 

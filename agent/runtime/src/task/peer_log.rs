@@ -2,8 +2,9 @@
 
 use std::collections::HashMap;
 use std::net::IpAddr;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 use super::clock;
 
@@ -32,7 +33,7 @@ impl PeerLog {
     }
 
     fn is_due_at(&self, address: IpAddr, now: Instant) -> bool {
-        let mut lines = self.lines.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut lines = self.lines.lock();
         let since = *lines.since.get_or_insert(now);
         if now.saturating_duration_since(since) >= PERIOD {
             *lines = Lines {

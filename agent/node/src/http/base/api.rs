@@ -1,10 +1,11 @@
 //! What the endpoints answer from.
 
 use std::convert::Infallible;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use axum::extract::FromRequestParts;
 use axum::http::request;
+use parking_lot::Mutex;
 use serde_json::{Map, Value};
 use tokio::sync::watch;
 
@@ -102,11 +103,7 @@ impl Api {
             return;
         }
         let text = format!("{what:?} was registered with an {}", keys.join("; and an "));
-        let mut log = self
-            .0
-            .unknown
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut log = self.0.unknown.lock();
         if log.is_due(&text) {
             tracing::warn!("{text}");
         }

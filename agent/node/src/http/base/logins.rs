@@ -1,11 +1,11 @@
 //! Lets a browser without a certificate, such as a phone's, act as an operator for an hour: a code that
 //! works once gets it a token. Both are known to this agent alone, and end with it.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
+use parking_lot::Mutex;
 use ring::digest::{SHA256, digest};
 
 use swarmer_core::model::TokenId;
@@ -39,7 +39,7 @@ pub(crate) struct Logins(Mutex<Vec<Login>>);
 impl Logins {
     pub(crate) fn add(&self, kind: Kind, by: Option<TokenId>) -> String {
         let secret = BASE64_URL_SAFE_NO_PAD.encode(random::bytes::<18>());
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock();
         if all.len() >= MOST {
             all.remove(0);
         }
@@ -54,7 +54,7 @@ impl Logins {
     }
 
     pub(crate) fn find(&self, kind: Kind, secret: &str) -> Option<Option<TokenId>> {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock();
         let now = clock::now();
         all.retain(|login| login.until > now);
         let hash = hash(secret);

@@ -5,12 +5,13 @@ mod writes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::errors::{ClientWriteError, ForwardToLeader, LinearizableReadError, RaftError};
 use openraft::network::RaftNetworkFactory;
 use openraft::{ChangeMembers, Config, ReadPolicy, SnapshotPolicy};
+use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 
 use super::first_entry;
@@ -400,7 +401,7 @@ impl Raft {
     pub fn cluster_time(&self) -> ClusterTime {
         let term = self.leading();
         let applied = self.store.state().time();
-        let mut leading = self.leading.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut leading = self.leading.lock();
         let (clock, time) = LeaderClock::read(*leading, term, applied, clock::now());
         *leading = clock;
         time

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::SocketAddr;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 use crate::store::LeaseView;
@@ -135,9 +135,7 @@ impl LeaderMemory {
     }
 
     fn heard_leader(&self) -> MutexGuard<'_, Option<LeaderContact>> {
-        self.heard_leader
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        self.heard_leader.lock()
     }
 
     pub fn renew(
@@ -236,7 +234,7 @@ impl LeaderMemory {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.lock()
     }
 }
 

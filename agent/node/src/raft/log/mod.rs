@@ -20,11 +20,12 @@ mod tests;
 mod writer;
 
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 
 pub use error::LogError;
 
+use parking_lot::Mutex;
 use shared::Shared;
 use writer::Writer;
 
@@ -77,11 +78,7 @@ impl LogStore {
 impl Drop for Open {
     fn drop(&mut self) {
         self.shared.queue.close();
-        let thread = self
-            .thread
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .take();
+        let thread = self.thread.lock().take();
         if let Some(thread) = thread {
             // A failed write has already ended the process.
             let _ = thread.join();

@@ -1,8 +1,9 @@
 //! What the writing thread has yet to write.
 
 use std::collections::VecDeque;
-use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
+
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use super::writer::Op;
 use crate::raft::types::LogId;
@@ -29,7 +30,7 @@ struct Pending {
 
 impl Queue {
     fn lock(&self) -> MutexGuard<'_, Pending> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.lock()
     }
 
     pub(super) fn push(&self, op: Op) {
@@ -64,17 +65,10 @@ impl Queue {
                 break;
             }
             if pending.asleep {
-                pending = self
-                    .wake
-                    .wait(pending)
-                    .unwrap_or_else(PoisonError::into_inner);
+                self.wake.wait(&mut pending);
                 continue;
             }
-            let (now, timeout) = self
-                .wake
-                .wait_timeout(pending, MARK_DELAY)
-                .unwrap_or_else(PoisonError::into_inner);
-            pending = now;
+            let timeout = self.wake.wait_for(&mut pending, MARK_DELAY);
             if timeout.timed_out() {
                 if pending.committed.is_some() {
                     break;

@@ -1,7 +1,8 @@
 //! What is known about the end of the Docker Engine before it ends.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
+
+use parking_lot::{Mutex, MutexGuard};
 
 use super::LocalServices;
 use swarmer_core::plan::services::registrator::suspend;
@@ -24,7 +25,7 @@ struct Known {
 
 impl EngineStop {
     fn lock(&self) -> MutexGuard<'_, Known> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

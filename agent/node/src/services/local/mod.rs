@@ -8,9 +8,10 @@ mod engine_stop;
 mod registrator_rows;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch as signal;
 
 use self::engine_stop::EngineStop;
@@ -89,12 +90,12 @@ impl LocalServices {
 
     /// Adds what the cloud says about this machine to the node's metadata in the catalog.
     pub fn set_machine_metadata(&self, metadata: BTreeMap<String, String>) {
-        *self.machine.lock().unwrap_or_else(PoisonError::into_inner) = metadata;
+        *self.machine.lock() = metadata;
         self.changed.send_modify(|version| *version += 1);
     }
 
     fn wanted_node(&self) -> NodeRow {
-        let machine = self.machine.lock().unwrap_or_else(PoisonError::into_inner);
+        let machine = self.machine.lock();
         let mut node = self.node.clone();
         node.meta.extend(machine.clone());
         node
@@ -306,7 +307,7 @@ impl LocalServices {
     }
 
     fn lock(&self) -> MutexGuard<'_, LocalRows> {
-        self.rows.lock().unwrap_or_else(PoisonError::into_inner)
+        self.rows.lock()
     }
 
     async fn save(&self) -> Result<(), DiskError> {

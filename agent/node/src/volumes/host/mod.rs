@@ -9,9 +9,10 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use volume_dir::VolumeDir;
 
 use super::error::{Result, refused};
@@ -81,7 +82,7 @@ impl Host {
 
     /// Whether any job has ever been here. It needs no engine that answers.
     pub(super) fn may_have_volumes(&self) -> bool {
-        let root = self.root.lock().unwrap_or_else(PoisonError::into_inner);
+        let root = self.root.lock();
         !VolumeDir::all(root.as_deref().unwrap_or(Path::new("/var/lib/docker"))).is_empty()
     }
 
@@ -108,7 +109,7 @@ impl Host {
     }
 
     async fn root(&self) -> Result<PathBuf> {
-        let known = || self.root.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = || self.root.lock();
         if let Some(root) = known().clone() {
             return Ok(root);
         }
@@ -117,7 +118,7 @@ impl Host {
     }
 
     fn try_lock(&self, shelf: &VolumeDir, ticket: u64) -> Option<Arc<VolumeDir>> {
-        let mut locks = self.locks.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut locks = self.locks.lock();
         let (holder, held) = locks.entry(shelf.volume.clone()).or_default();
         if let Some(held) = held.upgrade() {
             return (*holder == ticket).then_some(held);

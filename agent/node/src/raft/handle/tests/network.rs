@@ -38,12 +38,12 @@ impl Hub {
 
     pub(crate) fn add(&self, raft: &Raft) {
         let inner = raft.protocol().clone();
-        self.nodes.lock().unwrap().insert(raft.id(), inner);
+        self.nodes.lock().insert(raft.id(), inner);
     }
 
     pub(super) fn isolate(&self, node: NodeId) {
-        let others: Vec<NodeId> = self.nodes.lock().unwrap().keys().copied().collect();
-        let mut cut = self.cut.lock().unwrap();
+        let others: Vec<NodeId> = self.nodes.lock().keys().copied().collect();
+        let mut cut = self.cut.lock();
         for other in others.into_iter().filter(|other| *other != node) {
             cut.insert((node, other));
             cut.insert((other, node));
@@ -51,7 +51,7 @@ impl Hub {
     }
 
     pub(super) fn heal(&self) {
-        self.cut.lock().unwrap().clear();
+        self.cut.lock().clear();
     }
 }
 
@@ -81,12 +81,12 @@ pub(crate) struct Wire {
 
 impl Wire {
     fn is_cut(&self) -> bool {
-        let cut = self.hub.cut.lock().unwrap();
+        let cut = self.hub.cut.lock();
         cut.contains(&(self.from, self.to)) || cut.contains(&(self.to, self.from))
     }
 
     fn target(&self) -> Result<Inner, Failure> {
-        let nodes = self.hub.nodes.lock().unwrap();
+        let nodes = self.hub.nodes.lock();
         let node = nodes.get(&self.to).filter(|_| !self.is_cut()).cloned();
         node.ok_or_else(|| RPCError::Unreachable(Unreachable::from_string("cut")))
     }
