@@ -1,67 +1,42 @@
 //! Texts in URLs (RFC 3986).
 
-use std::fmt::Write as _;
-
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use hyper::header::HeaderValue;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+
+/// Everything but the unreserved characters.
+const RESERVED: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'-')
+    .remove(b'.')
+    .remove(b'_')
+    .remove(b'~');
+const RESERVED_IN_PATH: &AsciiSet = &RESERVED.remove(b'/');
 
 /// A path: everything is escaped but unreserved characters and `/`.
 #[must_use]
 pub fn escape_path(text: &str) -> String {
-    escape_but(text, b"-._~/")
+    utf8_percent_encode(text, RESERVED_IN_PATH).to_string()
 }
 
 /// One part of a path, or a value in a query: `/` is escaped, too.
 #[must_use]
 pub fn escape(text: &str) -> String {
-    escape_but(text, b"-._~")
+    utf8_percent_encode(text, RESERVED).to_string()
 }
 
-fn escape_but(text: &str, kept: &[u8]) -> String {
-    let mut escaped = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        if byte.is_ascii_alphanumeric() || kept.contains(&byte) {
-            escaped.push(char::from(byte));
-        } else {
-            let _ = write!(escaped, "%{byte:02X}");
-        }
-    }
-    escaped
-}
-
-/// Undoes the escapes; `None`: one is broken.
+/// Decodes the escapes. Returns `None` if a `%` is not followed by two hexadecimal digits.
 #[must_use]
 pub fn unescape(text: &str) -> Option<Vec<u8>> {
-    let (plain, is_whole) = unescape_most(text);
-    is_whole.then_some(plain)
-}
-
-/// Broken escapes stay as they are. The second value: there are none.
-fn unescape_most(text: &str) -> (Vec<u8>, bool) {
-    let mut rest = text.as_bytes();
-    let (mut plain, mut is_whole) = (Vec::with_capacity(rest.len()), true);
-    let digit = |byte: &u8| char::from(*byte).to_digit(16);
-    while let Some((&first, after)) = rest.split_first() {
-        let escaped = match after {
-            [high, low, ..] if first == b'%' => digit(high).zip(digit(low)),
-            _ => None,
-        };
-        if let Some((high, low)) = escaped {
-            plain.push(u8::try_from(high * 16 + low).unwrap_or(u8::MAX));
-            rest = &after[2..];
-        } else {
-            is_whole &= first != b'%';
-            plain.push(first);
-            rest = after;
-        }
-    }
-    (plain, is_whole)
+    let plain: Vec<u8> = percent_decode_str(text).collect();
+    // Each valid escape shortens the text by two bytes.
+    (plain.len() + 2 * text.matches('%').count() == text.len()).then_some(plain)
 }
 
 /// `user:password`, as it stands in a URL, for an `Authorization` header.
 pub(super) fn basic_credentials(user: &str) -> HeaderValue {
-    let text = format!("Basic {}", STANDARD.encode(unescape_most(user).0));
+    let user: Vec<u8> = percent_decode_str(user).collect();
+    let text = format!("Basic {}", STANDARD.encode(user));
     let value = HeaderValue::try_from(text);
     let mut value = value.unwrap_or_else(|_| HeaderValue::from_static(""));
     value.set_sensitive(true);

@@ -1,7 +1,19 @@
 //! Crockford's base 32 in lower case (<https://www.crockford.com/base32.html>): no `i`, `l`, `o`
 //! or `u`, so that a token can be read out and typed.
 
-const ALPHABET: &[u8; 32] = b"0123456789abcdefghjkmnpqrstvwxyz";
+use std::sync::LazyLock;
+
+use data_encoding::{Encoding, Specification};
+
+/// Decoding also accepts upper case, `o` for 0, and `i` and `l` for 1.
+#[allow(clippy::expect_used, reason = "the specification is a constant")]
+static CROCKFORD: LazyLock<Encoding> = LazyLock::new(|| {
+    let mut specification = Specification::new();
+    specification.symbols = "0123456789abcdefghjkmnpqrstvwxyz".into();
+    specification.translate.from = "ABCDEFGHJKMNPQRSTVWXYZoOiIlL".into();
+    specification.translate.to = "abcdefghjkmnpqrstvwxyz001111".into();
+    specification.encoding().expect("a valid alphabet")
+});
 
 /// Why a text is not base 32.
 #[derive(Debug, PartialEq, Eq)]
@@ -13,56 +25,17 @@ pub(super) enum DecodeError {
 }
 
 pub(super) fn encode(bytes: &[u8]) -> String {
-    let mut out = String::new();
-    let (mut held, mut bits) = (0u32, 0u32);
-    for byte in bytes {
-        held = (held << 8) | u32::from(*byte);
-        bits += 8;
-        while bits >= 5 {
-            bits -= 5;
-            out.push(letter(held >> bits));
-        }
-        held &= (1 << bits) - 1;
-    }
-    if bits > 0 {
-        out.push(letter(held << (5 - bits)));
-    }
-    out
+    CROCKFORD.encode(bytes)
 }
 
-fn letter(value: u32) -> char {
-    let place = usize::try_from(value & 31).unwrap_or(0);
-    ALPHABET.get(place).map_or('0', |byte| char::from(*byte))
-}
-
-/// Also takes upper case, `o` for 0, and `i` and `l` for 1.
 pub(super) fn decode(text: &str) -> Result<Vec<u8>, DecodeError> {
-    let mut out = Vec::new();
-    let (mut held, mut bits) = (0u32, 0u32);
-    for (index, character) in text.chars().enumerate() {
-        let value = value(character).ok_or(DecodeError::BadCharacter(index + 1))?;
-        held = (held << 5) | value;
-        bits += 5;
-        if bits >= 8 {
-            bits -= 8;
-            out.extend(u8::try_from(held >> bits));
-            held &= (1 << bits) - 1;
-        }
+    // The crate checks the length first, but a wrong character is the more useful error.
+    let is_wrong = |c: char| !c.is_ascii_alphanumeric() || matches!(c, 'u' | 'U');
+    if let Some(index) = text.chars().position(is_wrong) {
+        return Err(DecodeError::BadCharacter(index + 1));
     }
-    if bits >= 5 || held != 0 {
-        return Err(DecodeError::BadLength);
-    }
-    Ok(out)
-}
-
-fn value(character: char) -> Option<u32> {
-    let folded = match character.to_ascii_lowercase() {
-        'o' => '0',
-        'i' | 'l' => '1',
-        other => other,
-    };
-    let place = ALPHABET.iter().position(|a| char::from(*a) == folded)?;
-    u32::try_from(place).ok()
+    let decoded = CROCKFORD.decode(text.as_bytes());
+    decoded.map_err(|_| DecodeError::BadLength)
 }
 
 #[cfg(test)]

@@ -1,91 +1,55 @@
 //! [`Shutdown`] and [`Ready`]: flags that are set once, stay set, and can be waited for.
 
-use std::sync::Arc;
-
-use tokio::sync::watch;
-
-#[derive(Clone, Debug)]
-struct Latch(Arc<watch::Sender<bool>>);
-
-impl Latch {
-    fn new() -> Self {
-        Self(Arc::new(watch::Sender::new(false)))
-    }
-
-    fn set(&self) {
-        self.0.send_replace(true);
-    }
-
-    fn is_set(&self) -> bool {
-        *self.0.borrow()
-    }
-
-    async fn wait(&self) {
-        // `self` holds the sender, so this cannot fail.
-        let _ = self.0.subscribe().wait_for(|set| *set).await;
-    }
-}
+use tokio_util::sync::CancellationToken;
 
 /// Tells everything that runs to stop. Clones share it.
-#[derive(Clone, Debug)]
-pub struct Shutdown(Latch);
+#[derive(Clone, Debug, Default)]
+pub struct Shutdown(CancellationToken);
 
 impl Shutdown {
     #[must_use]
     pub fn new() -> Self {
-        Self(Latch::new())
+        Self::default()
     }
 
     /// Starts the shutdown, for good.
     pub fn begin(&self) {
-        self.0.set();
+        self.0.cancel();
     }
 
     #[must_use]
     pub fn is_begun(&self) -> bool {
-        self.0.is_set()
+        self.0.is_cancelled()
     }
 
     /// Returns when it has begun, at once if it already has. Safe to cancel.
     pub async fn begun(&self) {
-        self.0.wait().await;
-    }
-}
-
-impl Default for Shutdown {
-    fn default() -> Self {
-        Self::new()
+        self.0.cancelled().await;
     }
 }
 
 /// Set once something can be relied on; never unset. Clones share it.
-#[derive(Clone, Debug)]
-pub struct Ready(Latch);
+#[derive(Clone, Debug, Default)]
+pub struct Ready(CancellationToken);
 
 impl Ready {
     #[must_use]
     pub fn new() -> Self {
-        Self(Latch::new())
+        Self::default()
     }
 
     pub fn set(&self) {
-        self.0.set();
+        self.0.cancel();
     }
 
     #[must_use]
     pub fn is_set(&self) -> bool {
-        self.0.is_set()
+        self.0.is_cancelled()
     }
 
     /// Returns once it is set. Safe to cancel.
     pub async fn wait(&self) {
-        self.0.wait().await;
-    }
-}
-
-impl Default for Ready {
-    fn default() -> Self {
-        Self::new()
+        self.0.cancelled().await;
     }
 }
 
