@@ -1,7 +1,6 @@
 //! The program `swarmer`.
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
 
-mod atomic_file;
 mod client;
 mod commands;
 mod console;

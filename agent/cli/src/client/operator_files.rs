@@ -10,10 +10,10 @@ use rustls::pki_types::PrivatePkcs8KeyDer;
 use rustls::pki_types::pem::PemObject as _;
 use serde::{Deserialize, Serialize};
 
-use crate::atomic_file;
 use crate::failure::Failure;
 use swarmer_core::model::Name;
 use swarmer_node::membership::join_messages::Login;
+use swarmer_runtime::disk;
 use swarmer_runtime::http_client::Target;
 use swarmer_runtime::pki::{CertStore, tls};
 use swarmer_runtime::pki::{NodeKey, Validity};
@@ -245,7 +245,7 @@ impl OperatorFiles {
 
     fn write(&self, name: &str, text: &str, mode: u32) -> Result<(), Failure> {
         let path = self.path(name);
-        atomic_file::replace(&path, text.as_bytes(), mode)
+        disk::replace_user_file(&path, text.as_bytes(), mode)
             .map_err(|error| Failure::file("write", path.display(), error))
     }
 }

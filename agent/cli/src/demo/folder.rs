@@ -1,11 +1,12 @@
 //! The folder of a demo: only its user may read it.
 
 use std::fs;
-use std::io::{self, Write as _};
-use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _};
+use std::io;
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
 use super::error::DemoError;
+use swarmer_runtime::disk;
 
 /// Longest path of a unix socket, in bytes, without the zero behind it.
 const SOCKET_PATH: usize = 107;
@@ -50,15 +51,7 @@ pub(super) fn make(path: &Path) -> Result<(), DemoError> {
 }
 
 pub(super) fn write(path: &Path, text: &str) -> Result<(), DemoError> {
-    let beside = path.with_extension("new");
-    let written = fs::OpenOptions::new()
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .mode(0o600)
-        .open(&beside)
-        .and_then(|mut file| file.write_all(text.as_bytes()))
-        .and_then(|()| fs::rename(&beside, path));
+    let written = disk::replace_user_file(path, text.as_bytes(), 0o600);
     written.map_err(|error| DemoError::io("write", path.display(), error))
 }
 

@@ -7,12 +7,12 @@ use semver::Version;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use crate::atomic_file;
 use crate::client::connect::{self, Connect};
 use crate::failure::Failure;
 use swarmer_core::model::ClusterStatus;
 use swarmer_core::plan::upgrade::rolling::RollingUpgrade;
 use swarmer_core::plan::upgrade::settings::Settings;
+use swarmer_runtime::disk;
 use swarmer_runtime::http_client::{AgentClient, Request};
 
 const PATH: &str = "/v1/swarmer/upgrade/roll";
@@ -177,6 +177,6 @@ fn read(file: &Path) -> Result<Vec<u8>, Failure> {
 fn write(file: &Path, what: &impl Serialize) -> Result<Vec<u8>, Failure> {
     let cannot = |error| Failure::file("write", file.display(), error);
     let text = serde_json::to_vec(what).map_err(|error| cannot(error.into()))?;
-    atomic_file::replace(file, &text, 0o600).map_err(cannot)?;
+    disk::replace_user_file(file, &text, 0o600).map_err(cannot)?;
     Ok(text)
 }

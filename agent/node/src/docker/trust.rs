@@ -2,9 +2,10 @@
 //! pull (<https://docs.docker.com/engine/security/certificates/>).
 
 use std::fs;
-use std::io::{self, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::io;
 use std::path::{Path, PathBuf};
+
+use swarmer_runtime::disk;
 
 pub const CERTS: &str = "/etc/docker/certs.d";
 
@@ -57,18 +58,8 @@ fn replace(path: &Path, text: &str, mode: u32) -> io::Result<()> {
     if fs::read(path).is_ok_and(|present| present == text.as_bytes()) {
         return Ok(());
     }
-    // Docker reads every *.crt, *.cert and *.key in the folder, so the new file needs another name.
-    let beside = path.with_extension("new");
-    let mut options = fs::OpenOptions::new();
-    let mut file = options
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .mode(mode)
-        .open(&beside)?;
-    file.write_all(text.as_bytes())?;
-    file.sync_all()?;
-    fs::rename(&beside, path)
+    // Docker ignores the temporary file, whose name ends in `.new`.
+    Ok(disk::replace(path, text.as_bytes(), mode)?)
 }
 
 #[cfg(test)]

@@ -1,24 +1,39 @@
 //! Atomic, durable replacement of files.
 
 use std::fs::{self, File, OpenOptions};
-use std::io::{ErrorKind, Write as _};
+use std::io::{self, ErrorKind, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _, PermissionsExt as _};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use super::error::DiskError;
 
 /// Writes `bytes` to a new file next to `path`, syncs it, and renames it into place. One writer at a
 /// time per path.
 pub fn replace(path: &Path, bytes: &[u8], mode: u32) -> Result<(), DiskError> {
-    let new = temporary(path);
+    replace_through("new", path, bytes, mode)?;
+    sync_parent(path)
+}
+
+/// Like [`replace`], for a file in a user's directory. Several processes may write it at the same
+/// time. The directory is not synced, because shared folders and some network file systems refuse that.
+pub fn replace_user_file(path: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
+    Ok(replace_through(
+        &std::process::id().to_string(),
+        path,
+        bytes,
+        mode,
+    )?)
+}
+
+fn replace_through(suffix: &str, path: &Path, bytes: &[u8], mode: u32) -> Result<(), DiskError> {
+    let new = path.with_added_extension(suffix);
     let written = write_new(&new, bytes, mode)
         .and_then(|()| fs::rename(&new, path).map_err(DiskError::io("replace", path)));
     if written.is_err() {
         // The error to report is the first one; a leftover is overwritten next time.
         let _ = fs::remove_file(&new);
     }
-    written?;
-    sync_parent(path)
+    written
 }
 
 /// Removes `path` durably; it is fine if there is none.
@@ -78,9 +93,15 @@ fn write_new(path: &Path, bytes: &[u8], mode: u32) -> Result<(), DiskError> {
         .map_err(DiskError::io("create", path))?;
     file.write_all(bytes)
         .map_err(DiskError::io("write", path))?;
-    // Not subject to the umask.
-    file.set_permissions(fs::Permissions::from_mode(mode))
-        .map_err(DiskError::io("set the mode of", path))?;
+    // This undoes the umask. File systems without modes, such as FAT, refuse it.
+    if let Err(error) = file.set_permissions(fs::Permissions::from_mode(mode))
+        && !matches!(
+            error.kind(),
+            ErrorKind::PermissionDenied | ErrorKind::Unsupported
+        )
+    {
+        return Err(DiskError::io("set the mode of", path)(error));
+    }
     file.sync_all().map_err(DiskError::io("sync", path))
 }
 
@@ -97,12 +118,6 @@ fn sync_parent(path: &Path) -> Result<(), DiskError> {
     File::open(parent)
         .and_then(|folder| folder.sync_all())
         .map_err(DiskError::io("sync the folder", parent))
-}
-
-fn temporary(path: &Path) -> PathBuf {
-    let mut name = path.as_os_str().to_owned();
-    name.push(".new");
-    PathBuf::from(name)
 }
 
 #[cfg(test)]

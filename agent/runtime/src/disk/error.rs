@@ -49,6 +49,16 @@ pub enum DiskError {
     },
 }
 
+/// For callers that name the file in their own error.
+impl From<DiskError> for io::Error {
+    fn from(error: DiskError) -> Self {
+        match error {
+            DiskError::Io { source, .. } => source,
+            other => Self::other(other),
+        }
+    }
+}
+
 impl DiskError {
     pub(super) fn io(
         act: &'static str,

@@ -11,7 +11,7 @@ mod lock;
 mod secret;
 mod versioned;
 
-pub use atomic::{make_folder, read, remove, replace};
+pub use atomic::{make_folder, read, remove, replace, replace_user_file};
 pub use error::DiskError;
 pub use folder::DataDir;
 pub use secret::read_secret;

@@ -5,12 +5,12 @@ use std::io::{self, IsTerminal as _};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
-use crate::atomic_file;
 use crate::failure::Failure;
 use crate::terminal::consent;
 use swarmer_core::config::{Stack, encode_like};
 use swarmer_core::plan::docker::stack_changes::name_in_file;
 use swarmer_core::plan::volumes::{Service, missing_pins, with_pins};
+use swarmer_runtime::disk;
 
 /// The file's text with all pins that it lacks, if these are `wanted`, or somebody says so when `asked`.
 pub(crate) fn offer(
@@ -58,5 +58,5 @@ pub(crate) fn offer(
 pub(crate) fn save(file: &Path, text: &str) -> io::Result<()> {
     let file = fs::canonicalize(file)?;
     let mode = fs::metadata(&file)?.permissions().mode();
-    atomic_file::replace(&file, &encode_like(&fs::read(&file)?, text), mode)
+    disk::replace_user_file(&file, &encode_like(&fs::read(&file)?, text), mode)
 }

@@ -6,7 +6,6 @@ use clap::Args;
 use serde_json::json;
 
 use super::cluster_token;
-use crate::atomic_file;
 use crate::client::connect::Connect;
 use crate::failure::Failure;
 use crate::terminal::output;
@@ -14,6 +13,7 @@ use crate::text_file;
 use swarmer_core::cloud_init::Seed;
 use swarmer_core::config::{Machine, Secret, Servers};
 use swarmer_core::model::Name;
+use swarmer_runtime::disk;
 
 #[derive(Args)]
 pub(crate) struct Arguments {
@@ -38,7 +38,7 @@ pub(crate) fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Fa
     let seed = Seed::new(&servers, machine, &Secret::new(token.expose()));
     if let Some(path) = &arguments.iso {
         // For its owner only: there is a token in it.
-        atomic_file::replace(path, &seed.iso(), 0o600)
+        disk::replace_user_file(path, &seed.iso(), 0o600)
             .map_err(|error| Failure::file("write", path.display(), error))?;
     }
     match &arguments.iso {

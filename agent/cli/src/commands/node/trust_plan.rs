@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 
-use crate::atomic_file;
+use swarmer_runtime::disk;
 
 /// Docker reads a registry's CA from here at every pull
 /// (<https://docs.docker.com/engine/security/certificates/>).
@@ -88,7 +88,7 @@ impl Step {
                 if let Some(folder) = self.file.parent() {
                     fs::create_dir_all(folder)?;
                 }
-                atomic_file::replace(&self.file, ca.as_bytes(), 0o644)
+                disk::replace_user_file(&self.file, ca.as_bytes(), 0o644)
             }
             Act::Remove => {
                 fs::remove_file(&self.file)?;
