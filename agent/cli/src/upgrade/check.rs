@@ -23,7 +23,7 @@ pub(super) async fn fails(check: Option<&str>) -> Option<String> {
         .stdout(Stdio::null())
         .kill_on_drop(true);
     let said = match tokio::time::timeout(WITHIN, command.output()).await {
-        Err(_) => format!("no answer within {} s", WITHIN.as_secs()),
+        Err(_) => format!("timed out after {} s", WITHIN.as_secs()),
         Ok(Err(error)) => error.to_string(),
         Ok(Ok(output)) if output.status.success() => return None,
         Ok(Ok(output)) => {
@@ -32,5 +32,8 @@ pub(super) async fn fails(check: Option<&str>) -> Option<String> {
             format!("{} {line}", output.status)
         }
     };
-    Some(format!("your check fails: {check}: {}", said.trim()))
+    Some(format!(
+        "the health check `{check}` (--check) failed: {}",
+        said.trim()
+    ))
 }

@@ -53,59 +53,61 @@ pub(crate) struct Arguments {
 
 #[derive(Args)]
 struct Wanted {
-    /// Makes the next machine in place of {name}, which has left: 'vagrant destroy -f {name} && vagrant up {name}'. Without it you are told which to replace
+    /// Shell command that replaces a node's machine after the node has left; {name} is the node's name. Example: 'vagrant destroy -f {name} && vagrant up {name}'. If omitted, the upgrade waits for you to replace each machine
     #[arg(long, value_name = "COMMAND")]
     replace: Option<String>,
-    /// For hosts with Swarmer's package, which stay: installs this one of a newer version on each, and the one before again where the agent is not whole in time
+    /// Install this Swarmer Debian package on each host instead of replacing machines. A host rolls back to its previous package if the new agent is not healthy within --timeout
     #[arg(long, value_name = "FILE", conflicts_with_all = ["replace", "accept_loss", "same_versions"])]
     deb: Option<PathBuf>,
-    /// Your own gate: a URL that must answer well, or a command that must succeed, while each new machine is watched
+    /// Additional health check: a URL that must not return an error, or a shell command that must succeed, while each upgraded node is monitored
     #[arg(long, value_name = "URL|COMMAND")]
     check: Option<String>,
-    /// How long each new machine is watched; the first one twice as long
+    /// How long to monitor each upgraded node before continuing. The first node is monitored twice as long
     #[arg(long, value_name = "TIME", default_value = "5m")]
     bake: String,
-    /// How long a node's tasks have to move to other nodes
+    /// How long to wait for a node's tasks to move to other nodes. Remaining tasks stop with the node
     #[arg(long, value_name = "TIME", default_value = "5m")]
     drain_timeout: String,
-    /// How long a new machine has until it is whole
+    /// How long to wait for an upgraded node to become healthy
     #[arg(long, value_name = "TIME", default_value = "30m")]
     timeout: String,
-    /// The new image has the same versions of agent and engine, and only newer packages
+    /// Accept new machines with unchanged agent and Docker Engine versions, for an image that only updates other packages
     #[arg(long)]
     same_versions: bool,
-    /// Replace this node although its data is lost with it; may be repeated
+    /// Replace this node even though data that exists only there will be lost (repeatable)
     #[arg(long, value_name = "NODE")]
     accept_loss: Vec<String>,
-    /// Replace so many workers together, once the first machine is done; servers always one by one
+    /// Maximum number of workers to upgrade in parallel. The first node and all servers are always upgraded one at a time
     #[arg(long, value_name = "N", default_value = "1", value_parser = clap::value_parser!(u16).range(1..))]
     max_unavailable: u16,
-    /// In the end give replicated services without volumes new tasks, one service after another: the Swarm never moves a task by itself
+    /// After the upgrade, restart replicated services without volumes, one at a time, to rebalance their tasks across the nodes
     #[arg(long)]
     spread: bool,
-    /// Don't ask; needed where there is no terminal
+    /// Do not ask for confirmation (required without a terminal)
     #[arg(long)]
     yes: bool,
 }
 
 #[derive(Subcommand)]
 enum Act {
-    /// Show how far it is
+    /// Show the progress of the upgrade
     Status {
-        /// Show it again whenever it changes
+        /// Keep running and update the output as the upgrade progresses
         #[arg(long)]
         watch: bool,
     },
-    /// Stop after the machine in hand
+    /// Pause after the current node finishes
     Pause,
-    /// Go on with one that was paused, has stopped, or whose command is gone
+    /// Resume an upgrade that was paused, stopped on an error, or was interrupted
     Resume(Wanted),
-    /// The same with the old image, for the machines that are new
+    /// Roll back the upgraded nodes, using the old image (--replace) or the old package (--deb)
     Undo(Wanted),
-    /// End it; the other machines stay as they are
+    /// Abort the upgrade and leave the remaining nodes unchanged
     Abort,
-    /// Say that no node will go back to an older version, instead of waiting a day after the last one
-    /// was replaced (operators only)
+    /// Enable the new version's storage formats now; afterwards you cannot downgrade
+    ///
+    /// Without this command, new storage formats are enabled 24 hours after the last old node has
+    /// left. Requires operator access.
     Finish,
 }
 
@@ -164,7 +166,7 @@ async fn drive(begins: Begins, wanted: &Wanted, connect: &Connect<'_>) -> Result
     let roll = match last.clone().filter(goes_on) {
         Some(roll) => {
             is_the_same(&roll, begins, wanted)?;
-            output::line("going on with the upgrade that was begun")?;
+            output::line("resuming the unfinished upgrade")?;
             roll.goes_on(driver, &accepted)
         }
         None if begins == Begins::Nothing => return Err(none()),
@@ -197,8 +199,8 @@ fn is_the_same(roll: &RollingUpgrade, begins: Begins, wanted: &Wanted) -> Result
         return Ok(());
     }
     Err(Failure::not(
-        "another upgrade was begun and has not ended",
-        "`swarmer upgrade resume` goes on with it, `swarmer upgrade abort` ends it",
+        "a different upgrade is still unfinished",
+        "continue it with `swarmer upgrade resume`, or cancel it with `swarmer upgrade abort`",
     ))
 }
 
@@ -300,7 +302,7 @@ async fn keep_settings(
     match keeping.await {
         Ok(()) => Ok(()),
         Err(failure) => output::line(&format!(
-            "if an older engine drops fields of services, nobody will be able to say which: {failure}"
+            "warning: cannot record the services' current settings, so settings that an older Docker Engine drops will not be reported: {failure}"
         )),
     }
 }
@@ -321,11 +323,13 @@ async fn undriven(
         if heard.is_some_and(|heard| heard != now) {
             return Err(Failure::not(
                 "another terminal is upgrading this cluster",
-                "`swarmer upgrade status --watch` shows it, `swarmer upgrade pause` stops it",
+                "follow it with `swarmer upgrade status --watch`, or pause it with `swarmer upgrade pause`",
             ));
         }
         if heard.is_none() {
-            output::line("another terminal was at it a moment ago: waiting whether it still is")?;
+            output::line(
+                "another terminal was running this upgrade a moment ago; checking whether it still is",
+            )?;
         }
         heard = Some(now);
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -334,8 +338,8 @@ async fn undriven(
 
 fn none() -> Failure {
     Failure::not(
-        "no upgrade was begun",
-        "`swarmer upgrade --replace COMMAND` begins one",
+        "no upgrade has been started",
+        "start one with `swarmer upgrade --replace COMMAND`",
     )
 }
 
@@ -376,8 +380,8 @@ async fn set(connect: &Connect<'_>, state: UpgradeState) -> Result<(), Failure> 
     .await?;
     if roll.state != state {
         return Err(Failure::not(
-            "no upgrade runs now",
-            "`swarmer upgrade status` says more",
+            "no upgrade is running",
+            "`swarmer upgrade status` shows the state of the last upgrade",
         ));
     }
     let hand: Vec<String> = roll.in_hand().map(|one| one.name.clone()).collect();
@@ -392,12 +396,16 @@ async fn set(connect: &Connect<'_>, state: UpgradeState) -> Result<(), Failure> 
         }
     }
     let rest = match (state, hand) {
-        (UpgradeState::Paused, Some(name)) => format!("it stops after {name}"),
-        (UpgradeState::Paused, None) => "it is paused".to_owned(),
-        (_, Some(name)) => {
-            format!("it has ended; in hand was {name}: `swarmer status` says whether all is whole")
+        (UpgradeState::Paused, Some(name)) => {
+            format!("the upgrade will pause after finishing {name}")
         }
-        (_, None) => "it has ended; the other machines stay as they are".to_owned(),
+        (UpgradeState::Paused, None) => "the upgrade is paused".to_owned(),
+        (_, Some(name)) => {
+            format!(
+                "the upgrade was aborted while upgrading {name}; check the cluster's health with `swarmer status`"
+            )
+        }
+        (_, None) => "the upgrade was aborted; the remaining nodes are unchanged".to_owned(),
     };
     output::line(&rest)
 }
@@ -427,7 +435,7 @@ async fn finish(connect: &Connect<'_>) -> Result<(), Failure> {
         return output::json(&finished);
     }
     output::line(&format!(
-        "finished: nodes can join, and go back to, version {} and later",
+        "upgrade finished: the oldest version that nodes can join with or downgrade to is now {}",
         finished.oldest_reader
     ))
 }

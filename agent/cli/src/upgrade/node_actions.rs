@@ -82,7 +82,7 @@ impl<'a> NodeActions<'a> {
             let version = semver::Version::parse(&server.version).ok();
             (manages, version, self.engines.get(&server.id))
         });
-        newest.ok_or_else(|| Failure::not("no other server answers", ""))
+        newest.ok_or_else(|| Failure::not("no other server is reachable", ""))
     }
 
     /// The newest other server, and the name by which it finds this node in the Swarm. One of 0.1.0 looks for a
@@ -231,7 +231,7 @@ impl<'a> NodeActions<'a> {
         if let Some(loss) = &price.loses {
             let costs = price.costs.join(" ");
             return Err(Failure::not(
-                format!("its {loss} would be lost. {costs}"),
+                format!("the node cannot leave, because the {loss} would be lost. {costs}"),
                 "",
             ));
         }
@@ -245,7 +245,15 @@ pub(super) fn client_of(
     member: &MemberSummary,
 ) -> Result<AgentClient, Failure> {
     let address = member.address_of(|ports| ports.https);
-    let none = || Failure::not(format!("{} has no HTTPS port", member.name), "");
+    let none = || {
+        Failure::not(
+            format!(
+                "cannot connect to node {}: its HTTPS port is disabled",
+                member.name
+            ),
+            "",
+        )
+    };
     connect.client_at(address.ok_or_else(none)?)
 }
 

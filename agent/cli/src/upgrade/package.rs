@@ -54,8 +54,8 @@ fn read(file: &Path) -> Result<Vec<u8>, Failure> {
     let package = package.map_err(|error| Failure::file("read", file.display(), error))?;
     if !package.starts_with(MAGIC) {
         return Err(Failure::usage(
-            format!("{} is no Debian package", file.display()),
-            "`make deb` builds Swarmer's; each release has it",
+            format!("{} is not a Debian package", file.display()),
+            "download Swarmer's .deb file from a release, or build it with `make deb`",
         ));
     }
     Ok(package)
@@ -68,7 +68,10 @@ pub(super) async fn push(
     file: &Path,
 ) -> Result<Digest, Failure> {
     let package = Bytes::from(read(file)?);
-    let mut failed = Failure::not("no server answers", "");
+    let mut failed = Failure::not(
+        "cannot upload the package: no server with a registry is reachable",
+        "",
+    );
     for server in super::servers(status) {
         let Some(address) = server.address_of(|ports| ports.registry) else {
             continue;
@@ -172,7 +175,7 @@ impl<'h> Host<'h> {
         match connect::ask(&self.node, Request::put(&path, "")).await {
             Ok(_) => Ok(Led::To(Step::Installs)),
             Err(Failure::Refused { status: 404, .. }) => Ok(Led::Waits(format!(
-                "version {} can't install packages itself: install this one there with apt",
+                "Swarmer {} cannot upgrade itself; install the package on this node with apt",
                 self.member.version
             ))),
             Err(failure) => Err(failure),
@@ -184,10 +187,12 @@ impl<'h> Host<'h> {
         let last = answer.last;
         let last = last.filter(|last| last.digest == self.package.as_str());
         Ok(match last {
-            None => Led::Stops("another package was installed meanwhile".to_owned()),
-            Some(last) if !last.is_over => Led::Waits("installs the package".to_owned()),
+            None => Led::Stops(
+                "a different package was installed on this node during the upgrade".to_owned(),
+            ),
+            Some(last) if !last.is_over => Led::Waits("installing the package".to_owned()),
             Some(last) if !last.why.is_empty() => Led::Stops(format!(
-                "it has the package before again, since {}",
+                "the node kept or rolled back to its previous package: {}",
                 last.why
             )),
             Some(_) if answer.not_whole.is_empty() => Led::To(Step::IsWatched),

@@ -142,8 +142,11 @@ impl<'c> Orchestrator<'c> {
         };
         if kept.driver.id != self.roll.driver.id {
             self.finish_making().await?;
-            let next = "`swarmer upgrade status --watch` shows it";
-            return Err(Failure::not("another terminal goes on with it", next));
+            let next = "follow it with `swarmer upgrade status --watch`";
+            return Err(Failure::not(
+                "another terminal has taken over this upgrade",
+                next,
+            ));
         }
         self.roll.state = kept.state;
         Ok(())
@@ -170,7 +173,7 @@ impl<'c> Orchestrator<'c> {
     async fn look(&mut self, status: &ClusterStatus) -> Result<bool, Failure> {
         if self.roll.state == UpgradeState::Ended {
             self.finish_making().await?;
-            output::line("the upgrade was ended")?;
+            output::line("the upgrade was aborted")?;
             return Ok(true);
         }
         let hand: Vec<Machine> = self.roll.in_hand().cloned().collect();
@@ -182,7 +185,7 @@ impl<'c> Orchestrator<'c> {
             return Ok(false);
         }
         if self.roll.state == UpgradeState::Paused {
-            output::line("paused; `swarmer upgrade resume` goes on")?;
+            output::line("the upgrade is paused; continue with `swarmer upgrade resume`")?;
             return Ok(true);
         }
         let obstacles = self.roll.obstacles(status);
@@ -254,7 +257,7 @@ impl<'c> Orchestrator<'c> {
     async fn finish_making(&mut self) -> Result<(), Failure> {
         let making = self.hands.values_mut().filter(|hand| hand.is_making());
         for hand in making {
-            output::line("waiting for your command, which is making another machine")?;
+            output::line("waiting for the running --replace command to finish")?;
             hand.finish().await;
         }
         Ok(())
@@ -278,7 +281,7 @@ impl<'c> Orchestrator<'c> {
                     Ok(true) => Ok(Led::To(Step::Leaves)),
                     Ok(false) => {
                         self.keep(status).await?;
-                        Ok(Led::Waits("its tasks move".to_owned()))
+                        Ok(Led::Waits("draining".to_owned()))
                     }
                     Err(failure) if !late => Ok(Led::Waits(failure.to_string())),
                     Err(failure) => Ok(Led::Stops(failure.to_string())),
@@ -286,19 +289,21 @@ impl<'c> Orchestrator<'c> {
             }
             (Step::Leaves, Some(member)) => {
                 if may_have_last_copies(status, member) {
-                    return Ok(Led::Waits("another server copies its images".to_owned()));
+                    return Ok(Led::Waits(
+                        "waiting for another server to replicate this node's images".to_owned(),
+                    ));
                 }
                 let hand = self.hands.entry(machine.id).or_default();
                 let is_asked = hand.asked.is_some_and(|at| at.elapsed() < LEAVES_AGAIN);
                 if member.status == "leaving" && is_asked {
-                    return Ok(Led::Waits("leaves the cluster".to_owned()));
+                    return Ok(Led::Waits("leaving the cluster".to_owned()));
                 }
                 hand.asked = Some(clock::now());
                 match acts.leave(member).await {
-                    Err(Failure::Not { .. }) if member.status == "leaving" => {
-                        Ok(Led::Waits("leaves once the others can spare it".to_owned()))
-                    }
-                    Ok(()) => Ok(Led::Waits("leaves the cluster".to_owned())),
+                    Err(Failure::Not { .. }) if member.status == "leaving" => Ok(Led::Waits(
+                        "waiting until this node can leave safely".to_owned(),
+                    )),
+                    Ok(()) => Ok(Led::Waits("leaving the cluster".to_owned())),
                     Err(Failure::Not { found, .. }) => Ok(Led::Stops(found)),
                     Err(failure) if took >= self.options.drain => {
                         Ok(Led::Stops(failure.to_string()))
@@ -308,12 +313,12 @@ impl<'c> Orchestrator<'c> {
             }
             (Step::Fetches | Step::Installs, _) => {
                 let (Some(member), Some(package)) = (member, &self.roll.package) else {
-                    return Ok(Led::Stops("it has left the cluster".to_owned()));
+                    return Ok(Led::Stops("the node has left the cluster".to_owned()));
                 };
                 let is_needed =
                     member.voter && status.voters.len() > 2 && spare_servers(status) == 0;
                 if machine.step == Step::Fetches && is_needed {
-                    let why = "waits: the other servers can't spare it now";
+                    let why = "waiting: restarting this server now would break the quorum";
                     return Ok(Led::Waits(why.to_owned()));
                 }
                 let host = Host::new(self.connect, member, package)?;

@@ -50,8 +50,8 @@ impl<'c> StateStore<'c> {
     pub(super) fn of(connect: &'c Connect<'c>) -> Result<Self, Failure> {
         let files = connect.files()?.ok_or_else(|| {
             Failure::usage(
-                "each node will be gone for a while, this one too: run it on your own machine",
-                "`swarmer login ADDRESS`, then `swarmer upgrade --cluster STACK:DC`",
+                "an upgrade interrupts every node, so it must run on your own machine, logged in to the cluster",
+                "run `swarmer login ADDRESS` on your machine, and then `swarmer upgrade` there",
             )
         })?;
         Ok(Self {
@@ -96,7 +96,7 @@ impl<'c> StateStore<'c> {
             return Err(Failure::Refused {
                 from: self.file.display().to_string(),
                 status: 400,
-                text: "another command has changed it meanwhile".to_owned(),
+                text: "another command changed the upgrade's state at the same time".to_owned(),
             });
         }
         let mut result = Ok(());

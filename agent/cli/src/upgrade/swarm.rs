@@ -51,8 +51,15 @@ impl NodeActions<'_> {
             return Ok(None);
         }
         let address = manager.address_of(|ports| ports.docker);
-        let address = address
-            .ok_or_else(|| Failure::not(format!("{} has no Docker port", manager.name), ""))?;
+        let address = address.ok_or_else(|| {
+            Failure::not(
+                format!(
+                    "cannot connect to node {}: its Docker port is disabled",
+                    manager.name
+                ),
+                "",
+            )
+        })?;
         let engine = self.connect.client_at(address)?;
         connect::read(&engine, "/services").await.map(Some)
     }
@@ -78,7 +85,9 @@ impl NodeActions<'_> {
         let name = leader.name.clone();
         if !keeps_rolls(&leader.version) {
             let version = &leader.version;
-            return Ok(Leader::Stays(format!("{name}'s agent is of {version}")));
+            return Ok(Leader::Stays(format!(
+                "{name} runs Swarmer {version}, which cannot hand over the leadership"
+            )));
         }
         match connect::ask(&self.client(leader)?, Request::put(LEADER, "")).await {
             Ok(_) => Ok(Leader::Was(name)),
@@ -123,13 +132,13 @@ impl Spreading {
             let services = acts.services().await?;
             let service = services.iter().find(|service| service.name == *name);
             if since.elapsed() < BEGINS_WITHIN || service.is_some_and(is_updating) {
-                return Ok(Some(format!("{name} gets new tasks, to spread them")));
+                return Ok(Some(format!("rebalancing the tasks of service {name}")));
             }
             if let Some(why) = service.and_then(failed) {
                 return Err(Failure::not(
-                    format!("all machines are new, but {name} could not get new tasks: {why}"),
+                    format!("all nodes are upgraded, but rebalancing service {name} failed: {why}"),
                     format!(
-                        "`docker service ps {name}` says more; the services after it are as they were"
+                        "`docker service ps {name}` shows the details; the remaining services were not rebalanced"
                     ),
                 ));
             }
@@ -143,7 +152,7 @@ impl Spreading {
             None => None,
         };
         let name = self.now.as_ref().map(|(name, _)| name);
-        Ok(name.map(|name| format!("{name} gets new tasks, to spread them")))
+        Ok(name.map(|name| format!("rebalancing the tasks of service {name}")))
     }
 }
 

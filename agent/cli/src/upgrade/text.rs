@@ -8,7 +8,7 @@ use swarmer_core::model::duration::{self, age};
 use swarmer_core::model::{ClusterStatus, MemberSummary};
 use swarmer_core::plan::upgrade::rolling::{RollingUpgrade, Step, UpgradeState};
 
-pub(super) const GO_ON: &str = "`swarmer upgrade resume` goes on from here once that is mended; `swarmer upgrade abort` ends it";
+pub(super) const GO_ON: &str = "fix the problem and continue with `swarmer upgrade resume`, or cancel with `swarmer upgrade abort`";
 
 /// What the plan depends on.
 pub(super) struct Outlook<'o> {
@@ -23,36 +23,36 @@ pub(super) struct Outlook<'o> {
 pub(super) fn plan(roll: &RollingUpgrade, outlook: &Outlook<'_>) -> Vec<String> {
     let (status, bake) = (outlook.status, outlook.bake);
     let order = match outlook.together {
-        0 | 1 => "One after the other".to_owned(),
+        0 | 1 => "Upgrade order (one node at a time)".to_owned(),
         most => format!(
-            "One first, then up to {most} workers together, then one server after the other"
+            "Upgrade order (the first node alone, then up to {most} workers in parallel, then one server at a time)"
         ),
     };
     let each = match roll.package {
-        Some(_) => "Each restarts its agent, and nothing else; then it",
-        None => "Each leaves the cluster in order, its successor",
+        Some(_) => "Each node installs the package, restarts only its agent, and",
+        None => "Each node leaves the cluster gracefully, and its replacement",
     };
     let mut lines = vec![format!(
-        "{order}: {}. {each} is watched for {}.",
+        "{order}: {}. {each} is monitored for {}.",
         roll.names_at(&Step::Waits).join(", "),
         duration::format(bake)
     )];
     lines.push(format!(
-        "That is {} of watching, and the time in which each machine is emptied, made and started.",
+        "Monitoring takes {} in total, in addition to the time needed to upgrade each node.",
         duration::format(roll.watching_takes(bake, outlook.together))
     ));
     for machine in &roll.machines {
         if let Step::LeftOut { why } = &machine.step {
             let name = &machine.name;
             lines.push(format!(
-                "Not {name}: {why}. --accept-loss {name} replaces it all the same."
+                "Skipping {name}: {why}. Use --accept-loss {name} to replace it anyway."
             ));
         }
     }
     let stops = roll.stops(status, &outlook.single);
     if !stops.is_empty() {
         lines.push(format!(
-            "These stop while their machine is replaced, since their data is on it: {}.",
+            "These services will be down while their node is replaced, because their data is on that node: {}.",
             stops.join(", ")
         ));
     }
@@ -60,14 +60,14 @@ pub(super) fn plan(roll: &RollingUpgrade, outlook: &Outlook<'_>) -> Vec<String> 
     let moves: Vec<&str> = moves.filter(|name| !stops.contains(name)).collect();
     if !moves.is_empty() {
         lines.push(format!(
-            "Of one instance, and may stop for a moment if their volume moves, or no other node can run a second one: {}.",
+            "These services have a single replica, and may be down briefly if their volume moves or no other node can run a second replica: {}.",
             moves.join(", ")
         ));
     }
     if !roll.known.is_empty() {
         let known: Vec<&str> = roll.known.iter().map(String::as_str).collect();
         lines.push(format!(
-            "This fails already, and stops nothing: {}.",
+            "These problems exist already and will not stop the upgrade: {}.",
             known.join("; ")
         ));
     }
@@ -81,18 +81,18 @@ pub(super) fn end(
     unknown: Option<String>,
 ) -> Vec<String> {
     let done = roll.names_at(&Step::Done).len();
-    let mut lines = vec![format!("done: {done} machines are new")];
+    let mut lines = vec![format!("done: {done} nodes upgraded")];
     lines.extend(lost(roll));
     if let Some(why) = unknown {
         lines.push(format!(
-            "An older engine drops what it does not know of a service, and which fields these are can't be said ({why}): deploy your Compose files again."
+            "An older Docker Engine may have dropped service settings that it does not support. The affected settings cannot be determined ({why}). Deploy your Compose files again."
         ));
     }
     let mut members = status.members.iter();
     let is_renamed = |new: &&MemberSummary| roll.has_other_name(new);
     if let Some(new) = members.find(is_renamed) {
         lines.push(format!(
-            "{} came under a new name, as machines of an autoscaling group do. The new ones have Swarmer {}: see that each group's template names their image, or the next machine has the old system.",
+            "Node {} joined under a new name, so it may belong to an autoscaling group. Make sure that each group's template uses the new image (Swarmer {}), or future machines will start with the old one.",
             new.name, new.version
         ));
     }
@@ -104,7 +104,7 @@ fn lost(roll: &RollingUpgrade) -> Vec<String> {
     if roll.lost.is_empty() {
         return Vec::new();
     }
-    let head = "An older engine has dropped what it does not know of these services. Deploy their Compose files again once the newer one is back:";
+    let head = "An older Docker Engine dropped settings that it does not support from these services. Deploy their Compose files again once the nodes run the newer engine:";
     let lost = roll.lost.iter();
     let lost = lost.map(|(service, fields)| format!("  {service}: {}", fields.join(", ")));
     [head.to_owned()].into_iter().chain(lost).collect()
@@ -112,16 +112,16 @@ fn lost(roll: &RollingUpgrade) -> Vec<String> {
 
 pub(super) fn step(step: &Step) -> String {
     match step {
-        Step::Waits => "waits".to_owned(),
-        Step::Empties => "its tasks move".to_owned(),
-        Step::Leaves => "leaves the cluster".to_owned(),
-        Step::IsReplaced => "is replaced".to_owned(),
-        Step::Joins => "its successor joins".to_owned(),
-        Step::Fetches => "gets the package".to_owned(),
-        Step::Installs => "installs the package".to_owned(),
-        Step::IsWatched => "is watched".to_owned(),
+        Step::Waits => "pending".to_owned(),
+        Step::Empties => "draining".to_owned(),
+        Step::Leaves => "leaving the cluster".to_owned(),
+        Step::IsReplaced => "being replaced".to_owned(),
+        Step::Joins => "waiting for the new node".to_owned(),
+        Step::Fetches => "downloading the package".to_owned(),
+        Step::Installs => "installing the package".to_owned(),
+        Step::IsWatched => "monitoring".to_owned(),
         Step::Done => "done".to_owned(),
-        Step::LeftOut { why } => format!("left out: {why}"),
+        Step::LeftOut { why } => format!("skipped: {why}"),
     }
 }
 
@@ -133,12 +133,12 @@ pub(super) fn state(roll: &RollingUpgrade, now: u64) -> String {
         UpgradeState::Stopped { why } => format!("stopped: {why}"),
         UpgradeState::Ended => "ended".to_owned(),
     };
-    let mut text = format!("{word}, {done} of {all} machines are done\n");
+    let mut text = format!("{word}, {done} of {all} nodes are done\n");
     if roll.state == UpgradeState::Running && !roll.now.is_empty() {
         let _ = writeln!(text, "{}", roll.now);
     }
     text.push('\n');
-    let mut table = Table::new(&["NODE", "ROLE", "WAS", "STEP", "FOR"]);
+    let mut table = Table::new(&["NODE", "ROLE", "OLD VERSION", "STEP", "ELAPSED"]);
     for machine in &roll.machines {
         let since = match machine.is_in_hand() {
             true => age(now.saturating_sub(machine.since)),

@@ -31,16 +31,18 @@ impl Orchestrator<'_> {
             Ok(Leader::IsNewest) => Ok(false),
             Ok(Leader::Later) => Ok(true),
             Ok(Leader::Was(name)) => {
-                let text = "hands the Swarm's leadership over, since a newer engine is there";
+                let text = "handing the Swarm's leadership over to a newer Docker Engine";
                 self.say(&name, text).map(|()| true)
             }
             Ok(Leader::Stays(why)) => {
-                let text = format!("an older engine leads the Swarm until it is replaced: {why}");
+                let text = format!(
+                    "an older Docker Engine leads the Swarm until its node is replaced: {why}"
+                );
                 self.say("", &text).map(|()| false)
             }
             // While the managers elect a leader.
             Err(failure) => {
-                let text = format!("the Swarm's leader is to change: {failure}");
+                let text = format!("waiting for the Swarm's leader to change: {failure}");
                 self.say("", &text).map(|()| true)
             }
         }
@@ -54,8 +56,10 @@ impl Orchestrator<'_> {
             self.roll.state = UpgradeState::Paused;
             self.keep(status).await?;
             return Err(Failure::not(
-                format!("all others are done, but these don't answer: {names}"),
-                "`swarmer upgrade resume` replaces them when they are back; `swarmer upgrade abort` ends it without them",
+                format!(
+                    "the upgrade is paused because the remaining nodes are unreachable: {names}"
+                ),
+                "run `swarmer upgrade resume` when they are reachable again, or `swarmer upgrade abort` to skip them",
             ));
         }
         let spread = match self.options.spread {
@@ -108,14 +112,20 @@ impl Orchestrator<'_> {
         let before = self.kept.load_settings(status, self.roll.begun).await;
         let before = match before {
             Ok(Some(before)) => before,
-            Ok(None) => return Some("what services had before was not kept".to_owned()),
+            Ok(None) => {
+                return Some("the settings were not recorded before the upgrade".to_owned());
+            }
             Err(failure) => return Some(failure.to_string()),
         };
         match swarm::settings(self.connect, status, &self.roll).await {
             Ok(now) => {
                 self.roll.lost = before.lost(&now.unwrap_or_default());
-                (before.left_out > 0)
-                    .then(|| format!("{} services were too many to keep", before.left_out))
+                (before.left_out > 0).then(|| {
+                    format!(
+                        "{} services exceeded the limit for recorded settings",
+                        before.left_out
+                    )
+                })
             }
             Err(failure) => Some(failure.to_string()),
         }

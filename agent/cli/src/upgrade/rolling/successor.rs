@@ -31,7 +31,7 @@ impl Orchestrator<'_> {
             Some(code) if code.success() => return Ok(Led::To(Step::Joins)),
             Some(code) => {
                 return Ok(Led::Stops(format!(
-                    "the command to replace it ended with {code}"
+                    "the --replace command failed with {code}"
                 )));
             }
             None => {}
@@ -44,11 +44,14 @@ impl Orchestrator<'_> {
             return Ok(Led::To(Step::Joins));
         }
         let Some(command) = command else {
-            return Ok(Led::Waits(format!("has left: replace {name} now")));
+            return Ok(Led::Waits(format!(
+                "left the cluster; replace the machine {name} now"
+            )));
         };
         if !hand.is_making() {
             if hand.may_come() {
-                let why = "was just being replaced; it may still come";
+                let why =
+                    "waiting in case the previous --replace command is still creating the machine";
                 return Ok(Led::Waits(why.to_owned()));
             }
             hand.make(&command, name)?;
@@ -64,7 +67,7 @@ impl Orchestrator<'_> {
         took: Duration,
     ) -> Result<Led, Failure> {
         if let Some(other) = self.roll.is_waited_for() {
-            let why = format!("is there; {} is still away", other.name);
+            let why = format!("waiting until {} has been replaced too", other.name);
             // Its own time begins when all are there.
             if let Some(machine) = self.roll.machine(machine.id) {
                 machine.since = clock::unix_millis();
@@ -73,11 +76,13 @@ impl Orchestrator<'_> {
         }
         let late = took >= self.options.joins;
         let stops = |why: String| match late {
-            true => Led::Stops(format!("{why}, after {} s", took.as_secs())),
+            true => Led::Stops(format!("timed out after {} s: {why}", took.as_secs())),
             false => Led::Waits(why),
         };
         let Some(new) = self.roll.successor(machine, status) else {
-            return Ok(stops("no new machine has joined".to_owned()));
+            return Ok(stops(
+                "the new machine has not joined the cluster".to_owned(),
+            ));
         };
         // So that it can be undone, whatever is wrong with it.
         if let Some(machine) = self.roll.machine(machine.id) {
@@ -94,7 +99,7 @@ impl Orchestrator<'_> {
         };
         if machine.is_the_same_system(&new.version, &engine) && !self.options.same_versions {
             return Ok(Led::Stops(format!(
-                "the new machine has the old system (version {}): was it made from the new image? If only its packages are newer: --same-versions",
+                "the new machine runs the same versions of Swarmer ({}) and Docker Engine as the old one. Check that it was created from the new image. If the image only updates other packages, use --same-versions",
                 new.version
             )));
         }
@@ -118,7 +123,7 @@ impl Orchestrator<'_> {
         let late = hand.watcher.look(&obstacles, clock::unix_millis());
         if !late.is_empty() {
             return Ok(Led::Stops(format!(
-                "since its successor is there, {}",
+                "new problems appeared after this node was upgraded: {}",
                 late.join("; ")
             )));
         }

@@ -31,7 +31,7 @@ impl Orchestrator<'_> {
             _ if volume.is_moving() => {}
             Some(failure) if hand.moving.as_ref() == Some(name) => {
                 return Ok(Some(Led::Stops(format!(
-                    "volume {name} was not moved: {}",
+                    "cannot move volume {name}: {}",
                     failure.why
                 ))));
             }
@@ -48,6 +48,6 @@ impl Orchestrator<'_> {
         if let Some(machine) = self.roll.machine(node) {
             machine.since = clock::unix_millis();
         }
-        Ok(Some(Led::Waits(format!("volume {name} moves"))))
+        Ok(Some(Led::Waits(format!("moving volume {name}"))))
     }
 }
