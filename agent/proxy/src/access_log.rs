@@ -1,5 +1,5 @@
-//! A line for each request, in the format that web servers call combined, after the name that was asked for.
-//! It goes to the standard output, and so into the journal of this unit.
+//! The access log: one line per request in the combined log format, prefixed with the requested host name.
+//! Lines are written to standard output, which systemd sends to the journal.
 
 use std::io::{BufWriter, Write as _, stdout};
 use std::net::IpAddr;

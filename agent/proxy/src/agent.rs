@@ -1,4 +1,5 @@
-//! The agent's side: it connects to this process's socket and tells what it needs to know.
+//! The control socket. The local agent connects to it and sends routes, tasks and certificates. The proxy
+//! reports its open ports, problems and request counters over the same connection.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -44,7 +45,7 @@ async fn listen(shared: &Shared, stream: UnixStream) -> std::io::Result<()> {
                     return Err(std::io::ErrorKind::UnexpectedEof.into());
                 };
                 match serde_json::from_str::<AgentMessage>(&line) {
-                    Ok(told) => shared.take(told),
+                    Ok(message) => shared.take(message),
                     // The agent may be newer. The line may have keys in it.
                     Err(_) => tracing::warn!("the agent tells what this version does not know"),
                 }

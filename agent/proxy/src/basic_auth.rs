@@ -1,4 +1,5 @@
-//! Passwords: basic authentication, as the label `swarmer.login` asks for it.
+//! HTTP basic auth (basic authentication, RFC 7617) for services with the label `swarmer.login`.
+//! Basic auth passwords are verified against bcrypt hashes, and successful checks are cached.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -93,7 +94,7 @@ mod tests {
 
     #[tokio::test]
     async fn only_a_right_name_with_its_password_gets_in() {
-        let guard = BasicAuth::new();
+        let basic_auth = BasicAuth::new();
         let login = Login {
             name: "ann".to_owned(),
             hash: bcrypt::hash("a secret", 4).unwrap(),
@@ -116,9 +117,13 @@ mod tests {
             ("ann", false),
             ("", false),
         ] {
-            assert_eq!(guard.admits(&site, &ask(text)).await, admitted, "{text}");
+            assert_eq!(
+                basic_auth.admits(&site, &ask(text)).await,
+                admitted,
+                "{text}"
+            );
         }
-        assert!(!guard.admits(&site, &HeaderMap::new()).await);
-        assert!(guard.admits(&Site::default(), &HeaderMap::new()).await);
+        assert!(!basic_auth.admits(&site, &HeaderMap::new()).await);
+        assert!(basic_auth.admits(&Site::default(), &HeaderMap::new()).await);
     }
 }

@@ -1,4 +1,4 @@
-//! The certificates of all names, as handshakes look them up.
+//! The in-memory store of TLS certificates. A handshake selects its certificate by host name (SNI).
 
 use std::collections::HashMap;
 use std::fmt;

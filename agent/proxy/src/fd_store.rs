@@ -1,5 +1,5 @@
-//! The web's ports while this process is restarted: the service manager keeps them open (systemd's file
-//! descriptor store), so that new connections wait instead of being refused.
+//! Keeps the listening sockets of ports 80 and 443 in systemd's file descriptor store (fd store). While the
+//! proxy restarts, new connections wait in the backlog instead of being refused.
 
 use std::collections::HashMap;
 use std::net::TcpListener;

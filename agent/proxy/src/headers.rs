@@ -1,4 +1,5 @@
-//! What changes between the client's request and the one that a task gets.
+//! Header sanitizing: validates `Host`, removes hop-by-hop and forged headers, and sets `X-Forwarded-*`
+//! before a request is forwarded to a task.
 
 use std::net::{IpAddr, SocketAddr};
 

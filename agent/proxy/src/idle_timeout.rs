@@ -1,5 +1,7 @@
-//! Ends connections on which nothing moves. How long a request takes as a whole does not matter: a large
-//! upload over a slow line works.
+//! The idle timeout: closes a connection on which nothing was read or written for 60 seconds.
+//!
+//! The idle timeout does not limit a request's total duration, so a large upload over a slow link succeeds.
+//! WebSockets and event streams are exempt.
 
 use std::io::{self, ErrorKind};
 use std::pin::Pin;

@@ -1,6 +1,9 @@
-//! The way in from outside, a process of its own with no right but ports below 1024: it terminates HTTPS
-//! and sends each request to a task of the service that its name belongs to. The agent on the same node
-//! tells it names, tasks and certificates over a unix socket; without the agent it goes on with what it has.
+//! The HTTPS reverse proxy. It terminates TLS and forwards each request to a task of the service that has
+//! the requested host name.
+//!
+//! The reverse proxy runs as a separate, unprivileged process, whose only privilege is to bind ports below
+//! 1024. The agent on the same node sends it host names, tasks and certificates over a Unix socket. While the
+//! agent is down, the reverse proxy keeps serving with the last configuration that it received.
 //!
 //! ```text
 //! browser ──► listeners ──► web ──► upstream ──► a task on this node's bridge
@@ -16,6 +19,7 @@ mod fd_store;
 mod headers;
 mod idle_timeout;
 mod listeners;
+mod load_balancing;
 mod metrics;
 mod peer_server;
 mod peers;

@@ -1,5 +1,7 @@
-//! The ports. Those for the web are open only while this node serves it and knows the names: a request must
-//! not get a 404 because this process has just started.
+//! The TCP listeners for HTTP, HTTPS and connections from other nodes.
+//!
+//! Ports 80 and 443 are open only while the proxy is enabled on this node and has received its routes, so
+//! that no request gets a 404 just because the process has recently started.
 
 use std::convert::Infallible;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -51,7 +53,7 @@ const PEERS: AcceptLoop = AcceptLoop {
 pub(crate) async fn serve_web(
     shared: Arc<Shared>,
     web: Arc<Web>,
-    kept: Arc<FdStore>,
+    fd_store: Arc<FdStore>,
     tls: Arc<ServerConfig>,
     shutdown: Shutdown,
 ) {
@@ -69,8 +71,8 @@ pub(crate) async fn serve_web(
         let closes = Shutdown::new();
         let ports = async {
             tokio::join!(
-                open(&shared, &kept, HTTP, &shutdown),
-                open(&shared, &kept, HTTPS, &shutdown)
+                open(&shared, &fd_store, HTTP, &shutdown),
+                open(&shared, &fd_store, HTTPS, &shutdown)
             )
         };
         let ports = tokio::select! {
@@ -116,8 +118,8 @@ pub(crate) async fn serve_web(
             _ = serving => {}
             () = shutdown.begun() => {}
             _ = news.wait_for(|view| !view.web) => {
-                kept.forget(HTTP);
-                kept.forget(HTTPS);
+                fd_store.forget(HTTP);
+                fd_store.forget(HTTPS);
                 tracing::info!("ports {HTTP} and {HTTPS} are closed");
             }
         }
@@ -144,19 +146,19 @@ async fn known(
 /// Waits until the port is free; `None`: the shutdown has begun.
 async fn open(
     shared: &Shared,
-    kept: &FdStore,
+    fd_store: &FdStore,
     port: u16,
     shutdown: &Shutdown,
 ) -> Option<TcpListener> {
     let about = format!("port {port}");
     loop {
-        let left = kept.take(port).map(|listener| {
+        let left = fd_store.take(port).map(|listener| {
             listener.set_nonblocking(true)?;
             TcpListener::from_std(listener)
         });
         match left.unwrap_or_else(|| bind(port)) {
             Ok(listener) => {
-                kept.keep(port, &listener);
+                fd_store.keep(port, &listener);
                 shared.trouble(&about, None);
                 return Some(listener);
             }
@@ -293,11 +295,11 @@ pub(crate) async fn serve_peers(shared: Arc<Shared>, shutdown: Shutdown) {
 pub(crate) fn start(
     shared: &Arc<Shared>,
     web: &Arc<Web>,
-    kept: &Arc<FdStore>,
+    fd_store: &Arc<FdStore>,
     tls: Arc<ServerConfig>,
     shutdown: &Shutdown,
 ) {
-    let (own, web, kept) = (Arc::clone(shared), Arc::clone(web), Arc::clone(kept));
-    let _ = spawn("web", serve_web(own, web, kept, tls, shutdown.clone()));
+    let (own, web, fd_store) = (Arc::clone(shared), Arc::clone(web), Arc::clone(fd_store));
+    let _ = spawn("web", serve_web(own, web, fd_store, tls, shutdown.clone()));
     let _ = spawn("entries", serve_peers(Arc::clone(shared), shutdown.clone()));
 }

@@ -1,4 +1,4 @@
-//! How many requests each service has answered, by the class of the status. The agent shows it in its metrics.
+//! Request metrics: counts responses by service and status class. The agent exports these counters.
 
 use hyper::StatusCode;
 use parking_lot::Mutex;

@@ -1,8 +1,10 @@
-//! What this entry does for those of other nodes: it says which tasks it has, and connects to them. Nobody
-//! reaches anything else here, not even with a stolen certificate: only tasks of services that have a name.
+//! The server side of proxy-to-proxy connections. It reports this node's task counts to other nodes, tunnels
+//! their requests to local tasks, and answers their queries for ACME challenges.
+//!
+//! A tunnel can only reach tasks of services that have a host name, even if the caller has a stolen
+//! certificate.
 
 use std::convert::Infallible;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,6 +20,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 
+use crate::load_balancing::local_tasks;
 use crate::peers::{CHALLENGES, STREAM_WINDOW, TASKS, WINDOW};
 use crate::routing_table::{Counts, Own, RoutingTable, Shared};
 use crate::stream::{connect, join};
@@ -120,13 +123,8 @@ async fn tunnel(shared: &Shared, request: Request<Incoming>) -> Reply {
     let Some(site) = site.filter(|site| !site.closed) else {
         return status(StatusCode::NOT_FOUND);
     };
-    let all: &[SocketAddr] = view.instances.get(&site.id).map_or(&[], |all| all);
-    let first = shared.turn();
-    for number in 0..all.len() {
-        let Some(address) = all.get((first + number) % all.len()) else {
-            break;
-        };
-        if let Some(task) = connect(*address).await {
+    for address in local_tasks(&view, &site.id, shared.round_robin.turn()) {
+        if let Some(task) = connect(address).await {
             let goes_on = Arc::clone(&shared.tunnels);
             let _ = spawn("tunnel", async move {
                 if let Ok(stream) = hyper::upgrade::on(request).await {

@@ -1,5 +1,5 @@
-//! The way to other nodes: one TLS connection to the entry there, with a stream for each request's
-//! connection to a task. Over the same connection that entry says how many tasks it has.
+//! The client side of proxy-to-proxy connections: one HTTP/2 connection over mutual TLS to each other node.
+//! Each connection to a remote task is one stream. The remote proxy reports its task counts on another stream.
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::SocketAddr;

@@ -1,5 +1,7 @@
-//! Connections to tasks that wait for their next request. With a new one for each, a busy service runs out of
-//! ports: each stays taken for a minute.
+//! The connection pool: keeps idle keep-alive connections to tasks for reuse.
+//!
+//! Without a connection pool, a busy service would exhaust the ephemeral ports, because each closed connection
+//! occupies its port for a minute.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -10,8 +12,8 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::idle_timeout::MayIdle;
+use crate::load_balancing::Target;
 use crate::retry::Body;
-use crate::upstream::Target;
 use swarmer_runtime::task::clock;
 
 /// Servers keep a connection for at least two seconds.

@@ -1,5 +1,7 @@
-//! The PROXY protocol (<https://www.haproxy.org/download/3.0/doc/proxy-protocol.txt>): a load balancer that
-//! only passes bytes on says first for whom. Only trusted ones are believed.
+//! The PROXY protocol, versions 1 and 2 (<https://www.haproxy.org/download/3.0/doc/proxy-protocol.txt>).
+//!
+//! A TCP load balancer sends a PROXY protocol header with the client's address at the start of a connection.
+//! The header is accepted only from trusted addresses.
 
 use std::io::{self, ErrorKind};
 use std::net::IpAddr;
@@ -14,7 +16,7 @@ const LONGEST: usize = 4096;
 const TEXT: &[u8] = b"PROXY ";
 const BINARY: &[u8] = b"\r\n\r\n\0\r\nQUIT\n";
 /// Until the rest of a header is looked for again.
-const AGAIN: Duration = Duration::from_millis(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Takes the header off `stream`. `None`: there is none, or the balancer speaks for itself.
 pub(crate) async fn client(stream: &mut TcpStream) -> io::Result<Option<IpAddr>> {
@@ -28,7 +30,7 @@ pub(crate) async fn client(stream: &mut TcpStream) -> io::Result<Option<IpAddr>>
         }
         let found = HeaderResult::parse(seen);
         if found.is_incomplete() && seen.len() < LONGEST {
-            tokio::time::sleep(AGAIN).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
             continue;
         }
         let (length, client) = read(found).ok_or(ErrorKind::InvalidData)?;
@@ -68,7 +70,7 @@ mod tests {
     use tokio::io::AsyncWriteExt as _;
     use tokio::net::TcpListener;
 
-    async fn told(parts: &[&[u8]]) -> (io::Result<Option<IpAddr>>, Vec<u8>) {
+    async fn receive(parts: &[&[u8]]) -> (io::Result<Option<IpAddr>>, Vec<u8>) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let to = listener.local_addr().unwrap();
         let mut balancer = TcpStream::connect(to).await.unwrap();
@@ -78,7 +80,7 @@ mod tests {
         let sends = async move {
             for part in parts {
                 balancer.write_all(&part).await.unwrap();
-                tokio::time::sleep(AGAIN * 2).await;
+                tokio::time::sleep(POLL_INTERVAL * 2).await;
             }
         };
         let (client, ()) = tokio::join!(client(&mut stream), sends);
@@ -116,16 +118,16 @@ mod tests {
             (vec![&v2(0)[..], b"rest"], None),
             (vec![&b"rest"[..]], None),
         ] {
-            let (found, rest) = told(&parts).await;
+            let (found, rest) = receive(&parts).await;
             assert_eq!(
                 (found.unwrap(), &rest[..]),
                 (client, &b"rest"[..]),
                 "{parts:?}"
             );
         }
-        let (found, rest) = told(&[b"POST / HTTP/1.1\r\n"]).await;
+        let (found, rest) = receive(&[b"POST / HTTP/1.1\r\n"]).await;
         assert_eq!((found.unwrap(), &rest[..5]), (None, &b"POST "[..]));
-        let (found, _) = told(&[b"PROXY nonsense\r\n"]).await;
+        let (found, _) = receive(&[b"PROXY nonsense\r\n"]).await;
         assert_eq!(found.unwrap_err().kind(), ErrorKind::InvalidData);
     }
 }

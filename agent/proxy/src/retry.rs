@@ -1,4 +1,8 @@
-//! Which requests are sent again when a task takes the connection and does not answer.
+//! The retry policy: decides whether to retry a request that a task accepted but did not answer.
+//!
+//! The proxy may retry a GET or HEAD request without a body. It may retry another request only if that request
+//! is small and the task reset the connection without reading it. There is no retry after a timeout or for a
+//! protocol upgrade.
 
 use std::error::Error as _;
 use std::io::{self, ErrorKind};
@@ -31,7 +35,7 @@ pub(crate) struct Retry {
 
 impl Retry {
     /// What to send now; and `None` if that can only be sent once. Fails if the client breaks off.
-    pub(crate) async fn hold(
+    pub(crate) async fn prepare(
         parts: Parts,
         body: Incoming,
         upgrades: bool,
@@ -46,14 +50,14 @@ impl Retry {
             return Ok((Request::from_parts(parts, Either::Right(body)), None));
         }
         let body = body.collect().await?.to_bytes();
-        let again = Self {
+        let retry = Self {
             parts,
             body,
             is_safe,
             tries: 1,
             resets: 0,
         };
-        Ok((again.request(), Some(again)))
+        Ok((retry.request(), Some(retry)))
     }
 
     pub(crate) fn is_safe(&self) -> bool {

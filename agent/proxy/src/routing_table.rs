@@ -1,16 +1,16 @@
-//! What this entry knows. Every request reads one copy of it, and requests that wait for a task are woken
-//! by the next.
+//! The routing table: host names, tasks and other nodes. Each request reads an immutable snapshot of the
+//! table. An update wakes the requests that are waiting for a task.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 
 use ipnet::IpNet;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::certificates::Certificates;
+use crate::load_balancing::RoundRobin;
 use crate::metrics::Counters;
 use swarmer_core::model::NodeId;
 use swarmer_core::plan::proxy::{AgentMessage, PORT, Peer, ProxyMessage, Site, Trouble};
@@ -50,8 +50,8 @@ pub(crate) struct Shared {
     /// Held by each request that another node has sent here, until it ends.
     pub(crate) tunnels: Arc<()>,
     pub(crate) counters: Counters,
+    pub(crate) round_robin: RoundRobin,
     troubles: Mutex<BTreeMap<String, Trouble>>,
-    turn: AtomicUsize,
 }
 
 impl Shared {
@@ -62,14 +62,9 @@ impl Shared {
             said: watch::Sender::new(ProxyMessage::default()),
             tunnels: Arc::default(),
             counters: Counters::default(),
+            round_robin: RoundRobin::default(),
             troubles: Mutex::default(),
-            turn: AtomicUsize::new(0),
         })
-    }
-
-    /// Another number each time, so that each task gets its turn.
-    pub(crate) fn turn(&self) -> usize {
-        self.turn.fetch_add(1, Ordering::Relaxed)
     }
 
     pub(crate) fn now(&self) -> Arc<RoutingTable> {
@@ -81,8 +76,8 @@ impl Shared {
         self.view.send_modify(|view| change(Arc::make_mut(view)));
     }
 
-    pub(crate) fn take(&self, told: AgentMessage) {
-        match told {
+    pub(crate) fn take(&self, message: AgentMessage) {
+        match message {
             AgentMessage::Node {
                 id,
                 address,
@@ -187,17 +182,17 @@ mod tests {
             shared.trouble(&peer.to_string(), Some(trouble));
             shared.said.borrow().troubles.len()
         };
-        let left = |told| {
-            shared.take(told);
+        let left = |message| {
+            shared.take(message);
             shared.said.borrow().troubles.len()
         };
         assert_eq!(fail(), 0);
-        for told in [
+        for message in [
             serve(true),
             peers(true),
             AgentMessage::Sites(vec![site(false)]),
         ] {
-            shared.take(told);
+            shared.take(message);
         }
         assert_eq!(fail(), 3);
         assert_eq!(left(AgentMessage::Sites(vec![site(true)])), 2);

@@ -1,4 +1,4 @@
-//! The process from start to end.
+//! Startup and graceful shutdown of the proxy process.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -42,14 +42,14 @@ pub async fn run(socket: &Path) -> Result<(), ProxyError> {
         cause,
     })?;
     let mut terminate = signal(SignalKind::terminate()).map_err(ProxyError::Signals)?;
-    let kept = Arc::new(FdStore::from_environment());
+    let fd_store = Arc::new(FdStore::from_environment());
     let shared = Shared::new();
     let peers = Arc::new(Peers::default());
-    let hold = Upstreams::new(&shared, &peers);
-    let web = Arc::new(Web::new(&shared, hold));
+    let upstreams = Upstreams::new(&shared, &peers);
+    let web = Arc::new(Web::new(&shared, upstreams));
     let tls = web_config(Arc::clone(&shared.certificates) as _)?;
     let shutdown = Shutdown::new();
-    listeners::start(&shared, &web, &kept, tls, &shutdown);
+    listeners::start(&shared, &web, &fd_store, tls, &shutdown);
     let _ = spawn("other entries", follow_all(Arc::clone(&shared), peers));
     let _ = spawn("counters", agent::count(Arc::clone(&shared)));
     let _ = spawn("agent", agent::serve(Arc::clone(&shared), listener));

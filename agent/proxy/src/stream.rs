@@ -1,4 +1,5 @@
-//! Connections to tasks, on this node or through the entry of another.
+//! Byte streams to tasks: direct TCP connections on this node, and tunnels through another node's proxy.
+//! Both report a connection reset if the task stopped before it read the request.
 
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;

@@ -1,8 +1,9 @@
-//! Finds a task for a request. While a service has none, its requests wait, and are let go a few at a time:
-//! when hundreds connected at once, most of them failed for good.
+//! Upstream connections: connects to a task of a service, and queues requests while no task is reachable.
+//!
+//! Queued requests are released a few at a time, because most connections fail if hundreds reach a new task
+//! at once.
 
 use std::collections::HashMap;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,15 +11,15 @@ use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 
+use crate::load_balancing::{Target, targets};
 use crate::peers::Peers;
-use crate::routing_table::{RoutingTable, Shared};
+use crate::routing_table::Shared;
 use crate::stream::{Stream, connect};
-use swarmer_core::model::NodeId;
 
 /// How long a request waits for a task. An update that stops the old one first takes 2 to 15 s.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
 /// A new task's program may need a moment until it listens, which nobody announces.
-const AGAIN: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How many of the requests that waited connect at the same time.
 const AT_ONCE: usize = 16;
 /// How many may wait for one service.
@@ -35,13 +36,6 @@ pub(crate) enum NoTask {
     Full,
     /// The service has no name any more.
     Gone,
-}
-
-/// Where a service has tasks.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Target {
-    Here(SocketAddr),
-    There(NodeId),
 }
 
 pub(crate) struct Upstreams {
@@ -113,11 +107,11 @@ impl Upstreams {
             let next = async {
                 tokio::select! {
                     _ = news.changed() => {}
-                    () = tokio::time::sleep(AGAIN) => {}
+                    () = tokio::time::sleep(POLL_INTERVAL) => {}
                 }
             };
             timeout_at(until, next).await.map_err(|_| NoTask::TooLate)?;
-            turn = self.shared.turn();
+            turn = self.shared.round_robin.turn();
         }
     }
 
@@ -127,28 +121,6 @@ impl Upstreams {
             Target::There(node) => self.peers.open(node, service).await,
         }
     }
-}
-
-/// Where the service's tasks are, beginning with another one each time. A node is there as often as it has
-/// tasks, but is asked once.
-fn targets(view: &RoutingTable, service: &str, turn: usize) -> Vec<Target> {
-    let here = view.instances.get(service).into_iter().flatten();
-    let mut all: Vec<Target> = here.map(|address| Target::Here(*address)).collect();
-    for (node, counts) in view.elsewhere.iter() {
-        let count = counts.get(service).copied().unwrap_or_default();
-        all.extend(std::iter::repeat_n(Target::There(*node), count));
-    }
-    if !all.is_empty() {
-        let first = turn % all.len();
-        all.rotate_left(first);
-    }
-    let mut once: Vec<Target> = Vec::with_capacity(all.len());
-    for target in all {
-        if !once.contains(&target) {
-            once.push(target);
-        }
-    }
-    once
 }
 
 /// One of a service's waiting requests.
@@ -183,25 +155,5 @@ impl Drop for Waits<'_> {
                 lines.remove(&self.service);
             }
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn each_task_gets_its_turn_wherever_it_is() {
-        let (here, there) = ("172.18.0.3:80".parse().unwrap(), NodeId::from_u128(2));
-        let view = RoutingTable {
-            instances: Arc::new([("web".to_owned(), vec![here])].into()),
-            elsewhere: Arc::new([(there, [("web".to_owned(), 2)].into())].into()),
-            ..RoutingTable::default()
-        };
-        let firsts: Vec<Target> = (0..6).map(|turn| targets(&view, "web", turn)[0]).collect();
-        let at = |target| firsts.iter().filter(|one| **one == target).count();
-        assert_eq!((at(Target::Here(here)), at(Target::There(there))), (2, 4));
-        assert_eq!(targets(&view, "web", 1).len(), 2);
-        assert!(targets(&view, "db", 1).is_empty());
     }
 }

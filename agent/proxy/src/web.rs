@@ -1,4 +1,5 @@
-//! Requests from outside.
+//! The HTTP request handler: routes by host name and path, checks access, and forwards the request to a task.
+//! On port 80 it answers ACME challenges and redirects all other requests to HTTPS.
 
 use std::io::ErrorKind;
 use std::net::IpAddr;
@@ -35,24 +36,24 @@ const UNSENT: usize = 10;
 
 pub(crate) struct Web {
     shared: Arc<Shared>,
-    hold: Upstreams,
-    guard: BasicAuth,
+    upstreams: Upstreams,
+    basic_auth: BasicAuth,
     log: AccessLog,
-    reuse: Arc<ConnectionPool>,
+    pool: Arc<ConnectionPool>,
 }
 
 impl Web {
-    pub(crate) fn new(shared: &Arc<Shared>, hold: Upstreams) -> Self {
+    pub(crate) fn new(shared: &Arc<Shared>, upstreams: Upstreams) -> Self {
         let shared = Arc::clone(shared);
-        let guard = BasicAuth::new();
-        let reuse = Arc::<ConnectionPool>::default();
-        let _ = spawn("idle connections", Arc::clone(&reuse).clean());
+        let basic_auth = BasicAuth::new();
+        let pool = Arc::<ConnectionPool>::default();
+        let _ = spawn("idle connections", Arc::clone(&pool).clean());
         Self {
             shared,
-            hold,
-            guard,
+            upstreams,
+            basic_auth,
             log: AccessLog::new(),
-            reuse,
+            pool,
         }
     }
 
@@ -66,7 +67,7 @@ impl Web {
             .and_then(|view| view.ok()?.challenges.get(token).cloned());
         // This node's agent may be away.
         let answer = match answer {
-            None => self.hold.peers().challenge(token).await,
+            None => self.upstreams.peers().challenge(token).await,
             known => known,
         };
         match answer {
@@ -154,7 +155,7 @@ impl Web {
         if let Some(refused) = refusal(site, client) {
             return refused;
         }
-        if !self.guard.admits(site, &parts.headers).await {
+        if !self.basic_auth.admits(site, &parts.headers).await {
             return wants_password(&site.name);
         }
         // Meanwhile the task's side says what is too long.
@@ -179,13 +180,13 @@ impl Web {
         let length = body.size_hint().exact();
         let client = client.to_string();
         headers::for_task(&mut parts, host, &client, length, upgrade.as_ref());
-        let held = Retry::hold(parts, body, upgrade.is_some()).await;
-        let Ok((first, mut again)) = held else {
+        let prepared = Retry::prepare(parts, body, upgrade.is_some()).await;
+        let Ok((first, mut retry)) = prepared else {
             return text(StatusCode::BAD_REQUEST, "the request broke off");
         };
         let until = Instant::from_std(clock::now() + PATIENCE);
         let (mut next, mut unsent) = (Some(first), 0);
-        let may_reuse = again.as_ref().is_some_and(Retry::is_safe);
+        let may_reuse = retry.as_ref().is_some_and(Retry::is_safe);
         while let Some(request) = next.take() {
             match self.send(&site.id, request, may_reuse, until).await {
                 Ok(answer) => {
@@ -205,7 +206,7 @@ impl Web {
                     return text(StatusCode::GATEWAY_TIMEOUT, why);
                 }
                 Err(Failure::NoAnswer(error)) => {
-                    next = again.as_mut().and_then(|again| again.after(&error));
+                    next = retry.as_mut().and_then(|retry| retry.after(&error));
                     if next.is_none() {
                         return self.broken(site, &error);
                     }
@@ -224,14 +225,14 @@ impl Web {
         may_reuse: bool,
         until: Instant,
     ) -> Result<Response<Incoming>, Failure> {
-        let turn = self.shared.turn();
-        let target = self.hold.next(service, turn).filter(|_| may_reuse);
-        let kept = target.and_then(|target| {
+        let turn = self.shared.round_robin.turn();
+        let target = self.upstreams.next(service, turn).filter(|_| may_reuse);
+        let pooled = target.and_then(|target| {
             let to = (service.to_owned(), target);
-            Some((self.reuse.take(&to)?, to))
+            Some((self.pool.take(&to)?, to))
         });
-        let (mut connection, to) = match kept {
-            Some(kept) => kept,
+        let (mut connection, to) = match pooled {
+            Some(pooled) => pooled,
             None => self.connect(service, turn, until).await?,
         };
         connection.silent.set(false);
@@ -244,7 +245,7 @@ impl Web {
         })?;
         connection.silent.set(may_be_silent(&answer));
         if is_empty && answer.status() != StatusCode::SWITCHING_PROTOCOLS {
-            self.reuse.put(to, connection);
+            self.pool.put(to, connection);
         }
         Ok(answer)
     }
@@ -255,7 +256,7 @@ impl Web {
         turn: usize,
         until: Instant,
     ) -> Result<(Connection, To), Failure> {
-        let connected = self.hold.connect(service, turn, until).await;
+        let connected = self.upstreams.connect(service, turn, until).await;
         let (target, stream) = connected.map_err(Failure::NoTask)?;
         let silent = MayIdle::default();
         let stream = Watched::new(stream, silent.clone());
