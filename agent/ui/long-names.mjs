@@ -12,9 +12,9 @@ function longNames(status) {
   const [first, ...members] = status.members;
   const report = { ...first.report, disk_free: "7", disk_size: "100", clock_offset: "-1234", swarm: "manager, unreachable" };
   const worker = { ...first, name: `x${HOST}`, address: "fd12:3456:789a:1234:5678:9abc:def0:1234", role: "worker", voter: false, leader: false, report };
-  const finding = { severity: "fails", subject: worker.name, problem: "is silent", since: 240_000, evidence: `${IMAGE} ${KEY}.`, cost: "It costs.", next: `\`swarmer members remove ${worker.name}\`` };
+  const finding = { severity: "fails", subject: worker.name, problem: "is unreachable", since: 240_000, evidence: `${IMAGE} ${KEY}.`, cost: "It costs.", next: `\`swarmer members remove ${worker.name}\`` };
   const errors = [{ node: HOST, error: `No such image: ${IMAGE}` }];
-  const swarm = { name: NAME, registered: null, image: `${IMAGE}@sha256:1`, replicas: 3, running: 1, desired: 3, ended: 0, given_up: 0, update: "the update is paused", errors };
+  const swarm = { name: NAME, registered: null, image: `${IMAGE}@sha256:1`, replicas: 3, running: 1, desired: 3, ended: 0, update: "the update is paused", errors };
   const deployed = { number: 128, time: status.time, by: `someone.with.a.long.name@${HOST}`, back_to: 127, state: "failed", error: `${IMAGE} is not there`, changes: [`${NAME}: image ${IMAGE} → ${IMAGE}`] };
   const check = { CheckID: "a", Name: `Service '${NAME}' check`, Status: "critical", Output: `GET http://${HOST}:8080/health: 503`, ServiceName: NAME };
   const line = { time: "2026-12-20T03:00:00Z", node: HOST, level: "WARN", text: `${IMAGE} `.repeat(3) };
@@ -85,7 +85,7 @@ export async function tooWide(chromium, url, folder) {
       if (at === "search") await page.keyboard.press("/");
       if (at === "deploy") {
         await page.getByLabel("Choose files").setInputFiles([{ name: `${NAME}.yml`, mimeType: "text/yaml", buffer: Buffer.from(`services:\n  web:\n    image: ${IMAGE}\n`) }]);
-        await page.getByRole("heading", { name: "1 service changes" }).waitFor();
+        await page.getByRole("heading", { name: "1 service to update" }).waitFor();
       }
       await page.waitForTimeout(300);
       for (const width of [320, 390, 900, 1280]) {

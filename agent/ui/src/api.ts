@@ -52,7 +52,7 @@ export interface Service {
 
 export class Refused extends Error {
   constructor(readonly status: number, text: string) {
-    super(text.trim() || `the agent answered ${status}`);
+    super(text.trim() || `The agent returned HTTP ${status}`);
   }
 }
 
@@ -112,7 +112,7 @@ export const stale = computed(() => {
 export const leaderless = computed(() => {
   const seen = status.value;
   if (!seen || seen.leader) return "";
-  return seen.leader_contact < NEVER ? ago(seen.leader_contact) : "as long as this agent runs";
+  return seen.leader_contact < NEVER ? ago(seen.leader_contact) : "as long as this agent has been running";
 });
 
 async function look() {
@@ -215,7 +215,7 @@ export function ago(time: number): string {
 const isSilent = ({ status }: Member) => status === "lapsed" || status === "failed";
 
 /** Why a node is not alive, in the words of `swarmer status`; empty if it is. */
-export const away = (member: Member) => (isSilent(member) ? `silent for ${ago(member.since)}` : member.status === "leaving" ? "leaving" : "");
+export const away = (member: Member) => (isSilent(member) ? `unreachable for ${ago(member.since)}` : member.status === "leaving" ? "leaving" : "");
 
 export function stateOf(member: Member, findings: Finding[]): State {
   if (isSilent(member)) return "gone";
@@ -227,10 +227,10 @@ export function stateOf(member: Member, findings: Finding[]): State {
 }
 
 export const WORDS: Record<State, string> = {
-  ok: "passes",
-  warn: "warns",
-  bad: "fails",
-  gone: "silent",
+  ok: "healthy",
+  warn: "warning",
+  bad: "failing",
+  gone: "unreachable",
   busy: "starting",
   todo: "leaving",
 };

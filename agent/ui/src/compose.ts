@@ -52,7 +52,7 @@ export async function add(list: File[]) {
     given.value = { ...old, ...compose, stack, files: { ...old.files, ...files } };
   };
   if (!compose || !isTyped()) return take();
-  confirm({ title: `Replace what you typed with ${compose.name}?`, costs: ["Your text is saved nowhere else."], button: "Replace my text", risk: true, act: take });
+  confirm({ title: `Replace what you typed with ${compose.name}?`, costs: ["Your unsaved text will be lost."], button: "Replace my text", risk: true, act: take });
 }
 
 /** The cluster has it now. */

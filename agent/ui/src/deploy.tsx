@@ -52,9 +52,9 @@ function put({ name, text, stack, variables, files }: Given, missing: string[], 
 function title({ services }: Plan): [string, string] {
   const of = (act: Service["act"]) => services.filter((service) => service.act === act).length;
   const [changed, made, kept] = [of("update"), of("create"), of("keep")];
-  const parts = [changed && count(changed, "service changes", "services change"), made && `${made} ${made === 1 ? "is" : "are"} new`];
-  const said = parts.filter(Boolean).join(", ").replace(/^(\d+) (is|are) new/, (_, number) => count(Number(number), "new service", "new services"));
-  return [said || "Nothing changes", kept ? `${count(kept, "service stays as it is", "services stay as they are")}.` : ""];
+  const parts = [changed && `${count(changed, "service", "services")} to update`, made && `${count(made, "service", "services")} to create`];
+  const said = parts.filter(Boolean).join(", ");
+  return [said || "No changes", kept ? `${count(kept, "service is", "services are")} unchanged.` : ""];
 }
 
 function command({ name, stack, variables }: Given): string {
@@ -99,8 +99,8 @@ function Progress({ service: { name, running, desired, ended, update, errors } }
   return (
     <div class="now">
       {Array.from({ length: Math.min(desired, 40) }, (_, at) => <Mark key={at} state={at < running ? "ok" : errors.length ? "bad" : "busy"} />)}
-      <p>{!desired && ended ? "has ended well" : running >= desired ? `all ${desired} run` : `${running} of ${desired} run`}{update && `, ${update}`}</p>
-      {running < desired && errors.slice(0, 1).map(({ node, error }) => <p class="log" key={error}><span class="dim">{node || "no node takes it"}</span> {error}</p>)}
+      <p>{!desired && ended ? "completed successfully" : `${Math.min(running, desired)} of ${desired} running`}{update && `, ${update}`}</p>
+      {running < desired && errors.slice(0, 1).map(({ node, error }) => <p class="log" key={error}><span class="dim">{node || "not scheduled on any node"}</span> {error}</p>)}
       {running < desired && errors.length > 0 && <a href={`#/services/${encodeURIComponent(name)}`}>Log of {name}</a>}
     </div>
   );
@@ -126,14 +126,14 @@ function Missing({ wrong }: { wrong: Wrong[] }) {
   const others = wrong.filter(({ variable }) => !variable);
   return (
     <section>
-      {variables.length > 0 && <div class="head"><h2>Values that the file asks for</h2></div>}
+      {variables.length > 0 && <div class="head"><h2>Variables used by the file</h2></div>}
       {variables.map((name) => (
         <label class="field" key={name}><span>{name}</span><input value={given.value.variables[name] ?? ""} onInput={(event) => set(name, event.currentTarget.value)} /></label>
       ))}
-      {others.length > 0 && <div class="head"><h2>What can't be deployed</h2></div>}
+      {others.length > 0 && <div class="head"><h2>Errors in the file</h2></div>}
       <ul class="pre" role="alert">
         {others.map(({ line, key, problem, file }) => (
-          <li key={key + problem}><Mark state="bad" /><span>{line && `Line ${line}: `}{file ? `drop the file ${file} here too` : `${key}: ${problem}`}</span></li>
+          <li key={key + problem}><Mark state="bad" /><span>{line && `Line ${line}: `}{file ? `the referenced file ${file} is missing. Drop it on this page.` : `${key}: ${problem}`}</span></li>
         ))}
       </ul>
     </section>
@@ -197,7 +197,7 @@ export function Deploy() {
   useEffect(() => void (begun.value = null), [given.value]);
   useEffect(begin, []);
   useDrop();
-  if (!operator) return <ForOperators what="Deploying" />;
+  if (!operator) return <ForOperators what="Deploy" />;
   const { stack, name } = given.value;
   const cluster = `${status.value?.stack}:${status.value?.dc}`;
 
@@ -218,8 +218,8 @@ export function Deploy() {
     <>
       <header>
         <div>
-          <h1>{plan ? title(plan)[0] : wrong.length ? `${name} is not complete` : `Deploy a Compose file to ${cluster}`}</h1>
-          <p class="dim">{plan ? title(plan)[1] : "Nothing changes before you have seen what."}</p>
+          <h1>{plan ? title(plan)[0] : wrong.length ? `${name} cannot be deployed yet` : `Deploy a Compose file to ${cluster}`}</h1>
+          <p class="dim">{plan ? title(plan)[1] : "You can review the changes before anything is deployed."}</p>
         </div>
         {plan && (
           <div class="acts">
@@ -253,10 +253,10 @@ function File({ plan }: { plan: Plan | null }) {
   return (
     <section>
       <div class="head">
-        <h2>{text ? name : "Drop it here, or paste it"}</h2>
+        <h2>{text ? name : "Drop or paste a Compose file here"}</h2>
         <span class="acts">
           {plan && <button class="btn bare" onClick={() => (edits.value = !edits.value)}>{edits.value ? "Show changes" : "Edit"}</button>}
-          <Choose label={text ? "More files" : "Choose files"} />
+          <Choose label={text ? "Add files" : "Choose files"} />
         </span>
       </div>
       <label class="field"><span>Stack</span><input value={stack} placeholder="shop" onInput={(event) => set({ stack: event.currentTarget.value.trim() })} /></label>
@@ -277,17 +277,17 @@ function What({ plan, stack }: { plan: Plan; stack: string }) {
     <>
       {shown.length > 0 && (
         <section>
-          <div class="head"><h2>What changes</h2></div>
+          <div class="head"><h2>Planned changes</h2></div>
           <ul class="diff">{shown.map((service) => <Changes key={service.name} service={service} stack={stack} />)}</ul>
-          {plan.made.length > 0 && <p class="dim">New, too: {plan.made.join(", ")}.</p>}
-          {plan.addresses && <p>From outside: {plan.addresses.map((address) => <a key={address} class="tag" href={address} rel="noreferrer" target="_blank">{address}</a>)}</p>}
+          {plan.made.length > 0 && <p class="dim">Also created: {plan.made.join(", ")}.</p>}
+          {plan.addresses && <p>Public URLs: {plan.addresses.map((address) => <a key={address} class="tag" href={address} rel="noreferrer" target="_blank">{address}</a>)}</p>}
         </section>
       )}
       <section>
-        <div class="head"><h2>Checked before</h2></div>
+        <div class="head"><h2>Pre-deploy checks</h2></div>
         <ul class="pre">
           {plan.problems.map(({ fails, what }) => <li key={what}><Mark state={fails ? "bad" : "warn"} /><span>{what}</span></li>)}
-          {!plan.problems.length && <li><Mark state="ok" /><span>Images, ports, networks and memory are there.</span></li>}
+          {!plan.problems.length && <li><Mark state="ok" /><span>The required images, ports, networks and memory are available.</span></li>}
         </ul>
       </section>
     </>
@@ -300,19 +300,19 @@ function Running({ names, cluster, plan, stack, again }: { names: string[]; clus
   const isDone = ({ running, desired, update }: SwarmService) => running >= desired && !update;
   const failing = services.filter((service) => !isDone(service) && service.errors.length > 0);
   const said = services.length === names.length && services.every(isDone)
-    ? names.length === 1 ? `${names[0]} runs` : `All ${names.length} services run`
-    : failing.length ? `${failing.map(({ name }) => name).join(", ")}: not all instances run` : `Deploying to ${cluster}`;
+    ? names.length === 1 ? `${names[0]} is running` : `All ${names.length} services are running`
+    : failing.length ? `${failing.map(({ name }) => name).join(", ")}: some replicas are not running` : `Deploying to ${cluster}`;
   const back = (service: SwarmService) => {
     const act = () => ask(`swarmer/swarm/services/${encodeURIComponent(service.name)}?rollback`, { method: "PUT" });
-    confirm({ title: `Roll ${service.name} back on ${cluster}?`, costs: ["It becomes what it was before this deploy."], button: `Roll ${service.name} back`, act });
+    confirm({ title: `Roll back ${service.name} on ${cluster}?`, costs: ["The service returns to the configuration that it had before this deploy."], button: `Roll back ${service.name}`, act });
   };
   const updated = (name: string) => plan?.services.some((service) => service.name === name && service.act === "update");
   return (
     <>
       <header>
-        <div><h1 aria-live="polite">{said}</h1><p class="dim">You can close this page: the cluster goes on by itself.</p></div>
+        <div><h1 aria-live="polite">{said}</h1><p class="dim">You can close this page. The deploy continues in the cluster.</p></div>
         <div class="acts">
-          {failing.filter(({ name }) => updated(name)).map((service) => <button key={service.name} onClick={() => back(service)}>Roll {service.name} back…</button>)}
+          {failing.filter(({ name }) => updated(name)).map((service) => <button key={service.name} onClick={() => back(service)}>Roll back {service.name}…</button>)}
           <button onClick={again}>Change the file</button>
         </div>
       </header>

@@ -44,9 +44,9 @@ export function Events({ at }: { at: string }) {
   // A name is searched for; a number is an event.
   const wanted = useSignal(/^\d*$/.test(at) ? "" : at);
   const events = answer.value;
-  if (refused.value && !events) return <Empty title="The events can't be shown">{refused.value}</Empty>;
-  if (!events) return <p class="dim">Asking for the events…</p>;
-  if (!events.length) return <Empty title="Nothing has happened yet">Nodes that come and go, deploys, and what operators do will be here.</Empty>;
+  if (refused.value && !events) return <Empty title="Cannot load the events">{refused.value}</Empty>;
+  if (!events) return <p class="dim">Loading events…</p>;
+  if (!events.length) return <Empty title="No events yet">Node joins and departures, deploys and operator actions appear here.</Empty>;
   const fits = ({ what, by, subject }: Event) => `${subject} ${what} ${by}`.toLowerCase().includes(wanted.value.toLowerCase());
   const found = events.filter(fits);
   const chosen = events.find(({ index }) => String(index) === at) ?? found[0] ?? events[0];
@@ -68,7 +68,7 @@ export function Events({ at }: { at: string }) {
             );
           })}
         </ol>
-        {!found.length && <p class="dim">No event has that.</p>}
+        {!found.length && <p class="dim">No events match your search.</p>}
       </section>
       <article class="stack">
         <header>
@@ -79,7 +79,7 @@ export function Events({ at }: { at: string }) {
           {chain.map((event) => (
             <li key={event.index}>
               <time class="mono">{exact(event.time)}</time>
-              <i class="m did" role="img" aria-label="happened" />
+              <i class="m did" role="img" aria-label="event" />
               <div>
                 <h3>{capital(event.what)}</h3>
                 <p>{[event.seen, event.decided].filter(Boolean).map((text) => `${capital(text ?? "")}.`).join(" ")}</p>
@@ -88,7 +88,7 @@ export function Events({ at }: { at: string }) {
             </li>
           ))}
         </ol>
-        <p class="dim">The same in a terminal: <Copy text={`swarmer why ${chosen.subject}`.trim()} /></p>
+        <p class="dim">To see this in a terminal, run <Copy text={`swarmer why ${chosen.subject}`.trim()} /></p>
       </article>
     </div>
   );

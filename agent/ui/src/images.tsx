@@ -38,19 +38,19 @@ export function Images({ at }: { at: string }) {
   const { answer: services } = useSwarm();
   const cluster = `${status.value?.stack}:${status.value?.dc}`;
   if (!operator) return <ForOperators what="Images" />;
-  if (refused.value && !images.value) return <Empty title="The images can't be listed">{refused.value}</Empty>;
-  if (!images.value) return <p class="dim">Asking for the images…</p>;
+  if (refused.value && !images.value) return <Empty title="Cannot load the images">{refused.value}</Empty>;
+  if (!images.value) return <p class="dim">Loading images…</p>;
   if (!images.value.length) {
-    return <Empty title="No images yet"><Copy text={`docker push registry.service.${status.value?.dc}.${status.value?.stack}:5000/NAME`} /> on a node puts one here.</Empty>;
+    return <Empty title="No images yet">To push an image, run <Copy text={`docker push registry.service.${status.value?.dc}.${status.value?.stack}:5000/NAME`} /> on a node.</Empty>;
   }
   const remove = (image: Image) => {
     const name = nameOf(image);
     const act = async () => {
       await ask(`swarmer/images/${name.split("/").map(encodeURIComponent).join("/")}`, { method: "DELETE" });
       change((images) => (images ?? []).filter((image) => nameOf(image) !== name));
-      say(`${name} is removed`);
+      say(`Removed ${name}`);
     };
-    const costs = ["No node can pull it any more, and no service can be rolled back to it."];
+    const costs = ["Nodes can no longer pull this image, and services cannot be rolled back to it."];
     confirm({ title: `Remove ${name} from ${cluster}?`, costs, button: "Remove the image", risk: true, act });
   };
   const fits = (image: Image) => nameOf(image).toLowerCase().includes(wanted.value.toLowerCase());
@@ -80,7 +80,7 @@ export function Images({ at }: { at: string }) {
             columns={7}
             row={(image, at) => {
               const used = users(image, services.value);
-              const kept = stale.value || (used.length ? `${used.join(", ")} needs it` : "");
+              const kept = stale.value || (used.length ? `This image is in use by ${used.join(", ")}` : "");
               return (
                 <tr key={nameOf(image)}>
                   <td class={found[at - 1]?.repository === image.repository ? "again" : ""}>{image.repository}</td>

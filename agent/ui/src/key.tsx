@@ -125,14 +125,14 @@ function useKey(name: string, saved: () => void) {
 function remove(name: string, index: number, removed: () => void) {
   const act = async () => {
     const answer = await ask(`${path(name)}?cas=${index}`, { method: "DELETE" });
-    if ((await answer.text()).trim() !== "true") throw new Error("Somebody has just changed this key: look at it again.");
+    if ((await answer.text()).trim() !== "true") throw new Error("The key was not deleted because it changed after you opened it. Reload the page to see the new value.");
     keep(name);
     removed();
-    say(`${name} is deleted`);
+    say(`Deleted ${name}`);
     location.hash = "#/keys";
   };
-  const costs = ["Programs that read it find nothing."];
-  if (drafts.value.has(name)) costs.push("What you typed here and did not save is gone, too.");
+  const costs = ["Applications that read this key will no longer find it."];
+  if (drafts.value.has(name)) costs.push("Your unsaved changes will also be lost.");
   confirm({ title: `Delete ${name}?`, costs, button: "Delete the key", risk: true, act });
 }
 
@@ -142,30 +142,30 @@ function discard(name: string, open: Open, drop: (found: Open) => void) {
     drop(open);
     if (!open.index) location.hash = "#/keys";
   };
-  confirm({ title: `Discard what you typed in ${name}?`, costs: ["It is saved nowhere else."], button: "Discard it", risk: true, act });
+  confirm({ title: `Discard your changes to ${name}?`, costs: ["Your unsaved changes will be lost."], button: "Discard changes", risk: true, act });
 }
 
 export function KeyPage({ name, saved, removed }: { name: string; saved: () => void; removed: () => void }) {
   const { open, clash, refused, text, type, save, drop } = useKey(name, saved);
-  if (!open) return refused ? <Empty title={`${name} can't be read`}>{refused}</Empty> : <p class="dim">Asking for {name}…</p>;
+  if (!open) return refused ? <Empty title={`Cannot read ${name}`}>{refused}</Empty> : <p class="dim">Loading {name}…</p>;
   const typed = drafts.value.has(name);
   return (
     <section class="stack">
       <header>
         <h1>{name}</h1>
-        {existing.value === name && <p role="status">This key exists already: here is its value.</p>}
-        <p class="dim">{open.index ? `Changed last with index ${open.index}.` : "There is no such key yet."} <Copy dim text={`swarmer kv get ${word(name)}`} /></p>
+        {existing.value === name && <p role="status">This key already exists. Its current value is shown below.</p>}
+        <p class="dim">{open.index ? `Last modified at index ${open.index}.` : "This key does not exist yet."} <Copy dim text={`swarmer kv get ${word(name)}`} /></p>
         {open.lock && <p>Locked by {open.lock}.</p>}
       </header>
       {clash && (
         <section role="alert">
-          <h2>Not saved: somebody changed this key while you edited it</h2>
-          <p class="dim">This is in use now; your version is only below.</p>
-          <pre class="log">{clash.index ? (clash.text ?? `${clash.bytes} bytes that are no text`) : "nothing: it is deleted"}</pre>
+          <h2>Not saved: this key was changed while you were editing it</h2>
+          <p class="dim">The current value follows. Your unsaved version is in the editor below it.</p>
+          <pre class="log">{clash.index ? (clash.text ?? `${clash.bytes} bytes of binary data`) : "(the key was deleted)"}</pre>
         </section>
       )}
       {open.text === null ? (
-        <p>{open.bytes} bytes that are no text: they can't be edited here. <Copy text={`swarmer kv put ${word(name)} @FILE`} /> replaces them.</p>
+        <p>{open.bytes} bytes of binary data, which cannot be edited here. To replace the value, run <Copy text={`swarmer kv put ${word(name)} @FILE`} /></p>
       ) : (
         <textarea aria-label="Value" rows={16} spellcheck={false} class="mono" value={shown(text)} onInput={(event) => type(event.currentTarget.value)} />
       )}
@@ -173,10 +173,10 @@ export function KeyPage({ name, saved, removed }: { name: string; saved: () => v
       <div class="acts">
         {open.text !== null && (
           <button class="btn main" disabled={!!stale.value || (!typed && !clash && open.index > 0)} title={stale.value} onClick={() => void save(clash ?? open)}>
-            {clash ? "Save mine instead" : "Save"}
+            {clash ? "Save my version" : "Save"}
           </button>
         )}
-        {clash && <button onClick={() => drop(clash)}>Drop mine</button>}
+        {clash && <button onClick={() => drop(clash)}>Discard my version</button>}
         {typed && !clash && <button onClick={() => discard(name, open, drop)}>Discard…</button>}
         {open.index > 0 && <button disabled={!!stale.value} title={stale.value} onClick={() => remove(name, open.index, removed)}>Delete…</button>}
       </div>

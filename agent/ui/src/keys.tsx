@@ -55,12 +55,12 @@ export function Keys({ at }: { at: string }) {
             </li>
           ))}
         </ul>
-        {found.length > 500 && <p class="dim small">{found.length - 500} more: search for a name.</p>}
+        {found.length > 500 && <p class="dim small">{found.length - 500} more keys are not shown. Search to narrow the list.</p>}
       </nav>
       {at ? (
         <KeyPage key={at} name={at} saved={() => change((names) => [...without(names), at].sort())} removed={() => change(without)} />
       ) : (
-        <Empty title={unlisted ? "The keys can't be listed" : names.length ? "Choose a key" : "No keys yet"}>{unlisted || <><Copy text="swarmer kv put KEY VALUE" /> writes one, too.</>}</Empty>
+        <Empty title={unlisted ? "Cannot load the keys" : names.length ? "Choose a key" : "No keys yet"}>{unlisted || <>You can also write a key with <Copy text="swarmer kv put KEY VALUE" /></>}</Empty>
       )}
     </div>
   );

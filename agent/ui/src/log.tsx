@@ -29,9 +29,9 @@ export function Log({ title, path }: { title: string; path: string }) {
   return (
     <section>
       <div class="head"><h2>{title}</h2>{!!log?.lines.length && <input type="search" class="narrow" aria-label="Search the log" placeholder={`Search the last ${log.lines.length} lines`} onInput={(event) => (wanted.value = event.currentTarget.value)} />}</div>
-      {refused.value && <p class="dim"><Text>{`The log can't be read: ${refused.value}`}</Text></p>}
+      {refused.value && <p class="dim"><Text>{`Cannot read the log: ${refused.value}`}</Text></p>}
       {log?.unread?.map((why) => <p class="dim" key={why}>{why}</p>)}
-      {log && !found.length && <p class="dim">{log.lines.length ? "No line has that." : "It has written nothing."}</p>}
+      {log && !found.length && <p class="dim">{log.lines.length ? "No lines match your search." : "The log is empty."}</p>}
       {found.length > 0 && (
         <pre class="log lines">
           {found.reverse().map(({ time, node, level = "", text }) => (

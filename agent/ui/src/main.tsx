@@ -2,7 +2,6 @@ import { effect, signal } from "@preact/signals";
 import { render } from "preact";
 import { age, ago, denied, heard, stale, start, status } from "./api";
 import { Deploy } from "./deploy";
-import { Entry } from "./proxy";
 import { Events } from "./events";
 import { Images } from "./images";
 import { Keys } from "./keys";
@@ -10,6 +9,7 @@ import { NodePage } from "./node";
 import { Nodes } from "./nodes";
 import { Overview, heading } from "./overview";
 import { Confirm, Copy, Empty, said } from "./parts";
+import { ProxyPage } from "./proxy";
 import { RunService } from "./run";
 import { Search, searching } from "./search";
 import { ServicePage, Services } from "./services";
@@ -35,7 +35,7 @@ const ALL = [
   { kind: "page", name: "Run a service", to: "#/run" },
   { kind: "page", name: "Stacks", to: "#/stacks" },
   { kind: "page", name: "Volumes", to: "#/volumes" },
-  { kind: "page", name: "HTTPS from outside", to: "#/entry" },
+  { kind: "page", name: "HTTPS proxy", to: "#/entry" },
   { kind: "page", name: "Upgrade", to: "#/upgrade" },
 ];
 
@@ -58,16 +58,16 @@ function where(): [string, string] {
 
 function Live() {
   if (!stale.value) return <span class="live"><i class="m ok" role="img" aria-label="live" /> live<span class="where"> from {status.value?.node}</span></span>;
-  return <span class="live" role="status"><b class="bad">{stale.value}</b>{age.value > 3000 && heard.value ? `, seen ${ago(age.value)} ago` : ""}</span>;
+  return <span class="live" role="status"><b class="bad">{stale.value}</b>{age.value > 3000 && heard.value ? `, last updated ${ago(age.value)} ago` : ""}</span>;
 }
 
 function Page() {
   const seen = status.value;
   const [page, name] = where();
   if (denied.value) {
-    return <main><Empty title="This page needs an operator"><Copy text="sudo swarmer ui --code" /> on a node prints an address that opens it. {denied.value}</Empty></main>;
+    return <main><Empty title="The web UI requires operator access">Run <Copy text="sudo swarmer ui --code" /> on a node and open the URL that it prints. {denied.value}</Empty></main>;
   }
-  if (!seen) return <main><p class="dim">Asking this agent…</p></main>;
+  if (!seen) return <main><p class="dim">Connecting to the agent…</p></main>;
   const shown = {
     nodes: () => (name ? <NodePage key={name} name={name} /> : <Nodes />),
     services: () => (name ? <ServicePage key={name} name={name} /> : <Services />),
@@ -77,7 +77,7 @@ function Page() {
     events: () => <Events at={name} />,
     images: () => <Images key={name} at={name} />,
     keys: () => <Keys at={name} />,
-    entry: () => <Entry />,
+    entry: () => <ProxyPage />,
     volumes: () => <Volumes />,
     upgrade: () => <Upgrade />,
   }[page];

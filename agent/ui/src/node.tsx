@@ -26,8 +26,8 @@ const fails = (check: Check) => check.Status !== "passing";
 function verdict(checks: Check[]): string {
   const count = (status: string) => checks.filter(({ Status }) => Status === status).length;
   const [critical, warning] = [count("critical"), count("warning")];
-  if (critical) return `${critical} of ${checks.length} checks fail`;
-  return warning ? `${warning} of ${checks.length} checks warn` : "all checks pass";
+  if (critical) return `${critical} of ${checks.length} checks failing`;
+  return warning ? `${warning} of ${checks.length} checks with warnings` : "all checks passing";
 }
 
 /** What Docker says of a task. */
@@ -38,20 +38,20 @@ export function NodePage({ name }: { name: string }) {
   const seen = status.value;
   const member = seen?.members.find((one) => one.name === name);
   if (!seen) return null;
-  if (!member) return <Empty title={`There is no node ${name}`}>It was removed, or never joined. <a href="#/nodes">All nodes</a></Empty>;
+  if (!member) return <Empty title={`Node ${name} not found`}>The node was removed or has never joined the cluster. <a href="#/nodes">All nodes</a></Empty>;
   const failing = checks.value?.filter(fails) ?? [];
   const own = stateOf(member, seen.findings);
   const state = own === "ok" && failing.length ? (failing.some(({ Status }) => Status === "critical") ? "bad" : "warn") : own;
   const findings = seen.findings.filter(({ subject }) => subject === name);
-  const said = away(member) ? `is ${away(member)}` : verdict(checks.value ?? []);
+  const said = away(member) || verdict(checks.value ?? []);
   const { disk_free, disk_size, clock_offset, swarm } = member.report;
   const facts: [string, preact.ComponentChildren][] = [
-    ["Role", member.leader ? "server, leads" : member.voter ? "server, votes" : member.role],
+    ["Role", member.leader ? "server, leader" : member.voter ? "server, voter" : member.role],
     ["Address", <Copy text={member.address} />],
     ["Version", member.version],
     ["Lease", member.lease_age !== null && `renewed ${ago(member.lease_age)} ago`],
-    ["Clock", clock_offset && `${clock_offset} ms off`],
-    ["Disk", disk_size && <Share free={disk_free} size={disk_size} />],
+    ["Clock offset", clock_offset && `${clock_offset} ms`],
+    ["Disk used", disk_size && <Share free={disk_free} size={disk_size} />],
     ["Swarm", swarm],
   ];
   return (
@@ -80,7 +80,7 @@ export function NodePage({ name }: { name: string }) {
               </tbody>
             </table>
           </section>
-          {operator && <Log title="Log of its agent" path={`swarmer/agent-log/${encodeURIComponent(name)}`} />}
+          {operator && <Log title="Agent log" path={`swarmer/agent-log/${encodeURIComponent(name)}`} />}
         </div>
         <aside>
           <dl class="kv">{facts.filter(([, value]) => value).map(([title, value]) => <><dt>{title}</dt><dd>{value}</dd></>)}</dl>
@@ -90,31 +90,31 @@ export function NodePage({ name }: { name: string }) {
   );
 }
 
-const WORK = { active: "takes tasks", pause: "takes no new tasks", drain: "is drained" };
+const WORK = { active: "accepts new tasks", pause: "is paused and accepts no new tasks", drain: "is drained" };
 
 /** What the Swarm runs here, and whether it may run more. */
 function Tasks({ name }: { name: string }) {
   const path = `swarmer/swarm/nodes/${encodeURIComponent(name)}`;
   const { answer, refused } = useAnswer<SwarmNode>(path);
-  if (!answer.value) return refused.value ? <p class="dim">What the Swarm runs here can't be shown: {refused.value}</p> : null;
+  if (!answer.value) return refused.value ? <p class="dim">Cannot load this node's Swarm tasks: {refused.value}</p> : null;
   const { availability, tasks, engine, memory } = answer.value;
   const moving = [...new Set(tasks.filter(({ global }) => !global).map(({ service }) => service))];
   const set = (to: SwarmNode["availability"], title: string, costs: string[]) => () => {
     const act = () => ask(`${path}?availability=${to}`, { method: "PUT" }).then(() => say(`${name} ${WORK[to]}`));
     confirm({ title: `${title} ${name}?`, costs, button: `${title} ${name}`, act });
   };
-  const drain = moving.length ? `Its instances of ${moving.join(", ")} stop, and start on other nodes. Pinned volumes follow them; what is in others stays here.` : "No instance has to move.";
+  const drain = moving.length ? `The tasks of ${moving.join(", ")} stop on this node and start on other nodes. Pinned volumes move with them. Data in other volumes stays on this node.` : "No tasks need to move.";
   return (
     <section class={stale.value ? "stale" : ""}>
       <div class="head">
-        <h2>Run by the Swarm</h2>
+        <h2>Swarm tasks</h2>
         <span class="acts">
-          {availability !== "active" && <button disabled={!!stale.value} onClick={set("active", "Use", ["It takes tasks again. Those that have moved stay where they are."])}>Use again…</button>}
-          {availability === "active" && <button disabled={!!stale.value} onClick={set("pause", "Lock", ["It keeps its instances, and takes no new ones."])}>Lock…</button>}
+          {availability !== "active" && <button disabled={!!stale.value} onClick={set("active", "Activate", ["The node accepts new tasks again. Tasks that moved to other nodes stay there."])}>Activate…</button>}
+          {availability === "active" && <button disabled={!!stale.value} onClick={set("pause", "Pause", ["The node keeps its running tasks, but accepts no new ones."])}>Pause…</button>}
           {availability !== "drain" && <button disabled={!!stale.value} onClick={set("drain", "Drain", [drain])}>Drain…</button>}
         </span>
       </div>
-      <p class="dim">It {WORK[availability]}. Docker {engine}, {Math.round(memory / 1e9)} GB of memory.</p>
+      <p class="dim">This node {WORK[availability]}. Docker {engine}, {Math.round(memory / 1e9)} GB of memory.</p>
       <table class="folds">
         <tbody>
           {tasks.map(({ service, image, state }, at) => (
@@ -122,7 +122,7 @@ function Tasks({ name }: { name: string }) {
           ))}
         </tbody>
       </table>
-      {!tasks.length && <p class="dim">Nothing runs here.</p>}
+      {!tasks.length && <p class="dim">No tasks are running on this node.</p>}
     </section>
   );
 }

@@ -10,7 +10,7 @@ interface Price {
 export async function remove({ name }: Member, cluster: string) {
   const path = `swarmer/members/remove/${encodeURIComponent(name)}`;
   const { costs, loses }: Price = await (await ask(path)).json();
-  const act = () => ask(loses ? `${path}?force=${loses}` : path, { method: "PUT" }).then(() => say(`${name} is no longer a member`));
+  const act = () => ask(loses ? `${path}?force=${loses}` : path, { method: "PUT" }).then(() => say(`Removed ${name} from the cluster`));
   confirm({ title: `Remove ${name} from ${cluster}?`, costs, button: `Remove ${name}`, risk: true, act });
 }
 
@@ -26,8 +26,8 @@ export function Nodes() {
     <>
       <header>
         <div>
-          <h1>{leaderless.value ? "Who is alive is not known" : alive === members.length ? `All ${alive} nodes are alive` : `${alive} of ${members.length} nodes are alive`}</h1>
-          {leaderless.value && <p class="dim">There has been no leader for {leaderless.value}: the table shows what was known before.</p>}
+          <h1>{leaderless.value ? "The state of the nodes is unknown" : alive === members.length ? `All ${alive} nodes are alive` : `${alive} of ${members.length} nodes are alive`}</h1>
+          {leaderless.value && <p class="dim">There has been no leader for {leaderless.value}. The table shows the last known state.</p>}
         </div>
       </header>
       <section class={stale.value ? "stale" : ""}>
@@ -36,9 +36,9 @@ export function Nodes() {
             <tr>
               {["Node", "Role", "Address"].map((title) => <th scope="col" key={title}>{title}</th>)}
               <th scope="col" class="num">Instances</th>
-              <th scope="col">Disk</th>
-              <th scope="col" class="num">Lease</th>
-              <th scope="col" class="num">Clock</th>
+              <th scope="col">Disk used</th>
+              <th scope="col" class="num">Lease age</th>
+              <th scope="col" class="num">Clock offset</th>
               {["Swarm", "Version"].map((title) => <th scope="col" key={title}>{title}</th>)}
             </tr>
           </thead>
@@ -54,9 +54,9 @@ export function Nodes() {
                   <td class="num" data-of="Instances">{member.services}</td>
                   {member.status === "alive" ? (
                     <>
-                      <td data-of="Disk"><Share free={disk_free} size={disk_size} /></td>
-                      <td class="num dim" data-of="Lease">{member.lease_age !== null && ago(member.lease_age)}</td>
-                      <td class="num dim" data-of="Clock">{clock_offset && `${clock_offset} ms`}</td>
+                      <td data-of="Disk used"><Share free={disk_free} size={disk_size} /></td>
+                      <td class="num dim" data-of="Lease age">{member.lease_age !== null && ago(member.lease_age)}</td>
+                      <td class="num dim" data-of="Clock offset">{clock_offset && `${clock_offset} ms`}</td>
                       <td class="dim" data-of="Swarm">{swarm}</td>
                       <td class="dim" data-of="Version">{member.version}</td>
                     </>

@@ -12,14 +12,14 @@ function count(number: number, one: string) {
 
 /** The answer: what the cluster's verdict is, or which services fail in a cluster that is well. */
 export function heading(): string {
-  if (leaderless.value) return "No leader: writes fail, services run";
+  if (leaderless.value) return "No leader: writes fail, but services keep running";
   const findings = status.value?.findings ?? [];
   const fails = findings.filter((finding) => finding.severity === "fails").length;
   const warns = findings.length - fails;
   const parts = [fails && count(fails, "problem"), warns && count(warns, "warning")];
   const failing = services.value.filter((service) => passing(service).good < service.instances.length);
-  if (!findings.length && failing.length) return failing.length === 1 ? `${failing[0]?.name} fails somewhere` : `${failing.length} services fail somewhere`;
-  return parts.filter(Boolean).join(", ") || "All well";
+  if (!findings.length && failing.length) return failing.length === 1 ? `${failing[0]?.name} has failing instances` : `${failing.length} services have failing instances`;
+  return parts.filter(Boolean).join(", ") || "Healthy";
 }
 
 export function passing(service: Service) {
@@ -66,7 +66,7 @@ function Grid({ members, found }: { members: Member[]; found: Service[] }) {
               </th>
             );
           })}
-          <th scope="col" class="num">Pass</th>
+          <th scope="col" class="num">Healthy</th>
         </tr>
       </thead>
       <Rows
@@ -132,7 +132,7 @@ function Facts() {
         <dt>Voters</dt><dd>{voters}</dd>
         <dt>Swarm</dt>
         <dd>{managers ? `${managers} managers, ${engines.filter((role) => role === "worker").length} workers` : "off"}</dd>
-        <dt>Images</dt><dd>{lacking ? `${lacking} servers still copy some` : "on every server"}</dd>
+        <dt>Images</dt><dd>{lacking ? `still replicating to ${count(lacking, "server")}` : "replicated to every server"}</dd>
         <dt>Version</dt><dd>{versions.join(", ")}</dd>
       </dl>
     </section>
@@ -144,7 +144,7 @@ function WhatChanged() {
   if (!answer.value?.length) return null;
   return (
     <section>
-      <div class="head"><h2>What changed</h2><a class="dim small" href="#/events">All events</a></div>
+      <div class="head"><h2>Recent events</h2><a class="dim small" href="#/events">All events</a></div>
       <ul class="list">
         {answer.value.map((event) => <li key={event.index}><Happened event={event} /></li>)}
       </ul>
@@ -159,9 +159,9 @@ function Failing({ services }: { services: Service[] }) {
     <>
       {shown.map((service, at) => {
         const { good, all } = passing(service);
-        return <span key={service.name}>{at > 0 && ", "}<a href={`#/services/${encodeURIComponent(service.name)}`}>{service.name}</a>: {good} of {all} pass</span>;
+        return <span key={service.name}>{at > 0 && ", "}<a href={`#/services/${encodeURIComponent(service.name)}`}>{service.name}</a>: {good} of {all} instances healthy</span>;
       })}
-      {services.length > shown.length && `, and ${count(services.length - shown.length, "more service")} too`}.
+      {services.length > shown.length && `, and ${count(services.length - shown.length, "more service")}`}.
     </>
   );
 }
@@ -178,8 +178,8 @@ export function Overview() {
         <section>
           <h1>{heading()}</h1>
           <p class="dim">
-            {leaderless.value && `What you see is the last known state: there has been no leader for ${leaderless.value}. DNS and reads answer from it, and may name what has fallen silent since. `}
-            {failing.length ? <Failing services={failing} /> : !leaderless.value && "All instances of all services pass."}
+            {leaderless.value && `There has been no leader for ${leaderless.value}, so this page shows the last known state. DNS and API reads use the same state, and may return instances that have since become unreachable. `}
+            {failing.length ? <Failing services={failing} /> : !leaderless.value && "All service instances are healthy."}
           </p>
           <UpgradeRuns />
           <ul aria-live="polite">
@@ -190,7 +190,7 @@ export function Overview() {
           <div class="head"><h2>{count(found.length, "service")} on {count(members.length, "node")}</h2></div>
           {members.length > TABLE ? <Field members={members} /> : found.length > 0 && <Grid members={members} found={found} />}
           {found.length === 0 && (
-            <Empty title="No services yet">A container with a published port is one: docker run -d -P -e SERVICE_NAME=web …</Empty>
+            <Empty title="No services yet">Containers with a published port are registered as services, for example: docker run -d -P -e SERVICE_NAME=web …</Empty>
           )}
         </section>
       </div>

@@ -176,8 +176,8 @@ export function Empty({ title, children }: { title: string; children: ComponentC
 
 export function ForOperators({ what }: { what: string }) {
   return (
-    <Empty title={`${what}: for operators`}>
-      <Copy text={`swarmer ui ${status.value?.stack}:${status.value?.dc}`} /> on your machine, or <Copy text="sudo swarmer ui" /> on a node, opens this page as one.
+    <Empty title={`${what}: operator access required`}>
+      To open the web UI as an operator, run <Copy text={`swarmer ui ${status.value?.stack}:${status.value?.dc}`} /> on your machine, or <Copy text="sudo swarmer ui" /> on a node.
     </Empty>
   );
 }

@@ -34,45 +34,45 @@ const left = ({ Ends }: Certificate) => (Ends === null ? 0 : Ends * 1000 - now.v
 const host = (place: string) => place.split("/")[0];
 
 function until(certificate?: Certificate) {
-  if (!certificate) return <span class="dim">is ordered</span>;
+  if (!certificate) return <span class="dim">being requested</span>;
   if (left(certificate) <= 0) return <b class="bad">{certificate.Ends === null ? "none yet" : "expired"}</b>;
-  return <span class={left(certificate) < SOON ? "warn" : "dim"}>{ago(left(certificate))}</span>;
+  return <span class={left(certificate) < SOON ? "warn" : "dim"}>expires in {ago(left(certificate))}</span>;
 }
 
 function state({ Closed, Stopped }: Site) {
-  if (Closed) return <><Mark state="bad" word="closed" /> closed</>;
-  if (Stopped) return <><Mark state="gone" word="no instances" /> no instances</>;
-  return <><Mark state="ok" word="open" /> open</>;
+  if (Closed) return <><Mark state="bad" word="failing" /> blocked by an invalid label</>;
+  if (Stopped) return <><Mark state="gone" word="stopped" /> scaled to 0 replicas</>;
+  return <><Mark state="ok" word="healthy" /> active</>;
 }
 
-export function Entry() {
+export function ProxyPage() {
   const { answer, refused } = useAnswer<Entry>(operator ? "swarmer/entry" : "");
-  if (!operator) return <ForOperators what="HTTPS from outside" />;
-  if (refused.value && !answer.value) return <Empty title="The way in can't be shown">{refused.value}</Empty>;
-  if (!answer.value) return <p class="dim">Asking for the way in…</p>;
+  if (!operator) return <ForOperators what="HTTPS proxy" />;
+  if (refused.value && !answer.value) return <Empty title="Cannot load the proxy's status">{refused.value}</Empty>;
+  if (!answer.value) return <p class="dim">Loading the proxy's status…</p>;
   const { Setting, Sites = [], Problems = [], Certificates = [] } = answer.value;
   const cluster = `${status.value?.stack}:${status.value?.dc}`;
   if (!Setting) {
-    return <Empty title="Nobody gets in from outside"><Copy text={`swarmer entry on --ca letsencrypt --cluster ${cluster}`} /> serves HTTPS for every service with the label swarmer.host.</Empty>;
+    return <Empty title="The proxy is disabled">Run <Copy text={`swarmer proxy on --ca letsencrypt --cluster ${cluster}`} /> to serve HTTPS for every service that has the label swarmer.host.</Empty>;
   }
   if (!Sites.length && !Problems.length) {
-    return <Empty title="No service has a name yet">The label <Copy text="swarmer.host: shop.example.com" /> under deploy: labels: in a Compose file gives it one.</Empty>;
+    return <Empty title="No service has a host name yet">To give a service a host name, add the label <Copy text="swarmer.host: shop.example.com" /> under deploy.labels in its Compose file.</Empty>;
   }
   const failed = Certificates.filter(({ Error }) => Error);
   const places = Sites.flatMap((site) => site.Places.map((place) => ({ site, place })));
   return (
     <>
-      <header><h1>{places.length === 1 ? "One address leads" : `${places.length} addresses lead`} to your services</h1></header>
+      <header><h1>The proxy serves {places.length === 1 ? "1 address" : `${places.length} addresses`}</h1></header>
       {(Problems.length > 0 || failed.length > 0) && (
         <ul class="findings">
           {Problems.map(({ Service, What }) => <li class="finding" key={`${Service} ${What}`}><Mark state="bad" /><div><h3>{Service}</h3><p>{What}</p></div></li>)}
-          {failed.map(({ Name, Error }) => <li class="finding" key={Name}><Mark state="warn" /><div><h3>{Name} gets no new certificate</h3><p>{Error}</p></div></li>)}
+          {failed.map(({ Name, Error }) => <li class="finding" key={Name}><Mark state="warn" /><div><h3>Cannot obtain a certificate for {Name}</h3><p>{Error}</p></div></li>)}
         </ul>
       )}
       <section class={stale.value ? "stale" : ""}>
         <table class="folds">
           <thead>
-            <tr>{["Address", "Service", "State", "Certificate for"].map((title) => <th scope="col" key={title}>{title}</th>)}</tr>
+            <tr>{["Address", "Service", "State", "Certificate"].map((title) => <th scope="col" key={title}>{title}</th>)}</tr>
           </thead>
           <tbody>
             {places.map(({ site, place }) => (
@@ -80,13 +80,13 @@ export function Entry() {
                 <td>{place.startsWith("*") ? place : <a href={`https://${place}`} rel="noreferrer" target="_blank">{place}</a>}</td>
                 <td data-of="Service"><a class="tag" href={`#/services/${encodeURIComponent(site.Service)}`}>{site.Service}</a></td>
                 <td data-of="State">{state(site)}</td>
-                <td data-of="Certificate for">{until(Certificates.find(({ Name }) => Name === host(place)))}</td>
+                <td data-of="Certificate">{until(Certificates.find(({ Name }) => Name === host(place)))}</td>
               </tr>
             ))}
           </tbody>
         </table>
       </section>
-      <p class="dim">Certificates are from {Setting.ca}. <Copy text={`swarmer entry --cluster ${cluster}`} /> shows the same.</p>
+      <p class="dim">Certificate authority: {Setting.ca}. To see this in a terminal, run <Copy text={`swarmer proxy --cluster ${cluster}`} /></p>
     </>
   );
 }

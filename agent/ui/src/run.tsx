@@ -23,7 +23,7 @@ export function RunService() {
     const list = (all: Image[]) => (images.value = all.map(nameOf));
     void ask("swarmer/images/").then((answer) => answer.json()).then(list).catch(() => {});
   });
-  if (!operator) return <ForOperators what="Running services" />;
+  if (!operator) return <ForOperators what="Run a service" />;
   const called = name.value.trim() || nameFrom(image.value.trim());
   const run = async (event: Event) => {
     event.preventDefault();
@@ -51,11 +51,11 @@ export function RunService() {
         {field("Image", image, { required: true, list: "images", placeholder: "nginx:1.29", autofocus: true })}
         <datalist id="images">{images.value.map((known) => <option key={known} value={`${registry}/${known}`} />)}</datalist>
         {field("Name", name, { placeholder: called || "web" })}
-        {field("Instances", count, { type: "number", min: 1, required: true })}
-        {field("Port of its containers", port, { type: "number", min: 1, max: 65535, placeholder: "none" })}
-        <p class="dim small">With a port, each node publishes it at a free one, and {called || "NAME"}.service.{status.value?.dc}.{status.value?.stack} finds it.</p>
+        {field("Replicas", count, { type: "number", min: 1, required: true })}
+        {field("Container port", port, { type: "number", min: 1, max: 65535, placeholder: "none" })}
+        <p class="dim small">If you enter a port, every node publishes it on a free port that the Swarm picks, and the service gets the DNS name {called || "NAME"}.service.{status.value?.dc}.{status.value?.stack}.</p>
         <Problem>{refused.value}</Problem>
-        <div class="acts"><button class="btn main" disabled={!!stale.value || !called} title={stale.value}>Run {called || "it"}</button></div>
+        <div class="acts"><button class="btn main" disabled={!!stale.value || !called} title={stale.value}>Run {called || "service"}</button></div>
         {called && <Copy dim text={compose} as="Copy as Compose" />}
         {called && <Copy dim text={`docker service create --name ${called} --replicas ${count.value} ${publish}${image.value.trim()}`} />}
       </form>

@@ -109,14 +109,14 @@ export function Search({ pages }: { pages: Hit[] }) {
   return (
     <dialog class="palette" aria-label="Search" ref={box} onClose={() => (searching.value = false)} onKeyDown={press} onClick={(event) => event.target === box.current && close()}>
       <input ref={field} role="combobox" aria-expanded="true" aria-controls="hits" aria-activedescendant={shown.length ? `hit-${at}` : undefined} aria-label="Search everything" placeholder="Search everything" autocomplete="off" spellcheck={false} value={wanted.value} onInput={(event) => type(event.currentTarget.value)} />
-      <ul ref={list} id="hits" role="listbox" aria-label="Found" tabIndex={-1} aria-activedescendant={shown.length ? `hit-${at}` : undefined}>
+      <ul ref={list} id="hits" role="listbox" aria-label="Results" tabIndex={-1} aria-activedescendant={shown.length ? `hit-${at}` : undefined}>
         {shown.map((hit, position) => <Found key={hit.to} id={`hit-${position}`} hit={hit} wanted={wanted.value.trim()} chosen={position === at} close={close} />)}
       </ul>
-      {!shown.length && <p class="none dim">{waits ? "Asking…" : `Nothing is called “${wanted.value.trim()}”.`}</p>}
+      {!shown.length && <p class="none dim">{waits ? "Loading…" : `No results for “${wanted.value.trim()}”.`}</p>}
       <p class="small dim">
-        {found.length > MOST && `${found.length - MOST} more: type more of the name. `}
-        {missing.length > 0 && `Not searched: ${missing.join(" and ")}${operator ? ", which can't be listed now" : ", which are for operators"}. `}
-        <span class="only-wide"><kbd>↑</kbd> <kbd>↓</kbd> choose, in the list also <kbd>k</kbd> <kbd>j</kbd> <kbd>Enter</kbd> open <kbd>Esc</kbd> close</span>
+        {found.length > MOST && `${found.length - MOST} more results are not shown. Keep typing to narrow the list. `}
+        {missing.length > 0 && `Not searched: ${missing.join(" and ")}${operator ? ", which could not be loaded" : ", which require operator access"}. `}
+        <span class="only-wide"><kbd>↑</kbd> <kbd>↓</kbd> select (in the list also <kbd>k</kbd> <kbd>j</kbd>), <kbd>Enter</kbd> open, <kbd>Esc</kbd> close</span>
       </p>
     </dialog>
   );

@@ -53,12 +53,12 @@ export function rows(registered: Service[], swarm: SwarmService[]): Row[] {
 }
 
 function verdict(all: Row[]): string {
-  if (!all.length) return "There is no service yet";
+  if (!all.length) return "No services yet";
   const wrong = all.filter(({ good, all }) => good < all);
   // What only lacks instances that are on their way does not fail.
   const failing = wrong.filter(({ marks }) => marks.some((state) => state !== "ok" && state !== "busy")).length;
-  if (failing) return `${failing} of ${all.length} services ${failing === 1 ? "fails" : "fail"} somewhere`;
-  return wrong.length ? `${wrong.length} of ${all.length} services ${wrong.length === 1 ? "is" : "are"} starting` : `All ${all.length} services pass`;
+  if (failing) return `${failing} of ${all.length} services ${failing === 1 ? "has" : "have"} failing instances`;
+  return wrong.length ? `${wrong.length} of ${all.length} services ${wrong.length === 1 ? "is" : "are"} starting` : `All ${all.length} services are healthy`;
 }
 
 export function Services() {
@@ -73,12 +73,12 @@ export function Services() {
         <div>
           <h1>{verdict(all)}</h1>
         </div>
-        {operator && <div class="acts"><a class="btn" href="#/entry">HTTPS</a><a class="btn" href="#/stacks">Stacks</a><a class="btn" href="#/volumes">Volumes</a><a class="btn main" href="#/run">Run a service</a></div>}
+        {operator && <div class="acts"><a class="btn" href="#/entry">HTTPS proxy</a><a class="btn" href="#/stacks">Stacks</a><a class="btn" href="#/volumes">Volumes</a><a class="btn main" href="#/run">Run a service</a></div>}
       </header>
       <section class={stale.value ? "stale" : ""}>
         <input type="search" aria-label="Search the services" placeholder={`Search ${all.length} services`} onInput={(event) => (wanted.value = event.currentTarget.value)} />
         <table class="folds">
-          <thead><tr><th scope="col">Service</th><th scope="col">Instances</th>{operator && <th scope="col" class="only-wide">Image</th>}<th scope="col" class="num">Pass</th></tr></thead>
+          <thead><tr><th scope="col">Service</th><th scope="col">Instances</th>{operator && <th scope="col" class="only-wide">Image</th>}<th scope="col" class="num">Healthy</th></tr></thead>
           <Rows
             all={found}
             columns={operator ? 4 : 3}
@@ -98,10 +98,10 @@ export function Services() {
 }
 
 function title(name: string, good: number, all: number, runs?: SwarmService): string {
-  if (runs && runs.running < runs.desired) return `${name}: ${runs.running} of ${runs.desired} instances run`;
-  if (runs?.ended && !runs.desired) return `${name} has ended well`;
-  if (!all) return `${name}: all ${runs?.desired ?? 0} instances run`;
-  return `${name}: ${good === all ? `all ${all} instances pass` : `${good} of ${all} instances pass`}`;
+  if (runs && runs.running < runs.desired) return `${name}: ${runs.running} of ${runs.desired} replicas running`;
+  if (runs?.ended && !runs.desired) return `${name} completed successfully`;
+  if (!all) return `${name}: ${runs?.desired ?? 0} of ${runs?.desired ?? 0} replicas running`;
+  return `${name}: ${good} of ${all} instances healthy`;
 }
 
 export function ServicePage({ name }: { name: string }) {
@@ -114,10 +114,10 @@ export function ServicePage({ name }: { name: string }) {
     void ask(path).then(async (answer) => (found.value = await answer.json())).catch(() => {});
   });
   const instances = found.value;
-  if (!instances || (operator && !swarm.value && !refused.value)) return <p class="dim">Asking for {name}…</p>;
+  if (!instances || (operator && !swarm.value && !refused.value)) return <p class="dim">Loading {name}…</p>;
   const runs = swarm.value?.find((one) => one.name === name) ?? swarm.value?.find((one) => isOf(name, one));
   if (!instances.length && !runs) {
-    return <Empty title={`There is no service ${name}`}>It has no instance now. <a href="#/services">All services</a></Empty>;
+    return <Empty title={`Service ${name} not found`}>No instance of this service is registered. <a href="#/services">All services</a></Empty>;
   }
   const good = instances.filter((instance) => worst(instance) !== "critical").length;
   return (
@@ -144,7 +144,7 @@ function Registered({ name, instances }: { name: string; instances: Instance[] }
     <div class="split">
       <section class={stale.value ? "stale" : ""}>
         <table class="folds">
-          <thead><tr>{["Instance on", "Address", "Tags"].map((title) => <th scope="col" key={title}>{title}</th>)}</tr></thead>
+          <thead><tr>{["Node", "Address", "Tags"].map((title) => <th scope="col" key={title}>{title}</th>)}</tr></thead>
           <tbody>
             {sorted.map((instance) => ({ ...instance, state: stateOn(instance.Node.Node, worst(instance)) })).map(({ Node, Service, Checks, state }) => (
               <>
@@ -164,12 +164,12 @@ function Registered({ name, instances }: { name: string; instances: Instance[] }
         </table>
       </section>
       <aside>
-        <div class="head"><h2>Reach it</h2></div>
+        <div class="head"><h2>DNS names</h2></div>
         <ul>
           <li><Copy text={`${name}.service.${domain}`} /></li>
           <li><Copy text={`${name}.service.consul`} /></li>
         </ul>
-        {instances.some(fails) && <p class="dim small">What fails is left out of both.</p>}
+        {instances.some(fails) && <p class="dim small">DNS answers for both names leave out failing instances.</p>}
       </aside>
     </div>
   );

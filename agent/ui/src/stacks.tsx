@@ -16,11 +16,11 @@ interface Deployed {
 
 const MARKS = { wanted: "busy", done: "warn", running: "ok", failed: "bad", replaced: "warn" } as const;
 const SAID = {
-  wanted: "is carried out",
-  done: "is in the Swarm; not all instances ran",
-  running: "all instances ran",
-  failed: "has failed",
-  replaced: "a newer one came first",
+  wanted: "The deploy is in progress.",
+  done: "The deploy was applied, but not all replicas have been seen running.",
+  running: "The deploy succeeded: all replicas started.",
+  failed: "The deploy failed.",
+  replaced: "The deploy was superseded by a newer one.",
 } as const;
 
 const since = (time: number) => ago(Math.max(0, now.value - time));
@@ -28,8 +28,8 @@ const since = (time: number) => ago(Math.max(0, now.value - time));
 export function Stacks() {
   const { answer, refused } = useAnswer<Record<string, { services: number; newest: Deployed | null }>>(operator ? "swarmer/stacks/" : "");
   if (!operator) return <ForOperators what="Stacks" />;
-  if (refused.value) return <Empty title="The stacks can't be listed">{refused.value}</Empty>;
-  if (!answer.value) return <p class="dim">Asking for the stacks…</p>;
+  if (refused.value) return <Empty title="Cannot load the stacks">{refused.value}</Empty>;
+  if (!answer.value) return <p class="dim">Loading stacks…</p>;
   const stacks = Object.entries(answer.value);
   if (!stacks.length) return <Empty title="No stacks yet"><a href="#/deploy">Deploy a Compose file</a></Empty>;
   return (
@@ -43,7 +43,7 @@ export function Stacks() {
               <tr key={name}>
                 <td><a href={`#/stacks/${encodeURIComponent(name)}`}>{name}</a></td>
                 <td data-of="Services">{services || "removed"}</td>
-                <td>{newest ? <><Mark state={MARKS[newest.state]} /> {since(newest.time)} ago</> : <span class="dim">by another program</span>}</td>
+                <td>{newest ? <><Mark state={MARKS[newest.state]} /> {since(newest.time)} ago</> : <span class="dim">deployed with another tool</span>}</td>
                 <td data-of={newest ? "By" : undefined}>{newest?.by}</td>
               </tr>
             ))}
@@ -58,10 +58,10 @@ export function StackPage({ name }: { name: string }) {
   const path = `swarmer/stacks/${encodeURIComponent(name)}`;
   const { answer, refused } = useAnswer<Deployed[]>(operator ? path : "");
   if (!operator) return <ForOperators what="Stacks" />;
-  if (refused.value) return <Empty title={`The deploys of ${name} can't be listed`}>{refused.value}</Empty>;
-  if (!answer.value) return <p class="dim">Asking for {name}…</p>;
+  if (refused.value) return <Empty title={`Cannot load the deploy history of ${name}`}>{refused.value}</Empty>;
+  if (!answer.value) return <p class="dim">Loading {name}…</p>;
   const deploys = answer.value;
-  if (!deploys.length) return <Empty title={`No deploy of ${name} is known`}>Another program has deployed it. <a href="#/deploy">Deploy a Compose file</a></Empty>;
+  if (!deploys.length) return <Empty title={`${name} has no deploy history`}>The stack was deployed with another tool, or does not exist. <a href="#/deploy">Deploy a Compose file</a></Empty>;
   const put = (query: string) => ask(`${path}?${query}`, { method: "PUT", body: "{}" });
   async function back(number: number) {
     try {
@@ -69,9 +69,9 @@ export function StackPage({ name }: { name: string }) {
       const changed = plan.services.filter(({ act }) => act !== "keep" && act !== "leave");
       const changes = changed.map(({ name, changes }) => `${name}: ${changes.map(({ key, from, to }) => `${key.join(".")} ${from ?? ""} → ${to ?? ""}`).join(", ")}`);
       confirm({
-        title: `Back to deploy ${number} of ${name} on ${status.value?.stack}:${status.value?.dc}?`,
+        title: `Roll back ${name} to deploy ${number} on ${status.value?.stack}:${status.value?.dc}?`,
         costs: [...changes, ...plan.problems.map(({ what }) => what)],
-        button: `Go back to ${number}`,
+        button: `Roll back to deploy ${number}`,
         act: () => put(`back=${number}`),
       });
     } catch (error) {
@@ -86,14 +86,14 @@ export function StackPage({ name }: { name: string }) {
       </header>
       <section class={stale.value ? "stale" : ""}>
         <table class="folds">
-          <thead><tr>{["Deploy", "By", "What changed"].map((title) => <th scope="col" key={title}>{title}</th>)}<th /></tr></thead>
+          <thead><tr>{["Deploy", "By", "Changes"].map((title) => <th scope="col" key={title}>{title}</th>)}<th /></tr></thead>
           <tbody>
             {deploys.map(({ number, time, by, state, back_to, error, changes }, at) => (
               <tr key={number}>
                 <td class="nb"><Mark state={MARKS[state]} /> {number} <span class="dim">{since(time)} ago</span></td>
                 <td data-of="By">{by}</td>
-                <td>{back_to !== null && `back to ${back_to}`} {error && <b class="bad">{error}</b>} {changes.map((change) => <div key={change}>{change}</div>)}</td>
-                <td class="num">{at > 0 && <button class="btn small" disabled={!!stale.value} title={stale.value} aria-label={`Go back to deploy ${number}`} onClick={() => void back(number)}>Go back…</button>}</td>
+                <td>{back_to !== null && `rollback to deploy ${back_to}`} {error && <b class="bad">{error}</b>} {changes.map((change) => <div key={change}>{change}</div>)}</td>
+                <td class="num">{at > 0 && <button class="btn small" disabled={!!stale.value} title={stale.value} aria-label={`Roll back to deploy ${number}`} onClick={() => void back(number)}>Roll back…</button>}</td>
               </tr>
             ))}
           </tbody>

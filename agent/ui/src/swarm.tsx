@@ -16,8 +16,6 @@ export interface SwarmService {
   desired: number;
   /** Tasks that have ended well and do not run again, as those of a job. */
   ended: number;
-  /** Tasks that have failed and do not run again. */
-  given_up: number;
   update: string | null;
   errors: { node: string; error: string }[];
 }
@@ -36,34 +34,34 @@ function acts({ name, image, replicas }: SwarmService, cluster: string) {
     say(done);
   };
   const scale: Question = {
-    title: `How many instances of ${name} on ${cluster}?`,
+    title: `Scale ${name} on ${cluster} to how many replicas?`,
     costs: [],
-    field: { label: "Instances", value: String(replicas) },
+    field: { label: "Replicas", value: String(replicas) },
     button: `Scale ${name}`,
-    act: (count) => change(`replicas=${encodeURIComponent(count)}`, `${name} gets ${count} instances`)(),
+    act: (count) => change(`replicas=${encodeURIComponent(count)}`, `Scaling ${name} to ${count} ${count === "1" ? "replica" : "replicas"}`)(),
   };
   const update: Question = {
-    title: `Which image for ${name} on ${cluster}?`,
-    costs: ["Its instances are replaced, as its update policy says."],
+    title: `Update ${name} on ${cluster} to which image?`,
+    costs: ["The service's replicas are replaced according to its update policy."],
     field: { label: "Image", value: withoutDigest(image) },
     button: `Update ${name}`,
-    act: (to) => change(`image=${encodeURIComponent(to)}`, `${name} is updated to ${to}`)(),
+    act: (to) => change(`image=${encodeURIComponent(to)}`, `Updating ${name} to ${to}`)(),
   };
   const restart: Question = {
     title: `Restart ${name} on ${cluster}?`,
-    costs: ["Its instances are replaced, as its update policy says."],
+    costs: ["The service's replicas are replaced according to its update policy."],
     button: `Restart ${name}`,
-    act: change("restart", `${name} restarts`),
+    act: change("restart", `Restarting ${name}`),
   };
   const back: Question = {
-    title: `Roll ${name} back on ${cluster}?`,
-    costs: ["It becomes what it was before its last update."],
-    button: `Roll ${name} back`,
-    act: change("rollback", `${name} is rolled back`),
+    title: `Roll back ${name} on ${cluster}?`,
+    costs: ["The service returns to the configuration that it had before its last update."],
+    button: `Roll back ${name}`,
+    act: change("rollback", `Rolling back ${name}`),
   };
   const remove: Question = {
     title: `Remove ${name} from ${cluster}?`,
-    costs: ["All its instances stop, and its settings are gone. Volumes stay on their nodes."],
+    costs: ["All replicas stop, and the service's configuration is deleted. Volumes stay on their nodes."],
     button: `Remove ${name}`,
     risk: true,
     act: async () => {
@@ -102,8 +100,8 @@ export function InSwarm({ service: { name, errors } }: { service: SwarmService }
     <>
       {errors.length > 0 && (
         <section>
-          <div class="head"><h2>Why not all run</h2></div>
-          {errors.map(({ node, error }) => <p class="log" key={node + error}><span class="dim">{node || "no node takes it"}</span><br />{error}</p>)}
+          <div class="head"><h2>Task errors</h2></div>
+          {errors.map(({ node, error }) => <p class="log" key={node + error}><span class="dim">{node || "not scheduled on any node"}</span><br />{error}</p>)}
         </section>
       )}
       <Log title="Log" path={`swarmer/swarm/log/${encodeURIComponent(name)}?lines=500`} />

@@ -4,16 +4,16 @@ import { Copy, Empty, ForOperators, Mark, type Question, Rows, confirm, say } fr
 
 /** In the words of `swarmer upgrade status`. */
 const STEPS = {
-  waits: "waits",
-  empties: "its tasks move",
-  leaves: "leaves the cluster",
-  is_replaced: "is replaced",
-  joins: "its successor joins",
-  fetches: "gets the package",
-  installs: "installs the package",
-  is_watched: "is watched",
+  waits: "pending",
+  empties: "draining",
+  leaves: "leaving the cluster",
+  is_replaced: "being replaced",
+  joins: "waiting for the new node",
+  fetches: "downloading the package",
+  installs: "installing the package",
+  is_watched: "monitoring",
   done: "done",
-  left_out: "left out",
+  left_out: "skipped",
 };
 
 interface Machine {
@@ -55,7 +55,7 @@ const since = (time: number) => ago(Math.max(0, now.value - time));
 const isInHand = ({ step }: Machine) => !["waits", "done", "left_out"].includes(step.is);
 const isDriven = ({ driver }: Roll) => now.value - driver.heard <= SILENT;
 const count = ({ machines }: Roll, step: keyof typeof STEPS) => machines.filter(({ step: { is } }) => is === step).length;
-const far = (roll: Roll) => `${count(roll, "done")} of ${roll.machines.length} machines are done`;
+const far = (roll: Roll) => `${count(roll, "done")} of ${roll.machines.length} nodes done`;
 const member = (id?: string): Member | undefined => status.value?.members.find((one) => one.id === id);
 
 /** The answer to how far it is. */
@@ -64,13 +64,13 @@ function verdict(roll: Roll): string {
   const { is, why } = roll.state;
   if (is === "stopped") return `The upgrade stopped: ${why}`;
   if (is === "paused") return hand && isDriven(roll) ? `The upgrade pauses after ${hand.name}: ${far(roll)}` : `The upgrade is paused: ${far(roll)}`;
-  return isDriven(roll) ? `Upgrading: ${far(roll)}` : `The upgrade stands still: ${far(roll)}`;
+  return isDriven(roll) ? `Upgrading: ${far(roll)}` : `The upgrade is stalled: ${far(roll)}`;
 }
 
 /** The command writes there too, every few seconds: then this is done again with what it wrote. */
 async function change(to: (roll: Roll) => void, tries = 5): Promise<Kept> {
   const { Index, Roll }: Kept = await (await ask(PATH)).json();
-  if (!Roll) throw new Error("There is no upgrade any more");
+  if (!Roll) throw new Error("The upgrade no longer exists");
   to(Roll);
   try {
     const answer = await ask(PATH, { method: "PUT", body: JSON.stringify({ Index, Roll }) });
@@ -104,11 +104,11 @@ async function end(): Promise<Kept> {
 
 /** What becomes of the machine in hand if nobody goes on. */
 function left({ name, step }: Machine): string {
-  if (step.is === "empties") return `${name} takes tasks again.`;
-  if (step.is === "leaves") return `${name} leaves the cluster all the same. Its successor is yours to make.`;
-  if (step.is === "is_replaced") return `${name} has left the cluster. Its successor is yours to make.`;
-  if (step.is === "fetches" || step.is === "installs") return `${name} installs the package all the same, or keeps the one before.`;
-  return `Nobody watches the successor of ${name} any more.`;
+  if (step.is === "empties") return `${name} accepts tasks again.`;
+  if (step.is === "leaves") return `${name} still leaves the cluster. You must create its replacement yourself.`;
+  if (step.is === "is_replaced") return `${name} has left the cluster. You must create its replacement yourself.`;
+  if (step.is === "fetches" || step.is === "installs") return `${name} either finishes installing the package or keeps its previous version.`;
+  return `The upgrade stops monitoring the health of ${name} or its replacement.`;
 }
 
 function Acts({ roll, show }: { roll: Roll; show: (kept: Kept) => void }) {
@@ -116,22 +116,22 @@ function Acts({ roll, show }: { roll: Roll; show: (kept: Kept) => void }) {
   const hand = roll.machines.find(isInHand);
   const [waiting, done] = [count(roll, "waits"), count(roll, "done")];
   const after = hand ? `Pause after ${hand.name}` : "Pause";
-  const rest = `${waiting} of ${roll.machines.length} machines ${waiting === 1 ? "keeps" : "keep"} the old image`;
+  const rest = `${waiting} of ${roll.machines.length} nodes ${waiting === 1 ? "keeps" : "keep"} the old version`;
   const pause: Question = {
-    title: `${after} on ${cluster}?`,
-    costs: [`${hand ? `${hand.name} is finished first. ` : ""}${rest} until somebody runs swarmer upgrade resume.`],
+    title: `Pause the upgrade of ${cluster}${hand ? ` after ${hand.name}` : ""}?`,
+    costs: [`${hand ? `The upgrade of ${hand.name} finishes first. ` : ""}${rest} until you run swarmer upgrade resume.`],
     button: after,
     act: async () => {
       const kept = await change((roll) => {
-        if (roll.state.is !== "running") throw new Error("It does not run any more");
+        if (roll.state.is !== "running") throw new Error("The upgrade is no longer running");
         roll.state = { is: "paused" };
       });
       show(kept);
       const hand = kept.Roll?.machines.find(isInHand);
-      say(hand ? `It stops after ${hand.name}` : "It is paused");
+      say(hand ? `The upgrade will pause after ${hand.name}` : "Paused the upgrade");
     },
   };
-  const costs = [hand && left(hand), waiting && `${rest}.`, done && "The next upgrade replaces all machines, also those that are done."];
+  const costs = [hand && left(hand), waiting && `${rest}.`, done && "The next upgrade replaces all nodes, including those that are already done."];
   const over: Question = {
     title: `End the upgrade of ${cluster}?`,
     costs: costs.filter((cost) => typeof cost === "string"),
@@ -152,20 +152,20 @@ function Now({ roll }: { roll: Roll }) {
   const hand = roll.machines.find(isInHand);
   const command = <Copy text={`swarmer upgrade resume --cluster ${status.value?.stack}:${status.value?.dc}`} />;
   const { is } = roll.state;
-  if (is === "stopped") return <p>{command} goes on from here once that is mended. Give it the options that it began with.</p>;
+  if (is === "stopped") return <p>Fix the problem, then run {command} with the options that the upgrade was started with.</p>;
   if (isDriven(roll) && (hand || is === "running")) {
-    return <p>{hand ? `${roll.now || `${hand.name}: ${STEPS[hand.step.is]}`}, for ${since(hand.since)}.` : "The next machine follows once nothing new fails."} Begun {since(roll.begun)} ago.</p>;
+    return <p>{hand ? `${roll.now || `${hand.name}: ${STEPS[hand.step.is]}`} (for ${since(hand.since)}).` : "The next node is upgraded once the cluster has no new failures."} The upgrade started {since(roll.begun)} ago.</p>;
   }
-  return <p>{is === "running" && `No command drives it: the last one was heard ${since(roll.driver.heard)} ago. `}{command} goes on from here. Give it the options that it began with.</p>;
+  return <p>{is === "running" && `The upgrade command last reported ${since(roll.driver.heard)} ago and seems to have exited. `}To continue, run {command} with the options that the upgrade was started with.</p>;
 }
 
 function markOf(machine: Machine, roll: Roll): [State, string] {
   const { is } = machine.step;
   if (is === "done") return ["ok", "done"];
-  if (is === "left_out") return ["warn", "left out"];
-  if (is === "waits") return ["todo", "not begun"];
+  if (is === "left_out") return ["warn", "skipped"];
+  if (is === "waits") return ["todo", "not started"];
   if (roll.state.is === "ended") return ["warn", "not finished"];
-  return roll.state.is === "stopped" ? ["bad", "stopped"] : ["busy", "under way"];
+  return roll.state.is === "stopped" ? ["bad", "stopped"] : ["busy", "in progress"];
 }
 
 /** The heading says the same. */
@@ -181,7 +181,7 @@ function Machines({ roll }: { roll: Roll }) {
   return (
     <section class={stale.value ? "stale" : ""}>
       <table class="folds">
-        <thead><tr>{["In this order", "Role", "Was", "Step", "For"].map((title) => <th scope="col" key={title}>{title}</th>)}</tr></thead>
+        <thead><tr>{["Node (in upgrade order)", "Role", "Old version", "Step", "Time in step"].map((title) => <th scope="col" key={title}>{title}</th>)}</tr></thead>
         <Rows
           all={roll.machines}
           columns={5}
@@ -195,10 +195,10 @@ function Machines({ roll }: { roll: Roll }) {
             return (
               <tr key={id}>
                 <td><Mark state={state} word={word} /> {here?.name === name ? <a href={`#/nodes/${encodeURIComponent(name)}`}>{name}</a> : name}</td>
-                <td class="dim">{step.is === "waits" && old?.leader && !isOver ? "leader, last" : role}</td>
-                <td class="dim nb" data-of="Was">{version}</td>
-                <td><div>{isOver && step.is === "waits" ? "not replaced" : STEPS[step.is]}{step.why && `: ${step.why}`}{next && next.name !== name && <>, now <a href={`#/nodes/${encodeURIComponent(next.name)}`}>{next.name}</a></>}</div></td>
-                <td class="dim nb" data-of={goes ? "For" : undefined}>{goes && since(machine.since)}</td>
+                <td class="dim">{step.is === "waits" && old?.leader && !isOver ? "leader (upgraded last)" : role}</td>
+                <td class="dim nb" data-of="Old version">{version}</td>
+                <td><div>{isOver && step.is === "waits" ? "not upgraded" : STEPS[step.is]}{step.why && `: ${step.why}`}{next && next.name !== name && <>, replaced by <a href={`#/nodes/${encodeURIComponent(next.name)}`}>{next.name}</a></>}</div></td>
+                <td class="dim nb" data-of={goes ? "Time in step" : undefined}>{goes && since(machine.since)}</td>
               </tr>
             );
           }}
@@ -214,14 +214,14 @@ export function UpgradeRuns() {
   const roll = answer.value?.Roll;
   if (!roll || roll.state.is === "ended") return null;
   const isStuck = roll.state.is === "stopped" || (roll.state.is === "running" && !isDriven(roll));
-  return <p class="runs"><Mark state={isStuck ? "warn" : "busy"} word={isStuck ? "stopped" : "under way"} /> <a href="#/upgrade">{verdict(roll)}</a></p>;
+  return <p class="runs"><Mark state={isStuck ? "warn" : "busy"} word={isStuck ? "stopped" : "in progress"} /> <a href="#/upgrade">{verdict(roll)}</a></p>;
 }
 
 export function Upgrade() {
   const { answer, refused, change } = useAnswer<Kept>(operator ? PATH : "");
   if (!operator) return <ForOperators what="Upgrades" />;
-  if (refused.value && !answer.value) return <Empty title="How far an upgrade is can't be read">{refused.value}</Empty>;
-  if (!answer.value) return <p class="dim">Asking for the upgrade…</p>;
+  if (refused.value && !answer.value) return <Empty title="Cannot load the upgrade's status">{refused.value}</Empty>;
+  if (!answer.value) return <p class="dim">Loading the upgrade's status…</p>;
   const roll = answer.value.Roll;
   if (roll && roll.state.is !== "ended") {
     return (
@@ -237,9 +237,9 @@ export function Upgrade() {
     <>
       <header>
         <div>
-          <h1>No upgrade runs</h1>
-          <p><Copy text={`swarmer upgrade --cluster ${status.value?.stack}:${status.value?.dc}`} /> on your machine begins one, and asks first: all machines are replaced by those of a new image, one after another. It says which is next, or makes it itself with --replace COMMAND.</p>
-          {roll && <p>The last one was begun {since(roll.begun)} ago: {far(roll)}. {hand && `${hand.name} was in hand when it ended: see whether it is whole.`}</p>}
+          <h1>No upgrade is running</h1>
+          <p>To start a rolling upgrade, run <Copy text={`swarmer upgrade --cluster ${status.value?.stack}:${status.value?.dc}`} /> on your machine. After you confirm, the nodes are replaced one at a time by machines with a new image. The command tells you which machine to replace next, or replaces it for you with --replace COMMAND.</p>
+          {roll && <p>The last upgrade started {since(roll.begun)} ago: {far(roll)}. {hand && `${hand.name} was being upgraded when the upgrade ended. Check that the node is healthy.`}</p>}
         </div>
       </header>
       {roll && <Machines roll={roll} />}

@@ -13,15 +13,15 @@ interface Volume {
   doing: string | null;
 }
 
-const DOING: Record<string, string> = { move: "moves", copy: "is being copied", restore: "is being restored" };
+const DOING: Record<string, string> = { move: "is being moved", copy: "is being backed up", restore: "is being restored" };
 
 export function Volumes() {
   const seen = status.value;
   const leader = seen?.members.find((member) => member.leader);
-  if (!seen || !leader) return <Empty title="The volumes can't be listed">The cluster has no leader.</Empty>;
+  if (!seen || !leader) return <Empty title="Cannot load the volumes">The cluster has no leader.</Empty>;
   const volumes: Volume[] = JSON.parse(leader.report.volumes_pinned ?? "[]");
   if (!volumes.length) {
-    return <Empty title="No volume is pinned"><Copy text="swarmer deploy --pin FILE" /> keeps a stack's services with their data, and has it copied.</Empty>;
+    return <Empty title="No pinned volumes">Run <Copy text="swarmer deploy --pin FILE" /> to keep a stack's services on the same node as their volumes and to back up those volumes.</Empty>;
   }
   const findings = seen.findings.filter(({ subject }) => subject.startsWith("volume "));
   return (
@@ -32,8 +32,8 @@ export function Volumes() {
         <table class="folds">
           <thead>
             <tr>
-              {["Volume", "Home", "Used by"].map((title) => <th scope="col" key={title}>{title}</th>)}
-              {["Size", "Newest copy", "Copied every"].map((title) => <th scope="col" class="num" key={title}>{title}</th>)}
+              {["Volume", "Node", "Used by"].map((title) => <th scope="col" key={title}>{title}</th>)}
+              {["Size", "Latest backup", "Backup interval"].map((title) => <th scope="col" class="num" key={title}>{title}</th>)}
             </tr>
           </thead>
           <Rows
@@ -42,11 +42,11 @@ export function Volumes() {
             row={({ name, home, services, bytes, every, newest, doing }) => (
               <tr key={name}>
                 <td>{name} <span class="dim">{DOING[doing ?? ""]}</span></td>
-                <td data-of="Home">{home ? <a href={`#/nodes/${encodeURIComponent(home)}`}>{home}</a> : "none yet"}</td>
+                <td data-of="Node">{home ? <a href={`#/nodes/${encodeURIComponent(home)}`}>{home}</a> : "none yet"}</td>
                 <td data-of="Used by">{services.map((one) => <a key={one} class="tag" href={`#/services/${encodeURIComponent(one)}`}>{one}</a>)}</td>
                 <td class="num" data-of="Size">{bytes === null ? "" : size(bytes)}</td>
-                <td class="num" data-of="Newest copy">{newest ? `${ago(Math.max(0, seen.time - newest.time))} ago` : "none"}</td>
-                <td class="num dim" data-of="Copied every">{every ? ago(every) : "off"}</td>
+                <td class="num" data-of="Latest backup">{newest ? `${ago(Math.max(0, seen.time - newest.time))} ago` : "none"}</td>
+                <td class="num dim" data-of="Backup interval">{every ? ago(every) : "off"}</td>
               </tr>
             )}
           />

@@ -31,7 +31,7 @@ const acts = {
     await page.getByRole("heading", { name: "2 services on 4 nodes" }).waitFor();
     await page.getByText("<script>alert(1)</script>").first().waitFor();
     await page.getByRole("link", { name: "web", exact: true }).first().click();
-    await page.getByRole("heading", { name: "web: 1 of 2 instances pass" }).waitFor();
+    await page.getByRole("heading", { name: "web: 1 of 2 instances healthy" }).waitFor();
     await page.getByText("no space left <b>").waitFor();
     await page.keyboard.press("g");
     await page.keyboard.press("n");
@@ -43,13 +43,13 @@ const acts = {
     const value = page.getByLabel("Value");
     await value.fill("first");
     await page.getByRole("button", { name: "Save" }).click();
-    await page.getByText("Changed last with index").waitFor();
+    await page.getByText("Last modified at index").waitFor();
     await fetch(`${url}/v1/kv/config/limits`, { method: "PUT", body: "theirs" });
     await value.fill("mine");
     await page.getByRole("button", { name: "Save" }).click();
     await page.getByRole("alert").getByText("theirs").waitFor();
     if ((await value.inputValue()) !== "mine") failed.push("what was typed is lost");
-    await page.getByRole("button", { name: "Save mine instead" }).click();
+    await page.getByRole("button", { name: "Save my version" }).click();
     await page.getByRole("alert").waitFor({ state: "detached" });
     const put = (path, body) => fetch(`${url}/v1/${path}`, { method: "PUT", body }).then((answer) => answer.json());
     const { ID } = await put("session/create", JSON.stringify({ Name: "nightly" }));
@@ -83,17 +83,17 @@ const acts = {
     await page.goto(`${url}/ui/#/keys`);
     await create("shop/new key");
     await page.getByRole("heading", { name: "shop/new key" }).waitFor();
-    await page.getByText("There is no such key yet.").waitFor();
+    await page.getByText("This key does not exist yet.").waitFor();
     await page.getByLabel("Value").fill("one");
     await page.getByRole("button", { name: "Save" }).click();
-    await page.getByText("Changed last with index").waitFor();
+    await page.getByText("Last modified at index").waitFor();
     await page.getByRole("link", { name: "shop/new key", exact: true }).waitFor();
     await create("shop/empty");
     await page.getByRole("heading", { name: "shop/empty" }).waitFor();
     await page.getByRole("button", { name: "Save" }).click();
-    await page.getByText("Changed last with index").waitFor();
+    await page.getByText("Last modified at index").waitFor();
     await create("shop/new key");
-    await page.getByText("This key exists already").waitFor();
+    await page.getByText("This key already exists").waitFor();
     if ((await page.getByLabel("Value").inputValue()) !== "one") failed.push("the value of the key that exists is not shown");
     await create("n".repeat(5000));
     await page.getByRole("alert").getByText("Key name is too long").waitFor();
@@ -164,13 +164,13 @@ const acts = {
     }
     await machine.send("Emulation.setCPUThrottlingRate", { rate: 1 });
     await page.keyboard.press("/");
-    await page.getByText("Not searched: stacks and images, which are for operators").waitFor();
+    await page.getByText("Not searched: stacks and images, which require operator access").waitFor();
     await page.keyboard.type("find/");
     await chooses("find/a");
     for (const [key, name] of [["ArrowDown", "find/b"], ["j", "find/c"], ["k", "find/b"]]) await page.keyboard.press(key).then(() => chooses(name));
     await page.keyboard.press("Enter");
     await page.getByRole("heading", { name: "find/b" }).waitFor();
-    for (const [name, heading] of [["w1", "w1: "], ["web", "web: "], ["imag", "Images: for operators"], ["upgr", "Upgrades: for operators"]]) {
+    for (const [name, heading] of [["w1", "w1: "], ["web", "web: "], ["imag", "Images: operator access required"], ["upgr", "Upgrades: operator access required"]]) {
       await focused.focus();
       await page.keyboard.press("/");
       await page.keyboard.type(name);
@@ -208,7 +208,7 @@ const acts = {
         await page.getByText("Saved", { exact: true }).waitFor();
         await page.getByText("Saved", { exact: true }).waitFor({ state: "detached" });
       } else {
-        await page.getByText(`${before.length} bytes that are no text`).waitFor();
+        await page.getByText(`${before.length} bytes of binary data`).waitFor();
         if (await value.count()) failed.push(`${key} can be edited`);
       }
     }
@@ -229,10 +229,10 @@ const acts = {
     if (await save.isEnabled()) failed.push("a key can be saved without a leader");
     await page.goto(`${url}/ui/#/`);
     await page.getByText("has no leader").last().waitFor();
-    await page.getByRole("heading", { name: "No leader: writes fail, services run" }).waitFor();
+    await page.getByRole("heading", { name: "No leader: writes fail, but services keep running" }).waitFor();
     await page.getByRole("heading", { name: "2 services on 4 nodes" }).waitFor();
     await page.goto(`${url}/ui/#/nodes`);
-    await page.getByRole("heading", { name: "Who is alive is not known" }).waitFor();
+    await page.getByRole("heading", { name: "The state of the nodes is unknown" }).waitFor();
     // What the agent knows itself.
     await page.goto(`${url}/ui/#/keys`);
     await page.getByRole("link", { name: "config/limits" }).waitFor();
@@ -249,13 +249,13 @@ const acts = {
       if (!done.ok) throw new Error(await done.text());
     }
     await page.goto(`${url}/ui/#/services`);
-    await page.getByRole("heading", { name: "All 500 services pass" }).waitFor();
+    await page.getByRole("heading", { name: "All 500 services are healthy" }).waitFor();
     const elements = await page.locator("*").count();
     if (elements > 5000) failed.push(`the page has ${elements} elements`);
     // The last by name.
     await page.keyboard.press("End");
     await page.getByRole("link", { name: "service-99", exact: true }).click();
-    await page.getByRole("heading", { name: "service-99: all 20 instances pass" }).waitFor();
+    await page.getByRole("heading", { name: "service-99: 20 of 20 instances healthy" }).waitFor();
   },
   // Without the key that `swarmer ui` printed the page is refused; with it, it may do all.
   async operator() {
@@ -268,13 +268,13 @@ const acts = {
     const images = await remove.count();
     await remove.first().click();
     await page.getByRole("button", { name: "Remove the image" }).click();
-    await page.getByText(/^app.* is removed$/).waitFor();
+    await page.getByText(/^Removed app/).waitFor();
     if ((await remove.count()) !== images - 1) failed.push("the image is still listed");
     // Every agent has its own log; that of a dead node is on its disk.
     await page.goto(`${url}/ui/#/nodes/s3`);
     await page.getByText("this node is a member of the cluster").waitFor();
     await page.getByLabel("Search the log").fill("no such line");
-    await page.getByText("No line has that.").waitFor();
+    await page.getByText("No lines match your search.").waitFor();
     await page.goto(`${url}/ui/#/nodes/w1`);
     await page.getByText("journalctl -u swarmer").waitFor();
     await page.getByRole("link", { name: "Nodes", exact: true }).click();
@@ -303,42 +303,42 @@ const acts = {
     });
     await page.goto(`${url}/ui/${argument}`);
     await page.goto(`${url}/ui/#/upgrade`);
-    await says("No upgrade runs");
+    await says("No upgrade is running");
     await write({ is: "running" });
-    await says("Upgrading: 1 of 4 machines are done");
+    await says("Upgrading: 1 of 4 nodes done");
     await page.getByRole("button", { name: "Pause after m1" }).click();
     await page.getByRole("dialog").getByRole("button", { name: "Pause after m1" }).click();
-    await says("The upgrade pauses after m1: 1 of 4 machines are done");
+    await says("The upgrade pauses after m1: 1 of 4 nodes done");
     await write({ is: "running" }, Date.now() - 60_000);
-    await page.getByText("No command drives it").waitFor();
+    await page.getByText("seems to have exited").waitFor();
     await write({ is: "stopped", why: "m1: it has failed" });
     await page.goto(`${url}/ui/#/`);
     await page.getByRole("link", { name: "The upgrade stopped: m1: it has failed" }).click();
     // The tasks of m1 were about to move: it is used again.
     await page.getByRole("button", { name: "End…" }).click();
     await page.getByRole("button", { name: "End the upgrade" }).click();
-    await says("No upgrade runs");
+    await says("No upgrade is running");
     const { Roll } = await kept();
     const found = [Roll.state.is, Roll.machines[1].step.is, ...acts.filter((act) => act.includes("?"))].join(" ");
     if (found !== `ended waits nodes/${members[1].name}?availability=active services/web?replicas=1`) failed.push(found);
     await page.route(path, () => failed.push("it asks for somebody who is no operator"));
     await page.goto(`${url}/ui/?view#/upgrade`);
-    await says("Upgrades: for operators");
+    await says("Upgrades: operator access required");
   },
   // `swarmer ui --http`: the page is asked with a key, and is no operator's.
   async viewer() {
     await page.goto(`${url}/ui/${argument}`);
     await page.getByRole("link", { name: "Images", exact: true }).click();
-    await page.getByRole("heading", { name: "Images: for operators" }).waitFor();
+    await page.getByRole("heading", { name: "Images: operator access required" }).waitFor();
     await page.reload();
-    await page.getByRole("heading", { name: "Images: for operators" }).waitFor();
+    await page.getByRole("heading", { name: "Images: operator access required" }).waitFor();
     await page.getByRole("link", { name: "Nodes", exact: true }).click();
     await page.getByRole("heading", { name: /nodes are alive$/ }).waitFor();
   },
   // The code in the address works once. What it gets ends with the tab.
   async phone() {
     await page.goto(`${url}/ui/`);
-    await page.getByRole("heading", { name: "This page needs an operator" }).waitFor();
+    await page.getByRole("heading", { name: "The web UI requires operator access" }).waitFor();
     await page.goto(`${url}/ui/${argument}`);
     await page.reload();
     await page.getByRole("link", { name: "Images", exact: true }).click();
@@ -352,7 +352,7 @@ const acts = {
     await page.goto(`${url}/ui/${argument}`);
     await page.getByRole("link", { name: "Services", exact: true }).click();
     await page.getByRole("link", { name: "greeter" }).click();
-    await page.getByRole("heading", { name: "greeter: 0 of 1 instances run" }).waitFor();
+    await page.getByRole("heading", { name: "greeter: 0 of 1 replicas running" }).waitFor();
     await page.getByText("No such image: busybox:tset").waitFor();
     const act = async (open, label, value, button) => {
       await page.getByRole("button", { name: open }).click();
@@ -360,16 +360,16 @@ const acts = {
       await page.getByRole("dialog").getByRole("button", { name: button }).click();
     };
     await act("Update…", "Image", "busybox:test", "Update greeter");
-    await page.getByRole("heading", { name: "greeter: all 1 instances run" }).waitFor();
+    await page.getByRole("heading", { name: "greeter: 1 of 1 replicas running" }).waitFor();
     await page.getByText("hello").first().waitFor();
-    await act("Scale…", "Instances", "2", "Scale greeter");
-    await page.getByRole("heading", { name: "greeter: all 2 instances run" }).waitFor();
+    await act("Scale…", "Replicas", "2", "Scale greeter");
+    await page.getByRole("heading", { name: "greeter: 2 of 2 replicas running" }).waitFor();
     await act("Restart…", "", "", "Restart greeter");
-    await page.getByText("greeter restarts").waitFor();
+    await page.getByText("Restarting greeter").waitFor();
     // In the list it has the name that others resolve, and is still one service.
     await page.getByRole("link", { name: "Services", exact: true }).click();
     await page.getByRole("link", { name: "hi", exact: true }).click();
-    await page.getByRole("heading", { name: "hi: all 2 instances pass" }).waitFor();
+    await page.getByRole("heading", { name: "hi: 2 of 2 instances healthy" }).waitFor();
     await page.getByRole("button", { name: "Roll back…" }).waitFor();
     await page.getByText("hello").first().waitFor();
   },
@@ -385,18 +385,18 @@ const acts = {
     await page.getByLabel("Choose files").setInputFiles(files);
     await page.getByLabel("TAG").fill("test");
     await page.getByLabel("TAG").press("Enter");
-    await page.getByRole("heading", { name: "1 new service" }).waitFor();
+    await page.getByRole("heading", { name: "1 service to create" }).waitFor();
     await page.getByRole("button", { name: /^Deploy to/ }).click();
-    await page.getByRole("heading", { name: "shop_web runs" }).waitFor();
+    await page.getByRole("heading", { name: "shop_web is running" }).waitFor();
     await page.getByRole("button", { name: "Change the file" }).click();
-    await page.getByRole("heading", { name: "Nothing changes" }).waitFor();
+    await page.getByRole("heading", { name: "No changes" }).waitFor();
     await page.getByRole("button", { name: "Edit" }).click();
     await page.getByLabel("Compose file").fill(`${text}`.replace("    command", "    deploy: {replicas: 2}\n    command"));
     await page.getByText("1 more start").waitFor();
     await page.getByRole("button", { name: "Show changes" }).click();
     await page.locator("li.new", { hasText: "replicas: 2" }).waitFor();
     await page.getByRole("button", { name: /^Deploy to/ }).click();
-    await page.getByText("all 2 run").waitFor();
+    await page.getByText("2 of 2 running").waitFor();
     // What a Swarm does not have is refused, with its line.
     await page.getByRole("button", { name: "Change the file" }).click();
     await page.getByRole("button", { name: "Edit" }).click();
@@ -410,9 +410,9 @@ const acts = {
     const copied = await page.evaluate(() => navigator.clipboard.readText());
     await page.getByRole("link", { name: "Deploy", exact: true }).click();
     // What was typed before is still there, and is not replaced without a question.
-    await page.getByLabel("More files").setInputFiles([{ name: "shop.yml", mimeType: "text/yaml", buffer: Buffer.from(copied) }]);
+    await page.getByLabel("Add files").setInputFiles([{ name: "shop.yml", mimeType: "text/yaml", buffer: Buffer.from(copied) }]);
     await page.getByRole("button", { name: "Replace my text" }).click();
-    await page.getByRole("heading", { name: "Nothing changes" }).waitFor();
+    await page.getByRole("heading", { name: "No changes" }).waitFor();
     await page.getByRole("link", { name: "Events", exact: true }).click();
     await page.getByRole("link", { name: /shop_web was changed by a deploy/ }).click();
     await page.getByText("deploy.replicas: 1 -> 2").waitFor();
@@ -424,10 +424,10 @@ const acts = {
     await page.getByRole("link", { name: "Run a service" }).click();
     await page.getByLabel("Image").fill("busybox:test");
     await page.getByLabel("Name").fill("sleeper");
-    await page.getByLabel("Instances").fill("2");
-    await page.getByLabel("Port of its containers").fill("80");
+    await page.getByLabel("Replicas").fill("2");
+    await page.getByLabel("Container port").fill("80");
     await page.getByRole("button", { name: "Run sleeper" }).click();
-    await page.getByRole("heading", { name: /^sleeper: . of 2 instances run/ }).waitFor();
+    await page.getByRole("heading", { name: /^sleeper: [01] of 2 replicas running/ }).waitFor();
     // A name that is taken is refused, in Docker's words.
     await page.goto(`${url}/ui/#/run`);
     await page.getByLabel("Image").fill("busybox:test");
@@ -437,7 +437,7 @@ const acts = {
     await page.goto(`${url}/ui/#/services/sleeper`);
     await page.getByRole("button", { name: "Remove…" }).click();
     await page.getByRole("button", { name: "Remove sleeper" }).click();
-    await page.getByRole("heading", { name: /services? pass|no service|fails? somewhere/ }).waitFor();
+    await page.getByRole("heading", { name: /services are healthy|No services|failing instances/ }).waitFor();
     await page.getByRole("link", { name: "sleeper" }).waitFor({ state: "detached" });
   },
   // A worker is emptied before somebody works on it, and used again.
@@ -445,14 +445,14 @@ const acts = {
     await page.goto(`${url}/ui/${argument}`);
     await page.getByRole("link", { name: "Nodes", exact: true }).click();
     await page.getByRole("link", { name: "w1" }).click();
-    await page.getByRole("heading", { name: "w1: all checks pass" }).waitFor();
+    await page.getByRole("heading", { name: "w1: all checks passing" }).waitFor();
     await page.getByRole("button", { name: "Drain…" }).click();
     await page.getByRole("button", { name: "Drain w1" }).click();
-    await page.getByText("It is drained.").waitFor();
-    await page.getByText("Nothing runs here.").waitFor();
-    await page.getByRole("button", { name: "Use again…" }).click();
-    await page.getByRole("button", { name: "Use w1" }).click();
-    await page.getByText("It takes tasks.").waitFor();
+    await page.getByText("This node is drained.").waitFor();
+    await page.getByText("No tasks are running on this node.").waitFor();
+    await page.getByRole("button", { name: "Activate…" }).click();
+    await page.getByRole("button", { name: "Activate w1" }).click();
+    await page.getByText("This node accepts new tasks.").waitFor();
     await page.getByRole("link", { name: "Events", exact: true }).last().click();
     await page.getByRole("heading", { name: "w1 takes tasks again", level: 1 }).waitFor();
   },
@@ -476,7 +476,7 @@ const acts = {
     await take("service");
     await page.getByRole("link", { name: "Deploy", exact: true }).click();
     await page.getByLabel("Choose files").setInputFiles(`${folder}/shop.yml`);
-    await page.getByRole("heading", { name: "2 services change, 1 is new" }).waitFor();
+    await page.getByRole("heading", { name: "2 services to update, 1 service to create" }).waitFor();
     await take("deploy");
     // These are for whoever works on the page.
     for (const at of ["nodes", "nodes/s1", "services", "services/checkout", "services/shop_web", "images", "keys", "events", "run"]) {
