@@ -114,7 +114,7 @@ impl Cloud {
                 if found.is_empty() {
                     let (kind, count) = (self.provider.kind(), machines.len());
                     query.log_once(&format_args!(
-                        "provider={kind}: {count} machines have the tags, but none is usable; `swarmer discover` shows why"
+                        "provider={kind}: {count} machines match the tags, but none is usable; `swarmer discover` shows why"
                     ));
                 }
                 self.known.send_if_modified(|known| {
@@ -154,7 +154,7 @@ fn timed_out(kind: &str) -> ProviderError {
     ProviderError::Unreachable {
         call: "listing machines",
         at: kind.to_owned(),
-        why: format!("no answer within {} s", QUERY_TIMEOUT.as_secs()),
+        why: format!("timed out after {} s", QUERY_TIMEOUT.as_secs()),
     }
 }
 

@@ -82,10 +82,10 @@ async fn run_one(
     command.stdin(Stdio::null()).kill_on_drop(true);
     let output = tokio::time::timeout(ANSWER, command.output())
         .await
-        .map_err(|_| failed(format!("no answer within {} s", ANSWER.as_secs())))?;
+        .map_err(|_| failed(format!("timed out after {} s", ANSWER.as_secs())))?;
     output.map_err(|error| {
         failed(format!(
-            "{error}; is open-vm-tools installed, and is this a VM of vSphere's?"
+            "{error}; check that open-vm-tools is installed and that this is a vSphere VM"
         ))
     })
 }
@@ -96,7 +96,7 @@ fn error_text(output: &Output) -> String {
         [&output.stderr, &output.stdout].map(|bytes| one_line(&String::from_utf8_lossy(bytes)));
     let mut texts = texts.into_iter();
     let text = texts.find(|text| !text.is_empty());
-    text.unwrap_or_else(|| "it printed nothing".to_owned())
+    text.unwrap_or_else(|| "the command failed without output".to_owned())
 }
 
 fn refused(call: &'static str, key: &str, text: String) -> ProviderError {

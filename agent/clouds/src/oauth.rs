@@ -94,7 +94,7 @@ impl Token {
         let header = HeaderValue::from_str(&format!("Bearer {}", granted.access_token));
         let mut header = header.map_err(|_| ProviderError::Unreadable {
             call,
-            why: "the token is no valid header".to_owned(),
+            why: "the token is not a valid HTTP header value".to_owned(),
         })?;
         header.set_sensitive(true);
         let good = Duration::from_secs(granted.expires_in.min(86_400)).saturating_sub(SPARE);

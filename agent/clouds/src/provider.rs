@@ -119,14 +119,14 @@ pub enum ProviderError {
         /// What to do about it.
         hint: Option<&'static str>,
     },
-    #[error("{call}: {message}; asking again later")]
+    #[error("{call}: {message}; will retry later")]
     Throttled {
         call: &'static str,
         /// From the cloud.
         message: String,
         after: Option<Duration>,
     },
-    #[error("{call}: an answer that can't be read: {why}")]
+    #[error("{call}: cannot parse the response: {why}")]
     Unreadable { call: &'static str, why: String },
 }
 

@@ -63,7 +63,7 @@ pub(super) fn json<T: DeserializeOwned>(
     serde_json::from_slice(answer.body()).map_err(|error| {
         let what = match error.classify() {
             Category::Data => "it does not have the expected fields",
-            Category::Io | Category::Syntax | Category::Eof => "it is no JSON",
+            Category::Io | Category::Syntax | Category::Eof => "it is not valid JSON",
         };
         let why = format!("{what} (line {} column {})", error.line(), error.column());
         ProviderError::Unreadable { call, why }

@@ -50,7 +50,9 @@ impl AccessLog {
         }
         match self.left_out.swap(0, Ordering::Relaxed) {
             0 => {}
-            count => tracing::warn!("{count} requests are not in the access log: it is too slow"),
+            count => tracing::warn!(
+                "dropped {count} access log lines: the log cannot be written fast enough"
+            ),
         }
     }
 }

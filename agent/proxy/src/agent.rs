@@ -23,12 +23,14 @@ pub(crate) async fn serve(shared: Arc<Shared>, listener: UnixListener) {
         };
         let by = stream.peer_cred().map(|peer| peer.uid());
         if !by.is_ok_and(|by| by == 0 || by == own) {
-            tracing::warn!("refused a connection to the socket: it is not the agent's");
+            tracing::warn!(
+                "refused a connection to the control socket: only root and the proxy's own user may connect"
+            );
             continue;
         }
         tracing::info!("the agent is connected");
         if let Err(error) = listen(&shared, stream).await {
-            tracing::info!(%error, "the agent is gone: going on with what it told");
+            tracing::info!(%error, "lost the connection to the agent; the proxy keeps serving with its last configuration");
         }
     }
 }
@@ -47,7 +49,7 @@ async fn listen(shared: &Shared, stream: UnixStream) -> std::io::Result<()> {
                 match serde_json::from_str::<AgentMessage>(&line) {
                     Ok(message) => shared.take(message),
                     // The agent may be newer. The line may have keys in it.
-                    Err(_) => tracing::warn!("the agent tells what this version does not know"),
+                    Err(_) => tracing::warn!("ignored a message from the agent that this version of the proxy cannot parse"),
                 }
             }
             Ok(()) = said.changed() => {

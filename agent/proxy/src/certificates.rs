@@ -23,7 +23,9 @@ impl Certificates {
         match certified {
             Ok(Some(certified)) => drop(all.insert(name.to_owned(), certified)),
             Ok(None) => drop(all.remove(name)),
-            Err(error) => tracing::warn!(name, %error, "a certificate can't be used"),
+            Err(error) => {
+                tracing::warn!(name, %error, "cannot load the certificate for this host name")
+            }
         }
     }
 

@@ -40,7 +40,7 @@ impl FdStore {
         self.forget(port);
         let text = format!("FDSTORE=1\nFDNAME={}", name(port));
         if let Err(error) = manager.send_with(&text, listener.as_fd()) {
-            tracing::warn!(port, %error, "a restart will close this port for a moment");
+            tracing::warn!(port, %error, "cannot pass the listening socket to systemd; restarting the proxy will briefly close this port");
         }
     }
 

@@ -28,22 +28,23 @@ const FORWARDED: [&str; 8] = [
 pub(crate) fn host(uri: &Uri, headers: &HeaderMap) -> Result<String, (StatusCode, &'static str)> {
     let bad = |why| (StatusCode::BAD_REQUEST, why);
     let mut named = headers.get_all(HOST).iter();
-    let header = named
-        .next()
-        .map(|host| host.to_str().map_err(|_| bad("Host is no text")));
+    let header = named.next().map(|host| {
+        host.to_str()
+            .map_err(|_| bad("the Host header is not ASCII"))
+    });
     if named.next().is_some() {
-        return Err(bad("there are two Host headers"));
+        return Err(bad("the request has more than one Host header"));
     }
     let header = header.transpose()?;
     let authority = uri.authority().map(|authority| authority.as_str());
     if let (Some(one), Some(other)) = (header, authority)
         && !one.eq_ignore_ascii_case(other)
     {
-        return Err(bad("Host and address name different hosts"));
+        return Err(bad("the Host header does not match the URL"));
     }
     let host = authority
         .or(header)
-        .ok_or_else(|| bad("there is no Host"))?;
+        .ok_or_else(|| bad("the request has no Host header"))?;
     let name = match host.rsplit_once(':') {
         Some((name, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => name,
         _ => host,

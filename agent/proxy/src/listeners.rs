@@ -37,19 +37,19 @@ const HEAD: Duration = Duration::from_secs(10);
 const BACKLOG: i32 = 4096;
 
 const WEB: AcceptLoop = AcceptLoop {
-    service: "the web's port",
+    service: "the proxy's HTTP or HTTPS port",
     task: "client",
     authenticated: 1,
     unauthenticated: (50_000, 10_000),
 };
 const PEERS: AcceptLoop = AcceptLoop {
-    service: "the port between entries",
+    service: "the proxy's node-to-node port",
     task: "entry",
     authenticated: 1,
     unauthenticated: (1000, 20),
 };
 
-/// Opens and closes the web's ports, as the agent says.
+/// Opens and closes the proxy's HTTP or HTTPS ports, as the agent says.
 pub(crate) async fn serve_web(
     shared: Arc<Shared>,
     web: Arc<Web>,
@@ -85,7 +85,7 @@ pub(crate) async fn serve_web(
         shared
             .said
             .send_modify(|said| said.open = vec![HTTP, HTTPS]);
-        tracing::info!("ports {HTTP} and {HTTPS} are open");
+        tracing::info!("the proxy is listening on ports {HTTP} and {HTTPS}");
         let serving = async {
             tokio::join!(
                 WEB.run(plain, &closes, |stream, peer, place| {
@@ -120,7 +120,7 @@ pub(crate) async fn serve_web(
             _ = news.wait_for(|view| !view.web) => {
                 fd_store.forget(HTTP);
                 fd_store.forget(HTTPS);
-                tracing::info!("ports {HTTP} and {HTTPS} are closed");
+                tracing::info!("the proxy is disabled; closed ports {HTTP} and {HTTPS}");
             }
         }
         shared.said.send_modify(|said| said.open.clear());
@@ -163,7 +163,7 @@ async fn open(
                 return Some(listener);
             }
             Err(error) => {
-                tracing::warn!(port, %error, "can't open a port for the web; trying again");
+                tracing::warn!(port, %error, "the proxy cannot listen on this port; retrying");
                 shared.trouble(&about, Some(Trouble::Port(port, error.to_string())));
             }
         }

@@ -45,7 +45,9 @@ pub(crate) async fn serve(shared: Arc<Shared>, own: Own, stream: TcpStream) {
     let shown = tls.get_ref().1.peer_certificates();
     let caller = shown.and_then(|shown| PeerTls::node_of(shown.first()?));
     let Some(caller) = caller else {
-        tracing::warn!("refused a connection: the certificate is not that of an entry");
+        tracing::warn!(
+            "refused a connection: the client's certificate does not belong to a node's proxy"
+        );
         return;
     };
     let (during, by) = (Arc::clone(&shared), caller);

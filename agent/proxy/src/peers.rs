@@ -50,11 +50,11 @@ enum PeerError {
     Tls(std::io::Error),
     #[error(transparent)]
     Http(#[from] hyper::Error),
-    #[error("it closed the connection")]
+    #[error("the remote proxy closed the connection")]
     Closed,
-    #[error("it refused: {0}")]
+    #[error("the remote proxy refused the request: {0}")]
     Refused(StatusCode),
-    #[error("it sent something else than its tasks")]
+    #[error("the remote proxy sent an invalid task list")]
     Garbled,
 }
 

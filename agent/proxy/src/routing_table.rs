@@ -86,7 +86,9 @@ impl Shared {
                 let (ca, certificate) = (&credentials.ca, &credentials.certificate);
                 match PeerTls::new(ca, certificate, &credentials.key) {
                     Ok(tls) => self.change(|view| view.own = Some(Own { id, address, tls })),
-                    Err(error) => tracing::warn!(%error, "no way to other nodes"),
+                    Err(error) => {
+                        tracing::warn!(%error, "cannot load the proxy's certificate for connections to other nodes")
+                    }
                 }
             }
             AgentMessage::Serve { web, trusted } => self.change(|view| {

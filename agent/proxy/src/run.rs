@@ -54,7 +54,10 @@ pub async fn run(socket: &Path) -> Result<(), ProxyError> {
     let _ = spawn("counters", agent::count(Arc::clone(&shared)));
     let _ = spawn("agent", agent::serve(Arc::clone(&shared), listener));
     terminate.recv().await;
-    tracing::info!("stopping: running requests have {} s", DRAIN.as_secs());
+    tracing::info!(
+        "the proxy is stopping; waiting up to {} s for active requests",
+        DRAIN.as_secs()
+    );
     shutdown.begin();
     shared.change(|view| view.stops = true);
     drained(&web, &shared).await;

@@ -72,10 +72,7 @@ impl Web {
         };
         match answer {
             Some(answer) => text(StatusCode::OK, &answer),
-            None => text(
-                StatusCode::NOT_FOUND,
-                "nobody has asked for this certificate",
-            ),
+            None => text(StatusCode::NOT_FOUND, "unknown ACME challenge token"),
         }
     }
 
@@ -100,7 +97,7 @@ impl Web {
             return unknown(&host);
         }
         if self.shared.certificates.find(&host).is_none() {
-            let why = format!("{host} has no certificate yet: `swarmer entry` says why");
+            let why = format!("{host} has no certificate yet: run `swarmer proxy` to see why");
             return text(StatusCode::SERVICE_UNAVAILABLE, &why);
         }
         let path = request.uri().path_and_query();
@@ -138,7 +135,10 @@ impl Web {
             Err((status, why)) => return text(status, why),
         };
         let Some(path) = plain(parts.uri.path()) else {
-            return text(StatusCode::BAD_REQUEST, "the path has . or .. in it");
+            return text(
+                StatusCode::BAD_REQUEST,
+                "the path must not contain . or .. segments",
+            );
         };
         let path = path.as_str();
         let mut redirects = view.sites().iter();
@@ -182,7 +182,7 @@ impl Web {
         headers::for_task(&mut parts, host, &client, length, upgrade.as_ref());
         let prepared = Retry::prepare(parts, body, upgrade.is_some()).await;
         let Ok((first, mut retry)) = prepared else {
-            return text(StatusCode::BAD_REQUEST, "the request broke off");
+            return text(StatusCode::BAD_REQUEST, "the request body is incomplete");
         };
         let until = Instant::from_std(clock::now() + PATIENCE);
         let (mut next, mut unsent) = (Some(first), 0);
@@ -201,7 +201,7 @@ impl Web {
                 Err(Failure::NotSent(_)) => return self.no_task(site, NoTask::TooLate),
                 // Another try would take as long.
                 Err(Failure::NoAnswer(error)) if kind(&error) == Some(ErrorKind::TimedOut) => {
-                    self.tell(site, "it did not answer a request within 60 s");
+                    self.tell(site, "a request to the service timed out after 60 s");
                     let why = "the service did not answer within 60 s";
                     return text(StatusCode::GATEWAY_TIMEOUT, why);
                 }
@@ -270,15 +270,15 @@ impl Web {
 
     fn no_task(&self, site: &Site, why: NoTask) -> Reply {
         let why = match why {
-            NoTask::Stopped => "it is stopped: it has no replicas",
-            NoTask::TooLate => "none of its tasks could be reached within 30 s",
-            NoTask::Full => "none of its tasks can be reached, and too many requests wait already",
-            NoTask::Gone => return text(StatusCode::NOT_FOUND, "this name was taken away"),
+            NoTask::Stopped => "the service is stopped (it has no replicas)",
+            NoTask::TooLate => "no task of the service could be reached within 30 s",
+            NoTask::Full => "no task of the service is reachable, and the request queue is full",
+            NoTask::Gone => return text(StatusCode::NOT_FOUND, "this host name has been removed"),
         };
         self.tell(site, why);
         text(
             StatusCode::SERVICE_UNAVAILABLE,
-            "the service does not run at the moment",
+            "the service is currently unavailable",
         )
     }
 
@@ -286,7 +286,7 @@ impl Web {
         tracing::info!(service = site.name, "502: {}", Chain(error));
         self.tell(
             site,
-            &format!("a task took a request and did not answer: {error}"),
+            &format!("a task accepted a request but did not respond: {error}"),
         );
         text(StatusCode::BAD_GATEWAY, "the service did not answer")
     }
@@ -313,7 +313,7 @@ fn may_be_silent<B>(answer: &Response<B>) -> bool {
 }
 
 fn wants_password(service: &str) -> Reply {
-    let mut reply = text(StatusCode::UNAUTHORIZED, "this service wants a password");
+    let mut reply = text(StatusCode::UNAUTHORIZED, "this service requires a password");
     let asks = format!("Basic realm=\"{service}\", charset=\"UTF-8\"");
     if let Ok(asks) = HeaderValue::from_str(&asks) {
         reply.headers_mut().insert(WWW_AUTHENTICATE, asks);
@@ -346,13 +346,13 @@ fn is_known(sites: &[Site], host: &str, path: &str) -> bool {
 fn unknown(host: &str) -> Reply {
     text(
         StatusCode::NOT_FOUND,
-        &format!("no service has the name {host} and this path"),
+        &format!("no service is configured for host {host} and this path"),
     )
 }
 
 fn moved(to: &str) -> Reply {
     let Ok(to) = HeaderValue::from_str(to) else {
-        return text(StatusCode::BAD_REQUEST, "this address can't be redirected");
+        return text(StatusCode::BAD_REQUEST, "this URL cannot be redirected");
     };
     let mut reply = text(StatusCode::PERMANENT_REDIRECT, "use HTTPS");
     reply.headers_mut().insert(LOCATION, to);
@@ -362,14 +362,14 @@ fn moved(to: &str) -> Reply {
 /// Why this client may not use the site.
 fn refusal(site: &Site, client: IpAddr) -> Option<Reply> {
     if site.closed {
-        let why = "the service's labels are wrong, so it is closed: `swarmer entry` says what";
+        let why = "the service is unavailable because its labels are invalid: run `swarmer proxy` for details";
         return Some(text(StatusCode::SERVICE_UNAVAILABLE, why));
     }
     let is_allowed = site.allow.is_empty() || site.allow.iter().any(|one| one.contains(&client));
     (!is_allowed).then(|| {
         text(
             StatusCode::FORBIDDEN,
-            "this address may not use the service",
+            "your IP address is not allowed to access this service",
         )
     })
 }

@@ -69,7 +69,7 @@ fn open(wanted: &OsStr) -> io::Result<(UnixDatagram, SocketAddr)> {
         [b'@', name @ ..] => SocketAddr::from_abstract_name(name)?,
         [b'/', ..] => SocketAddr::from_pathname(wanted)?,
         _ => {
-            let why = "it is neither a path nor @ and a name";
+            let why = "expected an absolute path or an abstract socket name (@NAME)";
             return Err(io::Error::new(io::ErrorKind::InvalidInput, why));
         }
     };

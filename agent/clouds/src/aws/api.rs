@@ -55,8 +55,18 @@ impl Api {
         let given = match (arg("access_key_id"), arg("secret_access_key")) {
             (Some(id), Some(secret)) => Some(Credentials::new(id, secret, arg("session_token"))),
             (None, None) if arg("session_token").is_none() => None,
-            (None, _) => return Err(wrong("access_key_id", "given with secret_access_key")),
-            (_, None) => return Err(wrong("secret_access_key", "given with access_key_id")),
+            (None, _) => {
+                return Err(wrong(
+                    "access_key_id",
+                    "set together with secret_access_key",
+                ));
+            }
+            (_, None) => {
+                return Err(wrong(
+                    "secret_access_key",
+                    "set together with access_key_id",
+                ));
+            }
         };
         let given_region = match arg("region") {
             Some(text) if !region::is_valid(text) => return Err(wrong("region", region::EXPECTED)),
@@ -112,7 +122,7 @@ impl Api {
         // The parser's error may quote the secret.
         serde_json::from_slice(answer.body()).map_err(|_| ProviderError::Unreadable {
             call: call.action,
-            why: "it is no JSON".to_owned(),
+            why: "it is not valid JSON".to_owned(),
         })
     }
 

@@ -125,20 +125,24 @@ async fn errors_never_quote_a_secret() {
         (
             400,
             r#"{"__type":"ParameterNotFound"}"#,
-            "nothing has that name",
+            "no parameter or secret has that name",
         ),
         (
             400,
             r#"{"__type":"AccessDeniedException","message":"no"}"#,
             "kms:Decrypt",
         ),
-        (200, r#"{"Parameter":{"Value":""}}"#, "it holds no text"),
+        (
+            200,
+            r#"{"Parameter":{"Value":""}}"#,
+            "the secret has no text value",
+        ),
         (
             200,
             r#"{"Parameter":{"Value":["s3cret"]}}"#,
-            "it holds no text",
+            "the secret has no text value",
         ),
-        (200, "s3cret", "it is no JSON"),
+        (200, "s3cret", "it is not valid JSON"),
     ];
     for (status, body, message) in cases {
         let (_server, api) = answering(move |_| (status, body.to_owned())).await;

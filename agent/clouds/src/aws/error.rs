@@ -10,15 +10,15 @@ use super::xml;
 use crate::ProviderError;
 use crate::request::{one_line, retry_after};
 
-const EXPIRED: &str = "the credentials have expired, or this machine's clock is wrong: whoever gave them gives new ones, `timedatectl` shows the clock";
-const CLOCK: &str = "this machine's clock is wrong: `timedatectl` shows it";
-const WRONG_KEY: &str = "AWS does not know this access key: it was deleted, or belongs to another partition (China, GovCloud) than the region";
+const EXPIRED: &str = "the credentials have expired, or this machine's clock is wrong: renew the credentials, or check the clock with `timedatectl`";
+const CLOCK: &str = "this machine's clock is wrong: check it with `timedatectl`";
+const WRONG_KEY: &str = "AWS does not know this access key: it was deleted, or the key and the region are in different partitions (China, GovCloud)";
 const WRONG_SECRET: &str =
     "the secret access key does not belong to the access key, or the clock is wrong";
 const NOT_VALID: &str =
     "the access key is wrong, the account has not enabled this region, or the clock is wrong";
-const NOT_ENABLED: &str = "the account has not enabled this region: is it the right one?";
-const NO_SUCH_SECRET: &str = "nothing has that name in this account and region";
+const NOT_ENABLED: &str = "the account has not enabled this region: check the region's name";
+const NO_SUCH_SECRET: &str = "no parameter or secret has that name in this account and region";
 
 /// Either may be empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -162,7 +162,7 @@ mod tests {
             (
                 "ExpiredToken",
                 "The security token included in the request is expired",
-                "whoever gave them",
+                "renew the credentials",
             ),
             (
                 "AuthFailure",
@@ -184,7 +184,11 @@ mod tests {
                 "Signature expired: 20260101T000000Z is now earlier than 20260102T000000Z",
                 "clock is wrong",
             ),
-            ("OptInRequired", "You are not subscribed", "the right one?"),
+            (
+                "OptInRequired",
+                "You are not subscribed",
+                "check the region's name",
+            ),
         ];
         for (code, message, hint) in cases {
             let message = error_text(DESCRIBE_INSTANCES, 403, &ec2(code, message));

@@ -29,7 +29,7 @@ const MARGIN: Duration = Duration::from_secs(60);
 const CALL: &str = "IMDSv2";
 const DEFAULT: &str = "http://169.254.169.254";
 const DEFAULT_IPV6: &str = "http://[fd00:ec2::254]";
-const NOT_THERE: &str = "is this an EC2 instance, with its metadata service enabled and within this program's hop limit?";
+const NOT_THERE: &str = "check that this is an EC2 instance, that its metadata service is enabled, and that the hop limit is high enough";
 
 /// A client for the metadata service. Clones share its token.
 #[derive(Clone)]
@@ -108,8 +108,8 @@ impl Imds {
 
     async fn ask(&self, uri: &str, base: &str) -> Result<Response<Bytes>, ProviderError> {
         let token = self.token(base).await?;
-        let value =
-            hidden(token.expose()).map_err(|_| unreadable("the token is no valid header"))?;
+        let value = hidden(token.expose())
+            .map_err(|_| unreadable("the token is not a valid HTTP header value"))?;
         let request = Request::get(uri).header("x-aws-ec2-metadata-token", value);
         self.send(request).await
     }
@@ -127,13 +127,16 @@ impl Imds {
             .header("x-aws-ec2-metadata-token-ttl-seconds", lives);
         let answer = self.send(request).await?;
         if answer.status() != StatusCode::OK {
-            return Err(refused(format!("{} for a token", answer.status())));
+            return Err(refused(format!(
+                "{} for the token request",
+                answer.status()
+            )));
         }
         let text = std::str::from_utf8(answer.body())
             .unwrap_or_default()
             .trim();
         if text.is_empty() {
-            return Err(unreadable("it sent no token"));
+            return Err(unreadable("the metadata service sent no token"));
         }
         let token = Token {
             text: Secret::new(text),

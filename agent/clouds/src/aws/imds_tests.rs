@@ -48,7 +48,7 @@ async fn a_service_that_hangs_is_an_error_after_two_seconds() {
     let started = clock::now();
     let error = at(&url).get("instance-id").await.unwrap_err().to_string();
     assert!(started.elapsed() < Duration::from_secs(4));
-    assert!(error.contains("no answer within 2 s"), "{error}");
+    assert!(error.contains("the request timed out after 2 s"), "{error}");
     assert!(
         error.contains("hop limit") && !error.contains('\n'),
         "{error}"
@@ -61,7 +61,10 @@ async fn a_host_without_the_service_is_an_error_of_one_line() {
     let error = at(&aws_server.url).get("instance-id").await.unwrap_err();
     assert!(matches!(error, ProviderError::Refused { .. }));
     let error = error.to_string();
-    assert!(error.contains("404 Not Found for a token"), "{error}");
+    assert!(
+        error.contains("404 Not Found for the token request"),
+        "{error}"
+    );
     assert!(
         error.contains("EC2 instance") && !error.contains('\n'),
         "{error}"

@@ -60,10 +60,14 @@ pub(super) struct Page {
 impl Page {
     /// From the answer's XML; the error says what is wrong with it.
     pub(super) fn read(text: &str) -> Result<Self, String> {
-        let document = Document::parse(text).map_err(|error| format!("it is no XML: {error}"))?;
+        let document =
+            Document::parse(text).map_err(|error| format!("it is not valid XML: {error}"))?;
         let root = document.root_element();
         if root.tag_name().name() != "DescribeInstancesResponse" {
-            return Err(format!("it is a {}", root.tag_name().name()));
+            return Err(format!(
+                "unexpected root element {}",
+                root.tag_name().name()
+            ));
         }
         let reservations = xml::list(root, "reservationSet");
         let instances = reservations.flat_map(|one| xml::list(one, "instancesSet"));

@@ -120,7 +120,7 @@ fn has_leave_hook(text: &str) -> Result<bool, String> {
 }
 
 fn parse(text: &str) -> Result<Document<'_>, String> {
-    Document::parse(text).map_err(|error| format!("it is no XML: {error}"))
+    Document::parse(text).map_err(|error| format!("it is not valid XML: {error}"))
 }
 
 fn unreadable(call: Call, why: String) -> ProviderError {

@@ -52,7 +52,7 @@ impl Aws {
         let addresses = AddressType::read(addresses)
             .ok_or_else(|| wrong("addr_type", AddressType::EXPECTED))?;
         if args.get("service").is_some_and(|service| service != "ec2") {
-            return Err(wrong("service", "ec2, the only one that is searched"));
+            return Err(wrong("service", "ec2, the only supported service"));
         }
         Ok(Self {
             tag_key: tag("tag_key")?,

@@ -194,9 +194,9 @@ async fn errors_are_one_line_with_a_hint_and_no_secret() {
         (401, of("AuthFailure", "AWS was not able to validate s3cret/key"), "enabled this region"),
         (400, of("RequestExpired", "Request has expired. t0ken+=more"), "timedatectl"),
         (403, of("UnauthorizedOperation", "You are not authorized"), "ec2:DescribeInstances"),
-        (503, of("RequestLimitExceeded", "Request limit exceeded."), "asking again later"),
-        (200, "<html>\n<p></html>".to_owned(), "it is no XML"),
-        (200, "<html/>".to_owned(), "it is a html"),
+        (503, of("RequestLimitExceeded", "Request limit exceeded."), "will retry later"),
+        (200, "<html>\n<p></html>".to_owned(), "it is not valid XML"),
+        (200, "<html/>".to_owned(), "unexpected root element html"),
         (200, "<DescribeInstancesResponse><reservationSet><item><instancesSet><item/></instancesSet></item></reservationSet></DescribeInstancesResponse>".to_owned(), "no instanceId"),
         (502, String::new(), "502 Bad Gateway"),
     ];
@@ -309,7 +309,7 @@ async fn the_default_region_is_the_instances_own() {
     );
     let nowhere = [("AWS_EC2_METADATA_DISABLED", "true")];
     let error = new(&nowhere).machines().await.unwrap_err().to_string();
-    assert!(error.contains("give region=REGION"), "{error}");
+    assert!(error.contains("add region=REGION"), "{error}");
 }
 
 #[tokio::test]
@@ -366,7 +366,7 @@ async fn a_machine_is_terminated_only_if_aws_says_so_for_its_id() {
 fn errors_name_wrong_arguments_without_their_values() {
     for (key, value, message) in [
         ("addr_type", "s3cret", "private_v4, public_v4"),
-        ("service", "ecs", "ec2, the only one"),
+        ("service", "ecs", "ec2, the only supported service"),
         ("region", "EU/../s3cret", "such as eu-central-1"),
         ("endpoint", "http://u:s3cret@h", "https://HOST"),
     ] {
@@ -383,7 +383,7 @@ fn errors_name_wrong_arguments_without_their_values() {
     let error = Aws::with_environment(&half, &network("10.0.0.0/8"), env(&[]));
     let error = error.err().unwrap().to_string();
     assert!(
-        error.contains("secret_access_key must be given with"),
+        error.contains("secret_access_key must be set together with"),
         "{error}"
     );
 }

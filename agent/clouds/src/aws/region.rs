@@ -33,22 +33,22 @@ pub(super) async fn find(
         Some(region) if is_valid(region) => Ok(region.to_owned()),
         Some(_) => Err(ProviderError::Unreadable {
             call: CALL,
-            why: format!("what was found is not {EXPECTED}"),
+            why: format!("the detected value is not {EXPECTED}"),
         }),
         None => Err(ProviderError::Refused {
             call: CALL,
-            message: "none was found".to_owned(),
+            message: "no region was found".to_owned(),
             hint: Some(HINT),
         }),
     }
 }
 
-const HINT: &str = "give region=REGION behind provider=aws, or set AWS_REGION; on an instance the metadata service has it";
+const HINT: &str = "add region=REGION after provider=aws, or set AWS_REGION; on an EC2 instance, the region comes from the metadata service";
 
 fn none(error: ProviderError) -> ProviderError {
     ProviderError::Refused {
         call: CALL,
-        message: format!("none was found: {error}"),
+        message: format!("no region was found: {error}"),
         hint: Some(HINT),
     }
 }

@@ -23,7 +23,11 @@ impl Api {
             }
             _ => {
                 let expected = "ssm:NAME or secretsmanager:NAME";
-                return Err(ProviderError::argument(KIND, "a secret's source", expected));
+                return Err(ProviderError::argument(
+                    KIND,
+                    "the secret's source",
+                    expected,
+                ));
             }
         };
         let answer = self.json(call, &body).await?;
@@ -37,7 +41,7 @@ fn read(call: Call, answer: &Value, path: &str) -> Result<Secret, ProviderError>
         Some(text) if !text.is_empty() => Ok(Secret::new(text)),
         _ => Err(ProviderError::Unreadable {
             call: call.action,
-            why: "it holds no text (is the secret binary, or empty?)".to_owned(),
+            why: "the secret has no text value (it may be binary or empty)".to_owned(),
         }),
     }
 }

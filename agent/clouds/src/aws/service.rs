@@ -75,7 +75,7 @@ impl<'a> ServiceEndpoint<'a> {
             at: error.at,
             why: match self.region {
                 Some(region) => format!(
-                    "{} (is {region} the right region, and is there a way to it: a NAT gateway, or a VPC endpoint for {}?)",
+                    "{} (check that {region} is the right region, and that it is reachable through a NAT gateway or a VPC endpoint for {})",
                     error.cause,
                     self.call.service.name()
                 ),

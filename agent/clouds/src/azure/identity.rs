@@ -51,7 +51,7 @@ impl Identity {
             given("secret_access_key"),
         ) {
             (Some(tenant), Some(client), Some(secret)) => {
-                let form = "itself, file:/path or ${NAME}";
+                let form = "the secret itself, file:/path or ${NAME}";
                 let secret = SecretSource::read(&secret);
                 Some(Application {
                     tenant,
@@ -61,13 +61,13 @@ impl Identity {
             }
             (None, _, None) => None,
             (Some(_), _, None) => {
-                return Err(wrong("secret_access_key", "given together with tenant_id"));
+                return Err(wrong("secret_access_key", "set together with tenant_id"));
             }
             (None, _, Some(_)) => {
-                return Err(wrong("tenant_id", "given together with secret_access_key"));
+                return Err(wrong("tenant_id", "set together with secret_access_key"));
             }
             (Some(_), None, Some(_)) => {
-                return Err(wrong("client_id", "given together with secret_access_key"));
+                return Err(wrong("client_id", "set together with secret_access_key"));
             }
         };
         Ok(Self {
@@ -151,7 +151,7 @@ impl Identity {
             client.unwrap_or_default()
         );
         let answer = self.ask_metadata(MANAGED, &path).await?;
-        let hint = "give the machine a managed identity that may read machines and interfaces, or set tenant_id, client_id and secret_access_key";
+        let hint = "give the machine a managed identity that may read virtual machines and network interfaces, or set tenant_id, client_id and secret_access_key";
         read_token(MANAGED, &answer, hint)
     }
 

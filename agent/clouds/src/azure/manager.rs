@@ -113,8 +113,11 @@ impl Manager {
                 // The token must not go to another host.
                 Some(next) => {
                     let path = self.path_of(&next);
-                    let path = path
-                        .ok_or_else(|| unreadable("the next page is at another host".to_owned()))?;
+                    let path = path.ok_or_else(|| {
+                        unreadable(
+                            "the link to the next page points to a different host".to_owned(),
+                        )
+                    })?;
                     uri = format!("{}{path}", self.base);
                 }
             }

@@ -35,7 +35,7 @@ use manager::Manager;
 const KIND: &str = "azure";
 const INTERFACES: &str = "listing Azure's network interfaces";
 const MACHINES: &str = "listing Azure's virtual machines";
-const MACHINE: &str = "looking for one of Azure's virtual machines";
+const MACHINE: &str = "looking up an Azure virtual machine";
 /// Of Microsoft.Compute's API.
 const VERSION: &str = "api-version=2023-09-01";
 const FIRMWARE: &str = "/sys/class/dmi/id/chassis_asset_tag";
@@ -85,7 +85,7 @@ impl Azure {
             _ => {
                 return Err(wrong(
                     "tag_name",
-                    "given together with tag_value, or resource_group together with vm_scale_set, and nothing of the other pair",
+                    "set together with tag_value; alternatively, set resource_group together with vm_scale_set, but do not mix the two pairs",
                 ));
             }
         };
@@ -178,7 +178,7 @@ impl Azure {
 
     fn address_of(&self, vm: Option<&Vm>, interfaces: &[Interface]) -> Result<IpAddr, SkipReason> {
         let Some(vm) = vm.filter(|vm| vm.unique_id().is_some()) else {
-            let state = "in no list of virtual machines that this identity may read";
+            let state = "not among the virtual machines that this identity may read";
             return Err(SkipReason::State(state.to_owned()));
         };
         if let Some(power) = vm.power().filter(|power| power != "running") {

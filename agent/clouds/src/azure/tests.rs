@@ -150,7 +150,7 @@ async fn machines_with_tagged_interfaces_are_found() {
     let elsewhere = SkipReason::NoAddress("10.0.0.0/8".to_owned());
     assert_eq!(found[1], machine(1, Err(elsewhere)));
     let why = found[2].address.clone().unwrap_err().to_string();
-    assert!(why.contains("no list of virtual machines"), "{why}");
+    assert!(why.contains("not among the virtual machines"), "{why}");
     azure.machines().await.unwrap();
     let tokens = server.requests().into_iter();
     assert_eq!(
@@ -256,25 +256,25 @@ async fn errors_have_azures_message_and_no_secret() {
             "networkInterfaces",
             429,
             json!({"error": {"code": "TooManyRequests"}}),
-            "asking again later",
+            "will retry later",
         ),
         (
             "networkInterfaces",
             200,
             json!({"value": [{"properties": 1}]}),
-            "can't be read",
+            "cannot parse the response",
         ),
         (
             "networkInterfaces",
             200,
             json!({"value": [], "nextLink": "http://elsewhere/x"}),
-            "at another host",
+            "points to a different host",
         ),
         (
             "/token",
             200,
             json!({"access_token": "s3cret", "expires_in": "soon"}),
-            "can't be read",
+            "cannot parse the response",
         ),
     ] {
         let trouble = move |base: &str, request: &TestRequest| match request.target.contains(part) {

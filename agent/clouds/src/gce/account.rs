@@ -48,13 +48,13 @@ impl Account {
         let text = std::fs::read(path).map_err(|error| bad(error.to_string()))?;
         // serde's error may quote the key.
         serde_json::from_slice(&text)
-            .map_err(|_| bad("it is no service account's key in JSON".to_owned()))
+            .map_err(|_| bad("the file is not a service account key in JSON format".to_owned()))
     }
 
     pub(super) async fn token(&self, http: &HttpClient) -> Result<TokenResponse, ProviderError> {
         let assertion = self.assertion().ok_or_else(|| ProviderError::Credentials {
             call: TOKEN,
-            tried: format!("the private key of {} is no RSA key", self.client_email),
+            tried: format!("the private key of {} is not an RSA key", self.client_email),
         })?;
         let body = form(&[
             ("grant_type", &Secret::new(GRANT)),
@@ -66,7 +66,7 @@ impl Account {
             .header("content-type", "application/x-www-form-urlencoded")
             .body(body);
         let answer = request::send(http, TOKEN, built).await?;
-        let hint = "is the key in credentials_file still valid, and this host's clock right?";
+        let hint = "check that the key in credentials_file is still valid and that this host's clock is correct";
         read_token(TOKEN, &answer, hint)
     }
 

@@ -115,7 +115,7 @@ impl Page {
         }
         let hint = match answer.status() {
             StatusCode::FORBIDDEN => Some(
-                "the account needs compute.instances.list in the project (roles/compute.viewer), and the instance the scope compute-ro",
+                "the account needs compute.instances.list in the project (roles/compute.viewer), and the instance needs the scope compute-ro",
             ),
             StatusCode::NOT_FOUND => Some("check project_name"),
             _ => None,

@@ -29,13 +29,17 @@ impl Metadata {
     }
 
     pub(super) async fn project(&self) -> Result<String, ProviderError> {
-        let hint = "set project_name, if this is no instance of Google's";
+        let hint = "set project_name if this machine is not a Compute Engine instance";
         self.text(PROJECT, "project/project-id", hint).await
     }
 
     pub(super) async fn instance_id(&self) -> Result<String, ProviderError> {
-        self.text(INSTANCE, "instance/id", "is it an instance?")
-            .await
+        self.text(
+            INSTANCE,
+            "instance/id",
+            "check that this machine is a Compute Engine instance",
+        )
+        .await
     }
 
     pub(super) async fn token(&self) -> Result<TokenResponse, ProviderError> {

@@ -82,7 +82,7 @@ impl Gce {
             (Some(tag), (None, None)) => Wanted::Tag(tag),
             (None, (Some(key), Some(value))) => Wanted::Label { key, value },
             _ => {
-                let expected = "given, or label_key together with label_value";
+                let expected = "set, unless both label_key and label_value are set";
                 return Err(wrong("tag_value", expected));
             }
         };

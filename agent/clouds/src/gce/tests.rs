@@ -267,7 +267,7 @@ async fn a_service_account_signs_for_its_token() {
     std::fs::write(&file, "{\"client_email\": \"s3cret\"}").unwrap();
     gce.token.forget().await;
     let error = gce.machines().await.unwrap_err().to_string();
-    assert!(error.contains("no service account's key"), "{error}");
+    assert!(error.contains("not a service account key"), "{error}");
     assert!(!error.contains("s3cret"), "{error}");
 }
 
@@ -296,10 +296,7 @@ fn a_tag_or_a_label_is_needed() {
         let args = args.iter().map(|key| ((*key).to_owned(), "a".to_owned()));
         let error = Gce::new(&args.collect(), &network).err().unwrap();
         let error = error.to_string();
-        assert!(
-            error.contains("label_key together with label_value"),
-            "{error}"
-        );
+        assert!(error.contains("both label_key and label_value"), "{error}");
     }
 }
 

@@ -111,8 +111,8 @@ pub(super) async fn folders(soap: &Soap, path: &str) -> Result<BTreeSet<String>,
     let Some((_, folder)) = found else {
         return Err(ProviderError::Refused {
             call: FOLDER,
-            message: format!("no folder {path:?} that this account sees"),
-            hint: Some("folder is a path such as DATACENTER/vm/FOLDER"),
+            message: format!("folder {path:?} does not exist or is not visible to this account"),
+            hint: Some("folder must be a path such as DATACENTER/vm/FOLDER"),
         }
         .into());
     };

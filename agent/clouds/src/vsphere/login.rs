@@ -99,7 +99,7 @@ fn origin(
     let source = SecretSource::read(text);
     let fine = source.filter(|_| !text.starts_with("guestinfo:"));
     fine.map(Origin::Source).ok_or_else(|| {
-        let expected = format!("itself, file:/path, ${{{variable}}} or guestinfo:KEY");
+        let expected = format!("the value itself, file:/path, ${{{variable}}} or guestinfo:KEY");
         ProviderError::argument(KIND, key, expected)
     })
 }

@@ -69,13 +69,13 @@ impl Vsphere {
         let timeout = match given("timeout").map(duration::parse) {
             None => TIMEOUT,
             Some(Ok(timeout)) if !timeout.is_zero() => timeout,
-            Some(_) => return Err(wrong("timeout", "a time such as 15s")),
+            Some(_) => return Err(wrong("timeout", "a duration such as 15s")),
         };
         let host = needed("host")?;
         if !is_host(host) {
             return Err(wrong(
                 "host",
-                "vCenter's name or address, with or without a port, and nothing else",
+                "vCenter's host name or address with an optional port, without a scheme or path",
             ));
         }
         let trust = Trust::new(given("thumbprint"), given("ca_file"))?;
@@ -155,7 +155,7 @@ impl Vsphere {
             (Some(one), Some(other)) => Err(ProviderError::Unreadable {
                 call: "looking for this machine at vCenter",
                 why: one_line(&format!(
-                    "{} and {} have one BIOS UUID, this machine's: give one of them another (uuid.action = \"create\")",
+                    "{} and {} both have this machine's BIOS UUID: give one of them a new UUID (uuid.action = \"create\")",
                     one.name, other.name
                 )),
             }),

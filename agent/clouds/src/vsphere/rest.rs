@@ -162,7 +162,7 @@ impl Rest {
         let id: String = read(LOGIN, &answer)?;
         let mut session = HeaderValue::from_str(&id).map_err(|_| ProviderError::Unreadable {
             call: LOGIN,
-            why: "the session's id is no valid header".to_owned(),
+            why: "the session ID is not a valid HTTP header value".to_owned(),
         })?;
         session.set_sensitive(true);
         Ok(session)
@@ -184,10 +184,10 @@ fn refused(call: &'static str, answer: &Response<Bytes>) -> ProviderError {
     let messages: Vec<&str> = messages.map(|m| m.default_message.as_str()).collect();
     let hint = match answer.status() {
         StatusCode::UNAUTHORIZED if call == LOGIN => {
-            Some("check user and password: they are not tried again for five minutes")
+            Some("check user and password: the login is not retried for five minutes")
         }
         StatusCode::NOT_FOUND => Some("check host: it must be a vCenter"),
-        StatusCode::UNAUTHORIZED => Some("vCenter refuses a session that it has just opened"),
+        StatusCode::UNAUTHORIZED => Some("vCenter rejected a session that it had just created"),
         StatusCode::FORBIDDEN => Some("the account needs to read tags and virtual machines"),
         _ => None,
     };

@@ -76,7 +76,7 @@ impl From<SoapError> for ProviderError {
         };
         let hint = match kind.as_str() {
             "InvalidLogin" => {
-                Some("check user and password: they are not tried again for five minutes")
+                Some("check user and password: the login is not retried for five minutes")
             }
             "NoPermission" => Some("the account needs to read tags and virtual machines"),
             _ => None,
@@ -164,7 +164,7 @@ impl Soap {
         })?;
         let (manager, collector, index) = services.ok_or_else(|| ProviderError::Unreadable {
             call: CONTENT,
-            why: "it lists no services: it is no vCenter".to_owned(),
+            why: "it lists no services, so the host is not a vCenter".to_owned(),
         })?;
         let credentials = self.login.credentials(LOGIN).await?;
         let arguments = format!(
@@ -270,7 +270,7 @@ impl Reply {
             },
             Ok(None) => SoapError::Other(ProviderError::Unreadable {
                 call,
-                why: "a fault without a type".to_owned(),
+                why: "a SOAP fault without a type".to_owned(),
             }),
             Err(error) => SoapError::Other(error),
         }

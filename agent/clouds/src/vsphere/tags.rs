@@ -8,7 +8,7 @@ use crate::ProviderError;
 
 const FIND_CATEGORY: &str = "looking for the tag category at vCenter";
 const FIND_TAG: &str = "looking for the tag at vCenter";
-const ATTACHED: &str = "listing what carries the tag at vCenter";
+const ATTACHED: &str = "listing the tagged objects at vCenter";
 const BASE: &str = "/rest/com/vmware/cis/tagging";
 
 /// A tag and its category. Its id is cached, because vCenter can only be searched by reading tags one
@@ -71,7 +71,7 @@ impl Tag {
         let category = category.ok_or_else(|| ProviderError::Refused {
             call: FIND_CATEGORY,
             message: format!(
-                "no category {:?} among the {} that this account sees",
+                "no category {:?} among the {} visible to this account",
                 self.category,
                 ids.len()
             ),
@@ -81,7 +81,7 @@ impl Tag {
         let ids: Vec<String> = rest.post(FIND_TAG, &path).await?.unwrap_or_default();
         let tag = first_named(rest, FIND_TAG, "tag", &ids, &self.name).await?;
         tag.ok_or_else(|| {
-            let seen = format!("among the {} that this account sees", ids.len());
+            let seen = format!("among the {} visible to this account", ids.len());
             self.missing(FIND_TAG, &seen)
         })
     }

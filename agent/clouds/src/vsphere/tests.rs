@@ -143,7 +143,11 @@ async fn errors_name_missing_categories_tags_and_folders() {
             "vagrant-prod",
             "no tag \"vagrant-prod\" in the category \"swarmer\": among the 1 ",
         ),
-        ("folder", "/DC0/vm/none", "no folder \"DC0/vm/none\""),
+        (
+            "folder",
+            "/DC0/vm/none",
+            "folder \"DC0/vm/none\" does not exist",
+        ),
     ] {
         let setup = Setup::with(Vcenter::with_two(), &[(key, value)]).await;
         let error = setup.provider.machines().await.unwrap_err().to_string();
@@ -189,7 +193,7 @@ async fn errors_name_the_call_and_vcenters_message() {
         .await;
     assert_eq!(
         error.to_string(),
-        "listing what carries the tag at vCenter: 403 Forbidden unauthorized Forbidden. (the account needs to read tags and virtual machines)"
+        "listing the tagged objects at vCenter: 403 Forbidden unauthorized Forbidden. (the account needs to read tags and virtual machines)"
     );
     let error = setup.trouble("<Retrieve", bare(502)).await.to_string();
     assert!(
@@ -308,7 +312,7 @@ async fn a_machine_finds_its_own_id_by_its_bios_uuid() {
     setup.change(|vcenter| vcenter.machines.get_mut("vm-2").unwrap()[3] = "poweredOn");
     let error = setup.provider.this_machine().await.unwrap_err().to_string();
     assert!(
-        error.contains("server-1 and server-2 have one BIOS UUID"),
+        error.contains("server-1 and server-2 both have this machine's BIOS UUID"),
         "{error}"
     );
 }
@@ -351,7 +355,10 @@ fn invalid_arguments_are_errors_before_any_request() {
     }
     for timeout in ["15", "0s", "-1s", "soon"] {
         let error = judge("timeout", timeout).unwrap_or_default();
-        assert!(error.contains("a time such as 15s"), "{timeout}: {error}");
+        assert!(
+            error.contains("a duration such as 15s"),
+            "{timeout}: {error}"
+        );
     }
 }
 
@@ -364,7 +371,7 @@ async fn no_password_is_sent_to_an_unknown_vcenter() {
         "{error}"
     );
     assert!(
-        error.contains("not the one that thumbprint names"),
+        error.contains("does not match the configured thumbprint"),
         "{error}"
     );
     assert!(setup.server.requests().is_empty());

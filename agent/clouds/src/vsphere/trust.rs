@@ -56,12 +56,12 @@ impl Trust {
     ) -> Result<Self, ProviderError> {
         let rule = match (thumbprint, ca_file) {
             (Some(_), Some(_)) => {
-                return Err(wrong("thumbprint", "given without ca_file: one of the two"));
+                return Err(wrong("thumbprint", "omitted when ca_file is set"));
             }
             (Some(text), None) => Rule::Pinned(Thumbprint::read(text).ok_or_else(|| {
                 wrong(
                     "thumbprint",
-                    "the SHA-1 or SHA-256 of vCenter's certificate: 40 or 64 hex digits, with or without colons",
+                    "the SHA-1 or SHA-256 fingerprint of vCenter's certificate: 40 or 64 hex digits, with or without colons",
                 )
             })?),
             (None, Some(path)) => {
@@ -70,7 +70,7 @@ impl Trust {
             (None, None) => {
                 Rule::Signed {
                     by: verifier(host_authorities()),
-                    whose: "this host's authorities",
+                    whose: "this host's CAs",
                     given: Vec::new(),
                 }
             }
@@ -122,11 +122,11 @@ fn signed_by_file(path: &str) -> Result<Rule, ProviderError> {
     let mut roots = RootCertStore::empty();
     let (usable, _) = roots.add_parsable_certificates(given.iter().cloned());
     if usable == 0 {
-        return Err(bad("no certificate in it".to_owned()));
+        return Err(bad("the file contains no usable certificate".to_owned()));
     }
     Ok(Rule::Signed {
         by: verifier(roots),
-        whose: "the authorities in ca_file",
+        whose: "the CAs in ca_file",
         given,
     })
 }
@@ -218,7 +218,7 @@ impl ServerCertVerifier for Trust {
                     return Ok(ServerCertVerified::assertion());
                 }
                 self.refuse(format!(
-                    "its certificate is not the one that thumbprint names: it is {}; if vCenter has a new one, ask vCenter's administrators for its thumbprint",
+                    "vCenter's certificate does not match the configured thumbprint: its thumbprint is {}; if the certificate was replaced, ask vCenter's administrators for the new thumbprint",
                     shown.text()
                 ));
                 return refused;
@@ -234,10 +234,10 @@ impl ServerCertVerifier for Trust {
         let why = match judged {
             Some(Ok(verified)) => return Ok(verified),
             Some(Err(error)) => error.to_string(),
-            None => "there are none".to_owned(),
+            None => "no CA certificates were found".to_owned(),
         };
         self.refuse(format!(
-            "its certificate is not trusted by {whose} ({why}); set ca_file to a file with vCenter's authority, or thumbprint={} once its administrators have confirmed that this is its certificate's",
+            "vCenter's certificate is not trusted by {whose} ({why}); set ca_file to a file with vCenter's CA certificate, or set thumbprint={} after vCenter's administrators have confirmed this value",
             Thumbprint::sha256(end_entity).text()
         ));
         refused
@@ -300,7 +300,7 @@ mod tests {
             judge(&trust, &certificate, "other.test").unwrap();
             let refused = judge(&trust, &self_signed(), "vcenter.test").unwrap_err();
             assert!(
-                refused.contains("not the one that thumbprint names"),
+                refused.contains("does not match the configured thumbprint"),
                 "{refused}"
             );
         }
@@ -352,7 +352,10 @@ mod tests {
         assert!(refused.contains("ca.pem: No such file"), "{refused}");
         std::fs::write(&file, "nothing").unwrap();
         let refused = judge(&trust, leaf.der(), "vcenter.test").unwrap_err();
-        assert!(refused.contains("no certificate in it"), "{refused}");
+        assert!(
+            refused.contains("the file contains no usable certificate"),
+            "{refused}"
+        );
         // It is there now.
         std::fs::write(&file, authority.pem()).unwrap();
         judge(&trust, leaf.der(), "vcenter.test").unwrap();

@@ -61,7 +61,7 @@ impl Vm {
             return Err(SkipReason::State(self.state()));
         }
         if self.instance_uuid.is_none() {
-            let state = "without an instance UUID that this account can read";
+            let state = "missing an instance UUID that this account can read";
             return Err(SkipReason::State(state.to_owned()));
         }
         match network {

@@ -114,9 +114,10 @@ fn is_clean(text: &str, secrets: &[&str]) -> bool {
 
 fn without_secrets(problem: Problem, secrets: &[&str]) -> Problem {
     match problem {
-        Problem::Wrong { found, expected } if !is_clean(&found, secrets) => {
-            Problem::wrong("a text that is a secret elsewhere in this file", expected)
-        }
+        Problem::Wrong { found, expected } if !is_clean(&found, secrets) => Problem::wrong(
+            "a value that is used as a secret elsewhere in this file",
+            expected,
+        ),
         Problem::UnknownKey { found, hint } => Problem::UnknownKey {
             found: found.filter(|key| is_clean(key, secrets)),
             hint,

@@ -3,11 +3,11 @@
 /// Why a file is no text, and what to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotText {
-    #[error("it is no UTF-8 in line {0}: save it as UTF-8")]
+    #[error("line {0} is not valid UTF-8: save the file as UTF-8")]
     Line(usize),
-    #[error("it is UTF-16 without its mark: save it as UTF-8")]
+    #[error("the file is UTF-16 without a byte order mark: save it as UTF-8")]
     Unmarked,
-    #[error("it is UTF-16, but damaged: save it as UTF-8")]
+    #[error("the file contains invalid UTF-16: save it as UTF-8")]
     Damaged,
 }
 

@@ -26,7 +26,7 @@ pub enum Problem {
     #[error("not valid YAML: {0}")]
     Syntax(&'static str),
     /// It is larger than any configuration, or would be once aliases are expanded.
-    #[error("found {0}, which no configuration needs")]
+    #[error("the file exceeds a limit: {0}")]
     TooMuch(&'static str),
     #[error("unknown key{}, {hint}", .found.as_ref().map(|key| format!(" {key:?}")).unwrap_or_default())]
     UnknownKey {
@@ -34,7 +34,7 @@ pub enum Problem {
         found: Option<String>,
         hint: String,
     },
-    #[error("found twice, expected once")]
+    #[error("duplicate key")]
     Twice,
     #[error("missing, expected {expected}")]
     Missing { expected: String },
@@ -43,7 +43,7 @@ pub enum Problem {
     Variable { name: String, why: String },
     #[error("needs the file {name:?}")]
     File { name: String },
-    #[error("a Swarm does not have this: {instead}")]
+    #[error("not supported by Docker Swarm: {instead}")]
     NotInASwarm { instead: &'static str },
     #[error("ignored: {why}")]
     Ignored { why: &'static str },

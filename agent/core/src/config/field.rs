@@ -56,7 +56,7 @@ impl<'t> Field<'t> {
             Value::Whole(value) => value.to_string(),
             Value::Real(value) => value.to_string(),
             Value::Text(text) if text.chars().count() > MAX_QUOTE => {
-                format!("a text of {} characters", text.chars().count())
+                format!("a string of {} characters", text.chars().count())
             }
             Value::Text(text) => format!("{text:?}"),
             _ => self.kind().to_owned(),
@@ -69,8 +69,8 @@ impl<'t> Field<'t> {
             Value::Null => "nothing",
             Value::Bool(_) => "true or false",
             Value::Whole(_) | Value::Real(_) => "a number without quotes",
-            Value::Text(text) if text.is_empty() => "an empty text",
-            Value::Text(_) => "a text",
+            Value::Text(text) if text.is_empty() => "an empty string",
+            Value::Text(_) => "a string",
             Value::List(items) if items.is_empty() => "an empty list",
             Value::List(_) => "a list",
             Value::Map(_) => "a map",
@@ -178,7 +178,7 @@ impl<'t> Field<'t> {
                 }
                 _ => Problem::UnknownKey {
                     found: None,
-                    hint: "expected a text".to_owned(),
+                    hint: "expected a string".to_owned(),
                 },
             };
             errors.add(key.number, &self.path, problem);

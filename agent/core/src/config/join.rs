@@ -73,7 +73,7 @@ impl JoinSource {
     pub fn parse(text: &str) -> Result<Self, String> {
         if let Some(name) = text.strip_prefix("dns:") {
             return read_dns(name).ok_or_else(|| {
-                "\"dns:NAME\" or \"dns:NAME:PORT\" with a host's full name".to_owned()
+                "\"dns:NAME\" or \"dns:NAME:PORT\" with a fully qualified host name".to_owned()
             });
         }
         if text.starts_with("provider=") {
@@ -84,7 +84,7 @@ impl JoinSource {
         }
         let name = text.rsplit_once(':').map_or(text, |(name, _)| name);
         Err(match is_host_name(name) {
-            true => "\"dns:\" before a name that is to be looked up".to_owned(),
+            true => "the prefix \"dns:\" before a host name".to_owned(),
             false => FORMS.to_owned(),
         })
     }
@@ -142,8 +142,7 @@ fn read_dns(text: &str) -> Option<JoinSource> {
 
 fn read_provider(text: &str) -> Result<JoinSource, String> {
     let Some(mut args) = read_pairs(text) else {
-        let form = "\"provider=KIND\" and then KEY=VALUE, each key once, with spaces between, \
-                    and a value with spaces in double quotes";
+        let form = "\"provider=KIND\" followed by space-separated KEY=VALUE pairs; use each key once, and put values that contain spaces in double quotes";
         return Err(form.to_owned());
     };
     let kind = args.remove("provider").unwrap_or_default();
@@ -168,7 +167,7 @@ fn read_provider(text: &str) -> Result<JoinSource, String> {
         let known = provider.keys().collect::<Vec<_>>().join(", ");
         let key = quotable(key);
         return Err(format!(
-            "keys that provider={kind} has ({known}, port), and not {key}"
+            "keys that provider={kind} supports ({known}, port), not {key}"
         ));
     }
     let mut required = provider.required.split_ascii_whitespace();
@@ -311,16 +310,16 @@ mod tests {
             ("0.0.0.0", FORMS),
             ("300.0.0.1", FORMS),
             ("a b", FORMS),
-            ("servers.example.com", "\"dns:\" before a name"),
-            ("servers:8300", "\"dns:\" before a name"),
+            ("servers.example.com", "\"dns:\" before a host name"),
+            ("servers:8300", "\"dns:\" before a host name"),
             ("dns:", "\"dns:NAME:PORT\""),
             ("dns:10.0.0.1", "\"dns:NAME:PORT\""),
             ("dns:a..b", "\"dns:NAME:PORT\""),
             ("dns:a:0", "\"dns:NAME:PORT\""),
             ("dns:a:x", "\"dns:NAME:PORT\""),
-            ("provider=", "KEY=VALUE, each key once"),
-            ("provider=aws tag", "KEY=VALUE, each key once"),
-            ("provider=aws a=1 a=2", "KEY=VALUE, each key once"),
+            ("provider=", "KEY=VALUE pairs; use each key once"),
+            ("provider=aws tag", "KEY=VALUE pairs; use each key once"),
+            ("provider=aws a=1 a=2", "KEY=VALUE pairs; use each key once"),
             ("provider=aws a=\"1", "spaces in double quotes"),
             ("provider=aws a=\"1\"b=2", "spaces in double quotes"),
             ("provider=aws a=\"1\\n\"", "spaces in double quotes"),

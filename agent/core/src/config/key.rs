@@ -202,7 +202,7 @@ pub(super) fn flag() -> Key<bool> {
 
 pub(super) fn text() -> Key<String> {
     let schema = json!({ "type": "string", "minLength": 1 });
-    Key::new("a text that is not empty", schema, String::new(), |field| {
+    Key::new("a non-empty string", schema, String::new(), |field| {
         let text = field.text()?;
         (!text.trim().is_empty()).then(|| text.to_owned())
     })
@@ -256,7 +256,8 @@ pub(super) fn duration(default: Duration, from: Duration, to: Duration) -> Key<D
 }
 
 pub(super) fn name() -> Key<Name> {
-    let expected = "a name of 1 to 63 of a-z, 0-9 and '-', not starting or ending with '-'";
+    let expected =
+        "a name of 1 to 63 characters (a-z, 0-9 and '-'), not starting or ending with '-'";
     let pattern = "^[A-Za-z0-9]([A-Za-z0-9-]{0,61}[A-Za-z0-9])?$";
     let schema = json!({ "type": "string", "pattern": pattern });
     Key::new(expected, schema, Name::placeholder(), |field| {

@@ -78,11 +78,11 @@ impl serde::Serialize for SecretSource {
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SecretError {
-    #[error("the environment has no variable {0}, from which the secret should come")]
+    #[error("cannot read the secret: the environment variable {0} is not set")]
     NotSet(String),
     #[error("can't read the secret from {path}: {reason}")]
     Unreadable { path: String, reason: String },
-    #[error("{0} is for the token only")]
+    #[error("{0} can only be used as the source of the join token")]
     Remote(String),
     #[error("the secret in {0} is empty")]
     Empty(String),
@@ -176,7 +176,7 @@ mod tests {
         assert_eq!(found("${TOKEN}"), "from-env");
         assert_eq!(found("file:/run/token"), "from-file");
         let error = |text| resolve(text).unwrap_err().to_string();
-        assert!(error("${OTHER}").contains("no variable OTHER"));
+        assert!(error("${OTHER}").contains("variable OTHER is not set"));
         assert!(error("file:/x").contains("/x: No such file"));
         assert!(error("file:/run/empty").contains("is empty"));
         assert_eq!(

@@ -24,22 +24,22 @@ const IP: &str = "an IPv4 address in admin_network";
 section! {
     #[derive(Clone, Debug, PartialEq, Eq)]
     pub struct Servers {
-        /// Identifies the cluster, together with dc.
+        /// The cluster name. Together with dc, it identifies the cluster (STACK:DC).
         pub stack: Name = name(),
-        /// The data center. Identifies the cluster, together with stack.
+        /// The data center. Together with stack, it identifies the cluster (STACK:DC).
         pub dc: Name = name(),
         /// The IPv4 network that all machines are in, like 192.168.101.0/24.
         pub admin_network: Ipv4Net = network(),
-        /// The machines' interface in admin_network; their others use DHCP.
+        /// The network interface that connects each machine to admin_network. Other interfaces use DHCP.
         pub interface: String = interface().default("eth1"),
         /// The router's address in admin_network; by default that network has no default route.
         pub gateway: Option<Ipv4Addr> = ipv4("the router's address in admin_network").optional(),
         /// DNS servers, in addition to those from DHCP.
         pub nameservers: Vec<IpAddr> = list(nameserver()).expected("a list of addresses"),
-        /// Public keys that may log in by SSH.
+        /// SSH public keys that are allowed to log in to the machines.
         pub ssh_authorized_keys: Vec<String> =
             list(public_key()).expected("a list of public keys, each like \"ssh-ed25519 AAAA… name\""),
-        /// Where machines look for servers; by default at the servers' addresses.
+        /// How machines discover the servers. Defaults to the servers' IP addresses.
         pub join: Vec<Secret> = list(peer_as_written()).expected("a list of peers"),
         /// The machines. An odd number of them must have role: server.
         pub servers: Vec<Machine> = machines(),
@@ -49,16 +49,16 @@ section! {
 section! {
     #[derive(Clone, Debug, PartialEq, Eq)]
     pub struct Machine {
-        /// The node's name, and the host's.
+        /// The node name, which is also the machine's host name.
         pub name: Name = name(),
-        /// The address in admin_network. Required unless join says how machines find each other.
+        /// The machine's IP address in admin_network. Required unless join is set.
         pub ip: Option<Ipv4Addr> = ipv4(IP).optional(),
-        /// server: votes in raft and stores the cluster's state; worker: follows it.
+        /// A server votes in Raft and stores the cluster state. A worker gets the state from the servers.
         pub role: Role = choice([Role::Server, Role::Worker]),
         /// Memory in MiB.
         pub memory: u32 = amount(1024, 512, 16 * 1024 * 1024, "MiB"),
-        /// Processors.
-        pub cpus: u32 = amount(2, 1, 1024, "processors"),
+        /// The number of CPUs.
+        pub cpus: u32 = amount(2, 1, 1024, "CPUs"),
         /// The data disk's size in GiB.
         pub disk: u32 = amount(20, 1, 64 * 1024, "GiB"),
     }
@@ -107,7 +107,7 @@ impl Servers {
         if let Some(field) = item.get("name")
             && let Some(owner) = before.iter().position(|one| one.name == machine.name)
         {
-            let expected = format!("a name of its own: servers[{owner}].name is the same");
+            let expected = format!("a unique name: servers[{owner}].name is the same");
             errors.wrong(&field, expected);
         }
         let Some(ip) = machine.ip else {
@@ -117,7 +117,7 @@ impl Servers {
             return;
         };
         let owner = before.iter().position(|one| one.ip == machine.ip);
-        let owner = owner.map(|at| format!("an address of its own: servers[{at}].ip is the same"));
+        let owner = owner.map(|at| format!("a unique address: servers[{at}].ip is the same"));
         if let Some(expected) = self.objection(ip).or(owner) {
             item.wrong_key("ip", expected, errors);
         }
@@ -129,11 +129,11 @@ impl Servers {
         let objection = if !network.contains(&ip) {
             format!("an address in admin_network, {network}")
         } else if ip == network.network() || ip == network.broadcast() {
-            format!("an address of one machine: this is all of {network}")
+            format!("a host address: this is the network or broadcast address of {network}")
         } else if self.gateway == Some(ip) {
-            "another address: this is the gateway's".to_owned()
+            "another address: this one belongs to the gateway".to_owned()
         } else if self.gateway.is_none() && network.hosts().next() == Some(ip) {
-            "another address: the network's first belongs to the host that the machines run on"
+            "another address: the network's first address is reserved for the host that runs the virtual machines"
                 .to_owned()
         } else {
             return None;
@@ -144,12 +144,12 @@ impl Servers {
     fn check_voters(&self, list: &Field<'_>, errors: &mut Diagnostics) {
         let voters = self.voters().count();
         let expected = match u32::try_from(voters).unwrap_or(u32::MAX) {
-            0 => "at least one machine with role: server, best three".to_owned(),
+            0 => "at least one machine with role: server (three are recommended)".to_owned(),
             more if more > MAX_EXPECT => {
-                format!("at most {MAX_EXPECT}: more vote slower, and no safer")
+                format!("at most {MAX_EXPECT}: more servers slow down Raft without making it safer")
             }
             even if even.is_multiple_of(2) => format!(
-                "an odd number of them: {even} survive no more losses than {}",
+                "an odd number: {even} servers tolerate no more failures than {}",
                 even - 1
             ),
             _ => return,
@@ -182,7 +182,7 @@ fn network() -> Key<Ipv4Net> {
         } else if network.prefix_len() == 0 || first.is_loopback() || first.is_multicast() {
             return None;
         } else if overlaps_docker(&network) {
-            format!("another one: Docker's own containers are in {DOCKER_NETWORK} on every machine")
+            format!("a network that does not overlap {DOCKER_NETWORK}, which Docker's default bridge uses on every machine")
         } else {
             return Some(network.trunc());
         };
@@ -257,6 +257,6 @@ fn machines() -> Key<Vec<Machine>> {
 
 fn amount(default: u32, from: u32, to: u32, unit: &str) -> Key<u32> {
     number(from, to)
-        .expected(format!("{from} to {to} {unit}, as a bare number"))
+        .expected(format!("{from} to {to} {unit}, as a number without a unit"))
         .default(default)
 }

@@ -18,7 +18,7 @@ const LARGEST_PART: u64 = 5 << 30;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Storage {
-    /// A folder of this server's own.
+    /// A local directory on this server.
     Filesystem(PathBuf),
     /// A bucket that all servers share. They keep images on their disks, too.
     S3(Box<S3>),
@@ -33,42 +33,43 @@ section! {
         pub bucket: String = text().expected("the bucket's name"),
         /// The bucket's region.
         pub region: String = text().expected("the bucket's region"),
-        /// The URL of a service other than Amazon's.
+        /// The URL of an S3-compatible service, if you do not use Amazon S3.
         pub regionendpoint: Option<String> = text().optional(),
-        /// The folder in the bucket.
+        /// The directory (key prefix) in the bucket.
         pub rootdirectory: Option<String> = text().optional(),
-        /// The key itself, "${NAME}", or "file:/path"; by default the machine's own role.
+        /// The access key ID: the value itself, "${NAME}" or "file:/path". By default, the machine's
+        /// IAM role is used.
         pub accesskey: Option<SecretSource> = access_key().optional(),
-        /// The key itself, "${NAME}", or "file:/path".
+        /// The secret access key: the value itself, "${NAME}" or "file:/path".
         pub secretkey: Option<SecretSource> = access_key().optional(),
         /// Whether objects are encrypted at rest.
         pub encrypt: bool = flag().default(false),
-        /// Whether to accept any certificate of the service.
+        /// Whether to skip verification of the S3 service's TLS certificate.
         pub skipverify: bool = flag().default(false),
-        /// Whether the bucket is part of the URL's path; always with regionendpoint.
+        /// Whether to use path-style URLs. They are always used when regionendpoint is set.
         pub forcepathstyle: bool = flag().default(false),
-        /// The ID of the KMS key, with encrypt.
+        /// The ID of the KMS key for encryption. Requires encrypt: true.
         pub keyid: Option<String> = text().optional(),
-        /// Whether to use HTTPS if regionendpoint does not say; by default true.
+        /// Whether to use HTTPS when regionendpoint has no scheme. Defaults to true.
         pub secure: Option<bool> = flag().optional(),
         /// Ignored: clients get images from the servers.
         pub redirect: Option<bool> = flag().optional(),
-        /// Ignored: requests always have AWS Signature Version 4.
+        /// Ignored: requests are always signed with AWS Signature Version 4.
         pub v4auth: Option<bool> = flag().optional(),
-        /// Ignored.
+        /// Ignored. Accepted for compatibility with the CNCF Distribution registry.
         pub chunksize: Option<u64> = number(SMALLEST_PART, LARGEST_PART).optional(),
-        /// Ignored.
+        /// Ignored. Accepted for compatibility with the CNCF Distribution registry.
         pub multipartcopychunksize: Option<u64> = number(SMALLEST_PART, LARGEST_PART).optional(),
-        /// Ignored.
+        /// Ignored. Accepted for compatibility with the CNCF Distribution registry.
         pub multipartcopymaxconcurrency: Option<u64> = number(1, 10_000).optional(),
-        /// Ignored.
+        /// Ignored. Accepted for compatibility with the CNCF Distribution registry.
         pub multipartcopythresholdsize: Option<u64> = number(0, LARGEST_PART).optional(),
-        /// Ignored: the bucket's rules decide.
+        /// Ignored: the bucket's own settings apply.
         pub storageclass: Option<&'static str> =
             choice(["STANDARD", "NONE", "REDUCED_REDUNDANCY"]).optional(),
-        /// Ignored.
+        /// Ignored. Accepted for compatibility with the CNCF Distribution registry.
         pub useragent: Option<String> = text().optional(),
-        /// Ignored: the bucket's rules decide.
+        /// Ignored: the bucket's own settings apply.
         pub objectacl: Option<&'static str> = choice([
             "private",
             "public-read",
@@ -108,14 +109,17 @@ impl Storage {
             ("objectacl", s3.objectacl.is_some()),
         ];
         let ignored = given.into_iter().filter(|(_, given)| *given);
-        let warning =
-            |(key, _)| format!("registry.storage.s3.{key} is ignored: Distribution knew it");
+        let warning = |(key, _)| {
+            format!(
+                "registry.storage.s3.{key} is ignored: it only applies to the CNCF Distribution registry"
+            )
+        };
         ignored.map(warning).collect()
     }
 }
 
 fn access_key() -> Key<SecretSource> {
-    let expected = "the key itself, \"${NAME}\" of the environment, or \"file:/path\"";
+    let expected = "the key itself, \"${NAME}\" for an environment variable, or \"file:/path\"";
     secret(expected, SecretSource::read)
 }
 
@@ -124,21 +128,21 @@ impl S3 {
         let given = |name| section.get(name).is_some();
         let mut need = |name: &str, expected: &str| section.wrong_key(name, expected, errors);
         match (given("accesskey"), given("secretkey")) {
-            (true, false) => need("secretkey", "it beside accesskey"),
-            (false, true) => need("accesskey", "it beside secretkey"),
+            (true, false) => need("secretkey", "a value, because accesskey is set"),
+            (false, true) => need("accesskey", "a value, because secretkey is set"),
             _ => {}
         }
         if given("keyid") && !self.encrypt {
-            need("encrypt", "encrypt: true beside keyid");
+            need("encrypt", "true, because keyid is set");
         }
     }
 }
 
 section! {
     struct StorageKeys {
-        /// A folder of this server's own.
+        /// A local directory on this server.
         filesystem: Option<PathBuf> = absolute_path().optional(),
-        /// An S3 bucket that all servers share, with the parameters of Distribution's driver.
+        /// An S3 bucket that all servers share. The keys are those of CNCF Distribution's S3 driver.
         s3: Option<S3> = section().check(S3::check).rule("dependentRequired", json!({
             "accesskey": ["secretkey"], "secretkey": ["accesskey"], "keyid": ["encrypt"]
         })).optional(),

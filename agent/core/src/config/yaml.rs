@@ -133,7 +133,7 @@ impl Parser {
             return Err(E::custom("here"));
         }
         if number >= MAX_NODES {
-            return Err(self.too_much("more than 10,000 values (are there aliases of aliases?)"));
+            return Err(self.too_much("more than 10,000 values (check for nested YAML aliases)"));
         }
         self.next += 1;
         Ok(number)

@@ -14,11 +14,11 @@ const MESSAGES: [(&str, &str); 17] = [
     ("EOF while parsing", NO_DOCUMENT),
     (
         "did not find expected <document start>",
-        "the indentation does not fit the lines above",
+        "the indentation does not match the lines above",
     ),
     (
         "mapping values are not allowed",
-        "there is one ':' too many on this line: put the value in quotes, or mind the indentation",
+        "this line has an extra ':': put the value in quotes, or check the indentation",
     ),
     (
         "could not find expected ':'",
@@ -26,7 +26,7 @@ const MESSAGES: [(&str, &str); 17] = [
     ),
     (
         "did not find expected key",
-        "the indentation does not fit the lines above, or a quote ends too early",
+        "the indentation does not match the lines above, or a quote ends too early",
     ),
     (
         "did not find expected '-'",
@@ -51,10 +51,16 @@ const MESSAGES: [(&str, &str); 17] = [
     ),
     (
         "found unknown escape character",
-        "there is no such escape within double quotes: use single quotes, or \\\\ for a backslash",
+        "unknown escape sequence in double quotes: use single quotes, or \\\\ for a backslash",
     ),
-    ("unknown anchor", "this alias (*…) names no anchor (&…)"),
-    ("recursion limit exceeded", "it is nested too deep"),
+    (
+        "unknown anchor",
+        "this alias (*…) refers to an undefined anchor (&…)",
+    ),
+    (
+        "recursion limit exceeded",
+        "the values are nested too deeply",
+    ),
     ("repetition limit exceeded", "there are too many aliases"),
     (
         "control characters are not allowed",
@@ -65,7 +71,7 @@ const MESSAGES: [(&str, &str); 17] = [
 /// The error to show for what the parser said about `text` at `place`.
 pub(super) fn problem(text: &str, place: Option<Place>, message: &str) -> (Option<Place>, Problem) {
     if place.is_some_and(|place| has_tab(text, place.line)) {
-        let ours = "a tab is in the way: YAML is indented with spaces";
+        let ours = "this line is indented with a tab: use spaces instead";
         return (place, Problem::Syntax(ours));
     }
     let line = |place: Place| text.lines().nth(place.line.saturating_sub(1));
@@ -73,11 +79,14 @@ pub(super) fn problem(text: &str, place: Option<Place>, message: &str) -> (Optio
         .and_then(line)
         .is_some_and(|line| line.starts_with("```"))
     {
-        let ours = "this line is Markdown's: delete it";
+        let ours = "this line is a Markdown code fence: delete it";
         return (place, Problem::Syntax(ours));
     }
     let known = MESSAGES.iter().find(|(theirs, _)| message.contains(theirs));
-    let ours = known.map_or("something is wrong here, or just before", |(_, ours)| ours);
+    let ours = known.map_or(
+        "there is a syntax error at or just before this position",
+        |(_, ours)| ours,
+    );
     // The parser notices these further down. The end of its message names where they begin.
     let is_noticed_late = ["not closed", "has no ':'"]
         .iter()
@@ -108,7 +117,7 @@ fn has_tab(text: &str, line: usize) -> bool {
 const LOOKALIKES: [(&[char], &str); 3] = [
     (
         &['\u{a0}', '\u{2007}', '\u{202f}', '\u{3000}'],
-        "this is no ordinary space: type one instead",
+        "this is a special Unicode space: replace it with an ordinary space",
     ),
     (
         &['\u{200b}', '\u{200c}', '\u{200d}', '\u{2060}', '\u{feff}'],
@@ -116,7 +125,7 @@ const LOOKALIKES: [(&[char], &str); 3] = [
     ),
     (
         &['“', '”', '„', '‘', '’', '«', '»'],
-        "YAML's quotes are \" and ': type those instead",
+        "this is a typographic quote: replace it with \" or '",
     ),
 ];
 

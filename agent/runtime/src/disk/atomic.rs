@@ -71,7 +71,7 @@ pub fn make_folder(path: &Path) -> Result<(), DiskError> {
         .recursive(true)
         .mode(0o700)
         .create(path)
-        .map_err(DiskError::io("create the folder", path))?;
+        .map_err(DiskError::io("create the directory", path))?;
     if new.is_empty() {
         return match sync_parent(path) {
             // Somebody else created it in a folder that this process cannot open.
@@ -117,7 +117,7 @@ fn sync_parent(path: &Path) -> Result<(), DiskError> {
     };
     File::open(parent)
         .and_then(|folder| folder.sync_all())
-        .map_err(DiskError::io("sync the folder", parent))
+        .map_err(DiskError::io("sync the directory", parent))
 }
 
 #[cfg(test)]

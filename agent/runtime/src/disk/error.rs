@@ -13,7 +13,7 @@ pub enum DiskError {
         source: io::Error,
     },
     #[error(
-        "the data folder {} is in use by another swarmer{}: stop that one, or set another data_dir",
+        "the data directory {} is in use by another swarmer process{}: stop that process, or set a different data_dir",
         path.display(), holder.map(|pid| format!(" (pid {pid})")).unwrap_or_default()
     )]
     InUse {
@@ -22,8 +22,7 @@ pub enum DiskError {
         holder: Option<u32>,
     },
     #[error(
-        "{} was written by a newer swarmer (version {found}), this one knows {known}: \
-         install the newer one, or let this node start anew with an empty data_dir",
+        "{} was written by a newer swarmer (version {found}), but this program only reads formats up to version {known}: install the newer swarmer, or restart this node with an empty data_dir",
         path.display()
     )]
     Newer {
@@ -33,7 +32,7 @@ pub enum DiskError {
         known: u32,
     },
     #[error(
-        "{} is damaged ({what}): nothing repairs it; empty the data_dir, and this node joins anew",
+        "{} is damaged ({what}): it cannot be repaired; empty the data_dir so that this node joins the cluster as a new node",
         path.display()
     )]
     Damaged {

@@ -173,7 +173,7 @@ fn check_format(root: &Path) -> Result<bool, DiskError> {
         }),
         _ => Err(DiskError::Damaged {
             path,
-            what: format!("it does not say \"{FORMAT_WORD} {FORMAT}\""),
+            what: format!("it does not contain \"{FORMAT_WORD} {FORMAT}\""),
         }),
     }
 }
@@ -187,7 +187,7 @@ fn identity(root: &Path, initialised: bool) -> Result<NodeId, DiskError> {
         // With a new id the node could vote a second time in a term (R2).
         return Err(DiskError::Damaged {
             path,
-            what: "it is missing from a folder that was in use".to_owned(),
+            what: "it is missing, although the data directory has been used before".to_owned(),
         });
     }
     let node_id = NodeId(uuid::Uuid::new_v4());
@@ -270,12 +270,12 @@ mod tests {
         let second = JsonVersion::after(&[|old| old]);
         let read = data.read_versioned::<String>("promise.json", second);
         let error = read.unwrap_err().to_string();
-        let expected = "promise.json was written by a newer swarmer (version 3), this one knows 2";
+        let expected = "promise.json was written by a newer swarmer (version 3), but this program only reads formats up to version 2";
         assert!(error.contains(expected), "{error}");
         drop(data);
         fs::write(dir.path().join(FORMAT_FILE), "swarmer-data 2\n").unwrap();
         let error = DataDir::open(dir.path()).unwrap_err().to_string();
-        let expected = "version was written by a newer swarmer (version 2), this one knows 1";
+        let expected = "version was written by a newer swarmer (version 2), but this program only reads formats up to version 1";
         assert!(error.contains(expected), "{error}");
         for garbage in [
             "",
@@ -312,7 +312,7 @@ mod tests {
         assert_eq!(read(later).unwrap(), host);
         let error = read(r#"{"version":1,"body":["s3cret"]}"#).unwrap_err();
         let text = format!("{error} {error:?}");
-        assert!(text.contains("not what version 1 should be"), "{text}");
+        assert!(text.contains("does not match format version 1"), "{text}");
         assert!(!text.contains("s3cret"), "{text}");
     }
 

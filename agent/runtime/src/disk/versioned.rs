@@ -66,7 +66,7 @@ pub(super) fn decode<T: DeserializeOwned>(
     let body = body.and_then(|body| serde_json::from_value(body).ok());
     body.ok_or_else(|| DiskError::Damaged {
         path: path.to_owned(),
-        what: format!("it is not what version {found} should be"),
+        what: format!("its content does not match format version {found}"),
     })
 }
 
@@ -74,6 +74,10 @@ pub(super) fn decode<T: DeserializeOwned>(
 fn damaged(path: &Path) -> impl Fn(serde_json::Error) -> DiskError {
     move |error| DiskError::Damaged {
         path: path.to_owned(),
-        what: format!("line {}, column {}", error.line(), error.column()),
+        what: format!(
+            "invalid content at line {}, column {}",
+            error.line(),
+            error.column()
+        ),
     }
 }

@@ -45,9 +45,9 @@ pub struct HttpError {
 
 #[derive(Debug, thiserror::Error)]
 pub enum Cause {
-    #[error("{0:?} is no http:// or https:// URL")]
+    #[error("{0:?} is not an http:// or https:// URL")]
     Url(String),
-    #[error("no connection within {} s", .0.as_secs_f32())]
+    #[error("the connection attempt timed out after {} s", .0.as_secs_f32())]
     ConnectTimeout(Duration),
     #[error("{0}")]
     Connect(io::Error),
@@ -55,11 +55,11 @@ pub enum Cause {
     Tls(io::Error),
     #[error("the proxy {0}")]
     Proxy(String),
-    #[error("no answer within {} s", .0.as_secs_f32())]
+    #[error("the request timed out after {} s", .0.as_secs_f32())]
     AnswerTimeout(Duration),
     #[error("{}", Chain(.0))]
     Http(#[from] hyper::Error),
-    #[error("the answer has more than {0} bytes")]
+    #[error("the response is larger than {0} bytes")]
     TooLarge(usize),
     #[error("stopped after {0} redirects")]
     Redirects(usize),

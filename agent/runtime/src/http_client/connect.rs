@@ -23,7 +23,10 @@ pub async fn tcp(
     address: impl ToSocketAddrs,
     allowed: Option<&AddressFilter>,
 ) -> io::Result<TcpStream> {
-    let mut last = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
+    let mut last = io::Error::new(
+        io::ErrorKind::NotFound,
+        "the host name does not resolve to any address",
+    );
     for address in tokio::net::lookup_host(address).await? {
         if allowed.is_some_and(|allowed| !allowed(address)) {
             let why = format!("connecting to {address} is not allowed");

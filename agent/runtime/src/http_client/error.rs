@@ -26,7 +26,7 @@ pub enum ClientError {
     /// It was reached, but did not answer in time.
     #[error("{at} did not answer within {} s", .after.as_secs())]
     Late { at: String, after: Duration },
-    #[error("the connection to {at} broke: {why}")]
+    #[error("the connection to {at} failed: {why}")]
     Broken { at: String, why: String },
     #[error("{what} can't be sent: {why}")]
     Request { what: String, why: String },

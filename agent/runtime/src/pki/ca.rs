@@ -70,7 +70,7 @@ pub enum CaError {
         certificate: KeyFingerprint,
         key: KeyFingerprint,
     },
-    #[error("this is the CA of cluster {ours}, it does not sign for {theirs}")]
+    #[error("the CA of cluster {ours} cannot sign for cluster {theirs}")]
     OtherCluster { ours: ClusterId, theirs: ClusterId },
     #[error("cannot sign {what}: {source}")]
     Sign { what: String, source: rcgen::Error },

@@ -41,7 +41,7 @@ struct Own {
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CertStoreError {
-    #[error("there is no certificate in it (PEM, BEGIN CERTIFICATE)")]
+    #[error("no PEM certificate (BEGIN CERTIFICATE) was found")]
     NotPem,
     #[error(transparent)]
     Certificate(#[from] IdentityError),
@@ -50,12 +50,12 @@ pub enum CertStoreError {
         certificate: KeyFingerprint,
         key: KeyFingerprint,
     },
-    #[error("the certificate is of cluster {certificate}, but the CA is of cluster {ca}")]
+    #[error("the certificate belongs to cluster {certificate}, but the CA belongs to cluster {ca}")]
     OtherCluster {
         certificate: ClusterId,
         ca: ClusterId,
     },
-    #[error("the key cannot sign: {0}")]
+    #[error("the private key cannot be used: {0}")]
     Key(String),
 }
 

@@ -41,7 +41,7 @@ pub enum IdentityError {
     #[error("this is not an X.509 certificate")]
     NotACertificate,
     #[error(
-        "the certificate names no swarmer node: it has no URI swarmer://<cluster>/<role>/<node>"
+        "the certificate does not identify a swarmer node: it has no URI swarmer://<cluster>/<role>/<node>"
     )]
     NoIdentity,
     #[error("the certificate names more than one swarmer node")]

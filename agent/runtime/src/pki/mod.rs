@@ -48,7 +48,7 @@ pub enum PkiError {
     Identity(#[from] IdentityError),
     #[error(transparent)]
     Ca(#[from] CaError),
-    #[error("the CA's file: {0}")]
+    #[error("invalid CA file: {0}")]
     Trust(#[from] TrustError),
     #[error(transparent)]
     CertStore(#[from] CertStoreError),

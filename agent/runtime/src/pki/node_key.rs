@@ -39,13 +39,13 @@ pub struct Csr {
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum NodeKeyError {
-    #[error("cannot make a key: {0}")]
+    #[error("cannot generate a private key: {0}")]
     Generate(rcgen::Error),
     #[error("this is not an ECDSA P-256 private key (PKCS#8): {0}")]
     NotAKey(String),
-    #[error("cannot make a certificate request: {0}")]
+    #[error("cannot create a certificate request: {0}")]
     Request(rcgen::Error),
-    #[error("a certificate request of {found} bytes is too long: at most {MAX_CSR}")]
+    #[error("a certificate request of {found} bytes is too long: the limit is {MAX_CSR} bytes")]
     TooLong { found: usize },
     #[error("this is not a certificate request (PKCS#10 DER)")]
     NotARequest,
@@ -72,8 +72,9 @@ impl NodeKey {
 
     /// Reads a `PRIVATE KEY` in PEM.
     pub fn from_pem(pem: &str) -> Result<Self, PkiError> {
-        let der = PrivatePkcs8KeyDer::from_pem_slice(pem.as_bytes())
-            .map_err(|_| NodeKeyError::NotAKey("no PRIVATE KEY block of PEM".to_owned()))?;
+        let der = PrivatePkcs8KeyDer::from_pem_slice(pem.as_bytes()).map_err(|_| {
+            NodeKeyError::NotAKey("no PEM block named PRIVATE KEY was found".to_owned())
+        })?;
         Self::from_der(der.secret_pkcs8_der())
     }
 

@@ -40,20 +40,24 @@ pub struct Binding {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ProofError {
     #[error(
-        "the server did not prove that it knows this token: it has another token, or the connection is intercepted"
+        "the server did not prove that it knows this token: it uses a different token, or the connection is intercepted"
     )]
     ServerMac,
     #[error(
-        "the joiner did not prove that it knows this token: it has another token, or the connection is intercepted"
+        "the joining node did not prove that it knows this token: it uses a different token, or the connection is intercepted"
     )]
     JoinerMac,
-    #[error("the server's join key is not the one that this token was made for")]
+    #[error(
+        "the server's join key does not match this token: the token may belong to another cluster"
+    )]
     ForeignJoinKey,
-    #[error("the server's join signature is wrong: it is not a server of this token's cluster")]
+    #[error(
+        "the server's join signature is invalid: the server does not belong to this token's cluster"
+    )]
     JoinSignature,
-    #[error("a proof key has 32 bytes, not {found}")]
+    #[error("a proof key must have 32 bytes, not {found}")]
     NotAProofKey { found: usize },
-    #[error("the join key's seed has 32 bytes, not {found}")]
+    #[error("the join key's seed must have 32 bytes, not {found}")]
     NotAJoinKey { found: usize },
 }
 

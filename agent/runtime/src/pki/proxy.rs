@@ -192,5 +192,7 @@ fn chain(pem: &str) -> Result<Vec<CertificateDer<'static>>, PkiError> {
 
 fn private_key(pem: &str) -> Result<PrivateKeyDer<'static>, PkiError> {
     let key = PrivateKeyDer::from_pem_slice(pem.as_bytes());
-    Ok(key.map_err(|_| CertStoreError::Key("it is no PEM (BEGIN PRIVATE KEY)".to_owned()))?)
+    Ok(key.map_err(|_| {
+        CertStoreError::Key("it is not in PEM format (BEGIN PRIVATE KEY)".to_owned())
+    })?)
 }

@@ -7,7 +7,7 @@ use ring::rand::{SecureRandom as _, SystemRandom};
 pub fn bytes<const N: usize>() -> [u8; N] {
     let mut bytes = [0; N];
     if SystemRandom::new().fill(&mut bytes).is_err() {
-        tracing::error!("the system gives no random bytes; aborting");
+        tracing::error!("cannot get random bytes from the operating system; aborting");
         std::process::abort();
     }
     bytes

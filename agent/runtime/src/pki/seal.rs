@@ -17,17 +17,19 @@ pub struct DataKey([u8; 32]);
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SealError {
-    #[error("sealed {context} is cut off: {found} bytes")]
+    #[error("cannot decrypt {context}: the data is truncated ({found} bytes)")]
     TooShort { context: String, found: usize },
-    #[error("sealed {context} has format version {found}, this program knows {VERSION}")]
+    #[error(
+        "cannot decrypt {context}: the data has format version {found}, but this program supports version {VERSION}"
+    )]
     UnknownVersion { context: String, found: u8 },
     #[error(
-        "{context} does not open: it was sealed under another key, for another purpose, or was altered"
+        "cannot decrypt {context}: the data was encrypted with another key or for another purpose, or has been modified"
     )]
     WrongKey { context: String },
-    #[error("a data key has 32 bytes, not {found}")]
+    #[error("a data key must have 32 bytes, not {found}")]
     NotADataKey { found: usize },
-    #[error("cannot seal {context}: too long")]
+    #[error("cannot encrypt {context}: the data is too long")]
     TooLong { context: String },
 }
 

@@ -46,9 +46,9 @@ pub(super) struct WallClock(Arc<dyn Fn() -> SystemTime + Send + Sync>);
 pub enum TlsError {
     #[error("cannot set up TLS: {0}")]
     Config(#[from] rustls::Error),
-    #[error("the certificate for the join: {0}")]
+    #[error("cannot create the temporary certificate for joining: {0}")]
     JoinCertificate(#[from] rcgen::Error),
-    #[error("this node has no CA yet: it only answers joins")]
+    #[error("this node has no CA yet: it only accepts join requests")]
     NotJoined,
 }
 

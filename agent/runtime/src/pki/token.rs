@@ -31,19 +31,19 @@ pub struct Token {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TokenError {
     #[error(
-        "this is not a swarmer token (those begin with \"swarmer-\" and a role); run: swarmer token new"
+        "this is not a swarmer token (tokens begin with \"swarmer-\" and a role); run: swarmer token new"
     )]
     NotAToken,
     #[error(
-        "the token names no role that is known: it begins with swarmer-server-, swarmer-worker- or swarmer-operator-"
+        "the token has an unknown role: it must begin with swarmer-server-, swarmer-worker- or swarmer-operator-"
     )]
     UnknownRole,
     #[error(
-        "the token has format version {found}, this program knows {VERSION}: use a newer swarmer"
+        "the token has format version {found}, but this program supports version {VERSION}: use a newer swarmer"
     )]
     UnknownVersion { found: u8 },
     #[error(
-        "the {role} token has {found} characters after its role, but {wanted} are right: it was cut off or made up; copy it again, or run: swarmer token new"
+        "the {role} token has {found} characters after its role, but must have {wanted}: it is truncated or invalid; copy it again, or run: swarmer token new"
     )]
     WrongLength {
         role: Role,
@@ -51,17 +51,19 @@ pub enum TokenError {
         wanted: usize,
     },
     #[error(
-        "the token has a typo: the character at place {place} after its role is in no token; copy it again"
+        "the token has a typo: character {place} after its role is not valid in a token; copy it again"
     )]
     BadCharacter {
         /// Counted from 1.
         place: usize,
     },
-    #[error("the token has a typo: its checksum does not fit; copy it again")]
+    #[error("the token has a typo: its checksum does not match; copy it again")]
     BadChecksum,
-    #[error("a {found} token cannot do this, it needs the cluster's server token")]
+    #[error(
+        "this operation requires the cluster's server token, but the given token has the role {found}"
+    )]
     NotAServerToken { found: Role },
-    #[error("only worker and operator tokens are derived from a server token")]
+    #[error("only worker and operator tokens can be derived from a server token")]
     NotDerivable,
 }
 

@@ -27,9 +27,9 @@ pub(super) struct Trust {
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TrustError {
-    #[error("there is no CA certificate in it (PEM, BEGIN CERTIFICATE)")]
+    #[error("no CA certificate in PEM format (BEGIN CERTIFICATE) was found")]
     Empty,
-    #[error("it has CA certificates of two clusters, {0} and {1}")]
+    #[error("the CA certificates belong to two different clusters, {0} and {1}")]
     Mixed(ClusterId, ClusterId),
     #[error("a CA certificate cannot be used: {0}")]
     Unusable(String),
@@ -39,30 +39,30 @@ pub enum TrustError {
 /// CA the node must join again.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Refused {
-    #[error("this node has no certificate of a cluster yet")]
+    #[error("this node has no cluster certificate yet")]
     NoTrust,
     #[error("the certificate was refused: {0}")]
     Unreadable(#[from] IdentityError),
-    #[error("the peer is of cluster {theirs}, this node of {ours}")]
+    #[error("the peer belongs to cluster {theirs}, but this node belongs to cluster {ours}")]
     OtherCluster { ours: ClusterId, theirs: ClusterId },
     #[error("the certificate was signed by another CA")]
     OtherCa,
-    #[error("the peer shows a certificate whose key it does not have")]
+    #[error("the peer presented a certificate without having its private key")]
     NotItsKey,
-    #[error("the certificate expired at {}, now is {}", Timestamp(*.not_after), Timestamp(*.now))]
+    #[error("the certificate expired at {}; the current time is {}", Timestamp(*.not_after), Timestamp(*.now))]
     Expired {
         not_after: SystemTime,
         now: SystemTime,
     },
     #[error(
-        "the certificate begins at {}, now is {}: one of the two clocks is wrong",
+        "the certificate is not valid before {}, but the current time is {}: check the clocks of both machines",
         Timestamp(*.not_before), Timestamp(*.now)
     )]
     NotYetValid {
         not_before: SystemTime,
         now: SystemTime,
     },
-    #[error("the peer is a {found}, which may not do this here")]
+    #[error("the peer has the role {found}, which is not allowed on this connection")]
     WrongRole { found: Role },
     #[error("the certificate was refused: {0}")]
     Invalid(String),

@@ -115,7 +115,7 @@ impl Calls {
         }
         let closed = || RpcError::Closed {
             address,
-            reason: "the connection broke".into(),
+            reason: "the connection was lost".into(),
         };
         let number = self.inner.next.fetch_add(1, Ordering::Relaxed);
         let (answered, answer) = oneshot::channel();
@@ -268,7 +268,7 @@ where
             match frame.kind {
                 Kind::Request => {
                     if running.len() >= reader.limits().calls() {
-                        let what = "too many calls at once";
+                        let what = "too many concurrent RPC calls";
                         return Err(std::io::Error::new(std::io::ErrorKind::InvalidData, what));
                     }
                     let (abort, registration) = AbortHandle::new_pair();
@@ -288,7 +288,7 @@ where
                     let _ = out.try_send(Frame::new(Kind::Pong, 0, Bytes::new()));
                 }
                 other => {
-                    let what = format!("a frame of kind {other:?} among calls");
+                    let what = format!("unexpected {other:?} frame on an RPC call connection");
                     return Err(std::io::Error::new(std::io::ErrorKind::InvalidData, what));
                 }
             }
@@ -305,7 +305,7 @@ where
                     // both; a queue this long means a peer that does not read.
                     let payload = Bytes::from_owner(Unsent::new(payload, reader.limits()));
                     if out.try_send(Frame::new(Kind::Reply, number, payload)).is_err() {
-                        let what = "the peer does not read its answers";
+                        let what = "the peer is not reading RPC responses";
                         return Err(std::io::Error::new(std::io::ErrorKind::TimedOut, what));
                     }
                 }

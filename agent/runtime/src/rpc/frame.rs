@@ -110,7 +110,9 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
                 return if self.buffer.is_empty() {
                     Ok(None)
                 } else {
-                    Err(invalid("the connection ended within a frame".into()))
+                    Err(invalid(
+                        "the connection ended in the middle of a frame".into(),
+                    ))
                 };
             }
         }
@@ -124,7 +126,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         let limit = self.limits.frame();
         if !(HEADER..=limit).contains(&length) {
             return Err(invalid(format!(
-                "a frame of {length} bytes; {HEADER} to {limit} are allowed"
+                "invalid frame length of {length} bytes; expected {HEADER} to {limit}"
             )));
         }
         if self.buffer.len() < 4 + length {
@@ -135,7 +137,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         let byte = body.get_u8();
         let number = body.get_u64();
         let kind =
-            Kind::from_byte(byte).ok_or_else(|| invalid(format!("a frame of kind {byte}")))?;
+            Kind::from_byte(byte).ok_or_else(|| invalid(format!("unknown frame type {byte}")))?;
         Ok(Some(Frame {
             kind,
             number,

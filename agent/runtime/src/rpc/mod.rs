@@ -39,9 +39,9 @@ pub enum RpcError {
         after: std::time::Duration,
     },
     /// Larger than a frame. Nothing was sent.
-    #[error("a message of {size} bytes to {address}; at most {MAX_PAYLOAD} fit")]
+    #[error("cannot send a message of {size} bytes to {address}: the limit is {MAX_PAYLOAD} bytes")]
     TooLarge { address: SocketAddr, size: usize },
-    /// The other side sent what this version does not understand.
-    #[error("{address} sent what this version does not understand: {what}")]
+    /// The other side sent a message that this version cannot parse.
+    #[error("{address} sent a message that this version cannot parse: {what}")]
     Garbled { address: SocketAddr, what: String },
 }

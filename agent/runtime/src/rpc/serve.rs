@@ -126,7 +126,9 @@ async fn connection(
         }
         Ok(Ok((peer, incoming))) => match place.authenticated() {
             Some(_place) => handler.serve(peer, incoming).await,
-            None => tracing::warn!(peer = %address, "too many RPC connections; closed one"),
+            None => {
+                tracing::warn!(peer = %address, "closed a new RPC connection: too many are already open")
+            }
         },
         Ok(Err(error)) => tracing::debug!(peer = %address, %error, "refused an RPC connection"),
         Err(_) => {
@@ -170,7 +172,7 @@ async fn secure(
     let first = reader
         .next()
         .await?
-        .ok_or_else(|| refuse("closed before the first frame"))?;
+        .ok_or_else(|| refuse("the peer closed the connection before its first frame"))?;
     Ok((
         peer,
         Incoming {

@@ -60,10 +60,10 @@ impl FrameSource {
         match self.reader.next().await {
             Ok(Some(frame)) if frame.kind == Kind::Item => Ok(frame.payload),
             Ok(Some(frame)) => Err(closed(format!(
-                "a frame of kind {:?} on a stream",
+                "unexpected {:?} frame on an RPC stream",
                 frame.kind
             ))),
-            Ok(None) => Err(closed("the other side closed it".into())),
+            Ok(None) => Err(closed("the peer closed the stream".into())),
             Err(error) => Err(closed(error.to_string())),
         }
     }

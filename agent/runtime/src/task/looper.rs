@@ -72,7 +72,11 @@ impl Looper {
             match work.round().await {
                 Ok(next) => {
                     if failures > 0 {
-                        tracing::info!(failures, "{}: works again", self.name);
+                        tracing::info!(
+                            failures,
+                            "{}: succeeded again after earlier failures",
+                            self.name
+                        );
                     }
                     failures = 0;
                     self.backoff.reset();

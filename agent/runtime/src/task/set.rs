@@ -22,7 +22,7 @@ type Cause = Arc<dyn Error + Send + Sync>;
 pub enum TaskFailure {
     #[error("{task} failed: {}", Chain(.cause.as_ref()))]
     Failed { task: String, cause: Cause },
-    #[error("{task} ended, but should have run until the end")]
+    #[error("{task} ended unexpectedly before shutdown")]
     Ended { task: String },
     #[error("{task} panicked or was aborted")]
     Broken { task: String },

@@ -33,21 +33,26 @@ pub(super) async fn look(env: &AwsEnvironment) -> Result<Lookup, String> {
         .map_or_else(String::new, ToString::to_string);
     let mut request = Request::get(uri);
     if let Some(token) = token(variables)? {
-        let token = hidden(&token).map_err(|_| "the container's token is no valid header")?;
+        let token =
+            hidden(&token).map_err(|_| "the container's token is not a valid HTTP header value")?;
         request = request.header(AUTHORIZATION, token);
     }
     let request = request
         .body(Bytes::new())
         .map_err(|error| error.to_string())?;
     let answer = env.http.clone().without_proxies().send(request).await;
-    let answer = answer.map_err(|error| format!("the container's credentials: {error}"))?;
+    let answer =
+        answer.map_err(|error| format!("cannot get the container's credentials: {error}"))?;
     if !answer.status().is_success() {
         let status = answer.status();
-        return Err(format!("the container's credentials at {at}: {status}"));
+        return Err(format!(
+            "cannot get the container's credentials from {at}: {status}"
+        ));
     }
     let text = String::from_utf8_lossy(answer.body());
     let issued = Credentials::parsed(&text);
-    let issued = issued.map_err(|why| format!("the container's credentials at {at}: {why}"))?;
+    let issued =
+        issued.map_err(|why| format!("cannot get the container's credentials from {at}: {why}"))?;
     Ok(Lookup::Found(issued))
 }
 
@@ -69,7 +74,7 @@ fn uri(variables: &Variables) -> Result<Option<Uri>, String> {
             Some("http") => uri.host().is_some_and(|host| HTTP_HOSTS.contains(&host)),
             _ => false,
         });
-    let wrong = "AWS_CONTAINER_CREDENTIALS_FULL_URI must be https://… or http:// to this host";
+    let wrong = "AWS_CONTAINER_CREDENTIALS_FULL_URI must be an https:// URL, or an http:// URL of a local address";
     uri.map(Some).ok_or_else(|| wrong.to_owned())
 }
 

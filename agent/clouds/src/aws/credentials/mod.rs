@@ -51,14 +51,14 @@ impl Credentials {
 
     /// From the JSON of the metadata service and of containers. The error contains no secret.
     pub(super) fn parsed(text: &str) -> Result<Self, String> {
-        let parsed: BTreeMap<String, Value> =
-            serde_json::from_str(text).map_err(|_| "it is no JSON object".to_owned())?;
+        let parsed: BTreeMap<String, Value> = serde_json::from_str(text)
+            .map_err(|_| "the response is not a JSON object".to_owned())?;
         let word = |key: &str| parsed.get(key).and_then(Value::as_str);
         if let Some(code) = word("Code").filter(|code| *code != "Success") {
             let message = word("Message").unwrap_or("no reason given");
             return Err(format!("{code}: {message}"));
         }
-        let needed = |key: &str| word(key).ok_or_else(|| format!("it has no {key}"));
+        let needed = |key: &str| word(key).ok_or_else(|| format!("the response has no {key}"));
         let credentials = Self::new(
             needed("AccessKeyId")?,
             needed("SecretAccessKey")?,
@@ -107,7 +107,7 @@ impl fmt::Debug for Credentials {
 pub(super) fn read_time(text: &str) -> Result<SystemTime, String> {
     let time = OffsetDateTime::parse(text, &Rfc3339);
     time.map(SystemTime::from)
-        .map_err(|_| "its Expiration is no time".to_owned())
+        .map_err(|_| "the response's Expiration is not a valid time".to_owned())
 }
 
 pub(super) struct CredentialsCache {

@@ -84,9 +84,9 @@ const UNSUPPORTED: [&str; 5] = [
 fn from_profile(profile: Option<&Profile>, variables: &Variables) -> Result<Lookup, String> {
     let name = profile::name(variables);
     let Some(profile) = profile else {
-        let why = format!("the shared files have no profile {name}");
+        let why = format!("the AWS config and credentials files have no profile {name}");
         return match variables.get("AWS_PROFILE") {
-            Some(_) => Err(format!("{why}, which AWS_PROFILE names")),
+            Some(_) => Err(format!("{why} (selected by AWS_PROFILE)")),
             None => Ok(Lookup::NotConfigured(why)),
         };
     };

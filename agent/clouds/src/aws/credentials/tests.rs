@@ -121,7 +121,7 @@ async fn a_configured_source_that_fails_ends_the_search() {
         ),
         (
             &[("AWS_PROFILE", "ops")],
-            "no profile ops, which AWS_PROFILE names",
+            "no profile ops (selected by AWS_PROFILE)",
         ),
         (
             &[("AWS_CONFIG_FILE", &sso)],
@@ -144,7 +144,7 @@ async fn a_configured_source_that_fails_ends_the_search() {
                 "AWS_CONTAINER_CREDENTIALS_FULL_URI",
                 "http://198.51.100.1/x",
             )],
-            "http:// to this host",
+            "http:// URL of a local address",
         ),
     ];
     for (variables, message) in cases {

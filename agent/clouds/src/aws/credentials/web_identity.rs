@@ -94,7 +94,7 @@ pub(super) async fn exchange(
 }
 
 fn read(text: &str) -> Result<Credentials, String> {
-    let document = Document::parse(text).map_err(|_| "it is no XML".to_owned())?;
+    let document = Document::parse(text).map_err(|_| "it is not valid XML".to_owned())?;
     let node = xml::anywhere(document.root(), "Credentials").ok_or("it has no Credentials")?;
     let needed = |name: &str| xml::text(node, name).ok_or_else(|| format!("it has no {name}"));
     let id = needed("AccessKeyId")?;

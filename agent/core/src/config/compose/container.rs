@@ -25,7 +25,7 @@ pub(super) fn service(
     if image.is_empty() {
         place.wrong_key("image", "an image", &mut errors.borrow_mut());
     } else if let Some(build) = keys.take("build") {
-        let why = "a Swarm runs the image that is in the registry";
+        let why = "Swarm does not build images, it pulls `image` from the registry";
         let note = Problem::Ignored { why };
         errors.borrow_mut().note(build.key(), &build.path, note);
     }
@@ -101,7 +101,7 @@ fn words(key: &str, keys: &mut Keys<'_, '_>) -> Option<Vec<String>> {
     }
     let words = shlex::split(&keys.text_of(&field)?);
     if words.is_none() {
-        keys.wrong(&field, "a command whose quotes are closed");
+        keys.wrong(&field, "a command with balanced quotes");
     }
     words
 }
@@ -196,7 +196,7 @@ fn lines(content: &[u8]) -> Result<Pairs, (usize, &'static str)> {
     let content = content.strip_prefix(b"\xef\xbb\xbf").unwrap_or(content);
     let mut pairs = Vec::new();
     for (number, line) in (1..).zip(content.split(|byte| *byte == b'\n')) {
-        let line = str::from_utf8(line).map_err(|_| (number, "a text that is no UTF-8"))?;
+        let line = str::from_utf8(line).map_err(|_| (number, "text that is not valid UTF-8"))?;
         let line = line.trim_start().trim_end_matches('\r');
         if line.is_empty() || line.starts_with('#') {
             continue;
@@ -206,7 +206,7 @@ fn lines(content: &[u8]) -> Result<Pairs, (usize, &'static str)> {
             None => (line.trim(), None),
         };
         if name.is_empty() || name.contains(char::is_whitespace) {
-            return Err((number, "a name with a space, or none"));
+            return Err((number, "a variable name that is empty or contains a space"));
         }
         pairs.push((name.to_owned(), value));
     }

@@ -48,7 +48,10 @@ fn mode(keys: &mut Keys<'_, '_>) -> Value {
         .as_deref()
         .is_some_and(|mode| mode.starts_with("global"));
     if is_global && let Some(field) = keys.take("replicas") {
-        keys.wrong(&field, "nothing: a global service runs once on each node");
+        keys.wrong(
+            &field,
+            "no replica count: a global service runs once on each node",
+        );
     }
     let replicas = keys.number::<u64>("replicas");
     match mode.as_deref() {

@@ -16,50 +16,68 @@ const NOT_IN_A_SWARM: [(&str, &str); 24] = [
         "build",
         "build the image, push it to the registry, and name it in `image`",
     ),
-    ("cgroup_parent", "delete it"),
-    ("cgroupns_mode", "delete it"),
+    ("cgroup_parent", "remove this key"),
+    ("cgroupns_mode", "remove this key"),
     ("cpu_quota", "use deploy.resources.limits.cpus"),
     ("cpu_shares", "use deploy.resources.limits.cpus"),
     ("cpus", "use deploy.resources.limits.cpus"),
     ("cpuset", "use deploy.resources.limits.cpus"),
-    ("credential_spec", "it is for Windows"),
+    (
+        "credential_spec",
+        "remove this key, which only applies to Windows",
+    ),
     (
         "devices",
         "use deploy.resources.reservations.generic_resources",
     ),
-    ("extends", "use an anchor and `<<`"),
-    ("external_links", "use a network that both services are in"),
-    ("ipc", "delete it"),
-    ("isolation", "it is for Windows"),
-    ("mac_address", "delete it"),
+    ("extends", "use a YAML anchor and `<<`"),
+    ("external_links", "attach both services to the same network"),
+    ("ipc", "remove this key"),
+    (
+        "isolation",
+        "remove this key, which only applies to Windows",
+    ),
+    ("mac_address", "remove this key"),
     ("mem_limit", "use deploy.resources.limits.memory"),
     ("memswap_limit", "use deploy.resources.limits.memory"),
     (
         "network_mode",
-        "use `networks`, with the external network `host` if it must be the node's",
+        "use `networks`, with the external network `host` for host networking",
     ),
-    ("pid", "delete it"),
+    ("pid", "remove this key"),
     ("privileged", "use `cap_add`"),
-    ("security_opt", "delete it"),
+    ("security_opt", "remove this key"),
     ("shm_size", "use a volume of type tmpfs at /dev/shm"),
     ("tmpfs", "use a volume of type tmpfs"),
-    ("userns_mode", "delete it"),
-    ("volumes_from", "use a volume that both services name"),
+    ("userns_mode", "remove this key"),
+    (
+        "volumes_from",
+        "mount the same named volume in both services",
+    ),
 ];
 
 /// What Docker ignores as well, and nobody misses.
 const IGNORED: [(&str, &str); 5] = [
-    ("container_name", "the service's name finds its containers"),
+    (
+        "container_name",
+        "Swarm names containers itself; use the service name to reach them",
+    ),
     (
         "depends_on",
-        "services start in any order, also after a reboot, so each must wait for what it needs",
+        "services start in any order, also after a reboot, so each service must wait for its own dependencies",
     ),
-    ("domainname", "the service's name is all that others need"),
+    (
+        "domainname",
+        "other services reach this one by its service name",
+    ),
     (
         "expose",
-        "services of one network reach all ports of each other",
+        "services on the same network can reach all of each other's ports",
     ),
-    ("links", "services of one network find each other by name"),
+    (
+        "links",
+        "services on the same network reach each other by service name",
+    ),
 ];
 
 pub(super) struct Keys<'t, 'e> {
@@ -130,7 +148,7 @@ impl<'t, 'e> Keys<'t, 'e> {
     pub(super) fn text_of(&self, field: &Field<'_>) -> Option<String> {
         let text = field.scalar();
         if text.is_none() {
-            self.wrong(field, "a text");
+            self.wrong(field, "a string");
         }
         text
     }
@@ -175,7 +193,7 @@ impl<'t, 'e> Keys<'t, 'e> {
 
     /// In billionths of a processor.
     pub(super) fn processors(&mut self, key: &str) -> Option<i64> {
-        self.parsed(key, "a number of processors, like 0.5", billionths)
+        self.parsed(key, "a number of CPUs, like 0.5", billionths)
     }
 
     /// A text is a list of one.
@@ -242,7 +260,7 @@ impl Drop for Keys<'_, '_> {
                 Some((_, instead)) => Problem::NotInASwarm { instead },
                 None => Problem::UnknownKey {
                     found: Some((*name).to_owned()),
-                    hint: "Docker does not have it here".to_owned(),
+                    hint: "the Compose format does not allow it here".to_owned(),
                 },
             };
             errors.add(field.key(), &field.path, problem);

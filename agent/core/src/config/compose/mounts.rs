@@ -113,7 +113,10 @@ fn spec(
         "bind" => {
             let home = (sections.file.variable)("HOME");
             let Some(path) = absolute(&source, sections.file.folder, home) else {
-                keys.wrong(field, "an absolute path: it is one on the nodes");
+                keys.wrong(
+                    field,
+                    "an absolute path, because a bind mount refers to a path on the nodes",
+                );
                 return None;
             };
             source = path;
@@ -123,7 +126,10 @@ fn spec(
         _ if source.is_empty() => {}
         _ => {
             let Some(known) = sections.volumes.get(&source) else {
-                keys.wrong(field, "a volume of the section `volumes`, or a path");
+                keys.wrong(
+                    field,
+                    "a volume defined in the top-level `volumes` section, or a path",
+                );
                 return None;
             };
             source.clone_from(&known.name);

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::keys::Keys;
 
-const SHORT: &str = "PORT or PUBLISHED:PORT, with /tcp, /udp or /sctp, for which each node listens on all its addresses";
+const SHORT: &str = "PORT or PUBLISHED:PORT, optionally with /tcp, /udp or /sctp, and without an IP address: every node listens on all its addresses";
 const PROTOCOLS: [&str; 3] = ["tcp", "udp", "sctp"];
 
 struct Port {

@@ -251,7 +251,10 @@ impl<'a> Sections<'a> {
         for (name, field) in names {
             let Some(network) = self.networks.get(&name) else {
                 if let Some(field) = field {
-                    keys.wrong(&field, "a network of the section `networks`");
+                    keys.wrong(
+                        &field,
+                        "a network defined in the top-level `networks` section",
+                    );
                 }
                 continue;
             };
@@ -299,7 +302,10 @@ impl<'a> Sections<'a> {
                     let reference = json!({ "File": file, label: named.name });
                     found.push((named.name.clone(), reference));
                 }
-                None => keys.wrong(&field, format!("one of the section `{section}`")),
+                None => keys.wrong(
+                    &field,
+                    format!("a name defined in the top-level `{section}` section"),
+                ),
             }
         }
         found.sort_by(|(one, _), (other, _)| one.cmp(other));

@@ -70,8 +70,11 @@ fn what_a_swarm_lacks_is_refused_with_its_line() {
             "    x-note: fine\n    deploy:\n      replica: 3",
             "shop.yml:6:",
         ),
-        ("    networks: [front]", "the section `networks`"),
-        ("    volumes: [\"data:/data\"]", "the section `volumes`"),
+        ("    networks: [front]", "the top-level `networks` section"),
+        (
+            "    volumes: [\"data:/data\"]",
+            "the top-level `volumes` section",
+        ),
         ("    ports: [\"80:x\"]", "PUBLISHED:PORT"),
         ("    stop_grace_period: soon", "a duration"),
         ("    command: \"sh -c 'true\"", "quotes"),
@@ -132,9 +135,15 @@ fn lines_of_an_env_file_are_dockers() {
     let crlf = b"\xef\xbb\xbfA=1\r\nB=\"x y\"\r\n# no\nNOT_HERE\nHERE\n";
     assert_eq!(env(crlf).unwrap(), r#"["A=1","B=\"x y\"","HERE=1"]"#);
     for (line, why) in [
-        (&b"A=1\nexport B=2"[..], "./a.env:2: a name with a space"),
-        (b"A = 1", "./a.env:1: a name with a space"),
-        (b"CITY=K\xf8benhavn", "no UTF-8"),
+        (
+            &b"A=1\nexport B=2"[..],
+            "./a.env:2: a variable name that is empty or contains a space",
+        ),
+        (
+            b"A = 1",
+            "./a.env:1: a variable name that is empty or contains a space",
+        ),
+        (b"CITY=K\xf8benhavn", "not valid UTF-8"),
     ] {
         let error = env(line).unwrap_err();
         assert!(error.contains(why), "{error}");

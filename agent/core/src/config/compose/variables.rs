@@ -8,7 +8,8 @@ use super::super::yaml::{Node, Value};
 
 type Lookup<'a> = &'a dyn Fn(&str) -> Option<String>;
 
-const EXPECTED: &str = "$NAME, ${NAME}, ${NAME:-default} or ${NAME:?why}; $$ is a dollar sign";
+const EXPECTED: &str =
+    "$NAME, ${NAME}, ${NAME:-default} or ${NAME:?message}; write $$ for a literal dollar sign";
 
 /// Docker replaces variables in these sections, and only in values.
 const SECTIONS: [&str; 5] = ["services", "networks", "volumes", "configs", "secrets"];

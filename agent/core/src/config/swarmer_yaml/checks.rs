@@ -15,7 +15,7 @@ impl Config {
             file.wrong_key("expect", EXPECT, errors);
         }
         if self.role == Role::Worker && self.join.is_empty() {
-            let expected = "at least one peer: a worker can't be alone";
+            let expected = "at least one peer: a worker needs a server to join";
             file.wrong_key("join", expected, errors);
         }
         self.check_ports(file, errors);
@@ -24,7 +24,7 @@ impl Config {
             (pool, &self.docker.address_pool, &self.admin_network)
             && (pool.contains(admin) || admin.contains(pool))
         {
-            let expected = format!("other addresses than admin_network has ({admin})");
+            let expected = format!("a network that does not overlap admin_network ({admin})");
             errors.wrong(&field, expected);
         }
     }
@@ -49,7 +49,10 @@ impl Config {
                         None => continue,
                     },
                 };
-                errors.wrong(&field, format!("a port of its own: {other} has it too"));
+                errors.wrong(
+                    &field,
+                    format!("a different port: {other} already uses this one"),
+                );
             }
         }
     }

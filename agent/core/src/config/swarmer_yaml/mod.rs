@@ -29,22 +29,22 @@ section! {
     /// The one file that configures a node.
     #[derive(Clone, Debug, PartialEq, Eq)]
     pub struct Config {
-        /// Identifies the cluster, together with dc.
+        /// The cluster name. Together with dc, it identifies the cluster (STACK:DC).
         pub stack: Name = name(),
-        /// The data center. Identifies the cluster, together with stack.
+        /// The data center. Together with stack, it identifies the cluster (STACK:DC).
         pub dc: Name = name(),
-        /// server: votes in raft and stores the cluster's state; worker: follows it.
+        /// A server votes in Raft and stores the cluster state. A worker gets the state from the servers.
         pub role: Role = choice([Role::Server, Role::Worker]),
-        /// The node's name; by default the host's.
+        /// The node name. Defaults to the host name.
         pub name: Option<Name> = name().optional(),
-        /// How many servers must find each other before they form the cluster; best an odd number.
+        /// How many servers must find each other before they form the cluster. Use an odd number.
         pub expect: u32 = expect(),
         /// Selects this node's address: a network (192.168.101.0/24), an address, or an interface's
         /// name.
         pub admin_network: AdminNetwork = admin_network(),
         /// Where to look for other nodes. All entries are tried, repeatedly.
         pub join: Vec<JoinSource> = list(peer()).expected("a list of peers"),
-        /// The join token of the role: the token itself, "${NAME}" of the environment,
+        /// The join token for this node's role: the token itself, "${NAME}" for an environment variable,
         /// "file:/path", "ssm:NAME", "secretsmanager:NAME" or "guestinfo:KEY".
         pub token: SecretSource = token(),
         /// Where the agent stores its data.
@@ -61,9 +61,10 @@ section! {
         pub log: Log = section(),
         /// The node's metadata in the catalog.
         pub meta: BTreeMap<String, String> = metadata(),
-        /// Ports.
+        /// The ports that the agent listens on.
         pub listen: Listen = section(),
-        /// What happens after how much silence of a node; each longer than the one before.
+        /// Timeouts for unreachable nodes, and the certificate lifetime. The order must be
+        /// lease < session_grace < grace < reap.
         pub timing: Timing = section().check(Timing::check),
     }
 }
@@ -71,10 +72,10 @@ section! {
 section! {
     #[derive(Clone, Debug, PartialEq, Eq)]
     pub struct Dns {
-        /// UDP and TCP.
+        /// The port of the DNS server, for both UDP and TCP.
         pub port: u16 = port(53),
-        /// DNS servers for names outside the cluster. auto: those that resolv.conf named before the
-        /// agent entered its own.
+        /// Upstream DNS servers for names outside the cluster. With auto, the agent uses the servers
+        /// that resolv.conf listed before the agent added itself.
         pub recursors: Recursors = recursors(),
     }
 }
@@ -83,8 +84,8 @@ section! {
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
     pub struct Http {
         /// What containers may do on the plain HTTP port. read: look up services, health and keys;
-        /// full: also register services, write keys and take locks; off: nothing. Those on the
-        /// host's own network may do what the host may.
+        /// full: also register services, write keys and take locks; off: nothing. Containers
+        /// that use host networking have the same access as the host.
         pub containers: ContainerAccess = choice([
             ContainerAccess::Read,
             ContainerAccess::Full,
@@ -99,14 +100,15 @@ section! {
     pub struct Docker {
         /// Whether the agent manages the Docker Engine.
         pub enabled: bool = flag().default(true),
-        /// auto: one Docker Swarm of all nodes, with the servers as managers.
+        /// With auto, the agents set up one Docker Swarm of all nodes, with the servers as managers.
+        /// With off, the agent does not manage a Swarm.
         pub swarm: SwarmMode = choice([SwarmMode::Auto, SwarmMode::Off]).default(SwarmMode::Auto),
-        /// The addresses of the Swarm's networks, like 10.128.0.0/9; by default those that neither
-        /// admin_network nor the host's routes have. It counts when the Swarm is created, and
-        /// can't be changed afterwards.
+        /// The address pool for the Swarm's networks, like 10.128.0.0/9. Defaults to a private range
+        /// that overlaps neither admin_network nor the host's routes. It is applied when the Swarm
+        /// is created and cannot be changed afterwards.
         pub address_pool: Option<Ipv4Net> = address_pool().optional(),
-        /// The UDP port between nodes for the Swarm's networks. It counts when the Swarm is created, and
-        /// can't be changed afterwards. vSphere with NSX needs another one than 4789.
+        /// The UDP port for overlay network traffic between nodes. It is applied when the Swarm is
+        /// created and cannot be changed afterwards. On vSphere with NSX, use a port other than 4789.
         pub data_port: u16 = number(1024, 49151).default(4789u16),
         /// The Docker Engine's socket.
         pub socket: PathBuf = absolute_path().default("/var/run/docker.sock"),
@@ -125,8 +127,8 @@ section! {
         pub internal: bool = flag().default(false),
         /// Register only containers that have a SERVICE_NAME.
         pub explicit: bool = flag().default(false),
-        /// Added to the tags of each service; {{.Config.Hostname}} and the like are fields of
-        /// docker inspect.
+        /// Tags to add to every registered service. Templates such as {{.Config.Hostname}} refer to
+        /// fields of docker inspect.
         pub tags: Vec<Template> = list(template()),
     }
 }
@@ -134,11 +136,11 @@ section! {
 section! {
     #[derive(Clone, Debug, PartialEq, Eq)]
     pub struct Registry {
-        /// Whether this node stores images if it is a server, and accepts clients for them.
+        /// Whether this node accepts registry clients and, if it is a server, stores images.
         pub enabled: bool = flag().default(true),
-        /// How many servers must have an image until its push succeeds.
+        /// How many servers must store a replica of an image before a push succeeds.
         pub copies: u64 = number(1, 2).default(2u64),
-        /// Where this server stores images; by default in the folder registry of data_dir.
+        /// Where this server stores images. Defaults to the directory registry in data_dir.
         pub storage: Storage = storage(),
     }
 }
@@ -146,9 +148,9 @@ section! {
 section! {
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
     pub struct Log {
-        /// The level when the agent starts; swarmer log-level changes it.
+        /// The log level at startup. swarmer log-level changes it while the agent is running.
         pub level: LogLevel = choice(LogLevel::ALL).default(LogLevel::Info),
-        /// auto: text on a terminal, JSON otherwise.
+        /// The log format. With auto, it is text on a terminal, JSON otherwise.
         pub format: LogFormat =
             choice([LogFormat::Auto, LogFormat::Text, LogFormat::Json]).default(LogFormat::Auto),
     }
@@ -157,15 +159,15 @@ section! {
 section! {
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
     pub struct Listen {
-        /// mTLS between agents, on the admin address.
+        /// The port for RPC between agents (mutual TLS), on the admin address.
         pub rpc: u16 = port(DEFAULT_RPC_PORT),
-        /// The plain HTTP API, on loopback and Docker's bridge.
+        /// The port of the plain HTTP API, on loopback and Docker's bridge.
         pub http: u16 = port(8500),
-        /// The HTTP API over TLS, on the admin address.
+        /// The port of the HTTP API over TLS, on the admin address.
         pub https: u16 = port(8501),
-        /// The image registry over TLS, on the admin address.
+        /// The port of the image registry over TLS, on the admin address.
         pub registry: u16 = port(5000),
-        /// The Docker Engine over TLS for operators, on the admin address.
+        /// The port on which operators reach the Docker Engine over TLS, on the admin address.
         pub docker: u16 = port(2376),
     }
 }
@@ -174,19 +176,19 @@ section! {
     /// See safety.md, L1. The limits leave room for tests and for slow networks.
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
     pub struct Timing {
-        /// The node is left out of DNS and of health answers.
+        /// How long a node may be unreachable before it is left out of DNS and health query results.
         pub lease: Duration =
             duration(Duration::from_secs(2), Duration::from_millis(100), Duration::from_mins(1)),
-        /// Sessions that depend on the node's health end.
+        /// How long a node may be unreachable before the sessions that depend on its health end.
         pub session_grace: Duration =
             duration(Duration::from_secs(8), Duration::from_millis(200), Duration::from_hours(1)),
-        /// The node counts as failed.
+        /// How long a node may be unreachable before it is marked as failed.
         pub grace: Duration =
             duration(Duration::from_secs(30), Duration::from_millis(500), Duration::from_hours(24)),
-        /// The node is removed from the cluster.
+        /// How long a node may be unreachable before it is removed from the cluster.
         pub reap: Duration =
             duration(Duration::from_mins(10), Duration::from_secs(1), Duration::from_hours(30 * 24)),
-        /// How long a node's certificate lives.
+        /// How long a node's certificate is valid.
         pub certificate: Duration =
             duration(Duration::from_hours(72), Duration::from_secs(10), Duration::from_hours(365 * 24)),
     }
@@ -224,8 +226,8 @@ impl Config {
     pub fn swarm_networks(&self) -> Option<String> {
         let docker = &self.docker;
         let pool = match docker.address_pool {
-            Some(pool) => format!("get addresses of {pool}"),
-            None => "get private addresses that neither admin_network nor the host's routes have (docker.address_pool)".to_owned(),
+            Some(pool) => format!("get addresses from {pool}"),
+            None => "get private addresses that overlap neither admin_network nor the host's routes (docker.address_pool)".to_owned(),
         };
         self.manages_swarm().then(|| {
             format!(
@@ -241,7 +243,7 @@ impl Config {
         let mut warnings = self.registry.storage.warnings();
         if self.role == Role::Server && self.expect.is_multiple_of(2) {
             warnings.push(format!(
-                "expect is {}: an even number of servers survives no more losses than {}",
+                "expect is {}: use an odd number, because this many servers tolerate no more failures than {}",
                 self.expect,
                 self.expect - 1
             ));
@@ -253,10 +255,8 @@ impl Config {
 /// The JSON Schema of `swarmer.yaml`.
 #[must_use]
 pub fn schema() -> Value {
-    let mut schema = file_schema::<Config>(
-        "swarmer.yaml",
-        "The one file that configures a Swarmer node.",
-    );
+    let mut schema =
+        file_schema::<Config>("swarmer.yaml", "The configuration file of a Swarmer node.");
     // As in `Config::check`.
     schema["if"] = json!({ "properties": { "role": { "const": "worker" } } });
     schema["then"] = json!({

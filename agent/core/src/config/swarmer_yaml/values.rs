@@ -97,7 +97,7 @@ pub(super) fn expect() -> Key<u32> {
 }
 
 pub(super) const EXPECT: &str =
-    "how many servers must meet before the first election (1 to 9, best an odd number)";
+    "the number of servers needed to form the cluster (1 to 9, preferably odd)";
 
 pub(super) fn admin_network() -> Key<AdminNetwork> {
     let expected = "a network like 192.168.101.0/24, an address, or an interface's name";
@@ -109,7 +109,7 @@ pub(super) fn admin_network() -> Key<AdminNetwork> {
 
 /// A pool of networks for 254 containers each.
 pub(super) fn address_pool() -> Key<Ipv4Net> {
-    let expected = "a private IPv4 network like 10.128.0.0/9, of at least /20";
+    let expected = "a private IPv4 network like 10.128.0.0/9, with a prefix from /8 to /20";
     let schema = json!({ "type": "string", "pattern": "^[0-9.]+/[0-9]+$" });
     Key::new(expected, schema, Ipv4Net::default(), |field| {
         let pool: Ipv4Net = field.text()?.parse().ok()?;
@@ -121,7 +121,7 @@ pub(super) fn address_pool() -> Key<Ipv4Net> {
 }
 
 pub(super) fn token() -> Key<SecretSource> {
-    let expected = "the join token of this role, \"${NAME}\" of the environment, \"file:/path\", \
+    let expected = "the join token of this role, \"${NAME}\" for an environment variable, \"file:/path\", \
         \"ssm:NAME\", \"secretsmanager:NAME\" or \"guestinfo:KEY\"";
     secret(expected, SecretSource::read_token)
 }
@@ -149,7 +149,7 @@ pub(super) fn recursors() -> Key<Recursors> {
 
 /// A tag of a service.
 pub(super) fn template() -> Key<Template> {
-    let expected = "a text, with fields like {{.Config.Hostname}} or without";
+    let expected = "a string, optionally with template fields like {{.Config.Hostname}}";
     Key::new(expected, text().schema, Template::default(), |field| {
         Template::parse(field.text()?)
     })
@@ -176,13 +176,13 @@ fn read_metadata(map: &Field<'_>, errors: &mut Diagnostics) -> BTreeMap<String, 
                 .bytes()
                 .all(|b| b.is_ascii_alphanumeric() || b"-_".contains(&b));
         if !is_valid {
-            let expected = "keys of 1 to 128 of a-z, A-Z, 0-9, '-' and '_'";
-            let problem = Problem::wrong("another key", expected);
+            let expected = "a key of 1 to 128 characters (a-z, A-Z, 0-9, '-' and '_')";
+            let problem = Problem::wrong("an invalid key", expected);
             errors.add(field.place(), &field.path, problem);
         }
         match field.text().filter(|text| text.len() <= MAX_META_VALUE) {
             Some(text) => drop(metadata.insert((*key).to_owned(), text.to_owned())),
-            None => errors.wrong(field, "a text of up to 512 bytes (a number needs quotes)"),
+            None => errors.wrong(field, "a string of up to 512 bytes (a number needs quotes)"),
         }
     }
     if let Some((_, beyond)) = entries.get(MAX_META) {

@@ -42,15 +42,15 @@ const CASES: &[(&str, &str)] = &[
     ),
     (
         "listen: { rpc: 8500 }",
-        ":7: listen.rpc: found 8500, expected a port of its own: listen.http has it too",
+        ":7: listen.rpc: found 8500, expected a different port: listen.http already uses this one",
     ),
     (
         "dns: { port: 8501 }",
-        ":7: dns.port: found 8501, expected a port of its own: listen.https has it too",
+        ":7: dns.port: found 8501, expected a different port: listen.https already uses this one",
     ),
     (
         "docker: { address_pool: 10.0.0.0/24 }",
-        ":7: docker.address_pool: found \"10.0.0.0/24\", expected a private IPv4 network like 10.128.0.0/9, of at least /20",
+        ":7: docker.address_pool: found \"10.0.0.0/24\", expected a private IPv4 network like 10.128.0.0/9, with a prefix from /8 to /20",
     ),
     (
         "tokn: x",
@@ -60,7 +60,7 @@ const CASES: &[(&str, &str)] = &[
         "<<: { dc: x }",
         ":7:1: unknown key, expected stack, dc, role, name, expect, admin_network, join, token, data_dir, dns, http, docker, registry, log, meta, listen or timing",
     ),
-    ("? [a]\n: b", ":7:3: unknown key, expected a text"),
+    ("? [a]\n: b", ":7:3: unknown key, expected a string"),
     (
         "role: operator",
         ":3: role: found \"operator\", expected server or worker",
@@ -71,23 +71,23 @@ const CASES: &[(&str, &str)] = &[
     ),
     (
         "stack: a.b",
-        ":1: stack: found \"a.b\", expected a name of 1 to 63 of a-z, 0-9 and '-', not starting or ending with '-'",
+        ":1: stack: found \"a.b\", expected a name of 1 to 63 characters (a-z, 0-9 and '-'), not starting or ending with '-'",
     ),
     (
         "stack: 5",
-        ":1: stack: found 5, expected a name of 1 to 63 of a-z, 0-9 and '-', not starting or ending with '-': put it in quotes",
+        ":1: stack: found 5, expected a name of 1 to 63 characters (a-z, 0-9 and '-'), not starting or ending with '-': put it in quotes",
     ),
     (
         "name: 1e3",
-        ":7: name: found 1000, expected a name of 1 to 63 of a-z, 0-9 and '-', not starting or ending with '-': put it in quotes",
+        ":7: name: found 1000, expected a name of 1 to 63 characters (a-z, 0-9 and '-'), not starting or ending with '-': put it in quotes",
     ),
     (
         "name: 1.10",
-        ":7: name: found 1.1, expected a name of 1 to 63 of a-z, 0-9 and '-', not starting or ending with '-'",
+        ":7: name: found 1.1, expected a name of 1 to 63 characters (a-z, 0-9 and '-'), not starting or ending with '-'",
     ),
     (
         "expect: \"3\"",
-        ":4: expect: found \"3\", expected how many servers must meet before the first election (1 to 9, best an odd number): write it without quotes",
+        ":4: expect: found \"3\", expected the number of servers needed to form the cluster (1 to 9, preferably odd): write it without quotes",
     ),
     (
         "docker: { enabled: \"true\" }",
@@ -95,15 +95,15 @@ const CASES: &[(&str, &str)] = &[
     ),
     (
         "name:",
-        ":7: name: found nothing, expected a name of 1 to 63 of a-z, 0-9 and '-', not starting or ending with '-'",
+        ":7: name: found nothing, expected a name of 1 to 63 characters (a-z, 0-9 and '-'), not starting or ending with '-'",
     ),
     (
         "expect: 0",
-        ":4: expect: found 0, expected how many servers must meet before the first election (1 to 9, best an odd number)",
+        ":4: expect: found 0, expected the number of servers needed to form the cluster (1 to 9, preferably odd)",
     ),
     (
         "expect: three",
-        ":4: expect: found \"three\", expected how many servers must meet before the first election (1 to 9, best an odd number)",
+        ":4: expect: found \"three\", expected the number of servers needed to form the cluster (1 to 9, preferably odd)",
     ),
     (
         "admin_network: 10.0.0.0/33",
@@ -111,19 +111,19 @@ const CASES: &[(&str, &str)] = &[
     ),
     (
         "token: [a, b]",
-        ":6: token: found a list, expected the join token of this role, \"${NAME}\" of the environment, \"file:/path\", \"ssm:NAME\", \"secretsmanager:NAME\" or \"guestinfo:KEY\"",
+        ":6: token: found a list, expected the join token of this role, \"${NAME}\" for an environment variable, \"file:/path\", \"ssm:NAME\", \"secretsmanager:NAME\" or \"guestinfo:KEY\"",
     ),
     (
         "token: 12345678",
-        ":6: token: found a number without quotes, expected the join token of this role, \"${NAME}\" of the environment, \"file:/path\", \"ssm:NAME\", \"secretsmanager:NAME\" or \"guestinfo:KEY\": put it in quotes",
+        ":6: token: found a number without quotes, expected the join token of this role, \"${NAME}\" for an environment variable, \"file:/path\", \"ssm:NAME\", \"secretsmanager:NAME\" or \"guestinfo:KEY\": put it in quotes",
     ),
     (
         "token: \"${TOKEN\"",
-        ":6: token: found a text, expected the join token of this role, \"${NAME}\" of the environment, \"file:/path\", \"ssm:NAME\", \"secretsmanager:NAME\" or \"guestinfo:KEY\"",
+        ":6: token: found a string, expected the join token of this role, \"${NAME}\" for an environment variable, \"file:/path\", \"ssm:NAME\", \"secretsmanager:NAME\" or \"guestinfo:KEY\"",
     ),
     (
         "token: ''",
-        ":6: token: found an empty text, expected the join token of this role, \"${NAME}\" of the environment, \"file:/path\", \"ssm:NAME\", \"secretsmanager:NAME\" or \"guestinfo:KEY\"",
+        ":6: token: found an empty string, expected the join token of this role, \"${NAME}\" for an environment variable, \"file:/path\", \"ssm:NAME\", \"secretsmanager:NAME\" or \"guestinfo:KEY\"",
     ),
     (
         "data_dir: data",
@@ -139,7 +139,7 @@ const CASES: &[(&str, &str)] = &[
     ),
     (
         "join: [servers.example.com]",
-        ":7: join[0]: found \"servers.example.com\", expected \"dns:\" before a name that is to be looked up",
+        ":7: join[0]: found \"servers.example.com\", expected the prefix \"dns:\" before a host name",
     ),
     (
         "join:\n  - dns: servers",
@@ -163,11 +163,11 @@ const CASES: &[(&str, &str)] = &[
     ),
     (
         "docker: { registrator: { tags: [\"{{toUpper .Name}}\"] } }",
-        ":7: docker.registrator.tags[0]: found \"{{toUpper .Name}}\", expected a text, with fields like {{.Config.Hostname}} or without",
+        ":7: docker.registrator.tags[0]: found \"{{toUpper .Name}}\", expected a string, optionally with template fields like {{.Config.Hostname}}",
     ),
     (
         "registry: { storage: /x }",
-        ":7: registry.storage: found a text, expected a map with filesystem or s3",
+        ":7: registry.storage: found a string, expected a map with filesystem or s3",
     ),
     (
         "registry: { storage: {} }",
@@ -183,7 +183,7 @@ const CASES: &[(&str, &str)] = &[
     ),
     (
         "registry: { storage: { s3: { bucket: b, region: r, accesskey: k } } }",
-        ":7: registry.storage.s3.secretkey: missing, expected it beside accesskey",
+        ":7: registry.storage.s3.secretkey: missing, expected a value, because accesskey is set",
     ),
     (
         "registry: { storage: { s3: { bucket: b, region: r, chunksize: 1024 } } }",
@@ -195,11 +195,11 @@ const CASES: &[(&str, &str)] = &[
     ),
     (
         "meta: { rack: 7 }",
-        ":7: meta.rack: found 7, expected a text of up to 512 bytes (a number needs quotes)",
+        ":7: meta.rack: found 7, expected a string of up to 512 bytes (a number needs quotes)",
     ),
     (
         "meta: { a b: x }",
-        ":7: meta[…]: found another key, expected keys of 1 to 128 of a-z, A-Z, 0-9, '-' and '_'",
+        ":7: meta[…]: found an invalid key, expected a key of 1 to 128 characters (a-z, A-Z, 0-9, '-' and '_')",
     ),
     (
         "timing: { lease: 2 }",
@@ -225,7 +225,7 @@ const CASES: &[(&str, &str)] = &[
         "timing: { reap: 30s }",
         ":7: timing.reap: found \"30s\", expected more than timing.grace (30s)",
     ),
-    ("dc: other\ndc: other", ":3: dc: found twice, expected once"),
+    ("dc: other\ndc: other", ":3: dc: duplicate key"),
 ];
 
 #[test]
@@ -241,11 +241,11 @@ fn characters_that_look_like_others_are_found() {
     for (line, message) in [
         (
             "name:\u{a0}web",
-            ":7:6: not valid YAML: this is no ordinary space: type one instead",
+            ":7:6: not valid YAML: this is a special Unicode space: replace it with an ordinary space",
         ),
         (
             "name: web\u{a0}",
-            ":7:10: not valid YAML: this is no ordinary space: type one instead",
+            ":7:10: not valid YAML: this is a special Unicode space: replace it with an ordinary space",
         ),
         (
             "name: we\u{200b}b",
@@ -253,7 +253,7 @@ fn characters_that_look_like_others_are_found() {
         ),
         (
             "name: “web”",
-            ":7:7: not valid YAML: YAML's quotes are \" and ': type those instead",
+            ":7:7: not valid YAML: this is a typographic quote: replace it with \" or '",
         ),
     ] {
         let errors = errors(&base_with(&[line]));
@@ -277,7 +277,7 @@ fn missing_required_keys_are_named() {
         let errors = errors(&base_with(&["role: worker", join]));
         assert_eq!(errors.len(), 1);
         assert!(
-            errors[0].ends_with("at least one peer: a worker can't be alone"),
+            errors[0].ends_with("at least one peer: a worker needs a server to join"),
             "{}",
             errors[0]
         );
@@ -323,11 +323,11 @@ const SYNTAX: &[(&str, &str)] = &[
     ),
     (
         "swarmer",
-        ":1:1: found a text, expected lines of \"key: value\", with a space after the ':'",
+        ":1:1: found a string, expected lines of \"key: value\", with a space after the ':'",
     ),
     (
         "stack:a\ndc:b\n",
-        ":1:1: found a text, expected lines of \"key: value\", with a space after the ':'",
+        ":1:1: found a string, expected lines of \"key: value\", with a space after the ':'",
     ),
     (
         "- stack\n",
@@ -335,15 +335,15 @@ const SYNTAX: &[(&str, &str)] = &[
     ),
     (
         "stack: a\n\tdc: b\n",
-        ":2:1: not valid YAML: a tab is in the way: YAML is indented with spaces",
+        ":2:1: not valid YAML: this line is indented with a tab: use spaces instead",
     ),
     (
         "join:\n  -\t- a\n",
-        ":2:4: not valid YAML: a tab is in the way: YAML is indented with spaces",
+        ":2:4: not valid YAML: this line is indented with a tab: use spaces instead",
     ),
     (
         "stack: a: b\n",
-        ":1:9: not valid YAML: there is one ':' too many on this line: put the value in quotes, or mind the indentation",
+        ":1:9: not valid YAML: this line has an extra ':': put the value in quotes, or check the indentation",
     ),
     (
         "stack: a\nrole\ndc: b\n",
@@ -351,11 +351,11 @@ const SYNTAX: &[(&str, &str)] = &[
     ),
     (
         "stack: a\n dc: b\n",
-        ":2:4: not valid YAML: there is one ':' too many on this line: put the value in quotes, or mind the indentation",
+        ":2:4: not valid YAML: this line has an extra ':': put the value in quotes, or check the indentation",
     ),
     (
         "  stack: a\ndc: b\n",
-        ":2:1: not valid YAML: the indentation does not fit the lines above",
+        ":2:1: not valid YAML: the indentation does not match the lines above",
     ),
     (
         "stack: a\ntoken: \"abc\ndc: b\n",
@@ -367,7 +367,7 @@ const SYNTAX: &[(&str, &str)] = &[
     ),
     (
         "```yaml\nstack: a\n```\n",
-        ":1:1: not valid YAML: this line is Markdown's: delete it",
+        ":1:1: not valid YAML: this line is a Markdown code fence: delete it",
     ),
     (
         "token: @abc\n",
@@ -375,7 +375,7 @@ const SYNTAX: &[(&str, &str)] = &[
     ),
     (
         "token: *abc\n",
-        ":1:8: not valid YAML: this alias (*…) names no anchor (&…)",
+        ":1:8: not valid YAML: this alias (*…) refers to an undefined anchor (&…)",
     ),
     (
         "token: !vault abc\n",
@@ -383,7 +383,7 @@ const SYNTAX: &[(&str, &str)] = &[
     ),
     (
         "token: \"a\\qb\"\n",
-        ":1:10: not valid YAML: there is no such escape within double quotes: use single quotes, or \\\\ for a backslash",
+        ":1:10: not valid YAML: unknown escape sequence in double quotes: use single quotes, or \\\\ for a backslash",
     ),
     (
         "stack: a\n---\nstack: b\n",

@@ -142,7 +142,7 @@ fn an_even_number_of_servers_is_a_warning() {
     let config = parse(&base_with(&["expect: 4"])).unwrap();
     let warnings = config.warnings();
     assert_eq!(warnings.len(), 1);
-    assert!(warnings[0].contains("no more losses than 3"));
+    assert!(warnings[0].contains("no more failures than 3"));
 }
 
 #[test]

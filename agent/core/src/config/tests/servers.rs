@@ -67,15 +67,13 @@ fn names_and_addresses_are_unique() {
     check_errors(
         "n2",
         "N1",
-        &[
-            ":6: servers[1].name: found \"N1\", expected a name of its own: servers[0].name is the same",
-        ],
+        &[":6: servers[1].name: found \"N1\", expected a unique name: servers[0].name is the same"],
     );
     check_errors(
         "101.103",
         "101.101",
         &[
-            ":7: servers[2].ip: found \"192.168.101.101\", expected an address of its own: servers[0].ip is the same",
+            ":7: servers[2].ip: found \"192.168.101.101\", expected a unique address: servers[0].ip is the same",
         ],
     );
 }
@@ -89,15 +87,15 @@ fn an_address_must_be_a_machines_address_in_the_network() {
         ),
         (
             "192.168.101.0",
-            "an address of one machine: this is all of 192.168.101.0/24",
+            "a host address: this is the network or broadcast address of 192.168.101.0/24",
         ),
         (
             "192.168.101.255",
-            "an address of one machine: this is all of 192.168.101.0/24",
+            "a host address: this is the network or broadcast address of 192.168.101.0/24",
         ),
         (
             "192.168.101.1",
-            "another address: the network's first belongs to the host that the machines run on",
+            "another address: the network's first address is reserved for the host that runs the virtual machines",
         ),
         ("192.168.101.256", "an IPv4 address in admin_network"),
         ("fd00::1", "an IPv4 address in admin_network"),
@@ -110,7 +108,7 @@ fn an_address_must_be_a_machines_address_in_the_network() {
     assert_eq!(
         read(&behind_a_router).unwrap_err(),
         [
-            "servers.yml:9: servers[0].ip: found \"10.1.0.254\", expected another address: this is the gateway's"
+            "servers.yml:9: servers[0].ip: found \"10.1.0.254\", expected another address: this one belongs to the gateway"
         ]
     );
 }
@@ -128,7 +126,7 @@ fn the_network_must_have_room_for_machines() {
         ),
         (
             "172.16.0.0/12",
-            "another one: Docker's own containers are in 172.17.0.0/16 on every machine",
+            "a network that does not overlap 172.17.0.0/16, which Docker's default bridge uses on every machine",
         ),
     ];
     for (network, right) in cases {
@@ -145,14 +143,14 @@ fn the_number_of_servers_must_be_odd() {
         "role: server }\n- { name: w1",
         "role: worker }\n- { name: w1",
         &[
-            ":4: servers: found 2 machines with role: server, expected an odd number of them: 2 survive no more losses than 1",
+            ":4: servers: found 2 machines with role: server, expected an odd number: 2 servers tolerate no more failures than 1",
         ],
     );
     let none = BASE.replace("role: server", "role: worker");
     assert_eq!(
         read(&none).unwrap_err(),
         [
-            "servers.yml:4: servers: found no machine with role: server, expected at least one machine with role: server, best three"
+            "servers.yml:4: servers: found no machine with role: server, expected at least one machine with role: server (three are recommended)"
         ]
     );
     let list = &BASE[BASE.find("servers:").unwrap()..];
@@ -160,7 +158,7 @@ fn the_number_of_servers_must_be_odd() {
         list,
         "servers: []",
         &[
-            ":4: servers: found no machine with role: server, expected at least one machine with role: server, best three",
+            ":4: servers: found no machine with role: server, expected at least one machine with role: server (three are recommended)",
         ],
     );
     check_errors(
@@ -177,9 +175,9 @@ fn all_errors_are_reported_at_once() {
         "role: sever, memory: 128, cpu: 2, disk: 20G",
         &[
             ":8: servers[3].role: found \"sever\", expected server or worker",
-            ":8: servers[3].memory: found 128, expected 512 to 16777216 MiB, as a bare number",
+            ":8: servers[3].memory: found 128, expected 512 to 16777216 MiB, as a number without a unit",
             ":8: servers[3]: unknown key \"cpu\", did you mean \"cpus\"?",
-            ":8: servers[3].disk: found \"20G\", expected 1 to 65536 GiB, as a bare number",
+            ":8: servers[3].disk: found \"20G\", expected 1 to 65536 GiB, as a number without a unit",
         ],
     );
     check_errors(
@@ -191,7 +189,7 @@ fn all_errors_are_reported_at_once() {
         "dc: dev",
         "data_center: dev",
         &[
-            ":1: dc: missing, expected a name of 1 to 63 of a-z, 0-9 and '-', not starting or ending with '-'",
+            ":1: dc: missing, expected a name of 1 to 63 characters (a-z, 0-9 and '-'), not starting or ending with '-'",
             ":2:1: unknown key \"data_center\", expected stack, dc, admin_network, interface, gateway, nameservers, ssh_authorized_keys, join or servers",
         ],
     );

@@ -215,7 +215,7 @@ fn a_clock_may_be_a_day_behind_and_no_more() {
     assert!(
         refused
             .to_string()
-            .contains("one of the two clocks is wrong")
+            .contains("check the clocks of both machines")
     );
 }
 
