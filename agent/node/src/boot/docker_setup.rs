@@ -154,12 +154,12 @@ pub(super) fn manager(
     }
     Err(match (config.role, config.docker.enabled) {
         (Role::Server, false) => {
-            "there is no Swarm: Docker is off on this server (`docker: {enabled: false}` in its swarmer.yaml)"
+            "there is no Swarm: Docker is disabled on this server (`docker: {enabled: false}` in its swarmer.yaml)"
         }
         (Role::Server, true) => {
-            "this server leaves the Swarm alone (`docker: {swarm: off}` in its swarmer.yaml)"
+            "this server does not manage the Swarm (`docker: {swarm: off}` in its swarmer.yaml)"
         }
-        _ => "only a manager of the Swarm can do that; ask a server",
+        _ => "only a Swarm manager can handle this request; send it to a server",
     })
 }
 
@@ -328,17 +328,19 @@ fn admit_operators(joined: &Joined<'_>) -> Admit {
     let (certificates, node) = (joined.certificates(), Arc::clone(&joined.agent.node));
     Arc::new(move |shown| {
         let next = format!(
-            "`swarmer login ADDRESS` makes you one, and `swarmer docker {}:{} -- ARGS` uses it",
+            "run `swarmer login ADDRESS` to get an operator certificate, then `swarmer docker {}:{} -- ARGS`",
             node.stack, node.dc
         );
         let Some(shown) = shown else {
-            return Err(format!("this port wants an operator's certificate: {next}"));
+            return Err(format!(
+                "this port requires an operator's certificate: {next}"
+            ));
         };
         let identity = certificates.identify(shown);
         let identity = identity.map_err(|why| format!("{why}: {next}"))?;
         if identity.role != Role::Operator {
             return Err(format!(
-                "this port is for operators, and the certificate is a {}'s: {next}",
+                "this port is for operators, but the client certificate belongs to a {}: {next}",
                 identity.role
             ));
         }
@@ -380,7 +382,7 @@ pub(super) fn on_certificate(joined: &Joined<'_>) -> Box<dyn Fn(&NodeCredentials
             key: &node.key.pem(),
         };
         if let Err(error) = trust::write(Path::new(trust::CERTS), &names, &credentials) {
-            tracing::warn!(%error, "Docker will not trust the cluster's registry");
+            tracing::warn!(%error, "cannot install the registry certificates for Docker, so Docker will not trust the cluster's registry");
         }
     })
 }

@@ -17,7 +17,9 @@ use swarmer_runtime::task::TaskFailure;
 /// Why an agent does not start, or ends.
 #[derive(Debug, thiserror::Error)]
 pub enum AgentError {
-    #[error("admin_network: this host has no address in {wanted} after {waited} s; it has {found}")]
+    #[error(
+        "admin_network: this host has no address in {wanted} after {waited} s; its addresses are {found}"
+    )]
     NoAddress {
         wanted: String,
         waited: u64,
@@ -30,7 +32,7 @@ pub enum AgentError {
     #[error("token: {0}")]
     Token(#[from] TokenError),
     #[error(
-        "token: this is a {found} token, but role is {role}; give this node the {role} token (`swarmer token derive worker` makes the worker's from the server's), or role: {found}"
+        "token: this is a {found} token, but the node's role is {role}; give this node a {role} token (`swarmer token derive worker` derives a worker token from a server token), or set `role: {found}`"
     )]
     TokenRole {
         found: swarmer_core::model::Role,
@@ -40,24 +42,26 @@ pub enum AgentError {
     Provider(#[from] ProviderError),
     #[error("token: {0}")]
     Secret(#[from] SecretError),
-    #[error("name: the host's name cannot be used as the node's ({0}); set `name`")]
+    #[error(
+        "name: the host name is not a valid node name ({0}); set `name` in the configuration file"
+    )]
     Name(#[from] NameError),
     #[error(
-        "cannot listen on {address} for {what}: {source}; is another agent running, or another program on that port? `ss -ltnp` shows it"
+        "cannot listen on {address} for {what}: {source}; is another agent running, or another program on that port? Check with `ss -ltnp`"
     )]
     Bind {
         address: SocketAddr,
         what: &'static str,
         source: std::io::Error,
     },
-    #[error("cannot make the socket {path}: {source}")]
+    #[error("cannot create the socket {path}: {source}")]
     Socket {
         path: String,
         source: std::io::Error,
     },
     #[error("registry.storage.s3: {0}")]
     Bucket(#[from] BucketError),
-    #[error("registry.storage: can't store images in {folder}: {cause}")]
+    #[error("registry.storage: cannot store images in {folder}: {cause}")]
     Images {
         folder: PathBuf,
         cause: std::io::Error,
@@ -71,7 +75,7 @@ pub enum AgentError {
     #[error(transparent)]
     Task(#[from] TaskFailure),
     #[error(
-        "the data folder {folder} belongs to a node of {found}, but the config says {wanted}; give this node another data_dir, or wipe this one"
+        "the data directory {folder} belongs to a node of {found}, but the configuration file says {wanted}; set another data_dir, or wipe this directory"
     )]
     OtherCluster {
         folder: String,
@@ -79,13 +83,13 @@ pub enum AgentError {
         wanted: String,
     },
     #[error(
-        "the raft folder under {folder} is gone: this server no longer knows what it voted for and acknowledged as {node}; it gave that id up, and joins as a new server when it is started again"
+        "the Raft directory under {folder} is missing, so this server has lost the votes and writes that it acknowledged as node {node}; it has discarded that node ID, and joins as a new server when you start it again"
     )]
     LostRaft {
         folder: String,
         node: swarmer_core::model::NodeId,
     },
-    #[error("cannot listen for signals: {0}")]
+    #[error("cannot install signal handlers: {0}")]
     Signals(std::io::Error),
 }
 

@@ -90,7 +90,7 @@ async fn rejoin(
     if Validity::of_pem(&credentials.certificate)?.holds(clock::wall()) {
         return Ok(Some(credentials));
     }
-    tracing::warn!("this node's certificate expired while it was off; getting a new one");
+    tracing::warn!("this node's certificate expired while the node was stopped; getting a new one");
     credentials.certificate = if let Some(server) = &credentials.server {
         authority::sign_own(node, credentials.cluster, server, clock::wall())?
     } else {

@@ -34,11 +34,11 @@ pub(super) struct JoinToken {
 enum FetchError {
     #[error("{0}")]
     Cloud(#[from] ProviderError),
-    #[error("it has no value, and this node has kept none from an earlier one")]
+    #[error("the value is empty, and this node has no earlier token saved on disk")]
     Nothing,
     #[error("{0}")]
     Disk(#[from] DiskError),
-    #[error("what is there is no token for this node: {0}")]
+    #[error("the value is not a valid token for this node: {0}")]
     Token(Box<AgentError>),
 }
 
@@ -164,7 +164,7 @@ impl Fetch {
         // The token on disk stays valid, whatever guestinfo says now.
         if let (Some(Err(error)), Some(kept)) = (&fetched, self.kept()?) {
             let source = &self.source;
-            tracing::warn!("token: {source}: {error}; using the one that was kept on disk");
+            tracing::warn!("token: {source}: {error}; using the token saved on disk");
             return parse(&kept);
         }
         if let Some((secret, token)) = fetched.transpose()? {
@@ -172,8 +172,13 @@ impl Fetch {
             self.disk
                 .write_atomic(KEPT, secret.expose().as_bytes(), PRIVATE)?;
             match guestinfo::wipe(&self.name).await {
-                Ok(()) => tracing::info!(source = self.source, "read the token and wiped it there"),
-                Err(error) => tracing::warn!("cannot wipe {}: {error}", self.source),
+                Ok(()) => tracing::info!(
+                    source = self.source,
+                    "read the join token and erased it from guestinfo"
+                ),
+                Err(error) => {
+                    tracing::warn!("cannot erase the join token from {}: {error}", self.source)
+                }
             }
             return Ok(token);
         }

@@ -57,7 +57,10 @@ pub async fn run(config: Config) -> Result<End, AgentError> {
 pub(super) async fn stop(tasks: &Tasks) {
     tasks.shutdown().begin();
     for late in tasks.drain(DRAIN).await {
-        tracing::warn!(task = late, "did not stop in time");
+        tracing::warn!(
+            task = late,
+            "a background task did not stop before the shutdown timeout"
+        );
     }
 }
 

@@ -85,8 +85,13 @@ async fn ask_for_time(source: &dyn TerminationSource) -> Infallible {
     loop {
         tokio::time::sleep(EXTEND).await;
         match source.extend_deadline().await {
-            Ok(()) => tracing::info!(cloud = source.kind(), "asked for more time to leave"),
-            Err(error) => tracing::warn!("cannot ask for more time to leave: {error}"),
+            Ok(()) => tracing::info!(
+                cloud = source.kind(),
+                "asked the cloud provider to delay the termination while this node leaves the cluster"
+            ),
+            Err(error) => tracing::warn!(
+                "cannot ask the cloud provider to delay the termination of this machine: {error}"
+            ),
         }
     }
 }
@@ -102,11 +107,16 @@ async fn confirm(source: &dyn TerminationSource) {
         match source.confirm_left().await {
             Ok(()) => {
                 let cloud = source.kind();
-                tracing::info!(cloud, "told the cloud that the machine may end");
+                tracing::info!(
+                    cloud,
+                    "notified the cloud provider that this machine can be terminated"
+                );
                 return;
             }
             Err(error) => {
-                tracing::warn!("cannot tell the cloud that the machine may end: {error}")
+                tracing::warn!(
+                    "cannot notify the cloud provider that this machine can be terminated: {error}"
+                )
             }
         }
         tokio::time::sleep(PAUSE).await;

@@ -18,8 +18,7 @@ const MAX_SOCKETS: usize = 4;
 #[derive(Debug, thiserror::Error)]
 pub enum DnsError {
     #[error(
-        "DNS can't listen on {address} ({transport}): another process has that port. \
-         `ss -lnp 'sport = :{}'` names it: stop it (systemd-resolved: DNSStubListener=no), or set dns.port",
+        "DNS can't listen on {address} ({transport}): another process uses that port. Find it with `ss -lnp 'sport = :{}'` and stop it (for systemd-resolved, set DNSStubListener=no), or set dns.port",
         address.port()
     )]
     InUse {
@@ -44,9 +43,11 @@ pub enum DnsError {
     },
     #[error("DNS has no address to listen on")]
     NoAddress,
-    #[error("{dc:?} and {stack:?} make no DNS zone: together they are too long")]
+    #[error(
+        "data center {dc:?} and cluster name {stack:?} are together too long for a DNS zone; shorten one of them"
+    )]
     Zone { dc: String, stack: String },
-    #[error("the DNS listener on {address} ended")]
+    #[error("the DNS listener on {address} stopped")]
     Ended { address: SocketAddr },
 }
 

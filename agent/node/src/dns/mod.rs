@@ -187,7 +187,7 @@ fn without_ourselves<'a>(
     let ours = |server: &SocketAddr| ours.contains(server);
     let (own, others): (Vec<_>, Vec<_>) = recursors.into_iter().partition(ours);
     for server in own {
-        tracing::warn!(%server, "this recursor is our own address: left out");
+        tracing::warn!(%server, "ignoring a DNS recursor that is this node's own address");
     }
     others
 }

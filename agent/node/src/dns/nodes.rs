@@ -78,7 +78,7 @@ impl Nodes {
                     return Some(answer);
                 }
                 Some((_, node, Err(error))) => {
-                    tracing::debug!(%node, %error, "no answer from this node");
+                    tracing::debug!(%node, %error, "another node did not answer a forwarded DNS query");
                 }
                 None => {}
             }

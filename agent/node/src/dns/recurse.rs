@@ -39,11 +39,11 @@ pub(super) enum UpstreamError {
     Timeout,
     #[error(transparent)]
     Io(#[from] io::Error),
-    #[error("it answered with code {0}")]
+    #[error("the DNS server answered with error code {0}")]
     Code(u8),
-    #[error("it answered something else than was asked")]
+    #[error("the DNS response does not match the query")]
     Mismatch,
-    #[error("the kernel gives no random numbers")]
+    #[error("cannot get random numbers from the kernel")]
     NoRandomness,
 }
 
@@ -82,7 +82,7 @@ impl Upstreams {
                 }
                 Err(error) => {
                     self.stats.upstream_failed();
-                    tracing::debug!(%server, %error, "no answer from this upstream");
+                    tracing::debug!(%server, %error, "a query to an upstream DNS server failed");
                 }
             }
         }

@@ -68,7 +68,7 @@ pub(super) async fn serve(
         let (stream, client) = match accepted {
             Ok(accepted) => accepted,
             Err(error) => {
-                tracing::warn!(%error, "DNS connection not accepted");
+                tracing::warn!(%error, "cannot accept a DNS connection");
                 tokio::time::sleep(ERROR_PAUSE).await;
                 continue;
             }
@@ -149,7 +149,7 @@ impl Connection {
         };
         let length = usize::from(u16::from_be_bytes([high, low]));
         if length > MAX_QUERY {
-            let why = format!("a query of {length} bytes: at most {MAX_QUERY} are read");
+            let why = format!("the DNS query has {length} bytes; the limit is {MAX_QUERY}");
             return Err(io::Error::new(io::ErrorKind::InvalidData, why));
         }
         Ok((self.input.len() >= length + 2).then_some(length + 2))

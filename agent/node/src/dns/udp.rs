@@ -35,7 +35,7 @@ pub(super) async fn serve(socket: UdpSocket, responder: Arc<Responder>, shutdown
     let work = async {
         loop {
             if let Err(error) = worker.burst().await {
-                tracing::warn!(%error, "DNS socket");
+                tracing::warn!(%error, "cannot receive DNS queries on the UDP socket");
                 tokio::time::sleep(ERROR_PAUSE).await;
             }
         }
@@ -160,7 +160,7 @@ async fn send(socket: &UdpSocket, answer: &[u8], client: SocketAddr) {
         sent => sent,
     };
     if let Err(error) = sent {
-        tracing::debug!(%client, %error, "DNS answer not sent");
+        tracing::debug!(%client, %error, "cannot send a DNS response");
     }
 }
 

@@ -293,13 +293,13 @@ impl Inner {
 
 fn refusal(caller: &Caller) -> Problem {
     let why = match (caller.via, caller.role) {
-        (Via::Container(ContainerAccess::Off), _) => "containers may not use this API here; `http: {containers: read}` in this node's swarmer.yaml lets them read".into(),
-        (Via::Container(ContainerAccess::Read), _) => "containers may only read here; `http: {containers: full}` in this node's swarmer.yaml lets them register services and write keys, too".into(),
-        (Via::Elsewhere, _) => "this port is for this host and its containers; others use the TLS port".into(),
-        (Via::Host | Via::Container(ContainerAccess::Full), _) => "this needs an operator's certificate or token on the TLS port, or root on a server (unix socket)".into(),
-        (Via::Rpc, _) => "nodes don't forward this".into(),
-        (Via::Tls | Via::Socket, None) => "this port needs a certificate of this cluster or a token".into(),
-        (Via::Tls | Via::Socket, Some(role)) => format!("this needs an operator, not a {role}"),
+        (Via::Container(ContainerAccess::Off), _) => "containers may not use the API on this node; to allow reads, set `http: {containers: read}` in this node's swarmer.yaml".into(),
+        (Via::Container(ContainerAccess::Read), _) => "containers have read-only access on this node; to let them register services and write keys, set `http: {containers: full}` in this node's swarmer.yaml".into(),
+        (Via::Elsewhere, _) => "this port only serves this host and its containers; use the TLS port from other machines".into(),
+        (Via::Host | Via::Container(ContainerAccess::Full), _) => "this request requires an operator's certificate or token on the TLS port, or root on a server's Unix socket".into(),
+        (Via::Rpc, _) => "this request cannot be forwarded between nodes; send it directly to the node".into(),
+        (Via::Tls | Via::Socket, None) => "this port requires a certificate of this cluster or a token".into(),
+        (Via::Tls | Via::Socket, Some(role)) => format!("this request requires operator access, but the caller is a {role}"),
     };
     Problem::Denied(format!("Permission denied: {why}"))
 }
@@ -307,7 +307,7 @@ fn refusal(caller: &Caller) -> Problem {
 /// The error for a body that is too large or incomplete.
 fn no_body(limit: usize, error: &BodyError) -> Problem {
     match *error {
-        BodyError::Broken => Problem::Bad("the request's body broke off or came too late".into()),
+        BodyError::Broken => Problem::Bad("the request body was incomplete or timed out".into()),
         BodyError::NoMemory => Problem::Busy,
         BodyError::TooLarge(length) => Problem::TooLarge(format!(
             "Request body({length} bytes) too large, max size: {limit} bytes. See {LIMIT_URL}."

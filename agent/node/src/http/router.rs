@@ -24,7 +24,10 @@ const STACK_LIMIT: usize = 16 * 1024 * 1024;
 const SNAPSHOT_LIMIT: usize = 1024 * 1024 * 1024;
 
 const ALL: &str = "GET,PUT,POST,DELETE";
-const FORCE: &[(&str, &str)] = &[("force", "what it loses, as the answer to GET says")];
+const FORCE: &[(&str, &str)] = &[(
+    "force",
+    "Accept the loss that the response to GET names, such as quorum",
+)];
 
 #[rustfmt::skip] // A line is an endpoint.
 fn keys() -> Vec<Endpoint> {
@@ -124,33 +127,33 @@ fn others_of_consul() -> Vec<Endpoint> {
 fn swarmers() -> Vec<Endpoint> {
     vec![
         api("/v1/swarmer/status")
-            .on("GET", cluster_status::status).says("The cluster's members, and what is wrong"),
+            .on("GET", cluster_status::status).says("Returns the cluster's members and any problems found"),
         api("/v1/swarmer/services").relayed_unless_stale()
-            .on("GET", cluster_status::services).says("Every service, with the node and the health of each instance").query(&[
-                ("index", "waits until something has changed since this X-Consul-Index"),
-                ("wait", "how long at most, as in 20s"),
+            .on("GET", cluster_status::services).says("Lists all services, with the node and health of each instance").query(&[
+                ("index", "Block until the result has changed since this X-Consul-Index"),
+                ("wait", "Maximum time to block, such as 20s"),
             ]),
         api("/v1/swarmer/events").relayed()
-            .on("GET", cluster_status::events).says("What changed, and why; the newest first").query(&[
-                ("subject", "a node or service, with what led to its events"),
-                ("limit", "how many, otherwise 200"),
+            .on("GET", cluster_status::events).says("Lists cluster events and their causes, newest first").query(&[
+                ("subject", "Return only the events of this node or service, and the events that caused them"),
+                ("limit", "Maximum number of events (default: 200)"),
             ]),
         api("/v1/swarmer/ca").relayed()
-            .on("GET", cluster_status::ca).says("The CA's certificate"),
+            .on("GET", cluster_status::ca).says("Returns the certificate of the cluster's certificate authority"),
         api("/v1/swarmer/openapi.json")
-            .on("GET", openapi::serve).says("This document"),
+            .on("GET", openapi::serve).says("Returns this OpenAPI document"),
         operator("/v1/swarmer/page/code")
-            .on("PUT", logins::code).says("An address that opens the web page as an operator, once"),
+            .on("PUT", logins::code).says("Creates a single-use URL that logs in to the web UI as an operator"),
         open("/v1/swarmer/page/login")
-            .on("PUT", logins::login).says("Gives a token for an hour; the body is the address's code"),
+            .on("PUT", logins::login).says("Exchanges the code of a login URL, sent as the body, for a token that is valid for one hour"),
         operator("/v1/swarmer/tokens")
-            .on("GET", tokens::list).says("Join tokens, without their secrets"),
+            .on("GET", tokens::list).says("Lists the join tokens, without their secrets"),
         operator("/v1/swarmer/tokens/create")
-            .on("PUT", tokens::create).says("Makes a token; it is shown this once").body(r#"{"Role": "worker", "Description": ""}"#),
+            .on("PUT", tokens::create).says("Creates a join token; its secret is returned only once").body(r#"{"Role": "worker", "Description": ""}"#),
         operator("/v1/swarmer/tokens/rotate")
-            .on("PUT", tokens::rotate).says("Makes a token, and revokes all others of its role").body(r#"{"Role": "worker"}"#),
+            .on("PUT", tokens::rotate).says("Creates a join token and revokes all other tokens of the same role").body(r#"{"Role": "worker"}"#),
         operator("/v1/swarmer/tokens/revoke/{id}")
-            .on("PUT", tokens::revoke).says("Revokes a token"),
+            .on("PUT", tokens::revoke).says("Revokes a join token"),
     ]
 }
 
@@ -158,42 +161,42 @@ fn swarmers() -> Vec<Endpoint> {
 fn members_and_machines() -> Vec<Endpoint> {
     vec![
         operator("/v1/swarmer/members/remove/{node}")
-            .on("GET", members::remove).says("What it costs to remove a node")
-            .on("PUT", members::remove).says("Removes a node that will not come back").query(FORCE),
+            .on("GET", members::remove).says("Reports what would be lost by removing a node")
+            .on("PUT", members::remove).says("Permanently removes a node from the cluster").query(FORCE),
         operator("/v1/swarmer/members/expect/{voters}")
-            .on("GET", members::expect).says("What it costs if so many servers vote")
-            .on("PUT", members::expect).says("Sets how many servers vote").query(FORCE),
+            .on("GET", members::expect).says("Reports what would be lost by changing the number of voting servers")
+            .on("PUT", members::expect).says("Sets the number of voting servers").query(FORCE),
         operator("/v1/swarmer/leave")
-            .on("GET", members::leave).says("What it costs if this node leaves")
-            .on("PUT", members::leave).says("Lets this node leave the cluster for good").query(FORCE),
+            .on("GET", members::leave).says("Reports what would be lost if this node left the cluster")
+            .on("PUT", members::leave).says("Makes this node leave the cluster permanently").query(FORCE),
         operator("/v1/swarmer/upgrade/finish")
-            .on("PUT", upgrades::finish).says("Says that no node will go back to an older version"),
+            .on("PUT", upgrades::finish).says("Finishes an upgrade; afterwards no node can be downgraded"),
         operator("/v1/swarmer/upgrade/roll")
-            .on("GET", upgrades::roll).says("How far `swarmer upgrade` is in replacing the machines")
-            .on("PUT", upgrades::keep_roll).says("Keeps that, for the command that drives it"),
+            .on("GET", upgrades::roll).says("Returns the progress of the rolling upgrade that `swarmer upgrade` runs")
+            .on("PUT", upgrades::keep_roll).says("Saves the progress of a rolling upgrade; used by `swarmer upgrade`"),
         operator("/v1/swarmer/upgrade/package")
-            .on("GET", upgrades::package).says("How it went with the last package that this node was given, and whether its agent is whole")
-            .on("PUT", upgrades::install_package).says("Gives this host another package of the agent, from the registry").query(&[
-                ("digest", "of the package"),
-                ("seconds", "until the agent must be whole; else the host goes back to the package before"),
+            .on("GET", upgrades::package).says("Returns the result of this node's last package installation, and whether its agent is healthy")
+            .on("PUT", upgrades::install_package).says("Installs an agent package from the registry on this host").query(&[
+                ("digest", "Digest of the package in the registry"),
+                ("seconds", "Seconds that the new agent has to become healthy before the host rolls back to the previous package (default: 600)"),
             ]),
         operator("/v1/swarmer/upgrade/settings").up_to(VALUE_LIMIT)
-            .on("GET", upgrades::settings).says("Which fields the Swarm's services had before the last upgrade")
-            .on("PUT", upgrades::keep_settings).says("Keeps that, for the command that begins one"),
+            .on("GET", upgrades::settings).says("Returns the fields that the Swarm's services had before the last upgrade")
+            .on("PUT", upgrades::keep_settings).says("Saves the fields that the Swarm's services have before an upgrade; used by `swarmer upgrade`"),
         operator("/v1/swarmer/limits/{name}")
-            .on("PUT", members::set_limit).says("Sets how much clients may store").query(&[("number", "how many"), ("bytes", "how much")]),
+            .on("PUT", members::set_limit).says("Sets a limit on how much clients may store").query(&[("number", "Maximum number of items"), ("bytes", "Maximum total size in bytes")]),
         operator("/v1/swarmer/engine/starting")
-            .on("PUT", this_agent::engine_starting).says("For the unit of the Docker Engine"),
+            .on("PUT", this_agent::engine_starting).says("Waits until the Docker Engine may start; called by Docker's systemd unit"),
         operator("/v1/swarmer/engine/stopping")
-            .on("PUT", this_agent::engine_stopping).says("For the unit of the Docker Engine"),
+            .on("PUT", this_agent::engine_stopping).says("Removes this node's containers from DNS and transfers the Swarm leadership before the Docker Engine stops; called by Docker's systemd unit"),
         operator("/v1/swarmer/agent-log/{node}")
-            .on("GET", this_agent::last_lines).says("The last lines that this agent logged; the path has its node's name"),
+            .on("GET", this_agent::last_lines).says("Returns this agent's most recent log lines; the node in the path must be the node that receives the request"),
         operator("/v1/swarmer/log-level")
-            .on("GET", this_agent::log_level).says("What this agent logs")
-            .on("PUT", this_agent::log_level).says("Sets that").body(r#"{"Level": "debug"}"#),
+            .on("GET", this_agent::log_level).says("Returns this agent's log level")
+            .on("PUT", this_agent::log_level).says("Sets this agent's log level").body(r#"{"Level": "debug"}"#),
         operator("/v1/swarmer/snapshot").up_to(SNAPSHOT_LIMIT)
-            .on("GET", snapshots::save).says("The whole state, as an archive")
-            .on("PUT", snapshots::restore).says("Replaces the whole state").body("an archive"),
+            .on("GET", snapshots::save).says("Downloads a snapshot of the cluster state as an archive")
+            .on("PUT", snapshots::restore).says("Replaces the entire cluster state with a snapshot").body("a snapshot archive"),
     ]
 }
 
@@ -201,69 +204,69 @@ fn members_and_machines() -> Vec<Endpoint> {
 fn swarm_and_images() -> Vec<Endpoint> {
     vec![
         operator("/v1/swarmer/swarm/services/{name}")
-            .on("GET", swarm_services::show).says("A service as a Compose file, as it runs")
-            .on("POST", swarm_services::create).says("Runs a service").query(&[
-                ("image", "its image"),
-                ("replicas", "how many instances, otherwise 1"),
-                ("port", "of its containers; each node publishes it at a free one"),
+            .on("GET", swarm_services::show).says("Returns the current definition of a Swarm service as a Compose file")
+            .on("POST", swarm_services::create).says("Creates a Swarm service").query(&[
+                ("image", "Image to run"),
+                ("replicas", "Number of replicas (default: 1)"),
+                ("port", "Container port to publish; each node publishes it on a free host port"),
             ])
-            .on("PUT", swarm_services::update).says("Changes a service, in one of these").query(&[
-                ("replicas", "how many instances"),
-                ("image", "another image"),
-                ("restart", "replaces its instances"),
-                ("rollback", "as it was before its last change"),
+            .on("PUT", swarm_services::update).says("Updates a Swarm service; give one of the query parameters").query(&[
+                ("replicas", "New number of replicas"),
+                ("image", "New image"),
+                ("restart", "Restart the service by replacing its replicas"),
+                ("rollback", "Roll the service back to its definition before the last update"),
             ])
-            .on("DELETE", swarm_services::remove).says("Removes a service")
-            .lists("The Swarm's services, and why their instances do not run"),
+            .on("DELETE", swarm_services::remove).says("Removes a Swarm service")
+            .lists("Lists the Swarm's services, with the reasons why replicas are not running"),
         operator("/v1/swarmer/swarm/log/{name}")
-            .on("GET", swarm_services::log).says("The last lines of a service, from all nodes").query(&[("lines", "how many, otherwise 200")]),
+            .on("GET", swarm_services::log).says("Returns a service's most recent log lines from all nodes").query(&[("lines", "Number of lines (default: 200)")]),
         operator("/v1/swarmer/swarm/nodes/{node}")
-            .on("GET", swarm_services::show_node).says("What the Swarm runs on a node")
-            .on("PUT", swarm_services::set_availability).says("Says whether a node takes tasks")
-                .query(&[("availability", "active, pause (no new tasks) or drain (its tasks move)")]),
+            .on("GET", swarm_services::show_node).says("Returns a node's state in the Swarm and its tasks")
+            .on("PUT", swarm_services::set_availability).says("Sets a node's availability for Swarm tasks")
+                .query(&[("availability", "One of active, pause (no new tasks) or drain (tasks move to other nodes)")]),
         operator("/v1/swarmer/swarm/leader")
-            .on("GET", swarm_services::leader).says("Whether an older engine leads the Swarm")
-            .on("PUT", swarm_services::hand_over).says("Has this node's engine, which does, hand over to another"),
+            .on("GET", swarm_services::leader).says("Reports whether the Swarm leader runs an older Docker Engine than another manager")
+            .on("PUT", swarm_services::hand_over).says("Transfers the Swarm leadership from this node's older Docker Engine to another manager"),
         operator("/v1/swarmer/swarm/adopt/{node}")
-            .on("PUT", members::adopt_swarm).says("Makes the Swarm of this node's engine the cluster's"),
+            .on("PUT", members::adopt_swarm).says("Adopts the existing Swarm that the given node manages as the cluster's Swarm"),
         operator("/v1/swarmer/swarm-copy")
-            .on("GET", snapshots::swarm_copy).says("The newest copy of the Swarm's own state"),
+            .on("GET", snapshots::swarm_copy).says("Downloads the newest snapshot of the Swarm's state"),
         operator("/v1/swarmer/stacks/{name}").up_to(STACK_LIMIT)
-            .on("GET", stacks::show).says("The deploys of a stack, the newest first")
+            .on("GET", stacks::show).says("Lists the deploys of a stack, newest first")
             .on("PUT", stacks::deploy).says("Deploys a Compose file as a stack").query(&[
-                ("dry_run", "only says what would change, or what is wrong with the file"),
-                ("prune", "removes services that are not in the file any more"),
-                ("detach", "answers once two servers keep it, and not when all of it is in the Swarm"),
-                ("back", "instead of a file, the number of an earlier deploy; empty: the last one that ran"),
-                ("jobs", "with back: jobs run again"),
-                ("secrets", "with back: secrets go back, too"),
+                ("dry_run", "Only report what would change, or what is wrong with the file"),
+                ("prune", "Remove services that are no longer in the file"),
+                ("detach", "Respond as soon as two servers have stored the deploy, without waiting until it is applied to the Swarm"),
+                ("back", "Roll back to the deploy with this number instead of deploying a file; if empty, to the previous deploy that ran successfully"),
+                ("jobs", "In a rollback (`back`), run jobs again"),
+                ("secrets", "In a rollback (`back`), also roll back secrets"),
             ])
             .body(r#"{"compose": "services: …", "variables": {"TAG": "1.2"}, "files": {"./app.conf": "its content in base64"}}"#)
-            .on("DELETE", stacks::remove).says("Removes a stack; its volumes stay")
-            .lists("The stacks, with the newest deploy of each"),
+            .on("DELETE", stacks::remove).says("Removes a stack, but keeps its volumes")
+            .lists("Lists the stacks, with the newest deploy of each"),
         operator("/v1/swarmer/entry")
-            .on("GET", proxy::show).says("The way in from outside: which names lead where, and their certificates")
-            .on("PUT", proxy::switch_on).says("Opens it, or changes how").body(r#"{"ca": "letsencrypt", "nodes": ["worker-1"]}"#)
-            .on("DELETE", proxy::switch_off).says("Closes it"),
+            .on("GET", proxy::show).says("Returns the state of the reverse proxy: its host names, their services and their certificates")
+            .on("PUT", proxy::switch_on).says("Enables the reverse proxy, or changes its settings").body(r#"{"ca": "letsencrypt", "nodes": ["worker-1"]}"#)
+            .on("DELETE", proxy::switch_off).says("Disables the reverse proxy"),
         operator("/v1/swarmer/certificates/{name}")
-            .on("PUT", proxy::put_certificate).says("Stores a certificate that you have").body(r#"{"chain": "PEM", "key": "PEM"}"#)
-            .on("DELETE", proxy::remove_certificate).says("Forgets a certificate")
-            .on("GET", proxy::certificates).says("The certificates of services, without their keys")
-            .lists("The certificates of services, without their keys"),
+            .on("PUT", proxy::put_certificate).says("Uploads your own TLS certificate and key for the reverse proxy").body(r#"{"chain": "PEM", "key": "PEM"}"#)
+            .on("DELETE", proxy::remove_certificate).says("Deletes a TLS certificate of the reverse proxy")
+            .on("GET", proxy::certificates).says("Lists the TLS certificates of services, without their private keys")
+            .lists("Lists the TLS certificates of services, without their private keys"),
         operator("/v1/swarmer/images/{name}")
-            .on("GET", images::show).says("An image's manifest")
-            .on("DELETE", images::remove).says("Removes an image").query(&[("force", "also if a service uses it")])
-            .lists("The registry's images"),
+            .on("GET", images::show).says("Returns an image's manifest")
+            .on("DELETE", images::remove).says("Deletes an image from the registry").query(&[("force", "Delete the image even if a service uses it")])
+            .lists("Lists the images in the registry"),
         operator("/v1/swarmer/images-prune")
-            .on("PUT", images::prune).says("Removes old images").query(&[
-                ("repository", "a pattern, otherwise *"),
-                ("keep", "how many stay"),
-                ("older_than", "in seconds"),
-                ("dry_run", "only lists them"),
+            .on("PUT", images::prune).says("Deletes old images from the registry").query(&[
+                ("repository", "Pattern of the repository names to prune (default: *)"),
+                ("keep", "Number of newest tags to keep in each repository"),
+                ("older_than", "Delete only images that are older than this many seconds"),
+                ("dry_run", "Only list the images that would be deleted"),
             ]),
         operator("/v1/swarmer/images-policy")
-            .on("GET", images::policy).says("Which images are removed by themselves")
-            .on("PUT", images::change_policy).says("Sets that").body(r#"[{"repository": "*", "keep": 10}]"#),
+            .on("GET", images::policy).says("Returns the retention policy, which deletes old images automatically")
+            .on("PUT", images::change_policy).says("Sets the image retention policy").body(r#"[{"repository": "*", "keep": 10}]"#),
     ]
 }
 
@@ -271,24 +274,24 @@ fn swarm_and_images() -> Vec<Endpoint> {
 fn pinned_volumes() -> Vec<Endpoint> {
     vec![
         operator("/v1/swarmer/volumes/{name}")
-            .on("GET", volumes::show).says("A pinned volume, with its copies")
-            .on("DELETE", volumes::forget).says("Forgets a volume that is unused or lost, with its copies in the cluster")
-            .lists("The pinned volumes"),
+            .on("GET", volumes::show).says("Returns a pinned volume and its backups")
+            .on("DELETE", volumes::forget).says("Removes an unused or lost volume from the cluster's records, and deletes its backups that are stored in the cluster")
+            .lists("Lists the pinned volumes"),
         operator("/v1/swarmer/volumes-move/{name}")
-            .on("PUT", volumes::move_to).says("Begins to move a volume").query(&[
-                ("to", "a node, otherwise any other"),
-                ("prefer", "ids of nodes, with commas"),
+            .on("PUT", volumes::move_to).says("Starts moving a volume to another node").query(&[
+                ("to", "Destination node (default: any other node)"),
+                ("prefer", "Comma-separated IDs of preferred destination nodes"),
             ]),
         operator("/v1/swarmer/volumes-copy/{name}")
-            .on("PUT", volumes::copy).says("Begins a copy, and sets how later ones are made")
+            .on("PUT", volumes::copy).says("Starts a backup of a volume, and updates its backup schedule and destination")
             .body(r#"{"every": 900000, "before": "", "to": "cluster", "env": {}}"#),
         operator("/v1/swarmer/volumes-restore/{name}")
-            .on("PUT", volumes::restore).says("Begins to replace a volume by a copy").query(&[
-                ("to", "a node, otherwise its home or any"),
-                ("time", "of the copy, otherwise the newest"),
+            .on("PUT", volumes::restore).says("Starts restoring a volume from a backup, which replaces its current data").query(&[
+                ("to", "Node to restore to (default: the volume's node, or any node if that one is unavailable)"),
+                ("time", "Time of the backup to restore, in Unix milliseconds (default: the newest backup)"),
             ]),
         operator("/v1/swarmer/volumes-key/{name}")
-            .on("GET", volumes::key).says("The password of a volume's copies"),
+            .on("GET", volumes::key).says("Returns the password that encrypts a volume's backups"),
     ]
 }
 

@@ -121,29 +121,29 @@ impl Autopilot {
         match step {
             Step::AddLearner(id) => {
                 if let Some(member) = members.get(&id) {
-                    tracing::info!(node = %member.name, "adding a raft learner");
+                    tracing::info!(node = %member.name, "adding a Raft learner");
                     raft.add_learner(id, peer(member)).await?;
                 }
             }
             Step::SetAddress(id) => {
                 if let Some(member) = members.get(&id) {
-                    tracing::info!(node = %member.name, at = %member.rpc(), "changing a server's address in raft");
+                    tracing::info!(node = %member.name, at = %member.rpc(), "changing a server's address in Raft");
                     raft.set_address(id, peer(member)).await?;
                 }
             }
             Step::RemoveLearner(id) => {
-                tracing::info!(node = name(&id), "removing a raft learner");
+                tracing::info!(node = name(&id), "removing a Raft learner");
                 raft.remove_learner(id).await?;
             }
             Step::SetVoters(voters) => {
                 let names: Vec<String> = voters.iter().map(name).collect();
-                tracing::info!(voters = names.join(", "), "changing the raft voters");
+                tracing::info!(voters = names.join(", "), "changing the Raft voters");
                 raft.set_voters(voters).await?;
             }
             Step::TransferLeadership(to) => {
                 tracing::info!(
                     to = name(&to),
-                    "this leader leaves: transferring the leadership"
+                    "the leader is leaving the cluster: transferring the leadership"
                 );
                 raft.transfer_leader(to).await?;
             }

@@ -101,8 +101,7 @@ impl LeaseClient {
                 Ended::TryNext => {}
                 Ended::DuplicateProcess(boot) => tracing::error!(
                     other = %boot,
-                    "another process holds the lease with this node's key: is its data folder in \
-                     use elsewhere? waiting until that process ends"
+                    "another process holds the lease with this node's key; check whether a copy of this data directory is in use elsewhere. Waiting until that process stops"
                 ),
             }
             tokio::select! {
@@ -250,7 +249,7 @@ impl LeaseClient {
                 reported: 0,
             }),
             Err(error) => {
-                tracing::debug!(server = %address, %error, "no lease stream");
+                tracing::debug!(server = %address, %error, "cannot open a lease renewal stream to a server");
                 None
             }
         }

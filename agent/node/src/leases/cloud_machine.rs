@@ -40,7 +40,7 @@ async fn ask(sources: &Sources, local: &LocalServices, boot: BootId) {
                     tracing::info!(
                         cloud = provider.kind(),
                         machine,
-                        "found this node's machine"
+                        "identified the cloud machine that this node runs on"
                     );
                     local.set_machine_metadata(silent_members::metadata(
                         provider.kind(),

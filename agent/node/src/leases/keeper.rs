@@ -62,7 +62,7 @@ impl Leases {
         let name = state.name_of(context.raft.id());
         let before = context.memory.led_before().map(|(node, silence)| {
             let (node, silence) = (state.name_of(node), silence.as_secs_f32());
-            format!("{node} led before, and was last heard {silence:.1} s earlier")
+            format!("the previous leader was {node}, last heard from {silence:.1} s earlier")
         });
         let event = NewEvent {
             what: format!("{name} was elected leader"),
@@ -109,7 +109,7 @@ impl Leases {
             let name = state.name_of(node);
             tracing::warn!(
                 node = name,
-                "removing a member that was silent for too long"
+                "removing a member that was unreachable for too long"
             );
             let why = RemovalReason::SilentForTooLong;
             self.context.propose(Op::MemberRemove(node, why)).await?;

@@ -41,11 +41,13 @@ impl Round for LeaderLog {
         let contact = self.store.contact();
         match (contact.problem(), contact.leader) {
             (Some(problem), _) if self.repeated.is_due("") => {
-                tracing::warn!("{problem} Writes fail; DNS answers from this node's copy");
+                tracing::warn!(
+                    "{problem} Writes fail; DNS answers from this node's local copy of the cluster state"
+                );
             }
             (None, Some(leader)) if self.repeated.clear() => {
                 let leader = self.store.state().name_of(leader);
-                tracing::info!(leader, "there is a leader again");
+                tracing::info!(leader, "the cluster has a leader again");
             }
             _ => {}
         }

@@ -194,7 +194,7 @@ impl CloudChecks {
             let machine_status = tokio::time::timeout(ANSWER, machine_status).await;
             let machine_status = machine_status.unwrap_or_else(|_| {
                 Err(ProviderError::Unreachable {
-                    call: "asking what became of a machine",
+                    call: "querying the state of a machine",
                     at: query.kind.clone(),
                     why: format!("no answer within {} s", ANSWER.as_secs()),
                 })
@@ -217,7 +217,7 @@ impl CloudChecks {
                 tracing::debug!(
                     machine,
                     ?machine_status,
-                    "checked a silent member with the cloud"
+                    "asked the cloud provider about an unreachable member"
                 );
                 matches!(
                     machine_status,
@@ -229,7 +229,7 @@ impl CloudChecks {
                 if self.errors.is_due("") {
                     tracing::warn!(
                         machine,
-                        "{error}; the silent member stays until its grace period is over"
+                        "{error}; the unreachable node remains a member until its grace period ends"
                     );
                 }
                 false
@@ -253,7 +253,7 @@ impl CloudChecks {
         if let Some(name) = name.filter(|_| being_removed) {
             tracing::warn!(
                 node = %name, id = %query.node, machine = format!("{}/{}", query.kind, query.machine),
-                "removing a silent member: the cloud says that its machine is terminated"
+                "removing an unreachable member: the cloud provider reports that its machine is terminated"
             );
         }
         being_removed

@@ -109,7 +109,7 @@ impl io::Write for Line {
 #[derive(Debug, thiserror::Error)]
 pub enum FilterError {
     #[error(
-        "{0:?} is not a log filter: use error, warn, info, debug or trace, or swarmer::dns=debug,info"
+        "{0:?} is not a log filter: use error, warn, info, debug or trace, or a filter per module such as swarmer::dns=debug,info"
     )]
     Filter(String),
     /// Logging was not set up by us.

@@ -39,18 +39,18 @@ pub(crate) struct Installed {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum PackageError {
     #[error(
-        "this machine was made from an image, which is replaced as a whole: upgrade with --replace"
+        "this machine was created from a machine image and cannot be upgraded with a package: use `swarmer upgrade --replace`"
     )]
     IsImage,
     #[error(
-        "the agent was not installed with Swarmer's package of version 0.2.0 or later ({INSTALLER} is missing): install that with apt"
+        "the agent was not installed from a Swarmer package of version 0.2.0 or later ({INSTALLER} is missing): install the new package with apt"
     )]
     NoInstaller,
     #[error(
-        "this agent's data is in {0}, and the unit that installs packages looks in {DATA}: install it with apt"
+        "this agent's data directory is {0}, but automatic package installation requires {DATA}: install the package with apt"
     )]
     Elsewhere(String),
-    #[error("{0} is being installed")]
+    #[error("package {0} is already being installed")]
     Busy(String),
     #[error(transparent)]
     Disk(#[from] DiskError),
@@ -88,7 +88,7 @@ impl Package {
         // Written last: the unit waits for it.
         let wanted = format!("{digest} {seconds}\n");
         self.disk.write_atomic(WANTED, wanted.as_bytes(), 0o600)?;
-        tracing::info!(%digest, "a new package of the agent is being installed");
+        tracing::info!(%digest, "installing a new agent package");
         Ok(())
     }
 

@@ -35,7 +35,7 @@ impl MachineStop {
             return;
         }
         if !self.begun.is_begun() {
-            tracing::info!("this machine is shutting down: its node leaves DNS");
+            tracing::info!("this machine is shutting down: removing the node from DNS");
             self.begun.begin();
         }
         let out = async {
@@ -45,7 +45,7 @@ impl MachineStop {
             }
         };
         if tokio::time::timeout(OUT_OF_DNS, out).await.is_err() {
-            tracing::warn!("the cluster did not confirm that this node is out of DNS");
+            tracing::warn!("the cluster did not confirm that this node was removed from DNS");
         }
     }
 

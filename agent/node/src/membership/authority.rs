@@ -104,7 +104,9 @@ impl Authority {
             .member(caller)
             .filter(|member| member.key == csr.fingerprint())
             .ok_or_else(|| {
-                AuthorityError::Refused(format!("{caller} is not a member with that key"))
+                AuthorityError::Refused(format!(
+                    "node {caller} is not a member of the cluster, or its key does not match"
+                ))
             })?;
         Ok(self.sign(&csr, member, clock::wall())?)
     }
@@ -164,10 +166,14 @@ impl Authority {
         let at = member.rpc();
         match new_address::key_at(at).await {
             Some(key) if key == member.key => {}
-            Some(_) => return Err(format!("another node answers at {at}")),
+            Some(_) => {
+                return Err(format!(
+                    "a different node answers at {at}, the address of the joining node"
+                ));
+            }
             None => {
                 return Err(format!(
-                    "{} does not answer at {at}: servers must reach every node there (admin_network, firewall)",
+                    "{} does not answer at {at}: servers must be able to reach every node at its address; check admin_network and the firewall",
                     member.name
                 ));
             }
@@ -184,7 +190,7 @@ impl Authority {
         match joined {
             Ok(Reply::Refused(refusal)) => return Err(refusal.to_string()),
             Ok(_) => {
-                tracing::info!(node = %member.name, id = %member.id, role = %member.role, "joined the cluster")
+                tracing::info!(node = %member.name, id = %member.id, role = %member.role, "a node joined the cluster")
             }
             // A present member gets its certificate without a quorum, so a cluster can start again
             // after all its certificates have expired.
@@ -228,8 +234,7 @@ impl Authority {
             })
             .count();
         format!(
-            "cluster {} has no quorum now: {error}; {alive} of its {} voters were alive when \
-             last heard from, {} are needed",
+            "cluster {} has no quorum now: {error}; {alive} of its {} voters were alive at the last contact, and {} are needed",
             self.cluster,
             voters.len(),
             voters.len() / 2 + 1
@@ -287,7 +292,7 @@ impl Authority {
         };
         match row {
             None => Err(format!(
-                "token {id} is not one of this cluster's; `swarmer token list` shows them"
+                "token {id} does not belong to this cluster; `swarmer token list` shows the cluster's tokens"
             )),
             Some(_) if state.is_revoked(id) => Err(format!("token {id} was revoked")),
             Some(row) if row.role != role => Err(format!(
@@ -386,7 +391,10 @@ impl Host for Authority {
     }
 
     fn promise(&self, _proposal: Proposal) -> Result<(), String> {
-        Err(format!("this server is a member of {}", self.cluster))
+        Err(format!(
+            "this server is already a member of cluster {}",
+            self.cluster
+        ))
     }
 
     fn refused(&self, from: IpAddr, name: &str, why: &str) {

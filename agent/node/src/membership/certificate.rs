@@ -53,25 +53,26 @@ fn check(identity: &PeerIdentity, cluster: ClusterId, state: &State) -> Result<(
     if identity.cluster != cluster {
         let theirs = identity.cluster;
         return Err(format!(
-            "its certificate is of cluster {theirs}, this is cluster {cluster}"
+            "the certificate belongs to cluster {theirs}, but this is cluster {cluster}"
         ));
     }
     if identity.not_after <= clock::wall() {
-        return Err("its certificate has expired".into());
+        return Err("the certificate has expired".into());
     }
     if let Some(token) = identity.token.filter(|token| state.is_revoked(*token)) {
         return Err(format!(
-            "its certificate was made with token {token}, which was revoked"
+            "the certificate was issued with token {token}, which was revoked"
         ));
     }
     match state.member(node) {
-        Some(member) if member.key != identity.key || member.role != role => {
-            Err(format!("node {} has another key or role", member.name))
-        }
+        Some(member) if member.key != identity.key || member.role != role => Err(format!(
+            "the certificate does not match the key or role of node {}",
+            member.name
+        )),
         Some(_) => Ok(()),
         None if state.is_fenced(node) => Err(format!("node {node} was removed from the cluster")),
         // Operators are never members. A new server may be one that this node has not heard of yet.
         None if role != Role::Worker => Ok(()),
-        None => Err(format!("{role} {node} is not a member")),
+        None => Err(format!("{role} {node} is not a member of the cluster")),
     }
 }

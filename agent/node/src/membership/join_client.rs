@@ -38,9 +38,9 @@ pub enum JoinError {
         /// Whether it proved to be one of this cluster.
         proven: bool,
     },
-    #[error("{address} sent what this version does not understand")]
+    #[error("{address} sent a join message that this version cannot read")]
     Garbled { address: SocketAddr },
-    #[error("cannot prepare the join: {0}")]
+    #[error("cannot prepare the join request: {0}")]
     Prepare(String),
 }
 

@@ -102,12 +102,12 @@ pub async fn serve(host: Arc<dyn Host>, peer: Peer, incoming: Incoming, log: Arc
             };
             let reply = match call {
                 Ok(call) => answer(&*host, &stage, &peer, call).await,
-                Err(_) => Err("that is not a join message of this version".to_owned()),
+                Err(_) => Err("this server's version cannot read the join message".to_owned()),
             };
             let reply = reply.unwrap_or_else(|why| {
                 host.refused(peer.address.ip(), &name, &why);
                 if log.is_due(peer.address.ip()) {
-                    tracing::info!(from = %peer.address, why, "refused a join");
+                    tracing::info!(from = %peer.address, why, "refused a join request");
                 }
                 JoinReply::Refused(why)
             });
@@ -120,7 +120,7 @@ pub async fn serve(host: Arc<dyn Host>, peer: Peer, incoming: Incoming, log: Arc
     });
     tokio::select! {
         () = answers => {}
-        () = too_many.notified() => tracing::debug!(peer = %peer_address, "closing a join connection: too many messages without a proof"),
+        () = too_many.notified() => tracing::debug!(peer = %peer_address, "closing a join connection: too many messages before authentication"),
         () = proof => tracing::debug!(peer = %peer_address, "closing an unauthenticated join connection"),
     }
 }
@@ -141,7 +141,7 @@ async fn answer(
         } => {
             if version != VERSION {
                 return Err(format!(
-                    "this server speaks version {VERSION} of the join, not {version}"
+                    "this server uses version {VERSION} of the join protocol, not version {version}"
                 ));
             }
             let csr = Csr::from_der(&csr).map_err(|error| error.to_string())?;
@@ -158,7 +158,7 @@ async fn answer(
         proven => {
             let joiner = match &*lock(stage) {
                 Stage::Proven(joiner) => (**joiner).clone(),
-                _ => return Err("prove that you know a token first".into()),
+                _ => return Err("authenticate with a join token first".into()),
             };
             // It may have been revoked since.
             host.proof_key(joiner.token, joiner.role)?;
@@ -208,14 +208,14 @@ fn prove(stage: &Mutex<Stage>, mac: &[u8]) -> Result<JoinReply, String> {
         } => {
             proof::verify_joiner_mac(&key, &binding, mac).map_err(|_| {
                 format!(
-                    "the {} token is wrong: its secret is not this cluster's",
+                    "the {} token is wrong: its secret does not match this cluster's token",
                     joiner.role
                 )
             })?;
             *stage = Stage::Proven(joiner);
             Ok(JoinReply::Welcome)
         }
-        _ => Err("send `Hello` first".into()),
+        _ => Err("the join protocol must begin with a `Hello` message".into()),
     }
 }
 
@@ -229,7 +229,7 @@ async fn serve_proven(
             Ok(())
         } else {
             Err(format!(
-                "a {} token does not allow that; use a {role} token",
+                "a token with role {} does not allow this request; use a token with role {role}",
                 joiner.role
             ))
         }
@@ -247,7 +247,7 @@ async fn serve_proven(
         JoinCall::Join(member) => {
             only(member.role)?;
             if member.key != joiner.csr.fingerprint() || member.name.as_str() != joiner.name {
-                return Err("the member is not the one that the proof was about".into());
+                return Err("the name or key in the join request differs from the one that was authenticated".into());
             }
             host.admit(joiner, Some(*member)).await
         }
@@ -255,7 +255,9 @@ async fn serve_proven(
             only(Role::Operator)?;
             host.admit(joiner, None).await
         }
-        JoinCall::Hello { .. } | JoinCall::Prove(_) => Err("that was done already".into()),
+        JoinCall::Hello { .. } | JoinCall::Prove(_) => {
+            Err("the join handshake is already complete".into())
+        }
     }
 }
 

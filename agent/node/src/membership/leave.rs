@@ -74,7 +74,9 @@ pub(crate) async fn leave(
 ) -> Result<LeaveResult, DiskError> {
     let forced = reason == LeaveReason::OperatorRequest { force: true };
     if raft.is_some() && !forced && !other_servers(store, node.id) {
-        tracing::warn!("this is the only server: it goes on serving");
+        tracing::warn!(
+            "this is the only server, so it does not leave the cluster and keeps running"
+        );
         return Ok(LeaveResult::StillVoting);
     }
     tracing::info!("leaving the cluster");
@@ -84,8 +86,10 @@ pub(crate) async fn leave(
         event: LeaseEvent::Leaving,
     };
     match store.write(leaving).await {
-        Ok(_) => tracing::info!("this node and its services are out of DNS"),
-        Err(error) => tracing::warn!(%error, "cannot announce the leave; leaving anyway"),
+        Ok(_) => tracing::info!("this node and its services were removed from DNS"),
+        Err(error) => {
+            tracing::warn!(%error, "cannot notify the cluster that this node is leaving; leaving anyway")
+        }
     }
     if let Some(status) = swarm {
         leave_swarm(status).await;
@@ -97,16 +101,18 @@ pub(crate) async fn leave(
         };
         let removed = tokio::time::timeout(patience, removed_from_raft(store, node.id)).await;
         match removed {
-            Ok(true) => tracing::info!("removed from the raft voters"),
+            Ok(true) => tracing::info!("this server was removed from the Raft voters"),
             Ok(false) => tracing::warn!("there is no other server that could take over"),
-            Err(_) => tracing::warn!("still a raft voter: the others have no quorum without it"),
+            Err(_) => tracing::warn!(
+                "this server is still a Raft voter: the other servers have no quorum without it"
+            ),
         }
         if removed != Ok(true) && !forced {
             let until = match reason {
                 LeaveReason::OperatorRequest { .. } => {
-                    "it is restarted (then it is a full member again), or leaves with --force quorum"
+                    "it is restarted (which makes it a full member again) or leaves with --force quorum"
                 }
-                LeaveReason::Termination(_) => "the machine ends",
+                LeaveReason::Termination(_) => "the machine is terminated",
             };
             tracing::warn!("this server keeps its vote and its data until {until}");
             return Ok(LeaveResult::StillVoting);
@@ -116,11 +122,13 @@ pub(crate) async fn leave(
         // Servers close a removed member's connections, so the reply may get lost.
         let removed = store.write(Op::MemberRemove(node.id, RemovalReason::Asked));
         if let Ok(Err(error)) = tokio::time::timeout(REMOVAL, removed).await {
-            tracing::info!(%error, "cannot remove this node from the members; the leader does so later");
+            tracing::info!(%error, "cannot remove this node from the member list; the leader will remove it later");
         }
     }
     credentials::forget(disk)?;
-    tracing::info!("left the cluster; with this data folder the agent now starts as a new node");
+    tracing::info!(
+        "left the cluster; if the agent is started again with this data directory, it starts as a new node"
+    );
     Ok(LeaveResult::Left)
 }
 
@@ -135,11 +143,11 @@ async fn leave_swarm(mut status: watch::Receiver<SwarmStatus>) {
     let end = tokio::time::timeout(STEP, status.wait_for(settled)).await;
     match end.map(|status| status.map(|status| status.clone())) {
         Ok(Ok(SwarmStatus::Known(Status::Left))) => {
-            tracing::info!("this node's engine has left the Swarm");
+            tracing::info!("this node's Docker Engine has left the Swarm");
         }
-        Ok(Ok(why)) => tracing::warn!("this node's engine stays in the Swarm: {why}"),
+        Ok(Ok(why)) => tracing::warn!("this node's Docker Engine stays in the Swarm: {why}"),
         Ok(Err(_)) | Err(_) => {
-            tracing::warn!("this node's engine has not left the Swarm in time");
+            tracing::warn!("timed out waiting for this node's Docker Engine to leave the Swarm");
         }
     }
 }

@@ -46,7 +46,7 @@ pub async fn accept(store: &Store, now: &Member) -> Result<Moved, MoveError> {
     let state = store.state();
     let refuse = |why: String| Err(MoveError::Refused(why));
     let Some(member) = state.member(now.id) else {
-        return refuse(format!("{} is not a member", now.name));
+        return refuse(format!("{} is not a member of the cluster", now.name));
     };
     let (old, new) = (member.rpc(), now.rpc());
     let (at_old, at_new) = match old == new {
@@ -65,17 +65,19 @@ pub async fn accept(store: &Store, now: &Member) -> Result<Moved, MoveError> {
             match store.write(Op::MemberJoin(Box::new(row))).await? {
                 Reply::Refused(refusal) => return refuse(refusal.to_string()),
                 _ if old != new => {
-                    tracing::info!(node = %name, from = %old, to = %new, "a member has another address");
+                    tracing::info!(node = %name, from = %old, to = %new, "a member's address changed");
                 }
                 _ => {}
             }
             Ok(Moved::Accepted)
         }
         Verdict::RunsTwice => {
-            tracing::warn!(node = %name, one = %old, other = %new, "a node runs twice, with a copy of its data folder: stop the copy");
+            tracing::warn!(node = %name, one = %old, other = %new, "a node is running twice because its data directory was copied: stop the agent that uses the copy");
             Ok(Moved::RunsTwice)
         }
-        Verdict::NoLease => refuse(format!("another process still has the lease of {name}")),
+        Verdict::NoLease => refuse(format!(
+            "another process still holds the lease of node {name}"
+        )),
         Verdict::NotThere => refuse(format!("{name} does not answer at {new}")),
     }
 }
@@ -87,11 +89,11 @@ async fn tell(
     servers: impl IntoIterator<Item = (NodeId, SocketAddr)>,
 ) -> Result<Moved, String> {
     let call = Call::Moved(Box::new(node.member()));
-    let mut failure = "no server is known".to_owned();
+    let mut failure = "this node knows no server address".to_owned();
     for (server, address) in servers {
         match peers.call_at(server, address, &call, CALL).await {
             Ok(CallReply::Moved(moved)) => return Ok(moved),
-            Ok(_) => failure = format!("{address} gave an unexpected kind of answer"),
+            Ok(_) => failure = format!("{address} sent an unexpected response type"),
             Err(PeersError::Refused(why)) => return Err(why.to_string()),
             Err(error) => failure = error.to_string(),
         }
@@ -115,19 +117,22 @@ pub async fn is_alone(
         return Ok(true);
     };
     let before = SocketAddr::new(*before, node.ports.rpc);
-    tracing::info!(%before, now = %node.rpc(), "this node has another address than before");
+    tracing::info!(%before, now = %node.rpc(), "this node's address has changed");
     if key_at(before).await != Some(node.key.fingerprint()) {
         return Ok(true);
     }
     reasons.add(&format!(
-        "this data folder is a copy of the one that is in use at {before}: start this agent with an empty one"
+        "this data directory is a copy of the one that is in use at {before}: start this agent with an empty data directory"
     ));
     reasons.publish();
     loop {
         let servers = credentials.servers.iter().map(|(id, at)| (*id, *at));
         let others = servers.filter(|(id, _)| *id != node.id);
         if let Err(error) = tell(node, peers, others).await {
-            tracing::debug!(error, "cannot tell the cluster");
+            tracing::debug!(
+                error,
+                "cannot report this node's new address to the cluster"
+            );
         }
         tokio::select! {
             () = shutdown.begun() => return Ok(false),
@@ -160,7 +165,7 @@ impl Announcer {
                 match self.announce().await {
                     Ok(Moved::Accepted) => {}
                     Ok(Moved::RunsTwice) => {
-                        return Err("this node's disk is in use at its old address, too".into());
+                        return Err("this node is also running at its old address, with a copy of the same data directory".into());
                     }
                     // At first its lease may still be that of the agent before this one.
                     Err(why) => {

@@ -24,10 +24,10 @@ pub enum NewClusterError {
     #[error(transparent)]
     Pki(#[from] PkiError),
     #[error(
-        "this server's token is a {0} token; founding a cluster takes a server token: run `swarmer token new`"
+        "this server's token is a {0} token, but creating a cluster requires a server token: run `swarmer token new`"
     )]
     NotAServerToken(Role),
-    #[error("node {0} announces itself with a certificate request that can't be used")]
+    #[error("node {0} sent an invalid certificate request")]
     BadFounder(NodeId),
 }
 
@@ -52,11 +52,11 @@ pub fn own_proof_key(own: &Token, asked: TokenId, role: Role) -> Result<ProofKey
     match found {
         Some(token) if token.role() == role => Ok(token.proof_key()),
         Some(token) => Err(format!(
-            "that is a {} token, not a {role} token",
+            "this is a {} token, not a {role} token",
             token.role()
         )),
         None => Err(format!(
-            "token {asked} is unknown here: it was not derived from this server's token"
+            "token {asked} is unknown to this server: it was not derived from this server's token"
         )),
     }
 }

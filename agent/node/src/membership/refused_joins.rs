@@ -59,8 +59,8 @@ impl RefusedJoins {
         let name = Name::new(name).map_or_else(|_| String::new(), |name| name.to_string());
         let who = if name.is_empty() { "a node" } else { &name };
         let what = match refused {
-            1 => format!("{who} at {from} was refused as a member"),
-            more => format!("{who} at {from} was refused as a member, {more} times"),
+            1 => format!("{who} at {from} was not allowed to join"),
+            more => format!("{who} at {from} was not allowed to join ({more} attempts)"),
         };
         Some(NewEvent {
             subject: Subject::Refused(name),
@@ -84,11 +84,11 @@ mod tests {
             let events = (0..40).filter_map(|_| joins.event(from, "s3", "no", at));
             events.map(|event| event.what).collect::<Vec<_>>()
         };
-        assert_eq!(events(9, start), ["s3 at 10.0.0.9 was refused as a member"]);
+        assert_eq!(events(9, start), ["s3 at 10.0.0.9 was not allowed to join"]);
         assert!(events(9, start + PERIOD / 2).is_empty());
         assert_eq!(
             events(9, start + PERIOD),
-            ["s3 at 10.0.0.9 was refused as a member, 80 times"]
+            ["s3 at 10.0.0.9 was not allowed to join (80 attempts)"]
         );
         let of_many: usize = (10..=255)
             .map(|last| events(last, start + PERIOD).len())

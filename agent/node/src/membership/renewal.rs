@@ -151,7 +151,7 @@ impl Renewal {
         tracing::info!("renewed this node's certificate");
         if self.due()?.is_none() {
             tracing::warn!(
-                "by this node's clock its new certificate is old or not valid yet: the clock is wrong, here or on the server that signed it"
+                "this node's new certificate is already due for renewal or not valid yet: check the clocks of this node and of the server that signed it"
             );
             self.age_counts_from = clock::now() + WRONG_CLOCK;
         }
@@ -171,7 +171,7 @@ impl Renewal {
                 // That server does not know this node's new address yet.
                 Ok(_) => {}
                 Err(error) => {
-                    tracing::debug!(%address, %error, "this server does not renew the certificate")
+                    tracing::debug!(%address, %error, "a server did not renew this node's certificate")
                 }
             }
         }

@@ -25,7 +25,7 @@ pub async fn join(
         let mut addresses = sources.addresses().await;
         addresses.remove(&node.rpc());
         if addresses.is_empty() {
-            reasons.add("`join` names no server that can be found");
+            reasons.add("no server was found with the `join` setting");
         }
         for address in addresses {
             let tried = async {
@@ -39,7 +39,7 @@ pub async fn join(
             match tried {
                 Ok(credentials) => return Ok(Some(credentials)),
                 Err(JoinError::Rpc(error)) => {
-                    tracing::debug!(%address, %error, "no answer");
+                    tracing::debug!(%address, %error, "no response from a join address");
                     reasons.add("none of the servers in `join` answers");
                 }
                 // Discovery finds servers and workers.

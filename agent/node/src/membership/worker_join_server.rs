@@ -27,7 +27,9 @@ pub async fn serve(token: Token, peer: Peer, incoming: Incoming) {
         let reply = postcard::from_bytes(&request)
             .ok()
             .and_then(|call| answer(&token, exporter, call))
-            .unwrap_or_else(|| JoinReply::Refused("this is a worker: ask a server".to_owned()));
+            .unwrap_or_else(|| {
+                JoinReply::Refused("this node is a worker: send the request to a server".to_owned())
+            });
         async move { postcard::to_stdvec(&reply).unwrap_or_default() }.boxed()
     });
     let _ = tokio::time::timeout(DEADLINE, answers).await;

@@ -29,7 +29,7 @@ pub enum PeersError {
     Rpc(#[from] RpcError),
     #[error("{0}")]
     Refused(#[from] CallError),
-    #[error("at {address} is {found}, not {expected}")]
+    #[error("expected {expected} at {address}, but found {found}")]
     WrongNode {
         address: SocketAddr,
         found: String,

@@ -177,7 +177,9 @@ impl LeaderClient {
         if let Some(raft) = self.raft.as_ref().filter(|raft| raft.is_leader()) {
             write_access::check(&self.store.state(), request.node, requester, &op).map_err(
                 |denial| match denial {
-                    Denial::UnknownNode => Miss::Nothing("a node that is no member yet".into()),
+                    Denial::UnknownNode => {
+                        Miss::Nothing("the node is not a member of the cluster yet".into())
+                    }
                     Denial::Refused(why) => Miss::Final(StoreError::Denied(why)),
                 },
             )?;
@@ -198,7 +200,7 @@ impl LeaderClient {
             .await?
         {
             CallReply::Written(reply, index) => Ok((reply, index)),
-            _ => Err(Miss::Unknown("an unexpected kind of answer".into())),
+            _ => Err(Miss::Unknown("unexpected response type".into())),
         }
     }
 
@@ -210,7 +212,7 @@ impl LeaderClient {
         let answer = tokio::select! {
             answer = self.peers.call_at(node, address, call, deadline) => answer,
             () = self.another_leads(node) => {
-                return Err(Miss::Unknown("the leader changed meanwhile".into()));
+                return Err(Miss::Unknown("the leader changed during the request".into()));
             }
         };
         answer.map_err(|error| {
@@ -280,7 +282,7 @@ impl LeaderClient {
         let Some(raft) = self.raft.as_ref().filter(|raft| raft.is_leader()) else {
             return match self.send(&Call::Ask(question), deadline).await? {
                 CallReply::Answer(answer) => Ok(*answer),
-                _ => Err(Miss::Nothing("an unexpected kind of answer".into())),
+                _ => Err(Miss::Nothing("unexpected response type".into())),
             };
         };
         let index = raft
@@ -297,7 +299,9 @@ impl LeaderClient {
                     .get(&id)
                     .map(|s| (**s).clone());
                 if session.is_some() && !self.memory.renew_session(id) {
-                    return Err(Miss::Nothing("the session's end is being committed".into()));
+                    return Err(Miss::Nothing(
+                        "the session has expired and is being removed".into(),
+                    ));
                 }
                 Answer::Session(session)
             }
@@ -402,7 +406,7 @@ impl Leader for LeaderClient {
                 match self.send(&call, HTTP).await {
                     Ok(CallReply::Http(reply)) => return Ok(reply),
                     Ok(_) => {
-                        return Err(StoreError::Unknown("an unexpected kind of answer".into()));
+                        return Err(StoreError::Unknown("unexpected response type".into()));
                     }
                     Err(Miss::Final(error)) => return Err(error),
                     // If the server dies during a read, retry on the next one.

@@ -102,7 +102,7 @@ pub struct ServerList {
 
 #[derive(Clone, Debug, Serialize, Deserialize, thiserror::Error)]
 pub enum CallError {
-    #[error("not the leader")]
+    #[error("this server is not the leader")]
     NotLeader(Option<NodeId>),
     #[error(transparent)]
     Store(#[from] StoreError),

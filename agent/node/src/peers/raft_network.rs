@@ -106,7 +106,7 @@ impl Link {
             .map_err(|error| unreachable(&error))?;
         match answer {
             CallReply::Raft(reply) => Ok(*reply),
-            _ => Err(broken("an unexpected kind of answer")),
+            _ => Err(broken("unexpected response type")),
         }
     }
 
@@ -185,7 +185,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
     ) -> Result<VoteResponse<TypeConfig>, Failure> {
         match self.call(RaftCall::Vote(rpc.into()), &option).await? {
             RaftReply::Vote(reply) => Ok(reply.into()),
-            RaftReply::Transfer(_) => Err(broken("an unexpected kind of answer")),
+            RaftReply::Transfer(_) => Err(broken("unexpected response type")),
         }
     }
 
@@ -196,7 +196,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
     ) -> Result<VoteResponse<TypeConfig>, Failure> {
         match self.call(RaftCall::PreVote(rpc.into()), &option).await? {
             RaftReply::Vote(reply) => Ok(reply.into()),
-            RaftReply::Transfer(_) => Err(broken("an unexpected kind of answer")),
+            RaftReply::Transfer(_) => Err(broken("unexpected response type")),
         }
     }
 
@@ -220,7 +220,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
             let answer = tokio::time::timeout(INSTALL_DEADLINE, stream.source.next()).await;
             let answer = answer.map_err(broken)?.map_err(broken)?;
             let answer: SnapshotAnswer = postcard::from_bytes(&answer).map_err(broken)?;
-            tracing::info!(to = %self.envelope.to, bytes = length, "sent a snapshot");
+            tracing::info!(to = %self.envelope.to, bytes = length, "sent a Raft snapshot");
             let vote = answer.map_err(broken)?;
             Ok::<_, Failure>(SnapshotResponse::new(vote.into()))
         };
@@ -237,7 +237,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
     ) -> Result<TransferLeaderResponse<TypeConfig>, Failure> {
         match self.call(RaftCall::Transfer(req.into()), &option).await? {
             RaftReply::Transfer(reply) => reply.map(Ok).map_err(broken),
-            RaftReply::Vote(_) => Err(broken("an unexpected kind of answer")),
+            RaftReply::Vote(_) => Err(broken("unexpected response type")),
         }
     }
 }

@@ -29,7 +29,7 @@ pub enum SnapshotError {
     #[error("{what} is not a complete snapshot: {why}")]
     Broken { what: String, why: String },
     #[error(
-        "{what} is a snapshot of version {found}; this program knows version {VERSION}: run a newer one"
+        "{what} is a snapshot of version {found}, but this program supports version {VERSION}: run a newer release of Swarmer"
     )]
     Newer { what: String, found: u16 },
 }
@@ -71,7 +71,7 @@ pub fn decode(bytes: &[u8], what: &str) -> Result<(SnapshotMeta, State), Snapsho
         why: why.into(),
     };
     if bytes.len() < HEAD + TAIL || !bytes.starts_with(MAGIC) {
-        return Err(broken("it does not begin like one"));
+        return Err(broken("the snapshot header is missing"));
     }
     let found = u16::from_be_bytes([bytes[8], bytes[9]]);
     if found > VERSION {
@@ -82,12 +82,12 @@ pub fn decode(bytes: &[u8], what: &str) -> Result<(SnapshotMeta, State), Snapsho
     }
     let (content, sum) = bytes.split_at(bytes.len() - TAIL);
     if digest(&SHA256, content).as_ref() != sum {
-        return Err(broken("its checksum does not fit its content"));
+        return Err(broken("its checksum does not match its content"));
     }
     let length = u32::from_be_bytes([bytes[10], bytes[11], bytes[12], bytes[13]]) as usize;
     let body = &content[HEAD..];
     if length > body.len() {
-        return Err(broken("it is cut short"));
+        return Err(broken("it is truncated"));
     }
     let (meta, state) = body.split_at(length);
     let decoded = postcard::from_bytes::<SnapshotHeader>(meta)

@@ -170,7 +170,7 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
             Ok(bytes)
         })
         .await?;
-        tracing::info!(bytes = bytes.len(), "wrote a raft snapshot");
+        tracing::info!(bytes = bytes.len(), "wrote a Raft snapshot");
         Ok(SnapshotOf::<TypeConfig, SnapshotBytes> {
             meta: self.meta.clone(),
             snapshot: Arc::new(bytes),

@@ -61,12 +61,12 @@ impl Refusal {
     }
 
     pub(super) fn method() -> Self {
-        let message = "this can't be done here";
+        let message = "this HTTP method is not supported for this path";
         Self::new(StatusCode::METHOD_NOT_ALLOWED, "UNSUPPORTED", message)
     }
 
     pub(super) fn in_use(digest: impl ToString) -> Self {
-        let message = format!("an image needs {}", digest.to_string());
+        let message = format!("{} is still used by an image", digest.to_string());
         Self::new(StatusCode::METHOD_NOT_ALLOWED, "UNSUPPORTED", message)
     }
 
@@ -76,7 +76,7 @@ impl Refusal {
     }
 
     pub(super) fn unauthorized() -> Self {
-        let message = "give a certificate of the cluster, or one of its tokens as the password";
+        let message = "authentication required: use a client certificate of the cluster, or a cluster token as the password";
         Self::new(StatusCode::UNAUTHORIZED, "UNAUTHORIZED", message)
     }
 

@@ -69,7 +69,8 @@ impl Blobs {
         fs::create_dir_all(root)?;
         let only = File::create(root.join(LOCK))?;
         flock(&only, FlockOperation::NonBlockingLockExclusive).map_err(|error| {
-            let why = "another server stores its images there, and each needs a folder of its own";
+            let why =
+                "another server stores its images there, and each server needs its own directory";
             let shared = error == rustix::io::Errno::WOULDBLOCK;
             if shared {
                 io::Error::other(why)
@@ -187,7 +188,7 @@ impl Blobs {
         if found == digest.as_str() {
             return Ok(true);
         }
-        tracing::warn!(%digest, %found, "an image's content is damaged on this disk: deleting it");
+        tracing::warn!(%digest, %found, "an image blob is damaged on this disk: deleting it");
         fs::remove_file(path)?;
         Ok(false)
     }
@@ -213,7 +214,7 @@ impl Blobs {
             return Ok(());
         }
         let why = format!(
-            "the disk for images is full: {} MiB are free, and kept for the cluster's state",
+            "the disk for images is full: the remaining {} MiB are reserved for the cluster's state",
             free >> 20
         );
         Err(io::Error::new(io::ErrorKind::StorageFull, why))

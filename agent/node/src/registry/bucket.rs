@@ -238,7 +238,7 @@ pub enum BucketError {
     Secret(#[from] SecretError),
     #[error(transparent)]
     Store(#[from] object_store::Error),
-    #[error("{INDEX} there is damaged: {0}")]
+    #[error("{INDEX} in the bucket is damaged: {0}")]
     Index(#[from] serde_json::Error),
 }
 

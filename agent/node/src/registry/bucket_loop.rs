@@ -39,11 +39,13 @@ pub enum BucketLoopError {
     Bucket(#[from] BucketError),
     #[error(transparent)]
     Store(#[from] StoreError),
-    #[error("cannot read an image of this disk: {0}")]
+    #[error("cannot read an image from this server's disk: {0}")]
     Disk(#[from] std::io::Error),
-    #[error("cannot take over an image: {0}")]
+    #[error("cannot import an image from the bucket: {0}")]
     TakeOver(String),
-    #[error("another cluster uses the same folder of the bucket, so nothing is deleted there")]
+    #[error(
+        "another cluster uses the same directory in the bucket, so this cluster deletes nothing there"
+    )]
     Shared,
 }
 
@@ -153,7 +155,7 @@ impl BucketLoop {
                         Ok(()) => count += 1,
                         Err(error) if error.is_about_image() => {
                             let (name, digest) = (&image.repository, &image.digest);
-                            tracing::warn!(%name, %digest, %error, "an old image is incomplete");
+                            tracing::warn!(%name, %digest, %error, "skipping an incomplete image while importing from the bucket");
                         }
                         Err(error) => return Err(BucketLoopError::TakeOver(error.to_string())),
                     }
@@ -161,7 +163,10 @@ impl BucketLoop {
             }
         }
         if count > 0 {
-            tracing::info!(images = count, "took over the images of the bucket");
+            tracing::info!(
+                images = count,
+                "imported the existing images from the bucket"
+            );
         }
         let op = Op::InternalPut {
             key: TAKEN.to_owned(),

@@ -82,7 +82,7 @@ impl Images {
             return Ok(());
         }
         Err(Refusal::denied(format!(
-            "only {copies} of {wanted} servers could store it: {problem}"
+            "only {copies} of {wanted} servers could store the image data: {problem}"
         )))
     }
 
@@ -95,7 +95,7 @@ impl Images {
 
     /// Gets a copy from another server or from the bucket, at most so many bytes a second.
     pub(super) async fn fetch(&self, digest: &Digest, rate: u64) -> io::Result<()> {
-        let mut problem = io::Error::new(io::ErrorKind::NotFound, "no other server has it");
+        let mut problem = io::Error::new(io::ErrorKind::NotFound, "no other server has this blob");
         let servers = self
             .peers
             .have(self.peers.others(), std::slice::from_ref(digest));

@@ -81,14 +81,14 @@ impl Peers {
                 return Ok(streamed(answer.map_err(Refusal::unavailable)?));
             }
         }
-        Err(Refusal::unavailable("no server answers"))
+        Err(Refusal::unavailable("no registry server is reachable"))
     }
 
     /// Asks one server after the other until one answers.
     async fn repeat(&self, parts: &Parts, body: &Bytes) -> Answer {
         let begun = clock::now();
         let reads = matches!(parts.method, Method::GET | Method::HEAD);
-        let mut problem = "no server answers".to_owned();
+        let mut problem = "no registry server is reachable".to_owned();
         while clock::now() - begun < PATIENCE {
             let mut servers = self.others();
             if reads {
@@ -105,7 +105,7 @@ impl Peers {
                 match answer {
                     Ok(Ok(answer)) => return Ok(streamed(answer)),
                     Ok(Err(error)) => problem = error.to_string(),
-                    Err(_) => problem = "the servers are silent".to_owned(),
+                    Err(_) => problem = "the request to the registry servers timed out".to_owned(),
                 }
             }
             tokio::time::sleep(AGAIN_AFTER).await;

@@ -88,7 +88,7 @@ impl Front {
         let tls = match tokio::time::timeout(HANDSHAKE, accept).await {
             Ok(Ok(tls)) => tls,
             Ok(Err(error)) => {
-                tracing::debug!(%peer, "no TLS with a registry client: {error}");
+                tracing::debug!(%peer, "the TLS handshake with a registry client failed: {error}");
                 return;
             }
             Err(_) => return,
@@ -155,7 +155,9 @@ impl Front {
                 Admission::Granted(Role::Server | Role::Operator) => {
                     images.answer_restic(request).await
                 }
-                _ => Refusal::denied("copies of volumes are for servers and operators").answer(),
+                _ => {
+                    Refusal::denied("only servers and operators may access volume backups").answer()
+                }
             },
             _ if !is_api => {
                 let what = "this is a registry: its API is under /v2/";

@@ -168,7 +168,7 @@ impl Index {
         if taken.saturating_add(more) <= MOST_BYTES {
             return Ok(());
         }
-        let why = "there is no room for more images: `swarmer registry prune` deletes old ones";
+        let why = "the registry index has no room for more images: delete old ones with `swarmer registry prune`";
         Err(Refusal::denied(why))
     }
 

@@ -65,7 +65,9 @@ impl Images {
             Some(named) => {
                 let digest = digest_of(&bytes, named.algorithm());
                 if digest != named {
-                    return Err(Refusal::digest(format!("the manifest is {digest}")));
+                    return Err(Refusal::digest(format!(
+                        "the manifest's digest is {digest}, which does not match the request"
+                    )));
                 }
                 (digest, Vec::new())
             }
@@ -73,7 +75,11 @@ impl Images {
                 let digest = digest_of(&bytes, Algorithm::Sha256);
                 (digest, vec![reference.to_owned()])
             }
-            None => return Err(Refusal::manifest(format!("{reference:?} can't be a tag"))),
+            None => {
+                return Err(Refusal::manifest(format!(
+                    "{reference:?} is not a valid tag"
+                )));
+            }
         };
         let manifest = Manifest::parse(&bytes, declared.unwrap_or_default());
         let manifest = manifest.map_err(Refusal::manifest)?;

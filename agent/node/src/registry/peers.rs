@@ -118,7 +118,7 @@ impl Peers {
     pub(super) fn get(&self, id: NodeId) -> io::Result<Peer> {
         let mut others = self.others().into_iter();
         let found = others.find(|peer| peer.id == id);
-        found.ok_or_else(|| io::Error::other("that server is away"))
+        found.ok_or_else(|| io::Error::other("the server is unavailable"))
     }
 
     /// A cluster of one server can't do better than one.

@@ -143,7 +143,7 @@ impl Peers {
         match found {
             Ok((first, length)) => self.reader(first, digest, length, headers),
             Err(_) => {
-                let message = format!("a server that may have {digest} does not answer");
+                let message = format!("a server that may have blob {digest} is unreachable");
                 Err(Refusal::unavailable(message))
             }
         }
@@ -198,7 +198,10 @@ impl Reader {
     async fn next(mut self) -> Result<Option<(Frame<Bytes>, Self)>, BoxError> {
         while self.from < self.to {
             let Some((peer, mut body)) = self.open.take() else {
-                let peer = self.servers.pop().ok_or("no server has the rest")?;
+                let peer = self
+                    .servers
+                    .pop()
+                    .ok_or("no server can send the rest of the blob")?;
                 let read = self.peers.read(&peer, &self.digest, self.from, self.to);
                 match tokio::time::timeout(self.patience, read).await {
                     Ok(Ok(answer)) => self.open = Some((peer, answer.into_body())),

@@ -42,8 +42,12 @@ impl RereadLoop {
             () = self.shutdown.begun() => return,
         };
         match fetched {
-            Ok(()) => tracing::info!(%digest, "another server had a good copy"),
-            Err(error) => tracing::warn!(%digest, %error, "no good copy yet"),
+            Ok(()) => {
+                tracing::info!(%digest, "replaced a damaged image blob with an intact replica")
+            }
+            Err(error) => {
+                tracing::warn!(%digest, %error, "cannot get an intact replica of a damaged image blob yet")
+            }
         }
     }
 }

@@ -49,7 +49,7 @@ impl Images {
         let found = self.index.record::<ResticFile>(&key);
         match *request.method() {
             Method::POST if found.is_some() && named.is_none() => {
-                return Err(Refusal::denied("the repository exists"));
+                return Err(Refusal::denied("the repository already exists"));
             }
             Method::POST => {
                 let file = self.restic_store(named, request.into_body()).await?;

@@ -26,14 +26,14 @@ const NAMED: usize = 3;
 
 #[derive(Debug, thiserror::Error)]
 pub enum RemoveError {
-    #[error("can't ask the engine which images services use: {0}")]
+    #[error("cannot ask the Docker Engine which images are in use by services: {0}")]
     Engine(#[from] EngineError),
     #[error(
-        "this server's engine is no manager of the Swarm, so it can't say which images services use: ask another server"
+        "this server is not a Swarm manager, so it cannot check which images are in use by services: send the request to another server"
     )]
     NoManager,
     #[error(
-        "a service uses {0}: with --force it goes all the same, and then no other node can pull it"
+        "a service uses {0}: add --force to delete the image anyway, after which no other node can pull it"
     )]
     InUse(String),
     #[error("there is no image {0}")]
@@ -255,11 +255,14 @@ impl Round for PolicyLoop {
         {
             Ok(gone) if gone.is_empty() => {}
             Ok(gone) => {
-                tracing::info!(images = gone.len(), "removed images by the policy");
-                let event = removal(&gone, "the cluster's policy says so");
+                tracing::info!(
+                    images = gone.len(),
+                    "removed images according to the retention policy"
+                );
+                let event = removal(&gone, "the cluster's image retention policy selected them");
                 store.add_event(Requester::Agent, event).await;
             }
-            Err(error) => tracing::warn!(%error, "cannot remove images by the policy"),
+            Err(error) => tracing::warn!(%error, "cannot apply the image retention policy"),
         }
         Ok(Next::OnTick)
     }

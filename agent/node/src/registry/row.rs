@@ -16,7 +16,7 @@ pub(super) async fn keep(store: &Store, node: &LocalNode) -> Result<bool, StoreE
     let is_alive = member.is_some_and(|member| member.status == MemberStatus::Alive);
     if is_alive {
         store.write(register(node)).await?;
-        tracing::info!("the registry serves");
+        tracing::info!("registered this server's registry in the service catalog");
     }
     Ok(is_alive)
 }

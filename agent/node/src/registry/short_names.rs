@@ -40,7 +40,7 @@ impl Images {
         // and outlives the other one's. Without a leader it is answered all the same.
         let taken = self.index.take(repository, &stored, &digest, tag);
         if !matches!(tokio::time::timeout(FRESH_WITHIN, taken).await, Ok(Ok(()))) {
-            tracing::debug!(%repository, %reference, "an image keeps its short name for now");
+            tracing::debug!(%repository, %reference, "cannot record an image under its full repository name yet; serving it from the name under which version 0.1.0 stored it");
         }
         Some((digest, record))
     }

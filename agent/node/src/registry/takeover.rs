@@ -89,12 +89,12 @@ impl Images {
         for image in &images {
             let name = &image.repository;
             if let Err(error) = self.take_over(image).await {
-                tracing::warn!(%name, digest = %image.digest, %error, "an old image is incomplete");
+                tracing::warn!(%name, digest = %image.digest, %error, "skipping an incomplete image while importing from the previous registry (CNCF Distribution)");
             }
         }
         tracing::info!(
             images = images.len(),
-            "took over the images of CNCF Distribution"
+            "imported the images of the previous registry (CNCF Distribution)"
         );
         fs::remove_dir_all(old)
     }

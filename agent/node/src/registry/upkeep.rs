@@ -74,7 +74,7 @@ impl UpkeepLoop {
             looper.run(this).await;
             let removed = tokio::time::timeout(LEAVE_WITHIN, row::remove(&store, &node)).await;
             if let Ok(Err(error)) = removed {
-                tracing::debug!(%error, "this server's registry stays in the catalog");
+                tracing::debug!(%error, "cannot remove this server's registry from the service catalog");
             }
         })
     }
@@ -105,7 +105,9 @@ impl UpkeepLoop {
                     left.count -= 1;
                     left.bytes.remove(digest);
                 }
-                Err(error) => tracing::debug!(%digest, %error, "no copy of an image's content"),
+                Err(error) => {
+                    tracing::debug!(%digest, %error, "cannot replicate an image blob to this server")
+                }
             }
             // A push that has just ended is no news.
             if clock::now() - begun > SOON {
@@ -139,8 +141,10 @@ impl UpkeepLoop {
         let freed = blocking(move || blobs.clean(is_needed, GRACE));
         match freed.await {
             Ok(0) => {}
-            Ok(freed) => tracing::info!(mib = freed >> 20, "freed space of deleted images"),
-            Err(error) => tracing::warn!(%error, "cannot free space of deleted images"),
+            Ok(freed) => {
+                tracing::info!(mib = freed >> 20, "freed the disk space of deleted images")
+            }
+            Err(error) => tracing::warn!(%error, "cannot free the disk space of deleted images"),
         }
     }
 }
@@ -163,7 +167,7 @@ impl Round for UpkeepLoop {
             }
         }
         if let Err(error) = self.images.take_over_folder().await {
-            tracing::warn!(%error, "cannot take over the images of CNCF Distribution");
+            tracing::warn!(%error, "cannot import the images of the previous registry (CNCF Distribution)");
         }
         if !self.images.index.refresh().await {
             // What this server has not heard of yet may need what it would free now.

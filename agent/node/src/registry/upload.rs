@@ -73,7 +73,7 @@ impl Upload {
         };
         let found = Digest::new(digest.algorithm(), found.finish().as_ref());
         if found != *digest {
-            let why = format!("the content is {found}, not {digest}");
+            let why = format!("the digest of the uploaded content is {found}, not {digest}");
             return Err(io::Error::new(io::ErrorKind::InvalidData, why));
         }
         self.file.sync_all()

@@ -91,8 +91,8 @@ impl Images {
                 go_on(StatusCode::ACCEPTED, repository, &upload, length)
             }
             Method::PUT => {
-                let digest =
-                    digest.ok_or_else(|| Refusal::digest("the request names no digest"))?;
+                let digest = digest
+                    .ok_or_else(|| Refusal::digest("the request has no valid digest parameter"))?;
                 let repeated = length == 0 && request.body().is_end_stream();
                 if repeated && self.copy(std::slice::from_ref(&digest)).await.is_ok() {
                     // The server that was asked first died after it was done.

@@ -5,12 +5,14 @@ use crate::peers::messages::{Call, CallError, Open};
 use swarmer_core::model::{NodeId, Role};
 
 fn denied(role: Role, act: &str) -> CallError {
-    CallError::Denied(format!("a {role} may not {act}"))
+    CallError::Denied(format!("role {role} may not {act}"))
 }
 
 pub fn call(role: Role, node: NodeId, call: &Call) -> Result<(), CallError> {
     match (role, call) {
-        (_, Call::Moved(member)) if member.id != node => Err(denied(role, "move another node")),
+        (_, Call::Moved(member)) if member.id != node => {
+            Err(denied(role, "change the address of another node"))
+        }
         (Role::Server, _) => Ok(()),
         // By this id the proposing server knows who asks.
         (Role::Worker, Call::Write(request, ..)) if request.node != node => {
@@ -25,11 +27,11 @@ pub fn call(role: Role, node: NodeId, call: &Call) -> Result<(), CallError> {
             | Call::Servers
             | Call::Moved(_),
         ) => Ok(()),
-        (Role::Worker, Call::Raft(..)) => Err(denied(role, "send raft messages")),
+        (Role::Worker, Call::Raft(..)) => Err(denied(role, "send Raft messages")),
         (Role::Worker, Call::ReadIndex | Call::Lease(_) | Call::SilentNodes(_)) => {
-            Err(denied(role, "make a server's call"))
+            Err(denied(role, "make RPC calls that are reserved for servers"))
         }
-        (Role::Operator, _) => Err(denied(role, "use the port between agents; use HTTPS")),
+        (Role::Operator, _) => Err(denied(role, "use the agents' RPC port; use HTTPS")),
     }
 }
 
@@ -37,11 +39,11 @@ pub fn stream(role: Role, open: &Open) -> Result<(), CallError> {
     match (role, open) {
         (Role::Server, _) | (Role::Worker, Open::Lease(..) | Open::Follow) => Ok(()),
         (Role::Worker, Open::Append(_) | Open::Snapshot(..)) => {
-            Err(denied(role, "send raft messages"))
+            Err(denied(role, "send Raft messages"))
         }
         (Role::Worker, Open::SwarmCopy(_)) => Err(denied(role, "read the Swarm's state")),
-        (Role::Worker, Open::Volume) => Err(denied(role, "give orders about volumes")),
-        (Role::Operator, _) => Err(denied(role, "use the port between agents; use HTTPS")),
+        (Role::Worker, Open::Volume) => Err(denied(role, "send volume commands")),
+        (Role::Operator, _) => Err(denied(role, "use the agents' RPC port; use HTTPS")),
     }
 }
 

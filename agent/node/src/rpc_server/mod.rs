@@ -87,7 +87,10 @@ impl RpcServer {
     }
 
     async fn serve_volumes(&self, peer: &Peer, incoming: Incoming) -> Result<(), String> {
-        let (certificates, host) = self.volumes.get().ok_or("this node keeps no volumes")?;
+        let (certificates, host) = self
+            .volumes
+            .get()
+            .ok_or("this node does not host pinned volumes")?;
         let identity = identify(certificates, peer)?;
         authorization::stream(identity.role, &Open::Volume).map_err(|why| why.to_string())?;
         tokio::select! {
@@ -127,7 +130,7 @@ impl Handler for RpcServer {
                 if let Err(why) = self.serve_volumes(&peer, incoming).await
                     && self.refusals.is_due(peer.address.ip())
                 {
-                    tracing::warn!(peer = %peer.address, why, "refused orders about volumes");
+                    tracing::warn!(peer = %peer.address, why, "refused a stream of volume commands");
                 }
                 return;
             }
@@ -160,7 +163,10 @@ impl Handler for RpcServer {
 }
 
 fn identify(certificates: &Certificates, peer: &Peer) -> Result<PeerIdentity, String> {
-    let shown = peer.certificates.first().ok_or("it shows no certificate")?;
+    let shown = peer
+        .certificates
+        .first()
+        .ok_or("the client presented no certificate")?;
     certificates.identify(shown)
 }
 
@@ -178,12 +184,12 @@ impl Services {
         let Ok(open) = postcard::from_bytes::<Open>(open) else {
             tracing::info!(
                 node = name(),
-                "this version does not know the stream that was asked for"
+                "another node requested a stream type that this version does not support"
             );
             return;
         };
         if let Err(error) = authorization::stream(caller.role, &open) {
-            tracing::warn!(node = name(), %error, "refused a stream");
+            tracing::warn!(node = name(), %error, "refused an RPC stream");
             return;
         }
         let stream = incoming.into_stream();
@@ -191,7 +197,7 @@ impl Services {
             Open::Append(envelope) => match self.raft.check(&envelope, caller.node) {
                 Ok(()) => self.raft.appends(stream).await,
                 Err(error) => {
-                    tracing::warn!(node = name(), %error, "refused a raft stream");
+                    tracing::warn!(node = name(), %error, "refused a Raft stream");
                     return;
                 }
             },
@@ -199,7 +205,7 @@ impl Services {
                 match self.raft.check(&envelope, caller.node) {
                     Ok(()) => self.raft.snapshot(vote, *meta, length, stream).await,
                     Err(error) => {
-                        tracing::warn!(node = name(), %error, "refused a snapshot");
+                        tracing::warn!(node = name(), %error, "refused a Raft snapshot");
                         return;
                     }
                 }
@@ -223,7 +229,7 @@ impl Services {
             Open::SwarmCopy(digest) => transfer::serve(&self.sealed, &digest, stream).await,
         };
         if let Err(error) = served {
-            tracing::debug!(node = name(), %error, "a stream ended");
+            tracing::debug!(node = name(), %error, "an RPC stream ended with an error");
         }
     }
 
@@ -237,14 +243,14 @@ impl Services {
             let reply = match postcard::from_bytes::<Call>(&request) {
                 Ok(call) => self.call(caller, call, limits).await,
                 Err(_) => Err(CallError::Failed(
-                    "this version does not know that call".into(),
+                    "this agent's version does not support the RPC call".into(),
                 )),
             };
             let bytes = postcard::to_stdvec(&reply).unwrap_or_default();
             if bytes.len() <= MAX_PAYLOAD {
                 return bytes;
             }
-            let why = format!("an answer of {} bytes is too large", bytes.len());
+            let why = format!("the RPC response is too large ({} bytes)", bytes.len());
             let reply: Result<CallReply, CallError> = Err(CallError::Failed(why));
             postcard::to_stdvec(&reply).unwrap_or_default()
         }

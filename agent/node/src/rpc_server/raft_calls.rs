@@ -110,12 +110,12 @@ impl RaftCalls {
             };
             bytes.extend_from_slice(&part?);
         }
-        tracing::info!(bytes = bytes.len(), "received a raft snapshot");
+        tracing::info!(bytes = bytes.len(), "received a Raft snapshot");
         let answer = if bytes.len() as u64 == length {
             self.install(vote, header, Arc::new(bytes)).await
         } else {
             Err(format!(
-                "a snapshot of {} bytes, announced as {length}",
+                "received {} bytes of a snapshot that was announced as {length} bytes",
                 bytes.len()
             ))
         };

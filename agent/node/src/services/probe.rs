@@ -74,7 +74,10 @@ async fn answer(spec: &CheckSpec, means: &Means) -> Finding {
         Probe::Http(probe) => http(probe, spec, allowed).await,
         Probe::Command { container, args } => {
             let Some(engine) = &means.engine else {
-                return critical("commands need `docker: {enabled: true}`".into());
+                return critical(
+                    "checks that run a command in a container require `docker: {enabled: true}`"
+                        .into(),
+                );
             };
             let run = engine.run(container, args, spec.output_max, spec.timeout);
             // Its output is cut already.

@@ -25,9 +25,9 @@ const MAX: u64 = 512 * 1024 * 1024;
 pub enum ArchiveError {
     #[error("the snapshot can't be unpacked: {0}")]
     Unpack(#[from] std::io::Error),
-    #[error("the snapshot has no {0}, or more in it than belongs there")]
+    #[error("the snapshot archive has a missing or unexpected file: {0}")]
     Parts(&'static str),
-    #[error("the snapshot is damaged: the checksum of {0} does not fit")]
+    #[error("the snapshot is damaged: the checksum of {0} does not match")]
     Checksum(&'static str),
     #[error("the snapshot's state was not written by this version of swarmer")]
     Foreign,
@@ -83,7 +83,7 @@ pub fn unpack(archive: &[u8]) -> Result<(Meta, Saved), ArchiveError> {
         let part = parts
             .iter_mut()
             .find(|(known, bytes)| *known == name && bytes.is_none());
-        let (_, place) = part.ok_or(ArchiveError::Parts("known part"))?;
+        let (_, place) = part.ok_or(ArchiveError::Parts("an unknown or duplicate entry"))?;
         let mut bytes = Vec::new();
         entry.read_to_end(&mut bytes)?;
         *place = Some(bytes);

@@ -134,7 +134,7 @@ impl Store {
         {
             tracing::warn!(
                 index,
-                "the write is committed, but this node's copy does not have it yet"
+                "the write is committed, but this node has not applied it yet"
             );
         }
         Ok(reply)
@@ -144,7 +144,7 @@ impl Store {
     pub async fn add_event(&self, requester: Requester, event: NewEvent) {
         let what = event.what.clone();
         if let Err(error) = self.write_for(requester, Op::Event(event.into())).await {
-            tracing::warn!(what, %error, "cannot add an event");
+            tracing::warn!(what, %error, "cannot record a cluster event");
         }
     }
 

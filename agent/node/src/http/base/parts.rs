@@ -70,18 +70,20 @@ impl Parts {
     fn of_member<'p, T>(&self, part: &'p OnceLock<T>) -> Result<&'p T, Problem> {
         part.get().ok_or_else(|| match self.role {
             Role::Server => Problem::Starting,
-            _ => Problem::Bad("only a server that is a member can do that; ask one".into()),
+            _ => Problem::Bad(
+                "only a server can handle this request; send it to a server of the cluster".into(),
+            ),
         })
     }
 
     pub(crate) fn images(&self) -> Result<&Images, Problem> {
-        let only = "only a server with a registry can do that; ask one";
+        let only =
+            "only a server with a registry can handle this request; send it to such a server";
         self.images.get().ok_or(Problem::Bad(only.into()))
     }
 
     pub(crate) fn package(&self) -> Result<&Package, Problem> {
-        let without =
-            "this node gets no packages: it has no registry (`registry: {enabled: false}`)";
+        let without = "this node cannot download packages: its registry is disabled (`registry: {enabled: false}`)";
         self.package.get().ok_or(Problem::Bad(without.into()))
     }
 

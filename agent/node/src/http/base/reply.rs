@@ -161,10 +161,10 @@ pub(crate) enum Problem {
     #[error("{0}")]
     Unsupported(String),
     /// 503.
-    #[error("too many large requests and answers from here at once: try again")]
+    #[error("too many large requests and responses are in progress: try again")]
     Busy,
     /// 503.
-    #[error("this server is starting, or waits for its cluster: try again, or ask another")]
+    #[error("this server is starting or waiting for its cluster: try again, or use another server")]
     Starting,
     /// 500 with an empty body: the query can't be decoded.
     #[error("")]

@@ -71,7 +71,9 @@ impl Request {
         let (path, query) = uri.split_once('?').unwrap_or((uri, ""));
         let path = unescape(path)
             .and_then(|bytes| String::from_utf8(bytes).ok())
-            .ok_or_else(|| Problem::Bad("Invalid URL path: a broken escape or no UTF-8".into()))?;
+            .ok_or_else(|| {
+                Problem::Bad("Invalid URL path: invalid percent-encoding or UTF-8".into())
+            })?;
         let removes = match *method {
             Method::PUT => REMOVALS.iter().any(|one| path.starts_with(one)),
             _ => *method == Method::DELETE,
@@ -133,7 +135,7 @@ impl Request {
 }
 
 fn unread() -> Problem {
-    Problem::Failed("the request was not read".into())
+    Problem::Failed("internal error: the request was not parsed".into())
 }
 
 /// Handlers get it after the gate of their endpoint: axum's own extractors decode the path's parts one by

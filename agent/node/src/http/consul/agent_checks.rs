@@ -21,10 +21,12 @@ const PUBLISH_TIMEOUT: Duration = Duration::from_secs(8);
 pub(crate) async fn publish(api: &Api) {
     match tokio::time::timeout(PUBLISH_TIMEOUT, api.local().sync(api.store())).await {
         Ok(Ok(_)) => {}
-        Ok(Err(error)) => tracing::warn!("registered here, not yet in the catalog: {error}"),
+        Ok(Err(error)) => tracing::warn!(
+            "the change is saved on this agent, but is not in the catalog yet: {error}"
+        ),
         Err(_) => {
             tracing::warn!(
-                "registered here, not yet in the catalog: no answer in {PUBLISH_TIMEOUT:?}"
+                "the change is saved on this agent, but is not in the catalog yet: timed out after {PUBLISH_TIMEOUT:?}"
             )
         }
     }

@@ -186,6 +186,6 @@ pub(crate) async fn join(api: Api, request: Request) -> Outcome {
         return Ok(Reply::empty());
     }
     Err(Problem::Failed(format!(
-        "{address:?} is no member of this cluster; a node joins by the `join` list and the token of its own configuration"
+        "{address:?} is not a member of this cluster; to add a node, set `join` and `token` in that node's configuration file"
     )))
 }

@@ -52,7 +52,7 @@ pub(crate) fn probe_of(
         return Err(invalid("TTL must be not be set for Alias checks"));
     }
     if runs_command && !caller.may(Access::Operator, "PUT") {
-        return Err(Problem::Failed("Scripts are disabled on this agent from remote calls; operators may register them: root on this host with `swarmer services register FILE`, others on the TLS port".into()));
+        return Err(Problem::Failed("Scripts are disabled on this agent from remote calls; only operators may register script checks, either as root on this host with `swarmer services register FILE` or on the TLS port".into()));
     }
     let ttl = Some(ttl).filter(|ttl| !ttl.is_zero()).map(Probe::Ttl);
     let probe = ttl.or(asks).or(alias);

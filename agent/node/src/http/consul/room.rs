@@ -44,7 +44,7 @@ pub(crate) fn check(
     });
     let rows = rows.ok_or_else(|| {
         Problem::Failed(format!(
-            "this agent has {MOST} services and checks of its clients, and takes no more: deregister some"
+            "this agent has reached its limit of {MOST} services and checks registered by clients: deregister some first"
         ))
     })?;
     match state.over_limit(&Op::Register(Box::new(rows))) {

@@ -313,6 +313,6 @@ async fn connection<S, C>(
         }
     };
     if let Err(error) = done {
-        tracing::debug!("HTTP connection: {error}");
+        tracing::debug!("an HTTP connection ended with an error: {error}");
     }
 }

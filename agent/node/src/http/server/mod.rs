@@ -119,7 +119,7 @@ impl Server {
             && !self.hosts.allows(&host)
         {
             return Err(Problem::Denied(format!(
-                "this API does not answer to the host name {host:?}: use an address, localhost or the node's name"
+                "this API does not accept requests for the host name {host:?}: use an IP address, localhost or the node's name"
             )));
         }
         let mut read = Request::new(&head.method, &head.uri, &head.headers, caller)?;

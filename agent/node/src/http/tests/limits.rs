@@ -85,5 +85,9 @@ async fn an_agent_does_not_write_ever_more_services_to_its_disk() {
     let body = r#"{"Name":"more","TTL":"9s"}"#;
     let refused = agent.put("/v1/agent/check/register", body).await;
     assert_eq!(refused.status, 500);
-    assert!(refused.body.contains("takes no more"), "{}", refused.body);
+    assert!(
+        refused.body.contains("has reached its limit"),
+        "{}",
+        refused.body
+    );
 }

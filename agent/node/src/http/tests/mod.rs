@@ -305,7 +305,7 @@ fn agent_of(id: NodeId, name: &str, role: Role, replica: bool) -> TestAgent {
     let folder = tempfile::tempdir().unwrap();
     let socket = folder.path().join("docker.sock");
     let engine = replica.then(|| Arc::new(LocalEngine::new(&socket)));
-    let engine = engine.ok_or("only a manager of the Swarm can do that; ask a server");
+    let engine = engine.ok_or("only a Swarm manager can handle this request; send it to a server");
     let parts = Parts::new(role, MachineStop::new(&node, &store), None, engine);
     if replica {
         let voters = Arc::new(|| [NODE].into());

@@ -133,13 +133,13 @@ impl StatusReporter {
         let (stack, dc) = (&self.node.stack, &self.node.dc);
         let name = |id| state.member(id).map(|member| member.name.to_string());
         match (state.cluster(), self.store.contact().leader) {
-            (_, Some(leader)) if leader == self.node.id => format!("leads {stack}:{dc}"),
+            (_, Some(leader)) if leader == self.node.id => format!("leader of {stack}:{dc}"),
             (Some(_), Some(leader)) => {
                 let leader = name(leader).unwrap_or_else(|| leader.to_string());
-                format!("a member of {stack}:{dc}, which {leader} leads")
+                format!("member of {stack}:{dc}; the leader is {leader}")
             }
-            (Some(_), None) => format!("a member of {stack}:{dc}, which has no leader now"),
-            (None, _) if waits.is_empty() => format!("looking for {stack}:{dc}"),
+            (Some(_), None) => format!("member of {stack}:{dc}; the cluster has no leader"),
+            (None, _) if waits.is_empty() => format!("looking for cluster {stack}:{dc}"),
             (None, _) => format!("waiting: {waits}"),
         }
     }

@@ -50,7 +50,7 @@ impl Bootstrap {
             record.state = BootstrapState::Founder(proposal)
         })?;
         inner.bundle = Some(bundle);
-        tracing::info!(%cluster, "this founder has its credentials for the new cluster");
+        tracing::info!(%cluster, "this server received its credentials for the new cluster");
         Ok(())
     }
 
@@ -80,7 +80,7 @@ impl Bootstrap {
                     self.lock().answers.insert(address, Some(other));
                 }
                 Err(error) => {
-                    tracing::info!(%address, %error, "cannot send a founder its credentials");
+                    tracing::info!(%address, %error, "cannot send credentials to another server of the new cluster");
                 }
             }
         }
@@ -103,7 +103,7 @@ impl Bootstrap {
         let bundle = inner.bundle.clone().ok_or(BootstrapError::Stopped)?;
         let credentials = into_credentials(self.node.id, bundle);
         self.save_locked(&mut inner, &credentials)?;
-        tracing::info!(cluster = %credentials.cluster, "the new cluster starts");
+        tracing::info!(cluster = %credentials.cluster, "starting the new cluster");
         Ok(credentials)
     }
 
@@ -127,7 +127,7 @@ impl Bootstrap {
             }
             _ => {
                 return Err(format!(
-                    "this server has not promised itself to bootstrap {cluster}"
+                    "this server has not agreed to bootstrap cluster {cluster}"
                 ));
             }
         };

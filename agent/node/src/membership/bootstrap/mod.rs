@@ -42,10 +42,10 @@ pub enum BootstrapError {
     #[error(transparent)]
     NewCluster(#[from] NewClusterError),
     #[error(
-        "cluster {0} was bootstrapped without this node, which had given it up; starting again as a new node"
+        "cluster {0} was bootstrapped without this node, which had abandoned that bootstrap attempt; starting again as a new node"
     )]
     LeftBehind(ClusterId),
-    #[error("stopped before the node was a member")]
+    #[error("the agent stopped before the node joined a cluster")]
     Stopped,
 }
 
@@ -219,7 +219,9 @@ impl Bootstrap {
                 Err(JoinError::Worker { proven: true, .. }) => drop(workers.insert(address)),
                 Err(error) => {
                     match error {
-                        JoinError::Rpc(_) => tracing::debug!(%address, %error, "no answer"),
+                        JoinError::Rpc(_) => {
+                            tracing::debug!(%address, %error, "join address unreachable")
+                        }
                         // A server answers, but this will not go away by itself.
                         _ => reasons.add(&error.to_string()),
                     }
@@ -248,7 +250,7 @@ impl Bootstrap {
         if let Some(credentials) = credentials
             && let Err(why) = self.accept_bundle(credentials)
         {
-            tracing::info!(%address, why, "ignoring credentials");
+            tracing::info!(%address, why, "ignoring the cluster credentials that another server sent");
         }
         self.note_progress(&other);
         Ok((channel, other))
@@ -340,7 +342,7 @@ impl Bootstrap {
             },
             Step::SendCredentials(lack) => {
                 let names = self.names(&lack, answers);
-                reasons.add(&format!("the founders {names} have no credentials yet"));
+                reasons.add(&format!("servers {names} have no cluster credentials yet"));
                 return self.send_credentials(answers, channels).await;
             }
             Step::Start => {
@@ -349,11 +351,11 @@ impl Bootstrap {
                     .map(|credentials| Outcome::Member(Box::new(credentials)));
             }
             Step::Abandon(cluster) => {
-                tracing::warn!(%cluster, "giving up a bootstrap that makes no progress");
+                tracing::warn!(%cluster, "abandoning a cluster bootstrap that makes no progress");
                 self.give_up(cluster, false)?;
             }
             Step::Reset(cluster) => {
-                tracing::info!(%cluster, "a bootstrap has failed; starting over");
+                tracing::info!(%cluster, "the cluster bootstrap failed; starting over");
                 self.give_up(cluster, true)?;
             }
             Step::Rejoin(cluster) => return Err(BootstrapError::LeftBehind(cluster)),
@@ -392,7 +394,7 @@ impl Bootstrap {
     async fn collect(&self, proposal: &Proposal, channels: &BTreeMap<SocketAddr, JoinChannel>) {
         let asked = channels.iter().map(|(address, channel)| async move {
             if let Err(error) = channel.promise(proposal.clone()).await {
-                tracing::debug!(%address, %error, "no promise");
+                tracing::debug!(%address, %error, "a server did not agree to the bootstrap proposal");
             }
         });
         join_all(asked).await;
@@ -405,7 +407,7 @@ impl Bootstrap {
         let mut inner = self.lock();
         if inner.record.abandoned.contains(&proposal.cluster) {
             return Err(format!(
-                "this server has given up bootstrap {}",
+                "this server has abandoned the bootstrap of cluster {}",
                 proposal.cluster
             ));
         }
@@ -414,15 +416,15 @@ impl Bootstrap {
             BootstrapState::Promised(present) if present == proposal => return Ok(()),
             BootstrapState::Promised(present) => {
                 return Err(format!(
-                    "this server is promised to bootstrap {}",
+                    "this server has already agreed to bootstrap cluster {}",
                     present.cluster
                 ));
             }
             BootstrapState::Founder(present) => {
-                return Err(format!("this server founds {}", present.cluster));
+                return Err(format!("already bootstrapping cluster {}", present.cluster));
             }
             BootstrapState::Member(cluster) => {
-                return Err(format!("this server is a member of {cluster}"));
+                return Err(format!("already a member of cluster {cluster}"));
             }
         }
         inner.alive = clock::now();

@@ -102,7 +102,7 @@ impl Follower {
                 tokio::select! {
                     () = shutdown.begun() => return,
                     ended = followed => if let Err(error) = ended {
-                        tracing::debug!(server = %address, error, "the follow stream ended");
+                        tracing::debug!(server = %address, error, "the stream of state updates from a server ended");
                     },
                 }
                 self.leader.avoid(node);
@@ -124,14 +124,14 @@ impl Follower {
         loop {
             let item = tokio::time::timeout(SILENCE, stream.source.next()).await;
             let item = item
-                .map_err(|_| "silent for too long")?
+                .map_err(|_| "timed out waiting for a state update")?
                 .map_err(|e| e.to_string())?;
             let item = postcard::from_bytes(&item).map_err(|error| error.to_string())?;
             if let Followed::Changes { leader, age, .. } = &item {
                 // It may be cut off from the others, and its copy out of date. If there is no leader
                 // at all, no server is better.
                 if leader.is_none() && self.leader.is_led() {
-                    return Err("this server has no leader, and others have one".into());
+                    return Err("the server knows no leader, although other servers do".into());
                 }
                 self.leader
                     .heard_server(server, *leader, Duration::from_millis(*age));
@@ -180,7 +180,7 @@ impl<'a> Feed<'a> {
                 let (_, have) = self.store.state_at();
                 if index < have {
                     return Err(format!(
-                        "the server is behind: it has {index}, this node {have}"
+                        "the server is behind this node: it is at index {index}, and this node is at index {have}"
                     ));
                 }
                 self.state = State::decode(&parts).map_err(|error| error.to_string())?;

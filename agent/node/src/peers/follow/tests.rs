@@ -66,7 +66,10 @@ fn a_server_that_is_behind_does_not_bring_back_what_is_gone() {
     let store = Store::new(false);
     feed(&store, snapshot(&state(2), 9)).unwrap();
     let refused = feed(&store, snapshot(&state(1), 8)).unwrap_err();
-    assert!(refused.contains("it has 8, this node 9"), "{refused}");
+    assert!(
+        refused.contains("it is at index 8, and this node is at index 9"),
+        "{refused}"
+    );
     assert_eq!(seen(&store), (2, 9));
     feed(&store, snapshot(&state(3), 10)).unwrap();
     assert_eq!(seen(&store), (3, 10));

@@ -10,7 +10,7 @@ use swarmer_runtime::task::SharedCall;
 pub(super) type Reads = SharedCall<Result<u64, Miss>>;
 
 fn stopping() -> Miss {
-    Miss::Nothing("this agent stops".into())
+    Miss::Nothing("this agent is stopping".into())
 }
 
 pub(super) fn through(client: &Weak<LeaderClient>) -> Reads {
@@ -20,7 +20,7 @@ pub(super) fn through(client: &Weak<LeaderClient>) -> Reads {
         async move {
             match client?.send(&Call::ReadIndex, TRY).await? {
                 CallReply::ReadIndex(index) => Ok(index),
-                _ => Err(Miss::Nothing("an unexpected kind of answer".into())),
+                _ => Err(Miss::Nothing("unexpected response type".into())),
             }
         }
     })

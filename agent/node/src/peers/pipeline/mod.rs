@@ -82,7 +82,7 @@ impl Line {
         self.unanswered = self
             .unanswered
             .checked_sub(1)
-            .ok_or_else(|| broken("an answer without a request"))?;
+            .ok_or_else(|| broken("received a response without a matching request"))?;
         self.since = clock::now();
         answer.map(Into::into).map_err(broken)
     }

@@ -51,24 +51,24 @@ type Inner = openraft::Raft<TypeConfig, Machine>;
 
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    #[error("cannot open the raft log: {0}")]
+    #[error("cannot open the Raft log: {0}")]
     Log(#[from] LogError),
-    #[error("cannot open the raft snapshot: {0}")]
+    #[error("cannot open the Raft snapshot: {0}")]
     Snapshot(#[from] SnapshotError),
-    #[error("cannot write the first entry of the raft log: {0}")]
+    #[error("cannot write the first entry of the Raft log: {0}")]
     FirstEntry(std::io::Error),
-    #[error("cannot start raft: {0}")]
+    #[error("cannot start Raft: {0}")]
     Raft(String),
 }
 
 /// Why raft did not do what was asked.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum ProposeError {
-    #[error("not the leader")]
+    #[error("this server is not the leader")]
     NotLeader(Option<NodeId>),
     #[error("outcome unknown: {0}")]
     Unknown(String),
-    #[error("a change of {0} bytes; at most {LARGEST} are replicated at once")]
+    #[error("the change has {0} bytes; the limit for one replicated write is {LARGEST}")]
     TooLarge(usize),
 }
 
@@ -349,10 +349,6 @@ impl Raft {
         self.inner.runtime_config().elect(may);
     }
 
-    pub async fn snapshot_now(&self) {
-        let _ = self.inner.trigger().snapshot().await;
-    }
-
     /// Returns when raft has ended, and why. After an error of its log or state machine it neither
     /// votes nor applies entries, so the process has to restart.
     pub async fn ended(&self) -> String {
@@ -392,7 +388,7 @@ impl Raft {
     pub async fn stop(&self) {
         self.step_down().await;
         if let Err(error) = self.inner.shutdown().await {
-            tracing::warn!(%error, "raft did not stop cleanly");
+            tracing::warn!(%error, "Raft did not stop cleanly");
         }
     }
 
@@ -459,7 +455,7 @@ fn not_leader(to: &ForwardToLeader<TypeConfig>) -> ProposeError {
 }
 
 fn stopped() -> ProposeError {
-    ProposeError::Unknown("raft has stopped".into())
+    ProposeError::Unknown("Raft has stopped".into())
 }
 
 async fn confirm(raft: Inner) -> Result<u64, ProposeError> {
@@ -470,7 +466,7 @@ async fn confirm(raft: Inner) -> Result<u64, ProposeError> {
         }
         Ok(Err(error)) => Err(ProposeError::Unknown(error.to_string())),
         Err(_) => Err(ProposeError::Unknown(
-            "no quorum confirms this leader".into(),
+            "the leader cannot confirm its leadership with a quorum".into(),
         )),
     }
 }

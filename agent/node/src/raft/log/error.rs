@@ -17,12 +17,12 @@ pub enum LogError {
     #[error(transparent)]
     Folder(#[from] DiskError),
     #[error(
-        "{} is not a segment of the raft log: {what}; move it away, or restore the data folder",
+        "{} is not a segment of the Raft log: {what}; move the file elsewhere, or restore the data directory",
         path.display()
     )]
     NotASegment { path: PathBuf, what: &'static str },
     #[error(
-        "{} has format {found} at byte {offset}, this program reads up to {known}: start a newer release on this data folder",
+        "{} has format {found} at byte {offset}, but this program reads only up to {known}: start a newer release on this data directory",
         path.display()
     )]
     Newer {
@@ -33,7 +33,7 @@ pub enum LogError {
         known: String,
     },
     #[error(
-        "{} is corrupt at byte {offset}: {what}; this node has lost acknowledged writes: remove it from the cluster, wipe its data folder and let it join again",
+        "{} is corrupt at byte {offset}: {what}; this node has lost acknowledged writes: remove it from the cluster, wipe its data directory and let it join again",
         path.display()
     )]
     Corrupt {
@@ -42,11 +42,11 @@ pub enum LogError {
         what: String,
     },
     #[error(
-        "the raft log in {} has a gap: {what}; restore the missing file, or wipe the data folder and let the node join again",
+        "the Raft log in {} has a gap: {what}; restore the missing file, or wipe the data directory and let the node join again",
         dir.display()
     )]
     Gap { dir: PathBuf, what: String },
-    #[error("an entry of segment {segment} was read after that segment was purged")]
+    #[error("cannot read a Raft log entry: its segment {segment} was already purged")]
     Closed { segment: u32 },
 }
 
@@ -69,7 +69,7 @@ impl LogError {
 pub(super) fn die(error: &LogError) -> ! {
     let cause = std::error::Error::source(error).map_or_else(String::new, |c| format!(": {c}"));
     tracing::error!(
-        "{error}{cause}; a server that cannot store its log must stop (what was acknowledged is on disk)"
+        "{error}{cause}; this server stops because it cannot store its Raft log (all acknowledged writes are on disk)"
     );
     std::process::abort()
 }

@@ -58,7 +58,7 @@ impl LogStore {
         let thread = thread::Builder::new()
             .name("raft-log".to_owned())
             .spawn(move || writer.run())
-            .map_err(LogError::io("start the writing thread of", dir))?;
+            .map_err(LogError::io("start the writer thread for", dir))?;
         Ok(Self(Arc::new(Open {
             shared,
             thread: Mutex::new(Some(thread)),

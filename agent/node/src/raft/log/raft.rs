@@ -107,7 +107,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         self.shared().queue.push(Op::Vote { vote: *vote, done });
         written
             .await
-            .map_err(|_| io::Error::other("the raft log is closed"))
+            .map_err(|_| io::Error::other("the Raft log is closed"))
     }
 
     /// Written soon after it returns, and never before the entries that it covers.

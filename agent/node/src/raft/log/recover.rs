@@ -136,7 +136,7 @@ impl Recovered {
         is_last: bool,
     ) -> Result<(), LogError> {
         if !is_last {
-            return Err(file.corrupt(at, "a damaged frame before the newest segment"));
+            return Err(file.corrupt(at, "a frame is damaged in a segment that is not the newest"));
         }
         let behind = file.read(
             at + 1,
@@ -144,12 +144,12 @@ impl Recovered {
         )?;
         if let Some(next) = frame::find_later(&behind, file.salt, self.next_frame) {
             let next = at + 1 + next as u64;
-            let what = format!("a damaged frame, with a whole one behind it at byte {next}");
+            let what = format!("a frame is damaged, and an intact frame follows it at byte {next}");
             return Err(file.corrupt(at, &what));
         }
         if at > Segment::begin() {
             tracing::info!(
-                "{}: cut {} bytes of a write that the last stop interrupted",
+                "{}: truncated {} bytes of an incomplete write from before the last shutdown",
                 file.path.display(),
                 length - at
             );

@@ -126,7 +126,7 @@ impl Segment {
             .map_err(|_| wrong("it is shorter than a header"))?;
         let (magic, rest) = header.split_at(8);
         if magic != MAGIC {
-            return Err(wrong("its first bytes are not ours"));
+            return Err(wrong("it does not start with the segment magic number"));
         }
         let word = |at: usize| rest.get(at..).and_then(|b| b.first_chunk().copied());
         let version = u32::from_le_bytes(word(0).unwrap_or_default());
@@ -143,7 +143,9 @@ impl Segment {
             return Err(wrong("its header's checksum is wrong"));
         }
         if u32::from_le_bytes(word(4).unwrap_or_default()) != number {
-            return Err(wrong("its name and its header differ"));
+            return Err(wrong(
+                "the segment number in its header does not match its file name",
+            ));
         }
         let low = u64::from(u32::from_le_bytes(word(8).unwrap_or_default()));
         let high = u64::from(u32::from_le_bytes(word(12).unwrap_or_default()));
@@ -161,7 +163,9 @@ impl Segment {
 
     pub(super) fn length(&self) -> Result<u64, LogError> {
         let data = self.file.metadata();
-        Ok(data.map_err(LogError::io("look at", &self.path))?.len())
+        Ok(data
+            .map_err(LogError::io("read the metadata of", &self.path))?
+            .len())
     }
 
     /// Reads `length` bytes.
@@ -181,7 +185,10 @@ impl Segment {
             .ok_or_else(|| self.corrupt(offset, "an entry's checksum is wrong"))?;
         match self.decode(body, offset)? {
             Record::Entry(entry) => Ok(entry),
-            _ => Err(self.corrupt(offset, "another record instead of an entry")),
+            _ => Err(self.corrupt(
+                offset,
+                "expected a log entry, but found another kind of record",
+            )),
         }
     }
 
@@ -202,9 +209,9 @@ impl Segment {
                 version,
                 error,
             } => newer(format!(
-                "record kind {kind} version {version} with content unknown here ({error})"
+                "record kind {kind} version {version} with unknown content ({error})"
             )),
-            DecodeError::Empty => self.corrupt(offset, "a record without a body"),
+            DecodeError::Empty => self.corrupt(offset, "a record has no body"),
         })
     }
 

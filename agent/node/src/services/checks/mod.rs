@@ -66,7 +66,7 @@ impl Round for Runner {
             Ok(()) = self.changes.changed() => {}
             Some(done) = self.running.join_next() => match done {
                 Ok(done) => self.finished.push(done),
-                Err(error) => tracing::error!("a check's task failed: {error}"),
+                Err(error) => tracing::error!("the task that runs a health check failed: {error}"),
             },
         }
     }
@@ -80,7 +80,10 @@ impl Round for Runner {
                 Step::Run(id) => self.start(&rows, id),
                 Step::Expire(id) => self.local.expire(&id),
                 Step::Deregister(service) => {
-                    tracing::warn!(service, "deregistered: its check was critical for too long");
+                    tracing::warn!(
+                        service,
+                        "deregistering a service: its health check was critical for too long"
+                    );
                     self.local.deregister(&service).await?;
                 }
             }

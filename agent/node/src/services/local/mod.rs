@@ -35,9 +35,9 @@ const FAILING_OUTPUT_DELAY: Duration = Duration::from_secs(10);
 
 #[derive(Debug, thiserror::Error)]
 pub enum SyncError {
-    #[error("write own services to the catalog: {0}")]
+    #[error("cannot write this agent's services to the catalog: {0}")]
     Store(#[from] StoreError),
-    #[error("write own services to the catalog: {0}")]
+    #[error("cannot write this agent's services to the catalog: {0}")]
     Refused(Refusal),
 }
 

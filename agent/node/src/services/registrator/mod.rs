@@ -235,8 +235,10 @@ impl RegistratorLoop {
         let services = fetch_swarm_services(&*self.engine, &*self.swarm);
         match tokio::time::timeout(SWARM_TIMEOUT, services).await {
             Ok(Ok(services)) => self.swarm_services = services,
-            Ok(Err(error)) => tracing::debug!("the Swarm's services: {}", Chain(&error)),
-            Err(_) => tracing::debug!("the Swarm's services: no answer"),
+            Ok(Err(error)) => {
+                tracing::debug!("cannot list the Swarm's services: {}", Chain(&error))
+            }
+            Err(_) => tracing::debug!("cannot list the Swarm's services: the request timed out"),
         }
         self.new_task = false;
         self.refreshed = Some(clock::now());
@@ -396,7 +398,7 @@ impl Round for RegistratorLoop {
             return Ok(Next::After(self.backoff.next_delay()));
         }
         if self.errors.clear() {
-            tracing::info!("registrator: works again");
+            tracing::info!("registrator: container registration works again");
         }
         self.backoff.reset();
         let inspection = self.inspected.map_or(FULL_INSPECTION, |at| {

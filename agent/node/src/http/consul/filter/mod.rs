@@ -178,7 +178,7 @@ pub(crate) fn keep_by<T>(
     items.retain(|item| work.0.get() > 0 && expression.is_true_for(&view(item), &work));
     if work.0.get() == 0 {
         return Err(Problem::Bad(format!(
-            "The filter needs too much work for {count} entries: use a simpler one"
+            "The filter is too expensive to evaluate on {count} entries: use a simpler one"
         )));
     }
     Ok(())

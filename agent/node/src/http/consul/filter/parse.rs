@@ -18,7 +18,7 @@ pub(crate) enum FilterError {
     },
     #[error("Selector {0:?} is not valid")]
     Selector(String),
-    #[error("it has {0} bytes, at most {LENGTH} are allowed")]
+    #[error("the filter has {0} bytes, at most {LENGTH} are allowed")]
     Long(usize),
     #[error("nested deeper than {DEPTH} levels")]
     Deep,

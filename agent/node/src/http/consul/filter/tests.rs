@@ -100,7 +100,7 @@ fn errors_name_the_position_and_the_problem() {
     );
     assert_eq!(
         is_true(&" ".repeat(4097)),
-        Err("it has 4097 bytes, at most 4096 are allowed".into())
+        Err("the filter has 4097 bytes, at most 4096 are allowed".into())
     );
     let long = vec!["Service.Port == 80"; 150].join(" and ");
     assert_eq!(is_true(&long), Ok(true));
@@ -118,7 +118,7 @@ fn a_filter_that_compares_too_much_is_refused() {
     };
     assert_eq!(filtered("Output contains b", 100), Ok(0));
     assert_eq!(filtered("Output not contains b", 100), Ok(100));
-    let refused = "The filter needs too much work for 200 entries: use a simpler one";
+    let refused = "The filter is too expensive to evaluate on 200 entries: use a simpler one";
     for filter in ["Output contains b", "Output not matches b"] {
         assert_eq!(filtered(filter, 200), Err(refused.into()), "{filter}");
     }

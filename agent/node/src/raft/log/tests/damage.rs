@@ -131,8 +131,8 @@ async fn a_record_of_a_newer_release_is_refused_by_name() {
     for (record, named) in [
         ([9, 1, 0, 0], "record kind 9 version 1"),
         ([2, 3, 0, 0], "record kind 2 version 3"),
-        ([3, 1, 7, 0], "record kind 3 version 1 with content unknown"),
-        ([3, 1, 0, 0], "record kind 3 version 1 with content unknown"),
+        ([3, 1, 7, 0], "record kind 3 version 1 with unknown content"),
+        ([3, 1, 0, 0], "record kind 3 version 1 with unknown content"),
     ] {
         let mut next = Vec::new();
         frame::begin(&mut next);
@@ -149,7 +149,7 @@ async fn a_record_of_a_newer_release_is_refused_by_name() {
 async fn foreign_files_and_missing_segments_are_named() {
     let dir = tempfile::tempdir().unwrap();
     fs::write(dir.path().join("0000000001.raftlog"), [b'x'; 100]).unwrap();
-    assert!(refusal(dir.path()).contains("its first bytes are not ours"));
+    assert!(refusal(dir.path()).contains("it does not start with the segment magic number"));
     fs::write(dir.path().join("0000000001.raftlog"), b"").unwrap();
     assert!(refusal(dir.path()).contains("shorter than a header"));
 
