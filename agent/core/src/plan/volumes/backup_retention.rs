@@ -1,4 +1,5 @@
-//! Which copies of a volume stay.
+//! Backup retention: decides which backups of a pinned volume are kept. The policy keeps hourly, daily, recent
+//! and manually requested backups, and keeps fewer of each when disk space is low.
 
 use std::collections::BTreeSet;
 

@@ -29,21 +29,21 @@ pub fn warnings(services: &[Service]) -> Vec<String> {
     for service in services {
         let name = &service.name;
         found.extend(missing_pins(service).iter().map(|pin| {
-            format!("{name} has data that neither moves with it nor is copied: `swarmer deploy --pin` adds the constraint `{pin}`")
+            format!("{name} has a volume that is not pinned, so its data neither moves with the service nor is backed up: `swarmer deploy --pin` adds the constraint `{pin}`")
         }));
         let is_mounted = |pin: &&String| services.iter().any(|one| one.mounts.contains(*pin));
         found.extend(service.pins.iter().filter(|pin| !is_mounted(pin)).map(|pin| {
-            format!("{name} waits for the volume {pin}, which this stack does not mount: a volume's name begins with its stack's")
+            format!("{name} waits for the volume {pin}, which this stack does not mount: volume names begin with the stack's name, as in STACK_VOLUME")
         }));
         let binds = service.binds.iter().filter(|_| !service.pins.is_empty());
         found.extend(binds.map(|folder| {
-            format!("{name} moves with its volumes, but not with its host's folder {folder}")
+            format!("{name} moves with its volumes, but the bind-mounted host directory {folder} does not move with it")
         }));
         let host = service.constraints.iter().find(|one| names_a_host(one));
         let host = host.filter(|_| !service.pins.is_empty());
-        found.extend(
-            host.map(|host| format!("{name} can't move with its data while it has `{host}`")),
-        );
+        found.extend(host.map(|host| {
+            format!("{name} cannot move with its data while it has the constraint `{host}`")
+        }));
     }
     found
 }

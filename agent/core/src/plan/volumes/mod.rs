@@ -1,7 +1,10 @@
-//! Pinned volumes: the data has one home, a node label names it, and Swarm follows the label
-//! (safety.md, V1 to V4).
+//! Decisions for pinned volumes: placement, moves, backups and restores.
+//!
+//! The data of a pinned volume is on exactly one node. A node label marks that node, and a placement constraint
+//! makes Swarm run the volume's services there (safety.md, V1 to V4).
 
 mod backup_retention;
+mod backup_schedule;
 mod compose;
 mod holdings;
 mod next;
@@ -15,13 +18,14 @@ mod view;
 mod tests;
 
 pub use backup_retention::kept;
+pub use backup_schedule::Schedule;
 pub use compose::{missing_pins, warnings, with_pins};
 pub use holdings::{Holding, Holdings};
 pub use next::{Job, Next, next};
 pub use passes::{LONGEST_STOP, is_last_live_pass};
 pub use pins::{HERE, Service, constraint, groups, is_name, label, misuse, pinned_by};
 pub use records::{
-    Backup, Failure, Home, Kind, Repository, Schedule, VOLUMES, Volume, VolumeRequest, Volumes,
+    Backup, Failure, Home, Kind, Repository, VOLUMES, Volume, VolumeRequest, Volumes,
 };
 pub use summary::{Summary, pinned};
 pub use view::{Node, VolumesInput};

@@ -2,14 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use super::backup_schedule::is_backup_due;
 use super::pins::constraint;
 use super::records::{Kind, Volume, VolumeRequest};
 use super::view::{Node, VolumesInput};
 use crate::model::NodeId;
 use crate::plan::health::list;
-
-/// Milliseconds. By then a new database has made its files.
-const FIRST_BACKUP: u64 = 60_000;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Job {
@@ -128,7 +126,7 @@ impl Group<'_> {
             Some(VolumeRequest::Evacuate(preferred)) => away(preferred),
             Some(_) => copy(),
             None if homes.iter().any(|other| other.id != home.id) => Next::Blocked(format!(
-                "a service needs it with volumes on other nodes: `swarmer volume move {name} NODE` brings them together"
+                "a service needs this volume together with volumes that are on other nodes: move them to one node with `swarmer volume move {name} NODE`"
             )),
             None if is_drained && self.may_try(Kind::Move) => away(&[]),
             None => match self.outdated() {
@@ -149,20 +147,22 @@ impl Group<'_> {
         let Some(home) = &volume.home else {
             let id = self.first_home(name, wish)?;
             let node = self.view.node(id).filter(|node| node.holdings.is_some());
-            return node.ok_or_else(|| "its service's node does not answer".to_owned());
+            return node.ok_or_else(|| {
+                "the node that runs the volume's service is unreachable".to_owned()
+            });
         };
         match self.view.node(home.node) {
             Some(node) if node.has(name, volume) => Ok(node),
             Some(node) if node.holdings.is_some() => match wish {
                 Some(VolumeRequest::Move(to)) if *to == node.id => Ok(node),
                 _ => Err(format!(
-                    "its folder on {0} is gone or replaced: `swarmer volume move {name} {0}` accepts what is there, even nothing",
+                    "the volume's directory on {0} is missing or was replaced: run `swarmer volume move {name} {0}` to use what is there now, even if it is empty",
                     home.name
                 )),
             },
             // A machine that was removed joins as a new node, with its disk.
             _ => (self.view.nodes.iter().find(|node| node.has(name, volume)))
-                .ok_or_else(|| format!("its home {} does not answer", home.name)),
+                .ok_or_else(|| format!("the volume's node {} is unreachable", home.name)),
         }
     }
 
@@ -177,7 +177,7 @@ impl Group<'_> {
             let names: Vec<&str> = nodes.iter().map(|node| node.name.as_str()).collect();
             let names = list(&names);
             Err(format!(
-                "{what} {names}: `swarmer volume move {name} NODE` says whose folder counts"
+                "{what} {names}: choose the node whose data to use with `swarmer volume move {name} NODE`"
             ))
         };
         match (&with_data[..], wish) {
@@ -186,8 +186,11 @@ impl Group<'_> {
                 Ok(*to)
             }
             ([only], _) if silent.is_empty() || only.holding(name).in_use => Ok(only.id),
-            ([_, _, ..], _) => ask("it has data on", &with_data),
-            _ if !silent.is_empty() => ask("there is no answer about its data from", &silent),
+            ([_, _, ..], _) => ask("the volume has data on", &with_data),
+            _ if !silent.is_empty() => ask(
+                "the volume may have data on nodes that are unreachable, namely",
+                &silent,
+            ),
             _ => match self.volumes.iter().find_map(|(_, one)| one.home.as_ref()) {
                 Some(beside) => Ok(beside.node),
                 None => self.view.best_home(self.names, None, |node| {
@@ -215,7 +218,7 @@ impl Group<'_> {
         let all = || self.volumes.iter();
         let (name, volume) = all()
             .find(|(_, one)| has_backup(one))
-            .ok_or("that copy is gone")?;
+            .ok_or("the requested backup no longer exists")?;
         let is_home = |node: &Node| all().any(|(_, one)| one.is_on(node.id));
         let to = match to {
             Some(to) => self.view.checked(self.names, to)?,
@@ -239,15 +242,8 @@ impl Group<'_> {
     }
 
     fn is_backup_due(&self) -> bool {
-        self.volumes.iter().any(|(_, volume)| {
-            let every = volume.schedule.every;
-            let (then, pause) = match volume.copies.last() {
-                Some(newest) => (newest.time, every),
-                None => (volume.since, every.min(FIRST_BACKUP)),
-            };
-            // A clock that was ahead must not stop the copies.
-            every > 0 && self.view.now.abs_diff(then) >= pause
-        })
+        let mut all = self.volumes.iter();
+        all.any(|(_, volume)| is_backup_due(volume, self.view.now))
     }
 
     /// Nobody is kept waiting behind a job that fails again and again.

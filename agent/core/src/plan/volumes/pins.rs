@@ -126,7 +126,7 @@ pub fn misuse(volume: &str, services: &[Service]) -> Vec<String> {
         if !service.pins.contains(volume) {
             let pin = constraint(volume);
             found.push(format!(
-                "{name} mounts {volume} without the constraint `{pin}`, so it may start with an empty one"
+                "{name} mounts {volume} without the constraint `{pin}`, so it may start with an empty volume"
             ));
         } else if service.writes.contains(volume) && service.replicas != Some(0) {
             writers.push(name);
@@ -135,7 +135,7 @@ pub fn misuse(volume: &str, services: &[Service]) -> Vec<String> {
             }
             if service.starts_first {
                 found.push(format!(
-                    "{name} has the order start-first, so two of its containers write to {volume} during an update"
+                    "{name} has the update order start-first, so two of its containers write to {volume} during an update"
                 ));
             }
         }

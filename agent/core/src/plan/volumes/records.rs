@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use super::backup_schedule::Schedule;
 use crate::model::NodeId;
 use crate::plan::swarm::{RecordError, decode};
 use crate::state::State;
@@ -55,26 +56,6 @@ pub struct Home {
     pub name: String,
     /// A random number that is also on the home's disk. A folder with another one is outdated.
     pub mark: u64,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Schedule {
-    /// In milliseconds; 0: only when somebody asks.
-    pub every: u64,
-    /// Run by `sh` in the service's container before each copy; may be empty.
-    pub before: String,
-    pub to: Repository,
-}
-
-impl Default for Schedule {
-    fn default() -> Self {
-        Self {
-            every: 15 * 60 * 1000,
-            before: String::new(),
-            to: Repository::default(),
-        }
-    }
 }
 
 /// A repository of restic's. The default is the cluster's own.
@@ -141,9 +122,9 @@ impl Kind {
         match self {
             Self::Pin => "pinned",
             Self::Move => "moved",
-            Self::Backup => "copied",
+            Self::Backup => "backed up",
             Self::Restore => "restored",
-            Self::Cleanup => "set aside on a former home",
+            Self::Cleanup => "cleaned up on its previous node",
         }
     }
 }
@@ -211,7 +192,10 @@ impl Volumes {
             if other == name || running.is_some() && volume.ticket() == running {
                 volume.job = None;
                 if let Some(before) = volume.wish.take() {
-                    let why = format!("{name} is to be {} instead", wish.kind().participle());
+                    let why = format!(
+                        "cancelled by a newer request for {name} to be {}",
+                        wish.kind().participle()
+                    );
                     volume.failures.insert(before.kind(), Failure { time, why });
                 }
             }

@@ -60,10 +60,10 @@ impl Summary {
         let name = &self.name;
         match &self.newest {
             Some(copy) => format!(
-                "The newest copy of {name} is {} old: `swarmer volume restore {name}` loses what was written since.",
+                "The newest backup of {name} is {} old. `swarmer volume restore {name}` restores it and loses what was written since.",
                 duration::age(now.saturating_sub(copy.time))
             ),
-            None => format!("There is no copy of {name}."),
+            None => format!("There is no backup of {name}."),
         }
     }
 }

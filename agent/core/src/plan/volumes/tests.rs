@@ -110,15 +110,15 @@ fn v1_the_first_home_is_where_the_data_is() {
     world.data(1, "db");
     world.starts(adopt(W1));
     world.data(2, "db");
-    world.says("it has data on w1 and w2");
+    world.says("the volume has data on w1 and w2");
     world.volume.wish = Some(VolumeRequest::Move(S1));
-    world.says("it has data on w1 and w2");
+    world.says("the volume has data on w1 and w2");
     world.volume.wish = Some(VolumeRequest::Move(W2));
     world.starts(adopt(W2));
 
     let mut world = World::new();
     world.nodes[1].holdings = None;
-    world.says("no answer about its data from w1");
+    world.says("unreachable, namely w1");
     world.data(2, "db").in_use = true;
     world.starts(adopt(W2));
 }
@@ -127,11 +127,11 @@ fn v1_the_first_home_is_where_the_data_is() {
 fn v1_a_lost_home_is_replaced_only_on_request() {
     let mut world = World::settled();
     world.data(1, "db").mark = None;
-    world.says("its folder on w1 is gone");
+    world.says("directory on w1 is missing");
     world.nodes[1].holdings = None;
-    world.says("its home w1 does not answer");
+    world.says("the volume's node w1 is unreachable");
     world.volume.wish = Some(VolumeRequest::Move(W2));
-    world.says("its home w1 does not answer");
+    world.says("the volume's node w1 is unreachable");
     let (time, lost) = (0, true);
     world.volume.wish = Some(VolumeRequest::Restore {
         time,
@@ -171,7 +171,7 @@ fn v4_only_a_former_home_s_folder_is_set_aside() {
 fn a_volume_moves_only_where_its_service_starts_with_all_its_data() {
     let mut world = World::settled();
     world.volume.wish = Some(VolumeRequest::Move(S1));
-    world.says("s1 does not meet `node.role == worker` of shop");
+    world.says("s1 does not meet the constraint `node.role == worker` of shop");
     world.volume.wish = None;
     world.nodes[1].swarm["Spec"]["Availability"] = json!("drain");
     world.starts(Job::Move {
@@ -179,7 +179,7 @@ fn a_volume_moves_only_where_its_service_starts_with_all_its_data() {
         urgent: true,
     });
     world.nodes[2].holdings.as_mut().unwrap().leaving = true;
-    world.says("no node can take it");
+    world.says("no node can take the volume");
     world.service.mounts.insert("logs".into());
     world.data(1, "logs");
     world.says("would start without its volume logs");
@@ -240,7 +240,10 @@ fn no_wish_ends_without_a_word_and_who_can_not_move_is_copied() {
     all.ask("db", &VolumeRequest::Evacuate(Vec::new()), 2);
     let volume = all.volumes.get_mut("db").unwrap();
     let failure = volume.failures[&Kind::Backup].clone();
-    assert_eq!(failure.why, "db is to be moved instead");
+    assert_eq!(
+        failure.why,
+        "cancelled by a newer request for db to be moved"
+    );
     volume.end(Kind::Move, Some(failure.clone()));
     assert_eq!(volume.wish, Some(VolumeRequest::Backup));
     volume.schedule.to.shown = "s3:mistyped".into();

@@ -93,16 +93,16 @@ impl<'a> VolumesInput<'a> {
     fn objection(&self, group: &BTreeSet<String>, node: &Node) -> Option<String> {
         let name = &node.name;
         if !node.stays() {
-            return Some(format!("{name} does not answer, or is leaving"));
+            return Some(format!("{name} is unreachable or is leaving the cluster"));
         }
         if !node.takes_tasks() {
-            return Some(format!("{name} takes no tasks"));
+            return Some(format!("{name} does not accept new tasks"));
         }
         self.services_of(group).find_map(|service| {
             let mut all = service.constraints.iter();
             let unmet = all.find(|one| !meets(&node.swarm, one))?;
             Some(format!(
-                "{name} does not meet `{unmet}` of {}",
+                "{name} does not meet the constraint `{unmet}` of {}",
                 service.name
             ))
         })
@@ -110,7 +110,9 @@ impl<'a> VolumesInput<'a> {
 
     /// The node that was asked for, if it can be the home.
     pub(super) fn checked(&self, group: &BTreeSet<String>, id: NodeId) -> Result<NodeId, String> {
-        let node = self.node(id).ok_or("that node is not in the Swarm")?;
+        let node = self
+            .node(id)
+            .ok_or("the requested node is not in the Swarm")?;
         self.objection(group, node).map_or(Ok(id), Err)
     }
 
@@ -132,7 +134,7 @@ impl<'a> VolumesInput<'a> {
             let objections = others().filter_map(|node| self.objection(group, node));
             match objections.take(3).collect::<Vec<_>>().join("; ") {
                 none if none.is_empty() => "the Swarm has no other node".to_owned(),
-                some => format!("no node can take it: {some}"),
+                some => format!("no node can take the volume: {some}"),
             }
         })
     }
@@ -152,7 +154,7 @@ impl<'a> VolumesInput<'a> {
                 node.free(),
             )
         });
-        let none = || "no server with a Docker Engine answers".to_owned();
+        let none = || "no server with a Docker Engine is reachable".to_owned();
         best.map(|node| node.id).ok_or_else(none)
     }
 }
