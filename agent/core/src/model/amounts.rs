@@ -37,7 +37,9 @@ impl std::str::FromStr for Resource {
     type Err = String;
     fn from_str(text: &str) -> Result<Self, String> {
         let found = Self::ALL.into_iter().find(|known| known.as_str() == text);
-        found.ok_or_else(|| format!("{text:?} has no limit: keys, sessions and services have"))
+        found.ok_or_else(|| {
+            format!("unknown resource {text:?}: limits exist for keys, sessions and services")
+        })
     }
 }
 

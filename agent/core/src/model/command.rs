@@ -297,14 +297,14 @@ pub enum Refusal {
     },
     /// A certificate for it would let a worker pose as that server.
     #[error(
-        "the address {address} belongs to server {server}: a worker can't have it; if that server will not come back: `swarmer members remove {server}`"
+        "the address {address} belongs to server {server}: a worker cannot use it; if that server will not come back, run `swarmer members remove {server}`"
     )]
     AddressTaken {
         address: std::net::IpAddr,
         server: Name,
     },
     #[error(
-        "node {0} was removed from the cluster and its id is not admitted again; wipe its data directory to let it join anew"
+        "node {0} was removed from the cluster and cannot rejoin with the same ID; wipe its data directory to let it join as a new node"
     )]
     Fenced(NodeId),
     #[error("node {0} is not a member of the cluster")]
@@ -312,22 +312,26 @@ pub enum Refusal {
     #[error("there is no token {0}")]
     UnknownToken(TokenId),
     /// A late copy of a request whose reply was dropped. Nobody waits for it.
-    #[error("request {seq} of node {node} was settled before")]
+    #[error(
+        "request {seq} of node {node} is a late duplicate of a request that was already processed"
+    )]
     Settled { node: NodeId, seq: u64 },
     /// A retry of a transaction, whose answer had values.
     #[error(
-        "the transaction took effect, but the connection to the leader broke before its answer arrived; read again what it should return"
+        "the transaction took effect, but the connection to the leader broke before its answer arrived; read the keys again to get the results"
     )]
     AnswerLost,
     /// Clients store as much as they may.
     #[error(
-        "no room for more {resource}: the limit is {limit}; delete some, or raise it: swarmer limits"
+        "no room for more {resource}: the limit is {limit}; delete some, or raise the limit with `swarmer limits set`"
     )]
     Full { resource: Resource, limit: Amount },
     #[error("Cannot modify non-existent prepared query: '{0}'")]
     UnknownQuery(QueryId),
     #[error("name '{0}' aliases an existing query name")]
     QueryNameTaken(String),
-    #[error("the prepared query is too large, or there are too many: delete some")]
+    #[error(
+        "the prepared query is too large, or there are too many prepared queries: shorten it, or delete unused ones"
+    )]
     NoRoomForQuery,
 }

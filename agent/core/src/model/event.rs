@@ -195,10 +195,10 @@ impl Change {
     fn what(&self, name: &str) -> String {
         match self {
             Self::Joined { .. } => format!("{name} joined the cluster"),
-            Self::Moved { to, .. } => format!("{name} has the address {to}"),
-            Self::Silent => format!("{name} is silent"),
-            Self::SessionsEnded(number) => format!("{name} lost its sessions: {number}"),
-            Self::Failed => format!("{name} stays silent"),
+            Self::Moved { to, .. } => format!("{name} changed its address to {to}"),
+            Self::Silent => format!("{name} is unreachable"),
+            Self::SessionsEnded(number) => format!("{name} lost {number} of its sessions"),
+            Self::Failed => format!("{name} is still unreachable"),
             Self::Returned { .. } => format!("{name} is back"),
             Self::Restarted => format!("the agent of {name} was restarted"),
             Self::Leaving => format!("{name} is leaving"),
@@ -207,9 +207,17 @@ impl Change {
                 format!("the {role} token {token} was created")
             }
             Self::TokenRevoked(token) => format!("the token {token} was revoked"),
-            Self::Expects(voters) => format!("the cluster is to have {voters} servers that vote"),
-            Self::Limited(resource, limit) => format!("the limit of {resource} is {limit}"),
+            Self::Expects(voters) => {
+                format!("the expected number of voting servers was set to {voters}")
+            }
+            Self::Limited(resource, limit) => {
+                format!("the limit for {resource} was set to {limit}")
+            }
             Self::Restored { keys } => format!("a snapshot with {keys} keys was restored"),
+            // Servers of all versions compare the stored text, so it is only reworded for display.
+            Self::Reported { what, .. } if what.strip_prefix(name) == Some(" passes again") => {
+                format!("{name} is healthy again")
+            }
             Self::Reported { what, .. } => what.clone(),
         }
     }
@@ -223,22 +231,22 @@ impl Change {
                 replaced,
             } => {
                 let whose = match replaced {
-                    true => ", with the name of a node that was silent",
+                    true => ", replacing an unreachable node of the same name",
                     false => "",
                 };
                 return format!("a {role} at {address}{whose}");
             }
-            Self::Moved { from, .. } => return format!("it had {from} before"),
+            Self::Moved { from, .. } => return format!("its previous address was {from}"),
             Self::TokenCreated { description, .. } => return description.clone(),
             Self::Reported { seen, .. } => return seen.clone(),
-            Self::Silent => "it does not renew its lease",
-            Self::SessionsEnded(_) => "it is still silent",
-            Self::Failed => "it was silent for its whole grace period",
+            Self::Silent => "it stopped renewing its lease",
+            Self::SessionsEnded(_) => "it was unreachable for longer than sessions are kept",
+            Self::Failed => "it was unreachable for its whole grace period",
             Self::Returned { restarted: true } => "its agent was started again",
             Self::Returned { restarted: false } => "it renews its lease again",
-            Self::Removed(RemovalReason::SilentForTooLong) => "it was silent for too long",
+            Self::Removed(RemovalReason::SilentForTooLong) => "it was unreachable for too long",
             Self::Removed(RemovalReason::MachineTerminated) => {
-                "its cloud says that its machine is terminated"
+                "the cloud provider reports its machine as terminated"
             }
             _ => "",
         };
@@ -247,10 +255,12 @@ impl Change {
 
     fn decided(&self) -> &'static str {
         match self {
-            Self::Silent | Self::Leaving => "it and its services are out of DNS",
-            Self::SessionsEnded(_) => "their locks are free",
-            Self::Failed => "it can lose its vote, and later its membership",
-            Self::Returned { .. } => "it and its services are in DNS again",
+            Self::Silent | Self::Leaving => "the node and its services were removed from DNS",
+            Self::SessionsEnded(_) => "the locks of these sessions were released",
+            Self::Failed => {
+                "the node can now lose its Raft vote, and will later be removed from the cluster"
+            }
+            Self::Returned { .. } => "the node and its services are in DNS again",
             _ => "",
         }
     }

@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// "worker-5 is silent", then the evidence, what it costs, and what to do next.
+/// "worker-5 is unreachable", then the evidence, what it costs, and what to do next.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Finding {
     pub severity: Severity,

@@ -13,7 +13,7 @@ pub struct Name(String);
 /// Why a text is not a [`Name`].
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{found:?} is not a name: use 1 to 63 of a-z, 0-9 and '-', not starting or ending with '-'"
+    "{found:?} is not a valid name: use 1 to 63 characters from a-z, 0-9 and '-', not starting or ending with '-'"
 )]
 pub struct NameError {
     /// The text as it was given, cut to 80 characters.

@@ -27,7 +27,7 @@ impl fmt::Debug for TokenId {
 impl std::str::FromStr for TokenId {
     type Err = String;
     fn from_str(text: &str) -> Result<Self, String> {
-        let wrong = || format!("{text:?} is not a token id: it has 16 hexadecimal digits");
+        let wrong = || format!("{text:?} is not a token id: expected 16 hexadecimal digits");
         if text.len() != 16 || !text.is_ascii() {
             return Err(wrong());
         }

@@ -72,7 +72,7 @@ impl Readers {
             return Ok(());
         }
         Err(format!(
-            "{} has version {}, and this cluster writes what only {} and later can read: start it from a newer image",
+            "{} has version {}, but this cluster's storage format needs version {} or later: start the node from a newer image",
             member.name, member.version, self.oldest
         ))
     }
@@ -209,7 +209,7 @@ mod tests {
         assert_eq!(Readers::default().admit(&old), Ok(()));
         let why = Readers::of(&NEW).admit(&old).unwrap_err();
         assert!(
-            why.contains("0.2.0") && why.contains("only 0.3.0 and later"),
+            why.contains("0.2.0") && why.contains("needs version 0.3.0 or later"),
             "{why}"
         );
         for version in ["0.3.0", "0.3.1", "1.0.0"] {

@@ -61,7 +61,7 @@ pub fn check(state: &State, node: NodeId, requester: Requester, op: &Op) -> Resu
     let mut others = others.filter_map(|write| others_rows(state, own, write));
     match others.next() {
         Some(other) => refused(format!(
-            "node {other:?} has an agent of its own: register and deregister there"
+            "node {other:?} runs its own agent: register and deregister its services through that agent"
         )),
         None => Ok(()),
     }

@@ -1,4 +1,7 @@
-//! An earlier deploy in today's Swarm: what people have done since, and what can't go back, stays.
+//! Builds the stack definition for a rollback, and lists what a rollback cannot undo.
+//!
+//! A rollback restores the services of an earlier deploy. It keeps the current replica counts and the data in
+//! volumes, and runs jobs again only on request.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,7 +35,7 @@ pub fn lasting(stack: &Stack, written: &[&str]) -> Vec<String> {
     let mut lasting = BTreeSet::new();
     for (name, spec) in written {
         if is_job(spec) {
-            lasting.insert(format!("what {name} has done"));
+            lasting.insert(format!("the effects of job {name}"));
         }
         lasting.extend(volumes(spec).map(|volume| format!("the data in {volume}")));
     }
@@ -47,7 +50,7 @@ pub fn as_today(stack: &mut Stack, present: &BTreeMap<String, Value>, jobs: bool
         if !is_job(spec) || jobs {
             return true;
         }
-        notes.push(format!("{name} does not run again: --jobs runs it"));
+        notes.push(format!("job {name} is not run again; use --jobs to run it"));
         match present.get(name) {
             Some(today) => {
                 *spec = today.clone();
@@ -68,14 +71,16 @@ pub fn as_today(stack: &mut Stack, present: &BTreeMap<String, Value>, jobs: bool
         {
             spec["Mode"]["Replicated"]["Replicas"] = now.into();
             notes.push(format!(
-                "{name} keeps its {now} replicas; then it had {then}"
+                "{name} keeps its current {now} replicas; the earlier deploy had {then}"
             ));
         }
     }
     if !data.is_empty() {
         let data: Vec<String> = data.into_iter().collect();
         let data = data.join(", ");
-        notes.push(format!("the data does not go back: {data}"));
+        notes.push(format!(
+            "the data in these volumes is not rolled back: {data}"
+        ));
     }
     notes
 }
@@ -116,8 +121,8 @@ mod tests {
         assert!(!stack.services.contains_key("shop_import"));
         let said = notes.join("; ");
         for part in [
-            "shop_migrate does not run",
-            "keeps its 20 replicas",
+            "shop_migrate is not run again",
+            "keeps its current 20 replicas",
             "shop_db",
         ] {
             assert!(said.contains(part), "{said}");
@@ -128,7 +133,7 @@ mod tests {
         let lasting = lasting(&then, &["shop_web", "shop_migrate", "other"]);
         assert_eq!(
             lasting,
-            ["the data in shop_db", "what shop_migrate has done"]
+            ["the data in shop_db", "the effects of job shop_migrate"]
         );
     }
 }

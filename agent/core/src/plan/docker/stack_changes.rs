@@ -217,7 +217,7 @@ fn images(old: &BTreeSet<String>, new: &BTreeSet<String>) -> (BTreeSet<String>, 
     };
     let ((old_name, old_digest), (mut new_name, new_digest)) = (split(old), split(new));
     if old_name == new_name && new_digest.is_some() && old_digest != new_digest {
-        new_name.push_str(" (a newer one)");
+        new_name.push_str(" (new digest)");
     }
     (BTreeSet::from([old_name]), BTreeSet::from([new_name]))
 }
@@ -237,8 +237,8 @@ fn how_a_job_runs(act: Act, wanted: &Value) -> Option<String> {
         Some(times) => format!("{times} times"),
     };
     Some(match act {
-        Act::Update => format!("It runs again, {times}, and ends."),
-        _ => format!("It runs {times}, and ends."),
+        Act::Update => format!("The job runs again, {times}."),
+        _ => format!("The job runs {times}."),
     })
 }
 
@@ -253,9 +253,9 @@ fn how(act: Act, changes: &[Change], present: Option<&Value>, wanted: &Value) ->
     }
     if act == Act::Create {
         return match new {
-            Some(1) => "One instance starts.".to_owned(),
-            Some(new) => format!("{new} instances start."),
-            None => "One instance starts on each node.".to_owned(),
+            Some(1) => "One replica starts.".to_owned(),
+            Some(new) => format!("{new} replicas start."),
+            None => "One task starts on each node.".to_owned(),
         };
     }
     let replaces = changes.iter().any(|change| {
@@ -275,18 +275,22 @@ fn how(act: Act, changes: &[Change], present: Option<&Value>, wanted: &Value) ->
             _ => "one at a time".to_owned(),
         };
         let order = match update["Order"].as_str() {
-            Some("start-first") => "the new one first",
+            Some("start-first") => "the new one starts first",
             _ => "the old one stops first",
         };
         parts.push(match stays {
-            Some(1) => format!("Its instance is replaced, {order}."),
-            Some(stays) => format!("{stays} instances are replaced, {pace}, {order}."),
-            None => format!("The instance on each node is replaced, {pace}."),
+            Some(1) => format!("The replica is replaced; {order}."),
+            Some(stays) => format!("{stays} replicas are replaced, {pace}; {order}."),
+            None => format!("The task on each node is replaced, {pace}."),
         });
     }
     match old.zip(new) {
-        Some((old, new)) if new > old => parts.push(format!("{} more start.", new - old)),
-        Some((old, new)) if new < old => parts.push(format!("{} stop.", old - new)),
+        Some((old, new)) if new > old => parts.push(format!(
+            "The service scales up from {old} to {new} replicas."
+        )),
+        Some((old, new)) if new < old => parts.push(format!(
+            "The service scales down from {old} to {new} replicas."
+        )),
         _ => {}
     }
     parts.join(" ")

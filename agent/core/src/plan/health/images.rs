@@ -15,8 +15,8 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
         .map(|(server, missing)| {
             let finding = copies(status, server, missing);
             match whole.is_empty() {
-                true => finding.next("If this does not end, no server has them: push those images again, or remove them with `swarmer registry rm`."),
-                false => finding.cost("Images that only one other server has would be lost with it."),
+                true => finding.next("If this lasts, no server has the missing images: push them again, or remove them with `swarmer registry rm`."),
+                false => finding.cost("An image that is stored on only one server is lost if that server fails."),
             }
         })
         .collect();
@@ -27,24 +27,25 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
 fn copies(status: &ClusterStatus, server: &MemberSummary, missing: &str) -> Finding {
     let finding = Finding::fails(&server.name, "does not have all images yet");
     let Some(since) = server.number::<u64>(facts::IMAGES_MISSING_SINCE) else {
-        return finding.evidence("It compares its copies with those of the other servers.");
+        return finding
+            .evidence("The server is comparing its images with those of the other servers.");
     };
     let bytes: u64 = server.number(facts::IMAGES_MISSING_BYTES).unwrap_or(0);
     let mib = bytes.div_ceil(1 << 20);
     finding
         .since(status.time.saturating_sub(since))
         .evidence(format!(
-            "It still has to copy {missing} layers and manifests, {mib} MiB."
+            "The server still has to replicate {missing} layers and manifests, {mib} MiB."
         ))
 }
 
 fn bucket(status: &ClusterStatus) -> Option<Finding> {
     let leader = status.members.iter().find(|member| member.leader)?;
     let why = leader.reported(facts::IMAGES_BUCKET);
-    let finding = Finding::warns("the bucket", "does not get all images");
+    let finding = Finding::warns("the registry's bucket", "is missing some images");
     (!why.is_empty()).then(|| {
         finding
             .evidence(why)
-            .cost("They are on the servers' disks only.")
+            .cost("These images are stored only on the servers' disks.")
     })
 }

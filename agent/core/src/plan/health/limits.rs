@@ -23,13 +23,15 @@ fn full(resource: Resource, stored: Amount, limit: Amount) -> Option<Finding> {
     if used < WARNS {
         return None;
     }
-    let problem = format!("has {used} % of the {resource} that clients may store");
+    let problem = format!("has used {used} % of its storage limit for {resource}");
     Some(
         Finding::warns("the cluster", problem)
-            .evidence(format!("{stored}; the limit is {limit}."))
-            .cost("At 100 % clients can add none. Deletions and unlocks always work.")
+            .evidence(format!(
+                "Stored {resource}: {stored}. The limit is {limit}."
+            ))
+            .cost("At 100 %, clients cannot add any more. Deletions and unlocks always work.")
             .next(format!(
-                "Delete what nobody needs, or raise the limit: `swarmer limits set {resource}`."
+                "Delete unused {resource}, or raise the limit with `swarmer limits set {resource}`."
             )),
     )
 }

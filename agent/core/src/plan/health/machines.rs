@@ -52,9 +52,11 @@ fn clock(member: &MemberSummary, usual: i64) -> Option<Finding> {
         Finding::warns(&member.name, problem)
     } else {
         Finding::fails(&member.name, problem)
-            .cost("It takes valid certificates for expired or not yet valid.")
+            .cost("The node may reject valid certificates as expired or not yet valid.")
     };
-    Some(finding.next("Correct the time there: `timedatectl` shows whether it is synchronized."))
+    Some(finding.next(
+        "Correct the time on the node. `timedatectl` shows whether its clock is synchronized.",
+    ))
 }
 
 /// A CA that was made by a machine whose clock was ahead.
@@ -63,11 +65,11 @@ fn authority(status: &ClusterStatus) -> Option<Finding> {
     let begins: u64 = begins.find_map(|member| member.number(facts::CA_BEGINS))?;
     let left = begins.saturating_mul(1000).saturating_sub(status.time);
     (left > 0 && status.time > 0).then(|| {
-        let problem = format!("is valid only in {}", age(left));
+        let problem = format!("is not valid for another {}", age(left));
         Finding::warns("the cluster's CA", problem)
-            .evidence("The clock of the machine that made it was ahead.")
-            .cost("Programs that check its dates refuse the cluster's certificates until then; the agents don't.")
-            .next("Wait, or form the cluster anew with right clocks: `swarmer snapshot save` before, `swarmer snapshot restore` after that.")
+            .evidence("The clock of the machine that created the CA was ahead.")
+            .cost("Until then, programs that check the CA's validity period reject the cluster's certificates. The agents are not affected.")
+            .next("Wait, or run `swarmer snapshot save`, create the cluster again with correct clocks, and run `swarmer snapshot restore`.")
     })
 }
 
@@ -78,7 +80,7 @@ fn disk(member: &MemberSummary) -> Option<Finding> {
         return None;
     }
     let problem = format!("has {} MiB left on its disk", free >> 20);
-    let next = "`swarmer docker -- system df` shows what images and containers take.";
+    let next = "`swarmer docker -- system df` shows how much space images and containers use.";
     Some(if free < DISK_FAILS {
         let finding = Finding::fails(&member.name, problem);
         finding.cost("A full disk stops the agent.").next(next)
@@ -94,14 +96,17 @@ fn certificate(member: &MemberSummary, now: u64) -> Option<Finding> {
     if now == 0 || left >= CERTIFICATE_WARNS {
         return None;
     }
-    let next = format!("`journalctl -u swarmer` on {} says why.", member.name);
+    let next = format!(
+        "Run `journalctl -u swarmer` on {} to see why renewal fails.",
+        member.name
+    );
     Some(if left == 0 {
         Finding::fails(&member.name, "has an expired certificate").next(next)
     } else {
-        let problem = format!("has a certificate for {} only", age(left));
+        let problem = format!("has a certificate that expires in {}", age(left));
         let finding = Finding::warns(&member.name, problem);
         finding
-            .evidence("It should have been renewed by now.")
+            .evidence("The certificate should have been renewed by now.")
             .next(next)
     })
 }

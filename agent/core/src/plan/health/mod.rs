@@ -41,7 +41,7 @@ pub fn missing_machines(status: &ClusterStatus, expected: usize) -> Option<Findi
     let alive = alive.count();
     (alive < expected).then(|| {
         Finding::fails("the cluster", format!("has {alive} of {expected} machines"))
-            .next("Start the missing ones, or wait until they have joined.")
+            .next("Start the missing machines, or wait until they have joined.")
     })
 }
 
@@ -67,11 +67,11 @@ pub fn in_the_way(status: &ClusterStatus) -> Vec<Finding> {
     findings.chain(unheard).collect()
 }
 
-/// `all well`, or the worst in a sentence and how many more there are.
+/// `healthy`, or the worst in a sentence and how many more there are.
 #[must_use]
 pub fn summary(findings: &[Finding]) -> String {
     match findings {
-        [] => "all well".to_owned(),
+        [] => "healthy".to_owned(),
         [only] => only.to_string(),
         [first, rest @ ..] => format!("{first}, and {} more", rest.len()),
     }

@@ -24,9 +24,9 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
                 .evidence(format!("{}.", failure.why))
         }));
         if !volume.misuse.is_empty() {
-            let finding = Finding::warns(&subject, "is not used by one pinned task alone")
+            let finding = Finding::warns(&subject, "is used unsafely")
                 .evidence(format!("{}.", volume.misuse.join("; ")))
-                .cost("A database does not survive a second writer.");
+                .cost("Data can be lost or corrupted unless exactly one pinned task writes to the volume.");
             findings.push(finding);
         }
     }
@@ -38,9 +38,11 @@ fn unusable(status: &ClusterStatus, volume: &Summary, subject: &str) -> Option<F
     let mut members = status.members.iter();
     let member = members.find(|member| Some(member.id) == volume.node);
     let finding = match (member, &volume.blocked) {
-        (Some(member), _) if is_silent(member) => {
-            Finding::fails(subject, format!("is on {home}, which is silent")).since(member.since)
-        }
+        (Some(member), _) if is_silent(member) => Finding::fails(
+            subject,
+            format!("is unavailable: node {home} is unreachable"),
+        )
+        .since(member.since),
         (None, _) if volume.node.is_some() => Finding::fails(
             subject,
             format!("was on {home}, which has left the cluster"),
@@ -51,14 +53,17 @@ fn unusable(status: &ClusterStatus, volume: &Summary, subject: &str) -> Option<F
     let services: Vec<&str> = volume.services.iter().map(String::as_str).collect();
     let finding = match services.is_empty() {
         true => finding,
-        false => finding.cost(format!("No task of {} starts without it.", list(&services))),
+        false => finding.cost(format!(
+            "No task of {} can start without the volume.",
+            list(&services)
+        )),
     };
     let loss = volume.loss(status.time);
     Some(match (volume.node, &volume.newest) {
         (None, _) => finding.set_apart(true),
         (_, Some(_)) => finding.next(format!("Bring {home} back with its disk, if you can. {loss}")),
         (_, None) => finding.next(format!(
-            "Bring {home} back with its disk. {loss} `swarmer volume forget {name}` gives its data up."
+            "Bring {home} back with its disk. {loss} To give up the data, run `swarmer volume forget {name}`."
         )),
     })
 }
@@ -69,12 +74,12 @@ fn uncopied(status: &ClusterStatus, volume: &Summary, subject: &str) -> Option<F
     let failure = volume.failures.get(&Kind::Backup);
     let is_overdue = volume.every > 0 && age > volume.every.saturating_add(HOUR);
     let finding = match (is_overdue, failure) {
-        (true, _) => Finding::fails(subject, "is not copied").set_apart(true),
-        (false, Some(_)) => Finding::warns(subject, "was not copied"),
+        (true, _) => Finding::fails(subject, "is overdue for a backup").set_apart(true),
+        (false, Some(_)) => Finding::warns(subject, "was not backed up"),
         (false, None) => return None,
     };
     let why = failure.map(|failure| format!("{}.", failure.why));
-    let next = format!("`swarmer volume copy {}` tries again.", volume.name);
+    let next = format!("Run `swarmer volume backup {}` to try again.", volume.name);
     let finding = finding.evidence(why.unwrap_or_default()).next(next);
     Some(finding.cost(volume.loss(status.time)))
 }

@@ -13,7 +13,7 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
             let problems = problems.unwrap_or_default().into_iter();
             findings.extend(problems.map(|(subject, problem)| {
                 Finding::fails(subject, problem)
-                    .next("`swarmer entry` shows all names and certificates.")
+                    .next("Run `swarmer proxy` to see all host names and certificates.")
                     .set_apart(true)
             }));
         }
@@ -32,19 +32,19 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
 fn of_node(node: &str, trouble: Trouble) -> Finding {
     let finding = match trouble {
         Trouble::Port(port, why) => {
-            Finding::fails(node, format!("can't open port {port} for the web"))
+            Finding::fails(node, format!("cannot open port {port} for the proxy"))
                 .evidence(why)
-                .next(format!("`ss -ltnp sport = :{port}` on {node} says which program has it."))
+                .next(format!("Run `ss -ltnp sport = :{port}` on {node} to see which program uses the port."))
         }
         Trouble::Peer(peer, why) => {
-            Finding::fails(node, format!("does not reach the tasks on {peer}"))
+            Finding::fails(node, format!("cannot forward requests to the tasks on {peer}"))
                 .evidence(why)
-                .next(format!("Open port {PORT}/tcp between the nodes, and look at `systemctl status swarmer-entry` on {peer}."))
+                .next(format!("Open port {PORT}/tcp between the nodes, and check `systemctl status swarmer-entry` on {peer}."))
         }
-        Trouble::Service(service, why) => Finding::warns(service, "fails requests from outside")
+        Trouble::Service(service, why) => Finding::warns(service, "fails to answer requests from the proxy")
             .evidence(format!("On {node}: {why}.")),
-        Trouble::Stopped => Finding::fails(node, "does not serve the web: its entry does not run")
-            .next(format!("`systemctl status swarmer-entry.service` on {node} says why.")),
+        Trouble::Stopped => Finding::fails(node, "does not serve web traffic: its proxy is not running")
+            .next(format!("Run `systemctl status swarmer-entry.service` on {node} to see why.")),
     };
     finding.set_apart(true)
 }

@@ -18,7 +18,7 @@ pub(super) fn no_leader(status: &ClusterStatus) -> Option<Finding> {
         return Some(
             finding
                 .evidence(waiting)
-                .next("`journalctl -u swarmer` on it says what it waits for."),
+                .next("Run `journalctl -u swarmer` on the node to see what it is waiting for."),
         );
     }
     if status.leader.is_some() && status.problem.is_none() {
@@ -33,9 +33,9 @@ pub(super) fn no_leader(status: &ClusterStatus) -> Option<Finding> {
     Some(
         finding
             .evidence(status.problem.clone().unwrap_or_default())
-            .cost("Nothing can be written. DNS and `?stale` reads answer from each node's copy.")
+            .cost("Nothing can be written. Each node still answers DNS queries and `?stale` reads from its last known state.")
             .next(format!(
-                "Start the servers that are down, or connect them: {needed} must reach one another."
+                "Start the servers that are down, or restore the network between them. Electing a leader needs a quorum of {needed}."
             )),
     )
 }
@@ -55,11 +55,11 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
 }
 
 fn silent(member: &MemberSummary) -> Finding {
-    Finding::fails(&member.name, "is silent")
+    Finding::fails(&member.name, "is unreachable")
         .since(member.since)
-        .evidence("It does not renew its lease, so its services are out of DNS.")
+        .evidence("The node has stopped renewing its lease, so its services were removed from DNS.")
         .next(format!(
-            "Start the machine again or replace it; if it will not come back: `swarmer members remove {}`.",
+            "Restart or replace the machine. If it will not come back, run `swarmer members remove {}`.",
             member.name
         ))
 }
@@ -75,13 +75,13 @@ fn silent_workers(status: &ClusterStatus) -> Vec<Finding> {
     let names: Vec<&str> = workers.iter().map(|member| member.name.as_str()).collect();
     let since = workers.iter().map(|member| member.since).max();
     vec![
-        Finding::fails(format!("{} workers", workers.len()), "are silent")
+        Finding::fails(format!("{} workers", workers.len()), "are unreachable")
             .since(since.unwrap_or_default())
             .evidence(format!(
-                "{} do not renew their leases, so their services are out of DNS.",
+                "{} have stopped renewing their leases, so their services were removed from DNS.",
                 list(&names)
             ))
-            .next("Look for what they share: a switch, a rack, a zone."),
+            .next("Look for a common cause, such as a shared switch, rack or availability zone."),
     ]
 }
 
@@ -118,11 +118,14 @@ fn missing_voters(status: &ClusterStatus) -> Option<Finding> {
     let finding = finding.cost(spare(status));
     Some(if new.is_empty() {
         finding.next(format!(
-            "Start {} more, or say how many there should be: `swarmer members expect N`.",
+            "Add servers ({} missing), or change the expected number with `swarmer members expect N`.",
             expect - voters
         ))
     } else {
-        finding.evidence(format!("{} will vote after copying the state.", list(&new)))
+        finding.evidence(format!(
+            "{} will vote after catching up with the Raft log.",
+            list(&new)
+        ))
     })
 }
 
@@ -132,16 +135,19 @@ fn not_serving(member: &MemberSummary) -> Option<Finding> {
         return Some(Finding::warns(&member.name, "is leaving the cluster").since(member.since));
     }
     if member.status == "alive" && member.restarting {
-        let finding = Finding::fails(&member.name, "has stopped its agent to start it again");
-        return Some(finding.next(format!("`systemctl status swarmer` on {}.", member.name)));
+        let finding = Finding::fails(&member.name, "is restarting its agent");
+        return Some(finding.next(format!(
+            "If this lasts, check `systemctl status swarmer` on {}.",
+            member.name
+        )));
     }
     if !is_alive(member) {
         return None;
     }
     if let Some(left) = member.proving {
-        let finding = Finding::fails(&member.name, "was silent too often");
+        let finding = Finding::fails(&member.name, "has been unreachable repeatedly");
         return Some(finding.evidence(format!(
-            "It answers again, and is back in DNS if it still does in {}.",
+            "The node is reachable again. It returns to DNS if it stays reachable for another {}.",
             age(left)
         )));
     }
@@ -154,9 +160,9 @@ fn runs_twice(member: &MemberSummary) -> Option<Finding> {
     let problem = format!("runs twice, at {} and at {copy}", member.address);
     (!copy.is_empty()).then(|| {
         Finding::warns(&member.name, problem)
-            .evidence("The second agent has a copy of its data folder, and takes no part.")
+            .evidence("The second agent uses a copy of this node's data directory. The cluster ignores that agent.")
             .next(format!(
-                "Stop the agent at {copy}, or start it with an empty data folder."
+                "Stop the agent at {copy}, or start it with an empty data directory."
             ))
     })
 }
@@ -164,7 +170,7 @@ fn runs_twice(member: &MemberSummary) -> Option<Finding> {
 fn spare(status: &ClusterStatus) -> String {
     match spare_servers(status) {
         0 => "If one more server fails, nothing can be written.".to_owned(),
-        1 => "One more server may fail.".to_owned(),
-        more => format!("{more} more servers may fail."),
+        1 => "The cluster can tolerate one more server failure.".to_owned(),
+        more => format!("The cluster can tolerate {more} more server failures."),
     }
 }

@@ -29,22 +29,21 @@ fn finding(service: &FailingService, now: u64, begun: Option<Option<&Begun>>) ->
     let finding = match service.passing {
         0 => Finding::fails(name, format!("is down: it fails on {}", list(&nodes)))
             .cost("Its name has no address in DNS."),
-        1 => {
-            Finding::warns(name, format!("fails on {}", list(&nodes))).cost("One instance passes.")
-        }
+        1 => Finding::warns(name, format!("fails on {}", list(&nodes)))
+            .cost("One instance is healthy."),
         more => Finding::warns(name, format!("fails on {}", list(&nodes)))
-            .cost(format!("{more} instances pass.")),
+            .cost(format!("{more} instances are healthy.")),
     };
     let seen = service.failing.first().map(FailingInstance::text);
     let mut seen = seen.unwrap_or_default();
     let after = begun.flatten().and_then(|begun| begun.after.as_ref());
     if let Some(lost) = after {
-        seen = format!("{seen}. It began soon after {lost} was lost");
+        seen = format!("{seen}. The failure began soon after {lost} was lost");
     }
     let finding = finding
         .evidence(seen)
         .next(format!(
-            "`swarmer services {name}` shows what each check says."
+            "Run `swarmer services {name}` to see the output of each health check."
         ))
         .set_apart(begun.is_none_or(|begun| begun.is_some() && after.is_none()));
     match begun.flatten() {

@@ -47,7 +47,7 @@ fn services(manager: &MemberSummary) -> Vec<Finding> {
         .map(|(name, tasks)| {
             let tasks = tasks.replace('/', " of ");
             Finding::fails(name, format!("has {tasks} tasks running"))
-                .next(format!("`docker service ps {name}` says why."))
+                .next(format!("Run `docker service ps {name}` to see why."))
         })
         .collect()
 }
@@ -65,13 +65,13 @@ fn copies(status: &ClusterStatus) -> Option<Finding> {
         return None;
     }
     let problem = match having {
-        0 => "has no copy of its state",
-        _ => "has only one copy of its state",
+        0 => "has no snapshot of its state",
+        _ => "has its latest snapshot on only one server",
     };
     Some(
         Finding::warns("the Swarm", problem)
-            .cost("If all its managers are lost, its services and secrets are, too.")
-            .next("`journalctl -u swarmer` on the servers says why there are not more."),
+            .cost("If all Swarm managers are lost, the Swarm's services and secrets are lost with them.")
+            .next("Run `journalctl -u swarmer` on the servers to see why snapshots are missing."),
     )
 }
 
@@ -89,11 +89,11 @@ fn not_copied(status: &ClusterStatus) -> Option<Finding> {
     });
     let (server, since) = failing.find(|(_, since)| *since >= COPY_FAILS)?;
     Some(
-        Finding::warns("the Swarm", "has changed since it was copied last")
+        Finding::warns("the Swarm", "has changed since its latest snapshot")
             .since(since)
-            .cost("If all its managers are lost, these changes are, too.")
+            .cost("If all Swarm managers are lost, these changes are lost with them.")
             .next(format!(
-                "`journalctl -u swarmer` on {} says why it can't copy the Swarm's state.",
+                "Run `journalctl -u swarmer` on {} to see why it cannot take a snapshot of the Swarm's state.",
                 server.name
             )),
     )
@@ -102,8 +102,8 @@ fn not_copied(status: &ClusterStatus) -> Option<Finding> {
 fn locked(status: &ClusterStatus) -> Option<Finding> {
     status.swarm.locked.then(|| {
         Finding::warns("the Swarm", "has locked managers")
-            .cost("If it loses its quorum, it can't be revived, and each manager that restarts waits for the key.")
-            .next("`docker swarm update --autolock=false` on a server unlocks them.")
+            .cost("A locked Swarm cannot be recovered after it loses its quorum, and each manager that restarts waits for the unlock key.")
+            .next("To disable autolock, run `docker swarm update --autolock=false` on a server.")
     })
 }
 
@@ -117,10 +117,10 @@ fn former_address(status: &ClusterStatus, member: &MemberSummary) -> Option<Find
     (listed != member.address).then(|| {
         let problem = format!("is listed in the Swarm at {listed}, which is not its address");
         Finding::warns(&member.name, problem)
-            .cost("Other engines look for it there.")
+            .cost("Other Docker Engines try to reach this manager at the old address.")
             .next(match status.swarm.managers.len() {
-                1 => "Docker corrects that only while there are other managers.",
-                _ => "Its agent corrects that as soon as the other managers work.",
+                1 => "Add another server: Docker can only correct the address when the Swarm has other managers.",
+                _ => "The node's agent corrects the address as soon as the other managers are healthy.",
             })
     })
 }
@@ -137,10 +137,10 @@ fn hides(managers: &[&MemberSummary]) -> Option<Finding> {
     let named = reported.iter().map(|one| one.replacen('=', " has ", 1));
     let named: Vec<String> = named.collect();
     (!named.is_empty()).then(|| {
-        Finding::warns("the Swarm", "has networks with addresses that the site uses, too")
+        Finding::warns("the Swarm", "has networks that overlap with the site's own addresses")
             .evidence(format!("{}.", list(&named.iter().map(String::as_str).collect::<Vec<_>>())))
-            .cost("Their containers can't reach real hosts at these addresses.")
-            .next("Give such a network other addresses in its Compose file (`ipam`), and deploy its stack anew.")
+            .cost("Containers in these networks cannot reach real hosts at these addresses.")
+            .next("Give each of these networks another subnet in its Compose file (`ipam`), and deploy its stack again.")
     })
 }
 
@@ -152,9 +152,9 @@ fn paused(managers: &[&MemberSummary], member: &MemberSummary) -> Option<Finding
         !node.is_empty() && paused.split(',').any(|paused| paused == node)
     };
     managers.iter().any(is_paused).then(|| {
-        Finding::warns(&member.name, "is paused in the Swarm, since it was silent")
-            .cost("No new container starts there until its old ones have stopped, so that no two write to one volume.")
-            .next("That ends by itself.")
+        Finding::warns(&member.name, "is paused in the Swarm because it was unreachable")
+            .cost("No new container starts on this node until its old containers have stopped. This prevents two containers from writing to the same volume.")
+            .next("No action is needed: the node is resumed automatically.")
     })
 }
 
@@ -166,18 +166,18 @@ fn role_of(member: &MemberSummary) -> EngineRole {
 /// `not_revived`: servers that could go on without the lost managers, each with what keeps it from that.
 fn no_leader(managers: &[&str], not_revived: &[(&MemberSummary, String)]) -> Finding {
     let evidence = match managers {
-        [] => "None of its managers answers.".to_owned(),
+        [] => "None of the Swarm managers responds.".to_owned(),
         some => format!("{} can't reach enough other managers.", list(some)),
     };
     let why = not_revived.iter();
     let why: Vec<String> = why
-        .map(|(member, why)| format!("{} does not revive it yet: {why}.", member.name))
+        .map(|(member, why)| format!("{} is not recovering the Swarm yet: {why}.", member.name))
         .collect();
     Finding::fails("the Swarm", "has no leader")
         .evidence(evidence)
-        .cost("Containers go on running, but none is started, moved or updated.")
+        .cost("Containers keep running, but none is started, moved or updated.")
         .next(match &why[..] {
-            [] => "It is being revived.".to_owned(),
+            [] => "The Swarm is being recovered automatically.".to_owned(),
             _ => why.join(" "),
         })
 }
@@ -190,8 +190,8 @@ fn engine(member: &MemberSummary) -> Option<Finding> {
         (EngineRole::Silent, _) => {
             let finding = Finding::fails(&member.name, "has a Docker Engine that does not answer");
             finding
-                .cost("No container can be started there.")
-                .next("`systemctl status docker` on it says why.")
+                .cost("No container can be started on this node.")
+                .next("Run `systemctl status docker` on the node to see why.")
         }
         (EngineRole::Blocked, _) => {
             Finding::fails(&member.name, "has an engine that is not in the Swarm")

@@ -70,7 +70,7 @@ fn fails(service: &str, passing: usize, nodes: &[&str]) -> FailingService {
     }
 }
 
-/// `fails s2: is silent`, for each finding.
+/// `fails s2: is unreachable`, for each finding.
 fn found(change: impl FnOnce(&mut ClusterStatus)) -> Vec<String> {
     let mut status = whole();
     change(&mut status);
@@ -101,22 +101,22 @@ const CASES: &[(Change, &[&str])] = &[
     ),
     (
         |s| s.members[1].status = "lapsed".into(),
-        &["fails s2: is silent"],
+        &["fails s2: is unreachable"],
     ),
     (
         |s| s.members[4].status = "failed".into(),
-        &["fails w2: is silent"],
+        &["fails w2: is unreachable"],
     ),
     (
         |s| {
             report(&mut s.members[0], facts::SWARM_PAUSED, "n2,n4");
             report(&mut s.members[3], facts::SWARM_NODE, "n4");
         },
-        &["warns w1: is paused in the Swarm, since it was silent"],
+        &["warns w1: is paused in the Swarm because it was unreachable"],
     ),
     (
         |s| report(&mut s.members[1], facts::SWARM_HIDES, "a_b=10.0.1.0/24"),
-        &["warns the Swarm: has networks with addresses that the site uses, too"],
+        &["warns the Swarm: has networks that overlap with the site's own addresses"],
     ),
     (
         |s| s.members[3].status = "leaving".into(),
@@ -125,11 +125,11 @@ const CASES: &[(Change, &[&str])] = &[
     (|s| s.members[3].health = None, &["fails w1: is starting"]),
     (
         |s| s.members[1].restarting = true,
-        &["fails s2: has stopped its agent to start it again"],
+        &["fails s2: is restarting its agent"],
     ),
     (
         |s| s.members[3].proving = Some(20_000),
-        &["fails w1: was silent too often"],
+        &["fails w1: has been unreachable repeatedly"],
     ),
     // Its successor has not joined yet.
     (
@@ -158,7 +158,7 @@ const CASES: &[(Change, &[&str])] = &[
     ),
     (
         |s| report(&mut s.members[3], facts::CA_BEGINS, "1002592000"),
-        &["warns the cluster's CA: is valid only in 30 d"],
+        &["warns the cluster's CA: is not valid for another 30 d"],
     ),
     (
         |s| report(&mut s.members[3], facts::CA_BEGINS, "999999999"),
@@ -197,15 +197,15 @@ const CASES: &[(Change, &[&str])] = &[
                 report(server, facts::SWARM_COPY, "old");
             }
         },
-        &["warns the Swarm: has only one copy of its state"],
+        &["warns the Swarm: has its latest snapshot on only one server"],
     ),
     (
         |s| s.swarm.copy = None,
-        &["warns the Swarm: has no copy of its state"],
+        &["warns the Swarm: has no snapshot of its state"],
     ),
     (
         |s| report(&mut s.members[0], facts::SWARM_NOT_COPIED, "999999400000"),
-        &["warns the Swarm: has changed since it was copied last"],
+        &["warns the Swarm: has changed since its latest snapshot"],
     ),
     // It may succeed with the next attempt.
     (
@@ -256,11 +256,11 @@ const CASES: &[(Change, &[&str])] = &[
     ),
     (
         |s| report(&mut s.members[3], facts::CERTIFICATE_EXPIRES, "1000003600"),
-        &["warns w1: has a certificate for 60 min only"],
+        &["warns w1: has a certificate that expires in 60 min"],
     ),
     (
         |s| s.stored.keys.number = Amounts::LIMITS.keys.number / 5 * 4,
-        &["warns the cluster: has 80 % of the keys that clients may store"],
+        &["warns the cluster: has used 80 % of its storage limit for keys"],
     ),
     (
         |s| {
@@ -269,7 +269,7 @@ const CASES: &[(Change, &[&str])] = &[
                 bytes: Amounts::LIMITS.services.bytes,
             }
         },
-        &["warns the cluster: has 100 % of the services that clients may store"],
+        &["warns the cluster: has used 100 % of its storage limit for services"],
     ),
 ];
 
@@ -344,7 +344,10 @@ fn the_data_on_a_silent_machine_is_remembered() {
     status.members[3].status = "lapsed".into();
     let findings = findings(&status);
     let problems: Vec<String> = findings.iter().map(ToString::to_string).collect();
-    assert_eq!(problems, ["w1 is silent", "db runs on w2 without its data"]);
+    assert_eq!(
+        problems,
+        ["w1 is unreachable", "db runs on w2 without its data"]
+    );
     assert_eq!(findings[1].since, Some(10_000));
     assert!(findings[1].evidence.contains("the data is on w1"));
 }
@@ -358,7 +361,7 @@ fn many_silent_workers_are_one_finding() {
             status.members.push(worker);
         }
     });
-    assert_eq!(lines, ["fails 12 workers: are silent"]);
+    assert_eq!(lines, ["fails 12 workers: are unreachable"]);
 }
 
 #[test]
@@ -399,7 +402,10 @@ fn a_server_without_all_images_is_not_whole() {
         finding.evidence.contains("3 layers and manifests, 5 MiB"),
         "{finding:?}"
     );
-    assert!(finding.next.contains("no server has them"), "{finding:?}");
+    assert!(
+        finding.next.contains("no server has the missing images"),
+        "{finding:?}"
+    );
 }
 
 /// What is in the way of the next replacement.

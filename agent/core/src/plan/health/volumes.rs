@@ -30,10 +30,10 @@ fn without_data(status: &ClusterStatus, volumes: &[InUse<'_>]) -> Option<Finding
         Finding::fails(service, format!("runs on {here} without its data"))
             .since(status.time.saturating_sub(made))
             .evidence(format!(
-                "It began there with an empty volume {name}; the one with the data is on {there}."
+                "The service started on {here} with an empty volume {name}. The volume with the data is on {there}."
             ))
             .next(format!(
-                "Send it back: `docker service update --constraint-add node.hostname=={engine} {service}`. Or copy the data, then `docker volume rm {name}` on {there}."
+                "Move the service back with `docker service update --constraint-add node.hostname=={engine} {service}`. Or copy the data to {here}, then run `docker volume rm {name}` on {there}."
             )),
     )
 }

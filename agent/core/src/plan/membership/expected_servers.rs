@@ -11,7 +11,7 @@ pub fn price(status: &ClusterStatus, voters: usize) -> Price {
     let mut costs = Vec::new();
     if voters.is_multiple_of(2) {
         costs.push(format!(
-            "Of {voters} servers that vote, {} may fail, as of {}: use an odd number.",
+            "With {voters} voting servers, {} may fail, which is no better than with {}. Use an odd number.",
             may_fail(voters),
             voters - 1
         ));
@@ -24,7 +24,7 @@ pub fn price(status: &ClusterStatus, voters: usize) -> Price {
     }
     if voters < vote {
         costs.push(format!(
-            "{} of the {vote} servers that vote now lose their votes; of the others {} may fail.",
+            "{} of the {vote} voting servers will lose their votes. Of the remaining voters, {} may fail without losing the quorum.",
             vote - voters,
             may_fail(voters)
         ));
@@ -63,13 +63,13 @@ mod tests {
             (
                 1,
                 &[
-                    "2 of the 3 servers that vote now lose their votes; of the others none may fail.",
+                    "2 of the 3 voting servers will lose their votes. Of the remaining voters, none may fail without losing the quorum.",
                 ][..],
             ),
             (
                 2,
                 &[
-                    "Of 2 servers that vote, none may fail, as of 1: use an odd number.",
+                    "With 2 voting servers, none may fail, which is no better than with 1. Use an odd number.",
                     "1 of the 3",
                 ],
             ),
@@ -77,7 +77,7 @@ mod tests {
             (
                 4,
                 &[
-                    "Of 4 servers that vote, 1 may fail, as of 3",
+                    "With 4 voting servers, 1 may fail, which is no better than with 3",
                     "1 more must join",
                 ],
             ),

@@ -1,4 +1,5 @@
-//! When which certificate is made.
+//! The stored TLS certificates of the proxy. Decides which host names need a certificate, when a certificate is
+//! issued or renewed, and when a failed order is retried.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -49,25 +49,25 @@ impl ServiceLabels {
                 "swarmer.redirect" => each(value, host).map(|hosts| wishes.redirects = hosts),
                 "swarmer.allow" => each(value, network).map(|networks| wishes.allow = networks),
                 "swarmer.login" => each(value, Login::parse).map(|logins| wishes.logins = logins),
-                _ => Err(format!("nobody knows it: use {}", KNOWN.join(", "))),
+                _ => Err(format!("unknown label; use one of {}", KNOWN.join(", "))),
             };
             if let Err(why) = read {
                 wishes.wrong.push(format!("{key}: {why}"));
             }
         }
         if wishes.places.is_empty() && labels.contains_key(HOST) && wishes.wrong.is_empty() {
-            wishes.wrong.push(format!("{HOST}: it is empty"));
+            wishes.wrong.push(format!("{HOST}: the value is empty"));
         }
         let first = wishes.places.first();
         if !wishes.redirects.is_empty() && first.is_none_or(Place::is_wildcard) {
-            let why = "swarmer.redirect: it leads to the first name of swarmer.host, which must be a plain one";
+            let why = "swarmer.redirect: redirects go to the first host name in swarmer.host, which must be set and must not be a wildcard";
             wishes.wrong.push(why.to_owned());
         }
         if let Some(host) = first.map(|first| first.host.clone())
             && wishes.redirects.contains(&host)
         {
             wishes.redirects.retain(|redirect| *redirect != host);
-            let why = format!("swarmer.redirect: {host} would lead to itself");
+            let why = format!("swarmer.redirect: {host} would redirect to itself");
             wishes.wrong.push(why);
         }
         wishes
@@ -80,24 +80,28 @@ fn each<T>(text: &str, parse: impl Fn(&str) -> Result<T, String>) -> Result<Vec<
     let words = words.filter(|word| !word.is_empty());
     let values: Vec<T> = words.map(parse).collect::<Result<_, _>>()?;
     match values.is_empty() {
-        true => Err("it is empty".to_owned()),
+        true => Err("the value is empty".to_owned()),
         false => Ok(values),
     }
 }
 
 fn port(text: &str) -> Result<u16, String> {
     let port = text.trim().parse().ok().filter(|port| *port != 0);
-    port.ok_or_else(|| format!("{text:?} is no port"))
+    port.ok_or_else(|| format!("{text:?} is not a port number"))
 }
 
 fn host(text: &str) -> Result<String, String> {
     let place = Place::parse(text)?;
     if place.is_wildcard() {
-        return Err(format!("{text:?}: name each host that is to be redirected"));
+        return Err(format!(
+            "{text:?} is a wildcard: list each host name to redirect"
+        ));
     }
     match place.path.is_empty() {
         true => Ok(place.host),
-        false => Err(format!("{text:?} has a path: whole names are redirected")),
+        false => Err(format!(
+            "{text:?} has a path: only entire host names can be redirected"
+        )),
     }
 }
 
@@ -105,5 +109,6 @@ fn host(text: &str) -> Result<String, String> {
 pub fn network(text: &str) -> Result<IpNet, String> {
     let address = || text.parse::<std::net::IpAddr>().map(IpNet::from);
     let network = text.parse().or_else(|_| address());
-    network.map_err(|_| format!("{text:?} is no address or network, like 203.0.113.0/24"))
+    network
+        .map_err(|_| format!("{text:?} is not an IP address or a network such as 203.0.113.0/24"))
 }

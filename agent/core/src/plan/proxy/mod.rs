@@ -1,5 +1,6 @@
-//! The way in from outside: which names lead to which services, who may use them, and which certificates
-//! they need. `agent/proxy` serves the requests, `node/proxy` tells it what is decided here.
+//! Decisions for the HTTPS reverse proxy: which host names are routed to which services, who may access them, and
+//! which certificates they need. `agent/proxy` serves the requests, and `agent/node/src/proxy` sends it the
+//! configuration that is computed here.
 
 mod certificates;
 mod labels;

@@ -28,10 +28,10 @@ impl Place {
         };
         let host = host.trim_end_matches('.').to_ascii_lowercase();
         if let Some(why) = wrong(&host) {
-            return Err(format!("{text:?} is no host name: {why}"));
+            return Err(format!("{text:?} is not a valid host name: {why}"));
         }
         if path.contains(['?', '#', '%', '\\']) || path.contains("//") || path.contains("/.") {
-            return Err(format!("{path:?} is no plain path, like /shop"));
+            return Err(format!("{path:?} is not a plain path such as /shop"));
         }
         let path = path.trim_end_matches('/').to_owned();
         Ok(Self { host, path })
@@ -67,13 +67,13 @@ fn wrong(host: &str) -> Option<&'static str> {
             && !label.ends_with('-')
     };
     if name.contains(':') {
-        Some("leave out protocol and port")
+        Some("leave out the protocol and the port")
     } else if host.len() > LONGEST || !name.split('.').all(label) {
-        Some("it has letters, digits, hyphens and dots")
+        Some("use only letters, digits, hyphens and dots, within the length limits of DNS")
     } else if !name.contains('.') {
         Some("it needs a domain, as in shop.example.com")
     } else if name.split('.').all(|part| part.parse::<u32>().is_ok()) {
-        Some("it is an address")
+        Some("it is an IP address")
     } else {
         None
     }

@@ -45,7 +45,7 @@ impl Outlook {
         for problem in found.problems {
             if wanted.contains_key(&problem.service) {
                 let closed = if problem.closed {
-                    ". Nobody gets in"
+                    ". The proxy returns 503 for this service until you fix the label"
                 } else {
                     ""
                 };
@@ -65,7 +65,7 @@ impl Outlook {
         } else if setting.is_some() {
             outlook.take_ports(present, wanted);
         } else if !outlook.addresses.is_empty() {
-            let closed = "nobody gets in from outside yet: `swarmer entry on --ca letsencrypt` opens the way";
+            let closed = "the proxy is disabled, so the stack's host names are not served yet: enable it with `swarmer proxy on --ca letsencrypt`";
             outlook
                 .problems
                 .push(StackProblem::warning(closed.to_owned()));
@@ -88,7 +88,7 @@ impl Outlook {
                 let has_it =
                     had.any(|one| one.ports.iter().any(|one| u64::from(one.published) == port));
                 let what = format!(
-                    "{name} publishes port {port}, and so takes it from the entry, with all other services behind it: use the label swarmer.host instead, or close the entry with `swarmer entry off`"
+                    "{name} publishes port {port}, which takes that port away from the proxy and all services behind it: use the label swarmer.host instead, or disable the proxy with `swarmer proxy off`"
                 );
                 // What runs like this already can still be changed.
                 self.problems.push(about(name, what, !has_it));
@@ -157,7 +157,7 @@ mod tests {
         assert!(outlook.problems.is_empty());
         let closed = Outlook::of(&[], &stack, None, None);
         assert!(closed.addresses.is_empty());
-        assert!(closed.problems[0].what.contains("swarmer entry on"));
+        assert!(closed.problems[0].what.contains("swarmer proxy on"));
     }
 
     #[test]
@@ -179,9 +179,17 @@ mod tests {
             None,
         );
         assert!(outlook.addresses.is_empty());
-        assert!(outlook.problems[0].what.contains("belongs to old"));
+        assert!(
+            outlook.problems[0]
+                .what
+                .contains("used by the older service old")
+        );
         let wrong = Outlook::of(&[], &wanted("http://a", 8080), Some(&open()), None);
-        assert!(wrong.problems[0].what.ends_with("Nobody gets in"));
+        assert!(
+            wrong.problems[0]
+                .what
+                .ends_with("503 for this service until you fix the label")
+        );
     }
 
     #[test]

@@ -1,6 +1,6 @@
-//! What the agent and the entry on its node tell each other: one JSON object a line, over a unix socket.
-//! Both are the same program, but after an upgrade the older of one may still run beside the newer of the
-//! other.
+//! The messages between the agent and the proxy process on the same node: one JSON object per line, over a Unix
+//! socket. Both processes run the same program, but their versions can differ after an upgrade, so the messages
+//! must stay compatible.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -54,7 +54,10 @@ impl Setting {
             serde_json::from_slice(json).map_err(|error| error.to_string())?;
         let known = ["ca", "nodes", "trusted", "certificates_only"];
         if let Some(key) = sent.keys().find(|key| !known.contains(&key.as_str())) {
-            return Err(format!("nobody knows {key:?}: use {}", known.join(", ")));
+            return Err(format!(
+                "unknown proxy setting {key:?}: use one of {}",
+                known.join(", ")
+            ));
         }
         let setting: Self =
             serde_json::from_value(sent.into()).map_err(|error| error.to_string())?;
@@ -66,7 +69,7 @@ impl Setting {
             return Ok(());
         }
         Err(format!(
-            "{:?} is no CA: use letsencrypt, letsencrypt-staging, cluster, or the https:// address of an ACME directory",
+            "unknown certificate authority {:?}: use letsencrypt, letsencrypt-staging, cluster, or the https:// address of an ACME directory",
             self.ca
         ))
     }
@@ -79,7 +82,7 @@ impl Setting {
         let older: Vec<String> = older.collect();
         if !older.is_empty() {
             return Err(format!(
-                "this needs version {LABELS} on all servers: upgrade {} first",
+                "the proxy needs version {LABELS} on all servers: upgrade {} first",
                 older.join(", ")
             ));
         }
@@ -89,7 +92,7 @@ impl Setting {
             let worker = workers.find(|worker| worker.name.as_str().eq_ignore_ascii_case(name));
             let Some(worker) = worker else {
                 return Err(format!(
-                    "no worker is called {name:?}: `swarmer members` lists them. Servers serve the web anyway"
+                    "there is no worker named {name:?}: `swarmer members` lists the nodes. Servers always run the proxy and need not be named"
                 ));
             };
             self.ids.insert(name.clone(), worker.id);

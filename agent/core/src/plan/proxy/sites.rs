@@ -54,13 +54,13 @@ impl Login {
             .iter()
             .any(|it| hash.starts_with(it));
         if name.is_empty() || !is_bcrypt || hash.len() != 60 {
-            return Err("it wants NAME:HASH as `htpasswd -nbB NAME PASSWORD` prints it, with each $ doubled in a Compose file".to_owned());
+            return Err("expected NAME:HASH as printed by `htpasswd -nbB NAME PASSWORD`, with each $ doubled in a Compose file".to_owned());
         }
         // Each step more doubles the time of a check.
         let cost = hash.get(4..6).and_then(|cost| cost.parse::<u32>().ok());
         if cost.is_none_or(|cost| cost > MOST_COST) {
             return Err(format!(
-                "its hash has a cost above {MOST_COST}: a check would take seconds"
+                "the bcrypt cost of the hash is above {MOST_COST}, so checking a password would take seconds"
             ));
         }
         let (name, hash) = (name.to_owned(), hash.to_owned());
@@ -103,7 +103,8 @@ pub fn sites(services: &[SwarmService], zones: Option<&Zones>) -> Sites {
             .into_iter()
             .find(|host| zones.is_some_and(|zones| zones.has(host)))
         {
-            let why = format!("{host} is a name of the cluster itself: choose another");
+            let why =
+                format!("{host} is reserved for the cluster itself: choose another host name");
             wishes.wrong.push(why);
         }
         let closed = !wishes.wrong.is_empty();
@@ -120,7 +121,7 @@ pub fn sites(services: &[SwarmService], zones: Option<&Zones>) -> Sites {
             if let Some(other) = taken.get(&key) {
                 found.problems.push(Problem {
                     service: service.name.clone(),
-                    what: format!("{host}{path} belongs to {other}, which is older"),
+                    what: format!("{host}{path} is already used by the older service {other}"),
                     closed: false,
                 });
                 return false;
@@ -254,7 +255,7 @@ mod tests {
         assert_eq!(find(&found.sites, "a.com", "/x/1").unwrap().name, "a-new");
         assert_eq!(
             found.problems[0].what,
-            "a.com belongs to old, which is older"
+            "a.com is already used by the older service old"
         );
         assert!(find(&found.sites, "a.com", "/").unwrap().stopped);
     }

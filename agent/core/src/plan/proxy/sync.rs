@@ -1,5 +1,5 @@
-//! What a node's agent asks a server about the way in, and the answer. Both are sent as JSON, so that later
-//! versions can add to them.
+//! The request with which a node's agent fetches the proxy configuration from a server, and the server's response.
+//! Both are sent as JSON, so that later versions can add fields.
 
 use std::collections::BTreeMap;
 

@@ -38,7 +38,7 @@ impl TryFrom<String> for Digest {
     type Error = String;
 
     fn try_from(text: String) -> Result<Self, String> {
-        Self::parse(&text).ok_or_else(|| format!("{text:?} is no digest"))
+        Self::parse(&text).ok_or_else(|| format!("{text:?} is not a valid digest"))
     }
 }
 

@@ -18,13 +18,13 @@ pub struct Manifest {
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ManifestError {
-    #[error("it is no JSON object of a manifest: {0}")]
+    #[error("the JSON does not describe a manifest: {0}")]
     Malformed(String),
     #[error("its schemaVersion must be 2")]
     Version,
     #[error("it has no media type")]
     MediaType,
-    #[error("{0:?} is no digest")]
+    #[error("{0:?} is not a valid digest")]
     Digest(String),
 }
 

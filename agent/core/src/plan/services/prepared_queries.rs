@@ -111,7 +111,7 @@ impl Names<'_> {
             }
             let wrong = || {
                 format!(
-                    "Bad format '{text}': there are name.full, name.prefix, name.suffix and match(N)"
+                    "Bad format '{text}': the supported variables are name.full, name.prefix, name.suffix and match(N)"
                 )
             };
             let (expression, after) = after.split_once('}').ok_or_else(wrong)?;

@@ -1,7 +1,9 @@
-//! Swarm replaces the tasks of a dead node only after 17 to 60 s. Until then their services get as many more
-//! replicas as fell silent. These stand-ins are taken back when the node returns, or when Swarm has replaced
-//! its tasks itself: a false alarm costs a few containers for some seconds. Services that keep data are left
-//! alone: a database waits for its machine.
+//! Fast failover of Swarm services with temporary replicas.
+//!
+//! Swarm takes 17 to 60 s to replace the tasks of a dead node. To cover that time, each affected service gets one
+//! temporary replica for each of its tasks on an unreachable node. The temporary replicas are removed when the
+//! node returns or when Swarm has replaced the tasks, so a false alarm only costs a few containers for some
+//! seconds. Services that store data get no failover: a database waits for its node.
 
 use std::collections::{BTreeMap, BTreeSet};
 

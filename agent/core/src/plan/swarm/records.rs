@@ -74,7 +74,9 @@ pub enum RecordError {
         #[source]
         cause: serde_json::Error,
     },
-    #[error("the internal entry {key} has version {found}, this agent knows {known}: upgrade it")]
+    #[error(
+        "the internal entry {key} has format version {found}, but this agent only supports version {known}: upgrade the agent"
+    )]
     Newer {
         key: &'static str,
         found: u32,

@@ -279,41 +279,41 @@ impl fmt::Display for Refusal {
         match self {
             Self::Unknown => f.write_str("the cluster's leader does not know the Swarm's managers"),
             Self::Locked => f.write_str(
-                "its managers are locked (`docker swarm update --autolock`), and a locked Swarm can't be revived",
+                "the Swarm's managers are locked (`docker swarm update --autolock`), and a locked Swarm cannot be recovered",
             ),
             Self::NoState => f.write_str(
-                "its engine was no manager of the Swarm, and there is no copy of the Swarm's state",
+                "the node was not a Swarm manager and has no snapshot of the Swarm's state",
             ),
-            Self::Outdated(name) => write!(f, "{name} has revived the Swarm since, from newer state"),
-            Self::Begun(name) => write!(f, "{name} is reviving the Swarm"),
-            Self::Works(name) => write!(f, "the Swarm works, says the engine of {name}"),
+            Self::Outdated(name) => write!(f, "{name} has already recovered the Swarm from newer state"),
+            Self::Begun(name) => write!(f, "{name} is already recovering the Swarm"),
+            Self::Works(name) => write!(f, "the Docker Engine on {name} reports that the Swarm works"),
             Self::Elsewhere(names) => write!(
                 f,
-                "{} may still be a quorum without it: start or replace them",
+                "{} may still form a quorum without this node: start or replace them",
                 names.join(", ")
             ),
             Self::Stopped(names) => write!(
                 f,
-                "with the engines of {}, which do not answer, the Swarm would have a quorum: start them",
+                "the Docker Engines on {} do not respond, but would give the Swarm a quorum: start them",
                 names.join(", ")
             ),
             Self::Newer(names) => write!(
                 f,
-                "the engines of {} still have its state, which is newer than the copy: start or replace them",
+                "the Docker Engines on {} still have Swarm state that is newer than the snapshot: start or replace them",
                 names.join(", ")
             ),
-            Self::Copied(name) => write!(f, "{name} does it, whose engine was copied"),
+            Self::Copied(name) => write!(f, "{name} will recover the Swarm, because the snapshot was taken there"),
             Self::Lacks(names) if names.is_empty() => {
-                f.write_str("its engine is in another Swarm, and no service of the lost one is known")
+                f.write_str("the node's Docker Engine is in another Swarm, and no service of the lost Swarm is known")
             }
             Self::Lacks(names) => write!(
                 f,
-                "its engine is in another Swarm, which lacks {}",
+                "the node's Docker Engine is in another Swarm, which lacks the services {}",
                 names.join(", ")
             ),
             Self::Early(silence) => write!(
                 f,
-                "the Swarm has had no leader for {} s only, and is revived after {} s",
+                "the Swarm has had no leader for only {} s, and recovery starts after {} s",
                 silence.as_secs(),
                 SILENCE.as_secs()
             ),

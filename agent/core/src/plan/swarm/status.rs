@@ -177,10 +177,10 @@ impl fmt::Display for Waiting {
             Self::Drain => f.write_str("leaving: waiting for containers to stop"),
             Self::Demotion => f.write_str("leaving: waiting to be demoted"),
             Self::Leaving => f.write_str("leaving its Swarm"),
-            Self::Reviving => f.write_str("reviving the Swarm on this node"),
+            Self::Reviving => f.write_str("recovering the Swarm on this node"),
             Self::Outdated(name) => write!(
                 f,
-                "the engine's Swarm is older than the one that {name} has revived: leaving it, to join that one"
+                "the engine's Swarm is older than the one that {name} has recovered: leaving it to join the recovered Swarm"
             ),
         }
     }

@@ -1,4 +1,7 @@
-//! How a node's tasks move before it leaves: no service is without an instance that runs.
+//! Decides the steps that drain a node during a rolling upgrade.
+//!
+//! A service whose only running replicas are on the node is scaled up before the drain, so that it stays
+//! available. Services with data on the node are not scaled up.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,6 +1,7 @@
-//! A roll replaces all machines of a cluster, one after another: which is next, and whether the last one is
-//! whole. The command that drives it may be ended and begun again at any moment, so each step is one that can
-//! be done twice.
+//! The state of a rolling upgrade, which replaces or updates the nodes of a cluster one after another.
+//!
+//! This module decides which node is next and whether the cluster is healthy enough to continue. The command that
+//! runs the upgrade can be interrupted and resumed at any moment, so every step is idempotent.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,6 +15,7 @@ use crate::plan::swarm::{EngineVersion, RecordError, decode, encode};
 pub use upgrade_order::UpgradeRequest;
 pub use watcher::Watcher;
 
+mod known_failures;
 mod upgrade_order;
 mod watcher;
 
@@ -289,18 +291,7 @@ impl RollingUpgrade {
     /// What fails now and did not when the roll began.
     #[must_use]
     pub fn obstacles(&self, status: &ClusterStatus) -> Vec<String> {
-        // Findings count things: with another number it is still the same failure.
-        let is_number = |word: &&str| {
-            word.chars()
-                .all(|letter| letter.is_ascii_digit() || letter == '.')
-        };
-        let kind = |text: &str| {
-            let words = text.split(' ').filter(|word| !is_number(word));
-            words.collect::<Vec<_>>().join(" ")
-        };
-        let known: BTreeSet<String> = self.known.iter().map(|what| kind(what)).collect();
-        let new = |what: &String| !known.contains(&kind(what));
-        in_the_way(status).filter(new).collect()
+        known_failures::new_failures(&self.known, in_the_way(status))
     }
 
     /// The machine that came for `machine`: itself if only its package changed; else of its name, or a new one of

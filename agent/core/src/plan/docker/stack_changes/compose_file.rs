@@ -97,10 +97,12 @@ pub fn compose_file(spec: &Value, networks: &BTreeMap<String, Value>) -> String 
     let text = write_yaml(&file);
     let mut head = match stack {
         "" => format!(
-            "# {full}, as it runs. It is in no stack: a deploy of this file makes another one, STACK_{full}.\n"
+            "# The current definition of {full}. It is not part of a stack, so deploying this file creates a second service, STACK_{full}.\n"
         ),
         _ => {
-            format!("# {full}, as it runs. Deploy it with `swarmer deploy --name {stack} FILE`.\n")
+            format!(
+                "# The current definition of {full}. Deploy it with `swarmer deploy --name {stack} FILE`.\n"
+            )
         }
     };
     for lost in lost(spec, stack, &text) {

@@ -63,7 +63,7 @@ fn changes_have_the_keys_of_compose_files() {
     assert_eq!(changes, expected);
     assert_eq!(
         how,
-        "3 instances are replaced, one at a time, the old one stops first."
+        "3 replicas are replaced, one at a time; the old one stops first."
     );
 }
 
@@ -71,7 +71,7 @@ fn changes_have_the_keys_of_compose_files() {
 fn more_instances_replace_none() {
     let (changes, how) = changed(|spec| spec["Mode"]["Replicated"]["Replicas"] = json!(5));
     assert_eq!(changes, ["deploy.replicas 3 > 5"]);
-    assert_eq!(how, "2 more start.");
+    assert_eq!(how, "The service scales up from 3 to 5 replicas.");
 }
 
 #[test]
@@ -79,7 +79,7 @@ fn a_tag_that_means_another_image_now_is_a_change() {
     let image = |name: &'static str| {
         changed(move |spec| spec["TaskTemplate"]["ContainerSpec"]["Image"] = json!(name)).0
     };
-    let newer = ["image nginx:1.27 > nginx:1.27 (a newer one)"];
+    let newer = ["image nginx:1.27 > nginx:1.27 (new digest)"];
     assert_eq!(image("nginx:1.27@sha256:bb"), newer);
     assert_eq!(
         image("nginx:1.28@sha256:bb"),
@@ -94,6 +94,6 @@ fn a_new_service_says_how_many_start() {
     let found = service_changes("shop_web", None, &web());
     assert_eq!(
         (found.act, found.how.as_str()),
-        (Act::Create, "3 instances start.")
+        (Act::Create, "3 replicas start.")
     );
 }

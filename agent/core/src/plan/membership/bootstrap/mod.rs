@@ -206,7 +206,7 @@ fn plan_blank(view: &BootstrapInput<'_>) -> Step {
     let servers = servers(view);
     if let Some(other) = servers.values().find(|server| server.expect != me.expect) {
         return Step::Wait(format!(
-            "{} says expect: {}, {} says expect: {}; they must be equal",
+            "{} is configured with expect: {}, but {} with expect: {}; they must be equal",
             me.name, me.expect, other.name, other.expect
         ));
     }
@@ -217,21 +217,24 @@ fn plan_blank(view: &BootstrapInput<'_>) -> Step {
         .map(|server| server.node)
         .collect();
     if blank.len() < expect {
-        return Step::Wait(format!("{} of {expect} servers are here", blank.len()));
+        return Step::Wait(format!(
+            "{} of {expect} servers have been found",
+            blank.len()
+        ));
     }
     let chosen: BTreeSet<NodeId> = blank.into_iter().take(expect).collect();
     let all = all_servers(view, &servers);
     if chosen.len() * 2 <= all {
         return Step::Wait(format!(
-            "expect: {expect} is not more than half of the {all} servers that are known of, so two \
-             clusters could form; expect: {} would do",
+            "expect: {expect} is not more than half of the {all} known servers, so two separate \
+             clusters could form; set expect: {} or more",
             all / 2 + 1
         ));
     }
     if chosen.first() == Some(&me.node) {
         Step::Propose(chosen)
     } else {
-        Step::Wait("the server with the smallest id proposes".into())
+        Step::Wait("waiting for the server with the smallest ID to propose a new cluster".into())
     }
 }
 
@@ -284,7 +287,7 @@ pub fn may_promise(view: &BootstrapInput<'_>, proposal: &Proposal) -> Result<(),
     }
     if proposal.members.len() != expect {
         return Err(format!(
-            "proposal {} is for {} servers, {} says expect: {expect}; they must be equal",
+            "proposal {} is for {} servers, but {} is configured with expect: {expect}; they must be equal",
             proposal.cluster,
             proposal.members.len(),
             me.name
@@ -292,7 +295,7 @@ pub fn may_promise(view: &BootstrapInput<'_>, proposal: &Proposal) -> Result<(),
     }
     if let Some((cluster, address)) = view.existing_cluster() {
         return Err(format!(
-            "this server has found cluster {cluster} at {address}, and joins it"
+            "this server has found cluster {cluster} at {address} and is joining it"
         ));
     }
     let all = all_servers(view, &servers(view));
@@ -331,7 +334,7 @@ fn plan_promised(view: &BootstrapInput<'_>, proposal: &Proposal) -> Step {
             Step::Rejoin(proposal.cluster)
         } else {
             Step::Wait(format!(
-                "abandoned the proposal of cluster {}; waiting until enough others have",
+                "abandoned the proposal of cluster {}; waiting for enough other servers to abandon it too",
                 proposal.cluster
             ))
         };
@@ -342,7 +345,7 @@ fn plan_promised(view: &BootstrapInput<'_>, proposal: &Proposal) -> Step {
         .any(|node| view.has_credentials(*node, proposal.cluster))
     {
         return Step::Wait(format!(
-            "cluster {} has founders; waiting for the credentials from them",
+            "cluster {} has been created; waiting for credentials from its founding servers",
             proposal.cluster
         ));
     }
@@ -353,7 +356,7 @@ fn plan_promised(view: &BootstrapInput<'_>, proposal: &Proposal) -> Step {
         return Step::Abandon(proposal.cluster);
     }
     Step::Wait(format!(
-        "promised to the proposal of cluster {} by {}",
+        "accepted the proposal of cluster {} by {}; waiting for the cluster to form",
         proposal.cluster, proposal.proposer
     ))
 }

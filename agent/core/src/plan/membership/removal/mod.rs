@@ -50,7 +50,7 @@ pub fn price(status: &ClusterStatus, node: &str, only_there: &[&str], how: Remov
         }
         if how == Removal::IsRemoved && is_alive(member) {
             costs.push(Cost::small(format!(
-                "{node} still answers: `swarmer leave {node}` lets it leave in order."
+                "{node} is still reachable: use `swarmer leave {node}` to let it leave gracefully."
             )));
         }
     }
@@ -80,7 +80,7 @@ pub fn may_have_last_copies(status: &ClusterStatus, server: &MemberSummary) -> b
 fn without_images(status: &ClusterStatus, server: &MemberSummary) -> Option<Cost> {
     may_have_last_copies(status, server).then(|| {
         let name = &server.name;
-        Cost::small(format!("No other server has a copy of every image yet: those that are only on the disk of {name} are lost."))
+        Cost::small(format!("No other server has a replica of every image yet: images that are only on the disk of {name} are lost."))
     })
 }
 
@@ -92,7 +92,7 @@ fn without_home(status: &ClusterStatus, node: &MemberSummary, how: Removal) -> V
     let texts = here.map(|volume| {
         let (name, node, loss) = (&volume.name, &node.name, volume.loss(status.time));
         match how {
-            Removal::Leaves => format!("Volume {name} moves to another node first: keep {node} running until it has left, or only a copy remains. {loss}"),
+            Removal::Leaves => format!("Volume {name} moves to another node first: keep {node} running until it has left, or only the volume's backups remain. {loss}"),
             Removal::IsRemoved => format!("Volume {name} is lost with {node}. {loss}"),
         }
     });
@@ -132,15 +132,15 @@ fn without_server(status: &ClusterStatus, server: &MemberSummary, how: Removal) 
     let joining = spare.into_iter().filter(|other| is_alive(other)).take(free);
     let rest: Vec<_> = voters.into_iter().chain(joining).collect();
     let vote = match rest.len() {
-        1 => "1 server votes".to_owned(),
-        more => format!("{more} servers vote"),
+        1 => "1 voting server remains".to_owned(),
+        more => format!("{more} voting servers remain"),
     };
     Some(match may_fail(&rest) {
-        Ok(more) => Cost::small(format!("After that {vote}, and {more} may fail.")),
+        Ok(more) => Cost::small(format!("Afterwards {vote}, of which {more} may fail.")),
         Err(why) => Cost::loss(
             Loss::Quorum,
             format!(
-                "The cluster loses its quorum: after that {vote}, {why}. Without a leader nothing can be written."
+                "The cluster loses its quorum: afterwards {vote}, {why}. Without a leader nothing can be written."
             ),
         ),
     })
@@ -178,7 +178,7 @@ fn without_manager(status: &ClusterStatus, node: &MemberSummary) -> Option<Cost>
         Err(why) => Cost::loss(
             Loss::Swarm,
             format!(
-                "The Docker Swarm loses its quorum: it keeps {managers}, {why}. Its services can't be changed or moved then."
+                "The Docker Swarm loses its quorum: it keeps {managers}, {why}. Without a quorum, its services cannot be changed or moved."
             ),
         ),
     })
@@ -192,9 +192,9 @@ fn may_fail(group: &[&MemberSummary]) -> Result<String, String> {
     match (group.len() - silent.len()).checked_sub(needed) {
         Some(0) => Ok("none".to_owned()),
         Some(more) => Ok(more.to_string()),
-        None if silent.is_empty() => Err(format!("but {needed} must")),
+        None if silent.is_empty() => Err(format!("but a quorum needs {needed}")),
         None => Err(format!(
-            "{needed} must answer, and {} {} silent",
+            "but a quorum needs {needed}, and {} {} unreachable",
             list(&silent),
             if silent.len() == 1 { "is" } else { "are" }
         )),

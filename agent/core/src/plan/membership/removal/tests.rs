@@ -43,35 +43,35 @@ fn r11_a_server_is_needed_if_the_others_have_no_quorum_without_it() {
             "s3",
             Leaves,
             None,
-            "2 servers vote, and none may fail",
+            "2 voting servers remain, of which none may fail",
         ),
         (
             "s1+ s2+ s3+ s4+ s5+",
             "s3",
             Leaves,
             None,
-            "4 servers vote, and 1 may fail",
+            "4 voting servers remain, of which 1 may fail",
         ),
         (
             "s1+ s2+ s3-",
             "s3",
             IsRemoved,
             None,
-            "2 servers vote, and none",
+            "2 voting servers remain, of which none",
         ),
         (
             "s1+ s2+ s3-",
             "s2",
             Leaves,
             Some("quorum"),
-            "2 must answer, and s3 is silent",
+            "a quorum needs 2, and s3 is unreachable",
         ),
         (
             "s1+ s2+ s3-",
             "s2",
             IsRemoved,
             Some("quorum"),
-            "s3 is silent",
+            "s3 is unreachable",
         ),
         // Another server takes its place, if there is time for that.
         (
@@ -79,17 +79,23 @@ fn r11_a_server_is_needed_if_the_others_have_no_quorum_without_it() {
             "s2",
             Leaves,
             None,
-            "3 servers vote, and none",
+            "3 voting servers remain, of which none",
         ),
         (
             "s1+ s2+ s3- s4~",
             "s2",
             IsRemoved,
             Some("quorum"),
-            "s3 is silent",
+            "s3 is unreachable",
         ),
-        ("s1+ s2~", "s1", Leaves, None, "1 server votes"),
-        ("s1+ s2~", "s1", IsRemoved, Some("quorum"), "0 servers vote"),
+        ("s1+ s2~", "s1", Leaves, None, "1 voting server remains"),
+        (
+            "s1+ s2~",
+            "s1",
+            IsRemoved,
+            Some("quorum"),
+            "0 voting servers remain",
+        ),
         ("s1+ w1", "s1", Leaves, Some("cluster"), "only server"),
     ] {
         let found = price(&cluster(members), node, &[], how);
@@ -149,7 +155,7 @@ fn what_runs_only_there_is_named() {
     assert!(found.costs[1].contains("`swarmer leave w1`"), "{found:?}");
     let found = price(&status, "s3", &[], Removal::Leaves);
     assert!(
-        found.costs[2].contains("No other server has a copy of every image"),
+        found.costs[2].contains("No other server has a replica of every image"),
         "{found:?}"
     );
     let fact = facts::IMAGES_MISSING.to_owned();

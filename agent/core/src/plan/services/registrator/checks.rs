@@ -36,7 +36,7 @@ pub(super) fn engine_stopped(service: &ServiceRow) -> LocalCheck {
     let (definition, status) = (CheckDefinition::default(), CheckStatus::Critical);
     let mut row = row(service, name, "docker", definition, status);
     row.check_id = engine_check_id(&service.id);
-    row.output = "the engine is stopped, and its containers with it".to_owned();
+    row.output = "the Docker Engine is stopped, so its containers are not running".to_owned();
     local(row, CheckSpec::fixed())
 }
 
@@ -92,7 +92,7 @@ pub(super) fn requested(subject: &Subject<'_>, warnings: &mut Warnings<'_>) -> O
         }
     } else {
         if get("check_grpc").is_some() {
-            let what = "SERVICE_CHECK_GRPC is left out: this agent runs no gRPC checks";
+            let what = "SERVICE_CHECK_GRPC is ignored: this agent does not support gRPC checks";
             warnings.add(format!("{what}; use SERVICE_CHECK_TCP, or a HEALTHCHECK"));
         }
         return None;
@@ -159,9 +159,9 @@ fn finish(draft: Draft, subject: &Subject<'_>, warnings: &mut Warnings<'_>) -> L
         Some("warning") => CheckStatus::Warning,
         None | Some("critical") => CheckStatus::Critical,
         Some(_) => {
-            let what = "SERVICE_CHECK_INITIAL_STATUS is left out";
+            let what = "SERVICE_CHECK_INITIAL_STATUS is ignored";
             warnings.add(format!(
-                "{what}: it is none of passing, warning and critical"
+                "{what}: the value must be passing, warning or critical"
             ));
             CheckStatus::Critical
         }
@@ -236,7 +236,7 @@ fn span(key: &str, text: &str, warnings: &mut Warnings<'_>) -> Option<Duration> 
     if read.is_err() {
         let key = key.to_uppercase();
         warnings.add(format!(
-            "SERVICE_{key} is left out: it is no duration like 10s"
+            "SERVICE_{key} is ignored: the value is not a duration such as 10s"
         ));
     }
     read.ok()

@@ -47,7 +47,7 @@ impl Metadata {
             if key.len().max(text.len()) > LONGEST {
                 let key = show(key);
                 warnings.add(format!(
-                    "SERVICE_{key} is left out: it is longer than {LONGEST} bytes"
+                    "SERVICE_{key} is ignored: its name or value is longer than {LONGEST} bytes"
                 ));
                 continue;
             }
@@ -89,10 +89,13 @@ impl Metadata {
             }
             // Warnings contain keys, never values: those may be secrets.
             if let Some(problem) = meta_problem(key, &value.text) {
-                warnings.add(format!("SERVICE_{} is left out: {problem}", show(key)));
+                warnings.add(format!("SERVICE_{} is ignored: {problem}", show(key)));
             } else if meta.len() == META_PAIRS {
-                let what = "is left out: a service has at most";
-                warnings.add(format!("SERVICE_{} {what} {META_PAIRS} of them", show(key)));
+                let what = "is ignored: a service can have at most";
+                warnings.add(format!(
+                    "SERVICE_{} {what} {META_PAIRS} metadata keys",
+                    show(key)
+                ));
             } else {
                 meta.insert(key.clone(), value.text.clone());
             }

@@ -295,7 +295,7 @@ impl<'a> Builder<'a> {
         };
         if is_reserved(given) {
             warnings.add(format!(
-                "not registered: the id {given:?} is the agent's own"
+                "not registered: the id {given:?} is reserved for the agent"
             ));
             return None;
         }

@@ -355,13 +355,16 @@ fn a_node_that_was_removed_has_its_turn_under_its_new_id() {
 #[test]
 fn a_known_failure_may_change_its_numbers() {
     let mut roll = plan(&status());
-    roll.known = BTreeSet::from(["3 workers are silent".into(), "s3 is silent".into()]);
+    roll.known = BTreeSet::from([
+        "3 workers are unreachable".into(),
+        "s3 is unreachable".into(),
+    ]);
     let mut status = status();
     status.findings = vec![
-        Finding::fails("2 workers", "are silent"),
-        Finding::fails("s2", "is silent"),
+        Finding::fails("2 workers", "are unreachable"),
+        Finding::fails("s2", "is unreachable"),
     ];
-    assert_eq!(roll.obstacles(&status), ["s2 is silent"]);
+    assert_eq!(roll.obstacles(&status), ["s2 is unreachable"]);
 }
 
 #[test]

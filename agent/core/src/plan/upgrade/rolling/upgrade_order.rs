@@ -1,4 +1,6 @@
-//! What a roll will do, before it begins.
+//! Plans the upgrade order of a rolling upgrade: one worker as a canary, then the other workers, then the
+//! servers, with the Raft leader last. Nodes whose replacement would lose data are skipped unless the operator
+//! accepts the loss.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

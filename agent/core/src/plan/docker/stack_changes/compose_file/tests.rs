@@ -88,7 +88,7 @@ fn the_file_is_what_a_person_would_write() {
     let default = json!({ "Driver": "overlay", "Labels": { STACK_LABEL: "shop" } });
     let networks = BTreeMap::from([("shop_default".to_owned(), default)]);
     let expected = "\
-# shop_web, as it runs. Deploy it with `swarmer deploy --name shop FILE`.
+# The current definition of shop_web. Deploy it with `swarmer deploy --name shop FILE`.
 # Not in this file: groups: 1000
 services:
   web:
@@ -141,7 +141,7 @@ fn a_service_of_docker_service_create_says_only_what_it_was_given() {
         "EndpointSpec": { "Mode": "vip" },
     });
     let expected = "\
-# greeter, as it runs. It is in no stack: a deploy of this file makes another one, STACK_greeter.
+# The current definition of greeter. It is not part of a stack, so deploying this file creates a second service, STACK_greeter.
 services:
   greeter:
     image: busybox:latest

@@ -150,7 +150,7 @@ fn b1_a_silent_address_counts_as_a_server_and_a_worker_does_not() {
         .without_answer(4)
         .without_answer(5)
         .without_answer(6)
-        .waits("expect: 4 would do");
+        .waits("set expect: 4 or more");
     let mut worker = server(6, 3);
     worker.role = Role::Worker;
     let table = three()
@@ -184,7 +184,7 @@ fn b2_the_servers_with_the_smallest_ids_are_the_founders_and_the_smallest_propos
     };
     assert_eq!(see_all(1).step(), Step::Propose(ids(&[1, 2, 3])));
     for other in [2, 3, 4] {
-        see_all(other).waits("smallest id");
+        see_all(other).waits("smallest ID");
     }
     let two = Knowledge::of(server(1, 3)).with_answer(server(2, 3));
     two.waits("2 of 3");
@@ -193,7 +193,7 @@ fn b2_the_servers_with_the_smallest_ids_are_the_founders_and_the_smallest_propos
 #[test]
 fn b2_different_expects_are_an_error_that_names_both() {
     let table = Knowledge::of(server(1, 3)).with_answer(server(2, 5));
-    table.waits("n1 says expect: 3, n2 says expect: 5");
+    table.waits("n1 is configured with expect: 3, but n2 with expect: 5");
     let proposal = proposal(2, &[1, 2, 3, 4, 5]);
     let why = may_promise(&table.view(), &proposal).unwrap_err();
     assert!(why.contains("must be equal"), "{why}");
@@ -245,12 +245,14 @@ fn b3_a_promise_ends_when_the_proposer_or_a_majority_has_abandoned_it() {
     let alone = Knowledge::of(promised(2))
         .without_answer(1)
         .with_answer(promised(3));
-    alone.waits("promised");
+    alone.waits("accepted the proposal");
     assert_eq!(alone.silence().step(), Step::Abandon(CLUSTER));
     let aborted = Knowledge::of(promised(2)).with_answer(abandoning(promised(1)));
     assert_eq!(aborted.step(), Step::Reset(CLUSTER));
     let gave_up = || Knowledge::of(abandoning(promised(2))).without_answer(1);
-    gave_up().with_answer(promised(3)).waits("enough others");
+    gave_up()
+        .with_answer(promised(3))
+        .waits("enough other servers");
     let both = gave_up().with_answer(abandoning(promised(3)));
     assert_eq!(both.step(), Step::Reset(CLUSTER));
 }
@@ -332,7 +334,7 @@ fn b5_a_server_that_finds_a_cluster_only_joins() {
         ..proposal(2, &[1, 2, 3])
     };
     let why = may_promise(&met.view(), &other).unwrap_err();
-    assert!(why.contains("joins it"), "{why}");
+    assert!(why.contains("is joining it"), "{why}");
     let making = with(
         server(9, 3),
         BootstrapState::Founder(proposal(9, &[7, 8, 9])),
