@@ -38,18 +38,18 @@ const OF_NODE: &str = "/v1/swarmer/agent-log/";
 
 /// Any agent answers it at once, to operators.
 const OPERATORS_ONLY: &str = "/v1/swarmer/log-level";
-const NO_OPERATOR: &str = "Whoever has this address may do what any program can do at the address that you named, until this command ends (Ctrl-C).
-That is not what operators may: log in (`swarmer login`) and name the cluster, or run `sudo swarmer ui` on a node.";
+const NO_OPERATOR: &str = "Anyone with this URL has the same access as any other client of the agent, until you stop this command (Ctrl-C).
+This is not operator access. For that, run `swarmer login` first, or run `sudo swarmer ui` on a node.";
 
 #[derive(Args)]
 pub(crate) struct Arguments {
-    /// A cluster that you are logged in to; as root on a node: that node's
+    /// Cluster to open (default: this node's cluster, or the one that you are logged in to)
     #[arg(value_name = "STACK:DC")]
     of: Option<String>,
-    /// Of this machine; by default any that is free
+    /// Local port to serve the web UI on (default: any free port)
     #[arg(long, default_value_t = 0, hide_default_value = true)]
     port: u16,
-    /// Print an address that a phone can open, instead: it works once, and for an hour
+    /// Print a single-use login link and QR code for another device, such as a phone. The link grants operator access for one hour
     #[arg(long, conflicts_with = "port")]
     code: bool,
 }
@@ -87,7 +87,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     let view = if is_operator { "" } else { "?view" };
     let address = format!("http://{at}/ui/{view}#key={}", page.key);
     let rights = match is_operator {
-        true => "Whoever has this address is an operator until this command ends (Ctrl-C).",
+        true => "Anyone with this URL has operator access until you stop this command (Ctrl-C).",
         false => NO_OPERATOR,
     };
     match as_json {
@@ -113,7 +113,7 @@ async fn code(agent: &AgentClient, as_json: bool) -> Result<(), Failure> {
             .build()
     });
     output::line(&format!(
-        "{}\n{address}\nWho opens it first, within 5 minutes, is an operator for an hour.\nThe browser warns of a certificate that it does not know: the cluster's own.",
+        "{}\n{address}\nThis link works once and expires in 5 minutes. It grants operator access for one hour.\nThe browser will warn about an unknown certificate, because the cluster uses its own CA.",
         drawn.unwrap_or_default()
     ))
 }
@@ -140,7 +140,10 @@ impl Page<'_> {
         }
         let (head, body) = request.into_parts();
         let Ok(body) = Limited::new(body, MAX_BODY).collect().await else {
-            return refusal(StatusCode::PAYLOAD_TOO_LARGE, "this is too much to send");
+            return refusal(
+                StatusCode::PAYLOAD_TOO_LARGE,
+                "the request body is larger than 16 MiB",
+            );
         };
         let path = head.uri.path_and_query();
         let path = path.map_or("/", |path| path.as_str());
@@ -174,7 +177,9 @@ impl Page<'_> {
         let agent = cluster_status::connect_to(node, &self.connect).await;
         let agent = agent.map_err(|failure| failure.to_string())?;
         let answer = agent.fetch(request).await;
-        answer.map_err(|error| format!("{error}. `journalctl -u swarmer` on {node} shows it."))
+        answer.map_err(|error| {
+            format!("{error}. `journalctl -u swarmer` on {node} shows the agent's log.")
+        })
     }
 
     /// Names that resolve to this machine don't count: their owners could read the answers.
@@ -186,13 +191,15 @@ impl Page<'_> {
                 .and_then(|text| text.to_str().ok())
         };
         if !header(HOST.as_str()).is_some_and(|host| self.hosts.iter().any(|own| own == host)) {
-            return Err("open the address that `swarmer ui` printed");
+            return Err("unexpected Host header: open the URL that `swarmer ui` printed");
         }
         let path = request.uri().path();
         if path.starts_with("/ui/") || header(KEY) == Some(&self.key) {
             return Ok(());
         }
-        Err("open the whole address that `swarmer ui` printed, with its key")
+        Err(
+            "missing or wrong access key: open the complete URL that `swarmer ui` printed, including #key=",
+        )
     }
 }
 

@@ -27,7 +27,7 @@ pub(crate) struct Arguments {
     /// The node's configuration file
     #[arg(long, value_name = "FILE", default_value = "/etc/swarmer/swarmer.yaml")]
     config: PathBuf,
-    /// Print once, instead of again whenever something has changed
+    /// Print the state once and exit, instead of updating it on every change
     #[arg(long)]
     once: bool,
 }
@@ -92,13 +92,13 @@ fn agent_problem(failure: &Failure) -> String {
         Failure::Client(ClientError::Unreachable(failed))
             if failed.iter().any(|one| one.denied) =>
         {
-            "only root may ask the agent: run this as root".to_owned()
+            "permission denied on the agent's socket: run this command as root".to_owned()
         }
         Failure::Client(ClientError::Unreachable(_)) => {
-            "the agent does not run: `systemctl status swarmer` and `journalctl -u swarmer` tell why"
+            "the agent is not running: see `systemctl status swarmer` and `journalctl -u swarmer`"
                 .to_owned()
         }
-        other => format!("the agent does not answer as it should: {other}"),
+        other => format!("cannot get the status from the agent: {other}"),
     }
 }
 

@@ -26,7 +26,7 @@ pub(crate) fn render(stage: &Stage, addresses: &Addresses, file: &str) -> String
                 &mut text,
                 "next",
                 &format!(
-                    "correct it where it was written (cloud-init's user-data); `swarmer config check {file}` shows the same"
+                    "fix the configuration at its source (cloud-init's user-data); `swarmer config check {file}` shows these errors"
                 ),
             );
         }
@@ -77,14 +77,14 @@ fn cluster(text: &mut String, status: &ClusterStatus) {
     if status.cluster.is_none() {
         let state = match &status.waiting {
             Some(waiting) => format!("waiting: {waiting}"),
-            None => "looking for the others".to_owned(),
+            None => "looking for the other nodes".to_owned(),
         };
         return field(text, "state", &state);
     }
     let leader = match &status.leader {
         Some(leader) if *leader == status.node => "this node".to_owned(),
         Some(leader) if status.problem.is_none() => leader.clone(),
-        Some(leader) => format!("{leader} was the leader, and does not answer"),
+        Some(leader) => format!("{leader} (last known leader, now unreachable)"),
         None => "NONE".to_owned(),
     };
     field(text, "leader", &leader);
@@ -187,13 +187,16 @@ mod tests {
 
     #[test]
     fn an_agent_that_is_down_or_waits_is_shown() {
-        let why = "the agent does not run: `systemctl status swarmer`".to_owned();
+        let why = "the agent is not running: `systemctl status swarmer`".to_owned();
         let text = screen(&Stage::NoAgent(config(), why));
         assert!(
             text.contains("node      s1, a server of vagrant:dev"),
             "{text}"
         );
-        assert!(text.contains("state     the agent does not run"), "{text}");
+        assert!(
+            text.contains("state     the agent is not running"),
+            "{text}"
+        );
         let waits = ClusterStatus {
             node: "s1".into(),
             waiting: Some(format!("1 of 3 servers are here; {}", "x".repeat(200))),

@@ -7,16 +7,16 @@ use clap::{Args, Subcommand};
 #[derive(Args, Debug)]
 #[command(args_conflicts_with_subcommands = true)]
 pub(crate) struct Arguments {
-    /// How many servers; best an odd number
+    /// Number of servers, from 1 to 9; an odd number is recommended
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=9))]
     pub servers: u8,
-    /// How many workers
+    /// Number of workers
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(0..=100))]
     pub workers: u8,
-    /// Return once the cluster serves, and leave it running
+    /// Run the cluster in the background, and return as soon as it is ready
     #[arg(long)]
     pub detach: bool,
-    /// Where its files go, and stay until `demo stop`; by default a folder of its own for temporary files
+    /// Directory for the demo's files, which are kept until `swarmer demo stop` (default: a temporary directory)
     #[arg(long)]
     pub dir: Option<PathBuf>,
     #[command(subcommand)]
@@ -25,9 +25,9 @@ pub(crate) struct Arguments {
 
 #[derive(Subcommand, Debug)]
 enum Act {
-    /// Stop a demo, and remove its files.
+    /// Stop a demo cluster and remove its files.
     Stop {
-        /// The folder that it was started with, if it was
+        /// Directory of the demo, if it was started with --dir
         #[arg(long)]
         dir: Option<PathBuf>,
     },

@@ -7,7 +7,7 @@ use swarmer_runtime::pki::PkiError;
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum DemoError {
-    #[error("can't {act} {what}")]
+    #[error("cannot {act} {what}")]
     Io {
         act: &'static str,
         what: String,
@@ -15,17 +15,17 @@ pub(crate) enum DemoError {
         cause: io::Error,
     },
     #[error(
-        "there is a demo in {folder} already; `swarmer demo stop{option}` stops it, or give the new one another folder with --dir"
+        "there is a demo in {folder} already; stop it with `swarmer demo stop{option}`, or choose another directory with --dir"
     )]
     Taken { folder: String, option: String },
     #[error(
-        "there is no demo in {0}; a demo that was started with --dir DIR is stopped with --dir DIR"
+        "there is no demo in {0}; if you started the demo with --dir, pass the same --dir to stop it"
     )]
     None(PathBuf),
-    #[error("{0} is not a folder of yours; name another with --dir")]
+    #[error("{0} is not a directory that you own; choose another with --dir")]
     Foreign(PathBuf),
     #[error(
-        "the path of {folder} is too long for the sockets in it: it has {length} bytes, {limit} are possible; name a shorter one with --dir"
+        "the path {folder} is too long for Unix sockets ({length} bytes, the limit is {limit}); choose a shorter one with --dir"
     )]
     LongPath {
         folder: String,
@@ -33,10 +33,10 @@ pub(crate) enum DemoError {
         limit: usize,
     },
     #[error(
-        "no loopback address of 127.77.0.0/16 has its ports free (the last: {last}); `ss -ltnp` shows which processes use them"
+        "cannot find free ports on any loopback address in 127.77.0.0/16 (last error: {last}); `ss -ltnp` shows which processes use the ports"
     )]
     NoPorts { last: io::Error },
-    #[error("{name} ended before the cluster was ready ({how}); the end of its log:\n{log}")]
+    #[error("{name} exited before the cluster was ready ({how}); its log ends with:\n{log}")]
     Died {
         name: String,
         how: String,
@@ -48,9 +48,9 @@ pub(crate) enum DemoError {
         missing: String,
         log: String,
     },
-    #[error("these processes can't be killed: {0}; kill them by hand")]
+    #[error("cannot stop the demo's processes (PIDs {0}); kill them manually")]
     Unkillable(String),
-    #[error("interrupted before the cluster was ready; all its processes are stopped")]
+    #[error("interrupted before the cluster was ready; all demo processes were stopped")]
     Interrupted,
     #[error(transparent)]
     Pki(#[from] PkiError),

@@ -19,10 +19,10 @@ pub(super) fn open(folder: &Path) -> Result<PathBuf, DemoError> {
         .recursive(true)
         .mode(0o700)
         .create(folder);
-    made.map_err(|error| DemoError::io("make", folder.display(), error))?;
+    made.map_err(|error| DemoError::io("create", folder.display(), error))?;
     // Another user may have been here first: in a folder for temporary files anyone can make one.
     let found = fs::symlink_metadata(folder)
-        .map_err(|error| DemoError::io("look at", folder.display(), error))?;
+        .map_err(|error| DemoError::io("inspect", folder.display(), error))?;
     let ours = found.uid() == rustix::process::geteuid().as_raw();
     if !ours || !fs::metadata(folder).is_ok_and(|found| found.is_dir()) {
         return Err(DemoError::Foreign(folder.to_owned()));
@@ -47,7 +47,7 @@ pub(super) fn make(path: &Path) -> Result<(), DemoError> {
         .recursive(true)
         .mode(0o700)
         .create(path);
-    made.map_err(|error| DemoError::io("make", path.display(), error))
+    made.map_err(|error| DemoError::io("create", path.display(), error))
 }
 
 pub(super) fn write(path: &Path, text: &str) -> Result<(), DemoError> {

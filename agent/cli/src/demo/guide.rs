@@ -53,9 +53,11 @@ fn guide(demo: &Demo, detached: bool) -> String {
         false => String::new(),
     };
     let end = match detached {
-        true => format!("\nStop it, and remove its files:\n  {swarmer} demo stop{option}\n"),
-        false if demo.named => "\nCtrl-C stops it; the files stay.\n".to_owned(),
-        false => "\nCtrl-C stops it, and removes its files.\n".to_owned(),
+        true => format!("\nStop the demo and remove its files:\n  {swarmer} demo stop{option}\n"),
+        false if demo.named => {
+            "\nPress Ctrl-C to stop the demo. Its files will be kept.\n".to_owned()
+        }
+        false => "\nPress Ctrl-C to stop the demo and remove its files.\n".to_owned(),
     };
     text.push_str(&end);
     text
@@ -72,7 +74,7 @@ fn summary(demo: &Demo) -> String {
     let mut text = page.unwrap_or_default();
     let _ = write!(
         text,
-        "A cluster of {} and {}, {}:{}, serves after {seconds}.{:03} s. Its files are in {}.\n\n",
+        "Started {} and {} as cluster {}:{} in {seconds}.{:03} s. Its files are in {}.\n\n",
         counted(servers, "server"),
         counted(workers, "worker"),
         demo.stack,
@@ -123,7 +125,7 @@ fn name_of(demo: &Demo, node: &DemoNode) -> String {
 fn try_it(text: &mut String, demo: &Demo, first: &DemoNode, last: &DemoNode, swarmer: &str) {
     let _ = writeln!(
         text,
-        "\nIts service {FAILING} fails on {}. In another terminal:",
+        "\nThe example service {FAILING} is failing on {}. Find out why in another terminal:",
         last.name
     );
     let _ = writeln!(text, "  {swarmer} status --http {}", first.http);
@@ -131,7 +133,7 @@ fn try_it(text: &mut String, demo: &Demo, first: &DemoNode, last: &DemoNode, swa
     let _ = writeln!(text, "  {swarmer} services {FAILING} --http {}", first.http);
     let name = format!("{FAILING}.service.{}.{}", demo.dc, demo.stack);
     let _ = writeln!(text, "  {}", dig(last, &name));
-    text.push_str("\nNames, keys and images, the same on every node:\n");
+    text.push_str("\nTry DNS, the key-value store and the image registry, from any node:\n");
     let _ = writeln!(text, "  {}", dig(last, &name_of(demo, first)));
     let _ = writeln!(
         text,
@@ -167,7 +169,7 @@ fn try_it(text: &mut String, demo: &Demo, first: &DemoNode, last: &DemoNode, swa
     if !missing.is_empty() {
         let _ = writeln!(
             text,
-            "  ({} not on this machine; Debian: apt install dnsutils curl)",
+            "  ({} not installed; on Debian, run: apt install dnsutils curl)",
             match missing.as_slice() {
                 [one] => format!("{one} is"),
                 _ => "dig and curl are".to_owned(),
@@ -181,7 +183,7 @@ fn operate(text: &mut String, demo: &Demo, first: &DemoNode, swarmer: &str) {
     let token = programs::quoted(&token.display().to_string());
     let folder = programs::quoted(&demo.dir.join(OPERATOR).display().to_string());
     let socket = programs::quoted(&first.socket.display().to_string());
-    text.push_str("\nThe page with an operator's rights:\n");
+    text.push_str("\nOpen the web UI with operator access:\n");
     let _ = writeln!(text, "  {swarmer} ui --socket {socket}");
     text.push_str("\nLog in as an operator, over TLS:\n");
     let _ = writeln!(
@@ -194,7 +196,7 @@ fn operate(text: &mut String, demo: &Demo, first: &DemoNode, swarmer: &str) {
 
 fn failures(text: &mut String, demo: &Demo, first: &DemoNode, last: &DemoNode, swarmer: &str) {
     if demo.nodes.len() > 1 {
-        text.push_str("\nKill a node: its name is gone from DNS at once:\n");
+        text.push_str("\nKill a node, and its name disappears from DNS immediately:\n");
         let _ = writeln!(text, "  kill -9 {}", last.pid);
         let _ = writeln!(text, "  {}", dig(first, &name_of(demo, last)));
         let _ = writeln!(text, "  {swarmer} status --http {}", first.http);
@@ -206,11 +208,11 @@ fn failures(text: &mut String, demo: &Demo, first: &DemoNode, last: &DemoNode, s
         .servers()
         .find(|node| Some(&node.name) != demo.leader.as_ref());
     if let (Some(leader), Some(other)) = (leader, other) {
-        let _ = writeln!(text, "\nKill the leader: another server takes over:");
+        let _ = writeln!(text, "\nKill the leader, and another server takes over:");
         let _ = writeln!(text, "  kill -9 {}", leader.pid);
         let _ = writeln!(text, "  {swarmer} status --http {}", other.http);
     }
-    text.push_str("\nStart a node again:\n");
+    text.push_str("\nRestart a node that you killed:\n");
     for node in &demo.nodes {
         let _ = writeln!(text, "  {}", command(node, swarmer));
     }

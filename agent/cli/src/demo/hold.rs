@@ -56,7 +56,7 @@ async fn watch(demo: &Demo, mut children: Vec<Child>) {
                 *exited = true;
                 let how = processes::describe(status);
                 let command = guide::command(node, &programs::shell_name(node.program()));
-                eprintln!("{} ended ({how}); start it again: {command}", node.name);
+                eprintln!("{} exited ({how}); restart it with: {command}", node.name);
             }
         }
     }

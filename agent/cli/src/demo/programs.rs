@@ -17,7 +17,7 @@ pub(super) fn find(name: &str) -> Option<PathBuf> {
 
 pub(super) fn own_file() -> Result<PathBuf, DemoError> {
     let file = std::env::current_exe()
-        .map_err(|error| DemoError::io("find", "this program's own file", error))?;
+        .map_err(|error| DemoError::io("find", "the swarmer executable", error))?;
     if file.is_file() {
         return Ok(file);
     }

@@ -59,7 +59,7 @@ fn check_alive(nodes: &[Node], children: &mut [Child]) -> Result<(), DemoError> 
     for (node, child) in nodes.iter().zip(children) {
         let ended = child
             .try_wait()
-            .map_err(|error| DemoError::io("look after", &node.name, error))?;
+            .map_err(|error| DemoError::io("check the process of", &node.name, error))?;
         if let Some(status) = ended {
             return Err(DemoError::Died {
                 name: node.name.clone(),
@@ -85,18 +85,18 @@ async fn problem(node: &Node, nodes: &[Node]) -> Option<String> {
         members.any(|member| member.name == node.name && member.status == ALIVE)
     };
     if let Some(other) = nodes.iter().find(|node| !alive(node)) {
-        return Some(format!("it does not see {} alive", other.name));
+        return Some(format!("the node does not list {} as alive", other.name));
     }
     for other in nodes {
         let name = format!("{}.node.{}.{}", other.name, files::DC, files::STACK);
         if !dns_probe::answers(node.dns(), &name).await {
-            return Some(format!("its DNS does not answer {name}"));
+            return Some(format!("the node's DNS does not resolve {name}"));
         }
     }
     // A linearizable read needs a leader with a quorum, which this node can reach.
     match client.send(Request::get("/v1/kv/?keys&consistent")).await {
         Ok(answer) if answer.is_success() => None,
-        Ok(answer) => Some(format!("it can't read: {}", answer.text())),
+        Ok(answer) => Some(format!("the node cannot read keys: {}", answer.text())),
         Err(error) => Some(error.to_string()),
     }
 }

@@ -37,7 +37,7 @@ fn service(name: &str, port: u16, check: &Value) -> Value {
 /// The node's agent stands in for the service.
 fn answers(node: &Node) -> Value {
     json!({
-        "Name": "it answers",
+        "Name": "HTTP health check",
         "HTTP": format!("http://{}/healthz", node.http()),
         "Interval": "5s",
         "Status": "passing",

@@ -17,7 +17,9 @@ use crate::terminal::output;
 /// Show the certificate of the cluster's CA.
 #[derive(Subcommand)]
 pub(crate) enum CaCommand {
-    /// Print the certificate, for programs that should trust the cluster: `swarmer ca show > ca.pem`
+    /// Print the CA certificate in PEM format.
+    ///
+    /// To save it for programs that should trust the cluster, run `swarmer ca show > ca.pem`.
     Show,
 }
 
@@ -48,8 +50,8 @@ pub(crate) async fn run(command: &CaCommand, connect: &Connect<'_>) -> Result<()
     };
     let details = details(&pem).ok_or_else(|| {
         Failure::not(
-            "the CA's certificate can't be read",
-            "`swarmer login ADDRESS` fetches it anew",
+            "cannot parse the cluster's CA certificate",
+            "download it again with `swarmer login ADDRESS`",
         )
     })?;
     if connect.json() {

@@ -17,15 +17,15 @@ use swarmer_runtime::disk;
 
 #[derive(Args)]
 pub(crate) struct Arguments {
-    /// The machine's name in the list.
+    /// Name of the machine in the machine list (see --from)
     node: String,
-    /// The list of the cluster's machines.
+    /// File that lists the cluster's machines
     #[arg(long, value_name = "FILE", default_value = "servers.yml")]
     from: PathBuf,
-    /// Write a seed CD there, with the machine's static address too, instead of printing its user-data
+    /// Write a cloud-init seed ISO to this file instead of printing the user-data. The ISO also configures the machine's static IP address
     #[arg(long, value_name = "FILE")]
     iso: Option<PathBuf>,
-    /// The cluster's server token, or that of the machine's role, instead of ~/.swarmer/STACK/DC/token (which is made if it is missing)
+    /// File with the cluster's server token, or a token for the machine's role (default: ~/.swarmer/STACK/DC/token, which is created if missing)
     #[arg(long, value_name = "FILE")]
     token_file: Option<PathBuf>,
 }
@@ -44,7 +44,7 @@ pub(crate) fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Fa
     match &arguments.iso {
         Some(path) if connect.json() => output::json(&json!({"iso": path})),
         Some(path) => output::line(&format!(
-            "{} is the seed of {}, a {} of {}:{}",
+            "wrote {}, the seed ISO for {}, a {} of {}:{}",
             path.display(),
             machine.name,
             machine.role,
@@ -72,8 +72,15 @@ fn find<'s>(servers: &'s Servers, arguments: &Arguments) -> Result<&'s Machine, 
     machine.ok_or_else(|| {
         let names = servers.servers.iter().map(|one| one.name.as_str());
         Failure::usage(
-            format!("{} has no {:?}", arguments.from.display(), arguments.node),
-            format!("it has {}", names.collect::<Vec<_>>().join(", ")),
+            format!(
+                "{} has no machine named {:?}",
+                arguments.from.display(),
+                arguments.node
+            ),
+            format!(
+                "the file lists these machines: {}",
+                names.collect::<Vec<_>>().join(", ")
+            ),
         )
     })
 }

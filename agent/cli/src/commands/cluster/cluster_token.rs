@@ -30,7 +30,7 @@ pub(crate) fn of(
     let token: Token = text.trim().parse().map_err(|error| {
         Failure::not(
             format!("{}: {error}", path.display()),
-            "put the cluster's server token there; for a new cluster, remove the file, and a new token is made",
+            "put the cluster's server token in this file; for a new cluster, generate one with `swarmer token new`",
         )
     })?;
     match token.role() {
@@ -38,11 +38,11 @@ pub(crate) fn of(
         Role::Server => Ok(token.derive(role)?),
         own => Err(Failure::not(
             format!(
-                "{}: this is {} token, and the machine is to be a {role}",
+                "{} contains {} token, but the machine's role is {role}",
                 path.display(),
                 with_article(own)
             ),
-            "use the cluster's server token: that of any role can be made from it",
+            "use the cluster's server token, from which the token for any role can be derived",
         )),
     }
 }
@@ -59,7 +59,7 @@ fn read(path: &Path) -> Result<String, Failure> {
     let mode = fs::metadata(path).map_err(failed)?.permissions().mode();
     if mode & 0o077 != 0 {
         eprintln!(
-            "swarmer: {} can be read by others: chmod 600 it",
+            "swarmer: {} can be read by other users; restrict it with `chmod 600`",
             path.display()
         );
     }
@@ -83,7 +83,7 @@ fn make(folder: &Path, path: &Path) -> Result<(), Failure> {
         .recursive(true)
         .mode(0o700)
         .create(folder)
-        .map_err(|error| Failure::file("make", folder.display(), error))?;
+        .map_err(|error| Failure::file("create", folder.display(), error))?;
     let beside = folder.join(format!("{FILE}.{}", std::process::id()));
     let text = format!("{}\n", Token::generate_server().expose());
     let made = fs::OpenOptions::new()
@@ -96,12 +96,12 @@ fn make(folder: &Path, path: &Path) -> Result<(), Failure> {
     let _ = fs::remove_file(&beside);
     match made {
         Err(error) if error.kind() != ErrorKind::AlreadyExists || !path.exists() => {
-            Err(Failure::file("make", path.display(), error))
+            Err(Failure::file("create", path.display(), error))
         }
         Err(_) => Ok(()),
         Ok(()) => {
             eprintln!(
-                "swarmer: made the cluster's server token, {}; keep it",
+                "swarmer: generated the cluster's server token in {}; keep this file safe",
                 path.display()
             );
             Ok(())

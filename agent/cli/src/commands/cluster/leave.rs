@@ -15,7 +15,7 @@ const PATH: &str = "/v1/swarmer/leave";
 
 #[derive(Args)]
 pub(crate) struct Arguments {
-    /// Its name; as root on a node: that node
+    /// Name of the node that should leave (default when run as root on a node: that node)
     #[arg(value_name = "NODE")]
     node: Option<String>,
     #[command(flatten)]
@@ -27,8 +27,8 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         (Some(node), true) => cluster_status::connect_to(node, connect).await?,
         (None, true) => {
             return Err(Failure::usage(
-                "which node shall leave?",
-                "name it: `swarmer leave NODE`; `swarmer members` lists them",
+                "no node was specified",
+                "run `swarmer leave NODE`; `swarmer members` lists the nodes",
             ));
         }
         (_, false) => connect.operator()?,
@@ -36,8 +36,8 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     let price = connect::read::<Price>(&client, PATH).await;
     let price = price.map_err(|failure| match (failure, &arguments.node) {
         (Failure::Client(error), Some(node)) => Failure::not(
-            format!("{node} can't be asked to leave: {error}"),
-            format!("if it will not come back: `swarmer members remove {node}`"),
+            format!("cannot ask {node} to leave: {error}"),
+            format!("if the node is permanently gone, run `swarmer members remove {node}`"),
         ),
         (failure, _) => failure,
     })?;
@@ -46,19 +46,19 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         && !node.eq_ignore_ascii_case(name)
     {
         return Err(Failure::not(
-            format!("this is {name}, not {node}"),
+            format!("this command is connected to node {name}, not {node}"),
             format!(
-                "run it on {node}, or log in: `swarmer login ADDRESS`, then `swarmer leave {node} --cluster STACK:DC`"
+                "run it on {node}, or run `swarmer login ADDRESS` and then `swarmer leave {node}` on your own machine"
             ),
         ));
     }
-    let act = format!("Let {name} leave the cluster for good");
+    let act = format!("Make {name} leave the cluster permanently");
     let accepted = arguments.consent.to(&act, &price, connect.json())?;
     connect::ask(&client, Request::put(&format!("{PATH}{accepted}"), "")).await?;
     match connect.json() {
         true => output::json(&json!({"leaving": name})),
         false => output::line(&format!(
-            "{name} is leaving: its services go first, then its vote, then its membership; `swarmer members` elsewhere shows it"
+            "{name} is leaving: the cluster removes its services, then its vote, then its membership. Run `swarmer members` on another machine to follow the progress"
         )),
     }
 }

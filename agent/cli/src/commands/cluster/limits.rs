@@ -16,7 +16,7 @@ const MIB: u64 = 1 << 20;
 #[derive(Args)]
 #[command(args_conflicts_with_subcommands = true)]
 pub(crate) struct Arguments {
-    /// A cluster that you are logged in to, instead of this node's
+    /// Cluster to show (default: this node's cluster, or the one that you are logged in to)
     #[arg(value_name = "STACK:DC")]
     of: Option<String>,
     #[command(subcommand)]
@@ -25,14 +25,16 @@ pub(crate) struct Arguments {
 
 #[derive(Subcommand)]
 enum Act {
-    /// Change a limit (operators only).
+    /// Set the storage limit for keys, sessions or services.
+    ///
+    /// Requires operator access.
     Set {
-        /// keys, sessions or services
+        /// Resource to limit: keys, sessions or services
         resource: Resource,
-        /// How many there may be
+        /// Maximum number of keys, sessions or services
         #[arg(long, required_unless_present = "mib")]
         number: Option<u64>,
-        /// How much memory they may take
+        /// Maximum total size of the resource in memory, in MiB
         #[arg(long)]
         mib: Option<u64>,
     },
@@ -58,7 +60,7 @@ async fn show(connect: &Connect<'_>) -> Result<(), Failure> {
 }
 
 fn table(status: &ClusterStatus) -> Table {
-    let mut table = Table::new(&["OF", "STORED", "LIMIT", "MIB", "LIMIT"]);
+    let mut table = Table::new(&["RESOURCE", "STORED", "LIMIT", "MIB", "MIB LIMIT"]);
     for resource in Resource::ALL {
         let (stored, limit) = (status.stored.of(resource), status.limits.of(resource));
         table.row([
@@ -89,7 +91,7 @@ async fn set(
     match connect.json() {
         true => output::json(&json!({"set": resource})),
         false => output::line(&format!(
-            "the limit for {resource} is changed; `swarmer limits` shows it"
+            "changed the limit for {resource}; `swarmer limits` shows all limits"
         )),
     }
 }

@@ -17,7 +17,7 @@ use swarmer_runtime::http_client::{Request, escape_path};
 #[derive(Args)]
 #[command(args_conflicts_with_subcommands = true)]
 pub(crate) struct Arguments {
-    /// A cluster that you are logged in to, instead of this node's
+    /// Cluster to show (default: this node's cluster, or the one that you are logged in to)
     #[arg(value_name = "STACK:DC")]
     of: Option<String>,
     #[command(subcommand)]
@@ -26,19 +26,23 @@ pub(crate) struct Arguments {
 
 #[derive(Subcommand)]
 enum Act {
-    /// Remove a member that will not come back (operators only).
+    /// Remove a node that is permanently gone from the cluster.
+    ///
+    /// To remove a node that is still running, use `swarmer leave`. Requires operator access.
     Remove {
-        /// Its name, or its id.
+        /// Name or ID of the node to remove
         name: String,
         #[command(flatten)]
         consent: Consent,
     },
-    /// Say how many servers vote from now on: start the new ones first, or take them away after
-    /// (operators only).
+    /// Set the number of voting servers.
+    ///
+    /// To grow the cluster, start the new servers before you run this command. To shrink it, remove
+    /// the surplus servers afterwards. Requires operator access.
     Expect {
-        /// 1 to 9, odd if possible.
+        /// Number of voting servers, from 1 to 9; an odd number is recommended
         voters: u32,
-        /// Don't ask; needed where there is no terminal
+        /// Do not ask for confirmation (required without a terminal)
         #[arg(long)]
         yes: bool,
     },
@@ -94,14 +98,14 @@ async fn expect(voters: u32, yes: bool, connect: &Connect<'_>) -> Result<(), Fai
     let client = connect.operator()?;
     let price: Price = connect::read(&client, &path).await?;
     if !price.costs.is_empty() {
-        let act = format!("Expect {voters} servers that vote");
+        let act = format!("Set the number of voting servers to {voters}");
         confirm(&act, &price.costs, yes, connect.json())?;
     }
     connect::ask(&client, Request::put(&path, "")).await?;
     match connect.json() {
         true => output::json(&json!({"expect": voters})),
         false => output::line(&format!(
-            "{voters} servers vote from now on; `swarmer status` shows them"
+            "the number of voting servers is set to {voters}; `swarmer status` shows the servers"
         )),
     }
 }

@@ -25,26 +25,32 @@ const TIMEOUT: Duration = Duration::from_secs(600);
 /// Snapshots of the state.
 #[derive(Subcommand)]
 pub(crate) enum SnapshotCommand {
-    /// Save the state to a file (operators only).
+    /// Save a snapshot of the cluster's state to a file.
+    ///
+    /// Requires operator access.
     Save {
-        /// The file; it must not be there yet.
+        /// File to write the snapshot to; it must not exist yet
         file: PathBuf,
     },
-    /// Save the newest copy of the Docker Swarm's state to a file (operators only).
+    /// Save the latest snapshot of the Docker Swarm's state to a file.
+    ///
+    /// Requires operator access.
     SaveSwarm {
-        /// The file; it must not be there yet.
+        /// File to write the snapshot to; it must not exist yet
         file: PathBuf,
     },
-    /// Put the state of a file in place of the cluster's (operators only).
+    /// Restore the cluster's state from a snapshot file.
+    ///
+    /// The snapshot replaces all current keys. Requires operator access.
     Restore {
-        /// The file.
+        /// Snapshot file to restore
         file: PathBuf,
         #[command(flatten)]
         yes: Yes,
     },
-    /// Check a file, and say what is in it.
+    /// Verify a snapshot file and summarize its contents.
     Inspect {
-        /// The file.
+        /// Snapshot file to inspect
         file: PathBuf,
     },
 }
@@ -70,7 +76,7 @@ async fn save_swarm(file: &Path, connect: &Connect<'_>) -> Result<(), Failure> {
     match connect.json() {
         true => output::json(&json!({"saved": file, "bytes": answer.body.len()})),
         false => output::line(&format!(
-            "saved the Swarm's state, {} bytes, to {}: it holds the Swarm's CA and secrets",
+            "saved the Swarm's state, {} bytes, to {}; keep the file private, because it contains the Swarm's CA and secrets",
             answer.body.len(),
             file.display()
         )),
@@ -82,8 +88,8 @@ fn must_be_new(file: &Path) -> Result<(), Failure> {
         return Ok(());
     }
     Err(Failure::not(
-        format!("{} exists already", file.display()),
-        "name another file: a good snapshot must not be overwritten by one that may be bad",
+        format!("{} already exists", file.display()),
+        "choose another file name; existing snapshots are never overwritten",
     ))
 }
 
@@ -98,7 +104,7 @@ async fn save(file: &Path, connect: &Connect<'_>) -> Result<(), Failure> {
     let checked = written.and_then(|bytes| check(&beside, &bytes));
     let done = checked.and_then(|found| {
         fs::rename(&beside, file)
-            .map_err(|error| Failure::file("make", file.display(), error))
+            .map_err(|error| Failure::file("create", file.display(), error))
             .map(|()| found)
     });
     match done {
@@ -118,10 +124,10 @@ async fn restore(file: &Path, yes: &Yes, connect: &Connect<'_>) -> Result<(), Fa
         let present = count_keys(&client).await?;
         let costs = [
             format!(
-                "The cluster's {present} keys are deleted, and the {} of the file take their place: what was written after it was saved is lost.",
+                "The cluster's {present} keys will be replaced by the {} keys in the snapshot. Changes made after the snapshot was saved will be lost.",
                 saved.entries.len()
             ),
-            "Locks are released, and services that were registered without an agent become those of the file.".to_owned(),
+            "All locks will be released. Services registered directly in the catalog (without an agent) will be replaced by those in the snapshot.".to_owned(),
         ];
         yes.to(&format!("Restore {}", file.display()), &costs)?;
     }
@@ -149,7 +155,7 @@ fn check(file: &Path, bytes: &[u8]) -> Result<(Meta, Saved), Failure> {
     archive::unpack(bytes).map_err(|error| {
         Failure::not(
             format!("{}: {error}", file.display()),
-            "`swarmer snapshot save FILE` makes one",
+            "use a file that was written by `swarmer snapshot save FILE`",
         )
     })
 }
@@ -174,7 +180,7 @@ fn report(
         }));
     }
     output::line(&format!(
-        "{what} {}: index {}, {keys} keys, {registrations} registrations, {} bytes of state; its checksums are right",
+        "{what} {}: index {}, {keys} keys, {registrations} registrations, {} bytes of state; checksums verified",
         file.display(),
         meta.index,
         meta.size

@@ -20,13 +20,15 @@ const ADOPTED_WITHIN: Duration = Duration::from_secs(60);
 
 #[derive(Subcommand)]
 pub(crate) enum SwarmCommand {
-    /// Make the Swarm that a node's engine manages the cluster's (operators only).
+    /// Adopt the Swarm that a node manages as the cluster's Swarm.
     ///
-    /// Needed only if somebody has made a Swarm by hand, and it lacks services of the cluster's own.
+    /// This is needed only if you created a Swarm manually and it lacks some services of the cluster's
+    /// current Swarm. Those services are lost. Requires operator access.
     Adopt {
+        /// Node whose Docker Engine manages the Swarm to adopt
         #[arg(value_name = "NODE")]
         node: String,
-        /// Don't ask; needed where there is no terminal
+        /// Do not ask for confirmation (required without a terminal)
         #[arg(long)]
         yes: bool,
     },
@@ -35,10 +37,10 @@ pub(crate) enum SwarmCommand {
 pub(crate) async fn run(command: &SwarmCommand, connect: &Connect<'_>) -> Result<(), Failure> {
     let SwarmCommand::Adopt { node, yes } = command;
     consent::confirm(
-        &format!("Make the Swarm of {node}'s engine the cluster's"),
+        &format!("Adopt the Swarm on {node} as the cluster's Swarm"),
         &[
-            format!("All other engines leave the cluster's present Swarm and join that of {node}."),
-            "Services that only the present one has are gone, with their networks and secrets."
+            format!("All other nodes will leave the current Swarm and join the Swarm on {node}."),
+            "Services, networks and secrets that exist only in the current Swarm will be lost."
                 .to_owned(),
         ],
         *yes,
@@ -50,7 +52,7 @@ pub(crate) async fn run(command: &SwarmCommand, connect: &Connect<'_>) -> Result
     match connect.json() {
         true => output::json(&json!({"adopted": true, "node": node})),
         false => output::line(&format!(
-            "the Swarm of {node}'s engine is the cluster's now; `swarmer status --wait-healthy` waits for the others"
+            "adopted the Swarm on {node}; `swarmer status --wait-healthy` waits for the other nodes to join it"
         )),
     }
 }
@@ -78,7 +80,9 @@ async fn wait(name: &str, connect: &Connect<'_>) -> Result<(), Failure> {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     Err(Failure::TimedOut {
-        found: format!("{name} does not manage the cluster's Swarm yet: {said}"),
-        next: format!("it goes on trying; `journalctl -u swarmer` on {name} says more"),
+        found: format!(
+            "timed out waiting for {name} to become a manager of the cluster's Swarm: {said}"
+        ),
+        next: format!("the agent keeps trying; see `journalctl -u swarmer` on {name} for details"),
     })
 }

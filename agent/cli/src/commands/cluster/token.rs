@@ -19,36 +19,47 @@ use swarmer_runtime::pki::Token;
 /// Create, list and revoke join tokens.
 #[derive(Subcommand)]
 pub(crate) enum TokenCommand {
-    /// Make a server token, before there is a cluster.
+    /// Generate the server token for a new cluster.
     New,
-    /// Make the worker or operator token that belongs to a server token (SWARMER_TOKEN or standard input).
+    /// Derive the worker or operator token from a server token.
+    ///
+    /// The server token is read from SWARMER_TOKEN, or from standard input if that is not set.
     Derive {
-        /// worker or operator
+        /// Role of the token to derive: worker or operator
         role: Role,
     },
-    /// Make another token for a role (operators only); it is shown this once.
+    /// Create an additional token for a role.
+    ///
+    /// The token is printed only once. Requires operator access.
     Create {
-        /// server, worker or operator
+        /// Role of the new token: server, worker or operator
         role: Role,
-        /// What it is for
+        /// Description to show in `swarmer token list`
         #[arg(long, default_value = "")]
         description: String,
     },
-    /// Make a new token for a role and revoke all others of it (operators only). Running nodes are not touched.
+    /// Create a new token for a role, and revoke the role's other tokens.
+    ///
+    /// Running nodes are not affected. Requires operator access.
     Rotate {
-        /// server, worker or operator
+        /// Role of the new token: server, worker or operator
         role: Role,
         #[command(flatten)]
         yes: Yes,
     },
-    /// Revoke a token: nobody can join with it any more, and operators who logged in with it are logged out (operators only).
+    /// Revoke a token.
+    ///
+    /// Nodes can no longer join with the token, and operators who logged in with it are logged out.
+    /// Requires operator access.
     Revoke {
-        /// Its id, as `list` shows it.
+        /// ID of the token, as shown by `swarmer token list`
         id: String,
         #[command(flatten)]
         yes: Yes,
     },
-    /// List the tokens' ids (operators only).
+    /// List the cluster's tokens, without their secrets.
+    ///
+    /// Requires operator access.
     List,
 }
 
@@ -78,15 +89,15 @@ pub(crate) async fn run(command: &TokenCommand, connect: &Connect<'_>) -> Result
             make(&format!("{TOKENS}/create"), &body, connect).await
         }
         TokenCommand::Rotate { role, yes } => {
-            let costs = [revoked(*role, "All other tokens of this role are")];
-            yes.to(&format!("Make a new {role} token"), &costs)?;
+            let costs = [revoked(*role, "All other tokens of this role will be")];
+            yes.to(&format!("Create a new {role} token"), &costs)?;
             make(&format!("{TOKENS}/rotate"), &json!({"Role": role}), connect).await
         }
         TokenCommand::Revoke { id, yes } => {
             if yes.is_needed() {
                 let rows: Vec<Row> = connect::read(&connect.operator()?, TOKENS).await?;
                 if let Some(row) = rows.iter().find(|row| row.id == *id && !row.revoked) {
-                    let costs = [revoked(row.role, "It is")];
+                    let costs = [revoked(row.role, "The token will be")];
                     yes.to(&format!("Revoke the {} token {id}", row.role), &costs)?;
                 }
             }
@@ -123,10 +134,10 @@ pub(crate) async fn run(command: &TokenCommand, connect: &Connect<'_>) -> Result
 /// What that costs; running nodes have certificates.
 fn revoked(role: Role, which: &str) -> String {
     let lost = match role {
-        Role::Operator => "operators who logged in with one are logged out",
-        Role::Server | Role::Worker => "machines that start with one can't join",
+        Role::Operator => "operators who logged in with a revoked token are logged out",
+        Role::Server | Role::Worker => "new machines cannot join with a revoked token",
     };
-    format!("{which} revoked for good: {lost}. Running nodes are not touched.")
+    format!("{which} revoked permanently: {lost}. Running nodes are not affected.")
 }
 
 fn show(token: &Token, connect: &Connect<'_>) -> Result<(), Failure> {
@@ -159,8 +170,8 @@ fn server_token() -> Result<Token, Failure> {
     };
     if text.trim().is_empty() {
         return Err(Failure::usage(
-            "there is no server token in SWARMER_TOKEN nor on standard input",
-            "`swarmer token new` makes one",
+            "no server token was given in SWARMER_TOKEN or on standard input",
+            "pass the cluster's server token; for a new cluster, generate one with `swarmer token new`",
         ));
     }
     Ok(text.trim().parse()?)

@@ -17,10 +17,10 @@ use swarmer_runtime::task::clock;
 
 #[derive(Args)]
 pub(crate) struct Arguments {
-    /// A node or a service, with what led to its events; without it, all events
+    /// Show only the events of this node or service, and the events that caused them. If omitted, all events are shown
     #[arg(value_name = "NODE|SERVICE")]
     subject: Option<String>,
-    /// How many events at most, the newest
+    /// Maximum number of recent events to show
     #[arg(long, default_value_t = 50)]
     limit: u32,
 }
@@ -54,11 +54,11 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         {
             return Err(Failure::not(
                 format!("there is no node or service {subject:?}"),
-                "`swarmer members` and `swarmer services` list them",
+                "`swarmer members` and `swarmer services` list the nodes and services",
             ));
         }
         let about = arguments.subject.as_deref().unwrap_or("the cluster");
-        return output::line(&format!("nothing has happened to {about} yet"));
+        return output::line(&format!("no events have been recorded for {about} yet"));
     }
     // As in a log, the newest is the nearest to the prompt.
     events.reverse();
@@ -87,11 +87,13 @@ fn render(events: &[EventSummary]) -> String {
         if !more.is_empty() {
             let _ = writeln!(text, "{:21}{}", "", more.join("; "));
         }
-        let after = event.cause.map(|cause| format!(", follows {cause}"));
+        let after = event
+            .cause
+            .map(|cause| format!(", caused by the event at index {cause}"));
         let after = after.unwrap_or_default();
         let _ = writeln!(
             text,
-            "{:21}by {}, raft index {}{after}",
+            "{:21}by {}, Raft index {}{after}",
             "", event.by, event.index
         );
     }
@@ -107,15 +109,15 @@ mod tests {
         let event = EventSummary {
             index: 12,
             time: 1_700_000_000_000,
-            what: "s1 stays silent".to_owned(),
-            seen: "it was silent".to_owned(),
+            what: "s1 is unreachable".to_owned(),
+            seen: "its lease expired".to_owned(),
             by: "the leader".to_owned(),
             cause: Some(9),
             ..EventSummary::default()
         };
-        let expected = "2023-11-14 22:13:20  s1 stays silent
-                     it was silent
-                     by the leader, raft index 12, follows 9
+        let expected = "2023-11-14 22:13:20  s1 is unreachable
+                     its lease expired
+                     by the leader, Raft index 12, caused by the event at index 9
 ";
         assert_eq!(render(&[event]), expected);
     }

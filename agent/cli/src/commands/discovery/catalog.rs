@@ -15,22 +15,22 @@ use swarmer_runtime::http_client::{Request, escape_path};
 /// List names for scripts, as `consul catalog` does.
 #[derive(Subcommand)]
 pub(crate) enum CatalogCommand {
-    /// The names of the services.
+    /// List the names of all services.
     Services {
-        /// Only those of this node
+        /// List only the services on this node
         #[arg(long)]
         node: Option<String>,
-        /// With their tags
+        /// Show each service's tags
         #[arg(long)]
         tags: bool,
     },
-    /// The nodes with their addresses.
+    /// List all nodes with their addresses.
     Nodes {
-        /// Only those with an instance of this service
+        /// List only the nodes that run an instance of this service
         #[arg(long)]
         service: Option<String>,
     },
-    /// The names of the data centers.
+    /// List the names of all known datacenters.
     Datacenters,
 }
 

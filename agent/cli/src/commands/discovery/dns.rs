@@ -25,23 +25,26 @@ const REFRESH: Duration = Duration::from_secs(30);
 /// Resolve a cluster's DNS names on this machine.
 #[derive(Subcommand)]
 pub(crate) enum DnsCommand {
-    /// Run a DNS server here that asks the cluster's nodes for its names, and this machine's resolvers for all others.
+    /// Run a local DNS server that resolves the cluster's names.
+    ///
+    /// Queries for the cluster's names are forwarded to its nodes. All other queries are forwarded to
+    /// this machine's resolvers.
     Serve(Serve),
-    /// Print the configuration with which this machine's resolver forwards the cluster's names to `swarmer dns serve`.
+    /// Print resolver configuration that forwards the cluster's names to `swarmer dns serve`.
     Snippet(dns_snippet::Arguments),
-    /// Tell why a node's DNS answers a name as it does: which instances there are, and which are left out.
+    /// Show which instances a DNS name resolves to, and why others are excluded.
     Explain(dns_explain::Arguments),
 }
 
 #[derive(Args)]
 pub(crate) struct Serve {
-    /// A cluster that you are logged in to
+    /// Cluster whose names to resolve. You must be logged in to it
     #[arg(value_name = "STACK:DC")]
     of: String,
-    /// Where to listen, UDP and TCP
+    /// Address to listen on for UDP and TCP queries
     #[arg(long, value_name = "ADDR:PORT", default_value_t = dns_snippet::LISTEN)]
     listen: SocketAddr,
-    /// The resolver for all other names, instead of those in /etc/resolv.conf (repeatable)
+    /// Upstream resolver for names outside the cluster (repeatable; default: the resolvers in /etc/resolv.conf)
     #[arg(long, value_name = "ADDR[:PORT]")]
     resolver: Vec<String>,
 }
@@ -59,8 +62,8 @@ pub(crate) fn names(cluster: &ClusterFile) -> Result<(Name, Name), Failure> {
     let name = |text: &str| {
         Name::new(text).map_err(|error| {
             Failure::not(
-                format!("cluster.json: {error}"),
-                "`swarmer login ADDRESS` writes it anew",
+                format!("the saved login (cluster.json) is invalid: {error}"),
+                "log in again with `swarmer login ADDRESS`",
             )
         })
     };
@@ -98,7 +101,7 @@ async fn serve(arguments: &Serve, connect: &Connect<'_>) -> Result<(), Failure> 
     let serving = task::spawn("dns", dns.serve(Shutdown::new()));
     let refresh = refresh(&arguments.of, connect, &files, &nodes);
     tokio::select! {
-        _ = serving.join() => Err(Failure::not("the DNS listener ended", "")),
+        _ = serving.join() => Err(Failure::not("the DNS server stopped unexpectedly", "")),
         failed = refresh => failed,
     }
 }
@@ -121,7 +124,7 @@ fn announce(
         }
     };
     output::line(&format!(
-        "DNS on {}: names of {of} by {}, others by {}\n`swarmer dns snippet {of} --for systemd-resolved` (or dnsmasq, NetworkManager) points this machine at it",
+        "DNS on {}: forwarding names of {of} to {}, and all other names to {}\nTo make this machine use this server, see `swarmer dns snippet {of} --for systemd-resolved` (or dnsmasq, NetworkManager)",
         list(at),
         list(nodes),
         list(resolvers)
@@ -143,13 +146,15 @@ async fn refresh(
             Ok(_) => {
                 nodes.replace(files.cluster()?.dns());
                 if std::mem::take(&mut failing) {
-                    eprintln!("swarmer: the nodes of {of} can be listed again");
+                    eprintln!(
+                        "swarmer: cluster {of} is reachable again, and its node list is up to date"
+                    );
                 }
             }
             Err(failure) => {
                 if !std::mem::replace(&mut failing, true) {
                     eprintln!(
-                        "swarmer: {failure}\n  queries still go to the nodes that were known before"
+                        "swarmer: {failure}\n  cannot refresh the node list; queries are still forwarded to the last known nodes"
                     );
                 }
             }
@@ -162,11 +167,14 @@ fn cannot_listen(error: &DnsError) -> Failure {
     let next = "choose another address with --listen ADDR:PORT";
     match error {
         DnsError::InUse { address, transport } => Failure::not(
-            format!("another program listens on {address} ({transport})"),
-            format!("`ss -lnp 'sport = :{}'` names it; {next}", address.port()),
+            format!("another program is already listening on {address} ({transport})"),
+            format!(
+                "`ss -lnp 'sport = :{}'` shows which program; {next}",
+                address.port()
+            ),
         ),
         DnsError::NotAllowed { address, .. } => Failure::not(
-            format!("this user may not listen on {address}: ports below 1024 are root's"),
+            format!("cannot listen on {address}: ports below 1024 require root"),
             next,
         ),
         other => Failure::not(other.to_string(), next),
@@ -180,7 +188,7 @@ fn resolver(text: &str) -> Result<SocketAddr, Failure> {
         .map_err(|_| {
             Failure::usage(
                 format!("--resolver: {text:?} is not an address"),
-                "use ADDR or ADDR:PORT, as in 192.0.2.53",
+                "use an IP address with an optional port, such as 192.0.2.53 or 192.0.2.53:5353",
             )
         })
 }

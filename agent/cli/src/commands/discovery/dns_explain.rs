@@ -16,7 +16,7 @@ use swarmer_runtime::http_client::escape_path;
 
 #[derive(Args)]
 pub(crate) struct Arguments {
-    /// A DNS name, as in web.service.dc1.shop, or a service
+    /// DNS name (such as web.service.dc1.shop) or service name to explain
     name: String,
 }
 
@@ -50,7 +50,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         Failure::not(
             format!("{name} is not the name of a service or a node of this cluster"),
             format!(
-                "services are SERVICE.service.{}.{}, nodes are NODE.node.{0}.{1}",
+                "use SERVICE.service.{}.{} for a service, or NODE.node.{0}.{1} for a node",
                 status.dc, status.stack
             ),
         )
@@ -146,9 +146,9 @@ fn render(name: &str, by: &str, candidates: &[Candidate]) -> String {
     let all = candidates.len();
     let answered = candidates.iter().filter(|one| one.left_out.is_none());
     let verdict = match (answered.count(), all) {
-        (_, 0) => "NXDOMAIN, since nothing has this name".to_owned(),
-        (0, _) => format!("NXDOMAIN, since all {all} are left out"),
-        (some, _) => format!("{some} of {all} are in the answer"),
+        (_, 0) => "NXDOMAIN, because no service or node has this name".to_owned(),
+        (0, _) => format!("NXDOMAIN, because all {all} addresses are excluded"),
+        (some, _) => format!("{some} of {all} addresses are in the answer"),
     };
     let mut text = format!("{name} on {by}: {verdict}\n");
     if all > 0 {
@@ -180,7 +180,7 @@ mod tests {
             address: "192.0.2.1:80".to_owned(),
             left_out: left_out.map(str::to_owned),
         };
-        let expected = "web on s1: 1 of 2 are in the answer
+        let expected = "web on s1: 1 of 2 addresses are in the answer
 NODE  ID   ADDRESS       IN DNS  WHY NOT
 w1    web  192.0.2.1:80  yes     -
 w1    web  192.0.2.1:80  no      a is critical: down
@@ -188,6 +188,9 @@ w1    web  192.0.2.1:80  no      a is critical: down
         let both = [candidate(None), candidate(Some("a is critical: down"))];
         assert_eq!(render("web", "s1", &both), expected);
         let none = render("web", "s1", &[]);
-        assert_eq!(none, "web on s1: NXDOMAIN, since nothing has this name\n");
+        assert_eq!(
+            none,
+            "web on s1: NXDOMAIN, because no service or node has this name\n"
+        );
     }
 }

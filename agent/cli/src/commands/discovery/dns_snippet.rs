@@ -19,16 +19,16 @@ const KINDS: [&str; 3] = ["service", "node", "addr"];
 
 #[derive(Args)]
 pub(crate) struct Arguments {
-    /// A cluster that you are logged in to
+    /// Cluster whose names to forward. You must be logged in to it
     #[arg(value_name = "STACK:DC")]
     of: String,
-    /// Which resolver
+    /// Resolver to print the configuration for
     #[arg(long = "for", value_name = "RESOLVER")]
     resolver: Resolver,
-    /// Where `swarmer dns serve` answers
+    /// Address that `swarmer dns serve` listens on
     #[arg(long, value_name = "ADDR:PORT", default_value_t = LISTEN)]
     listen: SocketAddr,
-    /// Ask the nodes themselves, without `swarmer dns serve`
+    /// Forward queries directly to the cluster's nodes instead of to `swarmer dns serve`
     #[arg(long, conflicts_with = "listen")]
     direct: bool,
 }

@@ -10,19 +10,19 @@ use swarmer_runtime::http_client::{Request, escape, escape_path};
 
 #[derive(Args)]
 pub(crate) struct Arguments {
-    /// The event's name
+    /// Name of the event
     #[arg(long)]
     name: String,
-    /// Only for nodes whose name matches this regular expression
+    /// Deliver the event only to nodes whose name matches this regular expression
     #[arg(long, value_name = "REGEX")]
     node: Option<String>,
-    /// Only for nodes with a service whose name matches
+    /// Deliver the event only to nodes that run a service whose name matches this regular expression
     #[arg(long, value_name = "REGEX")]
     service: Option<String>,
-    /// Only for nodes with such a service that has a matching tag
+    /// Deliver the event only to nodes where the --service has a tag that matches this regular expression
     #[arg(long, value_name = "REGEX", requires = "service")]
     tag: Option<String>,
-    /// What the receivers get with it
+    /// Data to send with the event
     payload: Option<String>,
 }
 

@@ -21,33 +21,33 @@ use swarmer_runtime::http_client::{AgentClient, Answer, Request, escape_path};
 /// Keys and values.
 #[derive(Subcommand)]
 pub(crate) enum KvCommand {
-    /// Print a value; all of a prefix with --recurse.
+    /// Print the value of a key, or of all keys with a prefix.
     Get(Get),
-    /// Write a value.
+    /// Set the value of a key.
     Put(Put),
-    /// Delete a key; all of a prefix with --recurse.
+    /// Delete a key, or all keys with a prefix.
     Delete(Delete),
     /// List the keys that begin with a prefix.
     List {
-        /// The prefix; all keys without it.
+        /// Key prefix to list. If omitted, all keys are listed
         #[arg(default_value = "")]
         prefix: String,
-        /// Cut each key behind the first of these that follows the prefix, as in a folder
+        /// List keys only up to the first occurrence of this separator after the prefix; use / for a directory-style listing
         #[arg(long, value_name = "TEXT")]
         separator: Option<String>,
     },
-    /// Print all of a prefix as JSON, for `import` (and as Consul's command prints it).
+    /// Export keys and values as JSON, in the format of `consul kv export`.
     Export {
-        /// The prefix; all keys without it.
+        /// Key prefix to export. If omitted, all keys are exported
         #[arg(default_value = "")]
         prefix: String,
     },
-    /// Write what `export` printed.
+    /// Import keys and values from the output of `swarmer kv export` or `consul kv export`.
     Import {
-        /// A file; `-` is standard input.
+        /// JSON file to import, or `-` for standard input
         #[arg(default_value = "-")]
         file: String,
-        /// Put this before every key
+        /// Prefix to add to every imported key
         #[arg(long, default_value = "")]
         prefix: String,
         #[arg(long, hide = true)]
@@ -57,16 +57,16 @@ pub(crate) enum KvCommand {
 
 #[derive(Args)]
 pub(crate) struct Get {
-    /// The key, or the prefix.
+    /// Key to read, or a key prefix with --recurse
     #[arg(required_unless_present_any = ["recurse", "keys"], default_value = "", hide_default_value = true)]
     key: String,
-    /// Every key with this prefix, as KEY: VALUE
+    /// Treat KEY as a prefix, and print every matching key as `KEY: VALUE`
     #[arg(long)]
     recurse: bool,
-    /// From this node's copy, which may be old, also without a leader
+    /// Read from the node's local state, which may be out of date but works without a leader
     #[arg(long)]
     stale: bool,
-    /// The value's bytes and nothing else, not even a line feed
+    /// Print the value exactly as stored, without a trailing newline
     #[arg(long, conflicts_with = "recurse")]
     raw: bool,
     /// The same as `kv list`, as Consul's command has it
@@ -80,15 +80,15 @@ pub(crate) struct Get {
 
 #[derive(Args)]
 pub(crate) struct Put {
-    /// The key.
+    /// Key to write
     key: String,
-    /// The value; `@FILE` reads a file; without it or with `-`: standard input.
+    /// Value to store, or `@FILE` to read it from a file. If omitted or `-`, it is read from standard input
     #[arg(allow_hyphen_values = true)]
     value: Option<String>,
-    /// Only if the key was last changed at this index (0: only if it is not there)
+    /// Check-and-set: write only if the key's ModifyIndex equals INDEX (0: only if the key does not exist)
     #[arg(long, value_name = "INDEX", alias = "modify-index")]
     cas: Option<u64>,
-    /// A number that is kept with the value
+    /// Unsigned integer to store with the value, for use by your application
     #[arg(long)]
     flags: Option<u64>,
     /// The value is in base 64, as Consul's command has it
@@ -100,15 +100,15 @@ pub(crate) struct Put {
 
 #[derive(Args)]
 pub(crate) struct Delete {
-    /// The key, or the prefix.
+    /// Key to delete, or a key prefix with --recurse
     key: String,
-    /// Every key with this prefix
+    /// Treat KEY as a prefix, and delete every matching key
     #[arg(long, conflicts_with = "cas")]
     recurse: bool,
-    /// Only if the key was last changed at this index
+    /// Check-and-set: delete only if the key's ModifyIndex equals INDEX
     #[arg(long, value_name = "INDEX", alias = "modify-index")]
     cas: Option<u64>,
-    /// Don't ask before all keys are deleted; needed where there is no terminal
+    /// Do not ask for confirmation when an empty prefix deletes all keys (required without a terminal)
     #[arg(long, requires = "recurse")]
     yes: bool,
     #[arg(long, hide = true)]
@@ -173,7 +173,7 @@ impl Put {
             value => input(value.as_deref().unwrap_or("-"))?,
         };
         if self.base64 {
-            let wrong = |error| Failure::not(format!("the value is not base 64: {error}"), "");
+            let wrong = |error| Failure::not(format!("the value is not valid base64: {error}"), "");
             body = STANDARD.decode(body.trim_ascii()).map_err(wrong)?;
         }
         put(client, &self.key, body, self.cas, self.flags).await?;

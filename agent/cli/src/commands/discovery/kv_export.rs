@@ -75,16 +75,18 @@ pub(crate) async fn import(
 }
 
 fn parse(text: &str) -> Result<Vec<(String, u64, Vec<u8>)>, Failure> {
-    const FORM: &str =
-        "use what `swarmer kv export` prints: [{\"key\": …, \"flags\": 0, \"value\": BASE64}, …]";
+    const FORM: &str = "expected the output of `swarmer kv export`: [{\"key\": …, \"flags\": 0, \"value\": BASE64}, …]";
     let wrong = |found: String| Failure::not(found, FORM);
-    let entries: Vec<Exported> = serde_json::from_str(text)
-        .map_err(|error| wrong(format!("this is not an export: {error}")))?;
+    let entries: Vec<Exported> = serde_json::from_str(text).map_err(|error| {
+        wrong(format!(
+            "the input is not a valid key-value export: {error}"
+        ))
+    })?;
     let decode = |entry: Exported| {
         let value = STANDARD.decode(entry.value.unwrap_or_default());
         let value = value.map_err(|error| {
             wrong(format!(
-                "the value of {:?} is not base 64: {error}",
+                "the value of {:?} is not valid base64: {error}",
                 entry.key
             ))
         })?;

@@ -10,21 +10,21 @@ use crate::text_file;
 use swarmer_core::config::unknown_service_keys;
 use swarmer_runtime::http_client::{AgentClient, Request, escape_path};
 
-const FORM: &str = r#"use JSON as for Consul: {"service": {"name": "web", "port": 80}}"#;
+const FORM: &str = r#"expected a Consul service definition in JSON, such as {"service": {"name": "web", "port": 80}}"#;
 
 #[derive(Subcommand)]
 pub(crate) enum ServicesCommand {
-    /// Register the services in a file with this node's agent.
+    /// Register services with this node's agent from a definition file.
     Register {
-        /// JSON with `service` or `services`; `-` is standard input
+        /// JSON file with a Consul `service` or `services` definition, or `-` for standard input
         file: String,
     },
-    /// Remove services from this node's agent.
+    /// Deregister services from this node's agent.
     Deregister {
-        /// The file with which they were registered
+        /// Definition file of the services to deregister, or `-` for standard input
         #[arg(required_unless_present = "id", conflicts_with = "id")]
         file: Option<String>,
-        /// The ID of one service
+        /// ID of the service to deregister, instead of a file
         #[arg(long)]
         id: Option<String>,
     },
@@ -73,8 +73,11 @@ async fn deregister(client: &AgentClient, ids: &[String]) -> Result<(), Failure>
 /// The services of a file: one, several, or the body of a request to the API.
 fn services(text: &str) -> Result<Vec<Map<String, Value>>, Failure> {
     let wrong = |found: String| Failure::not(found, FORM);
-    let file: Map<String, Value> = serde_json::from_str(text)
-        .map_err(|error| wrong(format!("this is no service file: {error}")))?;
+    let file: Map<String, Value> = serde_json::from_str(text).map_err(|error| {
+        wrong(format!(
+            "the input is not a valid service definition: {error}"
+        ))
+    })?;
     let found = match (field(&file, "service"), field(&file, "services")) {
         (Some(one), _) => vec![one.clone()],
         (None, Some(Value::Array(all))) => all.clone(),
@@ -97,7 +100,7 @@ fn known(service: &Map<String, Value>) -> Result<(), Failure> {
                 id(service),
                 unknown.join("; and an ")
             ),
-            "nothing was registered: mend the file",
+            "no service was registered; fix the file and try again",
         )),
     }
 }

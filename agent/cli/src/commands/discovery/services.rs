@@ -17,7 +17,7 @@ use swarmer_runtime::http_client::escape_path;
 #[derive(Args)]
 #[command(args_conflicts_with_subcommands = true)]
 pub(crate) struct Arguments {
-    /// A service; without it, all are listed.
+    /// Service whose instances and failing checks to show. If omitted, all services are listed
     name: Option<String>,
     #[command(subcommand)]
     change: Option<ServicesCommand>,
@@ -98,7 +98,7 @@ async fn one(name: &str, connect: &Connect<'_>) -> Result<(), Failure> {
     if instances.is_empty() {
         return Err(Failure::not(
             format!("there is no service {name:?}"),
-            "`swarmer services` lists them",
+            "`swarmer services` lists all services",
         ));
     }
     if connect.json() {

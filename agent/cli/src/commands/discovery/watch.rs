@@ -20,32 +20,32 @@ const RETRY_AFTER: Duration = Duration::from_secs(5);
 
 #[derive(Args, Debug)]
 pub(crate) struct Arguments {
-    /// What to watch
+    /// Type of data to watch
     #[arg(long = "type", value_name = "TYPE", value_enum)]
     of: Kind,
-    /// The key, for type key
+    /// Key to watch (for --type key)
     #[arg(long, required_if_eq("of", "key"))]
     key: Option<String>,
-    /// The prefix, for type keyprefix
+    /// Key prefix to watch (for --type keyprefix)
     #[arg(long, required_if_eq("of", "keyprefix"))]
     prefix: Option<String>,
-    /// The service, for the types service and checks
+    /// Service to watch (for --type service or checks)
     #[arg(long, required_if_eq("of", "service"))]
     service: Option<String>,
-    /// Only instances with this tag, for type service
+    /// Include only instances with this tag (for --type service)
     #[arg(long)]
     tag: Option<String>,
-    /// Only instances without a failing check, for type service
+    /// Include only instances whose checks are all passing (for --type service)
     #[arg(long)]
     passingonly: bool,
-    /// Only checks in this state: passing, warning or critical, for type checks
+    /// Include only checks in this state: passing, warning or critical (for --type checks)
     #[arg(long, conflicts_with = "service")]
     state: Option<String>,
-    /// Only events with this name, for type event
+    /// Include only events with this name (for --type event)
     #[arg(long)]
     name: Option<String>,
-    /// It gets the result as JSON on its standard input, now and at each change. Without a command
-    /// the result is printed once
+    /// Command to run at the start and after each change, with the watched data as JSON on its
+    /// standard input. If omitted, the data is printed once
     #[arg(value_name = "COMMAND", trailing_var_arg = true)]
     words: Vec<String>,
 }

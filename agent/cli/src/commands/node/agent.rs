@@ -16,8 +16,8 @@ const EX_LEFT: u8 = 10;
 pub(crate) fn exit_codes() -> String {
     format!(
         "Exit codes:\n  0   stopped by a signal\n  1   failed; a restart may help\n  {EX_LEFT}  \
-         left the cluster for good; a restart would join it as a new node\n  {EX_CONFIG}  \
-         wrong configuration; a restart does not help"
+         the node left the cluster permanently; a restart would join it as a new node\n  {EX_CONFIG}  \
+         invalid configuration; a restart does not help"
     )
 }
 
@@ -46,7 +46,7 @@ pub(crate) fn main(path: &Path) -> ExitCode {
     let runtime = match runtime {
         Ok(runtime) => runtime,
         Err(error) => {
-            eprintln!("swarmer: can't start: {error}");
+            eprintln!("swarmer: cannot start the agent: {error}");
             return ExitCode::FAILURE;
         }
     };

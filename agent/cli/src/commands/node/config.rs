@@ -18,17 +18,17 @@ const SERVERS: &str = "servers.yml";
 /// Check swarmer.yaml and servers.yml, and print their JSON Schemas.
 #[derive(Subcommand)]
 pub(crate) enum ConfigCommand {
-    /// Check a file: exit code 78 and all errors, or nothing to report.
+    /// Validate a configuration file, and exit with code 78 if it has errors.
     Check {
-        /// The file, instead of /etc/swarmer/swarmer.yaml or servers.yml.
+        /// File to validate (default: /etc/swarmer/swarmer.yaml, or servers.yml with --servers)
         file: Option<PathBuf>,
-        /// It is a servers.yml; with --json it is printed, with its defaults.
+        /// Validate a machine list (servers.yml) instead of a node's configuration. With --json, print the list with its defaults filled in
         #[arg(long)]
         servers: bool,
     },
-    /// Print the JSON Schema of the file.
+    /// Print the JSON Schema of swarmer.yaml or servers.yml.
     Schema {
-        /// That of servers.yml.
+        /// Print the schema of servers.yml instead of swarmer.yaml
         #[arg(long)]
         servers: bool,
     },
@@ -62,7 +62,7 @@ fn check(file: &Path, connect: &Connect<'_>) -> Result<(), Failure> {
     match connect.json() {
         true => output::json(&json!({"file": path, "warnings": config.warnings().len()})),
         false => output::line(&format!(
-            "{path} is fine: a {} of {}:{}",
+            "{path} is valid: it configures a {} of {}:{}",
             config.role, config.stack, config.dc
         )),
     }
@@ -73,7 +73,7 @@ fn check_servers(file: &Path, connect: &Connect<'_>) -> Result<(), Failure> {
     match connect.json() {
         true => output::json(&as_json(&servers)),
         false => output::line(&format!(
-            "{} is fine: {} servers and {} others of {}:{}",
+            "{} is valid: it lists {} servers and {} other nodes of {}:{}",
             file.display(),
             servers.voters().count(),
             servers.servers.len() - servers.voters().count(),

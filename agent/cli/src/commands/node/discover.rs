@@ -20,7 +20,7 @@ const CONFIG: &str = "/etc/swarmer/swarmer.yaml";
 
 #[derive(Args)]
 pub(crate) struct Arguments {
-    /// As in the file's `join`: "provider=aws tag_key=… tag_value=…", "dns:NAME", an address; without it, all entries of the file
+    /// Discovery source, in the syntax of the `join` setting: "provider=aws tag_key=… tag_value=…", "dns:NAME" or an address. If omitted, every `join` entry of the configuration file is queried
     source: Vec<String>,
     /// The node's configuration file
     #[arg(long, value_name = "FILE", default_value = CONFIG)]
@@ -57,12 +57,12 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         Some(error) => Err(Failure::not(format!("discovery: {error}"), "")),
         None if rows.iter().any(|row| row.address.is_ok()) => Ok(()),
         None if rows.is_empty() => Err(Failure::not(
-            "nothing was found",
-            "do the tags, the region (project, folder, resource group) and the account fit those of the machines?",
+            "discovery found no machines",
+            "check that the tags, the account and the region (or project, folder or resource group) match those of the machines",
         )),
         None => Err(Failure::not(
-            "none of these can be used",
-            "the last column says why",
+            "none of the discovered machines can be used to join",
+            "the USED column shows the reason for each machine",
         )),
     }
 }
@@ -75,13 +75,17 @@ fn read(arguments: &Arguments) -> Result<(Vec<JoinSource>, AdminNetwork), Failur
         let text = text.map_err(|error| Failure::file("read", &path, error))?;
         let config = Config::parse(&path, &text).map_err(Failure::Config)?;
         if config.join.is_empty() {
-            let next = "give one: swarmer discover \"provider=aws tag_key=… tag_value=…\"";
-            return Err(Failure::usage(format!("{path} has no entry in join"), next));
+            let next = "pass a source as an argument, such as: swarmer discover \"provider=aws tag_key=… tag_value=…\"";
+            return Err(Failure::usage(
+                format!("{path} has no `join` entries"),
+                next,
+            ));
         }
         return Ok((config.join, config.admin_network));
     }
-    let source = JoinSource::parse(&arguments.source.join(" "))
-        .map_err(|expected| Failure::usage(format!("that must be {expected}"), ""))?;
+    let source = JoinSource::parse(&arguments.source.join(" ")).map_err(|expected| {
+        Failure::usage(format!("invalid discovery source: expected {expected}"), "")
+    })?;
     let network = match text {
         Ok(text) => {
             Config::parse(&path, &text)

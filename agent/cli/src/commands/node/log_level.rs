@@ -12,7 +12,7 @@ const PATH: &str = "/v1/swarmer/log-level";
 
 #[derive(Args)]
 pub(crate) struct Arguments {
-    /// error, warn, info, debug or trace, or as in swarmer::dns=debug,info; without it, what is in force.
+    /// New log level (error, warn, info, debug or trace), or a per-module filter such as swarmer::dns=debug,info. If omitted, the current level is printed
     filter: Option<String>,
 }
 

@@ -17,22 +17,22 @@ use swarmer_runtime::pki::CertStore;
 
 #[derive(Args)]
 pub(crate) struct Arguments {
-    /// A cluster that you are logged in to (or the folder of its files)
+    /// Cluster whose CA to trust: one that you are logged in to, or the path of its credentials directory
     #[arg(value_name = "STACK:DC")]
     of: String,
-    /// Show what would be done, and do nothing
+    /// Show the changes without making them
     #[arg(long)]
     dry_run: bool,
-    /// Remove the CA again
+    /// Remove the cluster's CA from the trust stores instead of adding it
     #[arg(long)]
     undo: bool,
-    /// Don't ask
+    /// Do not ask for confirmation (required without a terminal)
     #[arg(long, conflicts_with = "dry_run")]
     yes: bool,
-    /// The registry's port
+    /// Port of the cluster's image registry
     #[arg(long, value_name = "PORT", default_value_t = 5000)]
     registry_port: u16,
-    /// The system below this folder, such as an image that is being made: files only
+    /// Root directory of the system to change, such as a machine image being built. Under any root other than /, files are changed but no commands are run
     #[arg(long, value_name = "DIR", default_value = "/")]
     root: PathBuf,
 }
@@ -67,7 +67,7 @@ pub(crate) fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Fa
         return Err(needs_root(arguments, &files));
     }
     let lines: Vec<String> = summary.lines().map(str::to_owned).collect();
-    confirm("Do it", &lines, arguments.yes, connect.json())?;
+    confirm("Apply these changes", &lines, arguments.yes, connect.json())?;
     for step in &plan.steps {
         step.apply(&ca)
             .map_err(|error| Failure::file("change", step.file.display(), error))?;
@@ -78,9 +78,9 @@ pub(crate) fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Fa
     match connect.json() {
         true => print(&plan, true),
         false => output::line(match arguments.undo {
-            true => "done: this machine no longer trusts that CA",
+            true => "done: this machine no longer trusts the cluster's CA",
             false => {
-                "done; restart running programs; those with their own list of CAs (browsers, Java) need it added there"
+                "done: this machine trusts the cluster's CA. Restart running programs, and add the CA separately to programs with their own trust store (browsers, Java)"
             }
         }),
     }
@@ -91,10 +91,10 @@ fn make(arguments: &Arguments, stack: &str, dc: &str, ca: &str) -> Result<Plan, 
     let family = plan::family(root).ok_or_else(|| {
         Failure::not(
             format!(
-                "{} has neither usr/local/share/ca-certificates nor etc/pki/ca-trust/source/anchors, so its way to keep CAs is unknown",
+                "cannot find the system's trust store: {} has neither usr/local/share/ca-certificates nor etc/pki/ca-trust/source/anchors",
                 root.display()
             ),
-            "install the package ca-certificates; elsewhere, `swarmer ca show` prints the CA for your system's own way",
+            "install the package ca-certificates, or print the CA with `swarmer ca show` and add it to your trust store manually",
         )
     })?;
     let step = |file| match arguments.undo {
@@ -127,7 +127,7 @@ fn summary(arguments: &Arguments, plan: &Plan) -> String {
     } else if !arguments.undo {
         let _ = writeln!(
             text,
-            "From then on programs on this machine trust every certificate that the servers of {} sign, for any name.",
+            "After this change, programs on this machine will trust every certificate that the servers of {} sign, for any host name.",
             arguments.of
         );
     }
@@ -139,9 +139,9 @@ fn needs_root(arguments: &Arguments, files: &OperatorFiles) -> Failure {
     let folder = std::path::absolute(files.folder()).unwrap_or(files.folder().to_owned());
     let undo = if arguments.undo { " --undo" } else { "" };
     Failure::not(
-        "only root may change what this machine trusts",
+        "changing this machine's trust store requires root",
         format!(
-            "sudo swarmer trust {}{undo}; --dry-run shows what it does, without root",
+            "run `sudo swarmer trust {}{undo}`, or preview the changes without root by using --dry-run",
             folder.display()
         ),
     )
@@ -157,7 +157,7 @@ fn execute(command: &str) -> Result<(), Failure> {
     let said = String::from_utf8_lossy(&ran.stderr);
     Err(Failure::not(
         format!("{command} failed ({}): {}", ran.status, said.trim()),
-        format!("the files are in place: run {command} again when it works"),
+        format!("the files were updated; fix the error and run {command} again"),
     ))
 }
 

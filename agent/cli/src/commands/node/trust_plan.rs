@@ -75,9 +75,9 @@ impl Step {
         match self.act {
             Act::Write => format!("write    {file}"),
             Act::Replace => format!("replace  {file}, whose content differs"),
-            Act::Keep => format!("keep     {file}, which is right"),
+            Act::Keep => format!("keep     {file}, which is up to date"),
             Act::Remove => format!("remove   {file}"),
-            Act::Absent => format!("-        {file} is not there"),
+            Act::Absent => format!("-        {file} does not exist"),
             Act::LeaveToAgent => format!("keep     {file}, which this machine's agent uses"),
         }
     }

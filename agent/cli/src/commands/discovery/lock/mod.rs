@@ -34,18 +34,18 @@ const POLL: &str = "10s";
 
 #[derive(Args)]
 pub(crate) struct Arguments {
-    /// The lock's name: the key PREFIX/.lock is held
+    /// Name of the lock, which is stored in the key PREFIX/.lock
     prefix: String,
-    /// So many may run it at once
+    /// Maximum number of concurrent lock holders; more than 1 makes the lock a semaphore
     #[arg(short = 'n', value_name = "NUMBER", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
     holders: u32,
-    /// Give up if the lock is not free within this time, as in 30s
+    /// Give up if the lock cannot be acquired within this time, such as 30s (default: wait forever)
     #[arg(long, value_name = "TIME", value_parser = time)]
     timeout: Option<Duration>,
     /// Flags of Consul's command for what is always so here
     #[arg(long = "child-exit-code", aliases = ["pass-stdin", "verbose"], hide = true, action = ArgAction::Count)]
     _always: u8,
-    /// The command and its arguments; a single word is given to the shell
+    /// Command to run while holding the lock, with its arguments. A single argument is run by the shell
     #[arg(value_name = "COMMAND", trailing_var_arg = true, required = true)]
     words: Vec<String>,
 }
@@ -85,7 +85,9 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     let result = lock.hold(arguments).await;
     if let Err(failure) = lock.release().await {
         let (key, seconds) = (lock.key(), 2 * TTL.as_secs());
-        eprintln!("swarmer: {key} is free only in {seconds} s: {failure}");
+        eprintln!(
+            "swarmer: cannot release the lock {key}, which will expire in about {seconds} s: {failure}"
+        );
     }
     result
 }
@@ -99,7 +101,7 @@ impl Lock {
             acquired = tokio::time::timeout(timeout, self.acquire()) => match acquired {
                 Ok(acquired) => acquired?,
                 Err(_) => return Err(Failure::TimedOut {
-                    found: format!("{} was not free in time", self.key()),
+                    found: format!("timed out waiting for the lock {}", self.key()),
                     next: format!("`swarmer kv get --json {}` shows the session that holds it", self.key()),
                 }),
             },
@@ -131,9 +133,9 @@ impl Lock {
         match end {
             End::Lost(why) => Failure::not(
                 format!("the lock {} was lost: {why}", self.key()),
-                "the command does not run any more; `swarmer status` shows the cluster's state",
+                "the command is not running; check the cluster with `swarmer status`",
             ),
-            End::Signal => Failure::not("ended by a signal while it waited for the lock", ""),
+            End::Signal => Failure::not("interrupted by a signal while waiting for the lock", ""),
         }
     }
 
@@ -198,7 +200,7 @@ impl Session {
             signal(SignalKind::interrupt()),
             signal(SignalKind::terminate()),
         ) else {
-            return End::Lost("signals can't be received");
+            return End::Lost("cannot install the signal handlers");
         };
         tokio::select! {
             _ = interrupt.recv() => End::Signal,
@@ -217,9 +219,11 @@ impl Session {
             let sent = clock::now();
             match client.send(Request::put(&path, "")).await {
                 Ok(answer) if answer.is_success() => (renewed, pause) = (sent, RENEW_EVERY),
-                Ok(answer) if answer.status == 404 => return End::Lost("its session has ended"),
+                Ok(answer) if answer.status == 404 => {
+                    return End::Lost("its session expired or was destroyed");
+                }
                 _ if clock::now().duration_since(renewed) >= TTL => {
-                    return End::Lost("no agent has renewed its session");
+                    return End::Lost("its session could not be renewed in time");
                 }
                 _ => pause = RETRY_AFTER,
             }

@@ -34,8 +34,11 @@ impl Lock {
             match held(&answer)? {
                 Some(held) if held.flags != LOCK => {
                     return Err(Failure::not(
-                        format!("{} is there, but is no lock", self.key),
-                        "choose another name, or delete the key",
+                        format!(
+                            "the key {} already exists and is not a single-holder lock",
+                            self.key
+                        ),
+                        "choose another lock name, or delete the key",
                     ));
                 }
                 Some(held) if !held.session.is_empty() => {

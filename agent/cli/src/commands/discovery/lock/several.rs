@@ -175,12 +175,18 @@ impl Semaphore {
         match turns {
             Ok(Ok(turns)) if list.flags == SEMAPHORE && turns.limit == self.limit => Ok(turns),
             Ok(Ok(turns)) if list.flags == SEMAPHORE => Err(Failure::not(
-                format!("{} is for {} holders", self.key, turns.limit),
-                format!("use `-n {}`, or choose another name", turns.limit),
+                format!(
+                    "the lock {} already exists with a limit of {} holders",
+                    self.key, turns.limit
+                ),
+                format!("use `-n {}`, or choose another lock name", turns.limit),
             )),
             _ => Err(Failure::not(
-                format!("{} is no lock of several holders", self.key),
-                "choose another name, or leave out -n",
+                format!(
+                    "the key {} already exists and is not a semaphore (a lock with -n)",
+                    self.key
+                ),
+                "choose another lock name, or omit -n",
             )),
         }
     }
