@@ -25,11 +25,11 @@ pub enum UpgradeError {
     Store(#[from] StoreError),
     /// These members could not read what is written afterwards.
     #[error(
-        "{} would stop working: upgrade or remove what is older first",
+        "{} would stop working: first upgrade or remove the nodes that run an older version",
         .0.join(", ")
     )]
     Older(Vec<String>),
-    #[error("another command has changed it meanwhile")]
+    #[error("another command changed the state of the upgrade at the same time")]
     Changed,
 }
 
@@ -162,7 +162,7 @@ async fn write(
     };
     store.write_for(requester, op).await?;
     if next.oldest != before.oldest {
-        tracing::info!(oldest = %next.oldest, "the upgrade is finished: older versions can't join any more");
+        tracing::info!(oldest = %next.oldest, "the upgrade is finished: nodes with older versions can no longer join");
     }
     Ok(())
 }

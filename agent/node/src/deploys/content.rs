@@ -21,11 +21,11 @@ pub enum ContentError {
     Pki(#[from] PkiError),
     #[error(transparent)]
     Stored(#[from] CopyError),
-    #[error("can't read what was deployed")]
+    #[error("cannot parse the stored stack definition")]
     Malformed(#[from] serde_json::Error),
-    #[error("can't read what was deployed")]
+    #[error("cannot decompress the stored stack definition")]
     Packed(#[from] io::Error),
-    #[error("no server has what was deployed any more: {0}")]
+    #[error("no server has the stack definition of that deploy any more: {0}")]
     Gone(String),
 }
 

@@ -1,4 +1,4 @@
-//! The loop on every server that keeps the content of deploys, and carries them out.
+//! The deploy executor: a loop on every server that replicates stack definitions and applies deploys.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -100,7 +100,7 @@ impl Executor {
             if let Err(error) = deploys.take_turns(&stack).await {
                 let why = Chain(&error).to_string();
                 if log.lock().is_due(&why) {
-                    tracing::warn!(stack, "cannot go on with a deploy: {why}");
+                    tracing::warn!(stack, "cannot continue the deploy of stack {stack}: {why}");
                 }
             }
             busy.lock().remove(&stack);

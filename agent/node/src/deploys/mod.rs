@@ -41,10 +41,11 @@ pub enum DeployError {
     Record(#[from] RecordError),
     #[error(transparent)]
     Content(#[from] ContentError),
-    #[error("{0} has no deploy {1}: `swarmer stack history {0}` lists them")]
+    #[error("stack {0} has no deploy {1}: list its deploys with `swarmer stack history {0}`")]
     Missing(String, u64),
     #[error(
-        "no earlier deploy of {0} is known to have run: `swarmer stack history {0}` lists them, and `swarmer stack back {0} NUMBER` takes one"
+        "stack {0} has no earlier deploy that is known to have run successfully: choose one from `swarmer \
+         stack history {0}` and run `swarmer stack rollback {0} NUMBER`"
     )]
     NoneRan(String),
 }

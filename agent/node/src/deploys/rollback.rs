@@ -1,4 +1,4 @@
-//! What an earlier deploy is today.
+//! Builds the stack definition for a rollback to an earlier deploy.
 
 use super::{Content, DeployError, Deploys};
 use swarmer_core::plan::deploys::{Deploy, History};
@@ -35,7 +35,9 @@ impl Deploys {
                 secret.keeps = true;
                 if today.content != secret.content {
                     secret.content.clone_from(&today.content);
-                    let note = format!("{name} stays as it is today: --secrets takes that of then");
+                    let note = format!(
+                        "secret {name} keeps its current value: --secrets rolls it back too"
+                    );
                     content.stack.notes.push(note);
                 }
             }
@@ -52,7 +54,8 @@ fn jobs_since(history: &History, then: &Deploy) -> Vec<String> {
         jobs.map(|job| {
             let number = deploy.number;
             format!(
-                "{job} has run in deploy {number}: an older program may not understand what it did"
+                "job {job} ran in deploy {number}, and a rollback does not undo its changes: the older \
+                 version may not work with them"
             )
         })
     });

@@ -15,7 +15,7 @@ pub enum EngineError {
         "there is no Docker socket at {0}: start Docker (`systemctl start docker`), or set `docker: {{enabled: false}}`"
     )]
     NoSocket(PathBuf),
-    #[error("nobody listens on the Docker socket {0}: start Docker (`systemctl start docker`)")]
+    #[error("Docker is not listening on its socket {0}: start Docker (`systemctl start docker`)")]
     Refused(PathBuf),
     #[error(
         "no permission to use the Docker socket {0}: run the agent as root, or in the group docker"
@@ -35,10 +35,10 @@ pub enum EngineError {
     /// Another server goes on with what this one was doing.
     #[error("another deploy of this stack has begun")]
     Stopped,
-    #[error("none of the Swarm's managers answers: {}", .0.join(", "))]
+    #[error("cannot reach any Swarm manager: {}", .0.join(", "))]
     NoManager(Vec<String>),
     /// The connection failed, or the answer was invalid.
-    #[error("can't `{act}` through the Docker socket {socket}")]
+    #[error("`{act}` failed on the Docker socket {socket}")]
     Broken {
         act: &'static str,
         socket: PathBuf,

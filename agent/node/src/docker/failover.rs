@@ -1,5 +1,5 @@
-//! Changes how many stand-ins a service has. Swarm remembers one version before the present one, which is what
-//! `docker service rollback` leads to. To keep that, the service passes through it for some milliseconds.
+//! Failover: sets the number of a service's temporary replicas. Swarm keeps one previous specification,
+//! the target of `docker service rollback`. To preserve it, the service gets it back for some milliseconds.
 
 use bollard::models::{MountType, Service, ServiceUpdateStatusStateEnum};
 use serde_json::{Value, json};

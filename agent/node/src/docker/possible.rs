@@ -100,7 +100,9 @@ fn plain(message: &str) -> String {
         .rsplit_once(" desc = ")
         .map_or(message, |(_, reason)| reason);
     match reason.contains("mode change is not allowed") {
-        true => "its mode can't be changed: remove the service first".to_owned(),
+        true => {
+            "the mode of an existing service cannot be changed: remove the service first".to_owned()
+        }
         false => reason.to_owned(),
     }
 }

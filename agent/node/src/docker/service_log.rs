@@ -64,7 +64,7 @@ impl LocalEngine {
         for node in lost.iter().filter_map(|task| task.node_id.as_deref()) {
             let node = names.get(node).copied().unwrap_or(node);
             log.unread
-                .push(format!("{node} is down: its part is missing"));
+                .push(format!("node {node} is down, so its log lines are missing"));
         }
         // They have no log, and Docker would write an error in its place.
         let (unplaced, tasks): (Vec<Task>, Vec<Task>) =
@@ -119,7 +119,7 @@ fn why_unplaced(task: &Task) -> Option<String> {
     let status = task.status.as_ref()?;
     let why = status.err.clone().or_else(|| status.message.clone());
     Some(format!(
-        "no node has started it: {}",
+        "a task has no log, because no node has started it: {}",
         why.unwrap_or_default()
     ))
 }

@@ -134,7 +134,8 @@ impl LocalEngine {
                 let replicated = replicated.ok_or_else(|| EngineError::Api {
                     act: "service scale",
                     status: 400,
-                    message: "it runs once on every node".to_owned(),
+                    message: "a global service runs one task on every node and cannot be scaled"
+                        .to_owned(),
                 })?;
                 *replicated = json!({ "Replicas": count });
             }

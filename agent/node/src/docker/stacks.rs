@@ -185,8 +185,11 @@ impl LocalEngine {
                 continue;
             }
             let (act, how) = match options.prune {
-                true => (Act::Remove, "All its instances stop."),
-                false => (Act::Leave, "It is not in the file, and goes on as it is."),
+                true => (Act::Remove, "All its replicas stop."),
+                false => (
+                    Act::Leave,
+                    "It is not in the Compose file and keeps running unchanged.",
+                ),
             };
             plan.services.push(ServiceChanges {
                 name,
@@ -235,7 +238,7 @@ impl LocalEngine {
                 plan.want_login.insert(host.to_owned());
             }
             let image = text(&spec["TaskTemplate"]["ContainerSpec"]["Image"]);
-            let what = format!("{image} is in no registry that answers: {why}");
+            let what = format!("cannot find image {image} in registry {host}: {why}");
             keep_digest(spec, found.service(name).map(|one| &one["Spec"]));
             // Several services may have one image.
             if plan.problems.iter().any(|problem| problem.what == what) {
@@ -269,7 +272,7 @@ impl LocalEngine {
         });
         let asked: Vec<(&ServiceChanges, Option<String>)> = try_join_all(asked).await?;
         let refused = asked.into_iter().filter_map(|(one, why)| {
-            let what = format!("{}: Docker refuses it: {}", one.name, why?);
+            let what = format!("Docker rejects service {}: {}", one.name, why?);
             Some(StackProblem {
                 service: Some(one.name.clone()),
                 ..StackProblem::failure(what)
@@ -365,7 +368,8 @@ fn problems(stack: &Stack, found: &Found, options: &StackOptions) -> Vec<StackPr
     let absent = |name: &&String| !found.networks.contains(*name);
     for name in stack.external_networks.iter().filter(absent) {
         fails.push(format!(
-            "the Swarm has no network {name}: `docker network create --driver overlay {name}`"
+            "the external network {name} does not exist: create it with `docker network create --driver \
+             overlay {name}`"
         ));
     }
     for (name, spec) in &stack.services {
@@ -376,7 +380,7 @@ fn problems(stack: &Stack, found: &Found, options: &StackOptions) -> Vec<StackPr
             for file in wanted.filter(|file| !placed.contains_key(file)) {
                 let kind = list.trim_end_matches('s').to_lowercase();
                 fails.push(format!(
-                    "{name} needs the {kind} {file}, which the Swarm does not have"
+                    "service {name} needs the {kind} {file}, which does not exist in the Swarm"
                 ));
             }
         }
@@ -388,7 +392,9 @@ fn problems(stack: &Stack, found: &Found, options: &StackOptions) -> Vec<StackPr
             };
             if let Some((other, _)) = others.find(|(_, other)| takes(other)) {
                 let number = port.0.0;
-                fails.push(format!("{name} and {other} can't both have port {number}"));
+                fails.push(format!(
+                    "services {name} and {other} cannot both publish port {number}"
+                ));
             }
         }
     }
@@ -404,10 +410,11 @@ fn problems(stack: &Stack, found: &Found, options: &StackOptions) -> Vec<StackPr
         let empty = files
             .iter()
             .filter(|(_, file)| file.content.is_empty() && file.spec["Driver"].is_null());
-        fails
-            .extend(empty.map(|(name, _)| {
-                format!("the {kind} {name} is empty, which Docker does not take")
-            }));
+        fails.extend(
+            empty.map(|(name, _)| {
+                format!("the {kind} {name} is empty, which Docker does not allow")
+            }),
+        );
     }
     let services = stack
         .services
@@ -422,7 +429,9 @@ fn problems(stack: &Stack, found: &Found, options: &StackOptions) -> Vec<StackPr
         let unmet = unmet(spec, &found.nodes)?;
         Some(StackProblem {
             fails: options.back.is_some(),
-            ..StackProblem::warning(format!("{name} waits, since no node meets {unmet}"))
+            ..StackProblem::warning(format!(
+                "service {name} cannot start, because no available node meets {unmet}"
+            ))
         })
     });
     let all = fails.chain(unmet).chain(memory(stack, found));
@@ -468,7 +477,8 @@ fn memory(stack: &Stack, found: &Found) -> Option<StackProblem> {
     let mib = |bytes: u64| bytes / (1024 * 1024);
     (own > 0 && needed > has).then(|| {
         StackProblem::warning(format!(
-            "all services would reserve {} MiB of memory, and the nodes have {} MiB: some instances won't start",
+            "all services would reserve {} MiB of memory, but the nodes have only {} MiB: some replicas \
+             won't start",
             mib(needed),
             mib(has)
         ))

@@ -1,5 +1,5 @@
-//! Orders certificates from an ACME CA (RFC 8555). What has begun is in raft before the CA is asked, so that
-//! a new leader goes on with it instead of ordering again.
+//! Orders certificates from an ACME CA (RFC 8555). An order is stored in Raft before the CA validates it,
+//! so that a new leader continues it instead of ordering again.
 
 use std::collections::hash_map::DefaultHasher;
 use std::future::Future;
@@ -152,8 +152,7 @@ impl Acme<'_> {
             Err(Error::Api(problem)) if is_unknown(problem.r#type.as_deref()) => {
                 self.put(format!("{ACCOUNTS}{}", self.directory), None)
                     .await?;
-                let why =
-                    "the CA has forgotten this cluster's account: the next try makes a new one";
+                let why = "the CA no longer has this cluster's ACME account: the next attempt creates a new one";
                 return Err(ProxyError::Again(why.to_owned()));
             }
             ordered => ordered?,
@@ -167,7 +166,9 @@ impl Acme<'_> {
         before.order_at = self.ca.to_owned();
         before.order_key = BASE64_STANDARD.encode(sealed);
         if !records::keep(self.store, name, Some(before), *index).await? {
-            return Err(ProxyError::Wrong("another server orders it".to_owned()));
+            return Err(ProxyError::Wrong(
+                "another server is already ordering this certificate".to_owned(),
+            ));
         }
         let state = self.store.state();
         *index = records::certificates(&state)?
@@ -213,7 +214,7 @@ impl Acme<'_> {
                 (Some(moment), again.clamp(ASK, ASK * 4))
             }
             Err(error) => {
-                tracing::debug!(%error, "when to renew a certificate");
+                tracing::debug!(%error, "cannot ask the CA when to renew a certificate");
                 (None, ASK)
             }
         }
@@ -234,8 +235,8 @@ impl Acme<'_> {
             if one.status != AuthorizationStatus::Pending {
                 continue;
             }
-            let no_way =
-                "the CA offers no HTTP-01 for this name: wildcards want `swarmer certificate put`";
+            let no_way = "the CA offers no HTTP-01 challenge for this host name: upload wildcard certificates with \
+                 `swarmer certificate put`";
             let mut challenge = one
                 .challenge(ChallengeType::Http01)
                 .ok_or_else(|| ProxyError::Wrong(no_way.to_owned()))?;
@@ -291,7 +292,7 @@ impl Acme<'_> {
     }
 
     fn unseal(&self, name: &str, sealed: &str) -> Result<NodeKey, ProxyError> {
-        let damaged = || ProxyError::Wrong(format!("the key of {name} is damaged"));
+        let damaged = || ProxyError::Wrong(format!("the stored private key for {name} is damaged"));
         let sealed = BASE64_STANDARD.decode(sealed).map_err(|_| damaged())?;
         let key = open(&self.authority.data_key(), &key_context(name), &sealed)?;
         Ok(NodeKey::from_pem(&String::from_utf8_lossy(&key))?)
@@ -318,5 +319,5 @@ async fn refusal(order: &mut Order) -> String {
         }
     }
     let problem = order.state().error.as_ref().map(ToString::to_string);
-    problem.unwrap_or_else(|| "the CA refused without saying why".to_owned())
+    problem.unwrap_or_else(|| "the CA rejected the order without giving a reason".to_owned())
 }

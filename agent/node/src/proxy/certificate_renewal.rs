@@ -1,4 +1,4 @@
-//! Makes the certificates for the names of services, while this server leads the cluster.
+//! Certificate renewal: the leader issues and renews the TLS certificates for the proxy's host names.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -151,7 +151,7 @@ fn wrong(sites: &Sites, certificates: &BTreeMap<String, Certificate>, now: u64) 
     let labels = sites.problems.iter();
     let labels = labels.map(|problem| {
         let effect = if problem.closed {
-            "is closed to the outside: "
+            "is blocked by the proxy: "
         } else {
             ""
         };
@@ -164,7 +164,7 @@ fn wrong(sites: &Sites, certificates: &BTreeMap<String, Certificate>, now: u64) 
     let failed = failed.map(|(name, one)| {
         (
             name.clone(),
-            format!("gets no new certificate: {}", one.error),
+            format!("cannot get a new certificate: {}", one.error),
         )
     });
     let all: Vec<(String, String)> = labels.chain(failed).collect();
@@ -228,11 +228,11 @@ impl Round for CertificateRenewal {
         };
         let next = match made {
             Ok(made) => {
-                tracing::info!(name, ca = setting.ca, "a new certificate");
+                tracing::info!(name, ca = setting.ca, "obtained a new certificate");
                 made
             }
             Err(error) => {
-                tracing::warn!(name, %error, "no new certificate");
+                tracing::warn!(name, %error, "cannot obtain a new certificate");
                 let can_go_on = error.leaves_order();
                 before.failed(error.to_string(), &setting.ca, now, can_go_on)
             }

@@ -1,4 +1,4 @@
-//! A server tells each node what the way in needs there. Private keys go only to nodes that serve the web.
+//! Serves the proxy configuration to each node. Private keys go only to nodes where the proxy is enabled.
 
 use std::collections::hash_map::DefaultHasher;
 use std::hash::{Hash as _, Hasher as _};
@@ -40,7 +40,7 @@ impl ProxyConfigServer {
         match self.news(caller, &ask).await {
             Ok(news) => serde_json::to_string(&news).unwrap_or_default(),
             Err(error) => {
-                tracing::warn!(%error, "can't tell a node about the way in");
+                tracing::warn!(%error, "cannot send the proxy configuration to node {caller}");
                 String::new()
             }
         }
@@ -53,7 +53,9 @@ impl ProxyConfigServer {
         }
         let state = self.store.state();
         let Some(member) = state.member(caller) else {
-            return Err(ProxyError::Wrong(format!("{caller} is no member")));
+            return Err(ProxyError::Wrong(format!(
+                "node {caller} is not a member of the cluster"
+            )));
         };
         let setting = records::setting(&state)?;
         let web = setting
@@ -139,7 +141,7 @@ impl ProxyConfigServer {
     }
 
     fn unseal(&self, name: &str, certificate: &Certificate) -> Result<String, ProxyError> {
-        let damaged = || ProxyError::Wrong(format!("the key of {name} is damaged"));
+        let damaged = || ProxyError::Wrong(format!("the stored private key for {name} is damaged"));
         let sealed = BASE64_STANDARD
             .decode(&certificate.key)
             .map_err(|_| damaged())?;

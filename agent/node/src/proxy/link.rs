@@ -1,4 +1,4 @@
-//! Tells the entry on this node all that it needs to know, again whenever that changes.
+//! Sends the configuration to this node's proxy process, and again whenever it changes.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -88,7 +88,7 @@ impl Link {
                 // It is about to start, or this machine has an older image without it.
                 Err(ProxyError::Socket(error)) if !is_strange(&error) => {}
                 Err(error) if errors.is_due(&error.to_string()) => {
-                    tracing::warn!(%error, "can't tell the entry");
+                    tracing::warn!(%error, "cannot send the configuration to this node's proxy");
                 }
                 Err(_) => {}
             }
@@ -142,7 +142,7 @@ impl Link {
                     known.keep_file(&self.node);
                 }
                 Err(error) => {
-                    tracing::debug!(%error, "no news for the entry");
+                    tracing::debug!(%error, "cannot fetch the proxy configuration");
                     tokio::time::sleep(RETRY).await;
                 }
             }
@@ -163,7 +163,7 @@ impl Link {
         match self.source.news(&self.node, &ask).await {
             Ok(news) if news.web => self.tell_troubles(&[Trouble::Stopped]),
             Ok(_) => self.tell_troubles(&[]),
-            Err(error) => tracing::debug!(%error, "should this node serve the web?"),
+            Err(error) => tracing::debug!(%error, "cannot ask whether the proxy is enabled here"),
         }
     }
 
@@ -224,9 +224,9 @@ impl Source {
         };
         let ask = serde_json::to_string(ask).unwrap_or_default();
         let Answer::Proxy(news) = store.leader()?.ask(Question::Proxy(ask)).await? else {
-            return Err(StoreError::Unknown("an answer of another kind".into()).into());
+            return Err(StoreError::Unknown("unexpected response type".into()).into());
         };
-        let unclear = |_| ProxyError::Wrong("the server knows nothing about the way in".into());
+        let unclear = |_| ProxyError::Wrong("the server sent no valid proxy configuration".into());
         serde_json::from_str(&news).map_err(unclear)
     }
 }
@@ -293,7 +293,7 @@ impl Known {
         if let Err(error) = traefik::keep(keys, node.ports.http) {
             let why = Chain(&error).to_string();
             if self.log.is_due(&why) {
-                tracing::warn!("no file for Traefik: {why}");
+                tracing::warn!("cannot update the certificate file for Traefik: {why}");
             }
         }
     }
@@ -309,7 +309,7 @@ impl Known {
         if let Some(engine) = engine.filter(|_| has_new) {
             match engine.on_bridge().await {
                 Ok(bridge) => self.bridge = bridge,
-                Err(error) => tracing::debug!(%error, "the addresses of tasks"),
+                Err(error) => tracing::debug!(%error, "cannot read the IP addresses of tasks"),
             }
         }
     }
@@ -321,7 +321,7 @@ impl Known {
             return Vec::new();
         };
         let (_, unclear) = instances(&news.sites, tasks, &self.bridge);
-        let why = "its image exposes no port, or several: name one with the label swarmer.port";
+        let why = "the service's image exposes no port or several ports: choose one with the label swarmer.port";
         let unclear = unclear.into_iter();
         unclear
             .map(|service| Trouble::Service(service, why.to_owned()))

@@ -1,4 +1,4 @@
-//! What the entry on this node has answered, for this agent's metrics.
+//! The response counters of this node's proxy, for the agent's metrics.
 
 use std::fmt::Write as _;
 
@@ -21,7 +21,7 @@ impl ProxyMetrics {
             return;
         }
         let name = "swarmer_entry_responses_total";
-        let help = "Answers to requests from outside, by service and class of status";
+        let help = "Responses of the proxy, by service and status class";
         // Writing to a string can't fail.
         let _ = writeln!(text, "# HELP {name} {help}\n# TYPE {name} counter");
         for (service, counts) in all.iter() {

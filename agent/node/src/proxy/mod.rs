@@ -1,5 +1,5 @@
-//! The way in from outside, as the agent has it: what an operator has set, the certificates, and the link to
-//! the process that serves the requests (`agent/proxy`). `plan::proxy` decides.
+//! The agent's part of the HTTPS reverse proxy: its settings, its certificates, and the connection to the
+//! process that serves requests (`agent/proxy`). `plan::proxy` makes the decisions.
 
 mod acme;
 mod certificate_renewal;

@@ -1,5 +1,5 @@
-//! What the cluster remembers of the way in: internal entries, which agents of 0.1.0 store without reading
-//! them.
+//! The proxy's settings and certificates in the cluster state. Agents of 0.1.0 store these internal
+//! entries without reading them.
 
 use std::collections::BTreeMap;
 
@@ -25,7 +25,7 @@ pub enum ProxyError {
     Store(#[from] StoreError),
     #[error(transparent)]
     Pki(#[from] PkiError),
-    #[error("the entry's socket: {0}")]
+    #[error("cannot use the proxy's socket: {0}")]
     Socket(#[from] std::io::Error),
     #[error("{0}")]
     Acme(#[from] instant_acme::Error),

@@ -1,5 +1,5 @@
-//! Keeps the file for a Traefik on this node. It outlives the agent, so that a Traefik that starts meanwhile
-//! has its certificates.
+//! Writes the certificate file for a Traefik on this node. The file outlives the agent, so that Traefik
+//! has its certificates even if it starts while the agent is stopped.
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;

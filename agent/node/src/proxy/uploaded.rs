@@ -1,5 +1,5 @@
-//! Certificates that an operator has, bought or from another server. They serve until a week before their
-//! end; from then on the cluster tries to make its own.
+//! Certificates that an operator has uploaded. A week before one expires, the cluster starts trying to
+//! obtain its own.
 
 use super::certificate_renewal::sealed;
 use super::records::{self, ProxyError};

@@ -33,9 +33,9 @@ pub enum StartError {
     Record(#[from] RecordError),
     #[error(transparent)]
     Disk(#[from] DiskError),
-    #[error("the Swarm was revived, and no engine is known yet that manages the new one")]
+    #[error("the Swarm is being recovered, and no manager of the recovered Swarm is known yet")]
     NotYet,
-    #[error("can't move the engine's old Swarm state out of its way")]
+    #[error("cannot move Docker's outdated Swarm directory aside")]
     Move(#[source] io::Error),
 }
 
@@ -48,7 +48,7 @@ impl EngineUnit {
             return Ok(());
         };
         if let Err(error) = remove_old(&root, unix_time()) {
-            tracing::warn!(%error, "cannot delete an old state of the Swarm");
+            tracing::warn!(%error, "cannot delete an outdated Swarm directory");
         }
         self.store.linearize().await?;
         let records = join_info::records(&self.store.state())?;
@@ -59,7 +59,8 @@ impl EngineUnit {
             Start::Anew => {
                 set_aside(&root, unix_time()).map_err(StartError::Move)?;
                 tracing::warn!(
-                    "the Swarm was revived while this node's engine was off: it joins the new one, and its old state is in {}/{OLD}…",
+                    "the Swarm was recovered while Docker was stopped on this node: the node joins the \
+                     recovered Swarm, and its old state is in {}/{OLD}…",
                     root.display()
                 );
                 Ok(())
@@ -81,7 +82,7 @@ impl SwarmLoop {
         if is_newest(self.node, record.as_ref(), &records) {
             self.firewall.open().await?;
             tracing::info!(
-                "this node's engine has the newest state of the Swarm: its ports are open"
+                "opened the Swarm ports: this node's Docker Engine has the newest Swarm state"
             );
         }
         Ok(())

@@ -31,9 +31,9 @@ impl EngineUnit {
         let why = match tokio::time::timeout(STOP_TIMEOUT, self.hand_over()).await {
             Ok(Ok(())) => return,
             Ok(Err(error)) => error.to_string(),
-            Err(_) => format!("this takes longer than {} s", STOP_TIMEOUT.as_secs()),
+            Err(_) => format!("timed out after {} s", STOP_TIMEOUT.as_secs()),
         };
-        tracing::warn!("cannot have another engine lead the Swarm before this one stops: {why}");
+        tracing::warn!("cannot hand over the Swarm's leadership before Docker stops: {why}");
     }
 
     async fn hand_over(&self) -> Result<(), WorkError> {
@@ -45,7 +45,7 @@ impl EngineUnit {
             return Ok(());
         }
         self.demote(&own).await?;
-        tracing::info!("this node's engine is about to stop: another one leads the Swarm now");
+        tracing::info!("handed over the Swarm's leadership, because Docker is about to stop");
         Ok(())
     }
 
@@ -75,7 +75,9 @@ impl EngineUnit {
             }
             Err(other) => {
                 let other = state.name_of(other);
-                tracing::info!("the engine of {other} is not back yet, so this one is not demoted");
+                tracing::info!(
+                    "not demoting this Swarm manager: Docker on {other} is still restarting"
+                );
                 Ok(false)
             }
         }

@@ -20,7 +20,7 @@ pub(super) fn event(
         let mut nodes = nodes.value.nodes.values();
         let name = &nodes.find(|node| node.swarm == engine)?.name;
         Some(NewEvent {
-            what: format!("the engine of {name} {what}"),
+            what: format!("the Docker Engine on {name} {what}"),
             seen: String::new(),
             cause: state.events().absence(name),
             subject: Subject::Node(name.clone()),
@@ -35,16 +35,19 @@ pub(super) fn event(
         })
     };
     match step {
-        Step::Init(_) => swarm(format!("the Swarm began on {me}"), String::new()),
+        Step::Init(_) => swarm(format!("the Swarm was set up on {me}"), String::new()),
         Step::Revive(source, _) => {
             let from = match source {
-                Source::Engine => "with the state of its engine",
-                Source::Copy => "from the newest copy of its state",
-                Source::New => "as a new one, since it had no services",
-                Source::Adopted => "with the Swarm that an operator chose",
+                Source::Engine => "from that node's own Swarm state",
+                Source::Copy => "from the newest snapshot of its state",
+                Source::New => "as a new Swarm, since it had no services",
+                Source::Adopted => "by adopting the Swarm that an operator chose",
             };
-            let seen = format!("no engine was a manager for {} s", silence.as_secs());
-            swarm(format!("the Swarm was revived on {me}, {from}"), seen)
+            let seen = format!(
+                "the Swarm had no working manager for {} s",
+                silence.as_secs()
+            );
+            swarm(format!("the Swarm was recovered on {me}, {from}"), seen)
         }
         Step::Promote(engine) => about(engine, "becomes a Swarm manager"),
         Step::Demote(engine) => about(engine, "is no longer a Swarm manager"),

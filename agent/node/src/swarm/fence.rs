@@ -38,13 +38,15 @@ const FORWARD: &str = "swarmer-forward";
 
 #[derive(Debug, thiserror::Error)]
 pub enum FenceError {
-    #[error("can't run {program}, which must shut or forward the Swarm's ports: install nftables")]
+    #[error(
+        "cannot run {program}, which is needed to block or forward the Swarm's ports: install nftables"
+    )]
     Run {
         program: PathBuf,
         #[source]
         cause: std::io::Error,
     },
-    #[error("nft did not change this node's firewall: {0}")]
+    #[error("nft failed to change this node's firewall: {0}")]
     Refused(String),
 }
 
@@ -141,7 +143,7 @@ impl Firewall {
         };
         let output = match tokio::time::timeout(TIMEOUT, done).await {
             Ok(output) => output.map_err(failed)?,
-            Err(_) => return Err(FenceError::Refused(format!("no answer in {TIMEOUT:?}"))),
+            Err(_) => return Err(FenceError::Refused(format!("timed out after {TIMEOUT:?}"))),
         };
         if output.status.success() {
             return Ok(());

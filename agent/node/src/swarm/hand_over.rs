@@ -25,13 +25,16 @@ pub enum Seat {
 pub enum HandOverError {
     #[error(transparent)]
     Work(#[from] WorkError),
-    #[error("this node's engine does not lead the Swarm, or the managers can't change now")]
+    #[error(
+        "this node is not the Swarm's leader, or the Swarm's managers cannot be changed right now"
+    )]
     NotNow,
-    #[error("another server's engine is just being stopped")]
+    #[error("Docker is being stopped on another server: try again later")]
     AnotherStops,
     /// Docker asks no other manager when the engine is promoted again.
     #[error(
-        "this node's engine has joined through {0}, which is gone: demoted, it could not become a manager again"
+        "cannot demote this node: it joined the Swarm through {0}, which is gone, so it could not become a \
+         manager again"
     )]
     CanNotReturn(String),
 }
@@ -71,9 +74,7 @@ impl EngineUnit {
             return Err(HandOverError::AnotherStops);
         }
         self.demote(&own).await?;
-        tracing::info!(
-            "another manager has a newer engine: this one has handed the Swarm's leadership over"
-        );
+        tracing::info!("gave up the Swarm's leadership: another manager has a newer Docker Engine");
         Ok(())
     }
 }

@@ -70,7 +70,7 @@ impl JoinInfo for FromServer {
 }
 
 fn unexpected_answer() -> JoinInfoError {
-    StoreError::Unknown("an answer of another kind".into()).into()
+    StoreError::Unknown("unexpected response type".into()).into()
 }
 
 /// What the member `caller` needs to join; `None`: it is no member, or there is no Swarm yet.

@@ -50,7 +50,7 @@ impl fmt::Display for SwarmStatus {
 pub enum WorkError {
     #[error(transparent)]
     Engine(#[from] EngineError),
-    #[error("the cluster can't be asked about the Swarm")]
+    #[error("cannot read or update the cluster's Swarm records")]
     Store(#[from] StoreError),
     #[error(transparent)]
     Record(#[from] RecordError),
@@ -58,9 +58,9 @@ pub enum WorkError {
     Disk(#[from] DiskError),
     #[error(transparent)]
     Fence(#[from] FenceError),
-    #[error("can't restore the Swarm from its copy")]
+    #[error("cannot restore the Swarm from its snapshot")]
     Copy(#[from] CopyError),
-    #[error("can't keep tasks off the volumes of other nodes: {0}")]
+    #[error("cannot prevent tasks from starting on volumes that are pinned to other nodes: {0}")]
     Volumes(String),
 }
 
@@ -168,7 +168,7 @@ mod tests {
         let said = status.borrow().to_string();
         assert_eq!(
             said,
-            "error: the cluster can't be asked about the Swarm: No cluster leader"
+            "error: cannot read or update the cluster's Swarm records: No cluster leader"
         );
         report.known(&Status::Waiting(Waiting::Joining));
         assert!(!status.borrow().is_ready());

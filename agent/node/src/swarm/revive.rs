@@ -59,7 +59,7 @@ impl Silence {
 async fn ask(store: &Store) -> Result<StatusReport, StoreError> {
     match store.leader()?.ask(Question::Status).await? {
         Answer::Status(report) => Ok(report),
-        _ => Err(StoreError::Unknown("an answer of another kind".into())),
+        _ => Err(StoreError::Unknown("unexpected response type".into())),
     }
 }
 
@@ -112,20 +112,20 @@ pub enum AdoptError {
 pub async fn adopt(store: &Store, by: Operator, node: NodeId) -> Result<(), AdoptError> {
     let refused = |why: String| Err(AdoptError::Refused(why));
     if !store.is_replica() {
-        return refused("only a server can do that; ask one".into());
+        return refused("only a server can adopt a Swarm: send the request to a server".into());
     }
     let report = ask(store).await?;
     store.linearize().await?;
     let state = store.state();
     let Some(member) = state.member(node) else {
-        return refused(format!("{node} is no member"));
+        return refused(format!("node {node} is not a member of the cluster"));
     };
     let name = &member.name;
     let outlook = outlook(&report, &state);
     let blocked = |engine: &ReportedEngine| engine.role == EngineRole::Blocked;
     if member.role != Role::Server || !outlook.engines.get(&node).is_some_and(blocked) {
         return refused(format!(
-            "the engine of {name} does not manage a Swarm of its own"
+            "{name} is not a server whose Docker Engine manages a separate Swarm"
         ));
     }
     let records = join_info::records(&state)?;
@@ -136,15 +136,15 @@ pub async fn adopt(store: &Store, by: Operator, node: NodeId) -> Result<(), Adop
         expect: Some(next.index),
     };
     if store.write(op).await? == Reply::Bool(true) {
-        tracing::warn!(node = %name, "an operator has the Swarm of this engine adopted");
+        tracing::warn!(node = %name, "adopting this node's Swarm at an operator's request");
         let event = NewEvent {
             subject: Subject::Cluster,
-            what: format!("the Swarm of {name}'s engine takes the place of the cluster's"),
+            what: format!("the Swarm on {name} replaces the cluster's Swarm"),
             seen: String::new(),
             cause: None,
         };
         store.add_event(Requester::Operator(by), event).await;
         return Ok(());
     }
-    refused("another node has begun to revive the Swarm in the meantime".into())
+    refused("another node has already started to recover the Swarm".into())
 }

@@ -27,11 +27,11 @@ pub enum VolumeError {
     Pki(#[from] PkiError),
     #[error(transparent)]
     Rpc(#[from] RpcError),
-    #[error("can't read a message")]
+    #[error("cannot parse JSON data of a volume operation")]
     Json(#[from] serde_json::Error),
-    #[error("there is no pinned volume {0:?}: `swarmer volume ls` lists them")]
+    #[error("there is no pinned volume {0:?}: `swarmer volume ls` lists all pinned volumes")]
     Unknown(String),
-    #[error("another job has taken the volume over")]
+    #[error("another operation has taken over the volume")]
     Replaced,
     /// A sentence without its full stop.
     #[error("{0}")]

@@ -46,7 +46,7 @@ async fn ask(store: &Store, node: NodeId, begin: bool) -> Result<Vec<Summary>> {
     }
     match store.leader()?.ask(Question::Leaving(begin)).await? {
         Answer::Volumes(text) => Ok(serde_json::from_str(&text)?),
-        _ => Err(refused("an answer of another kind")),
+        _ => Err(refused("unexpected response type")),
     }
 }
 
@@ -86,7 +86,7 @@ pub(crate) async fn evacuate(
     }
     if patience.is_none() {
         tracing::warn!(
-            "this node stays, since its volumes were not moved: `swarmer status` says why"
+            "this node cannot leave the cluster, because its volumes were not moved: see `swarmer status`"
         );
         host.set_leaving(false);
         return false;
@@ -94,7 +94,7 @@ pub(crate) async fn evacuate(
     for volume in left.iter().filter(|volume| volume.node == Some(node)) {
         let loss = volume.loss(clock::unix_millis());
         tracing::warn!(
-            "leaving although volume {} was not moved. {loss}",
+            "leaving the cluster although volume {} was not moved. {loss}",
             volume.name
         );
     }

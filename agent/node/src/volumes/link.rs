@@ -40,12 +40,13 @@ impl Link {
     ) -> Result<Self> {
         let name = store.state().name_of(node);
         let address = store.state().member(node).map(|member| member.rpc());
-        let address = address.ok_or_else(|| on(&name, "it is no member"))?;
+        let address =
+            address.ok_or_else(|| on(&name, "the node is not a member of the cluster"))?;
         let dialed = rpc::dial(address, Arc::clone(tls), DIAL).await;
         let dialed = dialed.map_err(|error| on(&name, error))?;
         let found = dialed.certificates.first().map(PeerIdentity::from_der);
         if !matches!(found, Some(Ok(found)) if found.node == node) {
-            return Err(on(&name, "another node has its address"));
+            return Err(on(&name, "a different node answers at its address"));
         }
         let open = postcard::to_stdvec(&Open::Volume).map_err(refused)?;
         Ok(Self {
@@ -86,7 +87,7 @@ impl Link {
                 item = self.next() => item?,
                 error = mirror.next() => {
                     mirror.answer::<()>(&error?)?;
-                    return Err(on(&mirror.name, "it answers what nobody has asked"));
+                    return Err(on(&mirror.name, "the node sent an unexpected response"));
                 }
             };
             match item.first() {
@@ -115,7 +116,7 @@ impl Link {
             }
             let status = self.store.state().member(self.node).map(|one| one.status);
             if matches!(status, None | Some(MemberStatus::Failed)) {
-                return Err(on(&self.name, "it has fallen silent"));
+                return Err(on(&self.name, "the node is unreachable"));
             }
         }
     }

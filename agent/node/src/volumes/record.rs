@@ -82,7 +82,8 @@ pub(crate) fn repository(
     ];
     if !kinds.iter().any(|kind| address.starts_with(kind)) {
         return Err(refused(
-            "a repository is `cluster`, an absolute path, or an address of restic's, as s3:HOST/BUCKET/NAME or sftp:USER@HOST:PATH",
+            "the repository must be `cluster`, an absolute path, or a restic address such as \
+             s3:HOST/BUCKET/NAME or sftp:USER@HOST:PATH",
         ));
     }
     let shown = match address.split_once("://").zip(address.rsplit_once('@')) {

@@ -37,7 +37,7 @@ const HEAD: Duration = Duration::from_secs(10);
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Each connection needs two sockets, and an operator a few connections.
 const ACCEPT_LOOP: AcceptLoop = AcceptLoop {
-    service: "the engine's proxy",
+    service: "the Docker Engine proxy",
     task: "engine-proxy",
     authenticated: 256,
     unauthenticated: (256, 32),
@@ -92,7 +92,7 @@ impl EngineProxy {
         let mut client = match tokio::time::timeout(HANDSHAKE, accept).await {
             Ok(Ok(client)) => client,
             Ok(Err(error)) => {
-                tracing::debug!(%peer, "no TLS with an engine's client: {error}");
+                tracing::debug!(%peer, "TLS handshake with a Docker client failed: {error}");
                 return;
             }
             Err(_) => return,
@@ -102,7 +102,7 @@ impl EngineProxy {
             Ok(ended) => ended,
             Err(why) => {
                 if self.refusals.is_due(peer.ip()) {
-                    tracing::info!(%peer, "refused at the engine's port: {why}");
+                    tracing::info!(%peer, "refused a client on the Docker Engine port: {why}");
                 }
                 return answer(client, StatusCode::FORBIDDEN, &why).await;
             }
@@ -125,12 +125,12 @@ impl EngineProxy {
         let copied = tokio::select! {
             copied = copy_bidirectional(&mut client, &mut engine) => copied,
             why = ended => {
-                tracing::info!(%peer, why, "closing an operator's connection to the engine");
+                tracing::info!(%peer, why, "closing an operator's connection to the Docker Engine");
                 return;
             }
         };
         if let Err(error) = copied {
-            tracing::debug!(%peer, "a connection to the engine ended: {error}");
+            tracing::debug!(%peer, "a connection to the Docker Engine ended: {error}");
             // Without TLS's close message the client would report a truncation attack.
             let _ = tokio::time::timeout(CLOSE_TIMEOUT, client.shutdown()).await;
         }
@@ -139,7 +139,7 @@ impl EngineProxy {
 
 fn unreachable(socket: &Path, error: &io::Error) -> String {
     format!(
-        "this node's Docker Engine does not answer on {}: {error}; `systemctl status docker` there tells more",
+        "cannot connect to this node's Docker Engine at {}: {error}; run `systemctl status docker` on the node",
         socket.display()
     )
 }

@@ -55,7 +55,8 @@ fn moved(api: &Api, state: &State) -> Option<String> {
         .member(node.id)
         .filter(|row| row.rpc() != node.rpc())?;
     Some(format!(
-        "the others know {} at {}, and now it is at {}: if the other servers have moved, too, give one its old address back",
+        "the address of {} changed from {} to {}: if the addresses of the other servers changed too, give \
+         one server its old address back",
         node.name,
         row.rpc(),
         node.rpc()
@@ -122,7 +123,11 @@ pub(crate) async fn events(api: Api, request: Request) -> Outcome {
 /// The CA's certificate, which clients need for the TLS ports. It is no secret.
 pub(crate) async fn ca(api: Api, request: Request) -> Outcome {
     let state = api.store().state();
-    let missing = || Problem::Missing("this node has no cluster yet, so there is no CA".into());
+    let missing = || {
+        Problem::Missing(
+            "this node has not joined a cluster yet, so it has no CA certificate".into(),
+        )
+    };
     let row = state.ca().ok_or_else(missing)?;
     let answer = serde_json::json!({ "Certificate": row.cert_pem });
     Ok(Reply::json(request.pretty(), &answer))
@@ -132,7 +137,7 @@ async fn ask(api: &Api) -> Result<StatusReport, String> {
     let leader = api.store().leader().map_err(|error| error.to_string())?;
     match leader.ask(Question::Status).await {
         Ok(Answer::Status(report)) => Ok(report),
-        Ok(_) => Err("the leader answered another question".into()),
+        Ok(_) => Err("the leader sent an unexpected response".into()),
         Err(error) => Err(error.to_string()),
     }
 }

@@ -20,9 +20,9 @@ impl From<RemoveError> for Problem {
 
 /// The image that ends the path.
 fn image(request: &Request) -> Result<ImageName, Problem> {
-    let text = request.argument("Missing name of an image")?;
+    let text = request.argument("Missing image name")?;
     let image = ImageName::parse_own(text);
-    image.ok_or_else(|| Problem::Bad(format!("{text:?} can't name an image")))
+    image.ok_or_else(|| Problem::Bad(format!("{text:?} is not a valid image name")))
 }
 
 /// Shows an image; without a name, lists all.
@@ -44,7 +44,7 @@ pub(crate) async fn remove(api: Api, request: Request) -> Outcome {
     let engine = api.parts().manager().ok();
     let gone = api.parts().images()?.remove(&image, engine, force).await?;
     let seen = if force {
-        "also if a service uses them"
+        "forced, even if a service uses them"
     } else {
         ""
     };
@@ -62,7 +62,7 @@ pub(crate) async fn prune(api: Api, request: Request) -> Outcome {
     };
     let images = api.parts().images()?;
     if rule.keep.is_none() && rule.older_than.is_none() {
-        let why = "say how many images stay, or how old those are that go";
+        let why = "specify how many images to keep, or the minimum age of the images to delete";
         return Err(Problem::Bad(why.into()));
     }
     let only_say = request.query.has("dry_run");
@@ -91,7 +91,7 @@ pub(crate) async fn policy(api: Api, request: Request) -> Outcome {
 
 pub(crate) async fn change_policy(api: Api, request: Request) -> Outcome {
     let rules = serde_json::from_slice(&request.body);
-    let wrong = |error| Problem::Bad(format!("this is no list of rules: {error}"));
+    let wrong = |error| Problem::Bad(format!("invalid list of retention rules: {error}"));
     let rules: Vec<Retention> = rules.map_err(wrong)?;
     api.parts().images()?;
     set_policy(api.store(), &rules).await?;

@@ -20,12 +20,13 @@ pub(crate) async fn code(api: Api, request: Request) -> Outcome {
 /// Takes a code and gives a token.
 pub(crate) async fn login(api: Api, request: Request) -> Outcome {
     if request.caller.via != Via::Tls {
-        return Err(Problem::Denied("log in on the TLS port".to_owned()));
+        return Err(Problem::Denied(
+            "logging in requires HTTPS: use the agent's TLS port".to_owned(),
+        ));
     }
     let code = String::from_utf8_lossy(&request.body);
     let Some(by) = api.logins().find(Kind::Code, code.trim()) else {
-        let why =
-            "this code has been used or is older than 5 minutes: `swarmer ui --code` makes another";
+        let why = "this login code has been used or is older than 5 minutes: create a new one with `swarmer ui --code`";
         return Err(Problem::Denied(why.to_owned()));
     };
     let token = api.logins().add(Kind::Token, by);

@@ -17,7 +17,7 @@ pub(super) fn member_named(api: &Api, node: &str) -> Result<NodeId, Problem> {
     let by_id = node.parse::<NodeId>().ok();
     let id = by_id.or_else(|| state.member_named(node).map(|member| member.id));
     let id = id.filter(|id| state.member(*id).is_some());
-    id.ok_or_else(|| Problem::Missing(format!("there is no member {node:?}")))
+    id.ok_or_else(|| Problem::Missing(format!("the cluster has no node {node:?}")))
 }
 
 pub(crate) async fn remove(api: Api, request: Request) -> Outcome {
@@ -37,7 +37,7 @@ pub(crate) async fn expect(api: Api, request: Request) -> Outcome {
     let text = request.argument("Missing number of voters")?;
     let wrong = || {
         Problem::Bad(format!(
-            "{text:?} is no number of voters: 1 to {MAX_EXPECT} are, best odd"
+            "invalid number of voting servers {text:?}: use 1 to {MAX_EXPECT}, preferably an odd number"
         ))
     };
     let expect = text.parse().map_err(|_| wrong())?;
@@ -64,7 +64,7 @@ pub(crate) async fn leave(api: Api, request: Request) -> Outcome {
 
 /// Sets a limit; what the query leaves out stays as it is.
 pub(crate) async fn set_limit(api: Api, request: Request) -> Outcome {
-    let resource = request.argument("Missing name of a limit")?;
+    let resource = request.argument("Missing limit name")?;
     let resource: Resource = resource.parse().map_err(Problem::Bad)?;
     let mut limit = api.store().state().limits().of(resource);
     for (key, value) in [("number", &mut limit.number), ("bytes", &mut limit.bytes)] {

@@ -62,13 +62,13 @@ impl Page {
         );
         self.line(info, &labels, 1.0);
         let answers = "swarmer_http_responses_total";
-        self.head(answers, "counter", "HTTP answers by class of status");
+        self.head(answers, "counter", "HTTP responses by status class");
         for (class, counter) in CLASSES.iter().zip(&api.metrics().answers) {
             let count = counter.load(Ordering::Relaxed) as f64;
             self.line(answers, &format!("class=\"{class}\""), count);
         }
         let waiters = api.metrics().waiters() as f64;
-        let help = "Blocking queries that wait now";
+        let help = "Blocking queries that are currently waiting";
         self.one("swarmer_http_blocking_queries", help, waiters);
     }
 
@@ -76,15 +76,19 @@ impl Page {
         let state = api.store().state();
         let contact = api.store().contact();
         let index = state.index() as f64;
-        self.one("swarmer_state_index", "Last index of the local copy", index);
+        self.one(
+            "swarmer_state_index",
+            "Last Raft index in this node's state",
+            index,
+        );
         let known = if contact.leader.is_some() { 1.0 } else { 0.0 };
         self.one(
             "swarmer_leader_known",
-            "Whether this node has a leader that a quorum answers",
+            "Whether this node knows a leader that has a quorum",
             known,
         );
         let age = contact.millis() as f64 / 1000.0;
-        let help = "Time since the leader was last heard";
+        let help = "Time since the last contact with the leader";
         self.one("swarmer_leader_contact_seconds", help, age);
         let members = "swarmer_members";
         self.head(members, "gauge", "Members by status");
@@ -113,7 +117,7 @@ impl Page {
         self.head(
             ends,
             "gauge",
-            "When the certificate of a name ends, as a Unix time",
+            "Expiry of a host name's certificate, as a Unix time",
         );
         for (name, time) in all {
             self.line(ends, &format!("name=\"{name}\""), time);
@@ -122,7 +126,11 @@ impl Page {
 
     fn findings(&mut self, status: &ClusterStatus) {
         let findings = "swarmer_findings";
-        self.head(findings, "gauge", "What is wrong, as `swarmer status` says");
+        self.head(
+            findings,
+            "gauge",
+            "Findings of `swarmer status`, by severity",
+        );
         for (word, severity) in [("fails", Severity::Fails), ("warns", Severity::Warns)] {
             let such = status.findings.iter().filter(|f| f.severity == severity);
             self.line(
@@ -135,15 +143,22 @@ impl Page {
 
     fn stored(&mut self, status: &ClusterStatus) {
         for (name, help, amounts) in [
-            ("swarmer_stored", "What is stored", &status.stored),
+            (
+                "swarmer_stored",
+                "Data stored in the cluster state",
+                &status.stored,
+            ),
             (
                 "swarmer_stored_limit",
-                "What clients may store",
+                "Limit for data stored in the cluster state",
                 &status.limits,
             ),
         ] {
             self.of_resources(name, help, |resource| amounts.of(resource).number);
-            let (name, help) = (format!("{name}_bytes"), format!("{help}, in memory"));
+            let (name, help) = (
+                format!("{name}_bytes"),
+                format!("{help}, in bytes of memory"),
+            );
             self.of_resources(&name, &help, |resource| amounts.of(resource).bytes);
         }
     }
@@ -153,12 +168,12 @@ impl Page {
         for (name, help, fact) in [
             (
                 "swarmer_images_missing",
-                "Layers and manifests that a server still has to copy",
+                "Image layers and manifests that a server has yet to replicate",
                 facts::IMAGES_MISSING,
             ),
             (
                 "swarmer_images_missing_bytes",
-                "Bytes that a server still has to copy",
+                "Bytes of images that a server has yet to replicate",
                 facts::IMAGES_MISSING_BYTES,
             ),
         ] {

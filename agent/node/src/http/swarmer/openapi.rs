@@ -8,7 +8,9 @@ use crate::http::base::{Access, Outcome, Reply, Request};
 use crate::http::endpoint::{Act, Endpoint};
 use crate::http::router;
 
-const ABOUT: &str = "Beside Consul's API, on the same ports: 8500 (HTTP, on the node) and 8501 (TLS). An operator has a certificate (`swarmer login`), sends a token as X-Consul-Token over TLS, or is root on a node, through the agent's socket.";
+const ABOUT: &str = "Swarmer's own API. It is served beside the Consul API, on the same ports: 8500 (HTTP, on the node) and \
+     8501 (TLS). Operator access requires a client certificate (`swarmer login`), a token in the \
+     X-Consul-Token header over TLS, or root access to the agent's socket on a node.";
 
 static DOCUMENT: LazyLock<Value> = LazyLock::new(document);
 
@@ -65,7 +67,7 @@ fn operation(endpoint: &Endpoint, act: &Act, path: &str) -> Value {
         "parameters": argument.into_iter().chain(query).collect::<Vec<_>>(),
         "responses": {
             "200": { "description": "done" },
-            "default": { "description": "not done; the body says why, as text" },
+            "default": { "description": "The request failed. The body has the reason as plain text." },
         },
     });
     if !act.body.is_empty() {

@@ -37,7 +37,7 @@ pub(crate) fn check_accepted(price: &Price, request: &Request) -> Result<(), Pro
         Some(loss) if request.query.get("force") != Some(loss) => {
             let costs = price.costs.join(" ");
             Err(Problem::Bad(format!(
-                "{costs} To accept that: ?force={loss}"
+                "{costs} To proceed anyway, add ?force={loss}"
             )))
         }
         _ => Ok(()),

@@ -1,4 +1,4 @@
-//! `/v1/swarmer/entry`: the way in from outside, for `swarmer entry`.
+//! `/v1/swarmer/entry`: the API for the proxy's settings and certificates, used by `swarmer proxy`.
 
 use std::time::Duration;
 
@@ -70,7 +70,7 @@ pub(crate) async fn challenge(api: Api, request: Request) -> Outcome {
     match tokio::time::timeout(NEWS, answer).await {
         Ok(answer) => Ok(Reply::text(200, answer)),
         Err(_) => Err(Problem::Missing(
-            "nobody has asked for this certificate".into(),
+            "no ACME challenge with this token is pending".into(),
         )),
     }
 }
@@ -106,7 +106,9 @@ pub(crate) async fn certificates(api: Api, request: Request) -> Outcome {
 pub(crate) async fn put_certificate(api: Api, request: Request) -> Outcome {
     let authority = api.parts().authority()?;
     // Not the error's own text: it may quote the key.
-    let wrong = |_| Problem::Bad("this wants JSON with `chain` and `key`, both in PEM".into());
+    let wrong = |_| {
+        Problem::Bad("the request body must be JSON with `chain` and `key`, both in PEM".into())
+    };
     let given: Given = serde_json::from_slice(&request.body).map_err(wrong)?;
     let put = proxy::put_certificate(api.store(), authority, &given.chain, &given.key);
     Ok(Reply::json(request.pretty(), &put.await?))
@@ -114,14 +116,14 @@ pub(crate) async fn put_certificate(api: Api, request: Request) -> Outcome {
 
 pub(crate) async fn remove_certificate(api: Api, request: Request) -> Outcome {
     api.parts().authority()?;
-    let name = request.argument("Missing name of a certificate")?;
+    let name = request.argument("Missing certificate name")?;
     proxy::remove_certificate(api.store(), name).await?;
     Ok(Reply::empty())
 }
 
 pub(crate) async fn switch_on(api: Api, request: Request) -> Outcome {
     api.parts().authority()?;
-    let wrong = |error| Problem::Bad(format!("this does not say how to open the way in: {error}"));
+    let wrong = |error| Problem::Bad(format!("invalid proxy settings: {error}"));
     let setting = Setting::parse(&request.body).map_err(wrong)?;
     let state = api.store().state();
     let members: Vec<&Member> = state.members().map(AsRef::as_ref).collect();

@@ -43,7 +43,7 @@ pub(crate) async fn swarm_copy(api: Api) -> Outcome {
         _ => Ok(None),
     };
     let packed = packed.map_err(|error| Problem::Failed(error.to_string()))?;
-    let missing = "this node has no copy of a Swarm's state; ask a server";
+    let missing = "this node has no snapshot of the Swarm's state: send the request to a server";
     let reply = Reply {
         body: packed.ok_or(Problem::Missing(missing.into()))?.into(),
         ..Reply::empty()

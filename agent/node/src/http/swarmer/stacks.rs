@@ -74,10 +74,10 @@ struct Input {
 }
 
 fn name(request: &Request) -> Result<&str, Problem> {
-    let name = request.argument("Missing name of a stack")?;
+    let name = request.argument("Missing stack name")?;
     let is_name = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
     if !name.chars().all(is_name) {
-        let expected = "a stack's name has letters, digits, '-' and '_'";
+        let expected = "a stack name may only contain letters, digits, '-' and '_'";
         return Err(Problem::Bad(expected.to_owned()));
     }
     Ok(name)
@@ -151,7 +151,7 @@ pub(crate) async fn deploy(api: Api, request: Request) -> Outcome {
 
 fn parsed<T: DeserializeOwned>(request: &Request) -> Result<T, Problem> {
     serde_json::from_slice(&request.body)
-        .map_err(|error| Problem::Bad(format!("the body is not as documented: {error}")))
+        .map_err(|error| Problem::Bad(format!("invalid request body: {error}")))
 }
 
 /// Says what the deploy changes, and unless the request only wants to know that, lets the cluster do it.
@@ -189,7 +189,7 @@ async fn carry_out(
     match deploys.end(name, number).await? {
         Progress::Failed(why) => Err(EngineError::of_deploy(why).into()),
         Progress::Replaced => {
-            let newer = "a newer deploy came first".to_owned();
+            let newer = "a newer deploy of the same stack replaced this one".to_owned();
             Err(EngineError::of_deploy(newer).into())
         }
         Progress::Done | Progress::Wanted => Ok(plan),

@@ -9,9 +9,9 @@ use swarmer_core::model::{NewEvent, Requester, Subject};
 
 /// Unless `?lines=` says more.
 const LINES: u64 = 200;
-const CHANGES: &str = "say what to change: ?replicas=N, ?image=NAME, ?restart or ?rollback";
+const CHANGES: &str = "specify exactly one change: ?replicas=N, ?image=NAME, ?restart or ?rollback";
 const AVAILABILITY: &str =
-    "say ?availability=active, pause (no new tasks) or drain (its tasks move)";
+    "specify ?availability=active, pause (no new tasks) or drain (tasks move to other nodes)";
 
 impl From<EngineError> for Problem {
     fn from(error: EngineError) -> Self {
@@ -51,7 +51,7 @@ pub(super) async fn tell(
 }
 
 fn name(request: &Request) -> Result<&str, Problem> {
-    request.argument("Missing name of a service")
+    request.argument("Missing service name")
 }
 
 /// A service as a Compose file; without a name, lists all.
@@ -74,30 +74,31 @@ pub(crate) async fn create(api: Api, request: Request) -> Outcome {
 
 fn new(name: String, request: &Request) -> Result<NewService, Problem> {
     let image = request.query.some("image");
-    let image = image.ok_or_else(|| Problem::Bad("say which image: ?image=NAME".to_owned()))?;
+    let image =
+        image.ok_or_else(|| Problem::Bad("specify an image with ?image=NAME".to_owned()))?;
     let port = request.query.some("port").map(parse_uint).transpose()?;
     let port = port.map(u16::try_from).transpose();
     Ok(NewService {
         name,
         image: image.to_owned(),
         replicas: replicas(request)?.unwrap_or(1),
-        port: port.map_err(|_| Problem::Bad("a port is 1 to 65535".to_owned()))?,
+        port: port.map_err(|_| Problem::Bad("the port must be between 1 and 65535".to_owned()))?,
     })
 }
 
 fn replicas(request: &Request) -> Result<Option<i64>, Problem> {
     let replicas = request.query.some("replicas").map(parse_uint).transpose()?;
     let replicas = replicas.map(i64::try_from).transpose();
-    replicas.map_err(|_| Problem::Bad("these are too many replicas".to_owned()))
+    replicas.map_err(|_| Problem::Bad("the number of replicas is too large".to_owned()))
 }
 
 pub(crate) async fn update(api: Api, request: Request) -> Outcome {
     let (name, change) = (name(&request)?, change(&request)?);
     let what = match &change {
-        ServiceChange::Replicas(number) => format!("is to have {number} replicas"),
-        ServiceChange::Image(image) => format!("gets the image {image}"),
-        ServiceChange::Restart => "is restarted".to_owned(),
-        ServiceChange::RollBack => "is rolled back".to_owned(),
+        ServiceChange::Replicas(number) => format!("was scaled to {number} replicas"),
+        ServiceChange::Image(image) => format!("was updated to image {image}"),
+        ServiceChange::Restart => "was restarted".to_owned(),
+        ServiceChange::RollBack => "was rolled back".to_owned(),
     };
     Box::pin(api.parts().manager()?.change_service(name, change)).await?;
     let subject = Subject::Service(name.to_owned());
@@ -140,7 +141,7 @@ pub(crate) async fn log(api: Api, request: Request) -> Outcome {
 
 /// The name that the Swarm has for the node that ends the path.
 fn node(api: &Api, request: &Request) -> Result<String, Problem> {
-    let name = request.argument("Missing name of a node")?;
+    let name = request.argument("Missing node name")?;
     let in_swarm = swarm_node_named(&api.store().state(), name);
     Ok(in_swarm.unwrap_or_else(|| name.to_owned()))
 }
@@ -154,7 +155,7 @@ pub(crate) async fn show_node(api: Api, request: Request) -> Outcome {
 fn engine_unit(api: &Api) -> Result<&EngineUnit, Problem> {
     api.parts().manager()?;
     let unit = api.parts().engine_unit.as_ref();
-    unit.ok_or_else(|| Problem::Bad("this server leaves the Swarm alone".to_owned()))
+    unit.ok_or_else(|| Problem::Bad("this server is configured not to manage the Swarm".to_owned()))
 }
 
 /// Answers with the node whose older engine leads, if it can hand over, and whether to ask again later.
@@ -176,8 +177,9 @@ pub(crate) async fn hand_over(api: Api, request: Request) -> Outcome {
         error => Problem::Bad(error.to_string()),
     })?;
     let name = api.node().name.to_string();
-    let what =
-        format!("{name} hands the Swarm's leadership over: another manager has a newer engine");
+    let what = format!(
+        "{name} gave up the Swarm's leadership, because another manager has a newer Docker Engine"
+    );
     done(&api, &request, Subject::Node(name), what).await
 }
 
@@ -191,7 +193,10 @@ pub(crate) async fn set_availability(api: Api, request: Request) -> Outcome {
     let engine = api.parts().manager()?;
     engine.set_availability(&node, availability).await?;
     if let Err(error) = forget_pause(api.store(), &node).await {
-        tracing::warn!("the agents may change {node}'s availability again: {error}");
+        tracing::warn!(
+            "cannot record that an operator set the availability of {node}, so the agents may change it \
+             again: {error}"
+        );
     }
     let what = match availability {
         Availability::Active => "takes tasks again",

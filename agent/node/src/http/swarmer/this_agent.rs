@@ -73,11 +73,12 @@ pub(crate) async fn monitor(request: Request) -> Result<Response, Problem> {
 /// The last lines of this agent. For those of others `swarmer ui` asks each node itself, as an
 /// operator: nodes don't do that for each other (T6).
 pub(crate) async fn last_lines(api: Api, request: Request) -> Outcome {
-    let name = request.argument("Missing name of a node")?;
+    let name = request.argument("Missing node name")?;
     let node = api.node();
     if !name.eq_ignore_ascii_case(node.name.as_str()) {
         return Err(Problem::Missing(format!(
-            "only {name} has it, and this is {}. `swarmer ui {}:{}` on your machine shows it here, `journalctl -u swarmer` on {name} all of it.",
+            "this is node {}, which does not have the log of {name}. Run `swarmer ui {}:{}` on your machine \
+             to see it here, or `journalctl -u swarmer` on {name} for the full log.",
             node.name, node.stack, node.dc
         )));
     }

@@ -71,7 +71,7 @@ async fn make(api: &Api, request: &Request, role: Role, description: &str) -> Ou
     let authority = api.parts().authority()?;
     let by = request.caller.operator();
     let token = authority.create_token(by, role, description).await?;
-    let missing = "the token was made, but is not in this node's copy yet";
+    let missing = "the token was created, but has not been replicated to this node yet";
     let created = Created {
         view: view_of(api, token.id()).ok_or(Problem::Failed(missing.into()))?,
         token: Token::expose(&token),

@@ -30,7 +30,7 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; c
 pub(crate) async fn serve(request: Request) -> Outcome {
     let name = request.tail();
     let file = FILES.iter().find(|(path, ..)| *path == name);
-    let missing = || Problem::Missing(format!("the page has no file {name:?}: it begins at /ui/"));
+    let missing = || Problem::Missing(format!("the web UI has no file {name:?}: open /ui/"));
     let (_, kind, packed) = file.ok_or_else(missing)?;
     let tag = format!("\"{:08x}\"", crc32fast::hash(packed));
     let reply = Reply::empty()

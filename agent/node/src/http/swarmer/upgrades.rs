@@ -48,7 +48,7 @@ pub(crate) async fn roll(api: Api, request: Request) -> Outcome {
 
 pub(crate) async fn keep_roll(api: Api, request: Request) -> Outcome {
     let kept: Kept = serde_json::from_slice(&request.body)
-        .map_err(|error| Problem::Bad(format!("this is no state of a roll: {error}")))?;
+        .map_err(|error| Problem::Bad(format!("invalid rolling upgrade state: {error}")))?;
     let by = Requester::Operator(request.caller.operator());
     let index = upgrade::keep_roll(api.store(), by, kept.index, &kept.roll).await?;
     Ok(Reply::json(request.pretty(), &json!({ "Index": index })))
@@ -74,7 +74,7 @@ pub(crate) async fn package(api: Api, request: Request) -> Outcome {
 
 pub(crate) async fn install_package(api: Api, request: Request) -> Outcome {
     let digest = request.query.some("digest").and_then(Digest::parse);
-    let digest = digest.ok_or(Problem::Bad("Missing the package's digest".into()))?;
+    let digest = digest.ok_or(Problem::Bad("Missing or invalid package digest".into()))?;
     let seconds = parse_uint(request.query.some("seconds").unwrap_or("600"))?;
     api.parts().package()?.install(&digest, seconds).await?;
     Ok(Reply::empty())
@@ -88,9 +88,11 @@ fn not_whole(api: &Api) -> String {
     let state = api.store().state();
     match state.member(api.node().id) {
         None => api.waits(),
-        Some(member) if member.status != MemberStatus::Alive => "it has no lease yet".to_owned(),
+        Some(member) if member.status != MemberStatus::Alive => {
+            "the node has no lease yet".to_owned()
+        }
         Some(member) if member.version != crate::VERSION => {
-            "the cluster does not know its version yet".to_owned()
+            "the cluster has not recorded the node's version yet".to_owned()
         }
         Some(_) => String::new(),
     }
@@ -103,7 +105,7 @@ pub(crate) async fn settings(api: Api, request: Request) -> Outcome {
 
 pub(crate) async fn keep_settings(api: Api, request: Request) -> Outcome {
     let settings: Settings = serde_json::from_slice(&request.body)
-        .map_err(|error| Problem::Bad(format!("these are no fields of services: {error}")))?;
+        .map_err(|error| Problem::Bad(format!("invalid snapshot of service settings: {error}")))?;
     let by = Requester::Operator(request.caller.operator());
     upgrade::keep_settings(api.store(), by, settings).await?;
     Ok(Reply::empty())

@@ -38,7 +38,7 @@ impl From<VolumeError> for Problem {
 /// The volume that ends the path.
 async fn named<'r>(api: &Api, request: &'r Request) -> Result<(&'r str, Volume), Problem> {
     api.parts().authority()?;
-    let name = request.argument("Missing name of a volume")?;
+    let name = request.argument("Missing volume name")?;
     let mut all = record::read(api.store()).await?;
     Ok((name, record::find(&mut all, name)?.clone()))
 }
@@ -88,12 +88,21 @@ pub(crate) async fn restore(api: Api, request: Request) -> Outcome {
     let wanted: Option<u64> = request.query.some("time").map(parse_uint).transpose()?;
     let mut times = volume.copies.iter().map(|copy| copy.time);
     let time = times.rfind(|time| wanted.is_none_or(|wanted| wanted == *time));
-    let time = time.ok_or_else(|| Problem::Missing(format!("there is no such copy of {name}")))?;
+    let time = time.ok_or_else(|| {
+        Problem::Missing(format!(
+            "volume {name} has no such backup: list its backups with `swarmer volume ls {name}`"
+        ))
+    })?;
     let state = api.store().state();
     let home = volume.home.and_then(|home| state.member(home.node));
     let lost = home.is_none_or(|home| home.status != MemberStatus::Alive);
     let to = target(&api, &request)?;
-    tell(&api, &request, format!("volume {name} is to be restored")).await;
+    tell(
+        &api,
+        &request,
+        format!("a restore of volume {name} was requested"),
+    )
+    .await;
     ask(&api, name, &VolumeRequest::Restore { time, to, lost }).await
 }
 
@@ -111,10 +120,12 @@ pub(crate) async fn copy(api: Api, request: Request) -> Outcome {
     let change = match request.body.is_empty() {
         true => ScheduleChange::default(),
         false => serde_json::from_slice(&request.body)
-            .map_err(|error| Problem::Bad(format!("this is no schedule: {error}")))?,
+            .map_err(|error| Problem::Bad(format!("invalid backup schedule: {error}")))?,
     };
     if matches!(change.every, Some(1..SHORTEST_INTERVAL)) {
-        return Err(Problem::Bad("copies are at least 10 s apart".into()));
+        return Err(Problem::Bad(
+            "the backup interval must be at least 10 s".into(),
+        ));
     }
     let key = api.parts().authority()?.data_key();
     // The same address alone keeps its login.
@@ -128,7 +139,7 @@ pub(crate) async fn copy(api: Api, request: Request) -> Outcome {
         let volume = record::find(all, name)?;
         if Summary::of(name, volume).is_moving() {
             return Err(VolumeError::Refused(format!(
-                "{name} is getting another home: wait for that"
+                "volume {name} is being moved or restored: try again when that has finished"
             )));
         }
         let schedule = &mut volume.schedule;
@@ -152,7 +163,9 @@ pub(crate) async fn copy(api: Api, request: Request) -> Outcome {
 pub(crate) async fn forget(api: Api, request: Request) -> Outcome {
     let (name, volume) = named(&api, &request).await?;
     if volume.blocked.is_none() && (volume.stopped || !volume.services.is_empty()) {
-        let why = format!("{name} is in use: remove its services, or their constraint, first");
+        let why = format!(
+            "volume {name} is in use: first remove its services, or their placement constraint"
+        );
         return Err(Problem::Bad(why));
     }
     record::change(api.store(), |all| {
@@ -160,7 +173,12 @@ pub(crate) async fn forget(api: Api, request: Request) -> Outcome {
         Ok(())
     })
     .await?;
-    tell(&api, &request, format!("volume {name} is forgotten")).await;
+    tell(
+        &api,
+        &request,
+        format!("volume {name} is no longer tracked by the cluster"),
+    )
+    .await;
     if let Ok(images) = api.parts().images() {
         images.delete_repository_of(name).await?;
     }

@@ -41,7 +41,7 @@ pub type Fetch =
 pub enum CopyError {
     #[error(transparent)]
     Engine(#[from] EngineError),
-    #[error("can't read or write the engine's Swarm folder")]
+    #[error("cannot read or write Docker's Swarm directory")]
     Folder(#[source] std::io::Error),
     #[error(transparent)]
     Disk(#[from] DiskError),
@@ -51,9 +51,9 @@ pub enum CopyError {
     Record(#[from] RecordError),
     #[error(transparent)]
     Store(#[from] StoreError),
-    #[error("no server has sent it: {0}")]
+    #[error("cannot fetch the snapshot from any server: {0}")]
     Fetch(String),
-    #[error("the copy of the Swarm's state {0} is not on this server")]
+    #[error("snapshot {0} of the Swarm's state is not on this server")]
     Missing(String),
 }
 
@@ -113,7 +113,7 @@ impl CopyLoop {
     }
 
     pub fn run(self, shutdown: &Shutdown) -> BoxFuture<'static, ()> {
-        let looper = Looper::new("copies of the Swarm", TICK, shutdown);
+        let looper = Looper::new("Swarm snapshots", TICK, shutdown);
         Box::pin(looper.run(self))
     }
 
@@ -227,7 +227,7 @@ impl Round for CopyLoop {
             let text = Chain(&error).to_string();
             // An engine that does not answer is reported elsewhere.
             if !matches!(error, CopyError::Engine(_)) && self.log.is_due(&text) {
-                tracing::warn!("cannot keep a copy of the Swarm's state: {text}");
+                tracing::warn!("cannot store a snapshot of the Swarm's state: {text}");
             }
         }
         Ok(Next::OnTick)

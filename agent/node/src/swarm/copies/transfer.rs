@@ -37,15 +37,17 @@ pub(crate) async fn fetch(
     digest: &str,
     size: u64,
 ) -> Result<Vec<u8>, String> {
-    let address = leader.address_of(server).ok_or("its address is unknown")?;
+    let address = leader
+        .address_of(server)
+        .ok_or("the server's address is unknown")?;
     let open = Open::SwarmCopy(digest.to_owned());
     let stream = peers.stream_at(server, address, &open).await;
     let mut stream = stream.map_err(|error| error.to_string())?;
     let mut sealed = Vec::new();
     while (sealed.len() as u64) < size {
         let part = tokio::time::timeout(SILENCE, stream.source.next()).await;
-        let part = part.map_err(|_| "silent for too long")?;
-        sealed.extend_from_slice(&part.map_err(|_| "it does not have it")?);
+        let part = part.map_err(|_| "the transfer timed out")?;
+        sealed.extend_from_slice(&part.map_err(|_| "the server did not send the complete data")?);
     }
     Ok(sealed)
 }

@@ -60,7 +60,9 @@ impl Mirror {
         self.check_room()?;
         changes.into_iter().try_for_each(|change| match change {
             Change::Version(VERSION) => Ok(()),
-            Change::Version(_) => Err(io::Error::other("the sender is newer: upgrade this node")),
+            Change::Version(_) => Err(io::Error::other(
+                "the sending node runs a newer version: upgrade this node",
+            )),
             Change::Block(id, offset, bytes) => self.file(id)?.write_all_at(&bytes, offset),
             Change::File(id, length, attributes) => {
                 let file = self.file(id)?;
@@ -102,7 +104,7 @@ impl Mirror {
             return Ok(());
         }
         let why = format!(
-            "the disk is full: its last {} MiB are kept free",
+            "the disk is full: the remaining {} MiB are reserved",
             free >> 20
         );
         Err(io::Error::new(io::ErrorKind::StorageFull, why))

@@ -176,7 +176,7 @@ impl Walk<'_> {
             // It ends with the program that listens.
             return Ok(inside);
         } else {
-            return Err(io::Error::other("a device can't be copied"));
+            return Err(io::Error::other("device files cannot be copied"));
         };
         let now = (entry, stamp);
         if stamp.is_none() || self.known.entries.get(path) != Some(&now) {

@@ -71,7 +71,7 @@ impl Host {
     pub(crate) async fn keep_up(self: Arc<Self>, shutdown: Shutdown) {
         // A round may wait for an engine without a quorum.
         tokio::select! {
-            () = Looper::new("folders of volumes", UPKEEP, &shutdown).run(Upkeep(self)) => {}
+            () = Looper::new("volume directories", UPKEEP, &shutdown).run(Upkeep(self)) => {}
             () = shutdown.begun() => {}
         }
     }
@@ -130,7 +130,7 @@ impl Host {
 
     async fn lock(&self, volume: &str, ticket: u64) -> Result<Arc<VolumeDir>> {
         if !is_name(volume) {
-            return Err(refused(format!("{volume:?} can't name a volume")));
+            return Err(refused(format!("{volume:?} is not a valid volume name")));
         }
         let (shelf, begun) = (VolumeDir::new(&self.root().await?, volume), clock::now());
         while begun.elapsed() < LOCKED_WITHIN {
@@ -139,7 +139,9 @@ impl Host {
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
-        Err(refused(format!("an earlier job still works on {volume}")))
+        Err(refused(format!(
+            "an earlier operation on volume {volume} is still running"
+        )))
     }
 
     /// Unless a job works on it.
@@ -153,7 +155,11 @@ impl Host {
             Ok(locked.expire(clock::unix_millis())?)
         });
         if let Err(error) = resumed.and(cleared.await) {
-            tracing::warn!(volume = shelf.volume, "cannot clean up: {}", Chain(&error));
+            tracing::warn!(
+                volume = shelf.volume,
+                "cannot clean up the volume's directory: {}",
+                Chain(&error)
+            );
         }
     }
 }

@@ -56,14 +56,14 @@ async fn hold(
     if tokio::time::timeout(LONGEST_STOP, ended).await.is_err() {
         let most = LONGEST_STOP.as_secs();
         return Err(refused(format!(
-            "its containers went on after a pause of {most} s"
+            "the containers were resumed before the backup finished: they may be paused for at most {most} s"
         )));
     }
     let after = engine.users_of(&shelf.volume).await?;
     match after.len() == users.len() && after.iter().all(|user| user.paused) {
         true => Ok(()),
         false => Err(refused(
-            "a container started or stopped during the last pass",
+            "a container started or stopped during the final pass of the backup",
         )),
     }
 }

@@ -59,14 +59,15 @@ impl<'h> Restic<'h> {
             flags.push(format!("--cache-dir={}", shelf.path("cache").display()));
         } else {
             own = Some(host.images.as_ref().ok_or_else(|| {
-                refused("it has no registry, which would keep the copies: name another repository with --to")
+                refused("this server has no registry to store backups in: choose another repository with --to")
             })?);
             let node = &host.node;
             let port = SocketAddr::new(node.address, node.ports.registry);
             let address = format!("rest:https://{port}/restic/{}/", shelf.volume);
             environment.insert(ADDRESS.to_owned(), address);
             environment.insert("NO_PROXY".to_owned(), "*".to_owned());
-            let known = credentials::load(&host.disk)?.ok_or_else(|| refused("it is no member"))?;
+            let known = credentials::load(&host.disk)?
+                .ok_or_else(|| refused("this node is not a member of a cluster"))?;
             let client = format!("{}\n{}", known.certificate, node.key.pem());
             for (flag, pem) in [("cacert", known.ca), ("tls-client-cert", client)] {
                 let path = shelf.path(&format!("{flag}.pem"));
@@ -125,7 +126,7 @@ impl<'h> Restic<'h> {
         };
         if let Some(folder) = folder.filter(|folder| device(folder) == device("/")) {
             return Err(refused(format!(
-                "{folder} is on its own disk: mount a share there"
+                "the repository {folder} is on the server's root file system: mount a network share there"
             )));
         }
         if first {
@@ -149,7 +150,7 @@ impl<'h> Restic<'h> {
             .lines()
             .filter_map(|line| serde_json::from_str::<Value>(line).ok());
         let id = lines.find_map(|line| line.get("snapshot_id").cloned());
-        id.ok_or_else(|| refused("restic did not name its snapshot"))
+        id.ok_or_else(|| refused("restic did not report a snapshot ID"))
     }
 
     /// Also forgets the snapshots of copies that were cut short before they were recorded.
@@ -213,7 +214,7 @@ impl<'h> Restic<'h> {
         match output.status.code() {
             Some(0) => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
             Some(127) => Err(refused(
-                "restic is missing: `apt install restic` on all servers",
+                "restic is not installed: run `apt install restic` on all servers",
             )),
             _ => {
                 let address = self.environment.get(ADDRESS).map_or("", String::as_str);
@@ -227,7 +228,9 @@ impl<'h> Restic<'h> {
 /// The line that says why restic gave up, without the login in the repository's address.
 fn reason(printed: &str, address: &str) -> String {
     let fatal = printed.lines().find(|line| line.contains("Fatal: "));
-    let line = fatal.or(printed.lines().next()).unwrap_or("it was killed");
+    let line = fatal
+        .or(printed.lines().next())
+        .unwrap_or("the process was killed");
     let line = line.replace("Fatal: ", "");
     let login = address
         .split_once("://")

@@ -37,7 +37,7 @@ struct Session<'h> {
 }
 
 fn out_of_turn() -> VolumeError {
-    refused("an order came out of turn")
+    refused("received a volume request in the wrong order")
 }
 
 impl Host {
@@ -124,13 +124,13 @@ impl Session<'_> {
         use FolderOrder::{Adopt, Check, DropMirror, Hold, Install, Release, SetAside};
         let (engine, volume) = (&self.host.engine, self.shelf()?.volume.clone());
         if matches!(order, Adopt(_) | Install(_)) && self.host.leaving.load(Ordering::SeqCst) {
-            return Err(refused("it is leaving the cluster"));
+            return Err(refused("the node is leaving the cluster"));
         }
         if matches!(order, Adopt(_) | Install(_) | Release)
             && engine.local_volume(&volume).await?.is_none()
         {
             return Err(refused(format!(
-                "its volume {volume} is not on its own disk"
+                "volume {volume} is not stored on the node's local disk"
             )));
         }
         if matches!(order, Hold | Install(_) | SetAside { .. })
@@ -146,7 +146,11 @@ impl Session<'_> {
             match order {
                 Adopt(mark) => shelf.adopt(mark)?,
                 Check(mark) if shelf.holding().mark == Some(mark) => {}
-                Check(_) => return Err(refused(format!("the folder of {volume} is gone"))),
+                Check(_) => {
+                    return Err(refused(format!(
+                        "the directory of volume {volume} is missing or was replaced"
+                    )));
+                }
                 Hold => shelf.hold()?,
                 Release => shelf.release()?,
                 Install(mark) => {
@@ -176,7 +180,7 @@ impl Session<'_> {
                     if ended.code != 0 {
                         let (code, said) = (ended.code, ended.output.trim());
                         return Err(refused(format!(
-                            "the command before the copy ended with {code}: {said}"
+                            "the pre-backup command exited with code {code}: {said}"
                         )));
                     }
                 }

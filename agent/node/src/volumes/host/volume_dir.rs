@@ -1,5 +1,5 @@
-//! A volume's folders on this node. Docker has `volumes/NAME/_data`; all else is on the same disk, in
-//! `swarmer-volumes/NAME`. No container starts on a volume without its `_data`. All of it blocks.
+//! A volume's directories on this node: Docker's `volumes/NAME/_data`, and `swarmer-volumes/NAME` on the
+//! same disk for the rest. No container starts on a volume without its `_data`. All functions block.
 
 use std::fs::{self, File};
 use std::io;

@@ -1,5 +1,5 @@
-//! A copy: the volumes as of one moment get to a server's mirror, and from there into restic's repository.
-//! Only that counts as a copy, so one that is cut short harms no earlier one (V3).
+//! The volume backup job: copies the volumes, as of one moment, to a mirror on a server and from there into
+//! the restic repository. Only that counts as a backup, so an interrupted job harms no earlier one (V3).
 
 use std::collections::BTreeMap;
 
@@ -80,7 +80,7 @@ impl Work {
             if let Err(error) = self.free_room(transfer, volume, time, short).await {
                 tracing::warn!(
                     volume = transfer.volume,
-                    "old copies stay for now: {}",
+                    "cannot delete old backups: {}",
                     Chain(&error)
                 );
             }

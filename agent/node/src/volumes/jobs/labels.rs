@@ -45,7 +45,8 @@ impl Work {
         let users: Vec<(String, String)> = home.containers(ContainerOrder::List).await?;
         match users.iter().find(|(_, service)| !self.is_pinned(service)) {
             Some((name, _)) => Err(refused(format!(
-                "the container {name} on {} uses it, and is not pinned: stop that first",
+                "the container {name} on {} uses the volume but is not part of a pinned service: stop the \
+                 container first",
                 home.name
             ))),
             None => Ok(()),
@@ -76,7 +77,7 @@ impl Work {
                 None => return Ok(()),
                 Some((name, _)) if clock::now() > deadline => {
                     return Err(refused(format!(
-                        "the container {name} on {} does not stop",
+                        "the container {name} on {} did not stop in time",
                         node.name
                     )));
                 }

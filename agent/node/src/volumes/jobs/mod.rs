@@ -66,13 +66,17 @@ impl Work {
             why: Chain(&error).to_string(),
         });
         if let Some(Failure { why, .. }) = &failure {
-            tracing::warn!(volumes = self.names(), "not {}: {why}", kind.participle());
+            tracing::warn!(
+                volumes = self.names(),
+                "the volumes were not {}: {why}",
+                kind.participle()
+            );
         }
         if let Err(error) = self
             .commit(|_, volume| volume.end(kind, failure.clone()))
             .await
         {
-            tracing::debug!(%error, "the end of a job on volumes is not recorded");
+            tracing::debug!(%error, "cannot record the end of a volume operation");
         }
     }
 
@@ -123,7 +127,8 @@ impl Work {
             .volumes
             .get(name)
             .and_then(|volume| volume.home.as_ref());
-        let home = home.ok_or_else(|| refused(format!("{name} has no home")))?;
+        let home =
+            home.ok_or_else(|| refused(format!("volume {name} is not pinned to a node yet")))?;
         let mut link = self.link(home.node, name).await?;
         link.folder::<()>(FolderOrder::Check(home.mark)).await?;
         Ok(link)
@@ -183,9 +188,12 @@ impl Work {
 
     async fn tell_aside(&self, name: &str, node: &str, place: Option<String>) {
         if let Some(place) = place {
-            let what = format!("what {node} had of volume {name} is set aside");
-            self.tell(what, format!("it stays in {place} until you delete it"))
-                .await;
+            let what = format!("the old data of volume {name} on {node} was set aside");
+            self.tell(
+                what,
+                format!("the data stays in {place} until you delete it"),
+            )
+            .await;
         }
     }
 }

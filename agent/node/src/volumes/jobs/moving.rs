@@ -48,7 +48,7 @@ impl Work {
             let order = FolderOrder::SetAside { moved: true };
             let _ = transfer.from.folder::<Option<String>>(order).await;
         }
-        self.tell(what, format!("no node had its label for {away}"))
+        self.tell(what, format!("its services were stopped for {away}"))
             .await;
         started
     }
@@ -67,7 +67,7 @@ impl Work {
         for (name, volume) in &self.volumes {
             let copy = volume.copies.iter().find(|copy| copy.time == time);
             let snapshot = copy
-                .ok_or_else(|| refused("the copy is gone"))?
+                .ok_or_else(|| refused("the backup no longer exists"))?
                 .snapshot
                 .clone();
             let environment = record::environment(&self.context.key, volume, &volume.repository)?;
@@ -95,7 +95,7 @@ impl Work {
         {
             let name = &home.name;
             return Err(refused(format!(
-                "{name} is back with all its data, which stays in use"
+                "the restore was cancelled: node {name} is reachable again, and its data stays in use"
             )));
         }
         for home in &mut homes {
@@ -108,7 +108,7 @@ impl Work {
             self.names(),
             state.name_of(to)
         );
-        self.tell(what, format!("from the copy of {} UTC", clock::utc(time)))
+        self.tell(what, format!("from the backup of {} UTC", clock::utc(time)))
             .await;
         self.start_services().await
     }

@@ -30,7 +30,7 @@ impl Transfer {
 
     pub(super) async fn pass(&mut self, live: bool) -> Result<Duration> {
         let pass = self.from.pass_to(&mut self.to, live).await?;
-        tracing::debug!(volume = self.volume, live, ?pass, "a pass of the copier");
+        tracing::debug!(volume = self.volume, live, ?pass, "finished a copy pass");
         self.bytes = pass.bytes;
         if live {
             self.to.copier::<()>(CopierOrder::Sync).await?;
@@ -52,7 +52,8 @@ pub(super) async fn catch_up(transfers: &mut [Transfer], urgent: bool) -> Result
     match took.last().filter(|last| !urgent && **last > LONGEST_STOP) {
         None => Ok(()),
         Some(last) => Err(refused(format!(
-            "it changes faster than it can be copied: pass {} still took {} s, and services stand still for {} s at most. Scale them to 0 first, or wait for a quieter time",
+            "the volume changes faster than it can be copied: pass {} still took {} s, and services may be \
+             stopped for at most {} s. Scale them to 0 first, or wait for a quieter time",
             took.len(),
             last.as_secs(),
             LONGEST_STOP.as_secs()
