@@ -21,7 +21,7 @@ use crate::services::local::LocalServices;
 use swarmer_core::model::{JsonVersion, NodeId, Role};
 use swarmer_core::plan::services::sync::LocalRows;
 use swarmer_core::plan::{registry, swarm};
-use swarmer_core::state::State;
+use swarmer_core::state::{Record, State};
 use swarmer_runtime::disk::DataDir;
 use swarmer_runtime::pki::{DataKey, JoinKey, NodeKey, Token, Validity, open};
 
@@ -190,8 +190,9 @@ type Again = fn(&'static str, &[u8]) -> Value;
 
 /// Reads an internal entry as its room does, and writes it again.
 fn again<T: Serialize + DeserializeOwned>(key: &'static str, text: &[u8]) -> Value {
-    let read: T = swarm::decode(key, text).unwrap();
-    serde_json::from_slice(&swarm::encode(key, &read).unwrap()).unwrap()
+    let record = Record::<T>::new(key);
+    let read = record.decode(text).unwrap();
+    serde_json::from_slice(&record.encode(&read).unwrap()).unwrap()
 }
 
 #[test]
@@ -214,12 +215,11 @@ fn its_state_s_internal_entries_keep_all_that_they_say() {
         let recorded = serde_json::from_slice(text).unwrap();
         assert_kept(key, &recorded, &again(key, text));
     }
-    let internal = |key: &str| state.internal(key).map(|(text, at)| (text.clone(), at));
-    let records = swarm::Records::read(internal).unwrap();
+    let records = swarm::Records::read(&state).unwrap();
     let offer = records.offer(NodeId::default(), |_| None).unwrap();
     assert_eq!((offer.cluster.as_str(), offer.generation), ("swarm1", 2));
     assert!(records.stopping.is_some() && records.intent.is_some());
-    assert_eq!(swarm::copy(internal).unwrap().0.unwrap().size, 1234);
+    assert_eq!(swarm::COPY.read(&state).unwrap().0.unwrap().size, 1234);
 
     let images = state.internal_under("images/").map(|(key, text, _)| {
         let recorded: Value = serde_json::from_slice(text).unwrap();

@@ -4,15 +4,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
-
 use crate::store::{Store, StoreError, Watch};
-use swarmer_core::model::{Member, Op, Requester, Topic};
-use swarmer_core::plan::swarm::RecordError;
+use swarmer_core::model::{Member, Requester, Topic};
 use swarmer_core::plan::upgrade::rolling::{ROLL, RollingUpgrade};
 use swarmer_core::plan::upgrade::settings::{SETTINGS, Settings};
 use swarmer_core::plan::upgrade::{OLDEST_READER, READERS, Readers};
-use swarmer_core::state::State;
+use swarmer_core::state::{RecordError, State};
 use swarmer_runtime::task::{Looper, Next, Round, Shutdown};
 
 const TICK: Duration = Duration::from_secs(60);
@@ -54,7 +51,7 @@ impl Round for Readiness {
 
     async fn round(&mut self) -> Result<Next, UpgradeError> {
         let state = self.store.state();
-        let (readers, index) = readers(&state)?;
+        let (readers, index) = READERS.read_or_default(&state)?;
         let next = readers.next(&OLDEST_READER, state.time(), members(&state));
         if let Some(next) = next.filter(|_| state.cluster().is_some()) {
             write(&self.store, Requester::Agent, (&readers, index), &next).await?;
@@ -68,7 +65,7 @@ impl Round for Readiness {
 pub async fn finish(store: &Store, requester: Requester) -> Result<Readers, UpgradeError> {
     store.linearize().await?;
     let state = store.state();
-    let (readers, index) = readers(&state)?;
+    let (readers, index) = READERS.read_or_default(&state)?;
     let finished = readers.finish(&OLDEST_READER, members(&state));
     let finished = finished.map_err(UpgradeError::Older)?;
     if finished != readers {
@@ -80,10 +77,7 @@ pub async fn finish(store: &Store, requester: Requester) -> Result<Readers, Upgr
 /// How far the machines are replaced, with the record's index (0: there is none).
 pub async fn roll(store: &Store) -> Result<(Option<RollingUpgrade>, u64), UpgradeError> {
     store.linearize().await?;
-    let state = store.state();
-    let record = state.internal(ROLL);
-    let index = record.map_or(0, |(_, index)| index);
-    Ok((RollingUpgrade::read(record.map(|(bytes, _)| bytes))?, index))
+    Ok(ROLL.read(&store.state())?)
 }
 
 /// Replaces the record that has this index; returns the new one's.
@@ -93,14 +87,9 @@ pub async fn keep_roll(
     index: u64,
     roll: &RollingUpgrade,
 ) -> Result<u64, UpgradeError> {
-    let value = roll.encode()?;
-    let op = Op::InternalPut {
-        key: ROLL.to_owned(),
-        value: Some(value.clone()),
-        expect: Some(index),
-    };
+    let (value, op) = (ROLL.encode(roll)?, ROLL.put(Some(roll), Some(index))?);
     store.write_for(requester, op).await?;
-    match store.state().internal(ROLL) {
+    match store.state().internal(&ROLL.key()) {
         Some((bytes, index)) if *bytes == value => Ok(index),
         _ => Err(UpgradeError::Changed),
     }
@@ -109,9 +98,7 @@ pub async fn keep_roll(
 /// The services' fields before the last roll.
 pub async fn settings(store: &Store) -> Result<Option<Settings>, UpgradeError> {
     store.linearize().await?;
-    let state = store.state();
-    let record = state.internal(SETTINGS);
-    Ok(Settings::read(record.map(|(bytes, _)| bytes))?)
+    Ok(SETTINGS.read(&store.state())?.0)
 }
 
 /// Replaces them: only the command that begins a roll does.
@@ -120,30 +107,20 @@ pub async fn keep_settings(
     requester: Requester,
     settings: Settings,
 ) -> Result<(), UpgradeError> {
-    let op = Op::InternalPut {
-        key: SETTINGS.to_owned(),
-        value: Some(settings.bounded().encode()?),
-        expect: None,
-    };
+    let op = SETTINGS.put(Some(&settings.bounded()), None)?;
     store.write_for(requester, op).await?;
     Ok(())
 }
 
 /// Refuses a node whose program could not read what the others write.
 pub fn admit(state: &State, member: &Member) -> Result<(), String> {
-    let (readers, _) = readers(state).map_err(|error| error.to_string())?;
+    let read = READERS.read_or_default(state);
+    let (readers, _) = read.map_err(|error| error.to_string())?;
     readers.admit(member)
 }
 
 fn members(state: &State) -> impl Iterator<Item = &Member> {
     state.members().map(|member| &**member)
-}
-
-/// The record, and its index (0: there is none).
-fn readers(state: &State) -> Result<(Readers, u64), RecordError> {
-    let record = state.internal(READERS);
-    let index = record.map_or(0, |(_, index)| index);
-    Ok((Readers::read(record.map(|(bytes, _)| bytes))?, index))
 }
 
 /// Replaces the record `before`, which has this index. If another server was faster, the next round sees
@@ -154,12 +131,7 @@ async fn write(
     (before, index): (&Readers, u64),
     next: &Readers,
 ) -> Result<(), UpgradeError> {
-    let value: Bytes = next.encode()?;
-    let op = Op::InternalPut {
-        key: READERS.to_owned(),
-        value: Some(value),
-        expect: Some(index),
-    };
+    let op = READERS.put(Some(next), Some(index))?;
     store.write_for(requester, op).await?;
     if next.oldest != before.oldest {
         tracing::info!(oldest = %next.oldest, "the upgrade is finished: nodes with older versions can no longer join");

@@ -176,6 +176,15 @@ pub enum Op {
     QueryDelete(QueryId),
 }
 
+impl Op {
+    /// Sets or deletes an internal entry that is not a versioned record.
+    #[must_use]
+    pub fn put_raw(key: String, value: Option<Bytes>) -> Self {
+        let expect = None;
+        Self::InternalPut { key, value, expect }
+    }
+}
+
 /// The content of `swarmer snapshot save`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Saved {

@@ -6,18 +6,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use bytes::Bytes;
 use semver::Version;
 use serde::{Deserialize, Serialize};
 
 use super::docker::stack_changes::{Act, ServiceChanges, StackPlan};
-use super::swarm::{RecordError, decode, encode};
 use super::upgrade::version_of;
 use crate::model::{Member, MemberStatus, NodeId, Operator, Role};
-use crate::state::State;
+use crate::state::{Record, State};
 
-/// Begins the keys of these records in the internal entries; the stack's name follows.
-pub const DEPLOYS: &str = "deploys/";
+/// One record per stack, named after the stack.
+pub const DEPLOYS: Record<History> = Record::new("deploys/");
 /// Of each stack.
 const REMEMBERED: usize = 20;
 /// So many servers have a deploy's content before it begins, if there are as many.
@@ -120,11 +118,8 @@ pub enum Turn {
 
 /// All that can be read, by the names of their stacks.
 pub fn histories(state: &State) -> impl Iterator<Item = (String, History)> {
-    let records = state.internal_under(DEPLOYS);
-    records.filter_map(|(key, record, _)| {
-        let history = History::read(Some(record)).ok()?;
-        Some((key.strip_prefix(DEPLOYS)?.to_owned(), history))
-    })
+    let entries = DEPLOYS.entries(state);
+    entries.filter_map(|(stack, bytes, _)| Some((stack.to_owned(), DEPLOYS.decode(bytes).ok()?)))
 }
 
 /// The servers that hold their lease and know of deploys.
@@ -201,14 +196,6 @@ impl Deploy {
 }
 
 impl History {
-    pub fn read(record: Option<&Bytes>) -> Result<Self, RecordError> {
-        record.map_or_else(|| Ok(Self::default()), |bytes| decode(DEPLOYS, bytes))
-    }
-
-    pub fn encode(&self) -> Result<Bytes, RecordError> {
-        encode(DEPLOYS, self)
-    }
-
     /// The number of the next deploy.
     #[must_use]
     pub fn next(&self) -> u64 {
@@ -364,7 +351,7 @@ mod tests {
         history.add(deploy(50, Progress::Wanted));
         history.add(deploy(51, Progress::Wanted));
         assert_eq!(history.find(50).unwrap().progress, Progress::Replaced);
-        let read = History::read(Some(&history.encode().unwrap())).unwrap();
+        let read = DEPLOYS.decode(&DEPLOYS.encode(&history).unwrap()).unwrap();
         assert_eq!(read, history);
     }
 

@@ -8,15 +8,13 @@ pub mod spread;
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use semver::Version;
 use serde::{Deserialize, Serialize};
 
-use super::swarm::{RecordError, decode, encode};
 use crate::model::{ClusterTime, Member};
+use crate::state::Record;
 
-/// Key of [`Readers`] in the internal entries.
-pub const READERS: &str = "upgrade/readers";
+pub const READERS: Record<Readers> = Record::new("upgrade/readers");
 
 /// The oldest version that understands all that this one writes in raft's entries, in snapshots, in
 /// calls between agents and in the workers' copy, and whose state is the same after each command.
@@ -52,14 +50,6 @@ impl Default for Readers {
 }
 
 impl Readers {
-    pub fn read(record: Option<&Bytes>) -> Result<Self, RecordError> {
-        record.map_or_else(|| Ok(Self::default()), |bytes| decode(READERS, bytes))
-    }
-
-    pub fn encode(&self) -> Result<Bytes, RecordError> {
-        encode(READERS, self)
-    }
-
     /// Whether all readers have at least `version`, so that what it brought may be written.
     #[must_use]
     pub fn are_all(&self, version: &Version) -> bool {
@@ -181,7 +171,7 @@ mod tests {
             let members: Vec<Member> = versions.iter().map(|at| member("s", at)).collect();
             let now = ClusterTime(hours * HOUR);
             while let Some(next) = readers.next(&NEW, now, members.iter()) {
-                readers = Readers::read(Some(&next.encode().unwrap())).unwrap();
+                readers = READERS.decode(&READERS.encode(&next).unwrap()).unwrap();
                 assert_eq!(readers, next);
             }
             assert_eq!(readers.are_all(&NEW), may_write, "after {hours} hours");

@@ -22,6 +22,7 @@ mod members;
 mod membership;
 mod normalize;
 mod queries;
+mod record;
 mod registrations;
 mod requests;
 mod restore;
@@ -46,6 +47,7 @@ pub use follow::Row;
 pub use genesis::ClusterInfo;
 pub use kv::Kv;
 pub use queries::Queries;
+pub use record::{Record, RecordError};
 pub use sessions::Sessions;
 
 use crate::model::{CaRow, ClusterTime, Member, NodeId, SessionId, TokenId, TokenRow};

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use super::{DeployError, Deploys};
 use crate::docker::{EngineError, GoOn};
 use crate::store::Watch;
-use swarmer_core::model::{NewEvent, NodeId, Op, Requester, Subject, Topic};
+use swarmer_core::model::{NewEvent, NodeId, Requester, Subject, Topic};
 use swarmer_core::plan::deploys::{DEPLOYS, Deploy, History, Progress, Turn, able};
 use swarmer_runtime::task::{self, Chain, Looper, Next, RepeatedLog, Round, Shutdown, clock};
 
@@ -79,12 +79,11 @@ impl Executor {
     fn read_changes(&mut self) {
         let state = self.deploys.store.state();
         let mut before = std::mem::take(&mut self.read);
-        for (key, record, index) in state.internal_under(DEPLOYS) {
-            let stack = key.strip_prefix(DEPLOYS).unwrap_or_default().to_owned();
-            let known = before.remove(&stack).filter(|(read, _)| *read == index);
-            let read = || Some((index, History::read(Some(record)).ok()?));
+        for (stack, record, index) in DEPLOYS.entries(&state) {
+            let known = before.remove(stack).filter(|(read, _)| *read == index);
+            let read = || Some((index, DEPLOYS.decode(record).ok()?));
             if let Some(read) = known.or_else(read) {
-                self.read.insert(stack, read);
+                self.read.insert(stack.to_owned(), read);
             }
         }
     }
@@ -137,11 +136,7 @@ impl Deploys {
                 Turn::Carry => Box::pin(self.carry(stack, newest)).await?,
                 Turn::Look => return self.look(stack, newest).await,
                 Turn::Forget => {
-                    let forget = Op::InternalPut {
-                        key: super::key(stack),
-                        value: None,
-                        expect: Some(index),
-                    };
+                    let forget = DEPLOYS.named(stack).put(None, Some(index))?;
                     return Ok(self.store.write(forget).await.map(drop)?);
                 }
             }
@@ -242,7 +237,8 @@ impl Deploys {
                 if store.linearize().await.is_err() {
                     return false;
                 }
-                let (history, _) = super::history(&store, &stack).unwrap_or_default();
+                let read = DEPLOYS.named(&stack).read_or_default(&store.state());
+                let (history, _) = read.unwrap_or_default();
                 history.deploys.last().is_some_and(|last| {
                     (last.number, last.carrier) == (number, me) && last.progress == Progress::Wanted
                 })

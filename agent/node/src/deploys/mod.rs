@@ -20,11 +20,11 @@ pub use executor::run;
 use crate::docker::{EngineError, LocalEngine};
 use crate::store::{Store, StoreError};
 use crate::swarm::copies::StoredCopies;
-use swarmer_core::model::{NodeId, Op, Operator, Reply, Requester, Topic};
+use swarmer_core::model::{NodeId, Operator, Requester, Topic};
 use swarmer_core::plan::deploys::{DEPLOYS, Deploy, History, Progress, changed, histories};
 use swarmer_core::plan::docker::rollback::is_job;
 use swarmer_core::plan::docker::stack_changes::StackPlan;
-use swarmer_core::plan::swarm::RecordError;
+use swarmer_core::state::RecordError;
 use swarmer_runtime::task::clock;
 
 /// Fetches what has this digest and size from a server.
@@ -82,7 +82,7 @@ impl Deploys {
 
     /// The history of a stack, and the index of its record (0: there is none).
     pub fn history(&self, stack: &str) -> Result<(History, u64), RecordError> {
-        history(&self.store, stack)
+        DEPLOYS.named(stack).read_or_default(&self.store.state())
     }
 
     /// All histories, by the names of their stacks.
@@ -203,23 +203,12 @@ impl Deploys {
         stack: &str,
         mut change: impl FnMut(&mut History),
     ) -> Result<(), DeployError> {
-        loop {
-            self.store.linearize().await?;
-            let (mut history, index) = self.history(stack)?;
-            let before = history.clone();
-            change(&mut history);
-            if history == before {
-                return Ok(());
-            }
-            let put = Op::InternalPut {
-                key: key(stack),
-                value: Some(history.encode()?),
-                expect: Some(index),
-            };
-            if self.store.write(put).await? == Reply::Bool(true) {
-                return Ok(());
-            }
-        }
+        let edit = |history: &mut History| {
+            change(history);
+            Ok(())
+        };
+        let record = DEPLOYS.named(stack);
+        self.store.update(record, edit).await.map(drop)
     }
 
     /// Changes the row of a deploy.
@@ -242,21 +231,10 @@ impl Deploys {
     fn named(&self) -> Result<BTreeSet<String>, RecordError> {
         let state = self.store.state();
         let mut digests = BTreeSet::new();
-        for (_, record, _) in state.internal_under(DEPLOYS) {
-            let deploys = History::read(Some(record))?.deploys;
+        for (_, record, _) in DEPLOYS.entries(&state) {
+            let deploys = DEPLOYS.decode(record)?.deploys;
             digests.extend(deploys.into_iter().map(|deploy| deploy.content));
         }
         Ok(digests)
     }
-}
-
-fn history(store: &Store, stack: &str) -> Result<(History, u64), RecordError> {
-    let state = store.state();
-    let record = state.internal(&key(stack));
-    let index = record.map_or(0, |(_, index)| index);
-    Ok((History::read(record.map(|(bytes, _)| bytes))?, index))
-}
-
-fn key(stack: &str) -> String {
-    format!("{DEPLOYS}{stack}")
 }

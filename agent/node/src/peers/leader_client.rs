@@ -319,10 +319,7 @@ impl LeaderClient {
     fn status(&self, raft: &Raft, applied: u64) -> StatusReport {
         let view = raft.view();
         let state = self.store.state();
-        let swarm = swarm::summary(|key| {
-            let (value, index) = state.internal(key)?;
-            Some((value.clone(), index))
-        });
+        let swarm = swarm::summary(&state);
         let mut logs = view.matched;
         logs.insert(raft.id(), view.last_log);
         StatusReport {

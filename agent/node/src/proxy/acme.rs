@@ -260,11 +260,7 @@ impl Acme<'_> {
     }
 
     async fn put(&self, key: String, value: Option<Bytes>) -> Result<(), ProxyError> {
-        let op = Op::InternalPut {
-            key,
-            value,
-            expect: None,
-        };
+        let op = Op::put_raw(key, value);
         Ok(self.store.write(op).await.map(drop)?)
     }
 

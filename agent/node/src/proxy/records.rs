@@ -8,13 +8,12 @@ use serde_json::Value;
 use crate::local_node::LocalNode;
 use crate::store::{Store, StoreError};
 use crate::swarm;
-use swarmer_core::model::{Op, Reply, Requester};
+use swarmer_core::model::Requester;
 use swarmer_core::plan::proxy::{
     CERTIFICATES, CLUSTER, Certificate, Outlook, SETTING, Setting, Sites, Zones, of_traefik,
     sites as decide,
 };
-use swarmer_core::plan::swarm::{RecordError, decode, encode};
-use swarmer_core::state::State;
+use swarmer_core::state::{RecordError, State};
 use swarmer_runtime::pki::PkiError;
 
 #[derive(Debug, thiserror::Error)]
@@ -62,8 +61,7 @@ impl ProxyError {
 
 /// `None`: the way in is closed.
 pub fn setting(state: &State) -> Result<Option<Setting>, RecordError> {
-    let record = state.internal(SETTING);
-    record.map(|(value, _)| decode(SETTING, value)).transpose()
+    Ok(SETTING.read(state)?.0)
 }
 
 pub async fn set(
@@ -74,14 +72,7 @@ pub async fn set(
     if let Some(setting) = setting {
         setting.check().map_err(ProxyError::Wrong)?;
     }
-    let value = setting
-        .map(|setting| encode(SETTING, setting))
-        .transpose()?;
-    let op = Op::InternalPut {
-        key: SETTING.to_owned(),
-        value,
-        expect: None,
-    };
+    let op = SETTING.put(setting, None)?;
     Ok(store.write_for(by, op).await.map(drop)?)
 }
 
@@ -113,12 +104,9 @@ pub fn outlook(
 
 /// All certificates by name, with their indexes.
 pub fn certificates(state: &State) -> Result<BTreeMap<String, (Certificate, u64)>, RecordError> {
-    let records = state.internal_under(CERTIFICATES);
-    let named = records.filter_map(|(key, value, index)| {
-        let name = key.strip_prefix(CERTIFICATES)?;
-        Some((name.to_owned(), value, index))
-    });
-    let read = named.map(|(name, value, index)| Ok((name, (decode(CERTIFICATES, value)?, index))));
+    let read = CERTIFICATES
+        .entries(state)
+        .map(|(name, bytes, index)| Ok((name.to_owned(), (CERTIFICATES.decode(bytes)?, index))));
     read.collect()
 }
 
@@ -129,15 +117,8 @@ pub(super) async fn keep(
     certificate: Option<&Certificate>,
     expect: u64,
 ) -> Result<bool, ProxyError> {
-    let value = certificate
-        .map(|one| encode(CERTIFICATES, one))
-        .transpose()?;
-    let op = Op::InternalPut {
-        key: format!("{CERTIFICATES}{name}"),
-        value,
-        expect: Some(expect),
-    };
-    Ok(store.write(op).await? == Reply::Bool(true))
+    let op = CERTIFICATES.named(name).put(certificate, Some(expect))?;
+    Ok(store.compare_and_set(op).await?)
 }
 
 #[cfg(test)]

@@ -168,11 +168,7 @@ impl BucketLoop {
                 "imported the existing images from the bucket"
             );
         }
-        let op = Op::InternalPut {
-            key: TAKEN.to_owned(),
-            value: Some("taken over".into()),
-            expect: None,
-        };
+        let op = Op::put_raw(TAKEN.to_owned(), Some("taken over".into()));
         self.images.peers.store().write(op).await?;
         Ok(())
     }

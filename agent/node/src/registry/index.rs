@@ -205,11 +205,7 @@ impl Index {
     pub(super) async fn write(&self, key: String, value: Option<Bytes>) -> Result<(), StoreError> {
         let begun = clock::now();
         loop {
-            let op = Op::InternalPut {
-                key: key.clone(),
-                value: value.clone(),
-                expect: None,
-            };
+            let op = Op::put_raw(key.clone(), value.clone());
             match self.store.write(op).await {
                 Ok(_) => return Ok(()),
                 Err(error) if clock::now() - begun >= WRITTEN_WITHIN => return Err(error),

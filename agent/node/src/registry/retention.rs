@@ -210,11 +210,7 @@ pub fn policy(store: &Store) -> Vec<Retention> {
 
 pub async fn set_policy(store: &Store, rules: &[Retention]) -> Result<(), StoreError> {
     let value = serde_json::to_vec(rules).unwrap_or_default();
-    let op = Op::InternalPut {
-        key: POLICY.to_owned(),
-        value: Some(value.into()),
-        expect: None,
-    };
+    let op = Op::put_raw(POLICY.to_owned(), Some(value.into()));
     store.write(op).await.map(drop)
 }
 

@@ -18,6 +18,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::RwLock;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use tokio::sync::watch as signal;
 
 pub use leader::{
@@ -28,7 +30,7 @@ pub use leader::{
 pub use watch::{Watch, Watches};
 
 use swarmer_core::model::{NewEvent, Op, Reply, Requester, Topic, TxnOp};
-use swarmer_core::state::State;
+use swarmer_core::state::{Record, RecordError, State};
 
 /// How long reads and writes wait for a leader (Consul's `rpc_hold_timeout`).
 pub const HOLD: Duration = Duration::from_secs(7);
@@ -138,6 +140,33 @@ impl Store {
             );
         }
         Ok(reply)
+    }
+
+    /// Writes a compare-and-set operation, and returns whether it was applied.
+    pub async fn compare_and_set(&self, op: Op) -> Result<bool, StoreError> {
+        Ok(self.write(op).await? == Reply::Bool(true))
+    }
+
+    /// Edits a record and returns its new value. Starts again if another writer changes it meanwhile.
+    pub async fn update<T, E>(
+        &self,
+        record: Record<T>,
+        mut edit: impl FnMut(&mut T) -> Result<(), E>,
+    ) -> Result<T, E>
+    where
+        T: Serialize + DeserializeOwned + Default + Clone + PartialEq,
+        E: From<StoreError> + From<RecordError>,
+    {
+        loop {
+            self.linearize().await?;
+            let (before, index) = record.read_or_default(&self.state())?;
+            let mut after = before.clone();
+            edit(&mut after)?;
+            let put = record.put(Some(&after), Some(index))?;
+            if after == before || self.compare_and_set(put).await? {
+                return Ok(after);
+            }
+        }
     }
 
     /// Adds an event about something that has happened, so a failure is only logged.

@@ -9,10 +9,11 @@ use std::time::Duration;
 use serde_json::Value;
 
 use super::engine_unit::EngineUnit;
-use super::{MEMORY, MEMORY_VERSION, SwarmLoop, WorkError, join_info, revive};
+use super::{MEMORY, MEMORY_VERSION, SwarmLoop, WorkError, revive};
 use crate::store::StoreError;
 use swarmer_core::model::Role;
-use swarmer_core::plan::swarm::{LocalRecord, RecordError, Start, is_newest, may_start};
+use swarmer_core::plan::swarm::{LocalRecord, Records, Start, is_newest, may_start};
+use swarmer_core::state::RecordError;
 use swarmer_runtime::disk::DiskError;
 use swarmer_runtime::pki::organization_of_pem;
 use swarmer_runtime::task::clock;
@@ -51,7 +52,7 @@ impl EngineUnit {
             tracing::warn!(%error, "cannot delete an outdated Swarm directory");
         }
         self.store.linearize().await?;
-        let records = join_info::records(&self.store.state())?;
+        let records = Records::read(&self.store.state())?;
         let outlook = revive::outlook_of(&self.store).await?;
         match may_start(&cluster, self.node, record.as_ref(), &records, &outlook) {
             Start::AsItIs => Ok(()),
@@ -77,7 +78,7 @@ impl SwarmLoop {
             return Ok(());
         }
         self.store.linearize().await?;
-        let records = join_info::records(&self.store.state())?;
+        let records = Records::read(&self.store.state())?;
         let record = self.disk.read_versioned(MEMORY, MEMORY_VERSION)?;
         if is_newest(self.node, record.as_ref(), &records) {
             self.firewall.open().await?;

@@ -7,11 +7,10 @@ use std::time::Duration;
 
 use super::WorkError;
 use super::engine_start::managed_swarm;
-use super::join_info;
 use crate::docker::{Engine, NodeChange};
 use crate::store::Store;
 use swarmer_core::model::{Member, NodeId};
-use swarmer_core::plan::swarm::{EngineInfo, STOPPING, Stopping, encode, must_hand_over};
+use swarmer_core::plan::swarm::{EngineInfo, Records, STOPPING, Stopping, must_hand_over};
 use swarmer_runtime::disk::DataDir;
 
 /// The engine's stop must not wait longer for this.
@@ -68,10 +67,10 @@ impl EngineUnit {
         let members = state.members();
         let members = members.map(|member| (member.id, Member::clone(member)));
         let stop = Stopping { node, half_demoted };
-        match join_info::records(&state)?.announce_stop(stop, &members.collect()) {
+        match Records::read(&state)?.announce_stop(stop, &members.collect()) {
             Ok(next) => {
-                let record = encode(STOPPING, &next.value)?;
-                Ok(join_info::put(store, STOPPING, Some(record), next.index).await?)
+                let put = STOPPING.put(Some(&next.value), Some(next.index))?;
+                Ok(store.compare_and_set(put).await?)
             }
             Err(other) => {
                 let other = state.name_of(other);

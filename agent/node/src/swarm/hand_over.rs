@@ -5,8 +5,8 @@ use std::path::Path;
 
 use serde_json::Value;
 
-use super::{EngineUnit, WorkError, join_info};
-use swarmer_core::plan::swarm::{Leadership, leadership, may_return};
+use super::{EngineUnit, WorkError};
+use swarmer_core::plan::swarm::{Leadership, Records, leadership, may_return};
 
 /// Where the engine keeps through which manager it has joined.
 const STATE: &str = "swarm/docker-state.json";
@@ -48,7 +48,7 @@ impl EngineUnit {
             Leadership::Outdated(leader) => leader,
         };
         let state = self.store.state();
-        let nodes = join_info::records(&state)?.nodes;
+        let nodes = Records::read(&state)?.nodes;
         let mut nodes = nodes.iter().flat_map(|at| &at.value.nodes);
         let member = nodes.find(|(_, entry)| entry.swarm == leader.id);
         Ok(member.map_or(Seat::MustStay, |(id, _)| Seat::Outdated(state.name_of(*id))))

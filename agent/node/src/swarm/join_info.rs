@@ -3,15 +3,14 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use futures_util::future::BoxFuture;
 
 use crate::store::{Answer, Question, Store, StoreError};
-use swarmer_core::model::{Member, NodeId, Op, Reply};
+use swarmer_core::model::{Member, NodeId};
 use swarmer_core::plan::swarm::{
-    self, JoinOffer, PAUSED, RecordError, Records, SwarmCopy, SwarmService, encode,
+    COPY, JoinOffer, PAUSED, Records, SwarmCopy, SwarmService, services,
 };
-use swarmer_core::state::State;
+use swarmer_core::state::{RecordError, State};
 
 pub trait JoinInfo: Send + Sync + 'static {
     /// What this node needs to join; `None`: there is no Swarm to join yet.
@@ -79,24 +78,19 @@ pub fn offer_to(state: &State, caller: NodeId) -> Result<Option<JoinOffer>, Reco
         return Ok(None);
     }
     let address_of = |id| state.member(id).map(|member| member.address);
-    Ok(records(state)?.offer(caller, address_of))
-}
-
-/// The Swarm's services, as recorded in the state.
-pub fn services(state: &State) -> Result<Vec<SwarmService>, RecordError> {
-    swarm::services(|key| internal(state, key))
+    Ok(Records::read(state)?.offer(caller, address_of))
 }
 
 /// The newest copy of the Swarm's state.
 #[must_use]
 pub fn newest_copy(state: &State) -> Option<SwarmCopy> {
-    swarm::copy(|key| internal(state, key)).ok()?.0
+    COPY.read(state).ok()?.0
 }
 
 /// Whether `member`'s engine is recorded as a node of the Swarm.
 #[must_use]
 pub fn is_swarm_node(state: &State, member: NodeId) -> bool {
-    let nodes = records(state).ok().and_then(|records| records.nodes);
+    let nodes = Records::read(state).ok().and_then(|records| records.nodes);
     nodes.is_some_and(|at| at.value.nodes.contains_key(&member))
 }
 
@@ -106,42 +100,18 @@ pub fn is_swarm_node(state: &State, member: NodeId) -> bool {
 pub fn swarm_node_named(state: &State, name: &str) -> Option<String> {
     let is_meant = |member: &&Arc<Member>| member.name.as_str().eq_ignore_ascii_case(name);
     let member = state.members().find(is_meant)?.id;
-    let nodes = records(state).ok()?.nodes?.value.nodes;
+    let nodes = Records::read(state).ok()?.nodes?.value.nodes;
     nodes.get(&member).map(|entry| entry.swarm.clone())
 }
 
 /// A person has set this node's availability, so the agents do not change it back.
 pub async fn forget_pause(store: &Store, node: &str) -> Result<(), JoinInfoError> {
-    let Some(mut paused) = records(&store.state())?.paused else {
+    let Some(mut paused) = Records::read(&store.state())?.paused else {
         return Ok(());
     };
     if paused.value.nodes.remove(node) {
-        let record = encode(PAUSED, &paused.value)?;
-        put(store, PAUSED, Some(record), paused.index).await?;
+        let put = PAUSED.put(Some(&paused.value), Some(paused.index))?;
+        store.write(put).await?;
     }
     Ok(())
-}
-
-pub(super) fn records(state: &State) -> Result<Records, RecordError> {
-    Records::read(|key| internal(state, key))
-}
-
-/// Replaces an internal entry that has the index `expect` (0: absent); `false`: it has another one.
-pub(super) async fn put(
-    store: &Store,
-    key: &str,
-    value: Option<Bytes>,
-    expect: u64,
-) -> Result<bool, StoreError> {
-    let op = Op::InternalPut {
-        key: key.to_owned(),
-        value,
-        expect: Some(expect),
-    };
-    Ok(store.write(op).await? == Reply::Bool(true))
-}
-
-pub(super) fn internal(state: &State, key: &str) -> Option<(Bytes, u64)> {
-    let (value, index) = state.internal(key)?;
-    Some((value.clone(), index))
 }

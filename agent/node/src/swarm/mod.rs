@@ -19,7 +19,6 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 
@@ -29,12 +28,13 @@ pub use fence::{FenceError, shut_ports};
 pub use hand_over::{HandOverError, Seat};
 pub use join_info::{
     FromServer, FromState, JoinInfo, JoinInfoError, forget_pause, is_swarm_node, newest_copy,
-    offer_to, services, swarm_node_named,
+    offer_to, swarm_node_named,
 };
 pub use networks::{networks, report_hidden};
 pub use report::{SwarmStatus, WorkError};
 pub use revive::{AdoptError, adopt};
 pub use server_parts::{BeforeRestore, ServerParts};
+pub use swarmer_core::plan::swarm::services;
 
 use copies::restore;
 use fence::Firewall;
@@ -44,13 +44,13 @@ use crate::docker::{Engine, EngineError, NodeChange};
 use crate::local_node::LocalNode;
 use crate::store::report::Report as NodeReport;
 use crate::store::{Store, Watch};
-use swarmer_core::model::{JsonVersion, Member, MemberStatus, NodeId, Requester, Role, Topic};
+use swarmer_core::model::{JsonVersion, Member, MemberStatus, NodeId, Op, Requester, Role, Topic};
 use swarmer_core::plan::swarm::{
-    CHANGING, CLUSTER, EngineInfo, EngineState, Forwarded, INTENT, Indexed, Intent, JoinOffer,
-    LocalRecord, MANAGERS, NODES, Outlook, PAUSED, Plan, REVIVAL, RecordError, Records, SERVICES,
-    STOPPING, Source, Step, SwarmCopy, SwarmInput, SwarmView, TOKENS, copy, encode, may_revive,
-    plan,
+    CHANGING, CLUSTER, COPY, EngineInfo, EngineState, Forwarded, INTENT, Indexed, Intent,
+    JoinOffer, LocalRecord, MANAGERS, NODES, Outlook, PAUSED, Plan, REVIVAL, Records, SERVICES,
+    STOPPING, Source, Step, SwarmCopy, SwarmInput, SwarmView, TOKENS, may_revive, plan,
 };
+use swarmer_core::state::{Record, RecordError};
 use swarmer_runtime::disk::DataDir;
 use swarmer_runtime::task::{Backoff, Looper, Next, Round, Shutdown, clock};
 
@@ -231,9 +231,7 @@ impl SwarmLoop {
             .is_some_and(|offer| offer.node.as_deref() != Some(engine.node.as_str()));
         self.unlisted_since = unlisted.then(|| self.unlisted_since.unwrap_or(now));
         let state = self.store.state();
-        let stop = join_info::records(&state)?
-            .stop_of(self.node)
-            .map(|at| at.index);
+        let stop = Records::read(&state)?.stop_of(self.node).map(|at| at.index);
         let known = self
             .stopping_since
             .filter(|(index, _)| Some(*index) == stop);
@@ -255,7 +253,7 @@ impl SwarmLoop {
     /// Whether this node's engine manages the cluster's Swarm, and whether in its newest generation.
     /// Before there is one, both.
     fn is_ours(&self, swarm: Option<&SwarmView>) -> (bool, bool) {
-        let Ok(records) = join_info::records(&self.store.state()) else {
+        let Ok(records) = Records::read(&self.store.state()) else {
             return (false, false);
         };
         let Some(recorded) = &records.cluster else {
@@ -279,7 +277,7 @@ impl SwarmLoop {
 
     fn decide(&self, observed: &Observed) -> Result<(Plan, Records), RecordError> {
         let state = self.store.state();
-        let records = join_info::records(&state)?;
+        let records = Records::read(&state)?;
         let members: BTreeMap<NodeId, Member> = state
             .members()
             .map(|member| (member.id, Member::clone(member)))
@@ -290,7 +288,7 @@ impl SwarmLoop {
             Role::Server => offer_to(&state, self.node)?,
             _ => observed.offer.clone(),
         };
-        let newest = copy(|key| join_info::internal(&state, key))?.0;
+        let newest = COPY.read(&state)?.0;
         let has = |copy: &SwarmCopy| {
             let server = self.server.as_ref();
             server.is_some_and(|server| server.copies.has(&copy.digest))
@@ -340,7 +338,7 @@ impl SwarmLoop {
             Step::RecordCluster(cluster) => {
                 return self.write(CLUSTER, &cluster.value, cluster.index).await;
             }
-            Step::ForgetCluster(index) => return self.write_bytes(CLUSTER, None, index).await,
+            Step::ForgetCluster(index) => return self.put(CLUSTER.put(None, Some(index))?).await,
             Step::RecordTokens(new) => {
                 return self.write(TOKENS, &new, index(&records.tokens)).await;
             }
@@ -360,7 +358,7 @@ impl SwarmLoop {
             Step::RecordRevival(next) => {
                 return self.write(REVIVAL, &next.value, next.index).await;
             }
-            Step::EndStop(index) => return self.write_bytes(STOPPING, None, index).await,
+            Step::EndStop(index) => return self.put(STOPPING.put(None, Some(index))?).await,
             Step::Shut => self.firewall.shut().await?,
             Step::Open => self.open_ports().await?,
             Step::Restore(digest) => {
@@ -429,21 +427,15 @@ impl SwarmLoop {
 
     async fn write<T: serde::Serialize>(
         &self,
-        key: &'static str,
-        body: &T,
+        record: Record<T>,
+        value: &T,
         expect: u64,
     ) -> Result<bool, WorkError> {
-        self.write_bytes(key, Some(encode(key, body)?), expect)
-            .await
+        self.put(record.put(Some(value), Some(expect))?).await
     }
 
-    async fn write_bytes(
-        &self,
-        key: &'static str,
-        value: Option<Bytes>,
-        expect: u64,
-    ) -> Result<bool, WorkError> {
-        Ok(join_info::put(&self.store, key, value, expect).await?)
+    async fn put(&self, op: Op) -> Result<bool, WorkError> {
+        Ok(self.store.compare_and_set(op).await?)
     }
 
     /// Whether the cluster still has this intent, and no Swarm yet (rule S1). Asked again because
@@ -451,7 +443,7 @@ impl SwarmLoop {
     async fn may_init(&self, intent: &Intent) -> Result<bool, WorkError> {
         self.store.linearize().await?;
         let state = self.store.state();
-        let records = join_info::records(&state)?;
+        let records = Records::read(&state)?;
         let same = records.intent.is_some_and(|at| at.value == *intent);
         Ok(same && records.cluster.is_none() && state.member(self.node).is_some())
     }

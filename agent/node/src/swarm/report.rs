@@ -12,8 +12,9 @@ use crate::store::StoreError;
 use crate::store::report::Report as NodeReport;
 use swarmer_core::model::facts;
 use swarmer_core::plan::swarm::{
-    EngineInfo, EngineRole, EngineState, RecordError, Records, Refusal, Status, SwarmView,
+    EngineInfo, EngineRole, EngineState, Records, Refusal, Status, SwarmView,
 };
+use swarmer_core::state::RecordError;
 use swarmer_runtime::disk::DiskError;
 use swarmer_runtime::task::{Chain, RepeatedLog};
 

@@ -3,15 +3,12 @@
 
 use std::time::{Duration, Instant};
 
-use super::join_info;
 use crate::store::{Answer, Question, StatusReport, Store, StoreError};
 use swarmer_core::model::{
-    MemberStatus, NewEvent, NodeId, Op, Operator, Reply, Requester, Role, Subject, facts,
+    MemberStatus, NewEvent, NodeId, Operator, Requester, Role, Subject, facts,
 };
-use swarmer_core::plan::swarm::{
-    EngineRole, Outlook, REVIVAL, RecordError, ReportedEngine, Source, encode,
-};
-use swarmer_core::state::State;
+use swarmer_core::plan::swarm::{EngineRole, Outlook, REVIVAL, Records, ReportedEngine, Source};
+use swarmer_core::state::{RecordError, State};
 use swarmer_runtime::task::clock;
 
 /// Since when no member's engine has worked as a manager, as far as this node knows.
@@ -128,14 +125,10 @@ pub async fn adopt(store: &Store, by: Operator, node: NodeId) -> Result<(), Adop
             "{name} is not a server whose Docker Engine manages a separate Swarm"
         ));
     }
-    let records = join_info::records(&state)?;
+    let records = Records::read(&state)?;
     let next = records.next_revival(member, Source::Adopted, report.time);
-    let op = Op::InternalPut {
-        key: REVIVAL.to_owned(),
-        value: Some(encode(REVIVAL, &next.value)?),
-        expect: Some(next.index),
-    };
-    if store.write(op).await? == Reply::Bool(true) {
+    let op = REVIVAL.put(Some(&next.value), Some(next.index))?;
+    if store.compare_and_set(op).await? {
         tracing::warn!(node = %name, "adopting this node's Swarm at an operator's request");
         let event = NewEvent {
             subject: Subject::Cluster,

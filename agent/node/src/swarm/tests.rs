@@ -271,7 +271,7 @@ async fn a_stopped_engine_joins_later_and_a_node_that_left_is_removed_from_the_s
         let nodes = || {
             cluster
                 .state()
-                .internal(NODES)
+                .internal(&NODES.key())
                 .map(|(value, _)| value.clone())
         };
         while !nodes().is_some_and(|value| String::from_utf8_lossy(&value).contains("s2")) {

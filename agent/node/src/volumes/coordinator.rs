@@ -17,7 +17,7 @@ use super::waiting::Waiting;
 use crate::store::Watch;
 use crate::store::report::Report;
 use swarmer_core::model::{MemberStatus, NodeId, Role, Topic, facts};
-use swarmer_core::plan::swarm::{NODES, Nodes, decode};
+use swarmer_core::plan::swarm::{NODES, Nodes};
 use swarmer_core::plan::volumes::{
     self as plan, Failure, Holdings, Job, Kind, Node, Service, Volume, Volumes, VolumesInput,
     groups, misuse, next,
@@ -246,21 +246,15 @@ impl Round for Coordinator {
     type Error = VolumeError;
 
     async fn wake(&mut self) {
-        let index = || {
-            self.context
-                .store
-                .state()
-                .internal(plan::VOLUMES)
-                .map_or(0, |(_, index)| index)
-        };
-        while index() == self.seen {
+        let (store, key) = (&self.context.store, plan::VOLUMES.key());
+        while store.state().internal(&key).map_or(0, |(_, index)| index) == self.seen {
             self.watch.changed().await;
         }
     }
 
     async fn round(&mut self) -> Result<Next> {
         let state = self.context.store.state();
-        let (recorded, index) = Volumes::read(&state)?;
+        let (recorded, index) = plan::VOLUMES.read_or_default(&state)?;
         self.seen = index;
         if index > 0 {
             self.report.set(
@@ -273,10 +267,7 @@ impl Round for Coordinator {
             let mut all = recorded.volumes.values();
             !job.is_finished() && all.any(|volume| volume.ticket() == Some(*ticket))
         });
-        let members = state
-            .internal(NODES)
-            .map(|(bytes, _)| decode::<Nodes>(NODES, bytes));
-        let members = members.transpose()?.unwrap_or_default();
+        let (members, _) = NODES.read_or_default(&state)?;
         let leads = match members.nodes.get(&self.context.node) {
             Some(own) => self.context.engine.leads_swarm(&own.swarm).await,
             None => false,

@@ -4,7 +4,7 @@ use std::io;
 
 use crate::docker::{EngineError, Outdated};
 use crate::store::StoreError;
-use swarmer_core::plan::swarm::RecordError;
+use swarmer_core::state::RecordError;
 use swarmer_runtime::disk::DiskError;
 use swarmer_runtime::pki::PkiError;
 use swarmer_runtime::rpc::RpcError;

@@ -4,8 +4,6 @@ use std::collections::BTreeMap;
 
 use super::error::{Result, VolumeError, refused};
 use crate::store::Store;
-use swarmer_core::model::{Op, Reply};
-use swarmer_core::plan::swarm::encode;
 use swarmer_core::plan::volumes::{Repository, VOLUMES, Volume, Volumes};
 use swarmer_runtime::pki::{self, DataKey, random};
 
@@ -18,28 +16,15 @@ pub(crate) type Environment = BTreeMap<String, String>;
 /// Linearizably.
 pub(crate) async fn read(store: &Store) -> Result<Volumes> {
     store.linearize().await?;
-    Ok(Volumes::read(&store.state())?.0)
+    Ok(VOLUMES.read_or_default(&store.state())?.0)
 }
 
 /// Changes the record, whoever else does at the same time, and returns it.
 pub(crate) async fn change(
     store: &Store,
-    mut edit: impl FnMut(&mut Volumes) -> Result,
+    edit: impl FnMut(&mut Volumes) -> Result,
 ) -> Result<Volumes> {
-    loop {
-        store.linearize().await?;
-        let (before, index) = Volumes::read(&store.state())?;
-        let mut after = before.clone();
-        edit(&mut after)?;
-        let put = Op::InternalPut {
-            key: VOLUMES.to_owned(),
-            value: Some(encode(VOLUMES, &after)?),
-            expect: Some(index),
-        };
-        if after == before || store.write(put).await? == Reply::Bool(true) {
-            return Ok(after);
-        }
-    }
+    store.update(VOLUMES, edit).await
 }
 
 pub(crate) fn find<'v>(all: &'v mut Volumes, name: &str) -> Result<&'v mut Volume> {

@@ -6,9 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::sites::Site;
+use crate::state::Record;
 
-/// Before a name: the keys of [`Certificate`] in the internal entries.
-pub const CERTIFICATES: &str = "entry/certificate/";
+/// One record per host name.
+pub const CERTIFICATES: Record<Certificate> = Record::new("entry/certificate/");
 /// Before the address of an ACME directory: the sealed accounts at CAs.
 pub const ACCOUNTS: &str = "entry/account/";
 /// Before a token: what a CA is to be answered.
@@ -93,7 +94,7 @@ impl Certificate {
 /// Under which context the key of this name is sealed.
 #[must_use]
 pub fn key_context(name: &str) -> String {
-    format!("{CERTIFICATES}{name}")
+    CERTIFICATES.named(name).key()
 }
 
 /// A third of its life before the end, as Let's Encrypt recommends.

@@ -8,9 +8,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::{Member, NodeId, Role};
 use crate::plan::upgrade::version_of;
+use crate::state::Record;
 
-/// Key of [`Setting`] in the internal entries. Without the entry the cluster is closed.
-pub const SETTING: &str = "entry/setting";
+/// Without this record the proxy is disabled.
+pub const SETTING: Record<Setting> = Record::new("entry/setting");
 /// The cluster's own CA, for laptops, tests and closed networks.
 pub const CLUSTER: &str = "cluster";
 
@@ -132,13 +133,12 @@ impl Setting {
 mod tests {
     use super::*;
     use crate::model::{ClusterTime, KeyFingerprint, MemberStatus, Name, Ports};
-    use crate::plan::swarm::{decode, encode};
 
     #[test]
     fn a_setting_is_stored_and_read_again_and_misspelt_keys_are_refused() {
         let setting = Setting::parse(br#"{"ca": "cluster", "nodes": ["w1"]}"#).unwrap();
-        let record = encode(SETTING, &setting).unwrap();
-        assert_eq!(decode::<Setting>(SETTING, &record).unwrap(), setting);
+        let record = SETTING.encode(&setting).unwrap();
+        assert_eq!(SETTING.decode(&record).unwrap(), setting);
         let why = Setting::parse(br#"{"ca": "cluster", "node": ["w1"]}"#).unwrap_err();
         assert!(why.contains("\"node\""), "{why}");
     }

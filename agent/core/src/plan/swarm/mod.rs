@@ -28,8 +28,8 @@ pub use leadership::{EngineVersion, Leadership, leadership, may_return};
 pub use networks::{Networks, free_pool, hiding};
 pub use pausing::Paused;
 pub use records::{
-    CHANGING, CLUSTER, COPY, INTENT, Indexed, MANAGERS, NODES, PAUSED, REVIVAL, RecordError,
-    Records, SERVICES, STOPPING, TOKENS, copy, decode, encode, services, summary,
+    CHANGING, CLUSTER, COPY, INTENT, Indexed, MANAGERS, NODES, PAUSED, REVIVAL, Records, SERVICES,
+    STOPPING, TOKENS, services, summary,
 };
 pub use revival::{LABEL, Progress, Revival, Source};
 pub use revive::{Outlook, Refusal, ReportedEngine, may_revive};

@@ -5,13 +5,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::model::{ClusterStatus, MemberSummary, NodeId};
 use crate::plan::health;
 use crate::plan::registry::Digest;
-use crate::plan::swarm::{EngineVersion, RecordError, decode, encode};
+use crate::plan::swarm::EngineVersion;
+use crate::state::Record;
 pub use upgrade_order::UpgradeRequest;
 pub use watcher::Watcher;
 
@@ -19,8 +19,7 @@ mod known_failures;
 mod upgrade_order;
 mod watcher;
 
-/// Key of [`RollingUpgrade`] in the internal entries.
-pub const ROLL: &str = "upgrade/roll";
+pub const ROLL: Record<RollingUpgrade> = Record::new("upgrade/roll");
 /// A command that was not heard for so long (in milliseconds) is gone, and another may go on.
 const DRIVER_SILENT: u64 = 20_000;
 
@@ -116,14 +115,6 @@ pub enum Step {
 }
 
 impl RollingUpgrade {
-    pub fn read(record: Option<&Bytes>) -> Result<Option<Self>, RecordError> {
-        record.map(|bytes| decode(ROLL, bytes)).transpose()
-    }
-
-    pub fn encode(&self) -> Result<Bytes, RecordError> {
-        encode(ROLL, self)
-    }
-
     /// The same, driven by another command. What has failed on a machine in hand is tried again, and each step has
     /// its whole time. `accepted`: more machines whose data may be lost.
     #[must_use]

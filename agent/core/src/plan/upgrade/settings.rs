@@ -3,14 +3,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::plan::swarm::{RecordError, decode, encode};
+use crate::state::Record;
 
-/// Key of [`Settings`] in the internal entries.
-pub const SETTINGS: &str = "upgrade/settings";
+pub const SETTINGS: Record<Settings> = Record::new("upgrade/settings");
 /// The record may have so many bytes: more than a thousand services.
 const MOST: usize = 256 * 1024;
 /// What changes without a person: the roll gives a service of one instance a second one for a while, and each
@@ -61,14 +59,6 @@ impl Settings {
         settings
     }
 
-    pub fn read(record: Option<&Bytes>) -> Result<Option<Self>, RecordError> {
-        record.map(|bytes| decode(SETTINGS, bytes)).transpose()
-    }
-
-    pub fn encode(&self) -> Result<Bytes, RecordError> {
-        encode(SETTINGS, self)
-    }
-
     /// Also with what the services had `earlier`, before a roll that did not end.
     #[must_use]
     pub fn and(mut self, earlier: Self) -> Self {
@@ -84,7 +74,7 @@ impl Settings {
     /// With as many services as there is room for.
     #[must_use]
     pub fn bounded(mut self) -> Self {
-        while self.encode().is_ok_and(|bytes| bytes.len() > MOST) {
+        while SETTINGS.encode(&self).is_ok_and(|json| json.len() > MOST) {
             // A few at a time, since each look costs the whole text.
             for _ in 0..self.services.len().div_ceil(8) {
                 self.services.pop_last();
@@ -279,10 +269,10 @@ mod tests {
 
     #[test]
     fn the_record_has_no_values_and_is_bounded() {
-        let record = web(|_| {}).encode().unwrap();
+        let record = SETTINGS.encode(&web(|_| {})).unwrap();
         let text = String::from_utf8_lossy(&record).into_owned();
         assert!(!text.contains("secret") && text.len() < 600, "{text}");
-        assert_eq!(Settings::read(Some(&record)).unwrap(), Some(web(|_| {})));
+        assert_eq!(SETTINGS.decode(&record).unwrap(), web(|_| {}));
         let service = |number: u32| {
             let name = format!("{number:04}-{}", "x".repeat(200));
             json!({ "Spec": { "Name": name, "Mode": { "Global": {} }, "Labels": { "a": "" } } })
@@ -290,7 +280,7 @@ mod tests {
         let many: Vec<Value> = (0..3000).map(service).collect();
         let all = Settings::of(&json!(many), 5);
         let kept = all.clone().bounded();
-        assert!(kept.encode().unwrap().len() <= MOST);
+        assert!(SETTINGS.encode(&kept).unwrap().len() <= MOST);
         assert!(kept.left_out > 0 && kept.services.len() + kept.left_out == 3000);
         assert_eq!(web(|_| {}).bounded(), web(|_| {}));
     }

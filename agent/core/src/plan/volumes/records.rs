@@ -7,11 +7,9 @@ use serde::{Deserialize, Serialize};
 
 use super::backup_schedule::Schedule;
 use crate::model::NodeId;
-use crate::plan::swarm::{RecordError, decode};
-use crate::state::State;
+use crate::state::Record;
 
-/// Key of [`Volumes`].
-pub const VOLUMES: &str = "volumes";
+pub const VOLUMES: Record<Volumes> = Record::new("volumes");
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Volumes {
@@ -177,14 +175,6 @@ impl Volume {
 }
 
 impl Volumes {
-    /// The record, and its index (0: there is none).
-    pub fn read(state: &State) -> Result<(Self, u64), RecordError> {
-        match state.internal(VOLUMES) {
-            Some((bytes, index)) => Ok((decode(VOLUMES, bytes)?, index)),
-            None => Ok((Self::default(), 0)),
-        }
-    }
-
     /// Records a wish, and cancels the job that works on the volume, with its wish.
     pub fn ask(&mut self, name: &str, wish: &VolumeRequest, time: u64) {
         let running = self.volumes.get(name).and_then(Volume::ticket);

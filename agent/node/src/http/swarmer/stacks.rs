@@ -19,7 +19,7 @@ use swarmer_core::config::{self, ComposeFile, ConfigErrors};
 use swarmer_core::model::Subject;
 use swarmer_core::plan::deploys::{Deploy, DeploySummary, Progress};
 use swarmer_core::plan::docker::stack_changes::{StackPlan, name_in_file};
-use swarmer_core::plan::swarm::RecordError;
+use swarmer_core::state::RecordError;
 
 const ON_ITS_WAY: Duration = Duration::from_secs(1);
 

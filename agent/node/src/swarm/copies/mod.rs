@@ -17,12 +17,12 @@ use futures_util::future::BoxFuture;
 
 pub use stored::StoredCopies;
 
-use super::join_info;
 use crate::docker::{Engine, EngineError};
 use crate::local_node::LocalNode;
 use crate::store::{Store, StoreError, Watch};
-use swarmer_core::model::{NodeId, Op, Reply, Role, Topic, facts};
-use swarmer_core::plan::swarm::{COPY, EngineState, RecordError, SwarmCopy, copy, encode};
+use swarmer_core::model::{NodeId, Role, Topic, facts};
+use swarmer_core::plan::swarm::{COPY, EngineState, SwarmCopy};
+use swarmer_core::state::RecordError;
 use swarmer_runtime::disk::DiskError;
 use swarmer_runtime::pki::PkiError;
 use swarmer_runtime::task::{Chain, Looper, Next, RepeatedLog, Round, Shutdown, clock};
@@ -119,7 +119,7 @@ impl CopyLoop {
 
     async fn work(&mut self) -> Result<(), CopyError> {
         let state = self.store.state();
-        let (recorded, index) = copy(|key| join_info::internal(&state, key))?;
+        let (recorded, index) = COPY.read(&state)?;
         if let Some(recorded) = &recorded {
             self.keep(recorded).await?;
         }
@@ -202,12 +202,8 @@ impl CopyLoop {
             node: self.node,
             manager,
         };
-        let put = Op::InternalPut {
-            key: COPY.to_owned(),
-            value: Some(encode(COPY, &record)?),
-            expect: Some(index),
-        };
-        if self.store.write(put).await? == Reply::Bool(true) {
+        let put = COPY.put(Some(&record), Some(index))?;
+        if self.store.compare_and_set(put).await? {
             self.copied = changed;
             self.report.set(facts::SWARM_COPY, record.digest);
         }

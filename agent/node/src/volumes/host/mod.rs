@@ -20,7 +20,7 @@ use crate::docker::{Engine as _, LocalEngine};
 use crate::local_node::LocalNode;
 use crate::registry::Images;
 use swarmer_core::model::NodeId;
-use swarmer_core::plan::volumes::{Holdings, Home, Volumes, is_name};
+use swarmer_core::plan::volumes::{Holdings, Home, VOLUMES, is_name};
 use swarmer_core::state::State;
 use swarmer_runtime::disk::DataDir;
 use swarmer_runtime::pki::random;
@@ -189,7 +189,7 @@ impl Round for Upkeep {
 /// tasks, and these must not start on empty volumes before the labels are corrected (V1).
 pub(crate) async fn bar_others(engine: &LocalEngine, state: &State, me: NodeId) -> Result {
     let root = engine.info().await?.root;
-    for (name, volume) in Volumes::read(state)?.0.volumes {
+    for (name, volume) in VOLUMES.read_or_default(state)?.0.volumes {
         let shelf = VolumeDir::new(Path::new(&root), &name);
         let is_elsewhere = |home: &Home| home.node != me && shelf.holding().mark != Some(home.mark);
         if volume.home.as_ref().is_some_and(is_elsewhere)
