@@ -57,13 +57,6 @@ impl Looper {
         }
     }
 
-    /// Back-off after errors, instead of 200 ms up to 15 s or the tick.
-    #[must_use]
-    pub fn with_backoff(mut self, backoff: Backoff) -> Self {
-        self.backoff = backoff;
-        self
-    }
-
     /// Runs rounds: the first at once, then on wake-ups and ticks. After an error only the back-off
     /// counts, since wake-ups would otherwise make a failing loop spin.
     pub async fn run<R: Round>(mut self, mut work: R) {
@@ -223,8 +216,8 @@ mod tests {
             always_woken: true,
             answer: || Err(std::io::Error::other("no")),
         };
-        let backoff = Backoff::new(SOON * 4, SOON * 4);
-        let looper = Looper::new("test", NEVER, &shutdown).with_backoff(backoff);
+        let mut looper = Looper::new("test", NEVER, &shutdown);
+        looper.backoff = Backoff::new(SOON * 4, SOON * 4);
         soon(looper.run(work)).await;
         assert_eq!(rounds, 4);
         assert!(
