@@ -186,10 +186,7 @@ impl LocalEngine {
             }
             let (act, how) = match options.prune {
                 true => (Act::Remove, "All its replicas stop."),
-                false => (
-                    Act::Leave,
-                    "It is not in the Compose file and keeps running unchanged.",
-                ),
+                false => (Act::Leave, "It is not in the file, and keeps running."),
             };
             plan.services.push(ServiceChanges {
                 name,

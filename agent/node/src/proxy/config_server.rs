@@ -54,7 +54,7 @@ impl ProxyConfigServer {
         let state = self.store.state();
         let Some(member) = state.member(caller) else {
             return Err(ProxyError::Wrong(format!(
-                "node {caller} is not a member of the cluster"
+                "{caller} is not a cluster member"
             )));
         };
         let setting = records::setting(&state)?;

@@ -123,11 +123,7 @@ pub(crate) async fn events(api: Api, request: Request) -> Outcome {
 /// The CA's certificate, which clients need for the TLS ports. It is no secret.
 pub(crate) async fn ca(api: Api, request: Request) -> Outcome {
     let state = api.store().state();
-    let missing = || {
-        Problem::Missing(
-            "this node has not joined a cluster yet, so it has no CA certificate".into(),
-        )
-    };
+    let missing = || Problem::Missing("no CA: this node has not joined a cluster".into());
     let row = state.ca().ok_or_else(missing)?;
     let answer = serde_json::json!({ "Certificate": row.cert_pem });
     Ok(Reply::json(request.pretty(), &answer))

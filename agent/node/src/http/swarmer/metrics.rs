@@ -76,11 +76,7 @@ impl Page {
         let state = api.store().state();
         let contact = api.store().contact();
         let index = state.index() as f64;
-        self.one(
-            "swarmer_state_index",
-            "Last Raft index in this node's state",
-            index,
-        );
+        self.one("swarmer_state_index", "Last applied Raft index", index);
         let known = if contact.leader.is_some() { 1.0 } else { 0.0 };
         self.one(
             "swarmer_leader_known",
@@ -126,11 +122,7 @@ impl Page {
 
     fn findings(&mut self, status: &ClusterStatus) {
         let findings = "swarmer_findings";
-        self.head(
-            findings,
-            "gauge",
-            "Findings of `swarmer status`, by severity",
-        );
+        self.head(findings, "gauge", "Findings of `swarmer status`");
         for (word, severity) in [("fails", Severity::Fails), ("warns", Severity::Warns)] {
             let such = status.findings.iter().filter(|f| f.severity == severity);
             self.line(
@@ -143,22 +135,15 @@ impl Page {
 
     fn stored(&mut self, status: &ClusterStatus) {
         for (name, help, amounts) in [
-            (
-                "swarmer_stored",
-                "Data stored in the cluster state",
-                &status.stored,
-            ),
+            ("swarmer_stored", "Stored cluster data", &status.stored),
             (
                 "swarmer_stored_limit",
-                "Limit for data stored in the cluster state",
+                "Limit for stored cluster data",
                 &status.limits,
             ),
         ] {
             self.of_resources(name, help, |resource| amounts.of(resource).number);
-            let (name, help) = (
-                format!("{name}_bytes"),
-                format!("{help}, in bytes of memory"),
-            );
+            let (name, help) = (format!("{name}_bytes"), format!("{help}, in bytes"));
             self.of_resources(&name, &help, |resource| amounts.of(resource).bytes);
         }
     }

@@ -97,12 +97,7 @@ pub(crate) async fn restore(api: Api, request: Request) -> Outcome {
     let home = volume.home.and_then(|home| state.member(home.node));
     let lost = home.is_none_or(|home| home.status != MemberStatus::Alive);
     let to = target(&api, &request)?;
-    tell(
-        &api,
-        &request,
-        format!("a restore of volume {name} was requested"),
-    )
-    .await;
+    tell(&api, &request, format!("restoring volume {name}")).await;
     ask(&api, name, &VolumeRequest::Restore { time, to, lost }).await
 }
 
@@ -123,9 +118,7 @@ pub(crate) async fn copy(api: Api, request: Request) -> Outcome {
             .map_err(|error| Problem::Bad(format!("invalid backup schedule: {error}")))?,
     };
     if matches!(change.every, Some(1..SHORTEST_INTERVAL)) {
-        return Err(Problem::Bad(
-            "the backup interval must be at least 10 s".into(),
-        ));
+        return Err(Problem::Bad("the minimum interval is 10 s".into()));
     }
     let key = api.parts().authority()?.data_key();
     // The same address alone keeps its login.
@@ -173,12 +166,7 @@ pub(crate) async fn forget(api: Api, request: Request) -> Outcome {
         Ok(())
     })
     .await?;
-    tell(
-        &api,
-        &request,
-        format!("volume {name} is no longer tracked by the cluster"),
-    )
-    .await;
+    tell(&api, &request, format!("volume {name} was forgotten")).await;
     if let Ok(images) = api.parts().images() {
         images.delete_repository_of(name).await?;
     }

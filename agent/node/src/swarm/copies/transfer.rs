@@ -37,9 +37,7 @@ pub(crate) async fn fetch(
     digest: &str,
     size: u64,
 ) -> Result<Vec<u8>, String> {
-    let address = leader
-        .address_of(server)
-        .ok_or("the server's address is unknown")?;
+    let address = leader.address_of(server).ok_or("unknown server address")?;
     let open = Open::SwarmCopy(digest.to_owned());
     let stream = peers.stream_at(server, address, &open).await;
     let mut stream = stream.map_err(|error| error.to_string())?;

@@ -139,9 +139,7 @@ impl Host {
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
-        Err(refused(format!(
-            "an earlier operation on volume {volume} is still running"
-        )))
+        Err(refused(format!("another operation is using {volume}")))
     }
 
     /// Unless a job works on it.
@@ -155,11 +153,7 @@ impl Host {
             Ok(locked.expire(clock::unix_millis())?)
         });
         if let Err(error) = resumed.and(cleared.await) {
-            tracing::warn!(
-                volume = shelf.volume,
-                "cannot clean up the volume's directory: {}",
-                Chain(&error)
-            );
+            tracing::warn!(volume = shelf.volume, "cleanup failed: {}", Chain(&error));
         }
     }
 }

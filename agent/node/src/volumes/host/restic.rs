@@ -228,9 +228,7 @@ impl<'h> Restic<'h> {
 /// The line that says why restic gave up, without the login in the repository's address.
 fn reason(printed: &str, address: &str) -> String {
     let fatal = printed.lines().find(|line| line.contains("Fatal: "));
-    let line = fatal
-        .or(printed.lines().next())
-        .unwrap_or("the process was killed");
+    let line = fatal.or(printed.lines().next()).unwrap_or("it was killed");
     let line = line.replace("Fatal: ", "");
     let login = address
         .split_once("://")

@@ -147,9 +147,7 @@ impl Session<'_> {
                 Adopt(mark) => shelf.adopt(mark)?,
                 Check(mark) if shelf.holding().mark == Some(mark) => {}
                 Check(_) => {
-                    return Err(refused(format!(
-                        "the directory of volume {volume} is missing or was replaced"
-                    )));
+                    return Err(refused(format!("{volume}'s directory is gone")));
                 }
                 Hold => shelf.hold()?,
                 Release => shelf.release()?,

@@ -66,11 +66,7 @@ impl Work {
             why: Chain(&error).to_string(),
         });
         if let Some(Failure { why, .. }) = &failure {
-            tracing::warn!(
-                volumes = self.names(),
-                "the volumes were not {}: {why}",
-                kind.participle()
-            );
+            tracing::warn!(volumes = self.names(), "not {}: {why}", kind.participle());
         }
         if let Err(error) = self
             .commit(|_, volume| volume.end(kind, failure.clone()))
@@ -189,11 +185,8 @@ impl Work {
     async fn tell_aside(&self, name: &str, node: &str, place: Option<String>) {
         if let Some(place) = place {
             let what = format!("the old data of volume {name} on {node} was set aside");
-            self.tell(
-                what,
-                format!("the data stays in {place} until you delete it"),
-            )
-            .await;
+            self.tell(what, format!("it stays in {place} until you delete it"))
+                .await;
         }
     }
 }
