@@ -19,7 +19,7 @@ const TIMED_OUT: u8 = 3;
 pub(crate) enum Failure {
     #[error("{0}")]
     Client(#[source] ClientError),
-    #[error("{from} refused ({status}): {text}")]
+    #[error("{from} refused the request ({status}): {text}")]
     Refused {
         from: String,
         status: u16,
@@ -33,7 +33,7 @@ pub(crate) enum Failure {
     /// A command that this one ran has failed, and has said why itself.
     #[error("exit code {0}")]
     Child(u8),
-    #[error("can't {act} {path}: {cause}")]
+    #[error("cannot {act} {path}: {cause}")]
     File {
         act: &'static str,
         path: String,
@@ -102,12 +102,14 @@ impl Failure {
     /// For an answer that can't be parsed.
     pub(crate) fn garbled(answer: &Answer, why: &serde_json::Error) -> Self {
         Self::not(
-            format!(
-                "{} sent what this version does not understand: {why}",
-                answer.from
-            ),
-            "is it a Swarmer agent, and of this version? `swarmer version` shows both",
+            format!("cannot parse the response from {}: {why}", answer.from),
+            "Check that this address belongs to a Swarmer agent, and compare the versions with `swarmer version`.",
         )
+    }
+
+    /// Whether a request got no response or was refused. A later one may succeed.
+    pub(crate) fn is_request(&self) -> bool {
+        matches!(self, Self::Client(_) | Self::Refused { .. })
     }
 
     /// Prints the error and returns the exit code.
@@ -136,16 +138,14 @@ impl Failure {
         let next = match self {
             Self::Client(error) => return next_of(error).map(str::to_owned),
             Self::Refused { status: 403, .. } => OPERATORS_ONLY,
-            Self::Refused { status: 500.., .. } => {
-                "`swarmer status` shows whether the cluster has a leader"
-            }
+            Self::Refused { status: 500.., .. } => CHECK_LEADER,
             Self::TimedOut { next, .. } => next,
             Self::Not { next, .. } | Self::Usage { next, .. } if !next.is_empty() => next,
             Self::Join(JoinError::Rpc(_)) => {
-                "ADDRESS is a server's address, with its RPC port if that is not 8300"
+                "Check that ADDRESS is the address of a server. Add its RPC port if that is not 8300."
             }
             Self::Join(JoinError::Impostor { .. }) => {
-                "use this cluster's operator token: `swarmer token derive operator` makes it from the server token"
+                "Use this cluster's operator token. `swarmer token derive operator` derives it from the server token."
             }
             _ => return None,
         };
@@ -153,7 +153,8 @@ impl Failure {
     }
 }
 
-const OPERATORS_ONLY: &str = "allowed are root on a node, through its socket (--socket PATH), and operators: `swarmer login ADDRESS`, and then --cluster STACK:DC";
+const OPERATORS_ONLY: &str = "This command requires operator access. Run it as root on a node, or log in with `swarmer login ADDRESS` (on a node, then add --cluster STACK:DC).";
+const CHECK_LEADER: &str = "Run `swarmer status` to see whether the cluster has a leader.";
 
 fn next_of(error: &ClientError) -> Option<&'static str> {
     match error {
@@ -164,15 +165,15 @@ fn next_of(error: &ClientError) -> Option<&'static str> {
             if failed.iter().any(|one| one.why.contains("certificate")) =>
         {
             Some(
-                "the certificates of one side have expired or are another cluster's: `swarmer login ADDRESS` gets new ones",
+                "A certificate has expired or belongs to another cluster. Run `swarmer login ADDRESS` to get new certificates.",
             )
         }
         ClientError::Unreachable(_) => Some(
-            "is the agent running? `systemctl status swarmer` and `journalctl -u swarmer` show it; if it is elsewhere: --http ADDR, or `swarmer login ADDRESS` and then --cluster STACK:DC",
+            "On the node, check the agent with `systemctl status swarmer` and `journalctl -u swarmer`.\n  To reach another cluster, run `swarmer login ADDRESS`, or add --cluster STACK:DC or --http ADDR.",
         ),
-        ClientError::Late { .. } => Some("`swarmer status` shows whether the cluster has a leader"),
+        ClientError::Late { .. } => Some(CHECK_LEADER),
         ClientError::Broken { .. } => {
-            Some("is that the agent's HTTP port? 8500 is plain, 8501 is TLS (https://ADDR)")
+            Some("Check the port: the agent serves HTTP on 8500, and HTTPS on 8501 (https://ADDR).")
         }
         ClientError::Request { .. } => None,
     }

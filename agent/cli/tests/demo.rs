@@ -180,7 +180,7 @@ fn status_ca_and_operator_commands_work(demo: &Demo) {
     );
     let (code, error) = fail(&["token", "list", "--http", demo.http(0)]);
     assert!(
-        code == 1 && error.contains("and operators: `swarmer login"),
+        code == 1 && error.contains("log in with `swarmer login"),
         "{error}"
     );
 }
@@ -353,7 +353,7 @@ fn errors_say_what_to_do_next() {
     assert_eq!(code, 2);
     let (code, error) = fail(&["status", "--socket", "/nonexistent/swarmer.sock"]);
     assert!(
-        code == 1 && error.contains("is the agent running?"),
+        code == 1 && error.contains("check the agent with `systemctl status swarmer`"),
         "{error}"
     );
     let (code, error) = fail(&["demo", "stop", "--dir", "/nonexistent"]);

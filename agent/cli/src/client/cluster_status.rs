@@ -40,8 +40,8 @@ pub(crate) async fn fetch_newest(connect: &Connect<'_>) -> Result<ClusterStatus,
             None if begun.elapsed() < ELECTION => tokio::time::sleep(POLL_INTERVAL).await,
             None => {
                 return Err(Failure::not(
-                    "the cluster has no leader, so nobody knows its present state",
-                    "`swarmer status` says why",
+                    "the cluster has no leader, so its current state is unknown",
+                    "Run `swarmer status` to see why.",
                 ));
             }
         }
@@ -93,8 +93,8 @@ pub(crate) async fn connect_to(node: &str, connect: &Connect<'_>) -> Result<Agen
     let address = member.and_then(|member| member.address_of(|ports| ports.https));
     let address = address.ok_or_else(|| {
         Failure::not(
-            format!("there is no member {node}"),
-            "`swarmer members` lists them",
+            format!("the cluster has no node {node}"),
+            "Run `swarmer members` to list the nodes.",
         )
     })?;
     connect.client_at(address)

@@ -3,13 +3,16 @@
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 
 use clap::Args;
 use serde::de::DeserializeOwned;
 
+use super::default_cluster::Logins;
 use super::operator_files::OperatorFiles;
 use crate::failure::Failure;
-use crate::text_file;
+use crate::terminal::output;
+use crate::{demo, text_file};
 use swarmer_core::config::{Config, Secret};
 use swarmer_core::model::duration::{NEVER, ago};
 use swarmer_node::store::StoreError;
@@ -22,14 +25,19 @@ const HTTP_PORT: u16 = 8500;
 const HTTPS_PORT: u16 = 8501;
 /// The agent's socket in its data folder. Root is an operator there.
 const SOCKET: &str = "swarmer.sock";
+pub(crate) const NODE_CONFIG: &str = "/etc/swarmer/swarmer.yaml";
 const DATA_FOLDER: &str = "/var/lib/swarmer";
 /// A token for HTTPS without a certificate, and for `login`.
 pub(crate) const TOKEN: &str = "SWARMER_TOKEN";
 
 /// The options of every command.
 #[derive(Args, Clone, Debug, Default)]
+#[command(next_help_heading = "Global options")]
 pub(crate) struct Common {
-    /// Ask the agent at this address instead of 127.0.0.1:8500 (https://ADDR: with TLS)
+    /// Use a cluster that you are logged in to, or the directory of `swarmer login --dir`
+    #[arg(long, global = true, env = "SWARMER_CLUSTER", value_name = "STACK:DC")]
+    pub(crate) cluster: Option<String>,
+    /// Connect to the agent at this address; https://ADDR uses TLS
     #[arg(
         long,
         alias = "http-addr",
@@ -38,23 +46,19 @@ pub(crate) struct Common {
         value_name = "ADDR"
     )]
     pub(crate) http: Option<String>,
-    /// Connect to an agent through this unix socket, as an operator
+    /// Connect to an agent through this Unix socket, which gives operator access
     #[arg(long, global = true, value_name = "PATH")]
     pub(crate) socket: Option<PathBuf>,
-    /// Ask a cluster's servers, as the operator that `swarmer login` made you (or the folder of its files)
-    #[arg(long, global = true, env = "SWARMER_CLUSTER", value_name = "STACK:DC")]
-    pub(crate) cluster: Option<String>,
-    /// The CA to trust with https://, as `swarmer ca show` prints it
+    /// The CA certificate for https://ADDR, as printed by `swarmer ca show`
     #[arg(long, global = true, env = "SWARMER_CA", value_name = "FILE")]
     pub(crate) ca_file: Option<PathBuf>,
-    /// A token for `login`, or for https:// without a certificate; better in SWARMER_TOKEN, where
-    /// other users don't see it
+    /// A token for `login` or for https://ADDR. Prefer SWARMER_TOKEN, which other users cannot see
     #[arg(long, global = true, hide = true, value_parser = secret)]
     pub(crate) token: Option<Secret>,
     /// Fail unless the agent is in this data center
     #[arg(long, global = true, hide = true, value_name = "DC")]
     pub(crate) datacenter: Option<String>,
-    /// Print JSON, for programs
+    /// Print the result as JSON
     #[arg(long, global = true)]
     pub(crate) json: bool,
 }
@@ -88,9 +92,32 @@ impl Common {
     }
 }
 
+/// An agent on this machine. While there is one, the default cluster is not used, so that a command
+/// that is meant for this agent never reaches another cluster.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum LocalAgent {
+    Node,
+    Demo,
+}
+
+impl LocalAgent {
+    pub(crate) fn find() -> Option<Self> {
+        // Only root can look into these directories, so "permission denied" counts as present.
+        let is_present = |path: &Path| path.try_exists().unwrap_or(true);
+        if is_present(Path::new(NODE_CONFIG)) || is_present(&Path::new(DATA_FOLDER).join(SOCKET)) {
+            return Some(Self::Node);
+        }
+        demo::is_running().then_some(Self::Demo)
+    }
+}
+
 pub(crate) struct Connect<'c> {
     common: &'c Common,
+    /// The cluster that an option or an argument names.
     cluster: Option<String>,
+    /// The default cluster. It is looked up once, so that `swarmer use` in another terminal cannot
+    /// redirect a command that is running.
+    default: OnceLock<Option<String>>,
 }
 
 impl<'c> Connect<'c> {
@@ -98,6 +125,7 @@ impl<'c> Connect<'c> {
         Self {
             common,
             cluster: common.cluster.clone(),
+            default: OnceLock::new(),
         }
     }
 
@@ -106,7 +134,60 @@ impl<'c> Connect<'c> {
         Self {
             common: self.common,
             cluster: cluster.or(self.cluster.as_ref()).cloned(),
+            default: self.default.clone(),
         }
+    }
+
+    /// Whether an option, an argument or the environment names a cluster or an agent.
+    pub(crate) fn is_named(&self) -> bool {
+        self.cluster.is_some() || self.common.http.is_some() || self.common.socket.is_some()
+    }
+
+    /// The default cluster, if this command uses it.
+    fn default_cluster(&self) -> Result<Option<&str>, Failure> {
+        if self.is_named() {
+            return Ok(None);
+        }
+        if let Some(known) = self.default.get() {
+            return Ok(known.as_deref());
+        }
+        let default = match LocalAgent::find() {
+            Some(LocalAgent::Node) => None,
+            Some(LocalAgent::Demo) => {
+                if !Logins::read().is_ok_and(|logins| matches!(logins.default_cluster(), Ok(None)))
+                {
+                    output::note(
+                        "The default cluster is not used, because a demo is running on this machine.",
+                    );
+                }
+                None
+            }
+            None => Logins::read()?.default_cluster()?,
+        };
+        Ok(self.default.get_or_init(|| default).as_deref())
+    }
+
+    /// The cluster that was named, or else the default cluster.
+    fn cluster(&self) -> Result<Option<&str>, Failure> {
+        Ok(self.cluster.as_deref().or(self.default_cluster()?))
+    }
+
+    /// The same for commands that cannot work without a login.
+    pub(crate) fn required_cluster(&self) -> Result<&str, Failure> {
+        self.cluster()?.ok_or_else(|| {
+            Failure::usage(
+                "this command needs a cluster that you are logged in to",
+                "Run `swarmer login ADDRESS`. On a node, or while a demo runs, also add --cluster STACK:DC.",
+            )
+        })
+    }
+
+    /// Names the default cluster on standard error, before a command changes it.
+    pub(crate) fn announce_default(&self) -> Result<(), Failure> {
+        if let Some(cluster) = self.default_cluster()? {
+            output::note(&format!("Using cluster {cluster}"));
+        }
+        Ok(())
     }
 
     pub(crate) fn token(&self) -> Option<&Secret> {
@@ -123,9 +204,9 @@ impl<'c> Connect<'c> {
         named.unwrap_or_else(|| config.data_dir.join(SOCKET))
     }
 
-    /// The operator's files, if a cluster was named.
+    /// The operator's files, if a cluster was named or is the default.
     pub(crate) fn files(&self) -> Result<Option<OperatorFiles>, Failure> {
-        self.cluster.as_deref().map(OperatorFiles::find).transpose()
+        self.cluster()?.map(OperatorFiles::find).transpose()
     }
 
     /// For requests that any program on the node may make.
@@ -166,8 +247,8 @@ impl<'c> Connect<'c> {
         let at = host_and_port(at.trim_end_matches('/'), HTTPS_PORT)?;
         let Some(path) = &self.common.ca_file else {
             return Err(Failure::usage(
-                "https:// needs --ca-file, the cluster's CA",
-                "`swarmer ca show` on a node prints it; `swarmer login ADDRESS` fetches it with a token",
+                "https:// needs the cluster's CA certificate in --ca-file",
+                "Run `swarmer ca show` on a node to print the certificate, or use `swarmer login ADDRESS` instead.",
             ));
         };
         let ca = text_file::read(path)?;
@@ -181,9 +262,10 @@ impl<'c> Connect<'c> {
         Ok(AgentClient::new(target).with_token(self.common.token.clone()))
     }
 
-    /// Whether a cluster or an address was named, instead of this machine's agent.
+    /// Whether requests go to a cluster or an address, instead of this machine's agent.
     pub(crate) fn is_from_outside(&self) -> bool {
-        self.common.socket.is_none() && (self.cluster.is_some() || self.common.http.is_some())
+        let is_remote = self.common.http.is_some() || !matches!(self.cluster(), Ok(None));
+        self.common.socket.is_none() && is_remote
     }
 
     /// For requests in which operators may ask for more than others: root's go through the agent's
@@ -226,10 +308,10 @@ pub(crate) async fn ask_anyway(client: &AgentClient, path: &str) -> Result<Answe
     let more = if path.contains('?') { '&' } else { '?' };
     let answer = ask(client, Request::get(&format!("{path}{more}stale"))).await?;
     let contact = ago(answer.contact.unwrap_or(NEVER));
-    eprintln!(
-        "the cluster has no leader: this is what {} knows; last contact with one: {contact}",
+    output::note(&format!(
+        "The cluster has no leader, so this data from {} may be outdated. Last contact with a leader: {contact}.",
         answer.from
-    );
+    ));
     Ok(answer)
 }
 
@@ -238,7 +320,7 @@ pub(crate) fn refused(answer: &Answer) -> Failure {
         from: answer.from.clone(),
         status: answer.status,
         text: match answer.text() {
-            text if text.is_empty() => "it gave no reason".to_owned(),
+            text if text.is_empty() => "no reason was given".to_owned(),
             text => text,
         },
     }

@@ -58,8 +58,12 @@ pub(crate) fn of(hosts: &BTreeSet<String>) -> Result<BTreeMap<String, String>, F
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(BTreeMap::new()),
         Err(error) => return Err(Failure::file("read", path.display(), error)),
     };
-    let stored: Stored = serde_json::from_str(&text)
-        .map_err(|error| Failure::not(format!("{}: {error}", path.display()), "mend that file"))?;
+    let stored: Stored = serde_json::from_str(&text).map_err(|error| {
+        Failure::not(
+            format!("cannot parse {}: {error}", path.display()),
+            "Fix that file, or delete it and run `docker login` again.",
+        )
+    })?;
     let found = hosts.iter().filter_map(|host| {
         let login = stored.login(host)?;
         Some((host.clone(), URL_SAFE.encode(login.to_string())))

@@ -43,7 +43,7 @@ pub(crate) async fn found(client: &AgentClient, path: &str, key: &str) -> Result
         200 => Ok(answer),
         404 => Err(Failure::not(
             format!("there is no key {key:?}"),
-            "`swarmer kv list` shows the keys",
+            "Run `swarmer kv list` to list the keys.",
         )),
         _ => Err(connect::refused(&answer)),
     }
@@ -77,12 +77,12 @@ pub(crate) fn check_applied(answer: &Answer, key: &str, cas: Option<u64>) -> Res
     if answer.text() == "true" {
         return Ok(());
     }
-    let why = cas.map_or("the cluster refused".to_owned(), |index| {
-        format!("it was not last changed at index {index}")
+    let why = cas.map_or("the cluster refused the change".to_owned(), |index| {
+        format!("its ModifyIndex is not {index}")
     });
     Err(Failure::not(
         format!("{key:?} was not changed: {why}"),
-        "`swarmer kv get --json KEY` shows its ModifyIndex",
+        "Run `swarmer kv get --json KEY` to see its ModifyIndex.",
     ))
 }
 

@@ -2,7 +2,8 @@
 
 pub(crate) mod cluster_status;
 pub(crate) mod connect;
-pub(crate) mod docker_logins;
+pub(crate) mod default_cluster;
+mod docker_logins;
 pub(crate) mod kv;
 pub(crate) mod operator_files;
 pub(crate) mod poll;

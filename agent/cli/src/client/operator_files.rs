@@ -98,24 +98,16 @@ impl OperatorFiles {
         }
         Err(Failure::not(
             format!(
-                "not logged in to {cluster}: there is no {}",
+                "you are not logged in to {cluster}: {} does not exist",
                 files.path(CLUSTER).display()
             ),
-            "`swarmer login ADDRESS`, with the address of one of its servers, makes it",
+            "Run `swarmer login ADDRESS` with the address of one of its servers. `swarmer use` lists your clusters.",
         ))
     }
 
     /// Those of a cluster in the user's home folder.
     pub(crate) fn of(stack: &Name, dc: &Name) -> Result<Self, Failure> {
-        let home = std::env::var_os("HOME").filter(|home| !home.is_empty());
-        let Some(home) = home else {
-            return Err(Failure::usage(
-                "the environment has no HOME, in which ~/.swarmer would be",
-                "name the folder: `swarmer login --dir DIR`, and later --cluster DIR/",
-            ));
-        };
-        let folder = Path::new(&home).join(".swarmer");
-        Ok(Self::at(folder.join(stack.as_str()).join(dc.as_str())))
+        Ok(Self::at(root()?.join(stack.as_str()).join(dc.as_str())))
     }
 
     pub(crate) fn at(folder: PathBuf) -> Self {
@@ -174,7 +166,7 @@ impl OperatorFiles {
                     "your certificate for {}:{} has expired",
                     cluster.stack, cluster.dc
                 ),
-                format!("`swarmer login {address}` gets a new one"),
+                format!("Run `swarmer login {address}` to get a new one."),
             ));
         }
         let certificates = CertStore::empty();
@@ -188,7 +180,7 @@ impl OperatorFiles {
         let der = PrivatePkcs8KeyDer::from_pem_slice(pem.as_bytes()).map_err(|_| {
             Failure::not(
                 format!("{} is not a private key", self.path(KEY).display()),
-                "`swarmer login ADDRESS` makes a new one",
+                "Run `swarmer login ADDRESS` to create a new one.",
             )
         })?;
         Ok(NodeKey::from_der(der.secret_pkcs8_der())?)
@@ -200,7 +192,7 @@ impl OperatorFiles {
             .recursive(true)
             .mode(0o700)
             .create(&self.folder)
-            .map_err(|error| Failure::file("make", self.folder.display(), error))?;
+            .map_err(|error| Failure::file("create", self.folder.display(), error))?;
         self.write(KEY, &key.pem(), 0o600)?;
         self.write(CA, &login.ca, 0o644)?;
         self.write(CERTIFICATE, &login.certificate, 0o644)?;
@@ -250,10 +242,21 @@ impl OperatorFiles {
     }
 }
 
+/// `~/.swarmer`.
+pub(super) fn root() -> Result<PathBuf, Failure> {
+    match std::env::var_os("HOME").filter(|home| !home.is_empty()) {
+        Some(home) => Ok(Path::new(&home).join(".swarmer")),
+        None => Err(Failure::usage(
+            "cannot find ~/.swarmer, because HOME is not set",
+            "Set HOME, or use `swarmer login --dir DIR` and then --cluster DIR/.",
+        )),
+    }
+}
+
 fn not_a_cluster(cluster: &str) -> Failure {
     Failure::usage(
-        format!("{cluster:?} is not a cluster"),
-        "use STACK:DC, as in vagrant:dev, or the path of a folder that `swarmer login --dir` filled",
+        format!("{cluster:?} is not a cluster name"),
+        "Use STACK:DC, such as vagrant:dev, or the path of a directory from `swarmer login --dir`.",
     )
 }
 

@@ -9,16 +9,15 @@ use serde_json::{Value, json};
 
 use super::connect::{self, Connect};
 use super::docker_logins;
+use super::poll::{self, Poll};
 use crate::failure::Failure;
-use crate::terminal::output;
+use crate::terminal::colour::{BAD, GOOD, WARNING, paint};
+use crate::terminal::{output, progress};
 use swarmer_core::plan::deploys::DeploySummary;
 use swarmer_core::plan::docker::stack_changes::{Act, StackPlan};
 use swarmer_runtime::http_client::{AgentClient, Request, escape_path};
 use swarmer_runtime::task::clock;
 
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// Docker takes a few services within this time.
-const FIRST_POLLS: Duration = Duration::from_millis(100);
 /// So long all instances must run: one that ends at once has failed.
 const STABLE: Duration = Duration::from_secs(5);
 
@@ -75,6 +74,7 @@ impl<'c> StackClient<'c> {
 
     /// What it would change. The body gets this user's logins for the registries that want one.
     pub(crate) async fn plan(&self, query: &str, body: &mut Value) -> Result<StackPlan, Failure> {
+        progress::set("Planning the changes");
         let query = format!("dry_run&{query}");
         let plan = self.put(&query, body).await?;
         let logins = docker_logins::of(&plan.want_login)?;
@@ -98,12 +98,13 @@ impl<'c> StackClient<'c> {
         let fails: Vec<String> = fails.collect();
         match fails.is_empty() {
             true => Ok(()),
-            false => Err(Failure::not(fails.join("\n"), "nothing was changed")),
+            false => Err(Failure::not(fails.join("\n"), "Nothing was changed.")),
         }
     }
 
     /// Returns when the cluster has taken it over, and goes on without this command.
     pub(crate) async fn begin(&self, query: &str, body: &Value) -> Result<StackPlan, Failure> {
+        progress::set("Starting the deploy");
         self.put(&format!("detach&{query}"), body).await
     }
 
@@ -121,58 +122,60 @@ impl<'c> StackClient<'c> {
     }
 
     async fn carried_out(&self, number: u64) -> Result<(), Failure> {
-        let (begun, name) = (clock::now(), self.name);
-        let history = format!("`swarmer stack history {name}` shows what came of it");
-        let mut pause = FIRST_POLLS;
-        loop {
-            let is_late = clock::now().duration_since(begun) > self.timeout;
-            match connect::read::<Vec<DeploySummary>>(&self.client, &self.path).await {
-                Ok(deploys) => {
-                    let deploy = deploys.into_iter().find(|one| one.number == number);
-                    match deploy.map(|one| (one.state, one.error)) {
-                        Some((state, _)) if state == "wanted" => {}
-                        Some((_, Some(error))) => return Err(Failure::not(error, history)),
-                        Some((state, None)) if state != "replaced" => return Ok(()),
-                        _ => {
-                            let newer = format!("a newer deploy of {name} came first");
-                            return Err(Failure::not(newer, history));
-                        }
-                    }
-                }
-                // The agent may be starting again, or the cluster elects a leader.
-                Err(failure) if is_late => return Err(failure),
-                Err(_) => {}
+        let name = self.name;
+        let history = format!("Run `swarmer stack history {name}` to see the result.");
+        let poll = async || {
+            let deploys: Vec<DeploySummary> = connect::read(&self.client, &self.path).await?;
+            let deploy = deploys.into_iter().find(|one| one.number == number);
+            match deploy.map(|one| (one.state, one.error)) {
+                Some((state, _)) if state == "wanted" => Ok(Poll::Waiting(
+                    "the services are being written to the Swarm".into(),
+                )),
+                Some((_, Some(error))) => Err(Failure::not(error, &history)),
+                Some((state, None)) if state != "replaced" => Ok(Poll::Done(())),
+                _ => Err(Failure::not(
+                    format!("a newer deploy of {name} has replaced this one"),
+                    &history,
+                )),
             }
-            if is_late {
-                return Err(Failure::TimedOut {
-                    found: format!("deploy {number} of {name} is not in the Swarm yet"),
-                    next: format!("the cluster goes on; {history}"),
-                });
-            }
-            tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(POLL_INTERVAL);
-        }
+        };
+        let timed_out = |why| Failure::TimedOut {
+            found: format!("timed out waiting for deploy {number} of {name}: {why}"),
+            next: format!("The cluster continues the deploy. {history}"),
+        };
+        poll::until(Some(self.timeout), poll, timed_out).await
     }
 
     /// Undoes a deploy that has failed, once. The result is what to tell.
-    pub(crate) async fn go_back(
+    pub(crate) async fn roll_back(
         &self,
         failed: &StackPlan,
         failure: &Failure,
     ) -> Result<Failure, Failure> {
-        let by_hand = format!("`swarmer stack back {}` does it all the same", self.name);
+        let by_hand = format!(
+            "To roll back anyway, run `swarmer stack rollback {}`.",
+            self.name
+        );
         if !failed.lasting.is_empty() {
             let lasting = failed.lasting.join(", ");
-            let found = format!("{failure}\nit does not go back by itself: {lasting} would stay");
+            let found = format!(
+                "{failure}\nThe stack was not rolled back automatically, because a rollback does not undo this: {lasting}"
+            );
             return Ok(Failure::not(found, by_hand));
         }
-        eprintln!("{failure}");
+        output::note(&failure.to_string());
         let back = self.begin("back", &json!({})).await?;
         self.finish(&back, false).await?;
         let to = back.back_to.unwrap_or_default();
         Ok(Failure::not(
-            format!("{} has failed, and is back at deploy {to}", self.name),
-            format!("`swarmer stack history {}` lists its deploys", self.name),
+            format!(
+                "the deploy of {} failed, and the stack was rolled back to deploy {to}",
+                self.name
+            ),
+            format!(
+                "Run `swarmer stack history {}` to list its deploys.",
+                self.name
+            ),
         ))
     }
 }
@@ -183,40 +186,46 @@ fn describe(plan: &StackPlan, stack: &str) -> String {
     for service in &plan.services {
         let name = service.name.strip_prefix(stack).unwrap_or(&service.name);
         let name = name.trim_start_matches('_');
-        let act = match service.act {
+        let heading = match service.act {
             Act::Keep => {
                 kept += 1;
                 continue;
             }
-            Act::Create => " (new)",
-            Act::Remove => " (removed)",
-            Act::Update | Act::Leave => "",
+            Act::Create => paint(GOOD, format!("{name} (new)")),
+            Act::Remove => paint(BAD, format!("{name} (removed)")),
+            Act::Update | Act::Leave => paint(WARNING, name),
         };
-        text.push_str(&format!("{name}{act}\n"));
+        text.push_str(&format!("{heading}\n"));
         for change in &service.changes {
             text.push_str(&format!("  {change}\n"));
         }
         text.push_str(&format!("  {}\n", service.how));
     }
     if let Some(number) = plan.back_to {
-        text.insert_str(0, &format!("{stack} goes back to deploy {number}\n"));
+        text.insert_str(0, &format!("Rollback of {stack} to deploy {number}\n"));
     }
     for made in &plan.made {
-        text.push_str(&format!("{made} (new)\n"));
+        text.push_str(&(paint(GOOD, format!("{made} (new)")) + "\n"));
     }
     for host in &plan.logins {
-        text.push_str(&format!("sends your login for {host}\n"));
+        text.push_str(&format!(
+            "your registry login for {host} is sent to the cluster\n"
+        ));
     }
     for address in &plan.addresses {
-        text.push_str(&format!("from outside: {address}\n"));
+        text.push_str(&format!("URL: {address}\n"));
     }
     match kept {
         0 => {}
-        1 => text.push_str("1 service stays as it is\n"),
-        kept => text.push_str(&format!("{kept} services stay as they are\n")),
+        1 => text.push_str("1 service is unchanged\n"),
+        kept => text.push_str(&format!("{kept} services are unchanged\n")),
     }
     for problem in plan.problems.iter().filter(|problem| !problem.fails) {
-        text.push_str(&format!("warning: {}\n", problem.what));
+        text.push_str(&format!(
+            "{}: {}\n",
+            paint(WARNING, "warning"),
+            problem.what
+        ));
     }
     text
 }
@@ -234,17 +243,21 @@ async fn wait(
     services: &BTreeSet<&str>,
     timeout: Duration,
 ) -> Result<(), Failure> {
-    let begun = clock::now();
-    let mut said = BTreeSet::new();
+    if services.is_empty() {
+        return Ok(());
+    }
+    let mut reported = BTreeSet::new();
     let mut all_run_since: Option<Instant> = None;
     let mut given_up_since: BTreeMap<String, Instant> = BTreeMap::new();
-    while !services.is_empty() {
+    let poll = async || {
+        // A failed request starts the stable period again.
+        let stable_since = all_run_since.take();
         let all: Vec<Progress> = connect::read(client, "/v1/swarmer/swarm/services/").await?;
         let own = all.iter();
         let own = own.filter(|one| services.contains(one.name.as_str()));
         let waiting: Vec<String> = own
             .clone()
-            .filter_map(|one| one.waits_for(&mut said).transpose())
+            .filter_map(|one| one.waits_for(&mut reported).transpose())
             .collect::<Result<_, _>>()?;
         let now = clock::now();
         for one in own {
@@ -258,20 +271,21 @@ async fn wait(
                 return Err(one.has_failed());
             }
         }
-        match waiting.is_empty() {
-            false => all_run_since = None,
-            true if now.duration_since(*all_run_since.get_or_insert(now)) >= STABLE => break,
-            true => {}
+        if !waiting.is_empty() {
+            return Ok(Poll::Waiting(waiting.join("; ")));
         }
-        if now.duration_since(begun) > timeout {
-            return Err(Failure::TimedOut {
-                found: format!("not all instances run: {}", waiting.join("; ")),
-                next: "Docker goes on trying; `swarmer ui` shows why, with the logs".to_owned(),
-            });
-        }
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
-    Ok(())
+        Ok(
+            match now - *all_run_since.insert(stable_since.unwrap_or(now)) >= STABLE {
+                true => Poll::Done(()),
+                false => Poll::Waiting("checking that all replicas keep running".into()),
+            },
+        )
+    };
+    let timed_out = |waiting| Failure::TimedOut {
+        found: format!("timed out waiting for the replicas: {waiting}"),
+        next: "Docker keeps trying. Run `swarmer ui` to see the errors and logs.".to_owned(),
+    };
+    poll::until(Some(timeout), poll, timed_out).await
 }
 
 impl Progress {
@@ -279,8 +293,11 @@ impl Progress {
         let mut errors = self.errors.iter().map(TaskError::line);
         let why = errors.next().unwrap_or_default();
         Failure::not(
-            format!("{} has failed, and is not started again: {why}", self.name),
-            "`swarmer ui` shows the service's log",
+            format!(
+                "{} has failed, and Docker will not restart it: {why}",
+                self.name
+            ),
+            "Run `swarmer ui` to see the service's log.",
         )
     }
 
@@ -292,16 +309,16 @@ impl Progress {
             let why = errors.next().unwrap_or_else(|| update.to_owned());
             return Err(Failure::not(
                 format!(
-                    "{}: the update failed and was stopped or undone: {why}",
+                    "{}: the update failed, and Docker paused it or rolled it back: {why}",
                     self.name
                 ),
-                "`swarmer ui` shows the service's log",
+                "Run `swarmer ui` to see the service's log.",
             ));
         }
         let (running, desired) = (self.running, self.desired);
         let text = match (desired, self.ended) {
-            (0, 1..) => format!("{} has ended well", self.name),
-            _ => format!("{}: {running} of {desired} instances run", self.name),
+            (0, 1..) => format!("{} has completed", self.name),
+            _ => format!("{}: {running} of {desired} replicas running", self.name),
         };
         for text in [text.clone()].into_iter().chain(
             self.errors
@@ -309,7 +326,7 @@ impl Progress {
                 .map(|error| format!("{}: {}", self.name, error.line())),
         ) {
             if said.insert(text.clone()) {
-                eprintln!("{text}");
+                output::note(&text);
             }
         }
         Ok((running < desired || !update.is_empty()).then_some(text))

@@ -3,14 +3,45 @@
 use std::ffi::OsString;
 
 use clap::error::{ContextKind, ContextValue};
-use clap::{Arg, Command, Error, Parser};
+use clap::{Arg, Command, CommandFactory as _, Error, FromArgMatches as _};
+
+use super::applications::docker;
+use super::effect::Effect;
+use super::{Arguments, help};
+
+/// Each subcommand with one of these names is also accepted under the others.
+const SYNONYMS: [&[&str]; 2] = [&["ls", "list"], &["rm", "remove", "delete"]];
+/// Commands that list without a subcommand. They accept `ls` and `list`, too.
+const LISTING: [&str; 5] = ["members", "proxy", "policy", "limits", "use"];
+
+/// All commands with their aliases and their help.
+pub(super) fn command() -> Command {
+    help::lay_out(with_synonyms(Arguments::command()))
+}
+
+fn with_synonyms(command: Command) -> Command {
+    command.mut_subcommands(|below| {
+        let name = below.get_name().to_owned();
+        let synonyms = SYNONYMS
+            .iter()
+            .filter(|names| names.contains(&name.as_str()));
+        let others = synonyms
+            .flat_map(|names| names.iter())
+            .filter(|other| **other != name);
+        with_synonyms(below.aliases(others))
+    })
+}
 
 /// Parses the words of the command line.
-pub(super) fn parse<A: Parser>(words: impl IntoIterator<Item = OsString>) -> Result<A, Error> {
-    let mut command = A::command();
+pub(super) fn parse(
+    words: impl IntoIterator<Item = OsString>,
+) -> Result<(Arguments, Effect), Error> {
+    let mut command = command();
     command.build();
     let words = double_dashes(&command, words.into_iter().collect());
-    A::try_parse_from(words).map_err(|error| without_hidden(error, &command))
+    let matches = command.try_get_matches_from_mut(words);
+    let matches = matches.map_err(|error| without_hidden(error, &command))?;
+    Ok((Arguments::from_arg_matches(&matches)?, Effect::of(&matches)))
 }
 
 /// Makes the command print what Consul's does, if it can.
@@ -69,6 +100,14 @@ fn double_dashes(root: &Command, words: Vec<OsString>) -> Vec<OsString> {
             done.push(word);
             begin = done.len();
             continue;
+        }
+        if places == 0 && LISTING.contains(&command.get_name()) && SYNONYMS[0].contains(&text) {
+            continue;
+        }
+        if places == 0 && command.get_name() == "docker" && !docker::is_cluster(text) {
+            // This is docker's command, so the flags that follow are docker's.
+            done.extend(["--".into(), word]);
+            break;
         }
         done.push(word);
         let place = command.get_positionals().nth(places);
@@ -131,12 +170,10 @@ fn without_hidden(mut error: Error, command: &Command) -> Error {
 
 #[cfg(test)]
 mod tests {
-    use super::super::Arguments;
     use super::*;
-    use clap::CommandFactory as _;
 
     fn rewritten(line: &str) -> String {
-        let mut command = Arguments::command();
+        let mut command = command();
         command.build();
         let words = line.split(' ').map(OsString::from).collect();
         let words = double_dashes(&command, words);
@@ -184,7 +221,17 @@ mod tests {
             ),
             ("swarmer status -h", "swarmer status -h"),
             ("swarmer kv put a -- -cas", "swarmer kv put a -- -cas"),
+            ("swarmer members ls --json", "swarmer members --json"),
+            ("swarmer members remove ls", "swarmer members remove ls"),
             // The words of another program.
+            (
+                "swarmer docker run --env A=b --help",
+                "swarmer docker -- run --env A=b --help",
+            ),
+            (
+                "swarmer docker --node w1 ps",
+                "swarmer docker --node w1 -- ps",
+            ),
             (
                 "swarmer docker a:b -json ps -json",
                 "swarmer docker a:b --json ps -json",
@@ -206,7 +253,7 @@ mod tests {
     fn a_mistyped_command_suggests_the_nearest_that_is_not_hidden() {
         let error = |word: &str| {
             let words = ["swarmer", word].map(OsString::from);
-            let parsed = parse::<Arguments>(words);
+            let parsed = parse(words);
             parsed.err().unwrap().to_string()
         };
         assert!(

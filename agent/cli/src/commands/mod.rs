@@ -8,6 +8,8 @@ mod applications;
 mod cluster;
 mod command_line;
 mod discovery;
+mod effect;
+mod help;
 mod node;
 #[cfg(test)]
 mod test_released;
@@ -15,21 +17,24 @@ mod test_released;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use clap::{CommandFactory as _, Parser, Subcommand};
+use clap::{Parser, Subcommand};
 
 use applications::{certificate, deploy, docker, proxy, registry, stack, volume};
-use cluster::{ca, cloud_init, leave, limits, login, members, snapshot, status, swarm, token, why};
+use cluster::{
+    ca, cloud_init, leave, limits, login, members, snapshot, status, swarm, token, use_cluster, why,
+};
 use discovery::{catalog, dns, event, kv, lock, services, watch};
+use effect::Effect;
 use node::{agent, config, discover, log_level, trust, version};
 
-use crate::client::connect::{Common, Connect};
+use crate::client::connect::{Common, Connect, NODE_CONFIG};
 use crate::failure::Failure;
 use crate::systemd::{engine_unit, package_unit};
-use crate::terminal::output;
+use crate::terminal::{self, output, progress};
 use crate::{console, demo, upgrade, web_ui};
 use swarmer_runtime::task;
 
-/// Docker Swarm clusters with service discovery, DNS, a key-value store and an image registry.
+/// Run Compose files on a self-healing Docker Swarm cluster with HTTPS, backups and rolling upgrades.
 #[derive(Parser)]
 #[command(name = "swarmer", version)]
 struct Arguments {
@@ -41,131 +46,136 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Program {
-    /// Run this node's agent.
+    /// Run the agent of this node
     #[command(after_help = agent::exit_codes())]
     Agent {
         /// The node's configuration file.
-        #[arg(long, value_name = "FILE", default_value = "/etc/swarmer/swarmer.yaml")]
+        #[arg(long, value_name = "FILE", default_value = NODE_CONFIG)]
         config: PathBuf,
     },
-    /// Run a demo cluster on this machine's loopback addresses (no root, no Docker).
+    /// Run a demo cluster on this machine, without root or Docker
     Demo(demo::Arguments),
     #[command(flatten)]
     Ask(Command),
-    /// Print shell completions.
+    /// Print a shell completion script
     Completions {
-        /// bash, zsh, fish, elvish or powershell
+        /// The shell to complete for
         shell: clap_complete::Shell,
     },
 }
 
 #[derive(Subcommand)]
 enum Command {
-    /// Show the cluster's state.
+    /// Show the health of the cluster and its nodes
     Status(status::Arguments),
-    /// Tell what happened to the cluster, a node or a service, and why.
+    /// Show the events of the cluster, a node or a service
     Why(why::Arguments),
-    /// List or remove members.
+    /// List or remove nodes
     Members(members::Arguments),
-    /// Show how much clients store, and how much they may; or change that.
+    /// Show or change the limits on stored keys and services
     Limits(limits::Arguments),
-    /// Keys and values.
+    /// Read and write the key-value store
     #[command(subcommand)]
     Kv(kv::KvCommand),
-    /// Run a command while no other node runs it: swarmer lock backup ./backup.sh
+    /// Run a command while holding a cluster-wide lock
     Lock(lock::Arguments),
-    /// Run a command whenever keys, services, nodes or checks change.
+    /// Run a command whenever keys, services, nodes or checks change
     Watch(watch::Arguments),
-    /// List services, or the instances of one with their failing checks; register one.
+    /// List, inspect and register services in the catalog
     Services(services::Arguments),
-    /// List names for scripts, as `consul catalog` does.
+    /// List services and nodes for scripts, like `consul catalog`
     #[command(subcommand)]
     Catalog(catalog::CatalogCommand),
-    /// Send an event to the cluster's nodes.
+    /// Send a custom event to the nodes, like `consul event`
     Event(event::Arguments),
-    /// Deploy a Compose file on the cluster's Swarm, and say first what changes (operators only).
+    /// Deploy a Compose file as a stack
     Deploy(deploy::Arguments),
-    /// The stacks, their last deploys, and the way back to one.
+    /// List, roll back and remove stacks
     #[command(subcommand)]
     Stack(stack::StackCommand),
-    /// The data of services: where it is; move, copy and restore it (operators only).
+    /// List, back up, restore and move pinned volumes
     #[command(subcommand)]
     Volume(volume::VolumeCommand),
-    /// The images in the cluster's registry.
+    /// List and delete images in the cluster's registry
     #[command(subcommand)]
     Registry(registry::RegistryCommand),
-    /// HTTPS from outside: show which names lead to which services, switch it on or off.
+    /// Show, enable or disable the HTTPS reverse proxy
     #[command(alias = "entry")]
     Proxy(proxy::Arguments),
-    /// Certificates of services: list them, or bring your own.
+    /// List, upload and remove the proxy's TLS certificates
     #[command(subcommand)]
     Certificate(certificate::CertificateCommand),
-    /// Open the web page on this machine, with an operator's rights.
+    /// Open the web UI with operator access
     Ui(web_ui::Arguments),
-    /// Run the docker command on a cluster, over TLS: swarmer docker STACK:DC service ls
+    /// Run a docker command against the cluster
     Docker(docker::Arguments),
-    /// Show which servers `join` finds, and why it leaves out others.
+    /// Show which servers the `join` setting finds
     Discover(discover::Arguments),
-    /// Resolve a cluster's DNS names on this machine.
+    /// Resolve the cluster's DNS names on this machine, or debug them
     #[command(subcommand)]
     Dns(dns::DnsCommand),
-    /// Create, list and revoke join tokens.
+    /// Create, list and revoke tokens for nodes and operators
     #[command(subcommand)]
     Token(token::TokenCommand),
-    /// The Docker Swarm of the cluster's engines.
+    /// Adopt a Docker Swarm that was created by hand
     #[command(subcommand)]
     Swarm(swarm::SwarmCommand),
-    /// Log in to a cluster as an operator: writes the credentials to ~/.swarmer/STACK/DC.
+    /// Log in to a cluster as an operator
     Login(login::Arguments),
-    /// Replace all machines by those of a new image, one after another, and stop when something is wrong.
+    /// Choose the default cluster, or list your clusters
+    Use(use_cluster::Arguments),
+    /// Run a rolling upgrade of all nodes
     Upgrade(Box<upgrade::Arguments>),
-    /// Let a node leave its cluster for good (operators only).
+    /// Remove a running node from the cluster permanently
     Leave(leave::Arguments),
-    /// Print a machine's cloud-init user-data, or write a seed ISO.
+    /// Generate cloud-init user data or a seed ISO for a new node
     CloudInit(cloud_init::Arguments),
-    /// Check swarmer.yaml and servers.yml, and print their JSON Schemas.
+    /// Check configuration files, or print their JSON Schemas
     #[command(subcommand)]
     Config(config::ConfigCommand),
-    /// Save, restore and inspect snapshots of the state.
+    /// Save, restore and inspect snapshots of the key-value store
     #[command(subcommand)]
     Snapshot(snapshot::SnapshotCommand),
-    /// Show the certificate of the cluster's CA.
+    /// Show the cluster's CA certificate
     #[command(subcommand)]
     Ca(ca::CaCommand),
-    /// Make this machine and its Docker trust a cluster's CA, or undo that.
+    /// Make this machine and its Docker Engine trust the cluster's CA
     Trust(trust::Arguments),
-    /// Show or change what the agent logs, without a restart (operators only).
+    /// Show or change the agent's log level without a restart
     LogLevel(log_level::Arguments),
-    /// Print what the node's screen shows, again whenever it changes.
+    /// Show the live status screen of this node
     Console(console::Arguments),
-    /// Wait until the Docker Engine may start with the Swarm state that it has.
+    /// Wait until the Docker Engine can safely start with its Swarm state
     #[command(hide = true)]
     EngineStarting(engine_unit::Arguments),
-    /// Take this node's containers out of DNS, since the Docker Engine is about to stop.
+    /// Remove this node's containers from DNS before the Docker Engine stops
     #[command(hide = true)]
     EngineStopping(engine_unit::Arguments),
-    /// Wait until this node's agent does its part in the cluster.
+    /// Wait until this node's agent is healthy
     #[command(hide = true)]
     AgentWhole(package_unit::Arguments),
-    /// Print the versions of this program and of the agent.
+    /// Print the versions of this program and of the agent
     Version,
 }
 
 pub(crate) fn main() -> ExitCode {
     let parsed = command_line::parse(std::env::args_os());
-    let Arguments { common, program } = parsed.unwrap_or_else(|error| error.exit());
+    let (Arguments { common, program }, effect) = parsed.unwrap_or_else(|error| error.exit());
     let common = common.with_environment(|name| std::env::var(name).ok());
+    terminal::set_up(common.json);
     match program {
         Program::Agent { config } => agent::main(&config),
         Program::Demo(arguments) => demo::main(&arguments, common.json),
         Program::Ask(command) => match &command {
             // It serves with all cores.
-            Command::Proxy(entry) if let Some(socket) = entry.serves() => proxy::serve(socket),
-            _ => exit(ask(command, &common)),
+            Command::Proxy(arguments) if let Some(socket) = arguments.serves() => {
+                proxy::serve(socket)
+            }
+            _ => exit(ask(command, effect, &common)),
         },
         Program::Completions { shell } => {
             let mut script = Vec::new();
-            let mut command = Arguments::command();
+            let mut command = command_line::command();
             clap_complete::generate(shell, &mut command, "swarmer", &mut script);
             exit(output::raw(&script))
         }
@@ -179,12 +189,20 @@ fn exit(done: Result<(), Failure>) -> ExitCode {
     }
 }
 
-fn ask(command: Command, common: &Common) -> Result<(), Failure> {
+fn ask(command: Command, effect: Effect, common: &Common) -> Result<(), Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
         .map_err(|error| Failure::file("start", "the runtime", error))?;
-    task::block_on(&runtime, run(command, &Connect::new(common)))
+    let connect = Connect::new(common);
+    if effect.changes_cluster {
+        connect.announce_default()?;
+    }
+    let work = Box::pin(run(command, &connect));
+    match effect.shows_progress {
+        true => task::block_on(&runtime, progress::during("Waiting for a response", work)),
+        false => task::block_on(&runtime, work),
+    }
 }
 
 async fn run(command: Command, connect: &Connect<'_>) -> Result<(), Failure> {
@@ -211,6 +229,7 @@ async fn run(command: Command, connect: &Connect<'_>) -> Result<(), Failure> {
         Command::Docker(arguments) => docker::run(&arguments, connect).await,
         Command::Token(command) => token::run(&command, connect).await,
         Command::Login(arguments) => login::run(&arguments, connect).await,
+        Command::Use(arguments) => use_cluster::run(&arguments, connect),
         Command::Swarm(command) => swarm::run(&command, connect).await,
         Command::Upgrade(arguments) => upgrade::run(&arguments, connect).await,
         Command::Leave(arguments) => leave::run(&arguments, connect).await,
@@ -234,7 +253,7 @@ mod tests {
 
     #[test]
     fn the_commands_are_consistent() {
-        Arguments::command().debug_assert();
+        command_line::command().debug_assert();
     }
 
     #[test]

@@ -1,8 +1,8 @@
 //! Every command line that worked with a released version works with this one.
 
-use clap::{Arg, ArgAction, Command, CommandFactory as _};
+use clap::{Arg, ArgAction, Command};
 
-use super::Arguments;
+use super::command_line;
 use released::{Offers, REQUIRED};
 
 #[path = "../../tests/interface/released.rs"]
@@ -93,7 +93,7 @@ fn facts(argument: &Arg) -> Vec<String> {
 
 #[test]
 fn released_commands_and_flags_work() {
-    let mut command = Arguments::command();
+    let mut command = command_line::command();
     command.build();
     let mut offers = Offers::default();
     add(&command, "swarmer", &mut offers);

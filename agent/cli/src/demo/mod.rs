@@ -24,7 +24,9 @@ use std::process::ExitCode;
 
 pub(crate) use arguments::Arguments;
 pub(crate) use error::DemoError;
+pub(crate) use processes::is_running;
 
+use crate::terminal::progress;
 use swarmer_runtime::task::{self, Chain};
 
 pub(crate) fn main(arguments: &Arguments, json: bool) -> ExitCode {
@@ -49,7 +51,8 @@ async fn run(arguments: &Arguments, json: bool) -> Result<(), DemoError> {
         return stop::stop(&folder, json).await;
     }
     // Programs get an empty catalog.
-    let (demo, processes) = start::start(arguments, !json).await?;
+    let (demo, processes) =
+        progress::during("Starting the nodes", start::start(arguments, !json)).await?;
     guide::print(&demo, json, arguments.detach)?;
     if arguments.detach {
         return Ok(());

@@ -12,6 +12,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use super::error::DemoError;
 use super::node::Node;
+use super::record;
 use swarmer_launcher::{log_to, tail};
 use swarmer_runtime::task::clock;
 
@@ -77,31 +78,45 @@ pub(super) async fn stop_all(folder: &Path) -> Result<usize, DemoError> {
     }
 }
 
-/// The processes whose command line is that of a node of this demo.
-fn running(folder: &Path) -> Vec<Pid> {
-    let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
-    let pids = entries.filter_map(|entry| {
-        let number: i32 = entry.file_name().to_str()?.parse().ok()?;
-        let line = fs::read(entry.path().join("cmdline")).ok()?;
-        is_node(&line, folder).then(|| Pid::from_raw(number))?
-    });
-    pids.collect()
+/// Whether a node of any demo that was started with this user's home directory is running.
+pub(crate) fn is_running() -> bool {
+    let mut home = b"HOME=".to_vec();
+    home.extend(std::env::var_os("HOME").unwrap_or_default().as_bytes());
+    let is_ours = |pid: Pid| {
+        let variables = fs::read(format!("/proc/{}/environ", pid.as_raw_nonzero()));
+        variables.is_ok_and(|all| all.split(|byte| *byte == 0).any(|one| one == home))
+    };
+    command_lines().any(|(pid, line)| {
+        demo_of(&line).is_some_and(|folder| record::file(folder).exists()) && is_ours(pid)
+    })
 }
 
-/// `… agent --config FOLDER/NODE/swarmer.yaml`
+/// The processes whose command line is that of a node of this demo.
+fn running(folder: &Path) -> Vec<Pid> {
+    let nodes = command_lines().filter(|(_, line)| is_node(line, folder));
+    nodes.map(|(pid, _)| pid).collect()
+}
+
+fn command_lines() -> impl Iterator<Item = (Pid, Vec<u8>)> {
+    let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
+    entries.filter_map(|entry| {
+        let pid = Pid::from_raw(entry.file_name().to_str()?.parse().ok()?)?;
+        Some((pid, fs::read(entry.path().join("cmdline")).ok()?))
+    })
+}
+
 fn is_node(line: &[u8], folder: &Path) -> bool {
-    let words: Vec<&[u8]> = line.split(|byte| *byte == 0).collect();
-    let mut pairs = words.windows(2);
-    let config = pairs.find_map(|pair| match pair {
-        [b"--config", file] => Some(*file),
-        _ => None,
-    });
-    let Some(config) = config else {
-        return false;
-    };
-    let config = Path::new(std::ffi::OsStr::from_bytes(config));
-    let agent = words.get(1).is_some_and(|word| *word == b"agent");
-    agent && config.ancestors().nth(2) == Some(folder)
+    demo_of(line) == Some(folder)
+}
+
+/// `FOLDER` in `swarmer agent --config FOLDER/NODE/swarmer.yaml`.
+fn demo_of(line: &[u8]) -> Option<&Path> {
+    let mut words = line.split(|byte| *byte == 0);
+    words.nth(1).filter(|word| *word == b"agent")?;
+    let config = words.skip_while(|word| *word != b"--config").nth(1)?;
+    Path::new(std::ffi::OsStr::from_bytes(config))
+        .ancestors()
+        .nth(2)
 }
 
 #[cfg(test)]

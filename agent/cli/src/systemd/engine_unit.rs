@@ -25,7 +25,7 @@ const RECORD: &str = "swarm.json";
 #[derive(Args)]
 pub(crate) struct Arguments {
     /// The node's configuration file
-    #[arg(long, value_name = "FILE", default_value = "/etc/swarmer/swarmer.yaml")]
+    #[arg(long, value_name = "FILE", default_value = crate::client::connect::NODE_CONFIG)]
     config: PathBuf,
 }
 
@@ -65,7 +65,7 @@ pub(crate) async fn starting(arguments: &Arguments, connect: &Connect<'_>) -> Re
         tokio::time::sleep(POLL_INTERVAL).await;
     };
     eprintln!(
-        "swarmer: the agent does not say whether this engine's Swarm state is the newest: {why}"
+        "swarmer: the agent has not confirmed that this Docker Engine has the latest Swarm state: {why}"
     );
     // Somebody else's Swarm is not the agent's business.
     if !config.data_dir.join(RECORD).exists() {
@@ -73,9 +73,12 @@ pub(crate) async fn starting(arguments: &Arguments, connect: &Connect<'_>) -> Re
     }
     match swarm::shut_ports().await {
         Ok(()) => eprintln!(
-            "  the engine starts with the ports 2377 and 7946 shut, until the agent knows (`journalctl -u swarmer`)"
+            "  Docker starts with ports 2377 and 7946 blocked until the agent confirms it. See `journalctl -u swarmer`."
         ),
-        Err(error) => eprintln!("  the engine starts all the same: {}", Chain(&error)),
+        Err(error) => eprintln!(
+            "  Docker starts although its Swarm ports could not be blocked: {}",
+            Chain(&error)
+        ),
     }
     Ok(())
 }

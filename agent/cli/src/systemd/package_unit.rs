@@ -1,20 +1,15 @@
 //! `swarmer agent-whole`: the unit that installs a new package of the agent asks whether it works.
 
-use std::time::Duration;
-
 use clap::Args;
 use serde::Deserialize;
 
 use crate::client::connect::{self, Connect};
-use crate::client::poll::timeout as duration;
+use crate::client::poll::{self, Poll};
 use crate::failure::Failure;
-use swarmer_runtime::task::clock;
-
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Args)]
 pub(crate) struct Arguments {
-    /// How long it may take
+    /// How long to wait
     #[arg(long, value_name = "TIME", default_value = "10m")]
     timeout: String,
 }
@@ -26,18 +21,14 @@ struct Answer {
 }
 
 pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Failure> {
-    let (begun, within) = (clock::now(), duration(&arguments.timeout)?);
     let client = connect.operator()?;
-    loop {
-        let answer = connect::read::<Answer>(&client, "/v1/swarmer/upgrade/package").await;
-        let why = match answer {
-            Ok(answer) if answer.not_whole.is_empty() => return Ok(()),
-            Ok(answer) => Failure::not(answer.not_whole, "`journalctl -u swarmer` says more"),
-            Err(failure) => failure,
-        };
-        if clock::now() - begun >= within {
-            return Err(why);
-        }
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
+    let poll = async || {
+        let answer: Answer = connect::read(&client, "/v1/swarmer/upgrade/package").await?;
+        Ok(match answer.not_whole.is_empty() {
+            true => Poll::Done(()),
+            false => Poll::Waiting(answer.not_whole),
+        })
+    };
+    let timed_out = |why| Failure::not(why, "Run `journalctl -u swarmer` for details.");
+    poll::until(Some(poll::timeout(&arguments.timeout)?), poll, timed_out).await
 }

@@ -4,17 +4,17 @@ use std::io::{self, BufRead as _, IsTerminal as _, Write as _};
 
 use clap::Args;
 
-use super::output;
+use super::{output, progress};
 use crate::failure::Failure;
 use swarmer_core::model::Price;
 
 /// For acts that may cost the cluster its quorum.
 #[derive(Args)]
 pub(crate) struct Consent {
-    /// Don't ask; needed where there is no terminal
+    /// Do not ask for confirmation. Required when there is no terminal
     #[arg(long)]
     yes: bool,
-    /// Do it although that is lost: cluster, quorum or swarm, as the refusal says
+    /// Accept the loss that the command warned about: cluster, quorum or swarm
     #[arg(long, value_name = "LOSS")]
     force: Option<String>,
 }
@@ -29,7 +29,7 @@ impl Consent {
         if self.force.as_ref() != Some(loss) {
             return Err(Failure::not(
                 format!("nothing was changed. {act}? {}", price.costs.join(" ")),
-                format!("to accept that: --force {loss}"),
+                format!("To accept this loss, add --force {loss}."),
             ));
         }
         confirm(act, &price.costs, self.yes, json)?;
@@ -40,7 +40,7 @@ impl Consent {
 /// For acts that scripts do without a question, since version 0.1.0 had none.
 #[derive(Args)]
 pub(crate) struct Yes {
-    /// Don't ask
+    /// Do not ask for confirmation
     #[arg(long)]
     yes: bool,
 }
@@ -75,14 +75,15 @@ pub(crate) fn confirm(act: &str, lines: &[String], yes: bool, json: bool) -> Res
     if !io::stdin().is_terminal() {
         show(&text)?;
         return Err(Failure::not(
-            format!("nothing was changed. {act}? There is no terminal to ask on"),
-            "give --yes",
+            format!("nothing was changed: there is no terminal on which to confirm \"{act}\""),
+            "Add --yes to confirm.",
         ));
     }
     ask(act, &text)
 }
 
 fn show(text: &str) -> Result<(), Failure> {
+    progress::hide();
     let mut err = io::stderr().lock();
     let shown = err.write_all(text.as_bytes()).and_then(|()| err.flush());
     shown.map_err(|error| Failure::file("write to", "standard error", error))
@@ -97,7 +98,7 @@ fn ask(act: &str, text: &str) -> Result<(), Failure> {
         "y" | "Y" | "yes" => Ok(()),
         _ => Err(Failure::not(
             "nothing was changed",
-            "answer y, or give --yes",
+            "Answer y, or add --yes.",
         )),
     }
 }

@@ -4,6 +4,7 @@ use std::io::{self, IsTerminal as _, Write as _};
 
 use serde::Serialize;
 
+use super::progress;
 use crate::failure::Failure;
 
 /// Moves the cursor to the upper left corner and clears the screen (ECMA-48).
@@ -20,6 +21,7 @@ pub(crate) fn screen(text: &str) -> Result<(), Failure> {
 }
 
 pub(crate) fn raw(bytes: &[u8]) -> Result<(), Failure> {
+    progress::hide();
     let mut out = io::stdout().lock();
     match out.write_all(bytes).and_then(|()| out.flush()) {
         Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
@@ -31,6 +33,12 @@ pub(crate) fn raw(bytes: &[u8]) -> Result<(), Failure> {
 
 pub(crate) fn line(text: &str) -> Result<(), Failure> {
     raw(format!("{text}\n").as_bytes())
+}
+
+/// Prints a line on standard error.
+pub(crate) fn note(text: &str) {
+    progress::hide();
+    let _ = writeln!(io::stderr(), "{text}");
 }
 
 pub(crate) fn json(value: &impl Serialize) -> Result<(), Failure> {

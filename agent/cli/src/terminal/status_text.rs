@@ -2,6 +2,7 @@
 
 use std::fmt::Write as _;
 
+use super::colour::{BAD, GOOD, PLAIN, WARNING, paint};
 use super::table::Table;
 use swarmer_core::model::duration::{age, ago};
 use swarmer_core::model::{ClusterStatus, Finding, MemberSummary, Severity, facts};
@@ -14,7 +15,7 @@ pub(crate) fn render(status: &ClusterStatus, answering: Option<&[bool]>) -> Stri
     let cluster = status.cluster.as_deref().unwrap_or("not formed yet");
     let _ = writeln!(
         text,
-        "cluster   {}:{} ({cluster}), asked {}",
+        "cluster   {}:{} ({cluster}), as seen by {}",
         status.stack, status.dc, status.node
     );
     let _ = writeln!(text, "leader    {}", leader(status));
@@ -26,7 +27,13 @@ pub(crate) fn render(status: &ClusterStatus, answering: Option<&[bool]>) -> Stri
         let (dc, stack, port) = (&status.dc, &status.stack, server.ports.registry);
         let _ = writeln!(text, "registry  registry.service.{dc}.{stack}:{port}");
     }
-    let _ = writeln!(text, "health    {}", health::summary(&status.findings));
+    let colour = match status.findings.iter().map(|one| one.severity).min() {
+        Some(Severity::Fails) => BAD,
+        Some(Severity::Warns) => WARNING,
+        None => GOOD,
+    };
+    let summary = paint(colour, health::summary(&status.findings));
+    let _ = writeln!(text, "health    {summary}");
     for finding in &status.findings {
         describe(&mut text, finding);
     }
@@ -44,12 +51,12 @@ pub(crate) fn render(status: &ClusterStatus, answering: Option<&[bool]>) -> Stri
 /// The finding and, below it, what else is known: each a sentence.
 pub(crate) fn describe(text: &mut String, finding: &Finding) {
     let severity = match finding.severity {
-        Severity::Fails => "FAILS",
-        Severity::Warns => "warns",
+        Severity::Fails => paint(BAD, "FAILING"),
+        Severity::Warns => paint(WARNING, "warning"),
     };
     let since = finding.since.map(|since| format!(", for {}", age(since)));
     let since = since.unwrap_or_default();
-    let _ = writeln!(text, "\n{severity:<10}{finding}{since}");
+    let _ = writeln!(text, "\n{severity}   {finding}{since}");
     for more in [&finding.evidence, &finding.cost, &finding.next] {
         if !more.is_empty() {
             let _ = writeln!(text, "{:<10}{more}", "");
@@ -63,13 +70,13 @@ fn leader(status: &ClusterStatus) -> String {
         (Some(leader), None) => format!("{leader} (term {})", status.term),
         (Some(leader), Some(_)) => format!("{leader} was the leader, last contact {contact}"),
         (None, _) if status.cluster.is_none() => "none yet".to_owned(),
-        (None, _) => format!("NONE, last contact with one {contact}"),
+        (None, _) => format!("NONE, last contact with a leader {contact}"),
     }
 }
 
 fn voters(status: &ClusterStatus) -> String {
     let spare = health::spare_servers(status);
-    let mut text = format!("{} ({spare} may fail)", status.voters.join(", "));
+    let mut text = format!("{} (failures tolerated: {spare})", status.voters.join(", "));
     if !status.learners.is_empty() {
         let _ = write!(text, "; catching up: {}", status.learners.join(", "));
     }
@@ -96,7 +103,13 @@ fn table(status: &ClusterStatus) -> Table {
         "SWARM",
         "CERTIFICATE",
         "VERSION",
-    ]);
+    ])
+    .with_style(|column, cell| match (column, cell.split(' ').next()) {
+        (3, Some("healthy")) => GOOD,
+        (3, Some("warning" | "starting" | "leaving")) => WARNING,
+        (3, Some("failing" | UNREACHABLE)) | (6, Some("EXPIRED")) => BAD,
+        _ => PLAIN,
+    });
     let now = clock::unix_millis() / 1000;
     for member in &status.members {
         let alive = member.status == "alive";
@@ -106,7 +119,7 @@ fn table(status: &ClusterStatus) -> Table {
             false => String::new(),
         };
         let state = match state(status, member) {
-            SILENT => format!("{SILENT} for {}", age(member.since)),
+            UNREACHABLE => format!("{UNREACHABLE} for {}", age(member.since)),
             state => state.to_owned(),
         };
         table.row([
@@ -123,25 +136,25 @@ fn table(status: &ClusterStatus) -> Table {
     table
 }
 
-const SILENT: &str = "silent";
+const UNREACHABLE: &str = "unreachable";
 
-/// `passes`, or what the findings say of it; a node that does not answer is silent, not dead.
+/// The member's state in one word.
 pub(crate) fn state(status: &ClusterStatus, member: &MemberSummary) -> &'static str {
     let mut findings = status.findings.iter();
     let worst = findings.find(|finding| finding.subject == member.name);
     match (member.status.as_str(), worst.map(|worst| worst.severity)) {
-        ("lapsed" | "failed", _) => SILENT,
+        ("lapsed" | "failed", _) => UNREACHABLE,
         ("leaving", _) => "leaving",
         (_, Some(Severity::Fails)) if member.health.as_deref() != Some("passing") => "starting",
-        (_, Some(Severity::Fails)) => "fails",
-        (_, Some(Severity::Warns)) => "warns",
-        (_, None) => "passes",
+        (_, Some(Severity::Fails)) => "failing",
+        (_, Some(Severity::Warns)) => "warning",
+        (_, None) => "healthy",
     }
 }
 
 /// The members as this node last knew them, and which of them can be reached from here.
 fn without_leader(text: &mut String, status: &ClusterStatus, answering: &[bool]) {
-    let mut table = Table::new(&["NODE", "ROLE", "ADDRESS", "LAST KNOWN", "ANSWERS HERE"]);
+    let mut table = Table::new(&["NODE", "ROLE", "ADDRESS", "LAST KNOWN", "REACHABLE"]);
     let (mut servers, mut silent) = (0, Vec::new());
     for (member, answers) in status.members.iter().zip(answering) {
         if member.role == "server" {
@@ -161,11 +174,15 @@ fn without_leader(text: &mut String, status: &ClusterStatus, answering: &[bool])
     text.push_str(&table.render());
     let _ = writeln!(
         text,
-        "\n{} of {servers} servers answer on their RPC port from here.",
+        "\n{} of {servers} servers are reachable from this machine on their RPC port.",
         servers - silent.len(),
     );
     if !silent.is_empty() {
-        let _ = writeln!(text, "Start again, or connect: {}.", silent.join(", "));
+        let _ = writeln!(
+            text,
+            "Start these servers, or restore their network connection: {}.",
+            silent.join(", ")
+        );
     }
 }
 
@@ -214,9 +231,9 @@ mod tests {
         for part in [
             "vagrant:dev",
             "leader    a (term 4)",
-            "a, b (0 may fail)",
+            "a, b (failures tolerated: 0)",
             "registry.service.dev.vagrant:0",
-            "all well",
+            "health    healthy",
             "340 ms  manager",
         ] {
             assert!(text.contains(part), "{part:?} is not in\n{text}");
@@ -237,11 +254,11 @@ mod tests {
         });
         let text = render(&status, None);
         for part in [
-            "health    b is silent",
-            "FAILS     b is silent, for 12 s",
+            "health    b is unreachable",
+            "FAILING   b is unreachable, for 12 s",
             "          If one more server fails, nothing can be written.",
             "swarmer members remove b",
-            "silent for 12 s",
+            "unreachable for 12 s",
         ] {
             assert!(text.contains(part), "{part:?} is not in\n{text}");
         }
@@ -268,12 +285,12 @@ mod tests {
         };
         let text = render(&judged(status), Some(&[true, false]));
         assert!(
-            text.contains("NONE, last contact with one 12 s ago"),
+            text.contains("NONE, last contact with a leader 12 s ago"),
             "{text}"
         );
-        assert!(text.contains("1 of 2 servers answer"), "{text}");
+        assert!(text.contains("1 of 2 servers are reachable"), "{text}");
         assert!(text.contains("2 must reach one another"), "{text}");
-        assert!(text.contains("Start again, or connect: b."), "{text}");
+        assert!(text.contains("network connection: b."), "{text}");
         let text = render(&judged(ClusterStatus::default()), None);
         assert!(
             text.contains("none yet") && text.contains("journalctl"),

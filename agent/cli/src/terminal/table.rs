@@ -1,8 +1,14 @@
 //! Text tables.
 
+use clap::builder::styling::Style;
+
+use super::colour::{PLAIN, paint};
+
 /// Rows under headings, each column as wide as its widest cell.
 pub(crate) struct Table {
     rows: Vec<Vec<String>>,
+    /// Chooses the colour of a cell from its column and its text.
+    style: fn(usize, &str) -> Style,
 }
 
 impl Table {
@@ -10,7 +16,12 @@ impl Table {
         let headings = headings.iter().map(|heading| (*heading).to_owned());
         Self {
             rows: vec![headings.collect()],
+            style: |_, _| PLAIN,
         }
+    }
+
+    pub(crate) fn with_style(self, style: fn(usize, &str) -> Style) -> Self {
+        Self { style, ..self }
     }
 
     /// An empty cell is shown as `-`, so that columns can be counted.
@@ -35,7 +46,11 @@ impl Table {
             let padded = row
                 .iter()
                 .zip(&widths)
-                .map(|(cell, width)| format!("{cell:<width$}"));
+                .enumerate()
+                .map(|(column, (cell, width))| {
+                    let padding = " ".repeat(width - cell.chars().count());
+                    paint((self.style)(column, cell), cell) + &padding
+                });
             text.push_str(padded.collect::<Vec<_>>().join("  ").trim_end());
             text.push('\n');
         }

@@ -23,6 +23,7 @@ use crate::client::poll::timeout as duration;
 use crate::failure::Failure;
 use crate::terminal::consent::confirm;
 use crate::terminal::output;
+use crate::terminal::progress;
 use node_actions::NodeActions;
 use rolling::Orchestrator;
 use state_store::StateStore;
@@ -152,7 +153,11 @@ async fn drive(begins: Begins, wanted: &Wanted, connect: &Connect<'_>) -> Result
         spread: wanted.spread,
     };
     let mut kept = StateStore::of(connect)?;
-    let status = cluster_status::fetch_newest(connect).await?;
+    let status = progress::during(
+        "Contacting all servers",
+        cluster_status::fetch_newest(connect),
+    )
+    .await?;
     let id = BASE64_URL_SAFE_NO_PAD.encode(random::bytes::<8>());
     let now = clock::unix_millis();
     let driver = Driver {
@@ -240,7 +245,7 @@ async fn wishes(
             Begins::Anything | Begins::Nothing => None,
         },
         package: match &wanted.deb {
-            Some(file) => Some(package::push(connect, status, file).await?),
+            Some(file) => Some(progress::during("", package::push(connect, status, file)).await?),
             None => None,
         },
     })

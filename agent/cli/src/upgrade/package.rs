@@ -11,6 +11,7 @@ use super::node_actions::client_of;
 use super::rolling::Led;
 use crate::client::connect::{self, Connect};
 use crate::failure::Failure;
+use crate::terminal::progress;
 use swarmer_core::model::{ClusterStatus, MemberSummary};
 use swarmer_core::plan::registry::{Algorithm, Digest};
 use swarmer_core::plan::upgrade::rolling::Step;
@@ -77,6 +78,7 @@ pub(super) async fn push(
             continue;
         };
         let registry = connect.client_at(address)?.with_timeout(UPLOADED_WITHIN);
+        let registry = progress::transfer("Uploading the package", Some(package.len()), registry);
         match store(&registry, &tag(file), package.clone()).await {
             Ok(digest) => return Ok(digest),
             Err(failure) => failed = failure,

@@ -2,11 +2,13 @@
 
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
 use hyper::header::{CONTENT_TYPE, HOST};
 use tokio::net::UnixStream;
+use tokio_util::io::{InspectReader, InspectWriter};
 
 use super::answer::Answer;
 use super::client::{Cause, HttpClient, Io};
@@ -73,6 +75,7 @@ pub struct AgentClient {
     target: Target,
     token: Option<Secret>,
     datacenter: Option<String>,
+    byte_counter: Option<Arc<AtomicU64>>,
     http: HttpClient,
 }
 
@@ -87,6 +90,7 @@ impl AgentClient {
             target,
             token: None,
             datacenter: None,
+            byte_counter: None,
             http,
         }
     }
@@ -108,6 +112,13 @@ impl AgentClient {
     #[must_use]
     pub fn with_timeout(mut self, answer: Duration) -> Self {
         self.http = self.http.with_timeouts(CONNECT, answer);
+        self
+    }
+
+    /// Adds the bytes that are sent and received to `counter` while they are transferred.
+    #[must_use]
+    pub fn with_byte_counter(mut self, counter: Arc<AtomicU64>) -> Self {
+        self.byte_counter = Some(counter);
         self
     }
 
@@ -142,7 +153,7 @@ impl AgentClient {
                     continue;
                 }
             };
-            return match self.http.exchange(stream, message).await {
+            return match self.http.exchange(self.counted(stream), message).await {
                 Ok(answer) => Ok((at, answer)),
                 Err(Cause::AnswerTimeout(after)) => Err(ClientError::Late { at, after }),
                 Err(cause) => Err(ClientError::Broken {
@@ -152,6 +163,19 @@ impl AgentClient {
             };
         }
         Err(ClientError::Unreachable(failed))
+    }
+
+    fn counted(&self, stream: Box<dyn Io>) -> Box<dyn Io> {
+        let Some(counter) = self.byte_counter.clone() else {
+            return stream;
+        };
+        let count = move |bytes: &[u8]| {
+            counter.fetch_add(bytes.len() as u64, Ordering::Relaxed);
+        };
+        Box::new(InspectReader::new(
+            InspectWriter::new(stream, count.clone()),
+            count,
+        ))
     }
 
     fn message(

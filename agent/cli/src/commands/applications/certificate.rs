@@ -18,22 +18,25 @@ const CERTIFICATES: &str = "/v1/swarmer/certificates/";
 
 #[derive(Subcommand)]
 pub(crate) enum CertificateCommand {
-    /// List them (operators only).
+    /// List the certificates and their expiry dates
     List,
-    /// Store one that you have, for all of its names, also wildcards (operators only).
+    /// Upload your own certificate. It is used for all of its names, including wildcards
     Put {
-        /// The certificate and those that signed it, in PEM
+        /// A PEM file with the certificate and its intermediate certificates
         #[arg(required_unless_present = "from")]
         chain: Option<PathBuf>,
-        /// Its private key, in PEM
+        /// A PEM file with the private key
         #[arg(required_unless_present = "from")]
         key: Option<PathBuf>,
-        /// All that Traefik has, instead: its acme.json
+        /// Import all certificates from Traefik's acme.json instead
         #[arg(long, value_name = "ACME.JSON", conflicts_with_all = ["chain", "key"])]
         from: Option<PathBuf>,
     },
-    /// Forget one (operators only).
-    Remove { name: String },
+    /// Remove a certificate
+    Remove {
+        /// Its host name, as shown by `swarmer certificate ls`
+        name: String,
+    },
 }
 
 pub(crate) async fn run(
@@ -63,7 +66,7 @@ pub(crate) async fn run(
             };
             match connect.json() {
                 true => output::json(&names),
-                false => output::line(&format!("stored for {}", names.join(", "))),
+                false => output::line(&format!("Stored the certificate for {}", names.join(", "))),
             }
         }
         CertificateCommand::Remove { name } => {
@@ -97,7 +100,10 @@ async fn put_all(operator: &AgentClient, all: Vec<Certificate>) -> Result<Vec<St
         return Err(Failure::not(why, ""));
     }
     if !left_out.is_empty() {
-        eprintln!("left out: {}", left_out.join(", "));
+        output::note(&format!(
+            "Skipped these certificates: {}",
+            left_out.join(", ")
+        ));
     }
     Ok(names)
 }
@@ -129,8 +135,8 @@ fn of_traefik(text: &str) -> Result<Vec<Certificate>, Failure> {
     let found: Vec<Certificate> = found.collect();
     match found.is_empty() {
         true => Err(Failure::not(
-            "there is no certificate of Traefik in this file".to_owned(),
-            "Traefik keeps them in the file that `certificatesresolvers.NAME.acme.storage` names",
+            "this file contains no Traefik certificates".to_owned(),
+            "Use the file that Traefik's `certificatesresolvers.NAME.acme.storage` setting names.",
         )),
         false => Ok(found),
     }
@@ -138,7 +144,7 @@ fn of_traefik(text: &str) -> Result<Vec<Certificate>, Failure> {
 
 /// The certificates as the API lists them; `first` is the title of their names.
 pub(crate) fn table(first: &str, all: &[Value]) -> String {
-    let mut table = Table::new(&[first, "BY", "EXPIRES", "PROBLEM"]);
+    let mut table = Table::new(&[first, "ISSUER", "EXPIRES", "PROBLEM"]);
     for one in all {
         let cell = |key: &str| one[key].as_str().unwrap_or_default().to_owned();
         let ends = one["Ends"].as_u64().map(|ends| clock::utc(ends * 1000));

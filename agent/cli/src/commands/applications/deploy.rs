@@ -28,28 +28,28 @@ pub(crate) struct Arguments {
     /// The Compose file
     #[arg(value_name = "FILE")]
     file: PathBuf,
-    /// The stack's name; otherwise the file's, or its folder's if that is called compose.yml or so
+    /// The stack's name. Default: `name:` in the file, else the file name, or the directory name for compose.yml, docker-compose.yml and stack.yml
     #[arg(long)]
     name: Option<String>,
-    /// Only say what would change
+    /// Show what would change, and change nothing
     #[arg(long)]
     dry_run: bool,
-    /// Remove services of this stack that the file does not have any more
+    /// Remove services of this stack that are no longer in the file
     #[arg(long)]
     prune: bool,
-    /// Write the constraints into the file with which services of one task stay with their volumes
+    /// Edit the file so that each single-replica service is pinned to its volumes, which are then backed up
     #[arg(long)]
     pin: bool,
-    /// Don't ask; --prune needs it where there is no terminal
+    /// Do not ask for confirmation. Required with --prune when there is no terminal
     #[arg(long)]
     yes: bool,
-    /// Don't wait until all instances run
+    /// Do not wait until all replicas are running
     #[arg(long)]
     detach: bool,
-    /// If not all instances run in time, go back to the deploy before, unless that could lose data
-    #[arg(long, conflicts_with = "detach")]
-    back_on_failure: bool,
-    /// How long to wait, as in 90s or 2m
+    /// If the deploy fails, roll back to the previous one, unless that could lose data
+    #[arg(long, alias = "back-on-failure", conflicts_with = "detach")]
+    rollback_on_failure: bool,
+    /// How long to wait, such as 90s or 2m
     #[arg(long, default_value = "10m")]
     timeout: String,
 }
@@ -90,8 +90,8 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     }
     let plan = stack.begin(prune, &body).await?;
     match stack.finish(&plan, arguments.detach).await {
-        Err(failure) if arguments.back_on_failure => {
-            return Err(stack.go_back(&plan, &failure).await?);
+        Err(failure) if arguments.rollback_on_failure => {
+            return Err(stack.roll_back(&plan, &failure).await?);
         }
         done => done?,
     }
@@ -125,8 +125,8 @@ fn valid(name: &str, file: &Path) -> Result<String, Failure> {
     match made.is_empty() {
         false => Ok(made.to_owned()),
         true => Err(Failure::not(
-            format!("{} does not say what its stack is called", file.display()),
-            "say it with --name",
+            format!("cannot derive a stack name from {}", file.display()),
+            "Name the stack with --name.",
         )),
     }
 }

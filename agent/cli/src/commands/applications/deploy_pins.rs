@@ -32,15 +32,15 @@ pub(crate) fn offer(
         match with_pins(&changed, short, &pins) {
             Some(with) => {
                 changed = with;
-                lines.push(format!("{short} stays with its data, and the data is copied, with the constraint {shown}"));
+                lines.push(format!("The constraint {shown} keeps {short} on the node that has its data, and enables backups."));
             }
             None if wanted => {
                 return Err(Failure::not(
                     format!(
-                        "nothing was changed: `deploy` of {short} is written with braces or anchors"
+                        "nothing was changed: cannot edit the `deploy` section of {short}, because it uses YAML braces or anchors"
                     ),
                     format!(
-                        "add to its deploy.placement.constraints yourself, in place of a node.hostname: {shown}"
+                        "Add this to its deploy.placement.constraints, and remove any node.hostname constraint: {shown}"
                     ),
                 ));
             }
@@ -48,7 +48,7 @@ pub(crate) fn offer(
         }
     }
     let agrees = || {
-        let act = "Write that into the file, in place of any node.hostname";
+        let act = "Add these constraints to the file, replacing any node.hostname constraint";
         asked && io::stdin().is_terminal() && consent::confirm(act, &lines, false, false).is_ok()
     };
     Ok((!lines.is_empty() && (wanted || agrees())).then_some(changed))

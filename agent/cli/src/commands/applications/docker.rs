@@ -11,10 +11,10 @@ use clap::Args;
 use serde_json::json;
 
 use crate::client::cluster_status;
-use crate::client::connect::Connect;
+use crate::client::connect::{Connect, LocalAgent};
 use crate::client::operator_files::OperatorFiles;
 use crate::failure::Failure;
-use crate::terminal::output;
+use crate::terminal::{output, progress};
 use swarmer_core::model::{ClusterStatus, MemberSummary};
 use swarmer_runtime::http_client::{AgentClient, ClientError, Request};
 
@@ -22,24 +22,71 @@ const DOCKER: &str = "docker";
 /// For one engine's answer to a ping.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
+/// Docker's commands that change nothing, also as the second word: `service ls`.
+const READ_ONLY: [&str; 14] = [
+    "ls", "list", "ps", "inspect", "logs", "info", "version", "images", "events", "stats", "top",
+    "history", "df", "help",
+];
+
 #[derive(Args)]
 pub(crate) struct Arguments {
-    /// A cluster that you are logged in to
+    /// A cluster that you are logged in to, instead of the default. It must contain `:` or `/`
     #[arg(value_name = "STACK:DC")]
-    of: String,
-    /// This node's engine, instead of the first manager's that answers
+    of: Option<String>,
+    /// Use the Docker Engine of this node, instead of the first manager that responds
     #[arg(long, value_name = "NAME")]
     node: Option<String>,
-    /// Run nothing: print the environment, as in eval "$(swarmer docker STACK:DC --env)"
+    /// Print Docker's environment variables instead, for eval "$(swarmer docker --env)"
     #[arg(long)]
     env: bool,
-    /// Docker's arguments; `--` before them is allowed
+    /// The arguments for docker. Put `--` before them if the first one is an option
     #[arg(
         value_name = "ARGS",
         trailing_var_arg = true,
         allow_hyphen_values = true
     )]
     words: Vec<OsString>,
+}
+
+/// Whether the first argument names a cluster, and not one of docker's commands or options.
+pub(crate) fn is_cluster(word: &str) -> bool {
+    word.contains([':', '/']) && !word.starts_with('-')
+}
+
+impl Arguments {
+    /// The cluster, if one is named, and the arguments for docker.
+    fn split(&self) -> (Option<&String>, Vec<OsString>) {
+        let cluster = self.of.as_ref().filter(|word| is_cluster(word));
+        let first = self.of.iter().filter(|_| cluster.is_none());
+        (
+            cluster,
+            first
+                .map(OsString::from)
+                .chain(self.words.clone())
+                .collect(),
+        )
+    }
+}
+
+fn is_read_only(words: &[OsString]) -> bool {
+    let is_one_of = |word: &OsString, names: &[&str]| names.iter().any(|name| word == name);
+    let groups = [
+        "service",
+        "stack",
+        "node",
+        "container",
+        "image",
+        "volume",
+        "network",
+        "secret",
+        "config",
+        "system",
+    ];
+    match words {
+        [group, command, ..] if is_one_of(group, &groups) => is_one_of(command, &READ_ONLY),
+        [command, ..] => is_one_of(command, &READ_ONLY),
+        [] => true,
+    }
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -49,15 +96,30 @@ struct Engine {
 }
 
 pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Failure> {
-    let connect = connect.to(Some(&arguments.of));
-    let files = OperatorFiles::find(&arguments.of)?;
+    let (cluster, words) = arguments.split();
+    let connect = connect.to(cluster);
     let prints = arguments.env || connect.json();
+    let is_local = !prints && arguments.node.is_none() && !connect.is_named();
+    if is_local && LocalAgent::find() == Some(LocalAgent::Node) {
+        // This node's own engine is a part of its cluster, whatever the shell's variables name.
+        let mut command = Command::new(program()?);
+        command.args(&words).env("DOCKER_CONTEXT", "default");
+        command
+            .env_remove("DOCKER_HOST")
+            .env_remove("DOCKER_TLS_VERIFY");
+        return Err(Failure::file("run", DOCKER, command.exec()));
+    }
+    let cluster = connect.required_cluster()?;
+    let files = OperatorFiles::find(cluster)?;
     let program = match prints {
         true => None,
         false => Some(program()?),
     };
+    if !prints && !is_read_only(&words) {
+        connect.announce_default()?;
+    }
     let engines = engines(arguments, &connect, &files).await?;
-    let engine = first_that_answers(&engines, &files, &arguments.of).await?;
+    let engine = first_that_answers(&engines, &files, cluster).await?;
     let host = format!("tcp://{}", engine.at);
     let folder = std::path::absolute(files.folder())
         .map_err(|error| Failure::file("find", files.folder().display(), error))?;
@@ -66,11 +128,12 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     };
     let mut command = Command::new(program);
     command
-        .args(&arguments.words)
+        .args(&words)
         .env("DOCKER_HOST", host)
         .env("DOCKER_TLS_VERIFY", "1")
         .env("DOCKER_CERT_PATH", folder)
         .env_remove("DOCKER_CONTEXT");
+    progress::hide();
     // exec: signals, terminal and exit code are docker's own.
     Err(Failure::file("run", DOCKER, command.exec()))
 }
@@ -80,8 +143,8 @@ fn program() -> Result<PathBuf, Failure> {
     let mut found = std::env::split_paths(&path).map(|folder| folder.join(DOCKER));
     found.find(|file| file.is_file()).ok_or_else(|| {
         Failure::not(
-            "there is no docker command on this machine",
-            "install Docker's command line (Debian: apt install docker.io or docker-ce-cli); it needs no engine here",
+            "the docker command is not installed on this machine",
+            "Install the Docker CLI (on Debian: apt install docker.io or docker-ce-cli). No local Docker Engine is needed.",
         )
     })
 }
@@ -93,7 +156,9 @@ async fn engines(
 ) -> Result<Vec<Engine>, Failure> {
     let status = cluster_status::fetch(connect).await;
     match (&arguments.node, status) {
-        (Some(name), Ok((_, status))) => named(&status, name, &arguments.of).map(|one| vec![one]),
+        (Some(name), Ok((_, status))) => {
+            named(&status, name, connect.required_cluster()?).map(|one| vec![one])
+        }
         (Some(_), Err(failure)) => Err(failure),
         (None, Ok((_, status))) => Ok(by_preference(&status)),
         // Engines may answer even if no agent does.
@@ -111,13 +176,15 @@ fn named(status: &ClusterStatus, name: &str, cluster: &str) -> Result<Engine, Fa
         let names: Vec<&str> = status.members.iter().map(|m| m.name.as_str()).collect();
         return Err(Failure::not(
             format!("{cluster} has no node {name}"),
-            format!("it has {}", names.join(", ")),
+            format!("Its nodes are {}.", names.join(", ")),
         ));
     };
     engine_of(member).ok_or_else(|| {
         Failure::not(
-            format!("{name} has no Docker Engine: its file says docker: {{enabled: false}}"),
-            "leave --node out to have one chosen",
+            format!(
+                "{name} has no Docker Engine: its configuration file has docker: {{enabled: false}}"
+            ),
+            "Omit --node to use any Docker Engine of the cluster.",
         )
     })
 }
@@ -164,16 +231,16 @@ async fn first_that_answers<'e>(
     if failed.is_empty() {
         return Err(Failure::not(
             format!("no node of {cluster} has a Docker Engine"),
-            "the agent looks after an engine unless its file says docker: {enabled: false}",
+            "Remove docker: {enabled: false} from the configuration file of a node.",
         ));
     }
     Err(Failure::not(
         format!(
-            "no Docker Engine of {cluster} answers: {}",
+            "no Docker Engine of {cluster} is reachable: {}",
             failed.join("; ")
         ),
         format!(
-            "`swarmer status {cluster}` shows the nodes; their agents must be reached on port 2376"
+            "Check the nodes with `swarmer status {cluster}`. This machine must be able to reach them on port 2376."
         ),
     ))
 }
@@ -242,6 +309,14 @@ mod tests {
         assert!(said.contains("no Docker Engine"), "{said}");
         let said = named(&status, "w9", "a:b").unwrap_err();
         assert!(said.to_string().contains("no node w9"), "{said}");
+    }
+
+    #[test]
+    fn only_commands_that_change_nothing_are_read_only() {
+        let is =
+            |line: &str| is_read_only(&line.split(' ').map(OsString::from).collect::<Vec<_>>());
+        assert!(is("service ls") && is("ps -a") && is("logs web"));
+        assert!(!is("service rm ls") && !is("rm logs") && !is("stack deploy -c a.yml a"));
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! `swarmer entry`: the way in from outside.
+//! `swarmer proxy`: configures the HTTPS reverse proxy, and runs its process.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -18,7 +18,7 @@ use swarmer_node::machine::log;
 use swarmer_runtime::http_client::Request;
 use swarmer_runtime::task::{self, Chain};
 
-const ENTRY: &str = "/v1/swarmer/entry";
+const PATH: &str = "/v1/swarmer/entry";
 
 #[derive(Args)]
 #[command(args_conflicts_with_subcommands = true)]
@@ -29,29 +29,29 @@ pub(crate) struct Arguments {
 
 #[derive(Subcommand)]
 enum Act {
-    /// Serve HTTPS for every service with the label swarmer.host, on all servers (operators only).
+    /// Enable the proxy on all servers. It serves HTTPS for every service with the label swarmer.host
     On {
-        /// Who signs the certificates: letsencrypt, letsencrypt-staging, the https:// address of another
-        /// ACME directory, or cluster. Naming one accepts its terms.
+        /// The certificate authority: letsencrypt, letsencrypt-staging, the https:// URL of another ACME
+        /// directory, or `cluster` for the cluster's own CA. Choosing one accepts its terms of service
         #[arg(long)]
         ca: String,
-        /// Workers that serve the web, too
+        /// Also run the proxy on these workers
         #[arg(long, value_delimiter = ',', value_name = "NAMES")]
         nodes: Vec<String>,
-        /// Load balancers that are believed when they name the client: addresses or networks
+        /// Trust the client address that these load balancers send (IP addresses or networks)
         #[arg(long, value_delimiter = ',', value_name = "NETWORKS", value_parser = network)]
         trusted: Vec<IpNet>,
-        /// Only make certificates, for a Traefik that serves the web: it finds them in
-        /// /run/swarmer/traefik/swarmer.yml on each of these nodes
+        /// Only obtain certificates, for use by Traefik. They are written to
+        /// /run/swarmer/traefik/swarmer.yml on the servers and on the workers in --nodes
         #[arg(long, conflicts_with = "trusted")]
         certificates_only: bool,
     },
-    /// Close it. Certificates are kept (operators only).
+    /// Disable the proxy. Certificates are kept
     Off,
-    /// Serve the requests: what swarmer-entry.service runs.
+    /// Run the proxy process, as swarmer-entry.service does
     #[command(hide = true)]
     Serve {
-        /// Where the agent finds it
+        /// The Unix socket to which the agent connects
         #[arg(long, default_value = swarmer_proxy::SOCKET)]
         socket: PathBuf,
     },
@@ -79,7 +79,7 @@ pub(crate) fn serve(socket: &Path) -> ExitCode {
     let ended = match runtime {
         Ok(runtime) => task::block_on(&runtime, swarmer_proxy::run(socket)),
         Err(error) => {
-            eprintln!("swarmer: can't start: {error}");
+            eprintln!("swarmer: cannot start the proxy: {error}");
             return ExitCode::FAILURE;
         }
     };
@@ -110,13 +110,13 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
                 ..Setting::default()
             };
             let body = json!(setting).to_string();
-            connect::ask(&operator, Request::put(ENTRY, body)).await?;
+            connect::ask(&operator, Request::put(PATH, body)).await?;
         }
-        Some(Act::Off) => drop(connect::ask(&operator, Request::delete(ENTRY)).await?),
+        Some(Act::Off) => drop(connect::ask(&operator, Request::delete(PATH)).await?),
         // `main` has taken care of it.
         Some(Act::Serve { .. }) => return Ok(()),
     }
-    let answer = connect::ask(&operator, Request::get(ENTRY)).await?;
+    let answer = connect::ask(&operator, Request::get(PATH)).await?;
     let found: Value = connect::parse(&answer)?;
     match connect.json() {
         true => output::json(&found),
@@ -132,36 +132,39 @@ fn words(list: &Value) -> String {
 
 fn text(found: &Value) -> String {
     let Some(ca) = found["Setting"]["ca"].as_str() else {
-        return "closed: `swarmer entry on --ca letsencrypt` opens it\n".to_owned();
+        return "The proxy is disabled. Enable it with `swarmer proxy on --ca letsencrypt`.\n"
+            .to_owned();
     };
     let list = |key: &str| found[key].as_array().cloned().unwrap_or_default();
     let (sites, problems) = (list("Sites"), list("Problems"));
     let only = found["Setting"]["certificates_only"] == true;
     let mut text = match only {
         true => format!(
-            "certificates from {ca}, for Traefik: each node that serves the web has them in /run/swarmer/traefik/swarmer.yml\n"
+            "Certificates from {ca} are written for Traefik to /run/swarmer/traefik/swarmer.yml on each proxy node.\n"
         ),
-        false => format!("open, with certificates from {ca}\n"),
+        false => format!("The proxy is enabled, with certificates from {ca}.\n"),
     };
     for name in list("Gone").iter().filter_map(Value::as_str) {
         text += &format!(
-            "{name} has left the cluster: if another worker has its name, `swarmer entry on` must name it again\n"
+            "{name} has left the cluster. To use a new worker with that name, run `swarmer proxy on --nodes` again.\n"
         );
     }
     if sites.is_empty() && problems.is_empty() {
         text += match only {
-            true => "no service has a name yet, in the label swarmer.host or in Traefik's labels\n",
-            false => "no service has the label swarmer.host yet\n",
+            true => {
+                "No service has a host name yet, in the label swarmer.host or in Traefik's labels.\n"
+            }
+            false => "No service has the label swarmer.host yet.\n",
         };
         return text;
     }
-    let mut table = Table::new(&["SERVICE", "NAMES", "STATE"]);
+    let mut table = Table::new(&["SERVICE", "HOSTS", "STATE"]);
     for site in &sites {
         let state = match (site["Closed"] == true, site["Stopped"] == true) {
-            (true, _) => "closed",
-            _ if only => "Traefik's",
+            (true, _) => "blocked",
+            _ if only => "served by Traefik",
             (_, true) => "no replicas",
-            _ => "open",
+            _ => "active",
         };
         let service = site["Service"].as_str().unwrap_or_default().to_owned();
         table.row([service, words(&site["Places"]), state.to_owned()]);

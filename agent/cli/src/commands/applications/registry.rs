@@ -26,36 +26,39 @@ const SHORT: usize = "sha256:".len() + 12;
 /// The images in the cluster's registry.
 #[derive(Subcommand)]
 pub(crate) enum RegistryCommand {
-    /// List the repositories (operators only).
+    /// List the repositories
     Ls,
-    /// List a repository's tags, the newest first (operators only).
-    Tags { repository: String },
-    /// Print an image's manifest (operators only).
+    /// List the tags of a repository, newest first
+    Tags {
+        /// The name of the repository
+        repository: String,
+    },
+    /// Print an image's manifest
     Inspect {
         /// REPOSITORY[:TAG] or REPOSITORY@DIGEST
         image: String,
     },
-    /// Remove an image, or a whole repository (operators only).
+    /// Remove an image, or a whole repository
     Rm {
         /// REPOSITORY:TAG, REPOSITORY@DIGEST or REPOSITORY
         image: String,
-        /// Although a service uses it
+        /// Delete the image even if a service uses it
         #[arg(long)]
         force: bool,
         #[command(flatten)]
         yes: Yes,
     },
-    /// Remove old images that no service uses (operators only).
+    /// Remove old images that no service uses
     Prune {
         #[command(flatten)]
         rule: Rule,
-        /// Only list them
+        /// List the images that would be removed, and remove nothing
         #[arg(long)]
         dry_run: bool,
         #[command(flatten)]
         yes: Yes,
     },
-    /// Show what the cluster removes by itself, once an hour; or change that (operators only).
+    /// Show or change the retention rules, by which the cluster removes old images every hour
     Policy {
         #[command(subcommand)]
         change: Option<PolicyChange>,
@@ -64,26 +67,29 @@ pub(crate) enum RegistryCommand {
 
 #[derive(Subcommand)]
 pub(crate) enum PolicyChange {
-    /// Set the rule for some repositories. The first rule that fits one counts.
+    /// Set the retention rule for some repositories. The most specific matching rule applies
     Set {
         #[command(flatten)]
         rule: Rule,
         #[command(flatten)]
         yes: Yes,
     },
-    /// Remove a rule.
-    Rm { repositories: String },
+    /// Remove a retention rule
+    Rm {
+        /// The name or pattern that the rule was set for
+        repositories: String,
+    },
 }
 
 #[derive(Args)]
 pub(crate) struct Rule {
-    /// Of which repositories: a name, or a pattern like 'team/*'
+    /// A repository name, or a pattern such as 'team/*'
     #[arg(default_value = "*")]
     repositories: String,
-    /// So many of the newest tags of each stay
+    /// Keep this many of the newest tags in each repository
     #[arg(long, value_name = "N", required_unless_present = "older_than")]
     keep: Option<usize>,
-    /// What was pushed since then stays: 30d, 12h
+    /// Remove only images that are older than this, such as 30d or 12h
     #[arg(long, value_name = "AGE", value_parser = age)]
     older_than: Option<Duration>,
 }
@@ -132,7 +138,7 @@ pub(crate) async fn run(command: &RegistryCommand, connect: &Connect<'_>) -> Res
             let rule = rule.retention();
             if !dry_run && yes.is_needed() {
                 let images = prune(&rule, true, connect).await?;
-                confirm("Remove them", &images, yes)?;
+                confirm("Remove these images", &images, yes)?;
             }
             let gone = prune(&rule, *dry_run, connect).await?;
             show(gone, "no image is old enough", connect)
@@ -154,7 +160,7 @@ async fn repositories(connect: &Connect<'_>) -> Result<(), Failure> {
         return output::json(&images);
     }
     if images.is_empty() {
-        return output::line("there are no images yet: `docker push` puts them there");
+        return output::line("The registry has no images yet. Add one with `docker push`.");
     }
     let mut table = Table::new(&["REPOSITORY", "TAGS", "LARGEST", "LAST PUSH"]);
     for images in images.chunk_by(|one, next| one.repository == next.repository) {
@@ -180,7 +186,10 @@ async fn tags(repository: &str, connect: &Connect<'_>) -> Result<(), Failure> {
     images.sort_by_key(|image| std::cmp::Reverse(image.pushed));
     if images.is_empty() {
         let found = format!("there is no repository {repository:?}");
-        return Err(Failure::not(found, "`swarmer registry ls` lists them"));
+        return Err(Failure::not(
+            found,
+            "Run `swarmer registry ls` to list the repositories.",
+        ));
     }
     show(images, "", connect)
 }
@@ -234,7 +243,10 @@ fn confirm(act: &str, images: &[ImageSummary], yes: &Yes) -> Result<(), Failure>
     if let Some(more @ 1..) = images.len().checked_sub(NAMED) {
         costs.push(format!("and {more} more"));
     }
-    costs.push("No node can pull what is removed, and no service can be rolled back to it.".into());
+    costs.push(
+        "Nodes can no longer pull a removed image, and services cannot be rolled back to it."
+            .into(),
+    );
     yes.to(act, &costs)
 }
 
@@ -265,7 +277,11 @@ async fn policy(change: Option<&PolicyChange>, connect: &Connect<'_>) -> Result<
         Some(PolicyChange::Set { rule, yes }) => {
             if yes.is_needed() {
                 let images = prune(&rule.retention(), true, connect).await?;
-                confirm("Have the cluster remove them within an hour", &images, yes)?;
+                confirm(
+                    "Set the rule, which removes these images within an hour",
+                    &images,
+                    yes,
+                )?;
             }
             (&rule.repositories, Some(rule.retention()))
         }
@@ -281,7 +297,10 @@ async fn policy(change: Option<&PolicyChange>, connect: &Connect<'_>) -> Result<
         (None, Some(new)) => rules.push(new),
         (None, None) => {
             let found = format!("there is no rule for {changed:?}");
-            return Err(Failure::not(found, "`swarmer registry policy` lists them"));
+            return Err(Failure::not(
+                found,
+                "Run `swarmer registry policy` to list the rules.",
+            ));
         }
     }
     // What names fewer repositories counts before what names more.
@@ -301,7 +320,7 @@ fn show_policy(rules: &[Retention], connect: &Connect<'_>) -> Result<(), Failure
         return output::json(&rules);
     }
     if rules.is_empty() {
-        return output::line("the cluster removes no images by itself");
+        return output::line("There are no retention rules, so no image is removed automatically.");
     }
     let mut table = Table::new(&["REPOSITORIES", "KEEP", "OLDER THAN"]);
     for rule in rules {

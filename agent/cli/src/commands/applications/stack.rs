@@ -19,54 +19,58 @@ use swarmer_runtime::task::clock;
 
 #[derive(Subcommand)]
 pub(crate) enum StackCommand {
-    /// List the stacks, with the newest deploy of each (operators only).
+    /// List the stacks and their latest deploys
     Ls,
-    /// List the last deploys of a stack: who, when, and what changed (operators only).
+    /// List the recent deploys of a stack: who deployed, when, and what changed
     History {
+        /// The name of the stack
         #[arg(value_name = "STACK")]
         name: String,
     },
-    /// Go back to an earlier deploy, and say first what changes (operators only).
+    /// Roll a stack back to an earlier deploy
     ///
-    /// Jobs don't run again, and secrets and the number of replicas stay as they are today. Data in volumes
-    /// never goes back.
-    Back(Back),
-    /// Remove a stack with its networks, configs and secrets; its volumes stay (operators only).
+    /// The changes are shown first. By default, jobs do not run again, and secrets and replica counts keep
+    /// their current values. Data in volumes is never rolled back.
+    #[command(alias = "back")]
+    Rollback(Rollback),
+    /// Remove a stack with its networks, configs and secrets. Its volumes are kept
     Rm {
+        /// The name of the stack
         #[arg(value_name = "STACK")]
         name: String,
-        /// Don't ask; needed where there is no terminal
+        /// Do not ask for confirmation. Required when there is no terminal
         #[arg(long)]
         yes: bool,
     },
 }
 
 #[derive(Args)]
-pub(crate) struct Back {
+pub(crate) struct Rollback {
+    /// The name of the stack
     #[arg(value_name = "STACK")]
     name: String,
-    /// As `swarmer stack history` has it; otherwise the last one before that ran
+    /// The number of a deploy in `swarmer stack history`. Default: the previous deploy that ran
     #[arg(value_name = "DEPLOY")]
     number: Option<u64>,
-    /// Run its jobs again
+    /// Also run that deploy's jobs again
     #[arg(long)]
     jobs: bool,
-    /// Take the secrets of then, too
+    /// Also restore that deploy's secrets
     #[arg(long)]
     secrets: bool,
-    /// Remove services that came later
+    /// Remove services that were added after that deploy
     #[arg(long)]
     prune: bool,
-    /// Only say what would change
+    /// Show what would change, and change nothing
     #[arg(long)]
     dry_run: bool,
-    /// Don't ask; needed where there is no terminal
+    /// Do not ask for confirmation. Required when there is no terminal
     #[arg(long)]
     yes: bool,
-    /// Don't wait until all instances run
+    /// Do not wait until all replicas are running
     #[arg(long)]
     detach: bool,
-    /// How long to wait, as in 90s or 2m
+    /// How long to wait, such as 90s or 2m
     #[arg(long, default_value = "10m")]
     timeout: String,
 }
@@ -81,8 +85,16 @@ pub(crate) async fn run(command: &StackCommand, connect: &Connect<'_>) -> Result
     match command {
         StackCommand::Ls => list(connect).await,
         StackCommand::History { name } => history(name, connect).await,
-        StackCommand::Back(back) => go_back(back, connect).await,
+        StackCommand::Rollback(rollback) => roll_back(rollback, connect).await,
         StackCommand::Rm { name, yes } => remove(name, *yes, connect).await,
+    }
+}
+
+/// The API's states are released, so they are translated here.
+fn state(deploy: &DeploySummary) -> &str {
+    match deploy.state.as_str() {
+        "wanted" => "pending",
+        other => other,
     }
 }
 
@@ -102,7 +114,7 @@ async fn list(connect: &Connect<'_>) -> Result<(), Failure> {
             of(|deploy| deploy.number.to_string()),
             of(|deploy| clock::utc(deploy.time)),
             of(|deploy| deploy.by.clone()),
-            of(|deploy| deploy.state.clone()),
+            of(|deploy| state(deploy).to_owned()),
         ]);
     }
     output::raw(table.render().as_bytes())
@@ -115,13 +127,14 @@ async fn history(name: &str, connect: &Connect<'_>) -> Result<(), Failure> {
         return output::json(&deploys);
     }
     if deploys.is_empty() {
-        return output::line(&format!("the cluster remembers no deploy of {name}"));
+        return output::line(&format!("The cluster has no recorded deploys of {name}."));
     }
     // As in a log, the newest is the nearest to the prompt.
     deploys.reverse();
-    let mut table = Table::new(&["DEPLOY", "WHEN (UTC)", "BY", "STATE", "WHAT"]);
+    let mut table = Table::new(&["DEPLOY", "WHEN (UTC)", "BY", "STATE", "CHANGES"]);
     for deploy in deploys {
-        let back = deploy.back_to.map(|number| format!("back to {number}"));
+        let state = state(&deploy).to_owned();
+        let back = deploy.back_to.map(|number| format!("rollback to {number}"));
         let what: Vec<String> = back
             .into_iter()
             .chain(deploy.error)
@@ -131,24 +144,24 @@ async fn history(name: &str, connect: &Connect<'_>) -> Result<(), Failure> {
             deploy.number.to_string(),
             clock::utc(deploy.time),
             deploy.by,
-            deploy.state,
+            state,
             what.join("; "),
         ]);
     }
     output::raw(table.render().as_bytes())
 }
 
-async fn go_back(back: &Back, connect: &Connect<'_>) -> Result<(), Failure> {
-    let timeout = poll::timeout(&back.timeout)?;
-    let stack = StackClient::new(connect, &back.name, timeout)?;
-    let mut query = match back.number {
+async fn roll_back(rollback: &Rollback, connect: &Connect<'_>) -> Result<(), Failure> {
+    let timeout = poll::timeout(&rollback.timeout)?;
+    let stack = StackClient::new(connect, &rollback.name, timeout)?;
+    let mut query = match rollback.number {
         Some(number) => format!("back={number}"),
         None => "back".to_owned(),
     };
     for (wanted, name) in [
-        (back.jobs, "&jobs"),
-        (back.secrets, "&secrets"),
-        (back.prune, "&prune"),
+        (rollback.jobs, "&jobs"),
+        (rollback.secrets, "&secrets"),
+        (rollback.prune, "&prune"),
     ] {
         if wanted {
             query.push_str(name);
@@ -157,33 +170,36 @@ async fn go_back(back: &Back, connect: &Connect<'_>) -> Result<(), Failure> {
     let mut body = json!({});
     let plan = stack.plan(&query, &mut body).await?;
     stack.show(&plan, None)?;
-    if back.dry_run {
+    if rollback.dry_run {
         return match connect.json() {
             true => output::json(&plan),
             false => Ok(()),
         };
     }
-    consent::confirm("Go back", &[], back.yes, connect.json())?;
+    consent::confirm("Roll back", &[], rollback.yes, connect.json())?;
     // Somebody may have deployed in the meantime.
     let number = plan.back_to.unwrap_or_default();
     let query = query.replacen(
         "back",
         &format!("back={number}"),
-        usize::from(back.number.is_none()),
+        usize::from(rollback.number.is_none()),
     );
     let plan = stack.begin(&query, &body).await?;
-    stack.finish(&plan, back.detach).await?;
+    stack.finish(&plan, rollback.detach).await?;
     match connect.json() {
         true => output::json(&plan),
-        false => output::line(&format!("{} is back at deploy {number}", back.name)),
+        false => output::line(&format!(
+            "{} was rolled back to deploy {number}",
+            rollback.name
+        )),
     }
 }
 
 async fn remove(name: &str, yes: bool, connect: &Connect<'_>) -> Result<(), Failure> {
     let costs = [
-        "All its services stop, and its networks, configs and secrets are gone. Volumes stay on their nodes."
+        "All its services stop, and its networks, configs and secrets are deleted. Volumes stay on their nodes."
             .to_owned(),
-        format!("For 30 days `swarmer stack back {name}` brings it back."),
+        format!("For 30 days, `swarmer stack rollback {name}` can restore the stack."),
     ];
     consent::confirm(&format!("Remove {name}"), &costs, yes, connect.json())?;
     let path = format!("/v1/swarmer/stacks/{}", escape_path(name));
@@ -191,6 +207,6 @@ async fn remove(name: &str, yes: bool, connect: &Connect<'_>) -> Result<(), Fail
     let removed: Vec<String> = connect::parse(&answer)?;
     match connect.json() {
         true => output::json(&removed),
-        false => output::line(&format!("{name} is removed: {}", removed.join(", "))),
+        false => output::line(&format!("Removed the stack {name}: {}", removed.join(", "))),
     }
 }

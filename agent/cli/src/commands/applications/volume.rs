@@ -1,7 +1,6 @@
 //! `swarmer volume`.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use serde::Deserialize;
@@ -9,6 +8,7 @@ use serde_json::{Value, json};
 
 use super::registry::size;
 use crate::client::connect::{self, Connect};
+use crate::client::poll::{self, Poll};
 use crate::client::volumes::path;
 use crate::failure::Failure;
 use crate::terminal::consent;
@@ -19,41 +19,46 @@ use swarmer_core::plan::volumes::{Backup, Kind, Summary};
 use swarmer_runtime::http_client::{AgentClient, Request, escape};
 use swarmer_runtime::task::clock;
 
-const POLL: Duration = Duration::from_millis(200);
-/// For so long the servers may not answer while a job runs.
-const PATIENCE: Duration = Duration::from_secs(60);
-
 #[derive(Subcommand)]
 pub(crate) enum VolumeCommand {
-    /// List the pinned volumes, or the copies of one.
-    Ls { volume: Option<String> },
-    /// Move a volume and its services to another node; they stop only for the last changes.
+    /// List the pinned volumes, or the backups of one volume
+    Ls {
+        /// List the backups of this volume
+        volume: Option<String>,
+    },
+    /// Move a volume and its services to another node. The services stop only for the final sync
     Move {
+        /// The name of the volume
         volume: String,
-        /// Without one: any other node, however long the services must stop for it
+        /// The target node. Without it, the volume moves to any other node, even if that takes a long downtime
         node: Option<String>,
     },
-    /// Copy a volume now. The options also hold for its later copies.
+    /// Back up a volume now. The options also apply to its scheduled backups
     #[command(alias = "copy")]
     Backup(BackupArguments),
-    /// Go on with a copy of a volume, and lose what was written since.
+    /// Restore a volume from a backup. Everything written since that backup is lost
     Restore {
+        /// The name of the volume
         volume: String,
-        /// Its new home; otherwise the present one, or any if that is lost
+        /// The node to restore to. Default: the volume's current node, or any node if that one is lost
         node: Option<String>,
-        /// Not the newest copy, but the one with this id: `swarmer volume ls VOLUME` lists them
-        #[arg(long, value_name = "ID")]
-        copy: Option<String>,
-        /// Don't ask; needed where there is no terminal
+        /// Restore this backup instead of the latest. `swarmer volume ls VOLUME` lists the IDs
+        #[arg(long, alias = "copy", value_name = "ID")]
+        backup: Option<String>,
+        /// Do not ask for confirmation. Required when there is no terminal
         #[arg(long)]
         yes: bool,
     },
-    /// Print the password with which restic opens a volume's copies. Keep it outside the cluster.
-    Key { volume: String },
-    /// Forget a volume that is unused or lost, with its key and its copies in the cluster.
-    Forget {
+    /// Print the restic password of a volume's backups. Store it outside the cluster
+    Key {
+        /// The name of the volume
         volume: String,
-        /// Don't ask; needed where there is no terminal
+    },
+    /// Stop managing an unused or lost volume, and delete its backups in the cluster and their password
+    Forget {
+        /// The name of the volume
+        volume: String,
+        /// Do not ask for confirmation. Required when there is no terminal
         #[arg(long)]
         yes: bool,
     },
@@ -61,18 +66,19 @@ pub(crate) enum VolumeCommand {
 
 #[derive(Args)]
 pub(crate) struct BackupArguments {
+    /// The name of the volume
     volume: String,
-    /// How often, as in 1h; at first 15m. `off` makes no copy, now or later
-    #[arg(long, value_parser = interval)]
+    /// The interval between backups, such as 1h; initially 15m. `off` disables them, and makes none now
+    #[arg(long, value_name = "INTERVAL", value_parser = interval)]
     every: Option<u64>,
-    /// restic's repository for this volume alone: s3:HOST/BUCKET/NAME, sftp:USER@HOST:PATH, a folder below /mnt
-    /// that all servers share; at first `cluster`
+    /// A restic repository for this volume alone: s3:HOST/BUCKET/NAME, sftp:USER@HOST:PATH, or a directory
+    /// below /mnt that all servers share. Initially `cluster`, the built-in repository
     #[arg(long, value_name = "URL")]
     to: Option<String>,
-    /// A variable of this shell that restic needs there, as AWS_SECRET_ACCESS_KEY; it is stored encrypted
+    /// Pass this environment variable to restic, such as AWS_SECRET_ACCESS_KEY. Its value is stored encrypted
     #[arg(long, value_name = "NAME", requires = "to", value_delimiter = ',')]
     env: Vec<String>,
-    /// Run by sh in the service's container first, as for a dump into the volume; '' for none
+    /// A shell command to run in the service's container before each backup, such as a database dump. '' removes it
     #[arg(long, value_name = "COMMAND")]
     before: Option<String>,
 }
@@ -109,21 +115,21 @@ pub(crate) async fn run(command: &VolumeCommand, connect: &Connect<'_>) -> Resul
             path("-move", volume) + &to(node),
             String::new(),
         ),
-        VolumeCommand::Backup(copy) => (
-            &copy.volume,
+        VolumeCommand::Backup(backup) => (
+            &backup.volume,
             Kind::Backup,
-            path("-copy", &copy.volume),
-            schedule(copy)?,
+            path("-copy", &backup.volume),
+            schedule(backup)?,
         ),
         VolumeCommand::Restore {
             volume,
             node,
-            copy,
+            backup,
             yes,
         } => {
-            let time = chosen(&client, volume, copy.as_deref()).await?;
+            let time = chosen(&client, volume, backup.as_deref()).await?;
             let cost = format!(
-                "The copy is of {} UTC, {}: its services go on without what was written since, to this volume and those copied with it.",
+                "The backup was made at {} UTC, {}. Everything written since then is lost, in this volume and in the volumes that were backed up with it.",
                 clock::utc(time),
                 ago(time)
             );
@@ -148,20 +154,20 @@ fn report(command: &VolumeCommand, done: &Summary, json: bool) -> Result<(), Fai
         ) if !node.eq_ignore_ascii_case(&done.home) && node.parse().ok() != done.node => {
             Err(Failure::not(
                 format!(
-                    "{volume} is on {}: somebody has asked for that meanwhile",
+                    "{volume} is on {} instead, because a later request replaced this one",
                     done.home
                 ),
                 "",
             ))
         }
         _ if json => output::json(done),
-        (VolumeCommand::Backup(copy), _) if copy.every == Some(0) => {
-            output::line(&format!("{volume} is not copied any more"))
+        (VolumeCommand::Backup(backup), _) if backup.every == Some(0) => {
+            output::line(&format!("Scheduled backups of {volume} are disabled."))
         }
-        (VolumeCommand::Backup(_), Some(copy)) => output::line(&format!(
-            "{volume} is copied: {}, paused for {} ms",
+        (VolumeCommand::Backup(_), Some(backup)) => output::line(&format!(
+            "{volume} is backed up: {}; its containers were paused for {} ms",
             size(done.bytes.unwrap_or(0)),
-            copy.paused
+            backup.paused
         )),
         _ => output::line(&format!("{volume} is on {}", done.home)),
     }
@@ -173,8 +179,8 @@ fn schedule(arguments: &BackupArguments) -> Result<String, Failure> {
         let shown = name.split('=').next().unwrap_or_default();
         let unset = |_| {
             Failure::usage(
-                format!("{shown} is not set"),
-                "export it; --env takes only its name",
+                format!("the environment variable {shown} is not set"),
+                "Export the variable, and pass only its name to --env.",
             )
         };
         env.insert(name, std::env::var(name).map_err(unset)?);
@@ -192,44 +198,45 @@ async fn chosen(client: &AgentClient, volume: &str, id: Option<&str>) -> Result<
     let found = history
         .copies
         .iter()
-        .rfind(|copy| copy.snapshot.starts_with(id));
+        .rfind(|backup| backup.snapshot.starts_with(id));
     let none = || {
-        let found = format!("{volume} has no copy {id}");
+        let found = format!("{volume} has no backup {id}");
         Failure::not(
             found.trim_end(),
-            format!("`swarmer volume ls {volume}` lists its copies"),
+            format!("Run `swarmer volume ls {volume}` to list its backups."),
         )
     };
-    found.map(|copy| copy.time).ok_or_else(none)
+    found.map(|backup| backup.time).ok_or_else(none)
 }
 
 /// Waits for the job. The cluster goes on with it if this command ends.
 async fn end(client: &AgentClient, volume: &str, kind: Kind) -> Result<Summary, Failure> {
-    let mut heard = clock::now();
-    loop {
-        match connect::read::<Summary>(client, &path("", volume)).await {
-            Ok(found) if found.doing == Some(kind) => heard = clock::now(),
-            Ok(found) => {
-                return match found.failures.get(&kind) {
-                    None => Ok(found),
-                    Some(failure) => Err(Failure::not(
-                        format!("{volume} was not {}: {}", kind.participle(), failure.why),
-                        "`swarmer volume ls` shows its home and its newest copy",
-                    )),
-                };
-            }
-            Err(Failure::Client(_) | Failure::Refused { status: 500.., .. })
-                if heard.elapsed() < PATIENCE => {}
-            Err(failure) => return Err(failure),
+    let poll = async || {
+        let found: Summary = connect::read(client, &path("", volume)).await?;
+        if found.doing == Some(kind) {
+            let bytes = found.bytes.map(|bytes| format!(" (about {})", size(bytes)));
+            let (bytes, action) = (bytes.unwrap_or_default(), kind.participle());
+            return Ok(Poll::Waiting(format!("{volume} is being {action}{bytes}")));
         }
-        tokio::time::sleep(POLL).await;
-    }
+        match found.failures.get(&kind) {
+            None => Ok(Poll::Done(found)),
+            Some(failure) => Err(Failure::not(
+                format!("{volume} was not {}: {}", kind.participle(), failure.why),
+                "Run `swarmer volume ls` to see its node and its latest backup.",
+            )),
+        }
+    };
+    let lost = |why| {
+        let next = "The cluster continues without this command. Run `swarmer volume ls` to see the result.";
+        Failure::not(format!("lost contact with the cluster: {why}"), next)
+    };
+    poll::until(None, poll, lost).await
 }
 
 async fn forget(client: &AgentClient, volume: &str, yes: bool, json: bool) -> Result<(), Failure> {
     let found: Summary = connect::read(client, &path("", volume)).await?;
     let mut costs = vec![format!(
-        "The key of {volume} and its copies in the cluster are deleted. Its folder stays on its node."
+        "The backups of {volume} in the cluster and their password are deleted. The data on its node is kept."
     )];
     let waiting = found.services.iter().filter(|_| found.blocked.is_some());
     costs.extend(waiting.map(|service| format!("{service} then starts with an empty volume.")));
@@ -237,7 +244,7 @@ async fn forget(client: &AgentClient, volume: &str, yes: bool, json: bool) -> Re
     connect::ask(client, Request::delete(&path("", volume))).await?;
     match json {
         true => output::json(&json!({ "forgotten": volume })),
-        false => output::line(&format!("{volume} is forgotten")),
+        false => output::line(&format!("The cluster no longer manages {volume}.")),
     }
 }
 
@@ -249,20 +256,20 @@ async fn list(client: &AgentClient, volume: Option<&str>, json: bool) -> Result<
     let answer = connect::ask(client, Request::get(&path("", volume.unwrap_or_default()))).await?;
     let text = match volume {
         _ if json => output::pretty(&connect::parse::<Value>(&answer)?)?,
-        Some(_) => copies(&connect::parse(&answer)?),
+        Some(_) => backups(&connect::parse(&answer)?),
         None => volumes(&connect::parse::<Vec<Summary>>(&answer)?),
     };
     output::raw(text.as_bytes())
 }
 
-fn copies(history: &History) -> String {
+fn backups(history: &History) -> String {
     let place = Some(history.repository.as_str()).filter(|place| !place.is_empty());
-    let mut table = Table::new(&["COPY", "TIME (UTC)", "PAUSED", "REPOSITORY"]);
-    for copy in history.copies.iter().rev() {
+    let mut table = Table::new(&["BACKUP", "TIME (UTC)", "PAUSED", "REPOSITORY"]);
+    for backup in history.copies.iter().rev() {
         table.row([
-            copy.snapshot.chars().take(8).collect(),
-            clock::utc(copy.time),
-            format!("{} ms", copy.paused),
+            backup.snapshot.chars().take(8).collect(),
+            clock::utc(backup.time),
+            format!("{} ms", backup.paused),
             place.unwrap_or("cluster").to_owned(),
         ]);
     }
@@ -271,14 +278,14 @@ fn copies(history: &History) -> String {
 
 fn volumes(all: &[Summary]) -> String {
     if all.is_empty() {
-        return "no volume is pinned: `swarmer deploy --pin FILE` pins those of a stack\n"
+        return "No volume is pinned. `swarmer deploy --pin FILE` pins the volumes of a stack.\n"
             .to_owned();
     }
     let mut table = Table::new(&[
         "VOLUME",
-        "HOME",
+        "NODE",
         "SIZE",
-        "NEWEST COPY",
+        "LAST BACKUP",
         "EVERY",
         "SERVICES",
         "STATE",
@@ -297,7 +304,7 @@ fn volumes(all: &[Summary]) -> String {
             volume
                 .newest
                 .as_ref()
-                .map_or("none".to_owned(), |copy| ago(copy.time)),
+                .map_or("none".to_owned(), |backup| ago(backup.time)),
             match volume.every {
                 0 => "off".to_owned(),
                 every => duration::age(every),

@@ -6,7 +6,9 @@ use std::path::PathBuf;
 use clap::Args;
 use serde_json::json;
 
+use super::use_cluster;
 use crate::client::connect::Connect;
+use crate::client::default_cluster::Logins;
 use crate::client::operator_files::OperatorFiles;
 use crate::failure::Failure;
 use crate::terminal::output;
@@ -22,12 +24,12 @@ const NAME: &str = "operator";
 
 #[derive(Args)]
 pub(crate) struct Arguments {
-    /// A server of the cluster: HOST or HOST:PORT, the port being its RPC port (8300).
+    /// The address of a server: HOST, or HOST:PORT if its RPC port is not 8300
     address: String,
-    /// A file with the operator token, instead of SWARMER_TOKEN; `-` is standard input
+    /// Read the operator token from this file instead of SWARMER_TOKEN; `-` is standard input
     #[arg(long, value_name = "FILE")]
     token_file: Option<PathBuf>,
-    /// Where to put the files, instead of ~/.swarmer/STACK/DC
+    /// Store the credentials in this directory instead of ~/.swarmer/STACK/DC
     #[arg(long)]
     dir: Option<PathBuf>,
 }
@@ -47,7 +49,12 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         }
     }
     Err(last.map_or_else(
-        || Failure::usage(format!("{:?} has no address", arguments.address), ""),
+        || {
+            Failure::usage(
+                format!("{:?} does not resolve to an address", arguments.address),
+                "",
+            )
+        },
         Failure::Join,
     ))
 }
@@ -59,14 +66,18 @@ fn save(
     connect: &Connect<'_>,
 ) -> Result<(), Failure> {
     let name = |text: &str| {
-        Name::new(text)
-            .map_err(|error| Failure::not(format!("the server sent a wrong name: {error}"), ""))
+        Name::new(text).map_err(|error| {
+            Failure::not(
+                format!("the server sent an invalid cluster name: {error}"),
+                "",
+            )
+        })
     };
     let (stack, dc) = (name(&login.stack)?, name(&login.dc)?);
     if login.servers.is_empty() {
         return Err(Failure::not(
             format!("{stack}:{dc} is still forming: it has no servers yet"),
-            "try again in a moment",
+            "Try again in a moment.",
         ));
     }
     let files = match &arguments.dir {
@@ -85,8 +96,20 @@ fn save(
         Some(_) => format!("./{folder}"),
         None => format!("{stack}:{dc}"),
     };
+    let default = Logins::read().and_then(|logins| logins.default_cluster());
+    let next = match default.ok().flatten() {
+        _ if use_cluster::overridden(connect).is_some() => {
+            format!("Try: swarmer status --cluster {cluster}")
+        }
+        Some(default) if default == cluster => {
+            "This is your default cluster. Try: swarmer status".to_owned()
+        }
+        _ => format!(
+            "Make it the default with `swarmer use {cluster}`, or try: swarmer status --cluster {cluster}"
+        ),
+    };
     output::line(&format!(
-        "you are an operator of {stack}:{dc}; the files are in {folder}\ntry: swarmer status --cluster {cluster}"
+        "Logged in to {stack}:{dc} as an operator. The credentials are in {folder}.\n{next}"
     ))
 }
 
@@ -99,7 +122,7 @@ fn token(arguments: &Arguments, connect: &Connect<'_>) -> Result<Token, Failure>
         (None, None) => {
             return Err(Failure::usage(
                 "no operator token was given",
-                "put it into SWARMER_TOKEN, or into a file and use --token-file FILE; `swarmer token derive operator` makes it from the server token",
+                "Set SWARMER_TOKEN, or use --token-file FILE. `swarmer token derive operator` derives the token from the server token.",
             ));
         }
     };
@@ -110,7 +133,7 @@ fn token(arguments: &Arguments, connect: &Connect<'_>) -> Result<Token, Failure>
         Role::Server => Ok(token.derive(Role::Operator)?),
         Role::Worker => Err(Failure::not(
             "this is a worker token, and login needs an operator token",
-            "`swarmer token derive operator` makes it from the server token",
+            "`swarmer token derive operator` derives it from the server token.",
         )),
     }
 }
@@ -119,6 +142,6 @@ async fn addresses(text: &str) -> Result<Vec<SocketAddr>, Failure> {
     let text = host_and_port(text, DEFAULT_RPC_PORT)?;
     let found = tokio::net::lookup_host(&text)
         .await
-        .map_err(|error| Failure::file("find", &text, error))?;
+        .map_err(|error| Failure::file("resolve", &text, error))?;
     Ok(found.collect())
 }

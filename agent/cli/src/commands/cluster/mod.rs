@@ -11,4 +11,5 @@ pub(crate) mod snapshot;
 pub(crate) mod status;
 pub(crate) mod swarm;
 pub(crate) mod token;
+pub(crate) mod use_cluster;
 pub(crate) mod why;

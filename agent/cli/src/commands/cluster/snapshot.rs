@@ -14,6 +14,7 @@ use crate::client::kv::count_keys;
 use crate::failure::Failure;
 use crate::terminal::consent::Yes;
 use crate::terminal::output;
+use crate::terminal::progress;
 use swarmer_core::model::Saved;
 use swarmer_node::store::archive::{self, Meta};
 use swarmer_runtime::http_client::Request;
@@ -71,6 +72,7 @@ pub(crate) async fn run(command: &SnapshotCommand, connect: &Connect<'_>) -> Res
 async fn save_swarm(file: &Path, connect: &Connect<'_>) -> Result<(), Failure> {
     must_be_new(file)?;
     let client = connect.operator()?.with_timeout(TIMEOUT);
+    let client = progress::transfer("Downloading the snapshot", None, client);
     let answer = connect::ask(&client, Request::get("/v1/swarmer/swarm-copy")).await?;
     write(file, &answer.body)?;
     match connect.json() {
@@ -96,6 +98,7 @@ fn must_be_new(file: &Path) -> Result<(), Failure> {
 async fn save(file: &Path, connect: &Connect<'_>) -> Result<(), Failure> {
     must_be_new(file)?;
     let client = connect.operator()?.with_timeout(TIMEOUT);
+    let client = progress::transfer("Downloading the snapshot", None, client);
     let answer = connect::ask(&client, Request::get(PATH)).await?;
     let mut name = file.as_os_str().to_owned();
     name.push(".unverified");
@@ -131,6 +134,7 @@ async fn restore(file: &Path, yes: &Yes, connect: &Connect<'_>) -> Result<(), Fa
         ];
         yes.to(&format!("Restore {}", file.display()), &costs)?;
     }
+    let client = progress::transfer("Restoring the snapshot", Some(bytes.len()), client);
     connect::ask(&client, Request::put(PATH, bytes)).await?;
     report("restored", file, &meta, &saved, connect)
 }

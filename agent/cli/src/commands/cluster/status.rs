@@ -6,31 +6,29 @@ use clap::Args;
 
 use crate::client::cluster_status::{self, has_leader};
 use crate::client::connect::Connect;
-use crate::client::poll;
+use crate::client::poll::{self, Poll};
 use crate::failure::Failure;
 use crate::terminal::output;
 use crate::terminal::status_text;
-use swarmer_core::model::{ClusterStatus, Finding};
+use swarmer_core::model::{ClusterStatus, Finding, Severity};
 use swarmer_core::plan::health;
 use swarmer_node::peers::reach;
-use swarmer_runtime::task::clock;
-
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 #[derive(Args)]
 pub(crate) struct Arguments {
-    /// A cluster that you are logged in to, instead of this node's
+    /// A cluster that you are logged in to, instead of the default
     #[arg(value_name = "STACK:DC")]
     of: Option<String>,
-    /// Wait until nothing fails, and say meanwhile what does: after a node was replaced, until the
-    /// new one votes and its Docker Engine works in the Swarm. Exits with 3 after the time-out
+    /// Exit with 1 if anything is failing. Warnings do not count
+    #[arg(long, conflicts_with = "watch")]
+    check: bool,
+    /// Wait until the cluster is healthy, such as after a node was replaced. Exits with 3 on timeout
     #[arg(long)]
     wait_healthy: bool,
-    /// How many machines there should be: a removed one is soon forgotten, and its successor may
-    /// not have started yet
+    /// Report a failure if the cluster has fewer nodes than this
     #[arg(long, value_name = "N")]
     nodes: Option<usize>,
-    /// How long to wait, as in 90s or 2m
+    /// How long to wait, such as 90s or 2m
     #[arg(long, default_value = "10m", requires = "wait_healthy")]
     timeout: String,
     /// Show the status again whenever it changes
@@ -47,11 +45,30 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         true => wait(arguments, &connect).await?,
         false => fetch(arguments, &connect).await?,
     };
-    output::raw(render(&status, &connect).await?.as_bytes())
+    output::raw(render(&status, &connect).await?.as_bytes())?;
+    match arguments.check {
+        true => check(status),
+        false => Ok(()),
+    }
+}
+
+fn check(status: ClusterStatus) -> Result<(), Failure> {
+    let mut failing = status.findings;
+    failing.retain(|finding| finding.severity == Severity::Fails);
+    if failing.is_empty() {
+        return Ok(());
+    }
+    let found = format!("the cluster is not healthy: {}", sentence(&failing));
+    Err(Failure::not(found, ""))
 }
 
 async fn fetch(arguments: &Arguments, connect: &Connect<'_>) -> Result<ClusterStatus, Failure> {
     let (_, mut status) = cluster_status::fetch(connect).await?;
+    // Agents of 0.1.0 send no findings, which must not pass the check.
+    let asked = status.members.iter().find(|one| one.name == status.node);
+    if arguments.check && asked.is_some_and(|one| one.version.starts_with("0.1.")) {
+        status.findings = health::findings(&status);
+    }
     let missing = arguments
         .nodes
         .filter(|_| has_leader(&status))
@@ -90,33 +107,33 @@ async fn watch(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Failu
 }
 
 async fn wait(arguments: &Arguments, connect: &Connect<'_>) -> Result<ClusterStatus, Failure> {
-    let timeout = poll::timeout(&arguments.timeout)?;
-    let begun = clock::now();
-    let mut said = String::new();
-    loop {
+    let mut reported = String::new();
+    let poll = async || {
         let waiting = match fetch(arguments, connect).await {
             Ok(status) => match &health::in_the_way(&status)[..] {
-                [] => return Ok(status),
+                [] => return Ok(Poll::Done(status)),
                 findings => sentence(findings),
             },
-            Err(failure @ (Failure::Client(_) | Failure::Refused { .. })) => failure.to_string(),
+            Err(failure) if failure.is_request() => failure.to_string(),
             Err(failure) => return Err(failure),
         };
-        if clock::now().saturating_duration_since(begun) >= timeout {
-            return Err(Failure::TimedOut {
-                found: format!("not healthy after {}: {waiting}", arguments.timeout),
-                next: "`swarmer status` says what each finding costs, and what to do".to_owned(),
-            });
+        if waiting != reported {
+            output::note(&format!("waiting: {waiting}"));
+            reported.clone_from(&waiting);
         }
-        if waiting != said {
-            eprintln!("waiting: {waiting}");
-            said = waiting;
-        }
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
+        Ok(Poll::Waiting(waiting))
+    };
+    let timed_out = |waiting| Failure::TimedOut {
+        found: format!(
+            "the cluster is not healthy after {}: {waiting}",
+            arguments.timeout
+        ),
+        next: "Run `swarmer status` to see the impact of each finding, and what to do.".to_owned(),
+    };
+    poll::until(Some(poll::timeout(&arguments.timeout)?), poll, timed_out).await
 }
 
-/// `s2 is silent; s3 is not a Swarm manager yet`.
+/// `s2 is unreachable; s3 is not a Swarm manager yet`.
 fn sentence(findings: &[Finding]) -> String {
     let lines: Vec<String> = findings.iter().map(ToString::to_string).collect();
     lines.join("; ")

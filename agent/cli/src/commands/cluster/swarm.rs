@@ -7,15 +7,14 @@ use serde_json::json;
 
 use crate::client::cluster_status;
 use crate::client::connect::{self, Connect};
+use crate::client::poll::{self, Poll};
 use crate::failure::Failure;
 use crate::terminal::consent;
 use crate::terminal::output;
 use swarmer_core::model::{MemberSummary, facts};
 use swarmer_core::plan::swarm::EngineRole;
 use swarmer_runtime::http_client::{Request, escape_path};
-use swarmer_runtime::task::clock;
 
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const ADOPTED_WITHIN: Duration = Duration::from_secs(60);
 
 #[derive(Subcommand)]
@@ -63,26 +62,22 @@ fn manages(member: &MemberSummary) -> bool {
 
 /// Waits until the engine of `name` works as a manager.
 async fn wait(name: &str, connect: &Connect<'_>) -> Result<(), Failure> {
-    let begun = clock::now();
-    let mut said = String::new();
-    while clock::now().saturating_duration_since(begun) < ADOPTED_WITHIN {
-        if let Ok((_, status)) = cluster_status::fetch(connect).await
-            && let Some(member) = status
-                .members
-                .iter()
-                .find(|member| member.name.eq_ignore_ascii_case(name))
-        {
-            if manages(member) {
-                return Ok(());
-            }
-            said = member.reported(facts::SWARM);
-        }
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
-    Err(Failure::TimedOut {
+    let poll = async || {
+        let (_, status) = cluster_status::fetch(connect).await?;
+        let mut members = status.members.iter();
+        Ok(
+            match members.find(|member| member.name.eq_ignore_ascii_case(name)) {
+                Some(member) if manages(member) => Poll::Done(()),
+                Some(member) => Poll::Waiting(member.reported(facts::SWARM)),
+                None => Poll::Waiting(format!("{name} is not a member")),
+            },
+        )
+    };
+    let timed_out = |state| Failure::TimedOut {
         found: format!(
-            "timed out waiting for {name} to become a manager of the cluster's Swarm: {said}"
+            "timed out waiting for {name} to become a manager of the cluster's Swarm: {state}"
         ),
         next: format!("the agent keeps trying; see `journalctl -u swarmer` on {name} for details"),
-    })
+    };
+    poll::until(Some(ADOPTED_WITHIN), poll, timed_out).await
 }

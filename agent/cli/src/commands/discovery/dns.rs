@@ -38,9 +38,9 @@ pub(crate) enum DnsCommand {
 
 #[derive(Args)]
 pub(crate) struct Serve {
-    /// Cluster whose names to resolve. You must be logged in to it
+    /// Cluster whose names to resolve. You must be logged in to it. Optional if it is your default cluster
     #[arg(value_name = "STACK:DC")]
-    of: String,
+    of: Option<String>,
     /// Address to listen on for UDP and TCP queries
     #[arg(long, value_name = "ADDR:PORT", default_value_t = dns_snippet::LISTEN)]
     listen: SocketAddr,
@@ -71,7 +71,9 @@ pub(crate) fn names(cluster: &ClusterFile) -> Result<(Name, Name), Failure> {
 }
 
 async fn serve(arguments: &Serve, connect: &Connect<'_>) -> Result<(), Failure> {
-    let files = OperatorFiles::find(&arguments.of)?;
+    let connect = &connect.to(arguments.of.as_ref());
+    let of = connect.required_cluster()?;
+    let files = OperatorFiles::find(of)?;
     let cluster = files.cluster()?;
     let (stack, dc) = names(&cluster)?;
     let recursors = match arguments.resolver.as_slice() {
@@ -97,9 +99,9 @@ async fn serve(arguments: &Serve, connect: &Connect<'_>) -> Result<(), Failure> 
     };
     let dns = Dns::forwarder(config, Arc::clone(&nodes)).map_err(|error| cannot_listen(&error))?;
     let at = dns.addresses();
-    announce(&arguments.of, &at, &cluster.dns(), &recursors, connect)?;
+    announce(of, &at, &cluster.dns(), &recursors, connect)?;
     let serving = task::spawn("dns", dns.serve(Shutdown::new()));
-    let refresh = refresh(&arguments.of, connect, &files, &nodes);
+    let refresh = refresh(of, connect, &files, &nodes);
     tokio::select! {
         _ = serving.join() => Err(Failure::not("the DNS server stopped unexpectedly", "")),
         failed = refresh => failed,
@@ -138,11 +140,9 @@ async fn refresh(
     files: &OperatorFiles,
     nodes: &Nodes,
 ) -> Result<(), Failure> {
-    let of = of.to_owned();
-    let connect = connect.to(Some(&of));
     let mut failing = false;
     loop {
-        match cluster_status::fetch(&connect).await {
+        match cluster_status::fetch(connect).await {
             Ok(_) => {
                 nodes.replace(files.cluster()?.dns());
                 if std::mem::take(&mut failing) {

@@ -19,9 +19,9 @@ const KINDS: [&str; 3] = ["service", "node", "addr"];
 
 #[derive(Args)]
 pub(crate) struct Arguments {
-    /// Cluster whose names to forward. You must be logged in to it
+    /// Cluster whose names to forward. You must be logged in to it. Optional if it is your default cluster
     #[arg(value_name = "STACK:DC")]
-    of: String,
+    of: Option<String>,
     /// Resolver to print the configuration for
     #[arg(long = "for", value_name = "RESOLVER")]
     resolver: Resolver,
@@ -48,7 +48,8 @@ struct Snippet {
 }
 
 pub(crate) fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Failure> {
-    let cluster = OperatorFiles::find(&arguments.of)?.cluster()?;
+    let connect = &connect.to(arguments.of.as_ref());
+    let cluster = OperatorFiles::find(connect.required_cluster()?)?.cluster()?;
     let (stack, dc) = names(&cluster)?;
     let servers = match arguments.direct {
         true => cluster.dns(),

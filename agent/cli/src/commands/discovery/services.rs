@@ -95,6 +95,10 @@ async fn one(name: &str, connect: &Connect<'_>) -> Result<(), Failure> {
     let path = format!("/v1/health/service/{}", escape_path(name));
     let answer = connect::ask_anyway(&client, &path).await?;
     let instances: Vec<Instance> = connect::parse(&answer)?;
+    // A service may have one of these names, so they are not subcommands.
+    if instances.is_empty() && ["ls", "list"].contains(&name) {
+        return all(connect).await;
+    }
     if instances.is_empty() {
         return Err(Failure::not(
             format!("there is no service {name:?}"),

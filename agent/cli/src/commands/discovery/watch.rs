@@ -168,11 +168,11 @@ async fn handle(words: &[String], value: &Value, index: u64) -> Result<(), Failu
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::commands::{Arguments as All, Command, Program, command_line};
+    use crate::commands::{Command, Program, command_line};
 
     fn parsed(line: &str) -> Option<Arguments> {
         let words = line.split(' ').map(Into::into);
-        match command_line::parse::<All>(words).ok()?.program {
+        match command_line::parse(words).ok()?.0.program {
             Program::Ask(Command::Watch(arguments)) => Some(arguments),
             _ => None,
         }

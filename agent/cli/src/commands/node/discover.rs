@@ -48,7 +48,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     show(&rows, connect)?;
     let last = errors.pop();
     for error in errors {
-        eprintln!("swarmer: discovery: {error}");
+        output::note(&format!("swarmer: discovery: {error}"));
     }
     match last {
         Some(wrong @ ProviderError::Argument { .. }) if !arguments.source.is_empty() => {

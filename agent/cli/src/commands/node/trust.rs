@@ -17,9 +17,9 @@ use swarmer_runtime::pki::CertStore;
 
 #[derive(Args)]
 pub(crate) struct Arguments {
-    /// Cluster whose CA to trust: one that you are logged in to, or the path of its credentials directory
+    /// Cluster whose CA to trust: one that you are logged in to, or the path of its credentials directory. Optional if it is your default cluster
     #[arg(value_name = "STACK:DC")]
-    of: String,
+    of: Option<String>,
     /// Show the changes without making them
     #[arg(long)]
     dry_run: bool,
@@ -50,7 +50,9 @@ impl Plan {
 }
 
 pub(crate) fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Failure> {
-    let files = OperatorFiles::find(&arguments.of)?;
+    let connect = &connect.to(arguments.of.as_ref());
+    let of = connect.required_cluster()?;
+    let files = OperatorFiles::find(of)?;
     let ca = files.ca()?;
     // Anything but a CA must not get into the system's trust store.
     CertStore::empty().trust(&ca)?;
@@ -64,7 +66,7 @@ pub(crate) fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Fa
         };
     }
     if arguments.root == Path::new("/") && !rustix::process::geteuid().is_root() {
-        return Err(needs_root(arguments, &files));
+        return Err(needs_root(arguments, of, &files));
     }
     let lines: Vec<String> = summary.lines().map(str::to_owned).collect();
     confirm("Apply these changes", &lines, arguments.yes, connect.json())?;
@@ -128,14 +130,14 @@ fn summary(arguments: &Arguments, plan: &Plan) -> String {
         let _ = writeln!(
             text,
             "After this change, programs on this machine will trust every certificate that the servers of {} sign, for any host name.",
-            arguments.of
+            of
         );
     }
     text
 }
 
 /// Root has another home folder, so the command names the folder of the files.
-fn needs_root(arguments: &Arguments, files: &OperatorFiles) -> Failure {
+fn needs_root(arguments: &Arguments, of: &str, files: &OperatorFiles) -> Failure {
     let folder = std::path::absolute(files.folder()).unwrap_or(files.folder().to_owned());
     let undo = if arguments.undo { " --undo" } else { "" };
     Failure::not(

@@ -11,7 +11,7 @@ const OURS: &str = env!("CARGO_PKG_VERSION");
 pub(crate) async fn run(connect: &Connect<'_>) -> Result<(), Failure> {
     // Works without an agent, too.
     let agent: Result<Value, Failure> =
-        connect::read(&connect.client()?, "/v1/agent/version").await;
+        async { connect::read(&connect.client()?, "/v1/agent/version").await }.await;
     let agent = agent.ok().and_then(|answer| {
         let whole = answer.get("HumanVersion")?.as_str()?;
         let (_, ours) = whole.split_once("swarmer.")?;

@@ -18,6 +18,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use super::child;
 use crate::client::connect::{self, Connect};
 use crate::failure::Failure;
+use crate::terminal::progress;
 use swarmer_core::model::duration;
 use swarmer_runtime::http_client::{AgentClient, Request};
 use swarmer_runtime::task::clock;
@@ -98,7 +99,7 @@ impl Lock {
         let timeout = arguments.timeout.unwrap_or(Duration::MAX);
         tokio::select! {
             end = &mut ending => return Err(self.ended(&end)),
-            acquired = tokio::time::timeout(timeout, self.acquire()) => match acquired {
+            acquired = tokio::time::timeout(timeout, progress::during("Waiting for the lock", self.acquire())) => match acquired {
                 Ok(acquired) => acquired?,
                 Err(_) => return Err(Failure::TimedOut {
                     found: format!("timed out waiting for the lock {}", self.key()),

@@ -1,0 +1,107 @@
+//! Which commands change a cluster, and which wait for it. Both decide what is printed on standard error.
+
+use clap::ArgMatches;
+
+/// Commands that change the cluster.
+#[rustfmt::skip]
+const CHANGING: &[&str] = &[
+    "deploy", "stack rollback", "stack rm",
+    "volume move", "volume backup", "volume restore", "volume forget",
+    "registry rm", "registry prune", "registry policy set", "registry policy rm",
+    "proxy on", "proxy off", "certificate put", "certificate remove",
+    "members remove", "members expect", "leave", "limits set", "swarm adopt", "snapshot restore",
+    "upgrade", "upgrade pause", "upgrade resume", "upgrade undo", "upgrade abort", "upgrade finish",
+    "token create", "token rotate", "token revoke", "services register", "services deregister",
+    "kv put", "kv delete", "kv import", "lock", "event",
+];
+
+/// Commands that run until they are stopped, or that share the terminal with other programs.
+const WITHOUT_PROGRESS: [&str; 8] = [
+    "lock",
+    "watch",
+    "ui",
+    "console",
+    "dns serve",
+    "upgrade",
+    "upgrade resume",
+    "upgrade undo",
+];
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Effect {
+    pub(super) changes_cluster: bool,
+    pub(super) shows_progress: bool,
+}
+
+impl Effect {
+    pub(super) fn of(mut matches: &ArgMatches) -> Self {
+        let mut path = Vec::new();
+        while let Some((name, below)) = matches.subcommand() {
+            path.push(name);
+            matches = below;
+        }
+        let path = path.join(" ");
+        let has = |flag| matches!(matches.try_get_one(flag), Ok(Some(true)));
+        let sets_level = path == "log-level" && matches.contains_id("filter");
+        Self {
+            changes_cluster: sets_level || CHANGING.contains(&path.as_str()) && !has("dry_run"),
+            shows_progress: !WITHOUT_PROGRESS.contains(&path.as_str()) && !has("watch"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::command_line;
+    use super::*;
+
+    /// `docker` and `log-level` depend on their arguments.
+    const READ_ONLY_OR_LOCAL: &str = "agent,demo,demo stop,status,why,members,limits,kv get,kv list,kv export,watch,services,\
+        catalog services,catalog nodes,catalog datacenters,stack ls,stack history,volume ls,volume key,registry ls,\
+        registry tags,registry inspect,registry policy,proxy,proxy serve,certificate list,ui,docker,discover,dns serve,\
+        dns snippet,dns explain,token new,token derive,token list,login,use,upgrade status,cloud-init,config check,\
+        config schema,snapshot save,snapshot save-swarm,snapshot inspect,ca show,trust,log-level,console,version,\
+        completions,engine-starting,engine-stopping,agent-whole";
+
+    fn runnable(command: &clap::Command, path: &str, found: &mut Vec<String>) {
+        for below in command.get_subcommands() {
+            let path = format!("{path} {}", below.get_name()).trim().to_owned();
+            runnable(below, &path, found);
+            if !below.is_subcommand_required_set() {
+                found.push(path);
+            }
+        }
+    }
+
+    #[test]
+    fn every_command_is_known_to_change_the_cluster_or_not() {
+        let mut all = Vec::new();
+        runnable(&command_line::command(), "", &mut all);
+        let mut known: Vec<&str> = READ_ONLY_OR_LOCAL.split(',').collect();
+        known.extend(CHANGING);
+        all.sort();
+        known.sort_unstable();
+        assert_eq!(all, known);
+    }
+
+    #[test]
+    fn aliases_and_flags_count() {
+        for (line, changes_cluster, shows_progress) in [
+            ("stack back shop", true, true),
+            ("entry off", true, true),
+            ("deploy a.yml --dry-run", false, true),
+            ("log-level", false, true),
+            ("log-level debug", true, true),
+            ("status --watch", false, false),
+            ("upgrade", true, false),
+        ] {
+            let words = ["swarmer"].into_iter().chain(line.split(' '));
+            let (_, effect) = command_line::parse(words.map(Into::into)).unwrap();
+            let expected = Effect {
+                changes_cluster,
+                shows_progress,
+            };
+            assert_eq!(effect, expected, "{line}");
+        }
+    }
+}

@@ -1,0 +1,185 @@
+//! The layout of `--help`: groups of commands, and examples.
+
+use std::fmt::Write as _;
+
+use clap::Command;
+
+/// Every visible command is in exactly one group.
+const GROUPS: [(&str, &str); 4] = [
+    (
+        "Applications",
+        "deploy stack volume registry proxy certificate docker",
+    ),
+    (
+        "Cluster",
+        "status why ui login use members upgrade leave token snapshot ca limits swarm cloud-init demo",
+    ),
+    (
+        "Service discovery and keys",
+        "services catalog dns kv lock watch event",
+    ),
+    (
+        "This node",
+        "agent config discover trust log-level console version completions",
+    ),
+];
+
+/// For each command, a description and the words after `swarmer`.
+#[rustfmt::skip]
+const EXAMPLES: &[(&str, &[(&str, &str)])] = &[
+    ("", &[
+        ("Start a demo cluster on this machine", "demo"),
+        ("Log in to a cluster", "login 10.0.0.11 --token-file TOKEN"),
+        ("Deploy an application", "deploy compose.yml"),
+    ]),
+    ("deploy", &[
+        ("Show what would change", "deploy compose.yml --dry-run"),
+        ("Deploy, and keep each service on the node that has its volumes", "deploy compose.yml --name shop --pin"),
+        ("Deploy from CI", "deploy compose.yml --prune --yes --rollback-on-failure"),
+    ]),
+    ("stack", &[
+        ("List the recent deploys of the stack shop", "stack history shop"),
+        ("Roll back to the previous deploy", "stack rollback shop"),
+        ("Show what a rollback to deploy 7 would change", "stack rollback shop 7 --dry-run"),
+    ]),
+    ("volume", &[
+        ("Back up a volume now, and then every hour", "volume backup shop_db --every 1h"),
+        ("Restore its latest backup", "volume restore shop_db"),
+        ("Move it to another node", "volume move shop_db worker-2"),
+    ]),
+    ("registry", &[
+        ("List the tags of an image", "registry tags shop/web"),
+        ("Delete unused images, but keep the 10 newest tags of each", "registry prune --keep 10"),
+    ]),
+    ("proxy", &[
+        ("Serve HTTPS with certificates from Let's Encrypt", "proxy on --ca letsencrypt"),
+        ("Show which host names lead to which services", "proxy"),
+    ]),
+    ("certificate", &[
+        ("List certificates and their expiry dates", "certificate ls"),
+        ("Upload your own certificate", "certificate put fullchain.pem privkey.pem"),
+    ]),
+    ("docker", &[
+        ("List the Swarm services of the default cluster", "docker service ls"),
+        ("List the containers on one node of another cluster", "docker shop:prod --node worker-1 ps"),
+    ]),
+    ("status", &[
+        ("Check the cluster from a monitoring script", "status --check"),
+        ("Wait until a cluster of five nodes is healthy", "status --wait-healthy --nodes 5"),
+    ]),
+    ("why", &[
+        ("Show the cluster's recent events", "why"),
+        ("Show the events of one node", "why worker-1"),
+    ]),
+    ("login", &[
+        ("Log in with the token in a file", "login 10.0.0.11 --token-file TOKEN"),
+        ("Log in from CI, with the token in SWARMER_TOKEN", "login 10.0.0.11 --dir ./credentials"),
+    ]),
+    ("use", &[
+        ("List the clusters that you are logged in to", "use"),
+        ("Make one of them the default", "use shop:prod"),
+    ]),
+    ("members", &[
+        ("List all nodes", "members"),
+        ("Remove a node that will not return", "members remove worker-3"),
+    ]),
+    ("upgrade", &[
+        ("Replace every Vagrant machine with one from the new image", "upgrade --replace 'vagrant destroy -f {name} && vagrant up {name}'"),
+        ("Install a new package on every host", "upgrade --deb swarmer.deb"),
+        ("Follow the upgrade from another terminal", "upgrade status --watch"),
+    ]),
+    ("token", &[
+        ("Create a token for new workers", "token create worker --description 'autoscaling group'"),
+        ("List all tokens", "token ls"),
+    ]),
+    ("snapshot", &[
+        ("Save the key-value store to a file", "snapshot save before-migration.snap"),
+        ("Restore it", "snapshot restore before-migration.snap"),
+    ]),
+    ("services", &[
+        ("List the services in the catalog", "services"),
+        ("Show the instances of one service", "services web"),
+    ]),
+    ("dns", &[
+        ("Resolve a cluster's names on this machine", "dns serve shop:prod"),
+        ("Explain why a name resolves as it does", "dns explain web"),
+    ]),
+    ("kv", &[
+        ("Write a value", "kv put shop/currency EUR"),
+        ("Read all keys with a prefix", "kv get --recurse shop/"),
+    ]),
+    ("lock", &[
+        ("Run a script on only one node at a time", "lock locks/report ./report.sh"),
+        ("Give up if the lock is not free within 30 seconds", "lock --timeout 30s locks/report ./report.sh"),
+    ]),
+    ("watch", &[
+        ("Run a script whenever a key changes", "watch --type key --key shop/currency ./reload.sh"),
+        ("Run a script whenever the instances of a service change", "watch --type service --service web ./reload.sh"),
+    ]),
+];
+
+/// Adds the groups and the examples to the help of `swarmer` and its commands.
+pub(super) fn lay_out(mut root: Command) -> Command {
+    let styles = root.get_styles().clone();
+    let (header, literal) = (styles.get_header(), styles.get_literal());
+    let mut groups = String::new();
+    for (title, names) in GROUPS {
+        let _ = writeln!(groups, "{header}{title}:{header:#}");
+        for name in names.split(' ') {
+            let about = root.find_subcommand(name).and_then(Command::get_about);
+            let about = about.map(ToString::to_string).unwrap_or_default();
+            let _ = writeln!(groups, "  {literal}{name:<13}{literal:#}{about}");
+        }
+        groups.push('\n');
+    }
+    for (name, examples) in EXAMPLES {
+        let mut text = format!("{header}Examples:{header:#}");
+        for (description, words) in *examples {
+            let _ = write!(text, "\n  # {description}\n  swarmer {words}");
+        }
+        root = match *name {
+            "" => root.after_help(text),
+            name => root.mut_subcommand(name, |command| command.after_help(text)),
+        };
+    }
+    root.help_template(format!(
+        "{{about}}\n\n{{usage-heading}} {{usage}}\n\n{groups}{header}Global options:{header:#}\n{{options}}{{after-help}}"
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::command_line;
+    use super::*;
+
+    #[test]
+    fn every_visible_command_is_in_one_group_and_fits_on_a_line() {
+        let root = command_line::command();
+        let visible = root.get_subcommands().filter(|one| !one.is_hide_set());
+        let mut visible: Vec<&str> = visible.map(Command::get_name).collect();
+        let mut grouped: Vec<&str> = GROUPS
+            .iter()
+            .flat_map(|(_, names)| names.split(' '))
+            .collect();
+        visible.sort_unstable();
+        grouped.sort_unstable();
+        assert_eq!(grouped, visible);
+        for name in grouped {
+            let about = root.find_subcommand(name).unwrap().get_about().unwrap();
+            assert!(about.to_string().len() <= 80 - 15, "{name}: {about}");
+        }
+    }
+
+    #[test]
+    fn every_example_is_a_valid_command_line() {
+        for (name, examples) in EXAMPLES {
+            assert!((2..=3).contains(&examples.len()), "{name}");
+            for (_, words) in *examples {
+                assert!(words.starts_with(name), "{words}");
+                let words = shlex::split(&format!("swarmer {words}")).unwrap();
+                let parsed = command_line::parse(words.iter().map(Into::into));
+                assert!(parsed.is_ok(), "{words:?}: {}", parsed.err().unwrap());
+            }
+        }
+    }
+}
