@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::connect::{self, Connect};
@@ -15,6 +14,7 @@ use crate::terminal::colour::{BAD, GOOD, WARNING, paint};
 use crate::terminal::{output, progress};
 use swarmer_core::plan::deploys::DeploySummary;
 use swarmer_core::plan::docker::stack_changes::{Act, StackPlan};
+use swarmer_node::http::responses::{SwarmServiceStatus, TaskError};
 use swarmer_runtime::http_client::{AgentClient, Request, escape_path};
 use swarmer_runtime::task::clock;
 
@@ -27,28 +27,6 @@ pub(crate) struct StackClient<'c> {
     path: String,
     timeout: Duration,
     json: bool,
-}
-
-/// What the page shows of a service too.
-#[derive(Deserialize)]
-struct Progress {
-    name: String,
-    running: u64,
-    desired: u64,
-    /// Tasks that have ended well, as a job's do.
-    #[serde(default)]
-    ended: u64,
-    /// Tasks that have failed for good.
-    #[serde(default)]
-    given_up: u64,
-    update: Option<String>,
-    errors: Vec<TaskError>,
-}
-
-#[derive(Deserialize)]
-struct TaskError {
-    node: String,
-    error: String,
 }
 
 impl<'c> StackClient<'c> {
@@ -252,12 +230,13 @@ async fn wait(
     let poll = async || {
         // A failed request starts the stable period again.
         let stable_since = all_run_since.take();
-        let all: Vec<Progress> = connect::read(client, "/v1/swarmer/swarm/services/").await?;
+        let all: Vec<SwarmServiceStatus> =
+            connect::read(client, "/v1/swarmer/swarm/services/").await?;
         let own = all.iter();
         let own = own.filter(|one| services.contains(one.name.as_str()));
         let waiting: Vec<String> = own
             .clone()
-            .filter_map(|one| one.waits_for(&mut reported).transpose())
+            .filter_map(|one| waits_for(one, &mut reported).transpose())
             .collect::<Result<_, _>>()?;
         let now = clock::now();
         for one in own {
@@ -268,7 +247,7 @@ async fn wait(
             }
             let since = *given_up_since.entry(one.name.clone()).or_insert(now);
             if now.duration_since(since) >= STABLE {
-                return Err(one.has_failed());
+                return Err(has_failed(one));
             }
         }
         if !waiting.is_empty() {
@@ -288,56 +267,56 @@ async fn wait(
     poll::until(Some(timeout), poll, timed_out).await
 }
 
-impl Progress {
-    fn has_failed(&self) -> Failure {
-        let mut errors = self.errors.iter().map(TaskError::line);
-        let why = errors.next().unwrap_or_default();
-        Failure::not(
-            format!(
-                "{} has failed, and Docker will not restart it: {why}",
-                self.name
-            ),
-            "Run `swarmer ui` to see the service's log.",
-        )
-    }
-
-    /// `None`: all instances run. Says on standard error what was not said before.
-    fn waits_for(&self, said: &mut BTreeSet<String>) -> Result<Option<String>, Failure> {
-        let update = self.update.as_deref().unwrap_or_default();
-        if update_has_failed(update) {
-            let mut errors = self.errors.iter().map(TaskError::line);
-            let why = errors.next().unwrap_or_else(|| update.to_owned());
-            return Err(Failure::not(
-                format!(
-                    "{}: the update failed, and Docker paused it or rolled it back: {why}",
-                    self.name
-                ),
-                "Run `swarmer ui` to see the service's log.",
-            ));
-        }
-        let (running, desired) = (self.running, self.desired);
-        let text = match (desired, self.ended) {
-            (0, 1..) => format!("{} has completed", self.name),
-            _ => format!("{}: {running} of {desired} replicas running", self.name),
-        };
-        for text in [text.clone()].into_iter().chain(
-            self.errors
-                .iter()
-                .map(|error| format!("{}: {}", self.name, error.line())),
-        ) {
-            if said.insert(text.clone()) {
-                output::note(&text);
-            }
-        }
-        Ok((running < desired || !update.is_empty()).then_some(text))
-    }
+fn has_failed(service: &SwarmServiceStatus) -> Failure {
+    let mut errors = service.errors.iter().map(describe_error);
+    let why = errors.next().unwrap_or_default();
+    Failure::not(
+        format!(
+            "{} has failed, and Docker will not restart it: {why}",
+            service.name
+        ),
+        "Run `swarmer ui` to see the service's log.",
+    )
 }
 
-impl TaskError {
-    fn line(&self) -> String {
-        match self.node.as_str() {
-            "" => self.error.clone(),
-            node => format!("{} on {node}", self.error),
+/// `None`: all instances run. Says on standard error what was not said before.
+fn waits_for(
+    service: &SwarmServiceStatus,
+    said: &mut BTreeSet<String>,
+) -> Result<Option<String>, Failure> {
+    let update = service.update.as_deref().unwrap_or_default();
+    if update_has_failed(update) {
+        let mut errors = service.errors.iter().map(describe_error);
+        let why = errors.next().unwrap_or_else(|| update.to_owned());
+        return Err(Failure::not(
+            format!(
+                "{}: the update failed, and Docker paused it or rolled it back: {why}",
+                service.name
+            ),
+            "Run `swarmer ui` to see the service's log.",
+        ));
+    }
+    let (running, desired) = (service.running, service.desired);
+    let text = match (desired, service.ended) {
+        (0, 1..) => format!("{} has completed", service.name),
+        _ => format!("{}: {running} of {desired} replicas running", service.name),
+    };
+    for text in [text.clone()].into_iter().chain(
+        service
+            .errors
+            .iter()
+            .map(|error| format!("{}: {}", service.name, describe_error(error))),
+    ) {
+        if said.insert(text.clone()) {
+            output::note(&text);
         }
+    }
+    Ok((running < desired || !update.is_empty()).then_some(text))
+}
+
+fn describe_error(error: &TaskError) -> String {
+    match error.node.as_str() {
+        "" => error.error.clone(),
+        node => format!("{} on {node}", error.error),
     }
 }

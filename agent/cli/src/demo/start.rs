@@ -4,7 +4,6 @@ use std::io;
 use std::path::Path;
 use std::process::Child;
 
-use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
 use super::arguments::Arguments;
@@ -13,14 +12,9 @@ use super::node::{self, Node};
 use super::record::{self, Demo, DemoNode};
 use super::{files, folder, processes, programs, ready, services};
 use swarmer_launcher::Block;
+use swarmer_node::http::responses::Ca;
 use swarmer_runtime::http_client::{AgentClient, Request, Target};
 use swarmer_runtime::task::clock;
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Ca {
-    certificate: String,
-}
 
 /// Starts the nodes, and returns once they serve. If that fails, no process is left.
 pub(super) async fn start(

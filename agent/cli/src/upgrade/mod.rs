@@ -15,7 +15,6 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use clap::{Args, Subcommand};
-use serde::Deserialize;
 
 use crate::client::cluster_status;
 use crate::client::connect::{self, Connect};
@@ -31,6 +30,7 @@ use swarmer_core::model::{ClusterStatus, MemberSummary};
 use swarmer_core::plan::upgrade::rolling::{
     Driver, Machine, RollingUpgrade, Step, UpgradeRequest, UpgradeState,
 };
+use swarmer_node::http::responses::UpgradeFinished;
 use swarmer_runtime::http_client::Request;
 use swarmer_runtime::pki::random;
 use swarmer_runtime::task::clock;
@@ -110,14 +110,6 @@ enum Act {
     /// Without this command, new storage formats are enabled 24 hours after the last old node has
     /// left. Requires operator access.
     Finish,
-}
-
-#[derive(Deserialize, serde::Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct Finished {
-    version: String,
-    /// The oldest version that can read what the cluster writes.
-    oldest_reader: String,
 }
 
 pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Failure> {
@@ -435,7 +427,7 @@ async fn change(
 async fn finish(connect: &Connect<'_>) -> Result<(), Failure> {
     let request = Request::put("/v1/swarmer/upgrade/finish", "");
     let answer = connect::ask(&connect.operator()?, request).await?;
-    let finished: Finished = connect::parse(&answer)?;
+    let finished: UpgradeFinished = connect::parse(&answer)?;
     if connect.json() {
         return output::json(&finished);
     }

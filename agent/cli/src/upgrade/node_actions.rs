@@ -2,8 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde::Deserialize;
-
 use super::state_store::keeps_rolls;
 use crate::client::connect::{self, Connect};
 use crate::failure::Failure;
@@ -12,6 +10,7 @@ use swarmer_core::plan::services::volumes::Volume;
 use swarmer_core::plan::swarm::{EngineRole, EngineVersion};
 use swarmer_core::plan::upgrade::drain::{self, Moving, Next};
 use swarmer_core::plan::upgrade::rolling::{Machine, RollingUpgrade, Step};
+use swarmer_node::http::responses::{SwarmNode, SwarmServiceStatus};
 use swarmer_runtime::http_client::{AgentClient, Request, escape_path};
 
 const LEAVE: &str = "/v1/swarmer/leave";
@@ -22,31 +21,6 @@ pub(super) struct NodeActions<'a> {
     pub(super) status: &'a ClusterStatus,
     /// Of the engines, as far as the roll knows them.
     engines: BTreeMap<NodeId, EngineVersion>,
-}
-
-#[derive(Deserialize)]
-struct SwarmNode {
-    availability: String,
-    engine: String,
-    tasks: Vec<Task>,
-}
-
-#[derive(Deserialize)]
-struct Task {
-    service: String,
-    state: String,
-    global: bool,
-}
-
-#[derive(Deserialize)]
-pub(super) struct Service {
-    pub(super) name: String,
-    /// `None`: one on each node.
-    pub(super) replicas: Option<u64>,
-    pub(super) running: u64,
-    pub(super) desired: u64,
-    /// How its last update goes; `None`: it is over.
-    pub(super) update: Option<String>,
 }
 
 fn path(node: &str) -> String {
@@ -137,7 +111,7 @@ impl<'a> NodeActions<'a> {
     }
 
     /// The Swarm's services.
-    pub(super) async fn services(&self) -> Result<Vec<Service>, Failure> {
+    pub(super) async fn services(&self) -> Result<Vec<SwarmServiceStatus>, Failure> {
         connect::read(&self.client(self.newest(None)?)?, SERVICES).await
     }
 
@@ -201,11 +175,11 @@ impl<'a> NodeActions<'a> {
         if machine.more.is_empty() {
             return Ok(());
         }
-        let services: Vec<Service> = connect::read(server, SERVICES).await?;
+        let services: Vec<SwarmServiceStatus> = connect::read(server, SERVICES).await?;
         while let Some((name, replicas)) = machine.more.first_key_value() {
             // Unless somebody has scaled or removed it meanwhile.
             let mut same = services.iter().filter(|service| service.name == *name);
-            if same.any(|service| service.replicas == Some(replicas + 1)) {
+            if same.any(|service| service.replicas == Some((replicas + 1).cast_signed())) {
                 scale(server, name, *replicas).await?;
             }
             machine.more.pop_first();
@@ -273,7 +247,7 @@ impl SwarmNode {
 fn moving(
     member: &MemberSummary,
     here: &BTreeMap<String, u64>,
-    services: Vec<Service>,
+    services: Vec<SwarmServiceStatus>,
 ) -> Vec<Moving> {
     let volumes = member.reported(facts::VOLUMES);
     let volumes = volumes
@@ -282,7 +256,7 @@ fn moving(
     let with_data: BTreeSet<String> = volumes.filter_map(|volume| volume.used_by).collect();
     let moving = services.into_iter().filter_map(|service| {
         Some(Moving {
-            replicas: service.replicas?,
+            replicas: service.replicas?.try_into().ok()?,
             running: service.running,
             here: *here.get(&service.name)?,
             has_data: with_data.contains(&service.name),

@@ -4,7 +4,6 @@ use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
-use serde::Deserialize;
 use serde_json::json;
 
 use super::node_actions::client_of;
@@ -15,6 +14,7 @@ use crate::terminal::progress;
 use swarmer_core::model::{ClusterStatus, MemberSummary};
 use swarmer_core::plan::registry::{Algorithm, Digest};
 use swarmer_core::plan::upgrade::rolling::Step;
+use swarmer_node::http::responses::PackageStatus;
 use swarmer_node::registry::digest_of;
 use swarmer_runtime::http_client::{AgentClient, Request, escape};
 
@@ -29,21 +29,6 @@ const EMPTY: &[u8] = b"{}";
 const APT_WITHIN: Duration = Duration::from_mins(10);
 /// For an upload over a slow line.
 const UPLOADED_WITHIN: Duration = Duration::from_mins(15);
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Answer {
-    last: Option<Last>,
-    not_whole: String,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Last {
-    digest: String,
-    is_over: bool,
-    why: String,
-}
 
 /// Of the package in this file.
 pub(super) fn digest(file: &Path) -> Result<Digest, Failure> {
@@ -185,7 +170,7 @@ impl<'h> Host<'h> {
     }
 
     async fn look(&self) -> Result<Led, Failure> {
-        let answer: Answer = connect::read(&self.node, PACKAGE).await?;
+        let answer: PackageStatus = connect::read(&self.node, PACKAGE).await?;
         let last = answer.last;
         let last = last.filter(|last| last.digest == self.package.as_str());
         Ok(match last {
@@ -197,8 +182,8 @@ impl<'h> Host<'h> {
                 "the node kept or rolled back to its previous package: {}",
                 last.why
             )),
-            Some(_) if answer.not_whole.is_empty() => Led::To(Step::IsWatched),
-            Some(_) => Led::Waits(answer.not_whole),
+            Some(_) if answer.problem.is_empty() => Led::To(Step::IsWatched),
+            Some(_) => Led::Waits(answer.problem),
         })
     }
 }

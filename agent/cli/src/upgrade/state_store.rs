@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 
 use semver::Version;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use serde_json::json;
 
 use crate::client::connect::{self, Connect};
@@ -12,6 +12,7 @@ use crate::failure::Failure;
 use swarmer_core::model::ClusterStatus;
 use swarmer_core::plan::upgrade::rolling::RollingUpgrade;
 use swarmer_core::plan::upgrade::settings::Settings;
+use swarmer_node::http::responses::StoredUpgrade;
 use swarmer_runtime::disk;
 use swarmer_runtime::http_client::{AgentClient, Request};
 
@@ -38,14 +39,6 @@ pub(super) struct StateStore<'c> {
     seen: Vec<u8>,
 }
 
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Answer {
-    index: u64,
-    #[serde(default)]
-    roll: Option<RollingUpgrade>,
-}
-
 impl<'c> StateStore<'c> {
     pub(super) fn of(connect: &'c Connect<'c>) -> Result<Self, Failure> {
         let files = connect.files()?.ok_or_else(|| {
@@ -70,7 +63,7 @@ impl<'c> StateStore<'c> {
     ) -> Result<Option<RollingUpgrade>, Failure> {
         let mut found = None;
         for server in self.servers(status) {
-            if let Ok(answer) = connect::read::<Answer>(&server, PATH).await {
+            if let Ok(answer) = connect::read::<StoredUpgrade>(&server, PATH).await {
                 (self.index, found) = (answer.index, answer.roll);
                 break;
             }
@@ -105,7 +98,7 @@ impl<'c> StateStore<'c> {
             let answer = connect::ask(&server, Request::json("PUT", PATH, &body)).await;
             match answer {
                 Ok(answer) => {
-                    self.index = connect::parse::<Answer>(&answer)?.index;
+                    self.index = connect::parse::<StoredUpgrade>(&answer)?.index;
                     result = Ok(());
                     break;
                 }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::node_actions::{self, NodeActions, Service};
+use super::node_actions::{self, NodeActions};
 use super::state_store::keeps_rolls;
 use crate::client::connect::{self, Connect};
 use crate::client::stacks::update_has_failed;
@@ -15,6 +15,7 @@ use swarmer_core::model::ClusterStatus;
 use swarmer_core::plan::upgrade::rolling::RollingUpgrade;
 use swarmer_core::plan::upgrade::settings::Settings;
 use swarmer_core::plan::upgrade::spread::may_spread;
+use swarmer_node::http::responses::SwarmServiceStatus;
 use swarmer_runtime::http_client::Request;
 use swarmer_runtime::task::clock;
 
@@ -157,12 +158,12 @@ impl Spreading {
 }
 
 /// Why Docker has stopped or undone the update.
-fn failed(service: &Service) -> Option<String> {
+fn failed(service: &SwarmServiceStatus) -> Option<String> {
     let update = service.update.clone();
     update.filter(|update| update_has_failed(update))
 }
 
-fn is_updating(service: &Service) -> bool {
+fn is_updating(service: &SwarmServiceStatus) -> bool {
     let goes_on = service.update.is_some() || service.running < service.desired;
     goes_on && failed(service).is_none()
 }

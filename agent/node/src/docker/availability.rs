@@ -1,6 +1,6 @@
 //! One node of the Swarm: whether it takes tasks, and which it has.
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::error::EngineError;
@@ -10,7 +10,8 @@ use super::stack_files::text;
 use swarmer_core::plan::swarm::Availability;
 use swarmer_runtime::http_client::{escape, escape_path};
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct SwarmNode {
     /// In Docker's words, as the rest.
     pub availability: String,
@@ -21,7 +22,8 @@ pub struct SwarmNode {
     pub tasks: Vec<NodeTask>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct NodeTask {
     pub service: String,
     pub image: String,

@@ -39,7 +39,7 @@ pub use local::LocalEngine;
 pub use pinned::VolumeUser;
 pub use proxy::{Admit, EngineProxy};
 pub use sequence::{Outdated, in_sequence};
-pub use services::{NewService, ServiceChange};
+pub use services::{NewService, ServiceChange, SwarmServiceStatus, TaskError};
 pub use stacks::{GoOn, RollbackOptions, StackOptions};
 pub use volumes::LocalVolume;
 

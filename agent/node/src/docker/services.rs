@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use bollard::models::{Node, Service, Task, TaskState};
 use bollard::query_parameters::{ListNodesOptions, ListServicesOptionsBuilder, ListTasksOptions};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::error::EngineError;
@@ -34,7 +34,8 @@ pub enum ServiceChange {
     RollBack,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct SwarmServiceStatus {
     pub name: String,
     /// What `SERVICE_NAME` says it is called in the catalog.
@@ -57,7 +58,8 @@ pub struct SwarmServiceStatus {
     pub errors: Vec<TaskError>,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(default)]
 pub struct TaskError {
     /// Empty: none takes it.
     pub node: String,

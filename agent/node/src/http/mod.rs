@@ -8,6 +8,7 @@
 pub(crate) mod base;
 mod consul;
 mod endpoint;
+pub mod responses;
 mod router;
 mod server;
 mod swarmer;

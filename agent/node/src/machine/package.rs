@@ -4,7 +4,7 @@
 use std::io;
 use std::path::Path;
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::registry::Serves;
 use swarmer_core::plan::registry::Digest;
@@ -26,14 +26,14 @@ pub(crate) struct Package {
 }
 
 /// How it went with the last one.
-#[derive(Debug, PartialEq, Eq, Serialize)]
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub(crate) struct Installed {
-    digest: String,
+pub struct Installed {
+    pub digest: String,
     /// False: it is being installed.
-    is_over: bool,
+    pub is_over: bool,
     /// Why the host has the package before again; empty: it has the new one.
-    why: String,
+    pub why: String,
 }
 
 #[derive(Debug, thiserror::Error)]

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use clap::{Args, Subcommand};
-use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::client::connect::{self, Connect};
@@ -14,6 +13,7 @@ use crate::terminal::consent;
 use crate::terminal::output;
 use crate::terminal::table::Table;
 use swarmer_core::plan::deploys::DeploySummary;
+use swarmer_node::http::responses::StackSummary;
 use swarmer_runtime::http_client::{Request, escape_path};
 use swarmer_runtime::task::clock;
 
@@ -75,12 +75,6 @@ pub(crate) struct Rollback {
     timeout: String,
 }
 
-#[derive(Deserialize, Serialize)]
-struct Listed {
-    services: u64,
-    newest: Option<DeploySummary>,
-}
-
 pub(crate) async fn run(command: &StackCommand, connect: &Connect<'_>) -> Result<(), Failure> {
     match command {
         StackCommand::Ls => list(connect).await,
@@ -100,7 +94,8 @@ fn state(deploy: &DeploySummary) -> &str {
 
 async fn list(connect: &Connect<'_>) -> Result<(), Failure> {
     let client = connect.operator()?;
-    let stacks: BTreeMap<String, Listed> = connect::read(&client, "/v1/swarmer/stacks/").await?;
+    let stacks: BTreeMap<String, StackSummary> =
+        connect::read(&client, "/v1/swarmer/stacks/").await?;
     if connect.json() {
         return output::json(&stacks);
     }

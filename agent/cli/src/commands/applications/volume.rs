@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use clap::{Args, Subcommand};
-use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::registry::size;
@@ -15,7 +14,8 @@ use crate::terminal::consent;
 use crate::terminal::output;
 use crate::terminal::table::Table;
 use swarmer_core::model::duration;
-use swarmer_core::plan::volumes::{Backup, Kind, Summary};
+use swarmer_core::plan::volumes::{Kind, Summary};
+use swarmer_node::http::responses::VolumeDetails;
 use swarmer_runtime::http_client::{AgentClient, Request, escape};
 use swarmer_runtime::task::clock;
 
@@ -81,12 +81,6 @@ pub(crate) struct BackupArguments {
     /// A shell command to run in the service's container before each backup, such as a database dump. '' removes it
     #[arg(long, value_name = "COMMAND")]
     before: Option<String>,
-}
-
-#[derive(Deserialize)]
-struct History {
-    copies: Vec<Backup>,
-    repository: String,
 }
 
 fn interval(text: &str) -> Result<u64, duration::DurationError> {
@@ -193,10 +187,10 @@ fn schedule(arguments: &BackupArguments) -> Result<String, Failure> {
 
 /// The time of the copy with this id, or of the newest.
 async fn chosen(client: &AgentClient, volume: &str, id: Option<&str>) -> Result<u64, Failure> {
-    let history: History = connect::read(client, &path("", volume)).await?;
+    let history: VolumeDetails = connect::read(client, &path("", volume)).await?;
     let id = id.unwrap_or_default();
     let found = history
-        .copies
+        .backups
         .iter()
         .rfind(|backup| backup.snapshot.starts_with(id));
     let none = || {
@@ -262,10 +256,10 @@ async fn list(client: &AgentClient, volume: Option<&str>, json: bool) -> Result<
     output::raw(text.as_bytes())
 }
 
-fn backups(history: &History) -> String {
+fn backups(history: &VolumeDetails) -> String {
     let place = Some(history.repository.as_str()).filter(|place| !place.is_empty());
     let mut table = Table::new(&["BACKUP", "TIME (UTC)", "PAUSED", "REPOSITORY"]);
-    for backup in history.copies.iter().rev() {
+    for backup in history.backups.iter().rev() {
         table.row([
             backup.snapshot.chars().take(8).collect(),
             clock::utc(backup.time),

@@ -6,13 +6,13 @@ use clap::Subcommand;
 use ring::digest::{SHA256, digest};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
-use serde::Deserialize;
 use serde_json::json;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 use crate::client::connect::{self, Connect};
 use crate::failure::Failure;
 use crate::terminal::output;
+use swarmer_node::http::responses::Ca;
 
 /// Show the certificate of the cluster's CA.
 #[derive(Subcommand)]
@@ -21,12 +21,6 @@ pub(crate) enum CaCommand {
     ///
     /// To save it for programs that should trust the cluster, run `swarmer ca show > ca.pem`.
     Show,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Ca {
-    certificate: String,
 }
 
 #[derive(Debug)]

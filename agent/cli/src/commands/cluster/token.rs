@@ -3,7 +3,6 @@
 use std::io::IsTerminal as _;
 
 use clap::Subcommand;
-use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::client::connect::{self, Connect, TOKEN};
@@ -13,6 +12,7 @@ use crate::terminal::output;
 use crate::terminal::table::Table;
 use crate::text_file;
 use swarmer_core::model::Role;
+use swarmer_node::http::responses::{CreatedToken, TokenSummary};
 use swarmer_runtime::http_client::{Request, escape_path};
 use swarmer_runtime::pki::Token;
 
@@ -63,22 +63,6 @@ pub(crate) enum TokenCommand {
     List,
 }
 
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Row {
-    #[serde(rename = "ID")]
-    id: String,
-    role: Role,
-    description: String,
-    revoked: bool,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Made {
-    token: String,
-}
-
 pub(crate) async fn run(command: &TokenCommand, connect: &Connect<'_>) -> Result<(), Failure> {
     const TOKENS: &str = "/v1/swarmer/tokens";
     match command {
@@ -95,7 +79,7 @@ pub(crate) async fn run(command: &TokenCommand, connect: &Connect<'_>) -> Result
         }
         TokenCommand::Revoke { id, yes } => {
             if yes.is_needed() {
-                let rows: Vec<Row> = connect::read(&connect.operator()?, TOKENS).await?;
+                let rows: Vec<TokenSummary> = connect::read(&connect.operator()?, TOKENS).await?;
                 if let Some(row) = rows.iter().find(|row| row.id == *id && !row.revoked) {
                     let costs = [revoked(row.role, "The token will be")];
                     yes.to(&format!("Revoke the {} token {id}", row.role), &costs)?;
@@ -115,7 +99,7 @@ pub(crate) async fn run(command: &TokenCommand, connect: &Connect<'_>) -> Result
             if connect.json() {
                 return output::json(&connect::parse::<Value>(&answer)?);
             }
-            let rows: Vec<Row> = connect::parse(&answer)?;
+            let rows: Vec<TokenSummary> = connect::parse(&answer)?;
             let mut table = Table::new(&["ID", "ROLE", "STATE", "DESCRIPTION"]);
             for row in rows {
                 let state = if row.revoked { "revoked" } else { "valid" };
@@ -155,7 +139,7 @@ async fn make(path: &str, body: &Value, connect: &Connect<'_>) -> Result<(), Fai
     if connect.json() {
         return output::json(&connect::parse::<Value>(&answer)?);
     }
-    output::line(&connect::parse::<Made>(&answer)?.token)
+    output::line(&connect::parse::<CreatedToken>(&answer)?.token)
 }
 
 fn server_token() -> Result<Token, Failure> {

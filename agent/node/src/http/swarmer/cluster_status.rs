@@ -6,6 +6,7 @@ use serde::Serialize;
 
 use crate::http::base::{Api, Outcome, Problem, Reply, Request, parse_uint, read};
 use crate::http::consul::status::lease_check;
+use crate::http::responses::Ca;
 use crate::store::{Answer, NO_LEADER, Question, StatusReport};
 use swarmer_core::model::{
     CheckStatus, ClusterStatus, Member, MemberSummary, NodeId, Topic, facts, is_reserved,
@@ -125,7 +126,9 @@ pub(crate) async fn ca(api: Api, request: Request) -> Outcome {
     let state = api.store().state();
     let missing = || Problem::Missing("no CA: this node has not joined a cluster".into());
     let row = state.ca().ok_or_else(missing)?;
-    let answer = serde_json::json!({ "Certificate": row.cert_pem });
+    let answer = Ca {
+        certificate: row.cert_pem.clone(),
+    };
     Ok(Reply::json(request.pretty(), &answer))
 }
 

@@ -6,14 +6,15 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::swarm_services::tell;
 use crate::deploys::{Content, DeployError};
 use crate::docker::{EngineError, RollbackOptions};
 use crate::http::base::{Api, Outcome, Problem, Reply, Request, parse_uint};
+use crate::http::responses::StackSummary;
 use crate::proxy;
 use swarmer_core::config::{self, ComposeFile, ConfigErrors};
 use swarmer_core::model::Subject;
@@ -22,14 +23,6 @@ use swarmer_core::plan::docker::stack_changes::{StackPlan, name_in_file};
 use swarmer_core::state::RecordError;
 
 const ON_ITS_WAY: Duration = Duration::from_secs(1);
-
-/// A stack in the list of all.
-#[derive(Default, Serialize)]
-struct Listed {
-    services: u64,
-    /// `None`: another program has deployed it.
-    newest: Option<DeploySummary>,
-}
 
 impl From<DeployError> for Problem {
     fn from(error: DeployError) -> Self {
@@ -88,7 +81,7 @@ pub(crate) async fn show(api: Api, request: Request) -> Outcome {
     let deploys = api.parts().deploys()?;
     if request.tail().is_empty() {
         let services = api.parts().manager()?.stacks().await?;
-        let mut stacks: BTreeMap<String, Listed> = BTreeMap::new();
+        let mut stacks: BTreeMap<String, StackSummary> = BTreeMap::new();
         for (name, services) in services {
             stacks.entry(name).or_default().services = services;
         }

@@ -1,35 +1,11 @@
 //! `/v1/swarmer/tokens`: join tokens. A token itself is only shown when it is made.
 
-use serde::Serialize;
-
 use crate::http::base::{Api, Object, Outcome, Problem, Reply, Request};
+use crate::http::responses::{CreatedToken, TokenSummary};
 use crate::membership::authority::AuthorityError;
 use swarmer_core::model::{Role, TokenId, TokenRow};
 use swarmer_core::state::State;
 use swarmer_runtime::pki::Token;
-
-/// What can be shown of a token at any time.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct TokenSummary {
-    /// Its public id, 16 hexadecimal digits.
-    #[serde(rename = "ID")]
-    id: String,
-    role: Role,
-    description: String,
-    /// In milliseconds of cluster time.
-    created: u64,
-    revoked: bool,
-}
-
-/// With the token. It must never be in a log, so it has no `Debug`.
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct Created {
-    token: String,
-    #[serde(flatten)]
-    view: TokenSummary,
-}
 
 impl From<AuthorityError> for Problem {
     fn from(error: AuthorityError) -> Self {
@@ -72,8 +48,8 @@ async fn make(api: &Api, request: &Request, role: Role, description: &str) -> Ou
     let by = request.caller.operator();
     let token = authority.create_token(by, role, description).await?;
     let missing = "the token was created, but has not been replicated to this node yet";
-    let created = Created {
-        view: view_of(api, token.id()).ok_or(Problem::Failed(missing.into()))?,
+    let created = CreatedToken {
+        summary: view_of(api, token.id()).ok_or(Problem::Failed(missing.into()))?,
         token: Token::expose(&token),
     };
     Ok(Reply::json(request.pretty(), &created))

@@ -1,23 +1,15 @@
 //! `/v1/swarmer/upgrade/`: how far a roll through the machines is, this host's package, and the end of an upgrade.
 
-use serde::Deserialize;
 use serde_json::json;
 
 use crate::http::base::{Api, Outcome, Problem, Reply, Request, parse_uint};
+use crate::http::responses::{PackageStatus, StoredUpgrade, UpgradeFinished};
 use crate::machine::package::PackageError;
 use crate::upgrade::{self, UpgradeError};
 use swarmer_core::model::{MemberStatus, Requester};
 use swarmer_core::plan::registry::Digest;
 use swarmer_core::plan::upgrade::rolling::RollingUpgrade;
 use swarmer_core::plan::upgrade::settings::Settings;
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Kept {
-    /// Of the record that this one replaces; 0: there is none.
-    index: u64,
-    roll: RollingUpgrade,
-}
 
 impl From<UpgradeError> for Problem {
     fn from(error: UpgradeError) -> Self {
@@ -33,21 +25,21 @@ impl From<UpgradeError> for Problem {
 pub(crate) async fn finish(api: Api, request: Request) -> Outcome {
     let by = Requester::Operator(request.caller.operator());
     let readers = upgrade::finish(api.store(), by).await?;
-    let answer = json!({
-        "Version": crate::VERSION,
-        "OldestReader": readers.oldest,
-    });
+    let answer = UpgradeFinished {
+        version: crate::VERSION.to_owned(),
+        oldest_reader: readers.oldest.to_string(),
+    };
     Ok(Reply::json(request.pretty(), &answer))
 }
 
 pub(crate) async fn roll(api: Api, request: Request) -> Outcome {
     let (roll, index) = upgrade::roll(api.store()).await?;
-    let answer = json!({ "Index": index, "Roll": roll });
+    let answer = StoredUpgrade { index, roll };
     Ok(Reply::json(request.pretty(), &answer))
 }
 
 pub(crate) async fn keep_roll(api: Api, request: Request) -> Outcome {
-    let kept: Kept = serde_json::from_slice(&request.body)
+    let kept: StoredUpgrade<RollingUpgrade> = serde_json::from_slice(&request.body)
         .map_err(|error| Problem::Bad(format!("invalid rolling upgrade state: {error}")))?;
     let by = Requester::Operator(request.caller.operator());
     let index = upgrade::keep_roll(api.store(), by, kept.index, &kept.roll).await?;
@@ -68,7 +60,10 @@ pub(crate) async fn package(api: Api, request: Request) -> Outcome {
         Some(package) => package.last().map_err(PackageError::from)?,
         None => None,
     };
-    let answer = json!({ "Last": last, "NotWhole": not_whole(&api) });
+    let answer = PackageStatus {
+        last,
+        problem: not_whole(&api),
+    };
     Ok(Reply::json(request.pretty(), &answer))
 }
 

@@ -5,6 +5,7 @@ use serde::Deserialize;
 use serde_json::json;
 
 use crate::http::base::{Api, Outcome, Problem, Reply, Request, parse_uint};
+use crate::http::responses::VolumeDetails;
 use crate::volumes::VolumeError;
 use crate::volumes::record::{self, Environment};
 use swarmer_core::model::{MemberStatus, NewEvent, NodeId, Requester, Subject};
@@ -58,10 +59,12 @@ pub(crate) async fn show(api: Api, request: Request) -> Outcome {
         ));
     }
     let (name, volume) = named(&api, &request).await?;
-    let mut answer = json!(Summary::of(name, &volume));
-    answer["copies"] = json!(volume.copies);
-    answer["repository"] = json!(volume.repository.shown);
-    answer["before"] = json!(volume.schedule.before);
+    let answer = VolumeDetails {
+        summary: Summary::of(name, &volume),
+        backups: volume.copies,
+        repository: volume.repository.shown,
+        before: volume.schedule.before,
+    };
     Ok(Reply::json(request.pretty(), &answer))
 }
 
