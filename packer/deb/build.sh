@@ -27,7 +27,7 @@ put 644 "$here/docker.conf" lib/systemd/system/docker.service.d/swarmer-agent.co
 put 644 "$here/journald.conf" usr/lib/systemd/journald@swarmer-entry.conf.d/swarmer.conf
 put 755 "$here/failure-log" usr/lib/swarmer/failure-log
 put 755 "$here/install-package" usr/lib/swarmer/install-package
-put 644 "$here/../../LICENSE" usr/share/doc/swarmer/copyright
+put 644 "$here/copyright" usr/share/doc/swarmer/copyright
 mkdir -p "$tree/usr/share/bash-completion/completions" "$tree/etc/docker/certs.d" "$tree/DEBIAN"
 "$binary" completions bash >"$tree/usr/share/bash-completion/completions/swarmer"
 install -d -m 755 "$tree/etc/swarmer"
