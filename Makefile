@@ -1,59 +1,70 @@
-# The one door for the developer. `make test` writes nothing to the tree and is what CI runs;
-# `make fix` is the only target that writes to it.
+# The entry point for developers. CI runs `make test`, which changes no tracked file.
+# Only `make fix`, `make ui` and `make pictures` change tracked files.
 
 SHELL := /bin/sh
-# A failed test says what it saw; where in the harness it saw it tells nobody anything.
+# A failed test reports what it observed. A backtrace through the harness adds nothing to that.
 export RUST_LIB_BACKTRACE ?= 0
 TARGET := $(or $(CARGO_TARGET_DIR),target)
 SWARMER := $(TARGET)/release/swarmer
-# The stories run on it.
+# The integration tests run this binary.
 DEBUG := $(TARGET)/debug/swarmer
 SKIPPED := $(TARGET)/skipped.txt
 IMAGES := $(TARGET)/image
 ROUNDS ?= 1000
-# The stories of make soak; ONLY=kv_faults runs those with kv_faults in their names.
-ONLY ?= kv_faults histories proxy::numbers deploy_faults upgrade lose_power replacement volumes:: swarm_revival patroni vault consul_template prometheus go_client conformance
-# Providers, simulators and the linter, once built, are kept.
+# The integration tests of `make soak`. ONLY=kv_faults runs the tests whose names contain kv_faults.
+ONLY ?= kv_faults histories proxy::numbers deploy_faults upgrade lose_power replacement volumes:: swarm_revival patroni vault consul_template prometheus go_client conformance traefik
+# This directory caches the Terraform providers, the simulators and the policy linter.
 export SWARMER_TERRAFORM ?= $(abspath $(TARGET))/terraform
 
-# Clippy compiles, instead of the compiler: its lints cost no second pass over all crates. And always the whole
-# workspace is compiled: for a part of it the dependencies would have other features, and be compiled again.
+# Clippy replaces the compiler, so that its lints need no second pass over all crates. The whole workspace is always
+# compiled, because for a single crate the dependencies would have other features and be compiled again.
 CARGO_TEST := CLIPPY_ARGS=-Dwarnings RUSTC_WORKSPACE_WRAPPER=clippy-driver cargo test --locked --workspace
 UNIT := --lib --bins $(foreach file,$(wildcard agent/*/tests/*.rs),--test $(basename $(notdir $(file))))
+# `tests/setup.sh lint` installs pinned versions of the linters in these directories.
+LINT_PATH := PATH="$(CURDIR)/target/lint-conda/bin:$(CURDIR)/target/lint-python/bin:$(CURDIR)/agent/ui/node_modules/.bin:$$PATH"
 
 .NOTPARALLEL:
 .PHONY: help demo ui pictures test fix bench soak setup build check compile packer unit stories report deb box image iso test-image setup-image terraform test-terraform
+.PHONY: setup-lint licenses advisories lint check-ui integration
 
 help:
-	@echo 'make demo   a real cluster on this machine: no root, no Docker'
-	@echo 'make ui     build the web page, which is a part of the agent'
-	@echo 'make pictures  those of the web page, for the documentation'
-	@echo 'make test   everything that CI runs'
-	@echo 'make fix    format, apply what clippy can mend, renew what tests compare with'
-	@echo 'make deb    the agent as a Debian package, for hosts that exist already'
-	@echo 'make box    the Vagrant box for libvirt; make image: the disk image; make iso: the bootable ISO'
-	@echo 'make test-image  builds image and ISO, boots them, and tells how it went'
-	@echo 'make test-terraform  makes, reads back, replaces and destroys clusters on simulators of AWS and vSphere'
-	@echo 'make bench  the figures, beside those of etcd, Consul, dnsmasq and knot; BENCH=--help lists its options'
-	@echo 'make soak   on the release binary: ROUNDS=$(ROUNDS) rounds of kills and power cuts, every machine is replaced,'
-	@echo '            more of Consul'\''s clients; ONLY=kv_faults runs the stories with that in their names'
+	@echo 'make demo            Start a real cluster on this machine, without root or Docker'
+	@echo 'make build           Build the release binary, $(SWARMER)'
+	@echo 'make ui              Build the web UI, which the agent embeds'
+	@echo 'make pictures        Take the screenshots of the web UI for the documentation'
+	@echo 'make test            Run everything that CI runs, including the next five targets'
+	@echo 'make check           Check Rust formatting, and the licences and advisories of dependencies'
+	@echo 'make lint            Lint Python, shell, TypeScript and the GitHub workflows'
+	@echo 'make check-ui        Type-check the web UI, and check that agent/ui/dist is up to date'
+	@echo 'make unit            Run the unit tests'
+	@echo 'make integration     Run the integration tests'
+	@echo 'make fix             Format the code, apply Clippy fixes, and regenerate the recorded interfaces'
+	@echo 'make deb             Build the Debian package, for existing hosts'
+	@echo 'make box             Build the Vagrant box for libvirt'
+	@echo 'make image           Build the disk image'
+	@echo 'make iso             Build the bootable ISO'
+	@echo 'make test-image      Build the disk image and the ISO, then boot and test them'
+	@echo 'make test-terraform  Create, inspect, replace and destroy clusters on AWS and vSphere simulators'
+	@echo 'make bench           Run benchmarks against etcd, Consul, dnsmasq and Knot (BENCH=--help lists the options)'
+	@echo 'make soak            Run the long integration tests on the release binary, with ROUNDS=$(ROUNDS) rounds of faults'
+	@echo '                     (ONLY=kv_faults runs only the tests whose names contain kv_faults)'
 
 demo:
 	@tests/setup.sh demo
 	cargo build --profile demo --locked -p swarmer
 	$(TARGET)/demo/swarmer demo
 
-# What it builds is committed: the agent needs no Node.
-ui:
-	cd agent/ui && npm ci --no-audit --no-fund && npm run build
+# The output, agent/ui/dist, is committed, so that building the agent does not need Node.
+ui: setup-lint
+	cd agent/ui && npm run build
 
 pictures: build
 	SWARMER_BIN=$(abspath $(SWARMER)) cargo test --locked --test stories ui::pictures -- --ignored
 	cp $(TARGET)/pictures/overview-*.png $(TARGET)/pictures/service-*.png $(TARGET)/pictures/deploy-*.png docs/pictures/
 
-# Each step is a make of its own, so that its seconds can be told, also of one that fails.
+# Each step is a separate make, so that its duration can be reported even if it fails.
 test:
-	@seconds=; for step in setup check compile terraform unit stories; do \
+	@seconds=; for step in setup check lint check-ui compile terraform unit integration; do \
 		start=$$(date +%s); $(MAKE) --no-print-directory $$step; code=$$?; \
 		seconds="$$seconds$$(printf '%6d s  %s' $$(($$(date +%s) - start)) $$step)\n"; \
 		[ $$code = 0 ] || break; \
@@ -64,46 +75,64 @@ setup:
 	@tests/setup.sh packages
 	@mkdir -p $(TARGET) && rm -f $(SKIPPED)
 
-check:
-	cargo fmt --all --check
-	@if cargo deny --version >/dev/null 2>&1; then \
-		cargo deny check licenses bans sources || exit 1; \
-		if cargo deny fetch db >/dev/null 2>&1; then cargo deny check advisories; \
-		else echo 'cargo deny check advisories: skipped, its database cannot be fetched' | tee -a $(SKIPPED); fi; \
-	else echo 'cargo deny: skipped, for want of cargo-deny (cargo install cargo-deny)' | tee -a $(SKIPPED); fi
+setup-lint:
+	@tests/setup.sh lint
+	@mkdir -p $(TARGET)
 
-# Meanwhile the programs that only tests need are fetched.
+check: licenses advisories
+	cargo fmt --all --check
+
+# Duplicate versions of a crate are only warnings. `cargo deny check bans` lists them.
+licenses: setup-lint
+	@export $(LINT_PATH); if command -v cargo-deny >/dev/null; then cargo-deny --locked check --allow duplicate licenses bans sources; \
+	else echo 'cargo deny: skipped, because it is not installed (install micromamba or cargo-deny)' | tee -a $(SKIPPED); fi
+
+# If cargo-deny is missing, the licenses target reports the skip.
+advisories: setup-lint
+	@export $(LINT_PATH); command -v cargo-deny >/dev/null || exit 0; \
+	if timeout 30 cargo-deny fetch db >/dev/null 2>&1; then cargo-deny --locked check --disable-fetch advisories; \
+	else echo 'cargo deny check advisories: skipped, its database cannot be fetched' | tee -a $(SKIPPED); fi
+
+lint: setup-lint
+	@if command -v python3 >/dev/null; then $(LINT_PATH) SWARMER_SKIPPED="$(abspath $(SKIPPED))" python3 tools/lint/run.py; \
+	else echo 'lint: skipped, because Python 3 is not installed' | tee -a $(SKIPPED); fi
+
+check-ui: setup-lint
+	@if [ -d agent/ui/node_modules ]; then cd agent/ui && npm run --silent check; \
+	else echo 'web UI check: skipped, because its npm packages are not installed' | tee -a $(SKIPPED); fi
+
+# The programs that only the tests need are installed during the compilation.
 compile:
 	@tests/setup.sh programs & $(CARGO_TEST) --all-targets --no-run; code=$$?; wait; exit $$code
 
 build:
 	cargo build --release --locked -p swarmer
 
-# Offline: the four sources' arguments, not what they would download.
+# Validates the arguments of the four Packer sources offline, without downloading anything.
 packer:
 	@if packer version >/dev/null 2>&1; then packer/build.sh validate >/dev/null && echo 'packer: all sources are valid'; \
-	else echo 'packer validate: skipped, for want of packer' | tee -a $(SKIPPED); fi
+	else echo 'packer validate: skipped, because Packer is not installed' | tee -a $(SKIPPED); fi
 
-# Without a cloud and without a build of providers: seconds. make test-terraform does all.
+# The Terraform checks that need no cloud and no providers, and take seconds. `make test-terraform` runs all checks.
 terraform:
-	@if ! terraform version >/dev/null 2>&1; then echo 'terraform: skipped, for want of terraform 1.9 or later' | tee -a $(SKIPPED); \
+	@if ! terraform version >/dev/null 2>&1; then echo 'terraform: skipped, because Terraform 1.9 or later is not installed' | tee -a $(SKIPPED); \
 	else SWARMER=$(abspath $(DEBUG)) SWARMER_SKIPPED=$(abspath $(SKIPPED)) python3 tests/terraform/run.py quick; fi
 
 unit:
 	$(CARGO_TEST) $(UNIT)
 
-stories:
+integration stories:
 	SWARMER_BIN=$(abspath $(DEBUG)) SWARMER_SKIPPED=$(abspath $(SKIPPED)) \
 		$(CARGO_TEST) --test stories -- --exact in_turns --ignored --nocapture
 
-# In CI what is skipped must be known: a package that setup.sh forgets shows as a skip.
+# In CI, only the skips in .ci/skips.txt are accepted. This catches a package that tests/setup.sh does not install.
 report:
 	@echo
 	@if [ -n "$(CI)" ] && [ -s $(SKIPPED) ] && grep -vxFf .ci/skips.txt $(SKIPPED); then \
-		echo 'make test: the skips above are not in .ci/skips.txt; tests/setup.sh should install what they want'; exit 1; fi
-	@if [ -s $(SKIPPED) ]; then echo 'make test: formatting, lints, unit tests and stories passed, but for these, which were skipped:'; \
+		echo 'make test: the skips above are not listed in .ci/skips.txt. Make tests/setup.sh install what they need.'; exit 1; fi
+	@if [ -s $(SKIPPED) ]; then echo 'make test: formatting, lints, unit tests and integration tests passed. These checks were skipped:'; \
 	sed 's/^/  /' $(SKIPPED); \
-	else echo 'make test: formatting, lints, unit tests, loopback and namespace stories passed; nothing was skipped.'; fi
+	else echo 'make test: formatting, lints, unit tests and integration tests passed. Nothing was skipped.'; fi
 
 fix:
 	cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged
@@ -120,9 +149,11 @@ bench: build
 soak: setup build
 	@tests/setup.sh programs
 	@tests/setup.sh soak
+	@[ -x target/traefik/traefik ] || echo 'make soak: the Traefik test is skipped, because Traefik is not installed (install micromamba)'
 	SWARMER_BIN=$(abspath $(SWARMER)) SWARMER_NO_SKIP=1 SWARMER_ROUNDS=$(ROUNDS) \
-		cargo test --locked --test stories -- $(ONLY) --include-ignored --test-threads 1 --nocapture
-	@# What leans on an engine's ways once more with the host's older one.
+		cargo test --locked --test stories -- $(ONLY) --include-ignored --test-threads 1 --nocapture \
+		$$([ -x target/traefik/traefik ] || echo --skip ::traefik::)
+	@# The tests that depend on the Docker Engine's behaviour run again with the host's older engine.
 	SWARMER_BIN=$(abspath $(SWARMER)) SWARMER_HOST_ENGINE=1 \
 		cargo test --locked --test stories -- proxy::from_outside proxy::labels silent_nodes volumes:: --test-threads 1 --nocapture
 
@@ -138,7 +169,7 @@ image: setup-image build
 iso: setup-image build
 	@SWARMER=$(SWARMER) OUTPUT=$(IMAGES) packer/build.sh iso
 
-# One machine at a time: each takes both cores. Emulated, so that it is the same everywhere.
+# The virtual machines run one at a time, because each uses two cores. Emulation makes the test the same on all hosts.
 test-image: setup setup-image build packer
 	SWARMER=$(SWARMER) OUTPUT=$(IMAGES) ACCELERATOR=tcg packer/build.sh iso
 	SWARMER=$(SWARMER) OUTPUT=$(IMAGES) ACCELERATOR=tcg packer/build.sh box
@@ -146,12 +177,12 @@ test-image: setup setup-image build packer
 		SWARMER_IMAGE=$(abspath $(IMAGES))/image.qcow2 SWARMER_ISO=$(abspath $(IMAGES))/image.iso \
 		SWARMER_BOX=$(abspath $(IMAGES))/libvirt.box \
 		cargo test --locked --test stories -- image:: vagrant:: --ignored --test-threads 1 --nocapture
-	@if [ -s $(SKIPPED) ]; then echo 'skipped:'; sed 's/^/  /' $(SKIPPED); fi
+	@if [ -s $(SKIPPED) ]; then echo 'These checks were skipped:'; sed 's/^/  /' $(SKIPPED); fi
 
 setup-image:
 	@tests/setup.sh image
 
-# The first time builds the providers, which takes an hour on two cores; the stories take half of one.
+# The first run builds the providers, which takes an hour on two cores. The tests take half an hour.
 test-terraform: build
 	@tests/setup.sh terraform
 	@tests/terraform/providers.sh vsphere aws lint

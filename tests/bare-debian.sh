@@ -1,6 +1,6 @@
 #!/bin/bash
-# bare-debian.sh COMMAND...: runs it in a clone of HEAD on a Debian that has only make, git, Rust, Go and
-# Terraform, so that a package that tests/setup.sh forgets is missed. As root; takes a minute and 10 GB.
+# bare-debian.sh COMMAND...: runs it in a clone of HEAD on a Debian that has only make, git, Rust, Go, Terraform
+# and micromamba, so that a package that tests/setup.sh forgets is missed. As root; takes a minute and 10 GB.
 # Ends with the command's exit code, or with 125 and the reason where there can be no such system.
 set -u
 cd "$(dirname "$0")/.." || exit 125
@@ -43,7 +43,8 @@ echo force-unsafe-io >"$root/etc/dpkg/dpkg.cfg.d/unsafe-io"
 # How the host reaches the package registries.
 rm -r "$root/etc/apt"
 for path in /etc/apt /etc/hosts /etc/resolv.conf /etc/ssl/certs /usr/local/share/ca-certificates /etc/pip.conf \
-    ~/.config/pip ~/.pip ~/.config/go/env ~/.netrc; do
+    ~/.config/pip ~/.pip ~/.config/go/env ~/.netrc \
+    /etc/conda ~/.condarc ~/.conda/.condarc ~/.config/conda ~/.mambarc ~/.mamba/.mambarc ~/.config/mamba; do
     if [ -e "$path" ]; then
         mkdir -p "$root${path%/*}"
         cp -rL "$path" "$root${path%/*}/"
@@ -60,11 +61,14 @@ if command -v go >/dev/null; then
     mapfile -t -O 2 shared < <(go env GOROOT GOMODCACHE GOCACHE)
     path=$path:${shared[2]}/bin
 fi
-if command -v terraform >/dev/null; then
-    shared+=("$(readlink -f "$(command -v terraform)")")
-    path=$path:$(dirname "${shared[-1]}")
-fi
-mapfile -t -O ${#shared[@]} shared < <(env | sed -nE 's/^(GO|PIP_|SSL_|CURL_|GIT_SSL_|REQUESTS_)[A-Z_]*=(\/.*)/\2/p')
+for program in terraform micromamba; do
+    if command -v $program >/dev/null; then
+        shared+=("$(readlink -f "$(command -v $program)")")
+        path=$path:$(dirname "${shared[-1]}")
+    fi
+done
+mapfile -t -O ${#shared[@]} shared < <(env |
+    sed -nE 's/^(GO|PIP_|SSL_|CURL_|GIT_SSL_|REQUESTS_|MAMBA|CONDARC|CONDA_SSL_)[A-Z_]*=(\/.*)/\2/p')
 
 # The shell stays, as the first process: it reaps orphans, and with it all of them end. What is compiled once needs
 # no incremental compilation.

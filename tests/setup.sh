@@ -1,5 +1,5 @@
 #!/bin/sh
-# setup.sh [packages|programs|demo|image|terraform|soak|bench]: installs what the tests need and this machine
+# setup.sh [packages|programs|lint|demo|image|terraform|soak|bench]: installs what the tests need and this machine
 # lacks, and says what it installed. Meant for Debian 12 with Rust; elsewhere, or without root, it names what is
 # missing, and the tests that need it skip.
 #
@@ -89,6 +89,46 @@ from_npm() {
         made "target/$1" npm install --prefix "$here/target/$1" --no-audit --no-fund "$2@$3"
 }
 
+# pinned DIRECTORY VERSIONS COMMAND...: runs the command to fill an empty directory, unless the directory already
+# has these versions. A failed installation is removed.
+pinned() {
+    directory=$here/$1
+    versions=$2
+    shift 2
+    [ "$(cat "$directory/.versions" 2>/dev/null)" != "$versions" ] || return 0
+    rm -rf "$directory"
+    if output=$("$@" 2>&1); then
+        echo "$versions" >"$directory/.versions"
+        echo "setup: made ${directory#"$here/"}"
+    else
+        rm -rf "$directory"
+        printf 'setup: could not install %s:\n%s\n' "${directory#"$here/"}" "$(echo "$output" | tail -n 5)"
+        missing="$missing ${directory#"$here/"}"
+    fi
+}
+
+# from_conda DIRECTORY PACKAGE=VERSION...: installs programs from conda-forge in target/DIRECTORY/bin.
+from_conda() {
+    prefix=target/$1
+    shift
+    if command -v micromamba >/dev/null 2>&1; then
+        pinned "$prefix" "$*" micromamba create --yes --quiet --prefix "$here/$prefix" \
+            --override-channels --channel conda-forge "$@"
+    elif [ ! -e "$here/$prefix/.versions" ]; then
+        echo "setup: micromamba is not installed, so these programs from conda-forge are not installed either: $*"
+    fi
+}
+
+# The programs of `make check` and `make lint`, and the packages that build the web UI.
+linters() {
+    from_conda lint-conda cargo-deny=0.19.0 actionlint=1.7.12 shellcheck=0.11.0
+    set -- ruff==0.17.8 mypy==2.5.0
+    pinned target/lint-python "$*" sh -c 'python3 -m venv "$0" && "$0/bin/pip" install -q --no-compile "$@"' \
+        "$here/target/lint-python" "$@"
+    pinned agent/ui/node_modules "$(cat "$here/agent/ui/package.json" "$here/agent/ui/package-lock.json" | sha256sum)" \
+        npm ci --prefix "$here/agent/ui" --include=dev --ignore-scripts --no-audit --no-fund
+}
+
 # go_install PROGRAM PACKAGE@VERSION
 go_install() {
     [ -x "$here/target/$1/$1" ] || made "target/$1" env GOBIN="$here/target/$1" go install "$2"
@@ -164,35 +204,10 @@ EOF
         "$new/root" && mv "$new/root" "$engine"
 }
 
-# Traefik without the clients of a hundred DNS providers, which would take an hour.
+# The test packs target/traefik/traefik into an image, so that file must not be a symbolic link.
 traefik() {
-    folder=$here/target/traefik
-    [ -x "$folder/traefik" ] || made target/traefik build_traefik
-    rm -rf "$folder/source" "$folder/lego"
-}
-
-build_traefik() {
-    rm -rf "$folder" && mkdir -p "$folder" && cd "$folder" || return
-    module=$(go mod download -json github.com/traefik/traefik/v3@v3.6.12 | jq -r .Dir) &&
-        cp -r "$module" source && chmod -R u+w source && cd source || return
-    go mod download github.com/go-acme/lego/v4 &&
-        cp -r "$(go list -m -f '{{.Dir}}' github.com/go-acme/lego/v4)" ../lego && chmod -R u+w ../lego || return
-    find ../lego/providers/dns -mindepth 1 -delete
-    cat >../lego/providers/dns/dns.go <<'END'
-package dns
-
-import (
-	"errors"
-
-	"github.com/go-acme/lego/v4/challenge"
-)
-
-func NewDNSChallengeProviderByName(string) (challenge.Provider, error) {
-	return nil, errors.New("left out")
-}
-END
-    go mod edit -replace github.com/go-acme/lego/v4=../lego &&
-        CGO_ENABLED=0 go build -mod=mod -o ../traefik ./cmd/traefik
+    from_conda traefik traefik=3.6.12
+    [ ! -x "$here/target/traefik/bin/traefik" ] || ln -f "$here/target/traefik/bin/traefik" "$here/target/traefik/traefik"
 }
 
 if [ "$what" != programs ]; then
@@ -232,6 +247,14 @@ all | packages)
     have chromium chromium
     fc-list 2>/dev/null | grep -q Inter || want fonts-inter
     fc-list 2>/dev/null | grep -q JetBrains || want fonts-jetbrains-mono
+    have node nodejs
+    have npm npm
+    ;;
+lint)
+    have git git
+    have update-ca-certificates ca-certificates
+    have python3 python3
+    python3 -c 'import ensurepip' >/dev/null 2>&1 || want python3-venv
     have node nodejs
     have npm npm
     ;;
@@ -295,6 +318,9 @@ all | programs)
     from_go pebble/pebble github.com/letsencrypt/pebble/v2/cmd/pebble@v2.10.3 build
     # Consul's own command line, as a client.
     from_go consul/consul github.com/hashicorp/consul@v1.12.9 build
+    ;;
+lint)
+    linters
     ;;
 soak)
     # Consul's clients that take long to build, or are large; its Go client is as old as its command line above.
