@@ -204,7 +204,7 @@ EOF
         "$new/root" && mv "$new/root" "$engine"
 }
 
-# The test packs target/traefik/traefik into an image, so that file must not be a symbolic link.
+# The test packs target/traefik/traefik into an image.
 traefik() {
     from_conda traefik traefik=3.6.12
     [ ! -x "$here/target/traefik/bin/traefik" ] || ln -f "$here/target/traefik/bin/traefik" "$here/target/traefik/traefik"

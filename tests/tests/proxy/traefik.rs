@@ -14,13 +14,20 @@ use super::{Web, briefly, needed};
 const TRAEFIK: &str = "traefik/traefik";
 const IMAGE: &str = "traefik:test";
 const STACK: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../examples/traefik/stack.yml");
+/// The Traefik from conda-forge needs the dynamic loader, but no libraries.
+const LOADER: &str = if cfg!(target_arch = "aarch64") {
+    "lib/ld-linux-aarch64.so.1"
+} else {
+    "lib64/ld-linux-x86-64.so.2"
+};
 
-/// An image with nothing but Traefik.
+/// Imports an image that contains only Traefik and the host's dynamic loader.
 fn import(node: &Node) -> Result<()> {
     let program = binary::target_directory()?.join(TRAEFIK);
     let folder = program.parent().context("no folder")?;
     let mut tar = Command::new("tar");
-    let packed = process::output(tar.arg("-C").arg(folder).args(["-c", "traefik"]))?;
+    tar.arg("-C").arg(folder).args(["-c", "traefik"]);
+    let packed = process::output(tar.args(["--dereference", "-C", "/", LOADER]))?;
     let mut import = node.command("docker");
     import.args([
         "import",
@@ -85,7 +92,7 @@ fn root_of_pebble(web: &Web) -> Result<PathBuf> {
 }
 
 #[test]
-#[ignore = "Traefik takes minutes to build: a part of make soak"]
+#[ignore = "make soak installs Traefik and runs this test"]
 fn traefik_on_every_server_has_the_cluster_s_certificates() -> Result<()> {
     let own = [
         Need::Target(TRAEFIK),
