@@ -35,7 +35,7 @@ def check(user_data, role, token, name=None):
         file.write(own)
         file.flush()
         said = swarmer("config", "check", file.name)
-    expect(f"is fine: a {role} of " in said, said)
+    expect(f"is valid: it configures a {role} of " in said, said)
     expect(token in own, f"the token of the {role} is missing")
     if name:
         expect(f"\nname: {name}\n" in own and f"\nhostname: {name}\n" in text, f"the name of {name} is missing")

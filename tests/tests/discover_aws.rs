@@ -92,7 +92,7 @@ fn instances_are_listed_with_the_reason_if_one_is_not_used() -> Result<()> {
     let said = text(&output.stderr);
     ensure!(output.status.code() == Some(1), "{:?}", output.status);
     ensure!(
-        said.contains("nothing was found") && said.contains("region"),
+        said.contains("discovery found no machines") && said.contains("region"),
         "{said}"
     );
     ensure!(output.stdout.is_empty(), "{}", text(&output.stdout));
@@ -170,7 +170,7 @@ fn three_agents_that_know_only_a_tag_form_one_cluster() -> Result<()> {
     )?;
     wait::for_fact("it is logged", Duration::from_secs(5), || {
         let log = cluster.node("s1").log();
-        ensure!(log.contains("0 machines have the tags"), "{log}");
+        ensure!(log.contains("0 machines match the tags"), "{log}");
         Ok(())
     })?;
     cloud.set(Behavior::Answers(addresses));
@@ -248,7 +248,7 @@ fn discovery_errors_are_logged_at_most_once_a_minute() -> Result<()> {
     let reported: Vec<&str> = reported.collect();
     ensure!(reported.len() == 1, "{reported:?}");
     let words =
-        "DescribeInstances: RequestLimitExceeded: Request limit exceeded.; asking again later";
+        "DescribeInstances: RequestLimitExceeded: Request limit exceeded.; will retry later";
     ensure!(reported[0].contains(words), "{reported:?}");
     story.phase("meanwhile DNS answers");
     dns_is_fast(node)?;

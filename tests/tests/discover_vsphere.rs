@@ -156,7 +156,7 @@ fn machines_are_found_by_their_tag() -> Result<()> {
     node.refused(
         &vcsim,
         &[("folder", "/DC0/vm/prod")],
-        &["no folder \"DC0/vm/prod\""],
+        &["folder \"DC0/vm/prod\" does not exist"],
     )?;
 
     story.phase("an unknown category or tag is named");
@@ -201,7 +201,7 @@ fn only_a_trusted_vcenter_is_used() -> Result<()> {
 
     story.phase("another thumbprint than its own is refused in one line");
     let wrong = "00".repeat(32);
-    let words = ["not the one that thumbprint names", &sha256];
+    let words = ["does not match the configured thumbprint", &sha256];
     node.refused(&vcsim, &[("thumbprint", &wrong)], &words)?;
 
     story.phase("the password may come from guestinfo");

@@ -177,7 +177,7 @@ fn the_error_names_a_port_in_use() -> Result<()> {
     let text = String::from_utf8_lossy(&said.stderr).into_owned();
     ensure!(said.status.code() == Some(1), "{text}");
     ensure!(
-        text.contains(&format!("another program listens on {at}")),
+        text.contains(&format!("another program is already listening on {at}")),
         "{text}"
     );
     ensure!(text.contains("--listen"), "{text}");

@@ -104,21 +104,21 @@ fn others_are_refused(cluster: &Cluster, operator: &Credentials) -> Result<()> {
     for (credentials, why) in [
         (
             node_credentials(worker, scratch)?,
-            "the certificate is a worker's",
+            "the client certificate belongs to a worker",
         ),
         (
             node_credentials(server, scratch)?,
-            "the certificate is a server's",
+            "the client certificate belongs to a server",
         ),
         (
             Credentials {
                 ca: ca.clone(),
                 own: None,
             },
-            "wants an operator's certificate",
+            "requires an operator's certificate",
         ),
         // Docker does not send a certificate of a CA that the server does not request.
-        (forged.clone(), "wants an operator's certificate"),
+        (forged.clone(), "requires an operator's certificate"),
     ] {
         let refused = docker(worker, server, &credentials, &["version"]).output()?;
         let text = printed(&refused);
@@ -226,7 +226,7 @@ fn only_operators_may_use_the_engines_over_tls() -> Result<()> {
     cluster.wait("the error names the engine", JOINS_WITHIN, || {
         let ran = swarmer_docker(worker, &["--node", "s1", "version"])?.output()?;
         let text = printed(&ran);
-        ensure!(text.contains("Docker Engine does not answer"), "{text}");
+        ensure!(text.contains("cannot connect to this node's Docker Engine"), "{text}");
         ensure!(ran.status.code() == Some(1), "{ran:?}");
         Ok(())
     })?;

@@ -87,13 +87,13 @@ fn a_service_that_fails_is_told_everywhere() -> Result<()> {
     }
     cluster.wait("the events tell that it passes", SOON, || {
         let why = run(&mut cluster.swarmer("s1", &["why", "checkout"])?)?;
-        ensure!(why.contains("checkout passes again"), "{why}");
+        ensure!(why.contains("checkout is healthy again"), "{why}");
         Ok(())
     })?;
     cluster.node("w2").kill()?;
-    cluster.wait("w2 is silent", SOON, || {
+    cluster.wait("w2 is unreachable", SOON, || {
         let why = run(&mut cluster.swarmer("s1", &["why", "w2"])?)?;
-        ensure!(why.contains("w2 is silent"), "{why}");
+        ensure!(why.contains("w2 is unreachable"), "{why}");
         Ok(())
     })?;
     for name in ["s1", "s2", "w1"] {

@@ -29,18 +29,18 @@ fn leaving_asks_and_never_costs_the_quorum_by_mistake() -> Result<()> {
     };
 
     story.phase("without a name, or without a terminal, nobody leaves");
-    refused(&["leave"], 2, "which node")?;
-    refused(&["leave", "s3"], 1, "2 servers vote, and none may fail")?;
+    refused(&["leave"], 2, "no node was specified")?;
+    refused(&["leave", "s3"], 1, "2 voting servers remain, of which none may fail")?;
     refused(&["leave", "s3"], 1, "--yes")?;
     cluster.node("s1").kv_put("a", "1")?;
     refused(&["kv", "delete", "", "--recurse"], 1, "Delete all")?;
-    refused(&["members", "expect", "4"], 1, "use an odd number")?;
+    refused(&["members", "expect", "4"], 1, "Use an odd number")?;
     cluster.still_serves()?;
 
     story.phase("while s3 is down, the others are needed");
     cluster.node("s3").kill()?;
-    cluster.wait("status says that s3 is silent", SOON, || {
-        refused(&["leave", "s2", "--yes"], 1, "s3 is silent")
+    cluster.wait("status says that s3 is unreachable", SOON, || {
+        refused(&["leave", "s2", "--yes"], 1, "s3 is unreachable")
     })?;
     refused(&["members", "remove", "s2", "--yes"], 1, "--force quorum")?;
     cluster.node("s1").kv_put("b", "2")?;

@@ -93,7 +93,7 @@ fn a_node_reports_its_state_to_systemd_and_on_its_console() -> Result<()> {
 
     story.phase("the configuration is right, and no agent runs yet");
     std::fs::write(node.config_path(), &good)?;
-    shows(node, "the agent does not run")?;
+    shows(node, "the agent is not running")?;
 
     story.phase(
         "one of three servers: it serves DNS and HTTP, is ready, and shows that it waits for the others",
@@ -107,14 +107,14 @@ fn a_node_reports_its_state_to_systemd_and_on_its_console() -> Result<()> {
     // Without a cluster it can't know which names exist.
     ensure!(dig.status == "SERVFAIL", "{dig:?}");
     manager.wait_for("STATUS=waiting: ")?;
-    manager.wait_for("1 of 3 servers are here")?;
+    manager.wait_for("1 of 3 servers have been found")?;
     manager.wait_for("WATCHDOG=1")?;
-    shows(node, "1 of 3 servers are here")?;
+    shows(node, "1 of 3 servers have been found")?;
 
     story.phase("the others start");
     cluster.node("s2").start()?;
     cluster.node("s3").start()?;
-    shows(node, "all well")?;
+    shows(node, "health    healthy")?;
     manager.wait_for("test:dev")?;
     let screen = console(node)?;
     ensure!(
@@ -129,5 +129,5 @@ fn a_node_reports_its_state_to_systemd_and_on_its_console() -> Result<()> {
     kill_process(pid, Signal::TERM)?;
     manager.wait_for("STOPPING=1")?;
     ensure!(agent.wait()?.success(), "it failed");
-    shows(node, "the agent does not run")
+    shows(node, "the agent is not running")
 }

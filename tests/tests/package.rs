@@ -50,7 +50,7 @@ fn the_web_s_ports_stay_open(machine: &BootedMachine, story: &Story) -> Result<(
     restarted?;
     let answers = asked?;
     ensure!(
-        answers.matches("no service has the name").count() == 100,
+        answers.matches("no service is configured for host").count() == 100,
         "{answers}"
     );
     let now = machine.run("systemctl show -P MainPID swarmer-entry")?;
@@ -153,7 +153,7 @@ fn the_package_keeps_engine_and_agent_in_order() -> Result<()> {
     eprintln!("    off after {} ms", took.as_millis());
     let journal = machine.journal()?;
     let steps = [
-        "its node leaves DNS",
+        "removing the node from DNS",
         "Stopped docker.service",
         "Stopping swarmer.service",
     ];

@@ -46,7 +46,7 @@ fn over_plain_http_nobody_is_an_operator() -> Result<()> {
     let mut lines = BufReader::new(said).lines();
     let address = lines.next().context("no address")??;
     let rights = lines.next().context("it says nothing of rights")??;
-    ensure!(!rights.contains("is an operator"), "{rights}");
+    ensure!(!rights.contains("has operator access"), "{rights}");
     let (url, key) = address.split_once("/ui/").context("no page")?;
     process::run(person()?.args(["viewer", url, key])).map(drop)
 }

@@ -74,7 +74,7 @@ fn what_deletes_or_replaces_asks_a_person_and_obeys_a_script() -> Result<()> {
         Ok((said, server.kv_get(&key)?.is_some()))
     };
     let (said, kept) = is_kept(&|| operator.answer(&restore, "n\n"))?;
-    ensure!(kept && said.contains("keys are deleted"), "{said}");
+    ensure!(kept && said.contains("keys will be replaced"), "{said}");
     ensure!(said.contains("nothing was changed"), "{said}");
     let (said, kept) = is_kept(&|| operator.answer(&restore, "y\n"))?;
     ensure!(!kept && said.contains("restored"), "{said}");
@@ -109,7 +109,7 @@ fn what_deletes_or_replaces_asks_a_person_and_obeys_a_script() -> Result<()> {
     let tokens = || operator.run(&["token", "list"]);
     let before = tokens()?;
     let said = operator.answer(&["token", "rotate", "worker"], "n\n")?;
-    ensure!(said.contains("can't join") && tokens()? == before, "{said}");
+    ensure!(said.contains("cannot join") && tokens()? == before, "{said}");
     let new = operator.run(&["token", "rotate", "worker"])?;
     ensure!(
         new.starts_with("swarmer-worker-"),

@@ -64,7 +64,7 @@ fn tokens_are_fetched_from_aws_with_retries() -> Result<()> {
     cluster.wait("it is logged", WITHIN, || {
         ensure!(
             w1.log()
-                .contains("this is a server token, but role is worker"),
+                .contains("this is a server token, but the node's role is worker"),
             "{}",
             w1.log()
         );
@@ -95,7 +95,7 @@ fn a_token_in_guestinfo_is_erased_and_kept_on_disk() -> Result<()> {
     let token = replace_token(w1, "guestinfo:swarmer.token");
     cluster.start_all()?;
     cluster.wait("it logs that there is none", WITHIN, || {
-        let said = "token: guestinfo:swarmer.token: it has no value";
+        let said = "token: guestinfo:swarmer.token: the value is empty";
         ensure!(w1.log().contains(said), "{}", w1.log());
         Ok(())
     })?;

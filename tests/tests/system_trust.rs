@@ -124,7 +124,7 @@ fn without_root_it_prints_the_sudo_command() -> Result<()> {
     let text = printed(&trust.output()?);
     std::fs::remove_dir_all(&files)?;
     let next = format!("sudo swarmer trust {}", files.display());
-    ensure!(text.contains("only root may change"), "{text}");
+    ensure!(text.contains("trust store requires root"), "{text}");
     ensure!(text.contains(&next), "{text}");
     Ok(())
 }

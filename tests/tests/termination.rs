@@ -123,7 +123,7 @@ fn a_leader_leaves_before_its_lifecycle_action_is_completed() -> Result<()> {
         "it joined again"
     );
     ensure!(
-        !leader.log().contains("cannot tell the cloud"),
+        !leader.log().contains("cannot notify the cloud"),
         "it asks for what the cloud has already"
     );
     leader.check_log()

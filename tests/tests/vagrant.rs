@@ -64,7 +64,7 @@ fn a_wrong_list_of_servers_is_told_before_any_machine_starts() -> Result<()> {
         let told: Vec<&str> = said.lines().collect();
         ensure!(
             told.len() == 2
-                && told[0].ends_with("servers[1].name: found \"node-1\", expected a name of its own: servers[0].name is the same")
+                && told[0].ends_with("servers[1].name: found \"node-1\", expected a unique name: servers[0].name is the same")
                 && told[1].ends_with("servers[2].ip: found \"192.168.102.103\", expected an address in admin_network, 192.168.101.0/24"),
             "vagrant {command} says\n{said}"
         );

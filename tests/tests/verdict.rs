@@ -110,13 +110,13 @@ fn status_names_what_is_wrong() -> Result<()> {
             Ok(())
         },
     )?;
-    status_says(&["s2 is silent"])?;
+    status_says(&["s2 is unreachable"])?;
     fs::remove_file(ahead(server))?;
     cluster.wait_serving()?;
 
     story.phase("one of three servers dies");
     cluster.node("s3").kill()?;
-    let dead = "s3 is silent";
+    let dead = "s3 is unreachable";
     let spare = "If one more server fails, nothing can be written.";
     status_says(&[dead, spare, engine])?;
     cluster.wait_serving()?;

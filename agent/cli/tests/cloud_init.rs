@@ -117,7 +117,7 @@ fn a_node_gets_the_token_of_its_role_and_a_valid_configuration() {
         let said = printed(home.path(), &["config", "check", "swarmer.yaml"]);
         assert_eq!(
             said,
-            format!("swarmer.yaml is fine: a {role} of vagrant:dev\n")
+            format!("swarmer.yaml is valid: it configures a {role} of vagrant:dev\n")
         );
     }
 }
@@ -146,7 +146,7 @@ fn the_seed_iso_contains_the_three_files() {
     let iso = home.path().join("n1.iso");
     fs::write(&iso, "an older one").unwrap();
     let said = printed(home.path(), &["cloud-init", "n1", "--iso", "n1.iso"]);
-    assert_eq!(said, "n1.iso is the seed of n1, a server of vagrant:dev\n");
+    assert_eq!(said, "wrote n1.iso, the seed ISO for n1, a server of vagrant:dev\n");
     assert_eq!(mode(&iso), 0o600);
     let image = fs::read(&iso).unwrap();
     let json = printed(home.path(), &["cloud-init", "n1", "--json"]);
@@ -170,13 +170,13 @@ fn errors_in_list_node_and_token_are_reported_without_the_secret() {
     let home = home();
     let said = refused(home.path(), &["cloud-init", "n2"], 2);
     assert!(
-        said.contains("servers.yml has no \"n2\"\n  it has n1, w1"),
+        said.contains("servers.yml has no machine named \"n2\"\n  the file lists these machines: n1, w1"),
         "{said}"
     );
     let said = refused(home.path(), &["cloud-init", "n1", "--from", "x.yml"], 1);
     assert!(said.contains("can't read x.yml"), "{said}");
     fs::write(home.path().join("bad.yml"), SERVERS.replace("w1", "n1")).unwrap();
-    let wrong = "bad.yml:6: servers[1].name: found \"n1\", expected a name of its own: servers[0].name is the same";
+    let wrong = "bad.yml:6: servers[1].name: found \"n1\", expected a unique name: servers[0].name is the same";
     for arguments in [
         ["cloud-init", "n1", "--from", "bad.yml"],
         ["config", "check", "--servers", "bad.yml"],
@@ -192,7 +192,7 @@ fn errors_in_list_node_and_token_are_reported_without_the_secret() {
         1,
     );
     assert!(
-        said.contains("this is a worker token, and the machine is to be a server"),
+        said.contains("contains a worker token, but the machine's role is server"),
         "{said}"
     );
     assert!(!said.contains(&worker), "{said}");

@@ -157,7 +157,7 @@ fn keys_and_values_work_on_every_node(demo: &Demo) {
 
 fn status_ca_and_operator_commands_work(demo: &Demo) {
     let text = succeed(&["status", "--wait-healthy", "--http", demo.http(3)]);
-    for part in ["all well", "leader", "server-1", "worker-1", "(1 may fail)"] {
+    for part in ["health    healthy", "leader", "server-1", "worker-1", "(1 may fail)"] {
         assert!(text.contains(part), "{part:?} is not in\n{text}");
     }
     let services = succeed(&["services", "consul", "--http", demo.http(0)]);
@@ -245,7 +245,7 @@ fn a_node_that_fails_to_start_is_named_with_the_end_of_its_log() {
     let path = dir.path().to_str().unwrap();
     let (code, error) = fail(&["demo", "--detach", "--json", "--dir", path]);
     assert!(
-        code == 1 && error.contains("server-2 ended before"),
+        code == 1 && error.contains("server-2 exited before"),
         "{error}"
     );
     let data = dir.path().canonicalize().unwrap().join("server-2/data");

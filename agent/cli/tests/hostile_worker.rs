@@ -175,7 +175,7 @@ async fn t8_a_worker_token_gets_no_certificate_for_another_machines_address() {
     let csr = Csr::new(&key, "thief").unwrap();
     let nobody = IpAddr::from([127, 199, 99, 9]);
     for (at, why) in [
-        (server.ip(), "another node answers at"),
+        (server.ip(), "a different node answers at"),
         (nobody, "does not answer at"),
     ] {
         let channel = JoinChannel::open(server, &token, &csr, "thief")

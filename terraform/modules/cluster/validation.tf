@@ -4,7 +4,7 @@
 locals {
   known_keys         = ["stack", "dc", "admin_network", "interface", "gateway", "nameservers", "ssh_authorized_keys", "join", "servers"]
   known_machine_keys = ["name", "ip", "role", "memory", "cpus", "disk"]
-  a_name             = "expected a name of 1 to 63 of a-z, 0-9 and '-', not starting or ending with '-'"
+  a_name             = "expected a name of 1 to 63 characters (a-z, 0-9 and '-'), not starting or ending with '-'"
   # YAML takes a machine called 12 for a number.
   unquoted = ": put it in quotes"
   docker   = "172.17.0.0"
@@ -32,7 +32,7 @@ locals {
     !contains(local.keys, "admin_network") ? ["admin_network: missing, expected an IPv4 network like 192.168.101.0/24"] :
     !local.network_is.known ? ["admin_network: found ${jsonencode(local.network_is.given)}, expected an IPv4 network like 192.168.101.0/24"] :
     local.prefix > 30 ? ["admin_network: found ${jsonencode(local.network_is.given)}, expected a prefix of at most /30, to have room for machines"] :
-    local.network_is.docker ? ["admin_network: found ${jsonencode(local.network_is.given)}, expected another one: Docker's own containers are in ${local.docker}/16 on every machine"] :
+    local.network_is.docker ? ["admin_network: found ${jsonencode(local.network_is.given)}, expected a network that does not overlap ${local.docker}/16, which Docker's default bridge uses on every machine"] :
     []
   )
   network_is_right = length(local.network_errors) == 0
@@ -46,11 +46,11 @@ locals {
       can(regex("^\"", jsonencode(raw.name))) && can(regex(local.name, local.machines[at].name)) ? [] : [
       ".name: ${can(raw.name) ? "found ${jsonencode(raw.name)}" : "missing"}, ${local.a_name}${can(regex(local.name, lower(tostring(raw.name)))) ? local.unquoted : ""}"],
       try(index(local.machines[*].name, local.machines[at].name), at) == at || local.machines[at].name == "" ? [] : [
-      ".name: found ${jsonencode(raw.name)}, expected a name of its own: servers[${index(local.machines[*].name, local.machines[at].name)}].name is the same"],
+      ".name: found ${jsonencode(raw.name)}, expected a unique name: servers[${index(local.machines[*].name, local.machines[at].name)}].name is the same"],
       contains(["server", "worker"], local.machines[at].role) ? [] : [
       ".role: ${can(raw.role) ? "found ${jsonencode(raw.role)}" : "missing"}, expected server or worker"],
-      [for key, right in { memory = [512, 16777216, "MiB"], cpus = [1, 1024, "processors"], disk = [1, 65536, "GiB"] } :
-        ".${key}: found ${jsonencode(raw[key])}, expected ${right[0]} to ${right[1]} ${right[2]}, as a bare number"
+      [for key, right in { memory = [512, 16777216, "MiB"], cpus = [1, 1024, "CPUs"], disk = [1, 65536, "GiB"] } :
+        ".${key}: found ${jsonencode(raw[key])}, expected ${right[0]} to ${right[1]} ${right[2]}, as a number without a unit"
       if can(raw[key]) && !try(can(regex("^[0-9]+$", jsonencode(raw[key]))) && raw[key] >= right[0] && raw[key] <= right[1], false)],
     ) : "servers[${at}]${text}"
   ]])
@@ -61,10 +61,10 @@ locals {
       !can(regex("^[0-9.]+$", machine.ip)) || !can(cidrnetmask("${machine.ip}/32")) ? ["found ${jsonencode(machine.ip)}, expected an IPv4 address in admin_network"] :
       !local.network_is_right ? [] :
       cidrhost("${machine.ip}/${local.prefix}", 0) != cidrhost(local.network, 0) ? ["found ${jsonencode(machine.ip)}, expected an address in admin_network, ${local.network}"] :
-      contains([cidrhost(local.network, 0), cidrhost(local.network, -1)], machine.ip) ? ["found ${jsonencode(machine.ip)}, expected an address of one machine: this is all of ${local.network}"] :
-      machine.ip == local.gateway ? ["found ${jsonencode(machine.ip)}, expected another address: this is the gateway's"] :
-      local.gateway == null && machine.ip == cidrhost(local.network, 1) ? ["found ${jsonencode(machine.ip)}, expected another address: the network's first belongs to the host that the machines run on"] :
-      index(local.machines[*].ip, machine.ip) < at ? ["found ${jsonencode(machine.ip)}, expected an address of its own: servers[${index(local.machines[*].ip, machine.ip)}].ip is the same"] :
+      contains([cidrhost(local.network, 0), cidrhost(local.network, -1)], machine.ip) ? ["found ${jsonencode(machine.ip)}, expected a host address: this is the network or broadcast address of ${local.network}"] :
+      machine.ip == local.gateway ? ["found ${jsonencode(machine.ip)}, expected another address: this one belongs to the gateway"] :
+      local.gateway == null && machine.ip == cidrhost(local.network, 1) ? ["found ${jsonencode(machine.ip)}, expected another address: the network's first address is reserved for the host that runs the virtual machines"] :
+      index(local.machines[*].ip, machine.ip) < at ? ["found ${jsonencode(machine.ip)}, expected a unique address: servers[${index(local.machines[*].ip, machine.ip)}].ip is the same"] :
       []
     ) : "servers[${at}].ip: ${text}"
   ]])
@@ -74,9 +74,9 @@ locals {
   voter_errors = (
     length(concat(local.machine_errors, local.ip_errors)) > 0 ? [] :
     !contains(local.keys, "servers") ? ["servers: missing, expected a list of machines, each with name, ip and role"] :
-    local.voters == 0 ? ["servers: found no machine with role: server, expected at least one machine with role: server, best three"] :
-    local.voters > 9 ? ["servers: found ${local.voters} machines with role: server, expected at most 9: more vote slower, and no safer"] :
-    local.voters % 2 == 0 ? ["servers: found ${local.voters} machines with role: server, expected an odd number of them: ${local.voters} survive no more losses than ${local.voters - 1}"] :
+    local.voters == 0 ? ["servers: found no machine with role: server, expected at least one machine with role: server (three are recommended)"] :
+    local.voters > 9 ? ["servers: found ${local.voters} machines with role: server, expected at most 9: more servers slow down Raft without making it safer"] :
+    local.voters % 2 == 0 ? ["servers: found ${local.voters} machines with role: server, expected an odd number: ${local.voters} servers tolerate no more failures than ${local.voters - 1}"] :
     []
   )
 

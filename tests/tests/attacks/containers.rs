@@ -113,7 +113,7 @@ fn t6_containers_do_what_the_operator_lets_them_do() -> Result<()> {
     process::run(lab.command("ip").args(route))?;
     let url = format!("http://{BRIDGE}:8500/v1/kv/password?raw");
     let answer = process::run(lab.command("curl").args(["-si", "-m", "10", &url]))?;
-    expect(&answer, "403", "others use the TLS port")?;
+    expect(&answer, "403", "use the TLS port from other machines")?;
 
     story.phase("off: only /healthz answers");
     configure(&cluster, "off")?;
@@ -221,7 +221,7 @@ fn t6_a_program_on_a_server_changes_no_other_nodes_services() -> Result<()> {
         ("/v1/catalog/deregister", r#"{"Node": "w1"}"#),
     ] {
         let answer = s1.http_put(path, body)?;
-        let refused = answer.status == 403 && answer.text().contains("an agent of its own");
+        let refused = answer.status == 403 && answer.text().contains("runs its own agent");
         ensure!(refused, "{path}: {}", answer.text());
     }
     let found = s1.resolve("web.service.dev.test")?;

@@ -169,7 +169,7 @@ fn keys_sessions_and_services_have_limits() -> Result<()> {
     story.phase("status warns, and what is there can be changed and deleted");
     let status = printed(&output(&mut swarmer(&["status"])?)?);
     for resource in ["keys", "sessions", "services"] {
-        let warning = format!("has 100 % of the {resource} that clients may store");
+        let warning = format!("has used 100 % of its storage limit for {resource}");
         ensure!(status.contains(&warning), "{status}");
     }
     node.kv_put("full/0", "y")?;

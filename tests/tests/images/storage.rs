@@ -77,7 +77,7 @@ fn a_bucket_outlives_the_whole_cluster() -> Result<()> {
         cluster.wait("a warning", WITHIN, || {
             let said = process::run(&mut cluster.swarmer("s1", &["status"])?)?;
             ensure!(
-                said.contains("the bucket does not get all images"),
+                said.contains("the registry's bucket is missing some images"),
                 "{said}"
             );
             Ok(())

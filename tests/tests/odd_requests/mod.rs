@@ -24,8 +24,32 @@ const CONFIG: &str = "/v1/config";
 const STACKS: &str = "/v1/swarmer/stacks";
 /// Why a server without Docker can't do what a manager of the Swarm does: now, and in version 0.1.0.
 const NO_SWARM: [&str; 2] = [
-    "there is no Swarm: Docker is off on this server (`docker: {enabled: false}` in its swarmer.yaml)",
+    "there is no Swarm: Docker is disabled on this server (`docker: {enabled: false}` in its swarmer.yaml)",
     "only a manager of the Swarm can do that; ask a server",
+];
+/// Error texts that were reworded: the current text, and the text of version 0.1.0.
+const REWORDED: &[(&str, &str)] = &[
+    (
+        "this API does not accept requests for the host name",
+        "this API does not answer to the host name",
+    ),
+    ("use an IP address, localhost", "use an address, localhost"),
+    (
+        "this request requires an operator's certificate or token on the TLS port, or root on a server's Unix socket",
+        "this needs an operator's certificate or token on the TLS port, or root on a server (unix socket)",
+    ),
+    (
+        "invalid percent-encoding or UTF-8",
+        "a broken escape or no UTF-8",
+    ),
+    (
+        "only a server can handle this request; send it to a server of the cluster",
+        "only a server that is a member can do that; ask one",
+    ),
+    (
+        "only a server with a registry can handle this request; send it to such a server",
+        "only a server with a registry can do that; ask one",
+    ),
 ];
 /// Their answers tell of the process, the machine or the moment. Status and headers are still compared.
 const OF_THE_MOMENT: [&str; 11] = [
@@ -123,6 +147,9 @@ impl Request {
             answer.text()
         };
         let body = body.replace(NO_SWARM[0], NO_SWARM[1]);
+        let body = REWORDED
+            .iter()
+            .fold(body, |body, (now, before)| body.replace(now, before));
         let told = format!("{} {}\n{body}", answer.status, headers.join("\n"));
         without_numbers(&told.replace(&from.address().to_string(), "ADDRESS"))
     }

@@ -91,7 +91,7 @@ fn labels_redirect_and_lock_and_a_wrong_one_keeps_a_service_closed() -> Result<(
             &mut web.cluster.swarmer("s1", &["status"])?,
         )?);
         ensure!(
-            said.contains("typo is closed to the outside: swarmer.alow"),
+            said.contains("typo is blocked by the proxy: swarmer.alow"),
             "{said}"
         );
         Ok(())

@@ -78,7 +78,7 @@ fn a_stack_goes_through_its_changes() -> Result<()> {
     story.phase("the first deploy waits until all runs");
     site.write("one")?;
     let first = site.deploy(SITE, &[], "1")?;
-    let expected = ["web (new)", "2 instances start.", "config site_page (new)"];
+    let expected = ["web (new)", "2 replicas start.", "config site_page (new)"];
     says(&first, true, &expected)?;
     ensure!(site.pages()? == "one one", "{}", site.pages()?);
 
@@ -89,7 +89,7 @@ fn a_stack_goes_through_its_changes() -> Result<()> {
         "    environment: {LEVEL: debug}\n    configs:",
     );
     let plan = site.deploy(&changed, &["--dry-run"], "1")?;
-    let expected = ["environment.LEVEL: debug", "2 instances are replaced"];
+    let expected = ["environment.LEVEL: debug", "2 replicas are replaced"];
     says(&plan, true, &expected)?;
     ensure!(site.pages()? == "one one", "a dry run changed it");
     says(
@@ -103,7 +103,7 @@ fn a_stack_goes_through_its_changes() -> Result<()> {
     let wrong = site.deploy(&changed, &["--timeout", "20s"], "none")?;
     let expected = [
         "busybox:1 -> busybox:none",
-        "busybox:none is in no registry",
+        "cannot find image busybox:none in registry",
     ];
     says(&wrong, false, &expected)?;
     ensure!(site.pages()?.contains("two"), "none runs");
@@ -125,7 +125,7 @@ fn a_stack_goes_through_its_changes() -> Result<()> {
     let expected = ["site.yml:6:", "privileged", "cap_add"];
     let refused = site.deploy(&with("privileged: true"), &[], "1")?;
     says(&refused, false, &expected)?;
-    let expected = ["links (line 6) is ignored", "find each other by name"];
+    let expected = ["links (line 6) is ignored", "reach each other by service name"];
     says(
         &site.deploy(&with("links: [old]"), &["--dry-run"], "1")?,
         true,

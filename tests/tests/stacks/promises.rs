@@ -66,7 +66,7 @@ fn a_deploy_keeps_what_its_plan_promises() -> Result<()> {
 impl Shop {
     fn runs_jobs_once(&self) -> Result<()> {
         let first = self.deploy(JOB, &[])?;
-        let said = ["It runs once, and ends.", "shop is deployed"];
+        let said = ["The job runs once.", "shop is deployed"];
         says(&first, true, &said)?;
         let sleeper = "  web: {image: 'busybox:1', command: sleep 9999}\n";
         let second = self.deploy(&format!("{JOB}{sleeper}"), &[])?;

@@ -345,7 +345,7 @@ const acts = {
     await page.getByRole("heading", { name: /images? in 1 repository|No images yet/ }).waitFor();
     const other = await browser.newPage({ ignoreHTTPSErrors: true });
     await other.goto(`${url}/ui/${argument}`);
-    await other.getByText("this code has been used").waitFor();
+    await other.getByText("this login code has been used").waitFor();
   },
   // A service's image has a typing error.
   async swarm() {
@@ -392,7 +392,7 @@ const acts = {
     await page.getByRole("heading", { name: "No changes" }).waitFor();
     await page.getByRole("button", { name: "Edit" }).click();
     await page.getByLabel("Compose file").fill(`${text}`.replace("    command", "    deploy: {replicas: 2}\n    command"));
-    await page.getByText("1 more start").waitFor();
+    await page.getByText("scales up from 1 to 2 replicas").waitFor();
     await page.getByRole("button", { name: "Show changes" }).click();
     await page.locator("li.new", { hasText: "replicas: 2" }).waitFor();
     await page.getByRole("button", { name: /^Deploy to/ }).click();
@@ -492,14 +492,14 @@ const acts = {
   async log() {
     await page.goto(`${url}/ui/${argument}`);
     await page.goto(`${url}/ui/#/services/greeter`);
-    await page.getByText("w1 is down: its part is missing").waitFor();
+    await page.getByText("node w1 is down, so its log lines are missing").waitFor();
     await page.getByText("hello").first().waitFor();
   },
   // The shop's volumes were copied, and their node is silent.
   async volumes() {
     await page.goto(`${url}/ui/${argument}`);
     await page.goto(`${url}/ui/#/volumes`);
-    await page.getByRole("heading", { name: "volume shop_db is on w1, which is silent" }).waitFor();
+    await page.getByRole("heading", { name: "volume shop_db is unavailable: node w1 is unreachable" }).waitFor();
     await page.getByRole("row", { name: /^shop_db w1 shop_db \d+ kB .* ago off$/ }).waitFor();
   },
   // A page of another origin asks this agent to write.

@@ -88,7 +88,7 @@ fn roll_and_kill(story: &Story, cloud: &Cloud<'_>, old: &Path, most: u64) -> Res
                 eprintln!("    {}", said.lines().last().unwrap_or_default());
                 cluster.wait_serving()?;
                 // It may have been killed before it began.
-                let never = said.contains("no upgrade was begun");
+                let never = said.contains("no upgrade has been started");
                 let act: &[&str] = if never { &[] } else { &["resume"] };
                 (code, said) = cloud.upgrade(program, act, None)?;
             }

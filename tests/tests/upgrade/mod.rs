@@ -244,7 +244,7 @@ fn a_cluster_of_0_1_0_is_rolled_to_todays_program() -> Result<()> {
     story.phase("a machine that comes back with the old system stops it");
     let (code, said) = cloud.upgrade(Some(&old), &[], None)?;
     ensure!(
-        code == Some(1) && said.contains("old system"),
+        code == Some(1) && said.contains("runs the same versions"),
         "{code:?}: {said}"
     );
     let old_version = versions(&cluster)?;
@@ -256,7 +256,7 @@ fn a_cluster_of_0_1_0_is_rolled_to_todays_program() -> Result<()> {
     let ledger = ledger::while_writing(&cluster, 3 * WRITERS, |_| {
         let (_, said) = cloud.upgrade(None, TOGETHER, Some("make-machine w2"))?;
         ensure!(done(&said) == ["w1"], "{said}");
-        ensure!(said.contains("w3: its tasks move"), "{said}");
+        ensure!(said.contains("w3: draining"), "{said}");
         story.phase("its terminal is gone while two machines are replaced; another goes on");
         let (code, more) = cloud.upgrade(None, &[&["resume"], TOGETHER].concat(), None)?;
         eprintln!("{said}{more}");
@@ -381,7 +381,7 @@ fn an_undo_names_the_fields_that_services_have_lost() -> Result<()> {
     let (code, said) = cloud.upgrade(None, &[], None)?;
     eprintln!("{said}");
     ensure!(code == Some(0), "{code:?}: {said}");
-    let leads = ["hands the Swarm's leadership over", "leads the Swarm until"];
+    let leads = ["handing the Swarm's leadership over", "leads the Swarm until"];
     ensure!(leads.iter().any(|one| said.contains(one)), "{said}");
 
     story.phase("a service gets a field that only the newer engine knows");
@@ -401,7 +401,7 @@ fn an_undo_names_the_fields_that_services_have_lost() -> Result<()> {
     ensure!(code == Some(0), "{code:?}: {said}");
     let field = "web: TaskTemplate.ContainerSpec.Privileges.NoNewPrivileges";
     ensure!(said.contains(field), "{said}");
-    ensure!(said.contains("web gets new tasks"), "{said}");
+    ensure!(said.contains("rebalancing the tasks of service web"), "{said}");
     let services = swarm::services(cluster.node("s1"))?;
     ensure!(services[0].running == 2, "{services:?}");
     let status = ["upgrade", "status", "--cluster", &cloud.operator];

@@ -184,7 +184,7 @@ fn a_package_is_given_to_one_host_after_the_other() -> Result<()> {
     with_systemd(&cluster, || {
         let (is_done, said) = upgrade(&cloud, "broken")?;
         ensure!(
-            !is_done && said.contains("w1: it has the package before again"),
+            !is_done && said.contains("w1: the node kept or rolled back to its previous package"),
             "{said}"
         );
         let now = installed(&cluster)?;

@@ -16,12 +16,12 @@ fn v2_an_upgrade_takes_the_data_along() -> Result<()> {
     let cluster = start(3, 0)?;
     let shop = Shop::deploy(&cluster, "node.platform.os == linux", "--pin")?;
     swarmer(&cluster, "volume copy shop_db")?;
-    status_says(&cluster, "health all well")?;
+    status_says(&cluster, "health healthy")?;
     let cloud = Cloud::of(&cluster, Some(cluster.net()))?;
     let (code, said) = cloud.upgrade(None, &["--same-versions"], None)?;
     eprint!("{said}");
     ensure!(code == Some(0) && done(&said).len() == 3, "{code:?}");
-    ensure!(said.contains("volume shop_db moves"));
+    ensure!(said.contains("moving volume shop_db"));
     shop.is_whole_on("s")?;
     // The copy is from machines of which none is left.
     swarmer(&cluster, "volume restore shop_db --yes")?;

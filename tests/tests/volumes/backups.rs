@@ -72,11 +72,11 @@ fn wrong_repositories_are_told(cluster: &Cluster) -> Result<()> {
     is_refused(
         cluster,
         "volume copy shop_db --to /mnt/share",
-        "mount a share",
+        "mount a network share",
     )?;
     let nobody = "volume copy shop_db --to rest:http://me:secret@10.77.0.1:7070/db";
     is_refused(cluster, nobody, "restic init")?;
-    ensure!(!status_says(cluster, "volume shop_db was not copied")?.contains("secret"));
+    ensure!(!status_says(cluster, "volume shop_db was not backed up")?.contains("secret"));
     Ok(())
 }
 
@@ -119,7 +119,7 @@ fn v4_a_lost_node_s_service_goes_on_with_the_newest_copy() -> Result<()> {
     is_refused(
         &cluster,
         "volume copy shop_db --before false",
-        "ended with 1",
+        "exited with code 1",
     )?;
     swarmer(
         &cluster,
@@ -144,7 +144,7 @@ fn v4_a_lost_node_s_service_goes_on_with_the_newest_copy() -> Result<()> {
     let written = shop.acknowledged()?.len();
     eprint!(
         "{}",
-        status_says(&cluster, "The newest copy of shop_db is")?
+        status_says(&cluster, "The newest backup of shop_db is")?
     );
     ui::Root::on(cluster.node("s1"))?.does("volumes", &[])?;
     until(&cluster, "Swarm has given the task up", || {
@@ -162,7 +162,7 @@ fn v4_a_lost_node_s_service_goes_on_with_the_newest_copy() -> Result<()> {
     let aside = "cat /var/lib/docker/swarmer-volumes/shop_db/aside-*/rows";
     let aside = until(&cluster, "it is set aside", || sh(&cluster, "w1", aside))?;
     ensure!(aside.lines().count() >= written);
-    status_says(&cluster, "health all well")?;
+    status_says(&cluster, "health healthy")?;
     ensure!(shop.setbacks()? == [copied + 1], "{:?}", shop.setbacks());
 
     story.phase("after a mistake it is restored where it runs; in the end it is forgotten");
@@ -229,7 +229,7 @@ fn v3_copies_that_fail_are_told_and_harm_nothing() -> Result<()> {
 
     story.phase("the home is cut off, and returns in the middle of a restore");
     cluster.net().isolate("w1")?;
-    status_says(&cluster, "volume shop_db is on w1, which is silent")?;
+    status_says(&cluster, "volume shop_db is unavailable: node w1 is unreachable")?;
     s3.signal(Signal::STOP)?;
     let mut restore = begin(&cluster, "volume restore shop_db --yes")?;
     until(&cluster, "it has begun", || {
@@ -245,7 +245,7 @@ fn v3_copies_that_fail_are_told_and_harm_nothing() -> Result<()> {
     s3.signal(Signal::CONT)?;
     restore.exit(SETTLES_WITHIN)?;
     ensure!(
-        restore.log_end(5).contains("w1 is back with all its data"),
+        restore.log_end(5).contains("node w1 is reachable again, and its data stays in use"),
         "{}",
         restore.log_end(5)
     );

@@ -43,13 +43,13 @@ fn v2_a_service_s_data_moves_with_it() -> Result<()> {
     let mounting = ["run", "--rm", "-v", "shop_db:/data", "busybox:test", "ls"];
     ensure!(cluster.engine("w1").docker(&mounting).is_err());
     swarmer(&cluster, &format!("deploy {}", shop.file))?;
-    status_says(&cluster, "health all well")?;
+    status_says(&cluster, "health healthy")?;
 
     story.phase("back, from a paused node");
     docker(&cluster, "node update --availability pause w2")?;
     swarmer(&cluster, "volume move shop_db w1")?;
     moved_to("w1")?;
-    is_refused(&cluster, "volume move shop_db w2", "w2 takes no tasks")?;
+    is_refused(&cluster, "volume move shop_db w2", "w2 does not accept new tasks")?;
     is_refused(&cluster, "volume move shop w2", "no pinned volume")?;
 
     story.phase("its node is drained");
@@ -61,9 +61,9 @@ fn v2_a_service_s_data_moves_with_it() -> Result<()> {
     swarmer(&cluster, "volume move shop_db w2")?;
     docker(&cluster, "node update --availability pause s1")?;
     leave(&cluster, "w2")?;
-    status_says(&cluster, "no node can take it")?;
+    status_says(&cluster, "no node can take the volume")?;
     until(&cluster, "it stays", || {
-        ensure!(cluster.node("w2").log().contains("this node stays"));
+        ensure!(cluster.node("w2").log().contains("this node cannot leave the cluster"));
         Ok(())
     })?;
     moved_to("w2")?;
@@ -90,7 +90,7 @@ fn nothing_starts_after_a_prune(cluster: &Cluster, shop: &Shop<'_>) -> Result<()
         )
     })?;
     swarmer(cluster, &format!("deploy --detach {}", shop.file))?;
-    status_says(cluster, "its folder on w1 is gone or replaced")?;
+    status_says(cluster, "directory on w1 is missing or was replaced")?;
     swarmer(cluster, "volume ls")?;
     ensure!(shop.setbacks()?.is_empty());
     swarmer(cluster, "volume move shop_db w1")?;

@@ -67,7 +67,7 @@ fn v2_a_gigabyte_is_moved_copied_and_restored() -> Result<()> {
     copy_and_check(&cluster, &database, 5)?;
     drop(app);
     cluster.power_off("w1")?;
-    status_says(&cluster, "which is silent")?;
+    status_says(&cluster, "is unavailable: node")?;
     let (took, there) = wait::timed(|| {
         swarmer(&cluster, "volume restore data w2 --yes")?;
         database.rows()
@@ -113,7 +113,7 @@ fn v2_a_database_and_its_copies_outlive_all_machines() -> Result<()> {
             cluster.engine(name).import_busybox("busybox:test")
         })?;
         wait_whole(&cluster)?;
-        status_says(&cluster, "health all well")?;
+        status_says(&cluster, "health healthy")?;
         let (rows, home) = (database.has_all()?, home(&cluster, "data")?);
         story.phase(&format!("{name} is new; all {rows} rows are on {home}"));
     }

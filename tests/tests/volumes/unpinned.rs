@@ -45,7 +45,7 @@ fn data_that_stays_behind_is_named() -> Result<()> {
     let story = Story::of("a database moves to another machine, and its data does not");
     let lab = Arc::new(Lab::new()?);
     let cluster = Cluster::of(1).workers(2).in_lab(&lab).docker().start()?;
-    status_says(&cluster, "health    all well", "FAILS")?;
+    status_says(&cluster, "health    healthy", "FAILS")?;
     for worker in ["w1", "w2"] {
         cluster.engine(worker).import_busybox("busybox:test")?;
     }
@@ -96,7 +96,7 @@ fn data_that_stays_behind_is_named() -> Result<()> {
         .unwrap_or_default();
     let next: Vec<&str> = next.split_whitespace().collect();
     cluster.engine("s1").docker(&next)?;
-    status_says(&cluster, "health    all well", " db ")?;
+    status_says(&cluster, "health    healthy", " db ")?;
     ensure!(runs_on(&cluster)? == first);
     Ok(())
 }

@@ -289,7 +289,7 @@ mod tests {
             "{text}"
         );
         assert!(text.contains("1 of 2 servers are reachable"), "{text}");
-        assert!(text.contains("2 must reach one another"), "{text}");
+        assert!(text.contains("needs a quorum of 2"), "{text}");
         assert!(text.contains("network connection: b."), "{text}");
         let text = render(&judged(ClusterStatus::default()), None);
         assert!(

@@ -133,7 +133,7 @@ fn shared() -> Result<()> {
     ensure!(!third()?, "three hold a lock for two");
     let mut conflict = cluster().swarmer("w1", &["lock", "-n", "3", "row24/two", "true"])?;
     let text = String::from_utf8_lossy(&conflict.output()?.stderr).into_owned();
-    ensure!(text.contains("is for 2 holders"), "{text}");
+    ensure!(text.contains("with a limit of 2 holders"), "{text}");
     drop(theirs);
     // Killed, it can't say that it has gone: its session ends after 15 to 30 s.
     cluster().wait("its place is free", 2 * SOON, || {

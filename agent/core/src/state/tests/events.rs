@@ -63,9 +63,9 @@ fn a_silence_is_one_chain_until_the_node_is_back() {
     test.lease(2, 1, LeaseEvent::Lapsed);
     test.lease(3, 2, LeaseEvent::Held);
     let told = [
-        "n3 is silent",
-        "n3 lost its sessions: 1",
-        "n3 stays silent",
+        "n3 is unreachable",
+        "n3 lost 1 of its sessions",
+        "n3 is still unreachable",
         "n3 is back",
     ];
     assert_eq!(test.told("N3"), told);
@@ -95,9 +95,9 @@ fn members_come_and_go_for_a_reason() {
     let seen: Vec<_> = seen.iter().map(|event| event.seen.as_str()).collect();
     let expected = [
         "a server at 10.0.0.4",
-        "it had 10.0.0.4 before",
-        "a server at 10.0.0.45, with the name of a node that was silent",
-        "its cloud says that its machine is terminated",
+        "its previous address was 10.0.0.4",
+        "a server at 10.0.0.45, replacing an unreachable node of the same name",
+        "the cloud provider reports its machine as terminated",
     ];
     assert_eq!(seen, expected);
 }

@@ -15,7 +15,7 @@ async fn a_full_store_says_what_to_do() {
     agent.put("/v1/kv/a", "1").await.is(200, "true");
     agent.put("/v1/kv/b", "1").await.is(
         507,
-        "no room for more keys: the limit is 1 with 1 MiB; delete some, or raise it: swarmer limits",
+        "no room for more keys: the limit is 1 with 1 MiB; delete some, or raise the limit with `swarmer limits set`",
     );
     agent.put("/v1/kv/a", "2").await.is(200, "true");
     agent.ask("DELETE", "/v1/kv/a", "").await.is(200, "true");

@@ -206,7 +206,7 @@ async fn operators_endpoints_work_for_operators() {
         .await;
     revoke.is(
         400,
-        "\"zz\" is not a token id: it has 16 hexadecimal digits",
+        "\"zz\" is not a token id: expected 16 hexadecimal digits",
     );
     let gone = agent
         .ask_as(operator, "PUT", "/v1/swarmer/members/remove/none", "")
