@@ -36,7 +36,7 @@ const ASK: &str = "for one in $(seq 100); do curl -sS -m 20 http://127.0.0.1/$on
 
 fn the_web_s_ports_stay_open(machine: &BootedMachine, story: &Story) -> Result<()> {
     story.phase("the entry is restarted while requests come: none is refused");
-    machine.run("swarmer entry on --ca cluster")?;
+    machine.run("swarmer proxy on --ca cluster")?;
     wait::for_fact("port 80 is open", BOOTS_WITHIN, || {
         wait::briefly(Duration::from_millis(200));
         machine.run("curl -sS -m 5 http://127.0.0.1/first")
@@ -84,7 +84,7 @@ fn a_volume_is_copied_and_restored(machine: &BootedMachine, story: &Story) -> Re
         wait::briefly(Duration::from_millis(200));
         machine.run("swarmer volume ls data")
     })?;
-    machine.run("swarmer volume copy data && rm /var/lib/docker/volumes/data/_data/rows")?;
+    machine.run("swarmer volume backup data && rm /var/lib/docker/volumes/data/_data/rows")?;
     machine.run("swarmer volume restore data --yes")?;
     let after = machine.run(list)?;
     ensure!(after == before, "{before}{after}");
@@ -98,7 +98,7 @@ fn traefik_has_its_certificates(machine: &BootedMachine, story: &Story) -> Resul
         "tar -c -T /dev/null | docker import -c 'CMD [\"/none\"]' - none && \
          docker service create -d --no-resolve-image --name shop --label '{label}' none"
     ))?;
-    machine.run("swarmer entry on --ca cluster --certificates-only")?;
+    machine.run("swarmer proxy on --ca cluster --certificates-only")?;
     let file = "/run/swarmer/traefik/swarmer.yml";
     wait::for_fact("the file has a certificate", BOOTS_WITHIN, || {
         wait::briefly(Duration::from_millis(200));
@@ -108,7 +108,7 @@ fn traefik_has_its_certificates(machine: &BootedMachine, story: &Story) -> Resul
     ensure!(mode.trim() == "600 root", "{mode}");
     machine.run("! curl -sS -m 5 http://127.0.0.1/")?;
     machine.run(&format!("systemctl restart swarmer && test -s {file}"))?;
-    machine.run("docker service rm shop && swarmer entry off")?;
+    machine.run("docker service rm shop && swarmer proxy off")?;
     wait::for_fact("the file is gone", BOOTS_WITHIN, || {
         wait::briefly(Duration::from_millis(200));
         machine.run(&format!("! test -e {file}"))

@@ -93,7 +93,7 @@ fn what_deletes_or_replaces_asks_a_person_and_obeys_a_script() -> Result<()> {
     let remove = ["registry", "rm", "app"];
     let said = operator.answer(&remove, "n\n")?;
     ensure!(
-        said.contains("app:1") && said.contains("No node can pull"),
+        said.contains("app:1") && said.contains("Nodes can no longer pull"),
         "{said}"
     );
     ensure!(
@@ -109,7 +109,10 @@ fn what_deletes_or_replaces_asks_a_person_and_obeys_a_script() -> Result<()> {
     let tokens = || operator.run(&["token", "list"]);
     let before = tokens()?;
     let said = operator.answer(&["token", "rotate", "worker"], "n\n")?;
-    ensure!(said.contains("cannot join") && tokens()? == before, "{said}");
+    ensure!(
+        said.contains("cannot join") && tokens()? == before,
+        "{said}"
+    );
     let new = operator.run(&["token", "rotate", "worker"])?;
     ensure!(
         new.starts_with("swarmer-worker-"),

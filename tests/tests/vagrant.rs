@@ -385,7 +385,7 @@ fn serve(project: &Project) -> Result<()> {
 }
 
 fn over_https(project: &Project) -> Result<()> {
-    project.swarmer(&["entry", "on", "--ca", "cluster", "--cluster", CLUSTER])?;
+    project.swarmer(&["proxy", "on", "--ca", "cluster", "--cluster", CLUSTER])?;
     let label = "--label-add swarmer.host=hello.example.com --label-add swarmer.port=80";
     let update = format!("docker service update -q -d {label} web");
     project.run(MACHINES[1].1, &update)?;

@@ -94,7 +94,7 @@ fn status_names_what_is_wrong() -> Result<()> {
         })
     };
     let engine = "w1 has a Docker Engine that does not answer";
-    status_says(&["health    w1 has", "1 may fail", engine])?;
+    status_says(&["health    w1 has", "(failures tolerated: 1)", engine])?;
 
     story.phase("a server starts with a clock that is a month ahead, and then it is set");
     let server = cluster.node("s2");

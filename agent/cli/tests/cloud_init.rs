@@ -146,7 +146,10 @@ fn the_seed_iso_contains_the_three_files() {
     let iso = home.path().join("n1.iso");
     fs::write(&iso, "an older one").unwrap();
     let said = printed(home.path(), &["cloud-init", "n1", "--iso", "n1.iso"]);
-    assert_eq!(said, "wrote n1.iso, the seed ISO for n1, a server of vagrant:dev\n");
+    assert_eq!(
+        said,
+        "wrote n1.iso, the seed ISO for n1, a server of vagrant:dev\n"
+    );
     assert_eq!(mode(&iso), 0o600);
     let image = fs::read(&iso).unwrap();
     let json = printed(home.path(), &["cloud-init", "n1", "--json"]);
@@ -170,11 +173,13 @@ fn errors_in_list_node_and_token_are_reported_without_the_secret() {
     let home = home();
     let said = refused(home.path(), &["cloud-init", "n2"], 2);
     assert!(
-        said.contains("servers.yml has no machine named \"n2\"\n  the file lists these machines: n1, w1"),
+        said.contains(
+            "servers.yml has no machine named \"n2\"\n  the file lists these machines: n1, w1"
+        ),
         "{said}"
     );
     let said = refused(home.path(), &["cloud-init", "n1", "--from", "x.yml"], 1);
-    assert!(said.contains("can't read x.yml"), "{said}");
+    assert!(said.contains("cannot read x.yml"), "{said}");
     fs::write(home.path().join("bad.yml"), SERVERS.replace("w1", "n1")).unwrap();
     let wrong = "bad.yml:6: servers[1].name: found \"n1\", expected a unique name: servers[0].name is the same";
     for arguments in [

@@ -132,7 +132,7 @@ fn keys_and_values_work_on_every_node(demo: &Demo) {
     let index = entry["ModifyIndex"].to_string();
     let (code, error) = fail(&["kv", "put", "a/b c", "x", "--cas", "1", "--http", last]);
     assert!(
-        code == 1 && error.contains("not last changed at index 1"),
+        code == 1 && error.contains("was not changed: its ModifyIndex is not 1"),
         "{error}"
     );
     succeed(&["kv", "put", "a/b c", "y", "--cas", &index, "--http", last]);
@@ -157,7 +157,13 @@ fn keys_and_values_work_on_every_node(demo: &Demo) {
 
 fn status_ca_and_operator_commands_work(demo: &Demo) {
     let text = succeed(&["status", "--wait-healthy", "--http", demo.http(3)]);
-    for part in ["health    healthy", "leader", "server-1", "worker-1", "(1 may fail)"] {
+    for part in [
+        "health    healthy",
+        "leader",
+        "server-1",
+        "worker-1",
+        "(failures tolerated: 1)",
+    ] {
         assert!(text.contains(part), "{part:?} is not in\n{text}");
     }
     let services = succeed(&["services", "consul", "--http", demo.http(0)]);
@@ -228,10 +234,13 @@ fn without_a_quorum_status_names_the_unreachable_servers(demo: &Demo) {
     demo.kill(2);
     let arguments = ["status", "--http", demo.http(0)];
     eventually("status counts the servers that answer", || {
-        succeed(&arguments).contains("1 of 3 servers answer")
+        succeed(&arguments).contains("1 of 3 servers are reachable")
     });
     let text = succeed(&arguments);
-    assert!(text.contains("connect: server-2, server-3."), "{text}");
+    assert!(
+        text.contains("network connection: server-2, server-3."),
+        "{text}"
+    );
     let (code, error) = fail(&["kv", "put", "lost", "x", "--http", demo.http(0)]);
     assert!(code == 1 && error.contains("swarmer status"), "{error}");
 }
