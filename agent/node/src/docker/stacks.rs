@@ -407,11 +407,7 @@ fn problems(stack: &Stack, found: &Found, options: &StackOptions) -> Vec<StackPr
         let empty = files
             .iter()
             .filter(|(_, file)| file.content.is_empty() && file.spec["Driver"].is_null());
-        fails.extend(
-            empty.map(|(name, _)| {
-                format!("the {kind} {name} is empty, which Docker does not allow")
-            }),
-        );
+        fails.extend(empty.map(|(name, _)| format!("Docker refuses the empty {kind} {name}")));
     }
     let services = stack
         .services

@@ -99,11 +99,8 @@ fn r11_a_server_is_needed_if_the_others_have_no_quorum_without_it() {
         ("s1+ w1", "s1", Leaves, Some("cluster"), "only server"),
     ] {
         let found = price(&cluster(members), node, &[], how);
-        assert_eq!(
-            found.loses.as_deref(),
-            loses,
-            "{members}: {node} {how:?}: {found:?}"
-        );
+        let case = format!("{members}: {node} {how:?}: {found:?}");
+        assert_eq!(found.loses.as_deref(), loses, "{case}");
         assert!(
             found.costs[0].contains(says),
             "{members}: {says:?} is not in {found:?}"
