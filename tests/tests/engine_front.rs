@@ -226,7 +226,10 @@ fn only_operators_may_use_the_engines_over_tls() -> Result<()> {
     cluster.wait("the error names the engine", JOINS_WITHIN, || {
         let ran = swarmer_docker(worker, &["--node", "s1", "version"])?.output()?;
         let text = printed(&ran);
-        ensure!(text.contains("cannot connect to this node's Docker Engine"), "{text}");
+        ensure!(
+            text.contains("cannot connect to this node's Docker Engine"),
+            "{text}"
+        );
         ensure!(ran.status.code() == Some(1), "{ran:?}");
         Ok(())
     })?;

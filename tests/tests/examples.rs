@@ -132,7 +132,7 @@ fn the_web_app(operator: &Operator<'_>) -> Result<()> {
 fn over_https(operator: &Operator<'_>) -> Result<()> {
     let nodes = operator.cluster.nodes().iter();
     let _entries = nodes.map(entry).collect::<Result<Vec<_>>>()?;
-    let on = ["entry", "on", "--ca", "cluster", "--cluster", "test:dev"];
+    let on = ["proxy", "on", "--ca", "cluster", "--cluster", "test:dev"];
     process::run(&mut operator.swarmer(&on)?)?;
     let at = operator.cluster.node("s1").address();
     let ask = format!(
@@ -146,7 +146,7 @@ fn over_https(operator: &Operator<'_>) -> Result<()> {
         })?;
     eprintln!("    $ {ask}\n    {page}");
     ensure!(page.starts_with("hello from "), "{page}");
-    process::run(&mut operator.swarmer(&["entry", "off", "--cluster", "test:dev"])?).map(drop)
+    process::run(&mut operator.swarmer(&["proxy", "off", "--cluster", "test:dev"])?).map(drop)
 }
 
 fn the_metrics(operator: &Operator<'_>, image: &str) -> Result<()> {

@@ -130,7 +130,7 @@ fn a_swarm_and_consul_s_keys_move_in() -> Result<()> {
     let file = cluster.folder().join("shop.yml");
     let file = file.to_str().context("no text")?;
     let planned = swarmer(&["deploy", "--dry-run", "--name", "shop", file])?;
-    ensure!(planned.contains("as it is"), "{planned}");
+    ensure!(planned.contains("is unchanged"), "{planned}");
 
     story.phase("a volume that Compose has left on its host is found by the project's name");
     let docker = |words: &[&str]| cluster.engine("s1").docker(words);

@@ -50,6 +50,69 @@ const REWORDED: &[(&str, &str)] = &[
         "only a server with a registry can handle this request; send it to such a server",
         "only a server with a registry can do that; ask one",
     ),
+    ("Missing node name", "Missing name of a node"),
+    ("Missing service name", "Missing name of a service"),
+    ("Missing stack name", "Missing name of a stack"),
+    ("Missing image name", "Missing name of an image"),
+    ("Missing limit name", "Missing name of a limit"),
+    ("the cluster has no node", "there is no member"),
+    ("invalid number of voting servers ", ""),
+    ("\": use 1 to ", "\" is no number of voters: 1 to "),
+    (", preferably an odd number", " are, best odd"),
+    ("unknown resource ", ""),
+    (
+        ": limits exist for keys, sessions and services",
+        " has no limit: keys, sessions and services have",
+    ),
+    (
+        "expected 16 hexadecimal digits",
+        "it has 16 hexadecimal digits",
+    ),
+    (
+        "s1 is not a server whose Docker Engine manages a separate Swarm",
+        "the engine of s1 does not manage a Swarm of its own",
+    ),
+    ("invalid request body:", "the body is not as documented:"),
+    (
+        "invalid list of retention rules:",
+        "this is no list of rules:",
+    ),
+    ("or a filter per module such as swarmer::", "or swarmer::"),
+    (
+        "this is node s1, which does not have the log of x. Run",
+        "only x has it, and this is s1.",
+    ),
+    (
+        "to see it here, or `journalctl -u swarmer` on x for the full log",
+        "shows it here, `journalctl -u swarmer` on x all of it",
+    ),
+    (
+        "no snapshot of the Swarm's state: send the request to a server",
+        "no copy of a Swarm's state; ask a server",
+    ),
+    (
+        "logging in requires HTTPS: use the agent's TLS port",
+        "log in on the TLS port",
+    ),
+    ("the web UI has no file", "the page has no file"),
+    (": open /ui/", ": it begins at /ui/"),
+    (
+        "there is a syntax error at or just before this position",
+        "something is wrong here, or just before",
+    ),
+    (
+        "the snapshot archive has a missing or unexpected file: meta.json",
+        "the snapshot has no meta.json, or more in it than belongs there",
+    ),
+];
+/// Prefixes of the endpoints that version 0.1.0 does not have.
+const ADDED_LATER: [&str; 6] = [
+    "/.well-known/acme-challenge/",
+    "/v1/swarmer/certificates/",
+    "/v1/swarmer/entry",
+    "/v1/swarmer/swarm/leader",
+    "/v1/swarmer/upgrade/",
+    "/v1/swarmer/volumes",
 ];
 /// Their answers tell of the process, the machine or the moment. Status and headers are still compared.
 const OF_THE_MOMENT: [&str; 11] = [
@@ -178,7 +241,8 @@ fn of_every_endpoint() -> Vec<String> {
     let mut all = Vec::new();
     let endpoints = ENDPOINTS.lines().filter_map(|line| {
         let (method, path) = line.split_once(':')?.0.split_once(' ')?;
-        Some((path, method == "PUT"))
+        let is_new = ADDED_LATER.iter().any(|added| path.starts_with(added));
+        (!is_new).then_some((path, method == "PUT"))
     });
     let mut paths: BTreeMap<&str, bool> = BTreeMap::new();
     for (path, takes_body) in endpoints {

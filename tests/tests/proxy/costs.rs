@@ -82,7 +82,7 @@ fn a_request_costs_little() -> Result<()> {
     }
     let story = Story::of("the same task behind the entry and behind HAProxy");
     let web = Web::start(1, 0)?;
-    web.swarmer(&["entry", "on", "--ca", "cluster"])?;
+    web.swarmer(&["proxy", "on", "--ca", "cluster"])?;
     let more = (1..NAMES).map(|number| format!(" name-{number}.example.com"));
     let names = format!("{HOST}{}", more.collect::<String>());
     // As one word, which `create` would split.

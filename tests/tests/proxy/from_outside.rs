@@ -14,7 +14,7 @@ fn one_label_leads_from_a_name_to_a_service() -> Result<()> {
     }
     let story = Story::of("a web shop gets one label, and HTTPS on every node that serves the web");
     let web = Web::start(2, 1)?;
-    web.swarmer(&["entry", "on", "--ca", "cluster"])?;
+    web.swarmer(&["proxy", "on", "--ca", "cluster"])?;
     web.create(
         "shop",
         &format!("--replicas 1 --label swarmer.host={HOST} --env VERSION=1"),
@@ -36,7 +36,7 @@ fn one_label_leads_from_a_name_to_a_service() -> Result<()> {
     let old = web.curl("s2", &url, &["--http1.1"])?;
     ensure!(old.starts_with("GET /a?b=c"), "{old}");
 
-    let shown = web.swarmer(&["entry"])?;
+    let shown = web.swarmer(&["proxy"])?;
     ensure!(
         shown.contains("certificates from cluster") && shown.contains(HOST),
         "{shown}"

@@ -42,7 +42,7 @@ fn labels_redirect_and_lock_and_a_wrong_one_keeps_a_service_closed() -> Result<(
     }
     let story = Story::of("several services share a name, some of them locked");
     let web = Web::start(1, 0)?;
-    web.swarmer(&["entry", "on", "--ca", "cluster"])?;
+    web.swarmer(&["proxy", "on", "--ca", "cluster"])?;
     let services = [
         (
             "main",
@@ -107,7 +107,7 @@ fn streams_uploads_and_sockets_pass() -> Result<()> {
     }
     let story = Story::of("an app with event streams, large uploads and sockets, on another node");
     let web = Web::start(1, 1)?;
-    web.swarmer(&["entry", "on", "--ca", "cluster"])?;
+    web.swarmer(&["proxy", "on", "--ca", "cluster"])?;
     let options = "--label swarmer.host=a.example.com --constraint node.role==worker";
     web.create("main", options)?;
     web.wait("the service answers", || {

@@ -34,7 +34,7 @@ fn updates_and_a_power_cut_under_load() -> Result<()> {
     }
     let story = Story::of("a shop is updated again and again while people buy");
     let web = Web::start(3, 0)?;
-    web.swarmer(&["entry", "on", "--ca", "cluster"])?;
+    web.swarmer(&["proxy", "on", "--ca", "cluster"])?;
     let kinds = [
         ("one", 1, "stop-first"),
         ("two", 2, "stop-first"),
@@ -78,7 +78,7 @@ fn a_node_loses_power_under_load() -> Result<()> {
     }
     let story = Story::of("one of three nodes loses its power while people buy");
     let web = Web::start(3, 0)?;
-    web.swarmer(&["entry", "on", "--ca", "cluster"])?;
+    web.swarmer(&["proxy", "on", "--ca", "cluster"])?;
     web.create("two", "--replicas 3 --label swarmer.host=two.example.com")?;
     web.wait("the service answers", || {
         briefly();

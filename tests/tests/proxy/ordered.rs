@@ -89,7 +89,7 @@ fn a_ca_signs_and_a_new_leader_goes_on_with_the_order() -> Result<()> {
         ensure!(log().contains("Listening on"), "{}", log());
         Ok(())
     })?;
-    web.swarmer(&["entry", "on", "--ca", "https://ca.example.com:14000/dir"])?;
+    web.swarmer(&["proxy", "on", "--ca", "https://ca.example.com:14000/dir"])?;
     let ca = web.ca()?;
     let root = || -> Result<()> {
         let mut curl = web.cluster.node("s1").command("curl");

@@ -116,7 +116,7 @@ fn traefik_on_every_server_has_the_cluster_s_certificates() -> Result<()> {
         Ok(())
     })?;
     let ca = "https://ca.example.com:14000/dir";
-    web.swarmer(&["entry", "on", "--ca", ca, "--certificates-only"])?;
+    web.swarmer(&["proxy", "on", "--ca", ca, "--certificates-only"])?;
     deploy_traefik(&web)?;
     web.wait("Traefik runs on each", || {
         briefly();

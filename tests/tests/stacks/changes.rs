@@ -95,7 +95,7 @@ fn a_stack_goes_through_its_changes() -> Result<()> {
     says(
         &site.deploy(&changed, &[], "1")?,
         true,
-        &["1 service stays"],
+        &["1 service is unchanged"],
     )?;
     ensure!(site.pages()? == "two two", "{}", site.pages()?);
 
@@ -125,7 +125,10 @@ fn a_stack_goes_through_its_changes() -> Result<()> {
     let expected = ["site.yml:6:", "privileged", "cap_add"];
     let refused = site.deploy(&with("privileged: true"), &[], "1")?;
     says(&refused, false, &expected)?;
-    let expected = ["links (line 6) is ignored", "reach each other by service name"];
+    let expected = [
+        "links (line 6) is ignored",
+        "reach each other by service name",
+    ];
     says(
         &site.deploy(&with("links: [old]"), &["--dry-run"], "1")?,
         true,

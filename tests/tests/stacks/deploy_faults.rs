@@ -134,20 +134,20 @@ impl Shop {
     }
 
     fn goes_back(&self) -> Result<()> {
-        let back = self.swarmer(&["stack", "back", "shop", "--yes"])?;
+        let back = self.swarmer(&["stack", "rollback", "shop", "--yes"])?;
         let said = [
-            "shop goes back to deploy 1",
+            "Rollback of shop to deploy 1",
             "max_attempts: 2 -> 1",
-            "is back at deploy 1",
+            "was rolled back to deploy 1",
         ];
         says(&back, true, &said)?;
         ensure!(self.is_of_one()? == 1, "it is not back");
-        let missing = self.swarmer(&["stack", "back", "shop", "77", "--yes"])?;
+        let missing = self.swarmer(&["stack", "rollback", "shop", "77", "--yes"])?;
         says(&missing, false, &["shop has no deploy 77"])?;
         let removed = self.swarmer(&["stack", "rm", "shop", "--yes"])?;
-        says(&removed, true, &["shop is removed"])?;
-        let again = self.swarmer(&["stack", "back", "shop", "3", "--yes"])?;
-        says(&again, true, &["is back at deploy 3"])?;
+        says(&removed, true, &["Removed the stack shop"])?;
+        let again = self.swarmer(&["stack", "rollback", "shop", "3", "--yes"])?;
+        says(&again, true, &["was rolled back to deploy 3"])?;
         let listed = self.swarmer(&["stack", "ls"])?;
         says(&listed, true, &["shop   3         4"])
     }

@@ -202,7 +202,7 @@ fn deploys_what_docker_stack_deploy_would() -> Result<()> {
     let expected = with_docker()?;
     for (said, (name, _)) in with_swarmer(&["--dry-run"])?.iter().zip(files()) {
         ensure!(
-            said.contains("as it is") || said.contains("as they are"),
+            said.contains("is unchanged") || said.contains("are unchanged"),
             "{name}: {said}"
         );
         ensure!(

@@ -70,13 +70,13 @@ impl Shop {
         says(&first, true, &said)?;
         let sleeper = "  web: {image: 'busybox:1', command: sleep 9999}\n";
         let second = self.deploy(&format!("{JOB}{sleeper}"), &[])?;
-        says(&second, true, &["2 services stay as they are"])?;
+        says(&second, true, &["2 services are unchanged"])?;
         let fails = "  fails: {image: 'busybox:1', command: 'false', deploy: {restart_policy: {condition: none}}}\n";
         let third = self.deploy(&format!("{JOB}{sleeper}{fails}"), &[])?;
         says(
             &third,
             false,
-            &["shop_fails has failed, and is not started again: "],
+            &["shop_fails has failed, and Docker will not restart it: "],
         )?;
         for job in ["shop_migrate", "shop_once"] {
             let tasks = self.docker(&format!("service ps -q {job}"))?;
@@ -92,17 +92,18 @@ impl Shop {
         let good = self.deploy(&web("command: sleep 9999"), &[])?;
         says(&good, true, &["shop is deployed"])?;
         let fails = web("command: sh -c 'exit 3'");
-        let back = self.deploy(&fails, &["--back-on-failure"])?;
-        says(&back, false, &["shop has failed, and is back at deploy "])?;
+        let back = self.deploy(&fails, &["--rollback-on-failure"])?;
+        let said = "the deploy of shop failed, and the stack was rolled back to deploy ";
+        says(&back, false, &[said])?;
         let command = "service inspect shop_web --format {{.Spec.TaskTemplate.ContainerSpec.Args}}";
         let runs = self.docker(command)?;
         ensure!(runs.trim() == "[sleep 9999]", "{runs}");
         let with_data = web("command: sh -c 'exit 3', volumes: ['data:/data']");
         let with_data = format!("{with_data}volumes: {{data: }}\n");
-        let stops = self.deploy(&with_data, &["--back-on-failure"])?;
+        let stops = self.deploy(&with_data, &["--rollback-on-failure"])?;
         let said = [
-            "the data in shop_data would stay",
-            "`swarmer stack back shop`",
+            "a rollback does not undo this: the data in shop_data",
+            "`swarmer stack rollback shop`",
         ];
         says(&stops, false, &said)
     }
@@ -126,7 +127,7 @@ impl Shop {
             );
             for options in [&["--dry-run"][..], &["--detach"]] {
                 let refused = self.deploy(&text, options)?;
-                let said = ["shop.yml:3: ", why, "nothing was changed"];
+                let said = ["shop.yml:3: ", why, "Nothing was changed"];
                 says(&refused, false, &said)?;
             }
         }

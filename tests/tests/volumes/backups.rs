@@ -23,8 +23,8 @@ const S3: &str = "versitygw/versitygw";
 fn shop_on_w1(cluster: &Cluster) -> Result<Shop<'_>> {
     let shop = Shop::deploy(cluster, "node.role == worker", "--pin")?;
     for line in [
-        "copy shop_db --every off",
-        "copy shop_log --every off",
+        "backup shop_db --every off",
+        "backup shop_log --every off",
         "move shop_db w1",
     ] {
         swarmer(cluster, &format!("volume {line}"))?;
@@ -66,15 +66,15 @@ fn opened_outside(cluster: &Cluster, written: usize) -> Result<usize> {
 fn wrong_repositories_are_told(cluster: &Cluster) -> Result<()> {
     is_refused(
         cluster,
-        "volume copy shop_db --to backups",
+        "volume backup shop_db --to backups",
         "an absolute path",
     )?;
     is_refused(
         cluster,
-        "volume copy shop_db --to /mnt/share",
+        "volume backup shop_db --to /mnt/share",
         "mount a network share",
     )?;
-    let nobody = "volume copy shop_db --to rest:http://me:secret@10.77.0.1:7070/db";
+    let nobody = "volume backup shop_db --to rest:http://me:secret@10.77.0.1:7070/db";
     is_refused(cluster, nobody, "restic init")?;
     ensure!(!status_says(cluster, "volume shop_db was not backed up")?.contains("secret"));
     Ok(())
@@ -95,7 +95,7 @@ fn copy_to_s3(cluster: &Cluster) -> Result<Process> {
     until(cluster, "S3 answers", || {
         sh(cluster, "s1", "curl -s --noproxy '*' 10.77.0.1:7070")
     })?;
-    let line = "volume copy shop_db --to s3:http://10.77.0.1:7070/copies/db --env AWS_ACCESS_KEY_ID,AWS_SECRET_ACCESS_KEY,NO_PROXY";
+    let line = "volume backup shop_db --to s3:http://10.77.0.1:7070/copies/db --env AWS_ACCESS_KEY_ID,AWS_SECRET_ACCESS_KEY,NO_PROXY";
     let mut copy = cluster.node("s1").swarmer_as_root(&words(line))?;
     run(copy.envs([
         ("AWS_ACCESS_KEY_ID", "me"),
@@ -115,15 +115,15 @@ fn v4_a_lost_node_s_service_goes_on_with_the_newest_copy() -> Result<()> {
     let story = Story::of("a service is copied, loses its node, and is restored");
     let cluster = start(1, 2)?;
     let shop = shop_on_w1(&cluster)?;
-    is_refused(&cluster, "volume restore shop_db --yes", "has no copy")?;
+    is_refused(&cluster, "volume restore shop_db --yes", "has no backup")?;
     is_refused(
         &cluster,
-        "volume copy shop_db --before false",
+        "volume backup shop_db --before false",
         "exited with code 1",
     )?;
     swarmer(
         &cluster,
-        "volume copy shop_db --every 10s --before cat</data/rows>/data/dump",
+        "volume backup shop_db --every 10s --before cat</data/rows>/data/dump",
     )?;
     let (first, written) = (
         about(&cluster, "shop_db")?["newest"].clone(),
@@ -133,7 +133,7 @@ fn v4_a_lost_node_s_service_goes_on_with_the_newest_copy() -> Result<()> {
         ensure!(about(&cluster, "shop_db")?["newest"] != first);
         Ok(())
     })?;
-    swarmer(&cluster, "volume copy shop_db --every off")?;
+    swarmer(&cluster, "volume backup shop_db --every off")?;
     swarmer(&cluster, "volume ls shop_db")?;
 
     story.phase("plain restic opens it, for operators; both volumes are of one moment");
@@ -153,7 +153,7 @@ fn v4_a_lost_node_s_service_goes_on_with_the_newest_copy() -> Result<()> {
         Ok(())
     })?;
     ensure!(shop.acknowledged()?.len() == written);
-    is_refused(&cluster, "volume restore shop_db", "give --yes")?;
+    is_refused(&cluster, "volume restore shop_db", "Add --yes")?;
     swarmer(&cluster, "volume restore shop_db --yes")?;
     shop.runs_on("w2")?;
 
@@ -212,7 +212,7 @@ fn v3_copies_that_fail_are_told_and_harm_nothing() -> Result<()> {
         Process::spawn("killer", killer, &log)?,
         Process::spawn("toucher", toucher, &log)?,
     );
-    is_refused(&cluster, "volume copy shop_db", "w1: ")?;
+    is_refused(&cluster, "volume backup shop_db", "w1: ")?;
     drop(others);
     ensure!(about(&cluster, "shop_db")?["newest"] == good);
     ensure!(
@@ -229,7 +229,10 @@ fn v3_copies_that_fail_are_told_and_harm_nothing() -> Result<()> {
 
     story.phase("the home is cut off, and returns in the middle of a restore");
     cluster.net().isolate("w1")?;
-    status_says(&cluster, "volume shop_db is unavailable: node w1 is unreachable")?;
+    status_says(
+        &cluster,
+        "volume shop_db is unavailable: node w1 is unreachable",
+    )?;
     s3.signal(Signal::STOP)?;
     let mut restore = begin(&cluster, "volume restore shop_db --yes")?;
     until(&cluster, "it has begun", || {
@@ -245,10 +248,12 @@ fn v3_copies_that_fail_are_told_and_harm_nothing() -> Result<()> {
     s3.signal(Signal::CONT)?;
     restore.exit(SETTLES_WITHIN)?;
     ensure!(
-        restore.log_end(5).contains("node w1 is reachable again, and its data stays in use"),
+        restore
+            .log_end(5)
+            .contains("node w1 is reachable again, and its data stays in use"),
         "{}",
         restore.log_end(5)
     );
     shop.is_whole_on("w1")?;
-    swarmer(&cluster, "volume copy shop_db").map(drop)
+    swarmer(&cluster, "volume backup shop_db").map(drop)
 }

@@ -19,7 +19,7 @@ fn copy_and_check(cluster: &Cluster, database: &Postgres<'_>, count: usize) -> R
     let mut pauses = Vec::new();
     for _ in 0..count {
         let rows = database.acknowledged().len();
-        swarmer(cluster, "volume copy data")?;
+        swarmer(cluster, "volume backup data")?;
         pauses.push(
             about(cluster, "data")?["newest"]["paused"]
                 .as_u64()
@@ -47,7 +47,7 @@ fn v2_a_gigabyte_is_moved_copied_and_restored() -> Result<()> {
     let story = Story::of("a PostgreSQL of 1 GB moves between ext4 and XFS, and loses its node");
     let cluster = start(1, 2)?;
     let database = Postgres::start(&cluster, GIGABYTE)?;
-    swarmer(&cluster, "volume copy data --every off")?;
+    swarmer(&cluster, "volume backup data --every off")?;
     swarmer(&cluster, "volume move data w1")?;
     let app = database.app(cluster.net().command("sh"))?;
     for to in ["w2", "w1", "w2", "w1"] {
@@ -101,7 +101,7 @@ fn v2_a_database_and_its_copies_outlive_all_machines() -> Result<()> {
     let cluster = start(3, 1)?;
     let database = Postgres::start(&cluster, 1)?;
     let _app = database.app(cluster.net().command("sh"))?;
-    swarmer(&cluster, "volume copy data")?;
+    swarmer(&cluster, "volume backup data")?;
     for name in ["w1", "s1", "s2", "s3"] {
         swarmer(&cluster, &format!("volume move data {name}"))?;
         database.has_all()?;

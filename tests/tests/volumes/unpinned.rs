@@ -45,7 +45,7 @@ fn data_that_stays_behind_is_named() -> Result<()> {
     let story = Story::of("a database moves to another machine, and its data does not");
     let lab = Arc::new(Lab::new()?);
     let cluster = Cluster::of(1).workers(2).in_lab(&lab).docker().start()?;
-    status_says(&cluster, "health    healthy", "FAILS")?;
+    status_says(&cluster, "health    healthy", "FAILING")?;
     for worker in ["w1", "w2"] {
         cluster.engine(worker).import_busybox("busybox:test")?;
     }
@@ -61,7 +61,7 @@ fn data_that_stays_behind_is_named() -> Result<()> {
     cluster.engine("s1").docker(&create)?;
 
     story.phase("another worker could run it, so status warns");
-    status_says(&cluster, "the data of db is on one machine only", "FAILS")?;
+    status_says(&cluster, "the data of db is on one machine only", "FAILING")?;
     let (first, second) = match runs_on(&cluster)? {
         "w1" => ("w1", "w2"),
         _ => ("w2", "w1"),
