@@ -15,7 +15,7 @@ services:
         mode: host
     deploy:
       labels:
-        # The name outside, over HTTPS, once `swarmer entry on` was typed.
+        # The public host name. It is served over HTTPS after `swarmer proxy on`.
         swarmer.host: ${HELLO_HOST:-hello.example.com}
       replicas: 2
       placement:

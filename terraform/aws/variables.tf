@@ -251,7 +251,7 @@ variable "web" {
     workers = optional(bool, false)
   })
   default     = null
-  description = "A public network load balancer for ports 80 and 443, open for `cidrs`, before the servers; with `workers`, before the workers, too. `{}` is enough. The nodes answer there once `swarmer entry on` was run."
+  description = "A public network load balancer for ports 80 and 443, open for `cidrs`, before the servers; with `workers`, before the workers, too. `{}` is enough. The nodes answer there once `swarmer proxy on` was run."
 
   validation {
     condition     = try(length(var.web.cidrs) > 0 && alltrue([for cidr in var.web.cidrs : can(cidrhost(cidr, 0)) && !strcontains(cidr, ":")]), var.web == null)

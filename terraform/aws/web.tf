@@ -1,4 +1,4 @@
-# The way in from the internet, for `swarmer entry`: a public load balancer before the nodes that serve the web. It
+# Internet access to the reverse proxy (`swarmer proxy`): a public load balancer before the nodes that serve the web. It
 # passes connections on as they are, with the client's address, so certificates stay on the nodes.
 
 locals {

@@ -26,7 +26,10 @@ const MESSAGES: &[(&str, &str)] = &[
     ("leader", "the cluster has started"),
     ("member", "this node is a member of the cluster"),
     ("Swarm manager", "Swarm: manager, ready"),
-    ("registry serves", "registered this server's registry in the service catalog"),
+    (
+        "registry serves",
+        "registered this server's registry in the service catalog",
+    ),
 ];
 const DAY: f64 = 86_400.0;
 

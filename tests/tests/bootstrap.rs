@@ -163,7 +163,10 @@ fn r2_a_server_without_its_raft_folder_joins_with_a_new_id() -> Result<()> {
     let status = victim.exit(Duration::from_secs(10))?;
     ensure!(status.code() == Some(1), "it ended with {status}");
     let log = victim.log();
-    ensure!(log.contains("has lost the votes and writes that it acknowledged"), "{log}");
+    ensure!(
+        log.contains("has lost the votes and writes that it acknowledged"),
+        "{log}"
+    );
     story.phase("after the next start it is a new server");
     victim.start()?;
     cluster.wait_serving()?;

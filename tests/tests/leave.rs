@@ -30,7 +30,11 @@ fn leaving_asks_and_never_costs_the_quorum_by_mistake() -> Result<()> {
 
     story.phase("without a name, or without a terminal, nobody leaves");
     refused(&["leave"], 2, "no node was specified")?;
-    refused(&["leave", "s3"], 1, "2 voting servers remain, of which none may fail")?;
+    refused(
+        &["leave", "s3"],
+        1,
+        "2 voting servers remain, of which none may fail",
+    )?;
     refused(&["leave", "s3"], 1, "--yes")?;
     cluster.node("s1").kv_put("a", "1")?;
     refused(&["kv", "delete", "", "--recurse"], 1, "Delete all")?;

@@ -269,7 +269,10 @@ fn version_0_1_0_and_todays_take_one_anothers_raft_snapshots() -> Result<()> {
         cluster.wait_serving()?;
         has_everything(&cluster, blank)?;
         let log = blank.log();
-        ensure!(log.to_lowercase().contains("received a raft snapshot"), "{log}");
+        ensure!(
+            log.to_lowercase().contains("received a raft snapshot"),
+            "{log}"
+        );
         healthy(&cluster)?;
     }
     cluster.still_serves()

@@ -251,7 +251,10 @@ fn a_lost_quorum_is_told_whoever_died_first() -> Result<()> {
         for node in [survivor, worker] {
             wait_told(&cluster, node, true)?;
             cluster.wait("the log has the end of it", SETTLES, || {
-                ensure!(node.log().contains("the cluster has a leader again"), "not yet");
+                ensure!(
+                    node.log().contains("the cluster has a leader again"),
+                    "not yet"
+                );
                 Ok(())
             })?;
         }

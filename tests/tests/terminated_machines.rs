@@ -138,9 +138,10 @@ fn without_the_cloud_s_answer_a_silent_node_stays_for_its_grace_period() -> Resu
     cluster.node("w1").kill()?;
     let s1 = cluster.node("s1");
     cluster.wait("the leader logs it", SOON, || {
-        let logs = cluster
-            .servers()
-            .filter(|node| node.log().contains("remains a member until its grace period ends"));
+        let logs = cluster.servers().filter(|node| {
+            node.log()
+                .contains("remains a member until its grace period ends")
+        });
         ensure!(logs.count() == 1, "no server logs it");
         Ok(())
     })?;

@@ -153,6 +153,11 @@ fn commands_go_to_the_default_cluster_and_never_to_another() {
         ("5".into(), "4".into())
     );
 
+    a_lost_choice_is_an_error(&user, &first, &second);
+    a_running_demo_suspends_the_default(&user);
+}
+
+fn a_lost_choice_is_an_error(user: &User, first: &Demo, second: &Demo) {
     user.ok("mv .swarmer/other/dev ci");
     user.fails(
         "swarmer kv put a 6",
@@ -162,10 +167,12 @@ fn commands_go_to_the_default_cluster_and_never_to_another() {
     user.fails("swarmer kv put a 6", "swarmer use STACK:DC");
     user.ok("swarmer use ./ci && cd / && swarmer kv put a 7");
     assert_eq!(
-        (value(&first, "a"), value(&second, "a")),
+        (value(first, "a"), value(second, "a")),
         ("5".into(), "7".into())
     );
+}
 
+fn a_running_demo_suspends_the_default(user: &User) {
     user.ok("swarmer demo --servers 1 --workers 0 --detach --dir own-demo");
     let beside_demo = user.run("swarmer kv put a 8");
     user.ok("swarmer demo stop --dir own-demo");

@@ -6,6 +6,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+#[path = "interface/help.rs"]
+mod help;
+
 fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
         .ancestors()
@@ -84,12 +87,7 @@ fn every_relative_link_leads_somewhere() {
 #[test]
 fn every_command_that_is_named_exists() {
     let help = swarmer(&["--help"]);
-    let listed = help.split_once("Commands:\n").unwrap().1;
-    let listed = listed.split_once("\n\n").unwrap().0;
-    let known: Vec<&str> = listed
-        .lines()
-        .filter_map(|line| line.split_whitespace().next())
-        .collect();
+    let known = help::listed_commands(&help);
     for (path, text) in documents() {
         for mark in ["`swarmer ", "$ swarmer "] {
             for rest in text.split(mark).skip(1) {

@@ -16,6 +16,8 @@ use serde_json::Value;
 
 use released::Offers;
 
+#[path = "interface/help.rs"]
+mod help;
 #[path = "interface/readers.rs"]
 mod readers;
 #[path = "interface/released.rs"]
@@ -63,16 +65,8 @@ fn help(command: &[&str], page: &mut String) {
         [command, &["--help"]].concat().join(" ")
     )
     .unwrap();
-    let Some((_, below)) = text.split_once("\nCommands:\n") else {
-        return;
-    };
-    let listed = below.split("\n\n").next().unwrap().lines();
-    // A description that continues on the next line is indented further.
-    let names = listed.filter(|line| line.starts_with("  ") && !line.starts_with("   "));
-    for name in names.filter_map(|line| line.split_whitespace().next()) {
-        if name != "help" {
-            help(&[command, &[name]].concat(), page);
-        }
+    for name in help::listed_commands(&text) {
+        help(&[command, &[name]].concat(), page);
     }
 }
 

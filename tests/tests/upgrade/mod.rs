@@ -381,7 +381,10 @@ fn an_undo_names_the_fields_that_services_have_lost() -> Result<()> {
     let (code, said) = cloud.upgrade(None, &[], None)?;
     eprintln!("{said}");
     ensure!(code == Some(0), "{code:?}: {said}");
-    let leads = ["handing the Swarm's leadership over", "leads the Swarm until"];
+    let leads = [
+        "handing the Swarm's leadership over",
+        "leads the Swarm until",
+    ];
     ensure!(leads.iter().any(|one| said.contains(one)), "{said}");
 
     story.phase("a service gets a field that only the newer engine knows");
@@ -401,7 +404,10 @@ fn an_undo_names_the_fields_that_services_have_lost() -> Result<()> {
     ensure!(code == Some(0), "{code:?}: {said}");
     let field = "web: TaskTemplate.ContainerSpec.Privileges.NoNewPrivileges";
     ensure!(said.contains(field), "{said}");
-    ensure!(said.contains("rebalancing the tasks of service web"), "{said}");
+    ensure!(
+        said.contains("rebalancing the tasks of service web"),
+        "{said}"
+    );
     let services = swarm::services(cluster.node("s1"))?;
     ensure!(services[0].running == 2, "{services:?}");
     let status = ["upgrade", "status", "--cluster", &cloud.operator];

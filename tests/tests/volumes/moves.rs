@@ -49,7 +49,11 @@ fn v2_a_service_s_data_moves_with_it() -> Result<()> {
     docker(&cluster, "node update --availability pause w2")?;
     swarmer(&cluster, "volume move shop_db w1")?;
     moved_to("w1")?;
-    is_refused(&cluster, "volume move shop_db w2", "w2 does not accept new tasks")?;
+    is_refused(
+        &cluster,
+        "volume move shop_db w2",
+        "w2 does not accept new tasks",
+    )?;
     is_refused(&cluster, "volume move shop w2", "no pinned volume")?;
 
     story.phase("its node is drained");
@@ -63,7 +67,12 @@ fn v2_a_service_s_data_moves_with_it() -> Result<()> {
     leave(&cluster, "w2")?;
     status_says(&cluster, "no node can take the volume")?;
     until(&cluster, "it stays", || {
-        ensure!(cluster.node("w2").log().contains("this node cannot leave the cluster"));
+        ensure!(
+            cluster
+                .node("w2")
+                .log()
+                .contains("this node cannot leave the cluster")
+        );
         Ok(())
     })?;
     moved_to("w2")?;

@@ -85,4 +85,3 @@ pub(crate) fn check_applied(answer: &Answer, key: &str, cas: Option<u64>) -> Res
         "Run `swarmer kv get --json KEY` to see its ModifyIndex.",
     ))
 }
-

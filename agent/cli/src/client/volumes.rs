@@ -8,4 +8,3 @@ pub(crate) const VOLUMES: &str = "/v1/swarmer/volumes/";
 pub(crate) fn path(act: &str, volume: &str) -> String {
     format!("/v1/swarmer/volumes{act}/{}", escape_path(volume))
 }
-

@@ -127,7 +127,7 @@ impl<'a> NodeActions<'a> {
         }
         let (server, name) = self.server(member)?;
         let node: SwarmNode = connect::read(&server, &path(&name)).await?;
-        let mut here = node.running();
+        let mut here = running(&node);
         // Their tasks are about to end, too.
         let emptied = roll.in_hand().filter(|one| one.step == Step::Empties);
         let others: Vec<Machine> = emptied.filter(|one| one.id != member.id).cloned().collect();
@@ -138,7 +138,7 @@ impl<'a> NodeActions<'a> {
             };
             let (server, name) = self.server(other)?;
             let other: SwarmNode = connect::read(&server, &path(&name)).await?;
-            for (service, count) in other.running() {
+            for (service, count) in running(&other) {
                 here.entry(service).and_modify(|all| *all += count);
             }
         }
@@ -231,17 +231,15 @@ pub(super) fn client_of(
     connect.client_at(address.ok_or_else(none)?)
 }
 
-impl SwarmNode {
-    /// How many tasks of each service run here that can move.
-    fn running(&self) -> BTreeMap<String, u64> {
-        let mut running = BTreeMap::new();
-        for task in &self.tasks {
-            if !task.global && task.state == "running" {
-                *running.entry(task.service.clone()).or_default() += 1;
-            }
+/// How many tasks of each service run here that can move.
+fn running(node: &SwarmNode) -> BTreeMap<String, u64> {
+    let mut running = BTreeMap::new();
+    for task in &node.tasks {
+        if !task.global && task.state == "running" {
+            *running.entry(task.service.clone()).or_default() += 1;
         }
-        running
     }
+    running
 }
 
 fn moving(

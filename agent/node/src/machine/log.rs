@@ -165,6 +165,9 @@ pub fn set_up(log: &Log) {
 /// needs no change: a directive applies to every target that starts with it.
 fn for_all_crates(filter: &str) -> String {
     const CRATES: [&str; 5] = ["", "_node", "_core", "_runtime", "_clouds"];
+    // Until 0.2.0, the proxy's module was called `entry`.
+    let filter = filter.replace("swarmer::entry", "swarmer::proxy");
+    let filter = filter.replace("swarmer_node::entry", "swarmer_node::proxy");
     let directives =
         filter.split(',').flat_map(
             |directive| match directive.trim().strip_prefix("swarmer::") {
@@ -287,6 +290,7 @@ mod tests {
         let filter = for_all_crates("swarmer::dns=debug,info");
         assert!(filter.contains("swarmer_node::dns=debug"), "{filter}");
         assert!(filter.ends_with(",info"), "{filter}");
+        assert!(for_all_crates("swarmer::entry=debug").contains("swarmer_node::proxy=debug"));
         assert!(module_path!().starts_with("swarmer_node::"));
     }
 }

@@ -58,7 +58,7 @@ pub(crate) fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Fa
     CertStore::empty().trust(&ca)?;
     let cluster = files.cluster()?;
     let plan = make(arguments, &cluster.stack, &cluster.dc, &ca)?;
-    let summary = summary(arguments, &plan);
+    let summary = summary(arguments, of, &plan);
     if arguments.dry_run || plan.is_nothing() {
         return match connect.json() {
             true => print(&plan, false),
@@ -66,7 +66,7 @@ pub(crate) fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Fa
         };
     }
     if arguments.root == Path::new("/") && !rustix::process::geteuid().is_root() {
-        return Err(needs_root(arguments, of, &files));
+        return Err(needs_root(arguments, &files));
     }
     let lines: Vec<String> = summary.lines().map(str::to_owned).collect();
     confirm("Apply these changes", &lines, arguments.yes, connect.json())?;
@@ -116,7 +116,7 @@ fn command(arguments: &Arguments, family: Family, system: &Step) -> Option<&'sta
     (system.changes() && arguments.root == Path::new("/")).then_some(family.command)
 }
 
-fn summary(arguments: &Arguments, plan: &Plan) -> String {
+fn summary(arguments: &Arguments, of: &str, plan: &Plan) -> String {
     let mut text = String::new();
     for step in &plan.steps {
         let _ = writeln!(text, "{}", step.description());
@@ -129,15 +129,14 @@ fn summary(arguments: &Arguments, plan: &Plan) -> String {
     } else if !arguments.undo {
         let _ = writeln!(
             text,
-            "After this change, programs on this machine will trust every certificate that the servers of {} sign, for any host name.",
-            of
+            "After this change, programs on this machine will trust every certificate that the servers of {of} sign, for any host name."
         );
     }
     text
 }
 
 /// Root has another home folder, so the command names the folder of the files.
-fn needs_root(arguments: &Arguments, of: &str, files: &OperatorFiles) -> Failure {
+fn needs_root(arguments: &Arguments, files: &OperatorFiles) -> Failure {
     let folder = std::path::absolute(files.folder()).unwrap_or(files.folder().to_owned());
     let undo = if arguments.undo { " --undo" } else { "" };
     Failure::not(
