@@ -14,6 +14,10 @@ use swarmer_node::store::archive;
 
 #[path = "formats/fields.rs"]
 mod fields;
+#[path = "formats/records.rs"]
+mod records;
+#[path = "formats/samples.rs"]
+mod samples;
 
 fn path(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))

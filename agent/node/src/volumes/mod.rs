@@ -16,6 +16,9 @@ mod orders;
 pub(crate) mod record;
 mod waiting;
 
+#[cfg(test)]
+mod test_format_2;
+
 pub(crate) use coordinator::Coordinator;
 pub use error::VolumeError;
 pub use host::Host;

@@ -1,0 +1,23 @@
+//! The messages that nodes of version 0.2.0 exchange while they move, back up or restore a volume.
+
+use super::copier::{Change, Pass};
+use super::orders::{CHANGES, JSON, Order};
+use samples::{is_unchanged, round_trips, samples};
+
+#[path = "../../tests/formats/samples.rs"]
+mod samples;
+
+#[test]
+fn released_volume_messages_are_unchanged() {
+    round_trips::<Order>("volume command");
+    round_trips::<Pass>("volume copier pass");
+    is_unchanged("volume stream tags", [JSON, CHANGES]);
+}
+
+#[test]
+fn released_copier_changes_are_unchanged() {
+    let name = "volume copier changes in postcard";
+    let bytes: Vec<u8> = serde_json::from_value(samples(name).remove(0)).unwrap();
+    let changes: Vec<Change> = postcard::from_bytes(&bytes).unwrap();
+    is_unchanged(name, postcard::to_stdvec(&changes).unwrap());
+}
