@@ -9,6 +9,8 @@ use crate::process;
 
 /// What is kept of version 0.1.0; its README says how it was made.
 pub const V0_1_0: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/v0.1.0");
+/// The stored data of version 0.2.0; its README says how it was made.
+pub const V0_2_0: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/v0.2.0");
 /// The shell writes the file: if this process had it open, a child that another thread starts might
 /// inherit that, and the file could not be run.
 const UNPACK: &str =
@@ -48,6 +50,25 @@ pub fn swarmer_0_1_0() -> Result<PathBuf> {
         process::run(&mut unpack)?;
     }
     Ok(program)
+}
+
+/// The program of version 0.2.0, which `tests/v0.2.0/build.sh` builds from git.
+pub fn swarmer_0_2_0() -> Result<PathBuf> {
+    let program = target_directory()?.join("swarmer-0.2.0");
+    if !program.is_file() {
+        bail!("{} is missing: run {V0_2_0}/build.sh", program.display());
+    }
+    Ok(program)
+}
+
+/// The old program in mixed-version and upgrade tests: the release that `SWARMER_OLD_RELEASE` names, by default
+/// 0.1.0.
+pub fn old_release() -> Result<PathBuf> {
+    match std::env::var("SWARMER_OLD_RELEASE").as_deref() {
+        Err(_) | Ok("0.1.0") => swarmer_0_1_0(),
+        Ok("0.2.0") => swarmer_0_2_0(),
+        Ok(other) => bail!("SWARMER_OLD_RELEASE is {other:?}, but must be 0.1.0 or 0.2.0"),
+    }
 }
 
 /// Cargo's target directory, found from this test's own executable (`target/PROFILE/deps/test`).

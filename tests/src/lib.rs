@@ -43,6 +43,7 @@ pub mod ledger;
 pub mod moto;
 pub mod needs;
 pub mod node;
+pub mod pebble;
 pub mod place;
 pub mod plan;
 pub mod power;

@@ -143,6 +143,8 @@ impl Plan {
             None => u8::try_from(self.servers + self.workers)?,
         };
         let (block, token) = match &self.again {
+            // Every lab has the same addresses, in its own namespaces.
+            Some(token) if self.lab.is_some() => (place::loopback(0)?, token.clone()),
             Some(token) => (place::fixed(on_loopback)?, token.clone()),
             None => (place::loopback(on_loopback)?, new_token()?),
         };

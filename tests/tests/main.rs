@@ -38,6 +38,7 @@ mod proxy;
 mod questions;
 mod registrator;
 mod registry_names;
+mod release_0_2_0;
 mod replacement;
 mod secrets;
 mod servers_leave;
@@ -62,7 +63,7 @@ use anyhow::{Context as _, Result, ensure};
 use harness::schedule::Cost;
 
 /// Measured on two cores; Docker Engines work outside of the story's own processes.
-const COSTS: [Cost; 24] = [
+const COSTS: [Cost; 25] = [
     cost("upgrade::", 120, 80),
     cost("images::engines", 100, 100),
     cost("swarm_revival::s4_a_swarm", 95, 80),
@@ -70,6 +71,7 @@ const COSTS: [Cost; 24] = [
     cost("ui::an_operator_sees", 85, 90),
     cost("consul_contract::containers", 75, 50),
     cost("old_data::", 65, 60),
+    cost("release_0_2_0::stored_data", 60, 60),
     cost("two_versions::", 70, 70),
     cost("consul_contract::checks::row_17", 62, 5),
     cost("verdict::", 60, 20),

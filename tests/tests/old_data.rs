@@ -21,7 +21,7 @@ const TIMEOUT: Duration = Duration::from_secs(12);
 /// The exit code of an agent that has left its cluster.
 const LEFT: i32 = 10;
 /// The wall clock alone: waiting goes by the monotonic one.
-const A_YEAR_LATER: [(&str, &str); 3] = [
+pub(crate) const A_YEAR_LATER: [(&str, &str); 3] = [
     ("LD_PRELOAD", "/usr/$LIB/faketime/libfaketimeMT.so.1"),
     ("FAKETIME", "+365d"),
     ("FAKETIME_DONT_FAKE_MONOTONIC", "1"),
@@ -46,7 +46,7 @@ fn ask(node: &Node, path: &str) -> Result<Value> {
 }
 
 /// Whether `now` has all that `then` had: objects may have more fields, and lists more rows.
-fn keeps(now: &Value, then: &Value) -> bool {
+pub(crate) fn keeps(now: &Value, then: &Value) -> bool {
     match (now, then) {
         (Value::Object(now), Value::Object(then)) => then
             .iter()

@@ -130,7 +130,7 @@ fn rolls_go_on_whoever_is_killed() -> Result<()> {
         return Ok(());
     }
     let story = Story::of("rolls go on whoever is killed");
-    let old = binary::swarmer_0_1_0()?;
+    let old = binary::old_release()?;
     let cluster = Cluster::of(3).workers(1).prepare()?;
     cluster.run_with(Some(&old));
     cluster.start_all()?;
@@ -146,7 +146,7 @@ fn rolls_of_a_swarm_go_on_whoever_is_killed() -> Result<()> {
         return Ok(());
     }
     let story = Story::of("rolls of a Swarm with real engines go on whoever is killed");
-    let old = binary::swarmer_0_1_0()?;
+    let old = binary::old_release()?;
     let lab = Arc::new(Lab::new()?);
     let cluster = super::old_swarm(&lab, Some(&old))?;
     roll_and_kill(

@@ -188,6 +188,14 @@ impl<'c> Cloud<'c> {
     }
 }
 
+/// Replaces every machine that can be replaced with one that has the same versions.
+pub(crate) fn replace_machines(cluster: &Cluster) -> Result<()> {
+    let cloud = Cloud::of(cluster, Some(cluster.net()))?;
+    let (code, said) = cloud.upgrade(None, &["--same-versions"], None)?;
+    ensure!(code == Some(0), "{code:?}: {said}");
+    Ok(())
+}
+
 /// The agent's version on each node.
 fn versions(cluster: &Cluster) -> Result<Vec<String>> {
     let mut servers = cluster.servers().filter(|server| server.is_running());
@@ -228,13 +236,13 @@ fn an_image_whose_agent_never_answers_stops_the_roll_at_its_first_machine() -> R
 }
 
 #[test]
-fn a_cluster_of_0_1_0_is_rolled_to_todays_program() -> Result<()> {
-    let name = "a_cluster_of_0_1_0_is_rolled_to_todays_program";
+fn a_cluster_of_an_old_release_is_rolled_to_todays_program() -> Result<()> {
+    let name = "a_cluster_of_an_old_release_is_rolled_to_todays_program";
     if !needs::met(name, &[Need::Program("xz")]) {
         return Ok(());
     }
-    let story = Story::of("one command replaces all machines of a cluster of version 0.1.0");
-    let old = binary::swarmer_0_1_0()?;
+    let story = Story::of("one command replaces all machines of a cluster of an old release");
+    let old = binary::old_release()?;
     let cluster = Cluster::of(3).workers(3).prepare()?;
     cluster.run_with(Some(&old));
     cluster.start_all()?;
@@ -328,7 +336,7 @@ fn a_swarm_is_rolled_and_its_service_stays() -> Result<()> {
     }
     let story = Story::of("a Swarm is rolled, and a service of one instance is never without it");
     let lab = Arc::new(Lab::new()?);
-    let cluster = old_swarm(&lab, Some(&binary::swarmer_0_1_0()?))?;
+    let cluster = old_swarm(&lab, Some(&binary::old_release()?))?;
     let cloud = Cloud::of(&cluster, Some(&lab))?;
     let (over, begun) = (AtomicBool::new(false), Instant::now());
     let (rolled, without) = thread::scope(|scope| {

@@ -68,7 +68,10 @@ impl Offers {
 
 /// Fails if something of these parts of the interface no longer works as it did.
 pub(crate) fn check(parts: &[(&str, &Offers)]) {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/interface/released");
+    // Crates at different depths include this file.
+    let above = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors();
+    let mut candidates = above.map(|root| root.join("docs/interface/released"));
+    let folder = candidates.find(|folder| folder.is_dir()).unwrap();
     let (mut gone, mut asked) = (Vec::new(), Vec::new());
     for (name, now) in parts {
         let path = folder.join(name);
