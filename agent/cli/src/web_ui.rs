@@ -38,7 +38,7 @@ const OF_NODE: &str = "/v1/swarmer/agent-log/";
 
 /// Any agent answers it at once, to operators.
 const OPERATORS_ONLY: &str = "/v1/swarmer/log-level";
-const NO_OPERATOR: &str = "Anyone with this URL has the same access as any other client of the agent, until you stop this command (Ctrl-C).
+const NO_OPERATOR: &str = "Anyone with this URL can use the agent's API as an ordinary client until you stop this command (Ctrl-C).
 This is not operator access. For that, run `swarmer login` first, or run `sudo swarmer ui` on a node.";
 
 #[derive(Args)]

@@ -48,7 +48,7 @@ pub fn open(
         "gce" => Ok(Arc::new(gce::Gce::new(args, network)?)),
         "vsphere" => Ok(Arc::new(vsphere::Vsphere::new(args, network)?)),
         _ => {
-            let expected = "one that this build supports";
+            let expected = "a cloud provider that this build of Swarmer supports";
             Err(ProviderError::argument(kind, "provider", expected))
         }
     }

@@ -34,7 +34,7 @@ pub(crate) const TOKEN: &str = "SWARMER_TOKEN";
 #[derive(Args, Clone, Debug, Default)]
 #[command(next_help_heading = "Global options")]
 pub(crate) struct Common {
-    /// Use a cluster that you are logged in to, or the directory of `swarmer login --dir`
+    /// The cluster to connect to: its name, or a credentials directory from `swarmer login --dir`
     #[arg(long, global = true, env = "SWARMER_CLUSTER", value_name = "STACK:DC")]
     pub(crate) cluster: Option<String>,
     /// Connect to the agent at this address; https://ADDR uses TLS
@@ -49,10 +49,10 @@ pub(crate) struct Common {
     /// Connect to an agent through this Unix socket, which gives operator access
     #[arg(long, global = true, value_name = "PATH")]
     pub(crate) socket: Option<PathBuf>,
-    /// The CA certificate for https://ADDR, as printed by `swarmer ca show`
+    /// The CA certificate file for --http https://ADDR, as printed by `swarmer ca show`
     #[arg(long, global = true, env = "SWARMER_CA", value_name = "FILE")]
     pub(crate) ca_file: Option<PathBuf>,
-    /// A token for `login` or for https://ADDR. Prefer SWARMER_TOKEN, which other users cannot see
+    /// The token for `swarmer login` or --http https://ADDR. Prefer SWARMER_TOKEN: other users can see arguments
     #[arg(long, global = true, hide = true, value_parser = secret)]
     pub(crate) token: Option<Secret>,
     /// Fail unless the agent is in this data center
@@ -176,7 +176,7 @@ impl<'c> Connect<'c> {
     pub(crate) fn required_cluster(&self) -> Result<&str, Failure> {
         self.cluster()?.ok_or_else(|| {
             Failure::usage(
-                "this command needs a cluster that you are logged in to",
+                "this command requires a login to a cluster",
                 "Run `swarmer login ADDRESS`. On a node, or while a demo runs, also add --cluster STACK:DC.",
             )
         })
@@ -247,7 +247,7 @@ impl<'c> Connect<'c> {
         let at = host_and_port(at.trim_end_matches('/'), HTTPS_PORT)?;
         let Some(path) = &self.common.ca_file else {
             return Err(Failure::usage(
-                "https:// needs the cluster's CA certificate in --ca-file",
+                "an https:// address requires --ca-file with the cluster's CA certificate",
                 "Run `swarmer ca show` on a node to print the certificate, or use `swarmer login ADDRESS` instead.",
             ));
         };

@@ -107,7 +107,7 @@ impl<'c> StackClient<'c> {
             let deploy = deploys.into_iter().find(|one| one.number == number);
             match deploy.map(|one| (one.state, one.error)) {
                 Some((state, _)) if state == "wanted" => Ok(Poll::Waiting(
-                    "the services are being written to the Swarm".into(),
+                    "the Swarm services are being created or updated".into(),
                 )),
                 Some((_, Some(error))) => Err(Failure::not(error, &history)),
                 Some((state, None)) if state != "replaced" => Ok(Poll::Done(())),
@@ -137,7 +137,7 @@ impl<'c> StackClient<'c> {
         if !failed.lasting.is_empty() {
             let lasting = failed.lasting.join(", ");
             let found = format!(
-                "{failure}\nThe stack was not rolled back automatically, because a rollback does not undo this: {lasting}"
+                "{failure}\nThe stack was not rolled back automatically, because a rollback cannot revert {lasting}"
             );
             return Ok(Failure::not(found, by_hand));
         }

@@ -59,7 +59,7 @@ enum Program {
     Ask(Command),
     /// Print a shell completion script
     Completions {
-        /// The shell to complete for
+        /// The shell to generate the completion script for
         shell: clap_complete::Shell,
     },
 }
@@ -145,7 +145,7 @@ enum Command {
     LogLevel(log_level::Arguments),
     /// Show the live status screen of this node
     Console(console::Arguments),
-    /// Wait until the Docker Engine can safely start with its Swarm state
+    /// Delay Docker's start until the agent confirms that this node's Swarm state is up to date
     #[command(hide = true)]
     EngineStarting(engine_unit::Arguments),
     /// Remove this node's containers from DNS before the Docker Engine stops

@@ -73,7 +73,7 @@ async fn stage(file: &Path, connect: &Connect<'_>) -> Stage {
     let text = match text_file::load(file) {
         Ok(text) => text,
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Stage::NoFile,
-        Err(error) => return Stage::BadFile(format!("can't read {}: {error}", file.display())),
+        Err(error) => return Stage::BadFile(format!("cannot read {}: {error}", file.display())),
     };
     let config = match Config::parse(&file.display().to_string(), &text) {
         Ok(config) => Box::new(config),

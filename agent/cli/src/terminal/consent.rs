@@ -14,7 +14,7 @@ pub(crate) struct Consent {
     /// Do not ask for confirmation. Required when there is no terminal
     #[arg(long)]
     yes: bool,
-    /// Accept the loss that the command warned about: cluster, quorum or swarm
+    /// Proceed even though the cluster, its quorum or its Swarm will be lost. LOSS is cluster, quorum or swarm
     #[arg(long, value_name = "LOSS")]
     force: Option<String>,
 }

@@ -324,9 +324,7 @@ async fn undriven(
             ));
         }
         if heard.is_none() {
-            output::line(
-                "another terminal was running this upgrade a moment ago; checking whether it still is",
-            )?;
+            output::line("checking whether this upgrade is still running in another terminal")?;
         }
         heard = Some(now);
         tokio::time::sleep(POLL_INTERVAL).await;

@@ -162,7 +162,7 @@ impl<'h> Host<'h> {
         match connect::ask(&self.node, Request::put(&path, "")).await {
             Ok(_) => Ok(Led::To(Step::Installs)),
             Err(Failure::Refused { status: 404, .. }) => Ok(Led::Waits(format!(
-                "Swarmer {} cannot upgrade itself; install the package on this node with apt",
+                "this node runs Swarmer {}, which does not support --deb; install the package on it with apt",
                 self.member.version
             ))),
             Err(failure) => Err(failure),

@@ -43,7 +43,7 @@ impl<'c> StateStore<'c> {
     pub(super) fn of(connect: &'c Connect<'c>) -> Result<Self, Failure> {
         let files = connect.files()?.ok_or_else(|| {
             Failure::usage(
-                "an upgrade interrupts every node, so it must run on your own machine, logged in to the cluster",
+                "`swarmer upgrade` requires a login from a machine outside the cluster, because it interrupts every node",
                 "run `swarmer login ADDRESS` on your machine, and then `swarmer upgrade` there",
             )
         })?;

@@ -38,7 +38,7 @@ pub(super) fn plan(roll: &RollingUpgrade, outlook: &Outlook<'_>) -> Vec<String> 
         duration::format(bake)
     )];
     lines.push(format!(
-        "Monitoring takes {} in total, in addition to the time needed to upgrade each node.",
+        "Monitoring the upgraded nodes adds {} in total to the duration of the upgrade.",
         duration::format(roll.watching_takes(bake, outlook.together))
     ));
     for machine in &roll.machines {

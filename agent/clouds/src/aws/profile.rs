@@ -44,7 +44,7 @@ pub(super) fn load(variables: &Variables) -> Result<Option<Profile>, String> {
         let text = match std::fs::read_to_string(&file) {
             Ok(text) => text,
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-            Err(error) => return Err(format!("{} can't be read: {error}", file.display())),
+            Err(error) => return Err(format!("{} cannot be read: {error}", file.display())),
         };
         if let Some(section) = section(&text, &headings) {
             let profile: &mut Profile = found.get_or_insert_default();

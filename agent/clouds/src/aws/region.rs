@@ -33,7 +33,7 @@ pub(super) async fn find(
         Some(region) if is_valid(region) => Ok(region.to_owned()),
         Some(_) => Err(ProviderError::Unreadable {
             call: CALL,
-            why: format!("the detected value is not {EXPECTED}"),
+            why: format!("the detected region is not {EXPECTED}"),
         }),
         None => Err(ProviderError::Refused {
             call: CALL,

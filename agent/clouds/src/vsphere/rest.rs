@@ -184,9 +184,9 @@ fn refused(call: &'static str, answer: &Response<Bytes>) -> ProviderError {
     let messages: Vec<&str> = messages.map(|m| m.default_message.as_str()).collect();
     let hint = match answer.status() {
         StatusCode::UNAUTHORIZED if call == LOGIN => {
-            Some("check user and password: the login is not retried for five minutes")
+            Some("check user and password in `join`; the next login attempt is in five minutes")
         }
-        StatusCode::NOT_FOUND => Some("check host: it must be a vCenter"),
+        StatusCode::NOT_FOUND => Some("check that host= names a vCenter server"),
         StatusCode::UNAUTHORIZED => Some("vCenter rejected a session that it had just created"),
         StatusCode::FORBIDDEN => Some("the account needs to read tags and virtual machines"),
         _ => None,

@@ -76,7 +76,7 @@ impl From<SoapError> for ProviderError {
         };
         let hint = match kind.as_str() {
             "InvalidLogin" => {
-                Some("check user and password: the login is not retried for five minutes")
+                Some("check user and password in `join`; the next login attempt is in five minutes")
             }
             "NoPermission" => Some("the account needs to read tags and virtual machines"),
             _ => None,
@@ -231,7 +231,7 @@ impl Soap {
                 message: status.to_string(),
                 hint: status
                     .is_client_error()
-                    .then_some("check host: it must be a vCenter"),
+                    .then_some("check that host= names a vCenter server"),
             }
             .into()),
         }

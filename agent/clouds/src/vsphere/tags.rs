@@ -71,7 +71,7 @@ impl Tag {
         let category = category.ok_or_else(|| ProviderError::Refused {
             call: FIND_CATEGORY,
             message: format!(
-                "no category {:?} among the {} visible to this account",
+                "no category {:?} among the {} categories visible to this account",
                 self.category,
                 ids.len()
             ),
@@ -81,7 +81,7 @@ impl Tag {
         let ids: Vec<String> = rest.post(FIND_TAG, &path).await?.unwrap_or_default();
         let tag = first_named(rest, FIND_TAG, "tag", &ids, &self.name).await?;
         tag.ok_or_else(|| {
-            let seen = format!("among the {} visible to this account", ids.len());
+            let seen = format!("this account can see {} other tags there", ids.len());
             self.missing(FIND_TAG, &seen)
         })
     }

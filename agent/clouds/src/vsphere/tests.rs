@@ -141,7 +141,7 @@ async fn errors_name_missing_categories_tags_and_folders() {
         (
             "tag_name",
             "vagrant-prod",
-            "no tag \"vagrant-prod\" in the category \"swarmer\": among the 1 ",
+            "no tag \"vagrant-prod\" in the category \"swarmer\": this account can see 1 ",
         ),
         (
             "folder",

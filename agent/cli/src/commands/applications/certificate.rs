@@ -34,7 +34,7 @@ pub(crate) enum CertificateCommand {
     },
     /// Remove a certificate
     Remove {
-        /// Its host name, as shown by `swarmer certificate ls`
+        /// The certificate's host name, as shown by `swarmer certificate ls`
         name: String,
     },
 }

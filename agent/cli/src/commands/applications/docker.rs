@@ -30,13 +30,13 @@ const READ_ONLY: [&str; 14] = [
 
 #[derive(Args)]
 pub(crate) struct Arguments {
-    /// A cluster that you are logged in to, instead of the default. It must contain `:` or `/`
+    /// The cluster to use instead of the default: STACK:DC, or the path of a credentials directory (with a `/`)
     #[arg(value_name = "STACK:DC")]
     of: Option<String>,
     /// Use the Docker Engine of this node, instead of the first manager that responds
     #[arg(long, value_name = "NAME")]
     node: Option<String>,
-    /// Print Docker's environment variables instead, for eval "$(swarmer docker --env)"
+    /// Print Docker's environment variables instead of running docker. Use with eval "$(swarmer docker --env)"
     #[arg(long)]
     env: bool,
     /// The arguments for docker. Put `--` before them if the first one is an option

@@ -32,7 +32,7 @@ enum Act {
     /// Enable the proxy on all servers. It serves HTTPS for every service with the label swarmer.host
     On {
         /// The certificate authority: letsencrypt, letsencrypt-staging, the https:// URL of another ACME
-        /// directory, or `cluster` for the cluster's own CA. Choosing one accepts its terms of service
+        /// directory, or `cluster` for the cluster's own CA. You thereby accept the CA's terms of service
         #[arg(long)]
         ca: String,
         /// Also run the proxy on these workers

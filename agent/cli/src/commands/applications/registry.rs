@@ -141,7 +141,7 @@ pub(crate) async fn run(command: &RegistryCommand, connect: &Connect<'_>) -> Res
                 confirm("Remove these images", &images, yes)?;
             }
             let gone = prune(&rule, *dry_run, connect).await?;
-            show(gone, "no image is old enough", connect)
+            show(gone, "there are no old, unused images to remove", connect)
         }
         RegistryCommand::Policy { change } => policy(change.as_ref(), connect).await,
     }
@@ -278,7 +278,7 @@ async fn policy(change: Option<&PolicyChange>, connect: &Connect<'_>) -> Result<
             if yes.is_needed() {
                 let images = prune(&rule.retention(), true, connect).await?;
                 confirm(
-                    "Set the rule, which removes these images within an hour",
+                    "Set this retention rule and let it remove these images within an hour",
                     &images,
                     yes,
                 )?;
@@ -296,7 +296,7 @@ async fn policy(change: Option<&PolicyChange>, connect: &Connect<'_>) -> Result<
         (Some(at), None) => drop(rules.remove(at)),
         (None, Some(new)) => rules.push(new),
         (None, None) => {
-            let found = format!("there is no rule for {changed:?}");
+            let found = format!("there is no retention rule for {changed:?}");
             return Err(Failure::not(
                 found,
                 "Run `swarmer registry policy` to list the rules.",

@@ -49,16 +49,16 @@ pub(crate) struct Rollback {
     /// The name of the stack
     #[arg(value_name = "STACK")]
     name: String,
-    /// The number of a deploy in `swarmer stack history`. Default: the previous deploy that ran
+    /// The deploy to roll back to, by its number in `swarmer stack history`. Default: the previous successful one
     #[arg(value_name = "DEPLOY")]
     number: Option<u64>,
-    /// Also run that deploy's jobs again
+    /// Also run the jobs of the earlier deploy again
     #[arg(long)]
     jobs: bool,
     /// Also restore that deploy's secrets
     #[arg(long)]
     secrets: bool,
-    /// Remove services that were added after that deploy
+    /// Remove services that were added after the earlier deploy
     #[arg(long)]
     prune: bool,
     /// Show what would change, and change nothing

@@ -30,7 +30,7 @@ pub(crate) enum VolumeCommand {
     Move {
         /// The name of the volume
         volume: String,
-        /// The target node. Without it, the volume moves to any other node, even if that takes a long downtime
+        /// The target node. If omitted, the cluster chooses one, and moves the volume even if the downtime will be long
         node: Option<String>,
     },
     /// Back up a volume now. The options also apply to its scheduled backups
@@ -68,11 +68,11 @@ pub(crate) enum VolumeCommand {
 pub(crate) struct BackupArguments {
     /// The name of the volume
     volume: String,
-    /// The interval between backups, such as 1h; initially 15m. `off` disables them, and makes none now
+    /// The interval between backups, such as 1h (15m until changed). `off` disables scheduled backups and skips this one
     #[arg(long, value_name = "INTERVAL", value_parser = interval)]
     every: Option<u64>,
     /// A restic repository for this volume alone: s3:HOST/BUCKET/NAME, sftp:USER@HOST:PATH, or a directory
-    /// below /mnt that all servers share. Initially `cluster`, the built-in repository
+    /// below /mnt that all servers share. Until changed, it is `cluster`, the built-in repository
     #[arg(long, value_name = "URL")]
     to: Option<String>,
     /// Pass this environment variable to restic, such as AWS_SECRET_ACCESS_KEY. Its value is stored encrypted
@@ -148,7 +148,7 @@ fn report(command: &VolumeCommand, done: &Summary, json: bool) -> Result<(), Fai
         ) if !node.eq_ignore_ascii_case(&done.home) && node.parse().ok() != done.node => {
             Err(Failure::not(
                 format!(
-                    "{volume} is on {} instead, because a later request replaced this one",
+                    "{volume} is now on {}, not on the requested node, because a newer request overrode this one",
                     done.home
                 ),
                 "",
@@ -233,7 +233,7 @@ async fn forget(client: &AgentClient, volume: &str, yes: bool, json: bool) -> Re
         "The backups of {volume} in the cluster and their password are deleted. The data on its node is kept."
     )];
     let waiting = found.services.iter().filter(|_| found.blocked.is_some());
-    costs.extend(waiting.map(|service| format!("{service} then starts with an empty volume.")));
+    costs.extend(waiting.map(|service| format!("{service} will start with an empty volume.")));
     consent::confirm(&format!("Forget {volume}"), &costs, yes, json)?;
     connect::ask(client, Request::delete(&path("", volume))).await?;
     match json {

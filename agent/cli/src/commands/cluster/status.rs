@@ -16,7 +16,7 @@ use swarmer_node::peers::reach;
 
 #[derive(Args)]
 pub(crate) struct Arguments {
-    /// A cluster that you are logged in to, instead of the default
+    /// The cluster to show instead of the default one. You must be logged in to it
     #[arg(value_name = "STACK:DC")]
     of: Option<String>,
     /// Exit with 1 if anything is failing. Warnings do not count

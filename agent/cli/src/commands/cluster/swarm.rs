@@ -19,10 +19,10 @@ const ADOPTED_WITHIN: Duration = Duration::from_secs(60);
 
 #[derive(Subcommand)]
 pub(crate) enum SwarmCommand {
-    /// Adopt the Swarm that a node manages as the cluster's Swarm.
+    /// Replace the cluster's Docker Swarm with one that was created manually on a node.
     ///
-    /// This is needed only if you created a Swarm manually and it lacks some services of the cluster's
-    /// current Swarm. Those services are lost. Requires operator access.
+    /// This command is needed only if the new Swarm lacks some services of the cluster's current
+    /// Swarm. Those services will be lost. Requires operator access.
     Adopt {
         /// Node whose Docker Engine manages the Swarm to adopt
         #[arg(value_name = "NODE")]

@@ -11,8 +11,8 @@ use crate::terminal::table::Table;
 
 #[derive(Args)]
 pub(crate) struct Arguments {
-    /// A cluster that you are logged in to, or the directory of `swarmer login --dir`. Without it,
-    /// list your clusters
+    /// The new default cluster: its name, or a credentials directory from `swarmer login --dir`.
+    /// If omitted, the clusters that you are logged in to are listed
     #[arg(value_name = "STACK:DC")]
     of: Option<String>,
 }
@@ -46,7 +46,7 @@ pub(crate) fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Fa
 /// Why commands would not go to the default cluster.
 pub(crate) fn overridden(connect: &Connect<'_>) -> Option<&'static str> {
     if connect.is_named() {
-        return Some("an option, SWARMER_CLUSTER, SWARMER_HTTP or CONSUL_HTTP_ADDR names a target");
+        return Some("an option, SWARMER_CLUSTER, SWARMER_HTTP or CONSUL_HTTP_ADDR overrides it");
     }
     LocalAgent::find().map(|agent| match agent {
         LocalAgent::Node => "this machine is a node: commands go to its own agent",

@@ -69,7 +69,7 @@ pub(crate) struct Get {
     /// Print the value exactly as stored, without a trailing newline
     #[arg(long, conflicts_with = "recurse")]
     raw: bool,
-    /// The same as `kv list`, as Consul's command has it
+    /// List keys instead of values, like `swarmer kv list` (for compatibility with `consul kv get`)
     #[arg(long, hide = true, conflicts_with_all = ["recurse", "raw"])]
     keys: bool,
     #[arg(long, hide = true, requires = "keys")]
@@ -91,7 +91,7 @@ pub(crate) struct Put {
     /// Unsigned integer to store with the value, for use by your application
     #[arg(long)]
     flags: Option<u64>,
-    /// The value is in base 64, as Consul's command has it
+    /// Decode the value from base64 before storing it (for compatibility with `consul kv put`)
     #[arg(long, hide = true)]
     base64: bool,
     #[arg(long, hide = true)]

@@ -13,7 +13,7 @@ use crate::terminal::output;
 /// Flags of `consul kv get` that `swarmer` has no use for, and how they came.
 #[derive(Args, Clone, Copy, Debug, Default)]
 pub(crate) struct Shown {
-    /// Set by the command line's reader, if a flag had one dash.
+    /// Print output in Consul's format. Set automatically when a flag has a single dash, such as -recurse
     #[arg(long, hide = true)]
     pub(crate) as_consul: bool,
     #[arg(long, hide = true)]

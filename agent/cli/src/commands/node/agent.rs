@@ -25,7 +25,7 @@ pub(crate) fn main(path: &Path) -> ExitCode {
     let text = match text_file::load(path) {
         Ok(text) => text,
         Err(error) => {
-            eprintln!("swarmer: can't read {}: {error}", path.display());
+            eprintln!("swarmer: cannot read {}: {error}", path.display());
             return ExitCode::from(EX_CONFIG);
         }
     };

@@ -113,7 +113,9 @@ impl Orchestrator<'_> {
         let before = match before {
             Ok(Some(before)) => before,
             Ok(None) => {
-                return Some("the settings were not recorded before the upgrade".to_owned());
+                return Some(
+                    "the service settings were not recorded before the upgrade".to_owned(),
+                );
             }
             Err(failure) => return Some(failure.to_string()),
         };
@@ -122,7 +124,7 @@ impl Orchestrator<'_> {
                 self.roll.lost = before.lost(&now.unwrap_or_default());
                 (before.left_out > 0).then(|| {
                     format!(
-                        "{} services exceeded the limit for recorded settings",
+                        "the settings of {} services were not recorded because of a size limit",
                         before.left_out
                     )
                 })

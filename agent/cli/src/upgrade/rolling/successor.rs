@@ -50,8 +50,7 @@ impl Orchestrator<'_> {
         };
         if !hand.is_making() {
             if hand.may_come() {
-                let why =
-                    "waiting in case the previous --replace command is still creating the machine";
+                let why = "waiting, because an earlier --replace command may still be creating the machine";
                 return Ok(Led::Waits(why.to_owned()));
             }
             hand.make(&command, name)?;

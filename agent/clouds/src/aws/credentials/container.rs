@@ -83,6 +83,6 @@ fn token(variables: &Variables) -> Result<Option<String>, String> {
         return Ok(variables.get("AWS_CONTAINER_AUTHORIZATION_TOKEN"));
     };
     let text = std::fs::read_to_string(&file);
-    let text = text.map_err(|error| format!("{file} can't be read: {error}"))?;
+    let text = text.map_err(|error| format!("{file} cannot be read: {error}"))?;
     Ok(Some(text.trim().to_owned()))
 }

@@ -93,7 +93,7 @@ fn from_profile(profile: Option<&Profile>, variables: &Variables) -> Result<Look
     let unsupported = |ways: &[&str]| {
         let way = ways.iter().find(|way| profile.get(way).is_some())?;
         Some(format!(
-            "profile {name} has {way}, which is not supported here: use an access key, a web identity or the instance's role"
+            "profile {name} uses {way}, which Swarmer does not support: use an access key, a web identity or the instance's role"
         ))
     };
     if profile.get("role_arn").is_some()

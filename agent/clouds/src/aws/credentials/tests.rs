@@ -113,7 +113,7 @@ async fn a_configured_source_that_fails_ends_the_search() {
     let cases: [(&[(&str, &str)], &str); 7] = [
         (
             &[("AWS_CONFIG_FILE", &role)],
-            "source_profile, which is not supported",
+            "source_profile, which Swarmer does not support",
         ),
         (
             &[("AWS_ACCESS_KEY_ID", "A")],
@@ -125,7 +125,7 @@ async fn a_configured_source_that_fails_ends_the_search() {
         ),
         (
             &[("AWS_CONFIG_FILE", &sso)],
-            "sso_session, which is not supported",
+            "sso_session, which Swarmer does not support",
         ),
         (
             &[("AWS_WEB_IDENTITY_TOKEN_FILE", &jwt)],

@@ -58,7 +58,7 @@ impl WebIdentity {
             tried: format!("{} {why}", self.file),
         };
         let text = std::fs::read_to_string(Path::new(&self.file))
-            .map_err(|error| fail(format!("can't be read: {error}")))?;
+            .map_err(|error| fail(format!("cannot be read: {error}")))?;
         match text.trim() {
             "" => Err(fail("is empty".to_owned())),
             token => Ok(Secret::new(token)),

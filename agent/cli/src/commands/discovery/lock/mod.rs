@@ -43,7 +43,7 @@ pub(crate) struct Arguments {
     /// Give up if the lock cannot be acquired within this time, such as 30s (default: wait forever)
     #[arg(long, value_name = "TIME", value_parser = time)]
     timeout: Option<Duration>,
-    /// Flags of Consul's command for what is always so here
+    /// Ignored; accepted for compatibility with `consul lock`
     #[arg(long = "child-exit-code", aliases = ["pass-stdin", "verbose"], hide = true, action = ArgAction::Count)]
     _always: u8,
     /// Command to run while holding the lock, with its arguments. A single argument is run by the shell
@@ -134,7 +134,7 @@ impl Lock {
         match end {
             End::Lost(why) => Failure::not(
                 format!("the lock {} was lost: {why}", self.key()),
-                "the command is not running; check the cluster with `swarmer status`",
+                "your command was stopped or never started; check the cluster with `swarmer status`",
             ),
             End::Signal => Failure::not("interrupted by a signal while waiting for the lock", ""),
         }
