@@ -24,14 +24,14 @@ const DRAIN: Duration = Duration::from_secs(30);
 
 #[derive(Debug, thiserror::Error)]
 pub enum ProxyError {
-    #[error("can't listen for the agent at {path}: {cause}")]
+    #[error("cannot listen for the agent at {path}: {cause}")]
     Socket {
         path: PathBuf,
         cause: std::io::Error,
     },
     #[error(transparent)]
     Pki(#[from] PkiError),
-    #[error("can't handle signals: {0}")]
+    #[error("cannot handle signals: {0}")]
     Signals(std::io::Error),
 }
 

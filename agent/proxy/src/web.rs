@@ -273,7 +273,12 @@ impl Web {
             NoTask::Stopped => "the service is stopped (it has no replicas)",
             NoTask::TooLate => "no task of the service could be reached within 30 s",
             NoTask::Full => "no task of the service is reachable, and the request queue is full",
-            NoTask::Gone => return text(StatusCode::NOT_FOUND, "this host name has been removed"),
+            NoTask::Gone => {
+                return text(
+                    StatusCode::NOT_FOUND,
+                    "no service uses this host name any more",
+                );
+            }
         };
         self.tell(site, why);
         text(

@@ -36,7 +36,7 @@ impl NotifySocket {
         match open(&wanted) {
             Ok((socket, to)) => Some(Self { socket, to }),
             Err(error) => {
-                tracing::warn!("{NAME} is {wanted:?}, which can't be used: {error}");
+                tracing::warn!("{NAME} is {wanted:?}, which cannot be used: {error}");
                 None
             }
         }

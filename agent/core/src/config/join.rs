@@ -157,7 +157,9 @@ fn read_provider(text: &str) -> Result<JoinSource, String> {
         None => DEFAULT_RPC_PORT,
         Some(Ok(port)) if port != 0 => port,
         Some(_) => {
-            return Err("port=PORT with the RPC port of the machines, 1 to 65535".to_owned());
+            return Err(
+                "port=PORT, where PORT is the other nodes' RPC port (1 to 65535)".to_owned(),
+            );
         }
     };
     if let Some(key) = args

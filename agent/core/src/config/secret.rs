@@ -80,7 +80,7 @@ impl serde::Serialize for SecretSource {
 pub enum SecretError {
     #[error("cannot read the secret: the environment variable {0} is not set")]
     NotSet(String),
-    #[error("can't read the secret from {path}: {reason}")]
+    #[error("cannot read the secret from {path}: {reason}")]
     Unreadable { path: String, reason: String },
     #[error("{0} can only be used as the source of the join token")]
     Remote(String),

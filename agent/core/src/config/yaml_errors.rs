@@ -38,7 +38,7 @@ const MESSAGES: [(&str, &str); 17] = [
     ),
     (
         "block sequence entries are not allowed",
-        "a list can't start here: put '-' on a line of its own",
+        "a list cannot start here: put '-' on a line of its own",
     ),
     ("found unexpected end of stream", "a quote is not closed"),
     (
@@ -47,7 +47,7 @@ const MESSAGES: [(&str, &str); 17] = [
     ),
     (
         "cannot start any token",
-        "a value can't start with this character: put it in quotes",
+        "a value cannot start with this character: put it in quotes",
     ),
     (
         "found unknown escape character",

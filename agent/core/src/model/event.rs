@@ -239,12 +239,16 @@ impl Change {
             Self::Moved { from, .. } => return format!("its previous address was {from}"),
             Self::TokenCreated { description, .. } => return description.clone(),
             Self::Reported { seen, .. } => return seen.clone(),
-            Self::Silent => "it stopped renewing its lease",
-            Self::SessionsEnded(_) => "it was unreachable for longer than sessions are kept",
-            Self::Failed => "it was unreachable for its whole grace period",
-            Self::Returned { restarted: true } => "its agent was started again",
-            Self::Returned { restarted: false } => "it renews its lease again",
-            Self::Removed(RemovalReason::SilentForTooLong) => "it was unreachable for too long",
+            Self::Silent => "the node stopped renewing its lease",
+            Self::SessionsEnded(_) => {
+                "the node was unreachable for so long that its sessions expired"
+            }
+            Self::Failed => "the node was still unreachable when its grace period ended",
+            Self::Returned { restarted: true } => "the node's agent was restarted",
+            Self::Returned { restarted: false } => "the node is renewing its lease again",
+            Self::Removed(RemovalReason::SilentForTooLong) => {
+                "the node was unreachable for too long"
+            }
             Self::Removed(RemovalReason::MachineTerminated) => {
                 "the cloud provider reports its machine as terminated"
             }

@@ -33,14 +33,16 @@ pub fn check(state: &State, node: NodeId, requester: Requester, op: &Op) -> Resu
         return refused(format!("{who} may not make that change"));
     }
     if matches!(op, Op::Txn(ops) if ops.len() > TXN_OPS) {
-        return refused(format!("a transaction has at most {TXN_OPS} operations"));
+        return refused(format!(
+            "a transaction can have at most {TXN_OPS} operations"
+        ));
     }
     if let Op::UserEvent(event) = op
         && (event.size() > UserEvent::LIMIT
             || event.nodes.iter().flatten().count() > state.members().count())
     {
         return refused(format!(
-            "a user event has at most {} bytes",
+            "a user event can have at most {} bytes",
             UserEvent::LIMIT
         ));
     }

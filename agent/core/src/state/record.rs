@@ -22,7 +22,7 @@ pub struct Record<T> {
 
 #[derive(Debug, thiserror::Error)]
 pub enum RecordError {
-    #[error("can't read the internal entry {key}")]
+    #[error("cannot read the internal entry {key}")]
     Malformed {
         key: &'static str,
         #[source]

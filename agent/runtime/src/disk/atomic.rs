@@ -130,7 +130,7 @@ mod tests {
         let path = dir.path().join("taken");
         fs::create_dir_all(path.join("inside")).unwrap();
         let error = replace(&path, b"new", 0o600).unwrap_err();
-        assert!(error.to_string().starts_with("can't replace /"), "{error}");
+        assert!(error.to_string().starts_with("cannot replace /"), "{error}");
         assert!(path.join("inside").is_dir());
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
     }

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 /// Never quotes content: it may be secret.
 #[derive(Debug, thiserror::Error)]
 pub enum DiskError {
-    #[error("can't {act} {}", path.display())]
+    #[error("cannot {act} {}", path.display())]
     Io {
         act: &'static str,
         path: PathBuf,
@@ -41,7 +41,7 @@ pub enum DiskError {
         what: String,
     },
     /// A bug: the value cannot be written as JSON.
-    #[error("can't encode {}", path.display())]
+    #[error("cannot encode {}", path.display())]
     Encode {
         path: PathBuf,
         source: serde_json::Error,

@@ -28,7 +28,7 @@ pub enum ClientError {
     Late { at: String, after: Duration },
     #[error("the connection to {at} failed: {why}")]
     Broken { at: String, why: String },
-    #[error("{what} can't be sent: {why}")]
+    #[error("{what} cannot be sent: {why}")]
     Request { what: String, why: String },
 }
 

@@ -117,7 +117,7 @@ impl Proxy {
         stream: Box<dyn Io>,
         at: &str,
     ) -> Result<Box<dyn Io>, String> {
-        let failed = |why: String| format!("{} can't connect to {at}: {why}", self.address);
+        let failed = |why: String| format!("{} cannot connect to {at}: {why}", self.address);
         let broken = |error: hyper::Error| failed(Chain(&error).to_string());
         let mut request = Request::connect(at).header(HOST, at);
         if let Some(credentials) = &self.credentials {

@@ -48,7 +48,7 @@ pub enum TlsError {
     Config(#[from] rustls::Error),
     #[error("cannot create the temporary certificate for joining: {0}")]
     JoinCertificate(#[from] rcgen::Error),
-    #[error("this node has no CA yet: it only accepts join requests")]
+    #[error("this node has not joined a cluster yet, so it only accepts join requests")]
     NotJoined,
 }
 

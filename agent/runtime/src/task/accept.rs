@@ -46,7 +46,7 @@ impl AcceptLoop {
             let (stream, peer) = match accepted {
                 Ok(accepted) => accepted,
                 Err(error) => {
-                    tracing::warn!("{} can't accept a connection: {error}", self.service);
+                    tracing::warn!("{} cannot accept a connection: {error}", self.service);
                     tokio::time::sleep(RETRY_AFTER).await;
                     continue;
                 }

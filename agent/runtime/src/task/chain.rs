@@ -29,7 +29,7 @@ mod tests {
     use super::*;
 
     #[derive(Debug, thiserror::Error)]
-    #[error("can't write {path}")]
+    #[error("cannot write {path}")]
     struct Outer {
         path: &'static str,
         #[source]
@@ -46,11 +46,11 @@ mod tests {
             path: "/x",
             cause: std::io::Error::other("disk full"),
         };
-        assert_eq!(Chain(&outer()).to_string(), "can't write /x: disk full");
+        assert_eq!(Chain(&outer()).to_string(), "cannot write /x: disk full");
         let transparent = Transparent(outer());
         assert_eq!(
             Chain(&transparent).to_string(),
-            "store: can't write /x: disk full"
+            "store: cannot write /x: disk full"
         );
     }
 }

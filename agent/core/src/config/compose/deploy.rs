@@ -50,7 +50,7 @@ fn mode(keys: &mut Keys<'_, '_>) -> Value {
     if is_global && let Some(field) = keys.take("replicas") {
         keys.wrong(
             &field,
-            "no replica count: a global service runs once on each node",
+            "no `replicas` key, because a global service runs one task on each node",
         );
     }
     let replicas = keys.number::<u64>("replicas");

@@ -81,7 +81,7 @@ fn what_a_swarm_lacks_is_refused_with_its_line() {
         ("    env_file: missing.env", "missing.env"),
         (
             "    deploy: {mode: global, replicas: 2}",
-            "once on each node",
+            "one task on each node",
         ),
     ] {
         let error = read(&format!("services:\n  web:\n    image: nginx\n{lines}")).unwrap_err();

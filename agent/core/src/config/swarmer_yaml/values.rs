@@ -121,7 +121,7 @@ pub(super) fn address_pool() -> Key<Ipv4Net> {
 }
 
 pub(super) fn token() -> Key<SecretSource> {
-    let expected = "the join token of this role, \"${NAME}\" for an environment variable, \"file:/path\", \
+    let expected = "the join token for this node's role, \"${NAME}\" for an environment variable, \"file:/path\", \
         \"ssm:NAME\", \"secretsmanager:NAME\" or \"guestinfo:KEY\"";
     secret(expected, SecretSource::read_token)
 }

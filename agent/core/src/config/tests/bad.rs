@@ -111,19 +111,19 @@ const CASES: &[(&str, &str)] = &[
     ),
     (
         "token: [a, b]",
-        ":6: token: found a list, expected the join token of this role, \"${NAME}\" for an environment variable, \"file:/path\", \"ssm:NAME\", \"secretsmanager:NAME\" or \"guestinfo:KEY\"",
+        ":6: token: found a list, expected the join token for this node's role, \"${NAME}\" for an environment variable, \"file:/path\", \"ssm:NAME\", \"secretsmanager:NAME\" or \"guestinfo:KEY\"",
     ),
     (
         "token: 12345678",
-        ":6: token: found a number without quotes, expected the join token of this role, \"${NAME}\" for an environment variable, \"file:/path\", \"ssm:NAME\", \"secretsmanager:NAME\" or \"guestinfo:KEY\": put it in quotes",
+        ":6: token: found a number without quotes, expected the join token for this node's role, \"${NAME}\" for an environment variable, \"file:/path\", \"ssm:NAME\", \"secretsmanager:NAME\" or \"guestinfo:KEY\": put it in quotes",
     ),
     (
         "token: \"${TOKEN\"",
-        ":6: token: found a string, expected the join token of this role, \"${NAME}\" for an environment variable, \"file:/path\", \"ssm:NAME\", \"secretsmanager:NAME\" or \"guestinfo:KEY\"",
+        ":6: token: found a string, expected the join token for this node's role, \"${NAME}\" for an environment variable, \"file:/path\", \"ssm:NAME\", \"secretsmanager:NAME\" or \"guestinfo:KEY\"",
     ),
     (
         "token: ''",
-        ":6: token: found an empty string, expected the join token of this role, \"${NAME}\" for an environment variable, \"file:/path\", \"ssm:NAME\", \"secretsmanager:NAME\" or \"guestinfo:KEY\"",
+        ":6: token: found an empty string, expected the join token for this node's role, \"${NAME}\" for an environment variable, \"file:/path\", \"ssm:NAME\", \"secretsmanager:NAME\" or \"guestinfo:KEY\"",
     ),
     (
         "data_dir: data",
@@ -371,7 +371,7 @@ const SYNTAX: &[(&str, &str)] = &[
     ),
     (
         "token: @abc\n",
-        ":1:8: not valid YAML: a value can't start with this character: put it in quotes",
+        ":1:8: not valid YAML: a value cannot start with this character: put it in quotes",
     ),
     (
         "token: *abc\n",

@@ -65,7 +65,7 @@ fn authority(status: &ClusterStatus) -> Option<Finding> {
     let begins: u64 = begins.find_map(|member| member.number(facts::CA_BEGINS))?;
     let left = begins.saturating_mul(1000).saturating_sub(status.time);
     (left > 0 && status.time > 0).then(|| {
-        let problem = format!("is not valid for another {}", age(left));
+        let problem = format!("is not valid yet: it becomes valid in {}", age(left));
         Finding::warns("the cluster's CA", problem)
             .evidence("The clock of the machine that created the CA was ahead.")
             .cost("Until then, programs that check the CA's validity period reject the cluster's certificates. The agents are not affected.")

@@ -26,7 +26,7 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
         if !volume.misuse.is_empty() {
             let finding = Finding::warns(&subject, "is used unsafely")
                 .evidence(format!("{}.", volume.misuse.join("; ")))
-                .cost("Data can be lost or corrupted unless exactly one pinned task writes to the volume.");
+                .cost("Data can be lost or corrupted if a task starts without the volume, or if two tasks write to it at once.");
             findings.push(finding);
         }
     }
@@ -61,9 +61,9 @@ fn unusable(status: &ClusterStatus, volume: &Summary, subject: &str) -> Option<F
     let loss = volume.loss(status.time);
     Some(match (volume.node, &volume.newest) {
         (None, _) => finding.set_apart(true),
-        (_, Some(_)) => finding.next(format!("Bring {home} back with its disk, if you can. {loss}")),
+        (_, Some(_)) => finding.next(format!("If possible, start node {home} again with its original disk. {loss}")),
         (_, None) => finding.next(format!(
-            "Bring {home} back with its disk. {loss} To give up the data, run `swarmer volume forget {name}`."
+            "Start node {home} again with its original disk. {loss} To abandon the data, run `swarmer volume forget {name}`."
         )),
     })
 }

@@ -137,7 +137,7 @@ fn not_serving(member: &MemberSummary) -> Option<Finding> {
     if member.status == "alive" && member.restarting {
         let finding = Finding::fails(&member.name, "is restarting its agent");
         return Some(finding.next(format!(
-            "If this lasts, check `systemctl status swarmer` on {}.",
+            "If the agent does not come back, check `systemctl status swarmer` on {}.",
             member.name
         )));
     }

@@ -28,7 +28,7 @@ fn finding(service: &FailingService, now: u64, begun: Option<Option<&Begun>>) ->
     nodes.dedup();
     let finding = match service.passing {
         0 => Finding::fails(name, format!("is down: it fails on {}", list(&nodes)))
-            .cost("Its name has no address in DNS."),
+            .cost("DNS queries for the service return no addresses."),
         1 => Finding::warns(name, format!("fails on {}", list(&nodes)))
             .cost("One instance is healthy."),
         more => Finding::warns(name, format!("fails on {}", list(&nodes)))

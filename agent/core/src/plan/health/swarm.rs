@@ -137,9 +137,9 @@ fn hides(managers: &[&MemberSummary]) -> Option<Finding> {
     let named = reported.iter().map(|one| one.replacen('=', " has ", 1));
     let named: Vec<String> = named.collect();
     (!named.is_empty()).then(|| {
-        Finding::warns("the Swarm", "has networks that overlap with the site's own addresses")
+        Finding::warns("the Swarm", "has networks that overlap with addresses used outside Docker")
             .evidence(format!("{}.", list(&named.iter().map(String::as_str).collect::<Vec<_>>())))
-            .cost("Containers in these networks cannot reach real hosts at these addresses.")
+            .cost("Containers in these networks cannot reach outside hosts at these addresses.")
             .next("Give each of these networks another subnet in its Compose file (`ipam`), and deploy its stack again.")
     })
 }
@@ -167,7 +167,7 @@ fn role_of(member: &MemberSummary) -> EngineRole {
 fn no_leader(managers: &[&str], not_revived: &[(&MemberSummary, String)]) -> Finding {
     let evidence = match managers {
         [] => "None of the Swarm managers responds.".to_owned(),
-        some => format!("{} can't reach enough other managers.", list(some)),
+        some => format!("{} cannot reach enough other managers.", list(some)),
     };
     let why = not_revived.iter();
     let why: Vec<String> = why

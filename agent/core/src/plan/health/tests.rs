@@ -116,7 +116,7 @@ const CASES: &[(Change, &[&str])] = &[
     ),
     (
         |s| report(&mut s.members[1], facts::SWARM_HIDES, "a_b=10.0.1.0/24"),
-        &["warns the Swarm: has networks that overlap with the site's own addresses"],
+        &["warns the Swarm: has networks that overlap with addresses used outside Docker"],
     ),
     (
         |s| s.members[3].status = "leaving".into(),
@@ -158,7 +158,7 @@ const CASES: &[(Change, &[&str])] = &[
     ),
     (
         |s| report(&mut s.members[3], facts::CA_BEGINS, "1002592000"),
-        &["warns the cluster's CA: is not valid for another 30 d"],
+        &["warns the cluster's CA: is not valid yet: it becomes valid in 30 d"],
     ),
     (
         |s| report(&mut s.members[3], facts::CA_BEGINS, "999999999"),
@@ -403,7 +403,9 @@ fn a_server_without_all_images_is_not_whole() {
         "{finding:?}"
     );
     assert!(
-        finding.next.contains("no server has the missing images"),
+        finding
+            .next
+            .contains("the missing images are not on any server"),
         "{finding:?}"
     );
 }

@@ -11,7 +11,7 @@ pub fn price(status: &ClusterStatus, voters: usize) -> Price {
     let mut costs = Vec::new();
     if voters.is_multiple_of(2) {
         costs.push(format!(
-            "With {voters} voting servers, {} may fail, which is no better than with {}. Use an odd number.",
+            "With {voters} voting servers, {} can fail without losing the quorum, the same as with {}. Use an odd number.",
             may_fail(voters),
             voters - 1
         ));
@@ -69,7 +69,7 @@ mod tests {
             (
                 2,
                 &[
-                    "With 2 voting servers, none may fail, which is no better than with 1. Use an odd number.",
+                    "With 2 voting servers, none can fail without losing the quorum, the same as with 1. Use an odd number.",
                     "1 of the 3",
                 ],
             ),
@@ -77,7 +77,7 @@ mod tests {
             (
                 4,
                 &[
-                    "With 4 voting servers, 1 may fail, which is no better than with 3",
+                    "With 4 voting servers, 1 can fail without losing the quorum, the same as with 3",
                     "1 more must join",
                 ],
             ),

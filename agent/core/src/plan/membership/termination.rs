@@ -54,19 +54,19 @@ pub fn plan(notices: &Notices) -> Action {
         .as_deref()
         .is_some_and(|state| state == "Terminated" || state == "Warmed:Terminated")
     {
-        return leave("the autoscaling group terminates the machine", HOOK);
+        return leave("the autoscaling group is terminating the machine", HOOK);
     }
     if notices.key.as_deref().is_some_and(is_yes) {
         return leave("guestinfo.swarmer.leave is set", HOOK);
     }
     if notices.spot.is_some() {
         return Action::Log(
-            "spot interruption: the machine will be stopped; it stays a member until it is started again",
+            "spot interruption: the machine will be stopped; the node stays in the cluster, because the machine can be started again",
         );
     }
     if notices.rebalance {
         return Action::Log(
-            "rebalance recommendation: this spot instance is likely to be interrupted; the node stays until a termination notice",
+            "rebalance recommendation: this spot instance is likely to be interrupted; the node stays in the cluster until a termination notice arrives",
         );
     }
     Action::None

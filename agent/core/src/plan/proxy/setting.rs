@@ -83,7 +83,7 @@ impl Setting {
         let older: Vec<String> = older.collect();
         if !older.is_empty() {
             return Err(format!(
-                "the proxy needs version {LABELS} on all servers: upgrade {} first",
+                "the proxy needs swarmer version {LABELS} on all servers: upgrade {} first",
                 older.join(", ")
             ));
         }

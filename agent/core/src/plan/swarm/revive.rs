@@ -277,7 +277,7 @@ impl<'a> Others<'a> {
 impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Unknown => f.write_str("the cluster's leader does not know the Swarm's managers"),
+            Self::Unknown => f.write_str("the cluster's leader did not answer, or has no record of the Swarm's managers"),
             Self::Locked => f.write_str(
                 "the Swarm's managers are locked (`docker swarm update --autolock`), and a locked Swarm cannot be recovered",
             ),
@@ -289,12 +289,12 @@ impl fmt::Display for Refusal {
             Self::Works(name) => write!(f, "the Docker Engine on {name} reports that the Swarm works"),
             Self::Elsewhere(names) => write!(
                 f,
-                "{} may still form a quorum without this node: start or replace them",
+                "recovery could split the Swarm, because the managers on {} may still form a quorum without this node: start or replace them",
                 names.join(", ")
             ),
             Self::Stopped(names) => write!(
                 f,
-                "the Docker Engines on {} do not respond, but would give the Swarm a quorum: start them",
+                "the Docker Engines on {} do not respond: start them, which restores the quorum without a recovery",
                 names.join(", ")
             ),
             Self::Newer(names) => write!(
@@ -304,11 +304,11 @@ impl fmt::Display for Refusal {
             ),
             Self::Copied(name) => write!(f, "{name} will recover the Swarm, because the snapshot was taken there"),
             Self::Lacks(names) if names.is_empty() => {
-                f.write_str("the node's Docker Engine is in another Swarm, and no service of the lost Swarm is known")
+                f.write_str("the node's Docker Engine is in another Swarm, which cannot replace the lost Swarm because there is no record of services to compare it with")
             }
             Self::Lacks(names) => write!(
                 f,
-                "the node's Docker Engine is in another Swarm, which lacks the services {}",
+                "the node's Docker Engine is in another Swarm, which cannot replace the lost Swarm because it lacks the services {}",
                 names.join(", ")
             ),
             Self::Early(silence) => write!(

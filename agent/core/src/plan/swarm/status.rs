@@ -166,9 +166,11 @@ impl fmt::Display for Waiting {
             Self::Managers => f.write_str("waiting for the Swarm's join token"),
             Self::Joining => f.write_str("joining the Swarm"),
             Self::Promotion => f.write_str("worker, waiting to be promoted to manager"),
-            Self::Engine(message) => {
-                with_message(f, "waiting for the engine to reach its Swarm", message)
-            }
+            Self::Engine(message) => with_message(
+                f,
+                "waiting for the Docker Engine to connect to the Swarm",
+                message,
+            ),
             Self::Quorum(message) => with_message(
                 f,
                 "waiting for the Swarm's managers to have a quorum",
@@ -180,7 +182,7 @@ impl fmt::Display for Waiting {
             Self::Reviving => f.write_str("recovering the Swarm on this node"),
             Self::Outdated(name) => write!(
                 f,
-                "the engine's Swarm is older than the one that {name} has recovered: leaving it to join the recovered Swarm"
+                "{name} has recovered the Swarm: this node is leaving the old Swarm to join the recovered one"
             ),
         }
     }
@@ -215,12 +217,12 @@ impl fmt::Display for Blocked {
             ),
             Self::Engine(message) => with_message(
                 f,
-                "the engine does not work in its Swarm (if this lasts, replace the node)",
+                "the Docker Engine is in the Swarm but is not working (if this persists, replace the node)",
                 message,
             ),
             Self::LastManager { services } => write!(
                 f,
-                "leaving, but this engine is the Swarm's last manager ({services} services): it stays in its Swarm"
+                "the node is leaving the cluster, but stays in the Swarm because it is the Swarm's last manager ({services} services)"
             ),
         }
     }

@@ -33,16 +33,16 @@ pub fn warnings(services: &[Service]) -> Vec<String> {
         }));
         let is_mounted = |pin: &&String| services.iter().any(|one| one.mounts.contains(*pin));
         found.extend(service.pins.iter().filter(|pin| !is_mounted(pin)).map(|pin| {
-            format!("{name} waits for the volume {pin}, which this stack does not mount: volume names begin with the stack's name, as in STACK_VOLUME")
+            format!("{name} is pinned to the volume {pin}, but no service of this stack mounts that volume: volume names begin with the stack's name, as in STACK_VOLUME")
         }));
         let binds = service.binds.iter().filter(|_| !service.pins.is_empty());
         found.extend(binds.map(|folder| {
-            format!("{name} moves with its volumes, but the bind-mounted host directory {folder} does not move with it")
+            format!("{name} can move to another node with its pinned volumes, but the bind-mounted host directory {folder} would stay behind")
         }));
         let host = service.constraints.iter().find(|one| names_a_host(one));
         let host = host.filter(|_| !service.pins.is_empty());
         found.extend(host.map(|host| {
-            format!("{name} cannot move with its data while it has the constraint `{host}`")
+            format!("{name} and its volumes cannot move to another node while it has the constraint `{host}`")
         }));
     }
     found

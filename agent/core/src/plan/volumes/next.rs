@@ -187,10 +187,9 @@ impl Group<'_> {
             }
             ([only], _) if silent.is_empty() || only.holding(name).in_use => Ok(only.id),
             ([_, _, ..], _) => ask("the volume has data on", &with_data),
-            _ if !silent.is_empty() => ask(
-                "the volume may have data on nodes that are unreachable, namely",
-                &silent,
-            ),
+            _ if !silent.is_empty() => {
+                ask("the volume may have data on the unreachable nodes", &silent)
+            }
             _ => match self.volumes.iter().find_map(|(_, one)| one.home.as_ref()) {
                 Some(beside) => Ok(beside.node),
                 None => self.view.best_home(self.names, None, |node| {

@@ -183,7 +183,7 @@ impl Volumes {
                 volume.job = None;
                 if let Some(before) = volume.wish.take() {
                     let why = format!(
-                        "cancelled by a newer request for {name} to be {}",
+                        "cancelled because a newer request asked for volume {name} to be {}",
                         wish.kind().participle()
                     );
                     volume.failures.insert(before.kind(), Failure { time, why });

@@ -118,7 +118,7 @@ fn v1_the_first_home_is_where_the_data_is() {
 
     let mut world = World::new();
     world.nodes[1].holdings = None;
-    world.says("unreachable, namely w1");
+    world.says("on the unreachable nodes w1");
     world.data(2, "db").in_use = true;
     world.starts(adopt(W2));
 }
@@ -242,7 +242,7 @@ fn no_wish_ends_without_a_word_and_who_can_not_move_is_copied() {
     let failure = volume.failures[&Kind::Backup].clone();
     assert_eq!(
         failure.why,
-        "cancelled by a newer request for db to be moved"
+        "cancelled because a newer request asked for volume db to be moved"
     );
     volume.end(Kind::Move, Some(failure.clone()));
     assert_eq!(volume.wish, Some(VolumeRequest::Backup));

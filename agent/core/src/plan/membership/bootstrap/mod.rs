@@ -281,13 +281,13 @@ pub fn may_promise(view: &BootstrapInput<'_>, proposal: &Proposal) -> Result<(),
     let expect = me.expect as usize;
     if !proposal.members.contains(&me.node) || !proposal.members.contains(&proposal.proposer) {
         return Err(format!(
-            "proposal {} does not include this server",
+            "the proposed cluster {} does not include this server",
             proposal.cluster
         ));
     }
     if proposal.members.len() != expect {
         return Err(format!(
-            "proposal {} is for {} servers, but {} is configured with expect: {expect}; they must be equal",
+            "the proposed cluster {} has {} servers, but {} is configured with expect: {expect}; they must be equal",
             proposal.cluster,
             proposal.members.len(),
             me.name
@@ -301,7 +301,7 @@ pub fn may_promise(view: &BootstrapInput<'_>, proposal: &Proposal) -> Result<(),
     let all = all_servers(view, &servers(view));
     if expect * 2 <= all {
         return Err(format!(
-            "expect: {expect} is not more than half of the {all} servers that {} knows of",
+            "expect: {expect} is not more than half of the {all} servers that {} knows of, so two separate clusters could form",
             me.name
         ));
     }
@@ -334,7 +334,7 @@ fn plan_promised(view: &BootstrapInput<'_>, proposal: &Proposal) -> Step {
             Step::Rejoin(proposal.cluster)
         } else {
             Step::Wait(format!(
-                "abandoned the proposal of cluster {}; waiting for enough other servers to abandon it too",
+                "this server gave up the attempt to form cluster {}; waiting for enough other servers to give it up too",
                 proposal.cluster
             ))
         };
@@ -356,7 +356,7 @@ fn plan_promised(view: &BootstrapInput<'_>, proposal: &Proposal) -> Step {
         return Step::Abandon(proposal.cluster);
     }
     Step::Wait(format!(
-        "accepted the proposal of cluster {} by {}; waiting for the cluster to form",
+        "this server agreed to form cluster {}, as proposed by {}; waiting for the cluster to form",
         proposal.cluster, proposal.proposer
     ))
 }

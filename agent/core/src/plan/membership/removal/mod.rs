@@ -92,7 +92,7 @@ fn without_home(status: &ClusterStatus, node: &MemberSummary, how: Removal) -> V
     let texts = here.map(|volume| {
         let (name, node, loss) = (&volume.name, &node.name, volume.loss(status.time));
         match how {
-            Removal::Leaves => format!("Volume {name} moves to another node first: keep {node} running until it has left, or only the volume's backups remain. {loss}"),
+            Removal::Leaves => format!("Volume {name} moves to another node first. Keep {node} running until it has left the cluster; otherwise only the volume's backups remain. {loss}"),
             Removal::IsRemoved => format!("Volume {name} is lost with {node}. {loss}"),
         }
     });
@@ -110,13 +110,13 @@ fn without_server(status: &ClusterStatus, server: &MemberSummary, how: Removal) 
     let (voters, spare): (Vec<_>, Vec<_>) = others.partition(|other| other.voter);
     if voters.is_empty() && spare.is_empty() {
         let text = format!(
-            "{name} is the cluster's only server: keys and values, tokens and the CA are lost with it, and the other nodes have no cluster."
+            "{name} is the cluster's only server: removing it destroys the cluster, including the key/value store, the tokens and the CA."
         );
         return Some(Cost::loss(Loss::Cluster, text));
     }
     if status.leader.is_none() || status.problem.is_some() {
         let text = format!(
-            "The cluster has no leader now, and may need {name} to elect one: without {name} it may never have one again."
+            "The cluster has no leader now. Without the vote of {name}, it may never be able to elect one again."
         );
         return Some(Cost::loss(Loss::Quorum, text));
     }
@@ -163,7 +163,7 @@ fn without_manager(status: &ClusterStatus, node: &MemberSummary) -> Option<Cost>
     let managers = match rest.len() {
         0 => {
             let text = format!(
-                "The engine of {} is the Docker Swarm's only manager: the Swarm and its services end with it.",
+                "{} is the Docker Swarm's only manager: removing it destroys the Swarm and its services.",
                 node.name
             );
             return Some(Cost::loss(Loss::Swarm, text));
@@ -173,7 +173,7 @@ fn without_manager(status: &ClusterStatus, node: &MemberSummary) -> Option<Cost>
     };
     Some(match may_fail(&rest) {
         Ok(more) => Cost::small(format!(
-            "The Docker Swarm keeps {managers}, of which {more} may fail."
+            "The Docker Swarm keeps {managers}, of which {more} may fail without losing the quorum."
         )),
         Err(why) => Cost::loss(
             Loss::Swarm,

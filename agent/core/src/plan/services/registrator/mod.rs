@@ -264,7 +264,7 @@ impl<'a> Builder<'a> {
         };
         if is_reserved(name) {
             warnings.add(format!(
-                "not registered: {name} is the cluster's own service; give it another SERVICE_NAME"
+                "not registered: the name {name} is reserved for a built-in service; set another SERVICE_NAME"
             ));
             return None;
         }

@@ -69,7 +69,7 @@ pub(super) fn render(
                     Some(Value::Bool(flag)) => tag.push_str(&flag.to_string()),
                     _ => {
                         let field = names.join(".");
-                        warnings.add(format!("the tag {template} is ignored: the container has no text field .{field}"));
+                        warnings.add(format!("the tag {template} is ignored: `docker inspect` shows no string, number or boolean at .{field}"));
                         return None;
                     }
                 }

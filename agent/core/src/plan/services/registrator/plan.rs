@@ -56,7 +56,7 @@ pub fn plan(desired: &mut Desired, rows: &LocalRows) -> Vec<Step> {
         if before.is_none() && row.is_some() {
             let (id, name) = (&wanted.service.id, &wanted.service.name);
             desired.warnings.push(format!(
-                "service {name}: not registered: a client of this agent has registered the id {id:?}"
+                "service {name}: not registered: the id {id:?} is already used by a service registered through the HTTP API"
             ));
             continue;
         }

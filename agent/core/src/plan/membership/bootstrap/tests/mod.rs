@@ -245,7 +245,7 @@ fn b3_a_promise_ends_when_the_proposer_or_a_majority_has_abandoned_it() {
     let alone = Knowledge::of(promised(2))
         .without_answer(1)
         .with_answer(promised(3));
-    alone.waits("accepted the proposal");
+    alone.waits("agreed to form cluster");
     assert_eq!(alone.silence().step(), Step::Abandon(CLUSTER));
     let aborted = Knowledge::of(promised(2)).with_answer(abandoning(promised(1)));
     assert_eq!(aborted.step(), Step::Reset(CLUSTER));
