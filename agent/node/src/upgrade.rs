@@ -22,7 +22,7 @@ pub enum UpgradeError {
     Store(#[from] StoreError),
     /// These members could not read what is written afterwards.
     #[error(
-        "{} would stop working: first upgrade or remove the nodes that run an older version",
+        "cannot finish the upgrade, because nodes with an older version would stop working: first upgrade or remove {}",
         .0.join(", ")
     )]
     Older(Vec<String>),

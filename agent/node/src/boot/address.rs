@@ -39,7 +39,7 @@ pub(super) async fn wait_for(network: &AdminNetwork) -> Result<IpAddr, AgentErro
             });
         }
         if !logged {
-            tracing::info!(%found, "waiting for an address in {network}");
+            tracing::info!(%found, "waiting for this host to get an IP address in {network}");
             logged = true;
         }
         tokio::time::sleep(POLL).await;

@@ -65,7 +65,7 @@ impl Agent {
         let token = join_token::from_config(&config)?;
         let systemd = Manager::from_environment();
         let network = &config.admin_network;
-        systemd.status(&format!("waiting for an address in {network}"));
+        systemd.status(&format!("waiting for an IP address in {network}"));
         let address = address::wait_for(network).await?;
         let disk = DataDir::open(config.data_dir.clone())?;
         let node = Arc::new(local_node::load(&config, &disk, address)?);

@@ -75,7 +75,7 @@ pub enum AgentError {
     #[error(transparent)]
     Task(#[from] TaskFailure),
     #[error(
-        "the data directory {folder} belongs to a node of {found}, but the configuration file says {wanted}; set another data_dir, or wipe this directory"
+        "the data directory {folder} belongs to a node of cluster {found}, but the configuration file is for cluster {wanted}; set another data_dir, or wipe this directory"
     )]
     OtherCluster {
         folder: String,

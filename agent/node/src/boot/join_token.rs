@@ -34,7 +34,7 @@ pub(super) struct JoinToken {
 enum FetchError {
     #[error("{0}")]
     Cloud(#[from] ProviderError),
-    #[error("the value is empty, and this node has no earlier token saved on disk")]
+    #[error("the value is empty, and no join token is saved on this node's disk")]
     Nothing,
     #[error("{0}")]
     Disk(#[from] DiskError),

@@ -36,7 +36,7 @@ impl Deploys {
                 if today.content != secret.content {
                     secret.content.clone_from(&today.content);
                     let note = format!(
-                        "secret {name} keeps its current value: --secrets rolls it back too"
+                        "secret {name} keeps its current value: add --secrets to roll it back too"
                     );
                     content.stack.notes.push(note);
                 }

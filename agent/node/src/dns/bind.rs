@@ -18,7 +18,7 @@ const MAX_SOCKETS: usize = 4;
 #[derive(Debug, thiserror::Error)]
 pub enum DnsError {
     #[error(
-        "DNS can't listen on {address} ({transport}): another process uses that port. Find it with `ss -lnp 'sport = :{}'` and stop it (for systemd-resolved, set DNSStubListener=no), or set dns.port",
+        "the DNS server cannot listen on {address} ({transport}): another process uses that port. Find it with `ss -lnp 'sport = :{}'` and stop it (for systemd-resolved, set DNSStubListener=no), or set dns.port",
         address.port()
     )]
     InUse {
@@ -26,16 +26,16 @@ pub enum DnsError {
         transport: Protocols,
     },
     #[error(
-        "DNS may not listen on {address} ({transport}): ports below 1024 need root or CAP_NET_BIND_SERVICE; \
+        "the DNS server cannot listen on {address} ({transport}): ports below 1024 need root or CAP_NET_BIND_SERVICE; \
          start the agent as root, or set dns.port to 1024 or more"
     )]
     NotAllowed {
         address: SocketAddr,
         transport: Protocols,
     },
-    #[error("DNS can't listen on {address}: this host has no such address")]
+    #[error("the DNS server cannot listen on {address}: this host has no such address")]
     NoSuchAddress { address: SocketAddr },
-    #[error("DNS can't listen on {address} ({transport})")]
+    #[error("the DNS server cannot listen on {address} ({transport})")]
     Bind {
         address: SocketAddr,
         transport: Protocols,

@@ -33,7 +33,7 @@ pub enum EngineError {
         message: String,
     },
     /// Another server goes on with what this one was doing.
-    #[error("another deploy of this stack has begun")]
+    #[error("this deploy stopped because another deploy of the stack has started")]
     Stopped,
     #[error("cannot reach any Swarm manager: {}", .0.join(", "))]
     NoManager(Vec<String>),

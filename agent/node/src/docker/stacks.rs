@@ -186,7 +186,10 @@ impl LocalEngine {
             }
             let (act, how) = match options.prune {
                 true => (Act::Remove, "All its replicas stop."),
-                false => (Act::Leave, "It is not in the file, and keeps running."),
+                false => (
+                    Act::Leave,
+                    "The service is not in the Compose file, but keeps running.",
+                ),
             };
             plan.services.push(ServiceChanges {
                 name,
@@ -423,7 +426,7 @@ fn problems(stack: &Stack, found: &Found, options: &StackOptions) -> Vec<StackPr
         Some(StackProblem {
             fails: options.back.is_some(),
             ..StackProblem::warning(format!(
-                "service {name} cannot start, because no available node meets {unmet}"
+                "service {name} cannot start, because no available node meets its placement constraints: {unmet}"
             ))
         })
     });
@@ -470,8 +473,8 @@ fn memory(stack: &Stack, found: &Found) -> Option<StackProblem> {
     let mib = |bytes: u64| bytes / (1024 * 1024);
     (own > 0 && needed > has).then(|| {
         StackProblem::warning(format!(
-            "all services would reserve {} MiB of memory, but the nodes have only {} MiB: some replicas \
-             won't start",
+            "the services would together reserve {} MiB of memory, but the nodes have only {} MiB: some replicas \
+             will not start",
             mib(needed),
             mib(has)
         ))

@@ -26,7 +26,7 @@ const SNAPSHOT_LIMIT: usize = 1024 * 1024 * 1024;
 const ALL: &str = "GET,PUT,POST,DELETE";
 const FORCE: &[(&str, &str)] = &[(
     "force",
-    "Accept the loss that the response to GET names, such as quorum",
+    "Proceed even if this causes the named loss, such as `quorum`; a GET request to the same path reports what would be lost",
 )];
 
 #[rustfmt::skip] // A line is an endpoint.
@@ -161,13 +161,13 @@ fn swarmers() -> Vec<Endpoint> {
 fn members_and_machines() -> Vec<Endpoint> {
     vec![
         operator("/v1/swarmer/members/remove/{node}")
-            .on("GET", members::remove).says("Reports what would be lost by removing a node")
+            .on("GET", members::remove).says("Reports what the cluster would lose, such as its quorum, if the node were removed")
             .on("PUT", members::remove).says("Permanently removes a node from the cluster").query(FORCE),
         operator("/v1/swarmer/members/expect/{voters}")
-            .on("GET", members::expect).says("Reports what would be lost by changing the number of voting servers")
+            .on("GET", members::expect).says("Reports what the cluster would lose if the number of voting servers were changed")
             .on("PUT", members::expect).says("Sets the number of voting servers").query(FORCE),
         operator("/v1/swarmer/leave")
-            .on("GET", members::leave).says("Reports what would be lost if this node left the cluster")
+            .on("GET", members::leave).says("Reports what the cluster would lose, such as its quorum, if this node left")
             .on("PUT", members::leave).says("Makes this node leave the cluster permanently").query(FORCE),
         operator("/v1/swarmer/upgrade/finish")
             .on("PUT", upgrades::finish).says("Finishes an upgrade; afterwards no node can be downgraded"),
@@ -181,10 +181,10 @@ fn members_and_machines() -> Vec<Endpoint> {
                 ("seconds", "Seconds that the new agent has to become healthy before the host rolls back to the previous package (default: 600)"),
             ]),
         operator("/v1/swarmer/upgrade/settings").up_to(VALUE_LIMIT)
-            .on("GET", upgrades::settings).says("Returns the fields that the Swarm's services had before the last upgrade")
-            .on("PUT", upgrades::keep_settings).says("Saves the fields that the Swarm's services have before an upgrade; used by `swarmer upgrade`"),
+            .on("GET", upgrades::settings).says("Returns the names of the settings that each Swarm service had before the last upgrade, to detect settings that an older Docker Engine dropped")
+            .on("PUT", upgrades::keep_settings).says("Saves the names of each Swarm service's settings before an upgrade, so that `swarmer upgrade` can detect lost settings"),
         operator("/v1/swarmer/limits/{name}")
-            .on("PUT", members::set_limit).says("Sets a limit on how much clients may store").query(&[("number", "Maximum number of items"), ("bytes", "Maximum total size in bytes")]),
+            .on("PUT", members::set_limit).says("Sets the cluster's storage limit for keys, sessions or services").query(&[("number", "Maximum number of items"), ("bytes", "Maximum total size in bytes")]),
         operator("/v1/swarmer/engine/starting")
             .on("PUT", this_agent::engine_starting).says("Waits until the Docker Engine may start; called by Docker's systemd unit"),
         operator("/v1/swarmer/engine/stopping")
@@ -228,7 +228,7 @@ fn swarm_and_images() -> Vec<Endpoint> {
             .on("GET", swarm_services::leader).says("Reports whether the Swarm leader runs an older Docker Engine than another manager")
             .on("PUT", swarm_services::hand_over).says("Transfers the Swarm leadership from this node's older Docker Engine to another manager"),
         operator("/v1/swarmer/swarm/adopt/{node}")
-            .on("PUT", members::adopt_swarm).says("Adopts the existing Swarm that the given node manages as the cluster's Swarm"),
+            .on("PUT", members::adopt_swarm).says("Replaces the cluster's Swarm with the existing Swarm that the given node manages"),
         operator("/v1/swarmer/swarm-copy")
             .on("GET", snapshots::swarm_copy).says("Downloads the newest snapshot of the Swarm's state"),
         operator("/v1/swarmer/stacks/{name}").up_to(STACK_LIMIT)

@@ -60,7 +60,7 @@ async fn ask(sources: &Sources, local: &LocalServices, boot: BootId) {
         };
         if !logged {
             tracing::info!(
-                "cannot find out which machine this node runs on; trying again: {error}"
+                "cannot identify the cloud machine that this node runs on; trying again: {error}"
             );
             logged = true;
         }

@@ -113,7 +113,7 @@ pub enum FilterError {
     )]
     Filter(String),
     /// Logging was not set up by us.
-    #[error("this process's log level can't be changed")]
+    #[error("this process's log level cannot be changed")]
     Fixed,
 }
 

@@ -102,7 +102,7 @@ pub(crate) async fn leave(
         let removed = tokio::time::timeout(patience, removed_from_raft(store, node.id)).await;
         match removed {
             Ok(true) => tracing::info!("this server was removed from the Raft voters"),
-            Ok(false) => tracing::warn!("there is no other server that could take over"),
+            Ok(false) => tracing::warn!("no other live server can take over this Raft vote"),
             Err(_) => tracing::warn!(
                 "this server is still a Raft voter: the other servers have no quorum without it"
             ),
@@ -110,11 +110,11 @@ pub(crate) async fn leave(
         if removed != Ok(true) && !forced {
             let until = match reason {
                 LeaveReason::OperatorRequest { .. } => {
-                    "it is restarted (which makes it a full member again) or leaves with --force quorum"
+                    "you restart it (which cancels the leave) or make it leave with --force quorum"
                 }
                 LeaveReason::Termination(_) => "the machine is terminated",
             };
-            tracing::warn!("this server keeps its vote and its data until {until}");
+            tracing::warn!("this server remains a Raft voter and keeps its data until {until}");
             return Ok(LeaveResult::StillVoting);
         }
     }

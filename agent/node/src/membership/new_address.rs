@@ -89,7 +89,7 @@ async fn tell(
     servers: impl IntoIterator<Item = (NodeId, SocketAddr)>,
 ) -> Result<Moved, String> {
     let call = Call::Moved(Box::new(node.member()));
-    let mut failure = "this node knows no server address".to_owned();
+    let mut failure = "this node does not know the address of any server".to_owned();
     for (server, address) in servers {
         match peers.call_at(server, address, &call, CALL).await {
             Ok(CallReply::Moved(moved)) => return Ok(moved),
@@ -173,7 +173,7 @@ impl Announcer {
                         if failures > 5 && log.is_due(&why) {
                             tracing::warn!(
                                 why,
-                                "the cluster does not know this node's address yet"
+                                "still cannot report this node's new address to the cluster"
                             );
                         }
                     }

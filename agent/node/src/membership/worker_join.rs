@@ -25,7 +25,7 @@ pub async fn join(
         let mut addresses = sources.addresses().await;
         addresses.remove(&node.rpc());
         if addresses.is_empty() {
-            reasons.add("no server was found with the `join` setting");
+            reasons.add("the `join` setting did not resolve to any server address");
         }
         for address in addresses {
             let tried = async {

@@ -157,7 +157,9 @@ impl LeaderClient {
             };
             match miss {
                 Miss::Unknown(why) => unknown = Some(why),
-                Miss::Nothing(why) => tracing::debug!(why, "no leader for a write; trying again"),
+                Miss::Nothing(why) => {
+                    tracing::debug!(why, "cannot send a write to the leader; trying again")
+                }
                 Miss::Final(_) => {}
             }
             if left <= PAUSE {

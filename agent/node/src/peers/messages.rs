@@ -108,7 +108,9 @@ pub enum CallError {
     Store(#[from] StoreError),
     #[error("{0}")]
     Denied(String),
-    #[error("this is node {id} of cluster {cluster}; the message was for {meant}")]
+    #[error(
+        "the message for {meant} reached the wrong node: this is node {id} of cluster {cluster}"
+    )]
     WrongRecipient {
         id: NodeId,
         cluster: ClusterId,

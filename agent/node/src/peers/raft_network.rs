@@ -157,7 +157,9 @@ impl RaftNetworkV2<TypeConfig> for Link {
         _option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, Failure> {
         // Only the default `stream_append` would call this.
-        Err(broken("appends are sent on a stream"))
+        Err(broken(
+            "internal error: AppendEntries requests must use the replication stream",
+        ))
     }
 
     fn stream_append<'s, S>(

@@ -163,7 +163,9 @@ impl Link {
         match self.source.news(&self.node, &ask).await {
             Ok(news) if news.web => self.tell_troubles(&[Trouble::Stopped]),
             Ok(_) => self.tell_troubles(&[]),
-            Err(error) => tracing::debug!(%error, "cannot ask whether the proxy is enabled here"),
+            Err(error) => {
+                tracing::debug!(%error, "cannot check whether this node should run the proxy")
+            }
         }
     }
 

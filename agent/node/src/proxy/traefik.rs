@@ -32,7 +32,7 @@ pub(super) fn keep<'k>(
         make_folder(folder)?;
     }
     replace(path, text.as_bytes(), 0o600)?;
-    tracing::info!("the certificates for Traefik are in {FILE}");
+    tracing::info!("wrote the TLS certificates for Traefik to {FILE}");
     Ok(())
 }
 

@@ -63,7 +63,7 @@ async fn keep(
     match records::keep(store, name, record, index).await? {
         true => Ok(()),
         false => Err(ProxyError::Wrong(format!(
-            "the certificate for {name} has just changed: try again"
+            "the certificate for {name} was changed by another request at the same time: try again"
         ))),
     }
 }

@@ -69,8 +69,7 @@ impl Blobs {
         fs::create_dir_all(root)?;
         let only = File::create(root.join(LOCK))?;
         flock(&only, FlockOperation::NonBlockingLockExclusive).map_err(|error| {
-            let why =
-                "another server stores its images there, and each server needs its own directory";
+            let why = "another server already uses this image directory: give each server its own";
             let shared = error == rustix::io::Errno::WOULDBLOCK;
             if shared {
                 io::Error::other(why)

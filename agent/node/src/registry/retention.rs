@@ -255,7 +255,10 @@ impl Round for PolicyLoop {
                     images = gone.len(),
                     "removed images according to the retention policy"
                 );
-                let event = removal(&gone, "the cluster's image retention policy selected them");
+                let event = removal(
+                    &gone,
+                    "the images were deleted by the cluster's retention policy",
+                );
                 store.add_event(Requester::Agent, event).await;
             }
             Err(error) => tracing::warn!(%error, "cannot apply the image retention policy"),

@@ -33,7 +33,9 @@ impl Upload {
         let mut file = options.create(from == 0).open(path)?;
         let found = file.metadata()?.len();
         if found < from {
-            let why = format!("this server has {found} bytes of the upload, not {from}");
+            let why = format!(
+                "cannot resume the upload at byte {from}: this server has only {found} bytes"
+            );
             return Err(io::Error::new(io::ErrorKind::NotFound, why));
         }
         file.set_len(from)?;

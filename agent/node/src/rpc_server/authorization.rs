@@ -31,7 +31,7 @@ pub fn call(role: Role, node: NodeId, call: &Call) -> Result<(), CallError> {
         (Role::Worker, Call::ReadIndex | Call::Lease(_) | Call::SilentNodes(_)) => {
             Err(denied(role, "make RPC calls that are reserved for servers"))
         }
-        (Role::Operator, _) => Err(denied(role, "use the agents' RPC port; use HTTPS")),
+        (Role::Operator, _) => Err(denied(role, "connect to the RPC port: use the HTTPS API")),
     }
 }
 
@@ -43,7 +43,7 @@ pub fn stream(role: Role, open: &Open) -> Result<(), CallError> {
         }
         (Role::Worker, Open::SwarmCopy(_)) => Err(denied(role, "read the Swarm's state")),
         (Role::Worker, Open::Volume) => Err(denied(role, "send volume commands")),
-        (Role::Operator, _) => Err(denied(role, "use the agents' RPC port; use HTTPS")),
+        (Role::Operator, _) => Err(denied(role, "connect to the RPC port: use the HTTPS API")),
     }
 }
 

@@ -84,7 +84,7 @@ async fn answer(spec: &CheckSpec, means: &Means) -> Finding {
             return command(run.await);
         }
         // The others ask nobody.
-        _ => critical("this check has nothing to run".into()),
+        _ => critical("internal error: this type of health check cannot be run".into()),
     };
     finding.output = cut_output(finding.output, spec.output_max);
     finding

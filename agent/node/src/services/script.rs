@@ -24,7 +24,7 @@ pub(super) async fn run(args: &[String], limit: Duration, most: usize) -> Findin
         Ok(started) => started,
         Err(error) => {
             let program = args.first().map_or("", String::as_str);
-            return critical(format!("can't run {program:?}: {error}"));
+            return critical(format!("cannot run {program:?}: {error}"));
         }
     };
     // Declared after the child, and so dropped before it: its process id is not free before that.
@@ -43,7 +43,7 @@ pub(super) async fn run(args: &[String], limit: Duration, most: usize) -> Findin
             group.has_ended();
             Finding::of_command(status.code().map(i64::from), tail.text())
         }
-        Ok(Err(error)) => critical(format!("can't read the command's result: {error}")),
+        Ok(Err(error)) => critical(format!("cannot read the command's result: {error}")),
         Err(_) => {
             let text = format!("Timed out ({}) running check", duration::format(limit));
             critical(match tail.text() {
@@ -159,7 +159,7 @@ mod tests {
         assert!(
             missing
                 .output
-                .starts_with("can't run \"/no/such\": No such file")
+                .starts_with("cannot run \"/no/such\": No such file")
         );
     }
 

@@ -23,7 +23,7 @@ const MAX: u64 = 512 * 1024 * 1024;
 
 #[derive(Debug, thiserror::Error)]
 pub enum ArchiveError {
-    #[error("the snapshot can't be unpacked: {0}")]
+    #[error("the snapshot cannot be unpacked: {0}")]
     Unpack(#[from] std::io::Error),
     #[error("the snapshot archive has a missing or unexpected file: {0}")]
     Parts(&'static str),
@@ -31,7 +31,7 @@ pub enum ArchiveError {
     Checksum(&'static str),
     #[error("the snapshot's state was not written by this version of swarmer")]
     Foreign,
-    #[error("the snapshot's state can't be read: {0}")]
+    #[error("the snapshot's state cannot be read: {0}")]
     Content(#[from] postcard::Error),
 }
 

@@ -22,7 +22,9 @@ pub enum StoreError {
     Unknown(String),
     #[error("Request body too large: {0}")]
     TooLarge(String),
-    #[error("Not ready to serve consistent reads: this node has applied {have} of {wanted}")]
+    #[error(
+        "Not ready to serve consistent reads: this node has applied the Raft log up to index {have}, but needs index {wanted}"
+    )]
     Behind { wanted: u64, have: u64 },
     /// What is not allowed, as a sentence.
     #[error("Permission denied: {0}")]

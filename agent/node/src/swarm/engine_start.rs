@@ -36,7 +36,7 @@ pub enum StartError {
     Disk(#[from] DiskError),
     #[error("the Swarm is being recovered, and no manager of the recovered Swarm is known yet")]
     NotYet,
-    #[error("cannot move Docker's outdated Swarm directory aside")]
+    #[error("cannot rename Docker's outdated Swarm directory")]
     Move(#[source] io::Error),
 }
 
@@ -83,7 +83,7 @@ impl SwarmLoop {
         if is_newest(self.node, record.as_ref(), &records) {
             self.firewall.open().await?;
             tracing::info!(
-                "opened the Swarm ports: this node's Docker Engine has the newest Swarm state"
+                "unblocked the Swarm's ports in the firewall, because this node's Swarm state is up to date"
             );
         }
         Ok(())

@@ -43,7 +43,10 @@ pub(super) fn event(
                 Source::New => "as a new Swarm, since it had no services",
                 Source::Adopted => "by adopting the Swarm that an operator chose",
             };
-            let seen = format!("no manager was working for {} s", silence.as_secs());
+            let seen = format!(
+                "the Swarm had no working manager for {} s",
+                silence.as_secs()
+            );
             swarm(format!("the Swarm was recovered on {me}, {from}"), seen)
         }
         Step::Promote(engine) => about(engine, "becomes a Swarm manager"),

@@ -33,8 +33,8 @@ pub enum HandOverError {
     AnotherStops,
     /// Docker asks no other manager when the engine is promoted again.
     #[error(
-        "cannot demote this node: it joined the Swarm through {0}, which is gone, so it could not become a \
-         manager again"
+        "cannot demote this Swarm manager: Docker could not promote it again, because {0}, through which it \
+         joined the Swarm, is gone"
     )]
     CanNotReturn(String),
 }

@@ -223,7 +223,7 @@ impl SwarmLoop {
             None
         };
         let offer = self.join_info.offer().await.unwrap_or_else(|error| {
-            tracing::debug!("cannot learn how to join the Swarm: {error}");
+            tracing::debug!("cannot get the Swarm's join details: {error}");
             None
         });
         let unlisted = offer

@@ -31,7 +31,7 @@ pub enum VolumeError {
     Json(#[from] serde_json::Error),
     #[error("there is no pinned volume {0:?}: `swarmer volume ls` lists all pinned volumes")]
     Unknown(String),
-    #[error("another operation has taken over the volume")]
+    #[error("this operation was cancelled because another one has started on the volume")]
     Replaced,
     /// A sentence without its full stop.
     #[error("{0}")]

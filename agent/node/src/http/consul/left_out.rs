@@ -10,7 +10,7 @@ const LEFT_OUT: &[(&str, &str)] = &[
     ),
     (
         "/v1/coordinate/",
-        "nodes do not measure how far they are from each other; `?near=` puts one first",
+        "there are no network coordinates; `?near=NODE` only lists that node first",
     ),
     (
         "/v1/discovery-chain/",
@@ -18,11 +18,11 @@ const LEFT_OUT: &[(&str, &str)] = &[
     ),
     (
         "/v1/exported-services",
-        "each data center is a cluster of its own",
+        "data centers are separate clusters that cannot be federated or peered",
     ),
     (
         "/v1/imported-services",
-        "each data center is a cluster of its own",
+        "data centers are separate clusters that cannot be federated or peered",
     ),
     (
         "/v1/internal/",
@@ -30,11 +30,11 @@ const LEFT_OUT: &[(&str, &str)] = &[
     ),
     (
         "/v1/operator/area",
-        "each data center is a cluster of its own",
+        "data centers are separate clusters that cannot be federated or peered",
     ),
     (
         "/v1/operator/keyring",
-        "agents talk over TLS, and renew their keys themselves",
+        "there is no gossip keyring; agents use TLS and renew their certificates automatically",
     ),
     (
         "/v1/operator/raft/peer",
@@ -42,17 +42,20 @@ const LEFT_OUT: &[(&str, &str)] = &[
     ),
     (
         "/v1/operator/segment",
-        "all nodes of a cluster see one another",
+        "there are no network segments; all nodes must be able to reach each other",
     ),
     (
         "/v1/operator/usage",
-        "`swarmer status` and /metrics have the figures",
+        "get usage statistics from `swarmer status` or /metrics",
     ),
     (
         "/v1/operator/utilization",
-        "`swarmer status` and /metrics have the figures",
+        "get usage statistics from `swarmer status` or /metrics",
     ),
-    ("/v1/peering", "each data center is a cluster of its own"),
+    (
+        "/v1/peering",
+        "data centers are separate clusters that cannot be federated or peered",
+    ),
 ];
 
 /// The error for one of these paths.

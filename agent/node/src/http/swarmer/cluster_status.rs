@@ -124,7 +124,9 @@ pub(crate) async fn events(api: Api, request: Request) -> Outcome {
 /// The CA's certificate, which clients need for the TLS ports. It is no secret.
 pub(crate) async fn ca(api: Api, request: Request) -> Outcome {
     let state = api.store().state();
-    let missing = || Problem::Missing("no CA: this node has not joined a cluster".into());
+    let missing = || {
+        Problem::Missing("there is no CA certificate: this node has not joined a cluster".into())
+    };
     let row = state.ca().ok_or_else(missing)?;
     let answer = Ca {
         certificate: row.cert_pem.clone(),

@@ -44,7 +44,7 @@ pub(crate) async fn remove(api: Api, request: Request) -> Outcome {
     let engine = api.parts().manager().ok();
     let gone = api.parts().images()?.remove(&image, engine, force).await?;
     let seen = if force {
-        "forced, even if a service uses them"
+        "the deletion was forced, even for images that a service uses"
     } else {
         ""
     };

@@ -194,7 +194,7 @@ pub(crate) async fn set_availability(api: Api, request: Request) -> Outcome {
     engine.set_availability(&node, availability).await?;
     if let Err(error) = forget_pause(api.store(), &node).await {
         tracing::warn!(
-            "cannot record that an operator set the availability of {node}, so the agents may change it \
+            "cannot record that an operator set the availability of {node}, so Swarmer might change it \
              again: {error}"
         );
     }

@@ -83,7 +83,9 @@ fn not_whole(api: &Api) -> String {
     let state = api.store().state();
     match state.member(api.node().id) {
         None => api.waits(),
-        Some(member) if member.status != MemberStatus::Alive => "the node has no lease".to_owned(),
+        Some(member) if member.status != MemberStatus::Alive => {
+            "the cluster does not list the node as alive".to_owned()
+        }
         Some(member) if member.version != crate::VERSION => {
             "the cluster has not recorded the node's version yet".to_owned()
         }

@@ -131,7 +131,10 @@ impl Follower {
                 // It may be cut off from the others, and its copy out of date. If there is no leader
                 // at all, no server is better.
                 if leader.is_none() && self.leader.is_led() {
-                    return Err("the server knows no leader, although other servers do".into());
+                    return Err(
+                        "the server has lost contact with the leader, but other servers have not"
+                            .into(),
+                    );
                 }
                 self.leader
                     .heard_server(server, *leader, Duration::from_millis(*age));

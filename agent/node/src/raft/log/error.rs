@@ -22,7 +22,7 @@ pub enum LogError {
     )]
     NotASegment { path: PathBuf, what: &'static str },
     #[error(
-        "{} has format {found} at byte {offset}, but this program reads only up to {known}: start a newer release on this data directory",
+        "{} has format {found} at byte {offset}, but this release of Swarmer supports only formats up to {known}: start a newer release on this data directory",
         path.display()
     )]
     Newer {

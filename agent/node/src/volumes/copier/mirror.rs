@@ -104,7 +104,7 @@ impl Mirror {
             return Ok(());
         }
         let why = format!(
-            "the disk is full: the remaining {} MiB are reserved",
+            "the disk is full: the remaining {} MiB must stay free for the system",
             free >> 20
         );
         Err(io::Error::new(io::ErrorKind::StorageFull, why))

@@ -56,7 +56,7 @@ async fn hold(
     if tokio::time::timeout(LONGEST_STOP, ended).await.is_err() {
         let most = LONGEST_STOP.as_secs();
         return Err(refused(format!(
-            "the containers were resumed before the backup finished: they may be paused for at most {most} s"
+            "the backup did not finish within the {most} s for which containers may be paused, so they were resumed"
         )));
     }
     let after = engine.users_of(&shelf.volume).await?;

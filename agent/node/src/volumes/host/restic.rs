@@ -126,7 +126,7 @@ impl<'h> Restic<'h> {
         };
         if let Some(folder) = folder.filter(|folder| device(folder) == device("/")) {
             return Err(refused(format!(
-                "the repository {folder} is on the server's root file system: mount a network share there"
+                "the backup repository {folder} must not be on the server's root file system: mount a network share there"
             )));
         }
         if first {

@@ -195,7 +195,7 @@ impl Session<'_> {
             ContainerOrder::Pull(image) => {
                 // The task pulls it itself, with the login that only the Swarm has.
                 if let Err(error) = engine.pull(&image).await {
-                    tracing::debug!(image, %error, "cannot pull an image ahead of its task");
+                    tracing::debug!(image, %error, "failed to pre-pull the image; Docker will pull it when the task starts");
                 }
             }
         }

@@ -45,7 +45,7 @@ fn has_content(folder: &Path) -> bool {
 fn rename(from: &Path, to: &Path) -> Result {
     fs::rename(from, to).map_err(|error| {
         refused(format!(
-            "can't rename {} to {}: {error}",
+            "cannot rename {} to {}: {error}",
             from.display(),
             to.display()
         ))
@@ -83,7 +83,7 @@ impl VolumeDir {
         );
         match dockers.is_some_and(|dockers| dockers.dev() != own.dev()) {
             true => Err(refused(format!(
-                "{} and {} must be on one file system",
+                "{} and {} must be on the same file system",
                 self.live.display(),
                 self.folder.display()
             ))),

@@ -25,7 +25,7 @@ impl Work {
                 ..node.clone()
             })
         });
-        now.ok_or_else(|| refused(format!("{} is not in the Swarm", link.name)))
+        now.ok_or_else(|| refused(format!("node {} is not in the Swarm", link.name)))
     }
 
     fn grace(&self) -> u64 {

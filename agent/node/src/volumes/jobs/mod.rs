@@ -185,8 +185,11 @@ impl Work {
     async fn tell_aside(&self, name: &str, node: &str, place: Option<String>) {
         if let Some(place) = place {
             let what = format!("the old data of volume {name} on {node} was set aside");
-            self.tell(what, format!("it stays in {place} until you delete it"))
-                .await;
+            self.tell(
+                what,
+                format!("the old data stays in {place} until you delete it"),
+            )
+            .await;
         }
     }
 }

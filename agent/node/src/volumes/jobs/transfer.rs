@@ -52,7 +52,7 @@ pub(super) async fn catch_up(transfers: &mut [Transfer], urgent: bool) -> Result
     match took.last().filter(|last| !urgent && **last > LONGEST_STOP) {
         None => Ok(()),
         Some(last) => Err(refused(format!(
-            "the volume changes faster than it can be copied: pass {} still took {} s, and services may be \
+            "the volume changes faster than it can be copied: copy pass {} still took {} s, and services may be \
              stopped for at most {} s. Scale them to 0 first, or wait for a quieter time",
             took.len(),
             last.as_secs(),
