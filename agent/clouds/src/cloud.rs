@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::{Machine, Provider, ProviderError};
@@ -81,7 +81,7 @@ impl Cloud {
     }
 
     fn refresh(self: &Arc<Self>) {
-        let mut query = self.lock();
+        let mut query = self.query.lock();
         if clock::now() < query.not_before {
             return;
         }
@@ -101,7 +101,7 @@ impl Cloud {
     }
 
     fn record(&self, answer: Result<Vec<Machine>, ProviderError>) {
-        let mut query = self.lock();
+        let mut query = self.query.lock();
         match answer {
             Ok(machines) => {
                 let found = machines
@@ -143,10 +143,6 @@ impl Cloud {
                 self.give_up_waiting();
             }
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, QueryState> {
-        self.query.lock()
     }
 }
 

@@ -26,9 +26,8 @@ const WIPED: &str = " ";
 pub async fn get(key: &str) -> Result<Option<Secret>, ProviderError> {
     let output = run(GET, format!("info-get guestinfo.{key}")).await?;
     if output.status.success() {
-        let text = String::from_utf8(output.stdout).map_err(|_| ProviderError::Unreadable {
-            call: GET,
-            why: format!("the value of guestinfo.{key} is not text"),
+        let text = String::from_utf8(output.stdout).map_err(|_| {
+            ProviderError::unreadable(GET, format!("the value of guestinfo.{key} is not text"))
         })?;
         let text = text.trim();
         return Ok((!text.is_empty()).then(|| Secret::new(text)));

@@ -4,15 +4,13 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use hyper::header::HeaderValue;
-use hyper::{Response, StatusCode};
+use hyper::{Request, Response, StatusCode};
 use serde::{Deserialize, Deserializer};
 use tokio::sync::Mutex;
 
 use super::ProviderError;
-use super::request::json;
-use super::request::one_line;
-use swarmer_core::config::Secret;
-use swarmer_runtime::http_client::escape;
+use super::request::{json, one_line, send};
+use swarmer_runtime::http_client::{HttpClient, escape};
 use swarmer_runtime::task::clock;
 
 /// A token is not used in its last minute, since clocks differ.
@@ -92,9 +90,8 @@ impl Token {
         }
         let granted = fetch.await?;
         let header = HeaderValue::from_str(&format!("Bearer {}", granted.access_token));
-        let mut header = header.map_err(|_| ProviderError::Unreadable {
-            call,
-            why: "the token is not a valid HTTP header value".to_owned(),
+        let mut header = header.map_err(|_| {
+            ProviderError::unreadable(call, "the token is not a valid HTTP header value")
         })?;
         header.set_sensitive(true);
         let good = Duration::from_secs(granted.expires_in.min(86_400)).saturating_sub(SPARE);
@@ -108,8 +105,18 @@ impl Token {
     }
 }
 
-pub(super) fn form(pairs: &[(&str, &Secret)]) -> Bytes {
-    let pair = |(key, value): &(&str, &Secret)| format!("{key}={}", escape(value.expose()));
-    let pairs: Vec<String> = pairs.iter().map(pair).collect();
-    Bytes::from(pairs.join("&"))
+/// Posts `form`, which contains secrets, to the token endpoint at `uri`.
+pub(super) async fn request_token(
+    http: &HttpClient,
+    call: &'static str,
+    uri: &str,
+    form: &[(&str, &str)],
+    hint: &'static str,
+) -> Result<TokenResponse, ProviderError> {
+    let pair = |(key, value): &(&str, &str)| format!("{key}={}", escape(value));
+    let pairs: Vec<String> = form.iter().map(pair).collect();
+    let built = Request::post(uri)
+        .header("content-type", "application/x-www-form-urlencoded")
+        .body(Bytes::from(pairs.join("&")));
+    read_token(call, &send(http, call, built).await?, hint)
 }

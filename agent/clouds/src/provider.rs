@@ -1,6 +1,5 @@
 //! The interface to a cloud: its machines and their state.
 
-use std::fmt;
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -41,21 +40,14 @@ pub struct Machine {
 }
 
 /// Why a machine with the tags has no agent to contact.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SkipReason {
     /// It is not running; in the cloud's own word.
+    #[error("it is {0}")]
     State(String),
     /// It has no address of this kind.
+    #[error("it has no {0} address")]
     NoAddress(String),
-}
-
-impl fmt::Display for SkipReason {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::State(state) => write!(f, "it is {state}"),
-            Self::NoAddress(kind) => write!(f, "it has no {kind} address"),
-        }
-    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -131,6 +123,11 @@ pub enum ProviderError {
 }
 
 impl ProviderError {
+    pub(super) fn unreadable(call: &'static str, why: impl Into<String>) -> Self {
+        let why = why.into();
+        Self::Unreadable { call, why }
+    }
+
     pub(super) fn argument(
         provider: &'static str,
         key: &'static str,

@@ -30,9 +30,8 @@ pub(super) async fn send(
     built: hyper::http::Result<Request<Bytes>>,
 ) -> Result<Response<Bytes>, ProviderError> {
     // Its path and headers hold arguments and texts that came from the cloud.
-    let request = built.map_err(|error| ProviderError::Unreadable {
-        call,
-        why: format!("the request is invalid: {error}"),
+    let request = built.map_err(|error| {
+        ProviderError::unreadable(call, format!("the request is invalid: {error}"))
     })?;
     let sent = http.send(request).await;
     let answer = sent.map_err(|error| ProviderError::Unreachable {
@@ -95,13 +94,8 @@ pub(super) fn one_line(text: &str) -> String {
 
 /// `Retry-After` in seconds (RFC 9110 section 10.2.3); dates are ignored.
 pub(super) fn retry_after(headers: &HeaderMap) -> Option<Duration> {
-    let seconds: u64 = headers
-        .get(RETRY_AFTER)?
-        .to_str()
-        .ok()?
-        .trim()
-        .parse()
-        .ok()?;
+    let text = headers.get(RETRY_AFTER)?.to_str().ok()?;
+    let seconds: u64 = text.trim().parse().ok()?;
     Some(Duration::from_secs(seconds.min(MAX_RETRY_AFTER)))
 }
 

@@ -120,10 +120,8 @@ impl Api {
             .header("x-amz-target", format!("{}.{}", call.target(), call.action));
         let answer = self.send(call, request, body.to_string()).await?;
         // The parser's error may quote the secret.
-        serde_json::from_slice(answer.body()).map_err(|_| ProviderError::Unreadable {
-            call: call.action,
-            why: "it is not valid JSON".to_owned(),
-        })
+        serde_json::from_slice(answer.body())
+            .map_err(|_| ProviderError::unreadable(call.action, "it is not valid JSON"))
     }
 
     async fn send(

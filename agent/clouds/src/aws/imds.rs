@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use hyper::{Method, Request, Response, StatusCode};
+use hyper::{Request, Response, StatusCode};
 use tokio::sync::Mutex;
 
 use super::KIND;
@@ -100,7 +100,7 @@ impl Imds {
         match answer.status() {
             StatusCode::OK => String::from_utf8(answer.into_body().into())
                 .map(Some)
-                .map_err(|_| unreadable("it is not text")),
+                .map_err(|_| ProviderError::unreadable(CALL, "it is not text")),
             StatusCode::NOT_FOUND => Ok(None),
             status => Err(refused(format!("{status} for {path}"))),
         }
@@ -108,8 +108,9 @@ impl Imds {
 
     async fn ask(&self, uri: &str, base: &str) -> Result<Response<Bytes>, ProviderError> {
         let token = self.token(base).await?;
-        let value = hidden(token.expose())
-            .map_err(|_| unreadable("the token is not a valid HTTP header value"))?;
+        let value = hidden(token.expose()).map_err(|_| {
+            ProviderError::unreadable(CALL, "the token is not a valid HTTP header value")
+        })?;
         let request = Request::get(uri).header("x-aws-ec2-metadata-token", value);
         self.send(request).await
     }
@@ -121,9 +122,7 @@ impl Imds {
         }
         let lives = TOKEN_LIFETIME.as_secs().to_string();
         let asked_at = clock::now();
-        let request = Request::builder()
-            .method(Method::PUT)
-            .uri(format!("{base}/latest/api/token"))
+        let request = Request::put(format!("{base}/latest/api/token"))
             .header("x-aws-ec2-metadata-token-ttl-seconds", lives);
         let answer = self.send(request).await?;
         if answer.status() != StatusCode::OK {
@@ -136,7 +135,8 @@ impl Imds {
             .unwrap_or_default()
             .trim();
         if text.is_empty() {
-            return Err(unreadable("the metadata service sent no token"));
+            let why = "the metadata service sent no token";
+            return Err(ProviderError::unreadable(CALL, why));
         }
         let token = Token {
             text: Secret::new(text),
@@ -151,7 +151,7 @@ impl Imds {
     ) -> Result<Response<Bytes>, ProviderError> {
         let request = request
             .body(Bytes::new())
-            .map_err(|_| unreadable("the path is invalid"))?;
+            .map_err(|_| ProviderError::unreadable(CALL, "the path is invalid"))?;
         let answer = self.http.send(request).await;
         answer.map_err(|error| ProviderError::Unreachable {
             call: CALL,
@@ -166,12 +166,5 @@ fn refused(message: String) -> ProviderError {
         call: CALL,
         message,
         hint: Some(NOT_THERE),
-    }
-}
-
-fn unreadable(why: &str) -> ProviderError {
-    ProviderError::Unreadable {
-        call: CALL,
-        why: why.to_owned(),
     }
 }

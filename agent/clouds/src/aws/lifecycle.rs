@@ -6,7 +6,7 @@ use roxmltree::Document;
 
 use super::api::Api;
 use super::calls::{
-    COMPLETE_LIFECYCLE_ACTION, Call, DESCRIBE_AUTO_SCALING_INSTANCES, DESCRIBE_LIFECYCLE_HOOKS,
+    COMPLETE_LIFECYCLE_ACTION, DESCRIBE_AUTO_SCALING_INSTANCES, DESCRIBE_LIFECYCLE_HOOKS,
     RECORD_LIFECYCLE_ACTION_HEARTBEAT,
 };
 use super::xml;
@@ -43,7 +43,7 @@ impl Api {
         let text = self
             .query(call, &[("InstanceIds.member.1", instance_id)])
             .await?;
-        read_member(&text, instance_id).map_err(|why| unreadable(call, why))
+        read_member(&text, instance_id).map_err(|why| ProviderError::unreadable(call.action, why))
     }
 
     /// The group's hook `swarmer-leave`, which delays the termination until the node has left;
@@ -55,7 +55,8 @@ impl Api {
     ) -> Result<Option<Hook>, ProviderError> {
         let call = DESCRIBE_LIFECYCLE_HOOKS;
         let text = self.query(call, &[("AutoScalingGroupName", group)]).await?;
-        let found = has_leave_hook(&text).map_err(|why| unreadable(call, why))?;
+        let found =
+            has_leave_hook(&text).map_err(|why| ProviderError::unreadable(call.action, why))?;
         Ok(found.then(|| Hook {
             group: group.to_owned(),
             name: HOOK.to_owned(),
@@ -121,11 +122,4 @@ fn has_leave_hook(text: &str) -> Result<bool, String> {
 
 fn parse(text: &str) -> Result<Document<'_>, String> {
     Document::parse(text).map_err(|error| format!("it is not valid XML: {error}"))
-}
-
-fn unreadable(call: Call, why: String) -> ProviderError {
-    ProviderError::Unreadable {
-        call: call.action,
-        why,
-    }
 }

@@ -31,11 +31,8 @@ impl Aws {
         args: &BTreeMap<String, String>,
         network: &AdminNetwork,
     ) -> Result<Self, ProviderError> {
-        Self::with_environment(
-            args,
-            network,
-            AwsEnvironment::new(Variables::of_this_process()),
-        )
+        let env = AwsEnvironment::new(Variables::of_this_process());
+        Self::with_environment(args, network, env)
     }
 
     pub(super) fn with_environment(
@@ -84,12 +81,13 @@ impl Aws {
                 None => return Ok(machines),
             }
         }
-        Err(unreadable(format!("it has more than {MAX_PAGES} pages")))
+        let why = format!("it has more than {MAX_PAGES} pages");
+        Err(ProviderError::unreadable(CALL.action, why))
     }
 
     async fn page(&self, parameters: &[(&str, &str)]) -> Result<Page, ProviderError> {
         let text = self.api.query(CALL, parameters).await?;
-        Page::read(&text).map_err(unreadable)
+        Page::read(&text).map_err(|why| ProviderError::unreadable(CALL.action, why))
     }
 
     async fn status_of(&self, id: &str) -> Result<MachineStatus, ProviderError> {
@@ -142,12 +140,5 @@ impl Provider for Aws {
 
     fn this_machine(&self) -> BoxFuture<'_, Result<Option<String>, ProviderError>> {
         Box::pin(self.own_id())
-    }
-}
-
-fn unreadable(why: String) -> ProviderError {
-    ProviderError::Unreadable {
-        call: CALL.action,
-        why,
     }
 }

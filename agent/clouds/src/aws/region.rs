@@ -31,10 +31,10 @@ pub(super) async fn find(
     };
     match found.as_deref().map(str::trim) {
         Some(region) if is_valid(region) => Ok(region.to_owned()),
-        Some(_) => Err(ProviderError::Unreadable {
-            call: CALL,
-            why: format!("the detected region is not {EXPECTED}"),
-        }),
+        Some(_) => Err(ProviderError::unreadable(
+            CALL,
+            format!("the detected region is not {EXPECTED}"),
+        )),
         None => Err(ProviderError::Refused {
             call: CALL,
             message: "no region was found".to_owned(),

@@ -39,9 +39,9 @@ fn read(call: Call, answer: &Value, path: &str) -> Result<Secret, ProviderError>
     let text = answer.pointer(path).and_then(Value::as_str);
     match text.map(str::trim) {
         Some(text) if !text.is_empty() => Ok(Secret::new(text)),
-        _ => Err(ProviderError::Unreadable {
-            call: call.action,
-            why: "the secret has no text value (it may be binary or empty)".to_owned(),
-        }),
+        _ => Err(ProviderError::unreadable(
+            call.action,
+            "the secret has no text value (it may be binary or empty)",
+        )),
     }
 }

@@ -34,17 +34,10 @@ impl<'a> ServiceEndpoint<'a> {
         };
         let wrong = |key| ProviderError::argument(KIND, key, endpoint::EXPECTED);
         let named = named.map_err(wrong)?;
-        Ok(match named {
-            Some(base) => Self {
-                call,
-                base,
-                region: None,
-            },
-            None => Self {
-                call,
-                base: endpoint::public(call.service, region),
-                region: Some(region),
-            },
+        Ok(Self {
+            call,
+            region: named.is_none().then_some(region),
+            base: named.unwrap_or_else(|| endpoint::public(call.service, region)),
         })
     }
 
@@ -85,18 +78,13 @@ impl<'a> ServiceEndpoint<'a> {
     }
 
     fn invalid_request(&self) -> ProviderError {
-        ProviderError::Unreadable {
-            call: self.call.action,
-            why: "the request is invalid".to_owned(),
-        }
+        ProviderError::unreadable(self.call.action, "the request is invalid")
     }
 }
 
 pub(super) fn text(call: Call, answer: Response<Bytes>) -> Result<String, ProviderError> {
-    String::from_utf8(answer.into_body().into()).map_err(|_| ProviderError::Unreadable {
-        call: call.action,
-        why: "it is not UTF-8".to_owned(),
-    })
+    String::from_utf8(answer.into_body().into())
+        .map_err(|_| ProviderError::unreadable(call.action, "it is not UTF-8"))
 }
 
 /// Action, version and parameters as a form.

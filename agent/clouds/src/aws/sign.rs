@@ -3,7 +3,6 @@
 //! <https://docs.aws.amazon.com/IAM/latest/UserGuide/reference_sigv-create-signed-request.html>
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 use std::time::SystemTime;
 
 use bytes::Bytes;
@@ -33,12 +32,8 @@ pub(super) fn sign(
 ) -> Result<(), InvalidHeaderValue> {
     let at = OffsetDateTime::from(scope.at);
     let day = format!("{:04}{:02}{:02}", at.year(), u8::from(at.month()), at.day());
-    let stamp = format!(
-        "{day}T{:02}{:02}{:02}Z",
-        at.hour(),
-        at.minute(),
-        at.second()
-    );
+    let (hour, minute, second) = at.to_hms();
+    let stamp = format!("{day}T{hour:02}{minute:02}{second:02}Z");
     let headers = request.headers_mut();
     headers.insert("x-amz-date", stamp.parse()?);
     if let Some(token) = credentials.session_token() {
@@ -71,12 +66,9 @@ fn canonical(request: &Request<Bytes>) -> (String, String) {
         .map(|(name, value)| (name.as_str(), value.as_bytes().trim_ascii()))
         .collect();
     let names = headers.keys().copied().collect::<Vec<_>>().join(";");
-    let lines = headers.iter().fold(String::new(), |mut lines, header| {
-        let (name, value) = header;
-        // Writing to a string can't fail.
-        let _ = writeln!(lines, "{name}:{}", String::from_utf8_lossy(value));
-        lines
-    });
+    let line =
+        |(name, value): (&&str, &&[u8])| format!("{name}:{}\n", String::from_utf8_lossy(value));
+    let lines: String = headers.iter().map(line).collect();
     let body = hex::encode(digest::digest(&digest::SHA256, request.body()));
     let method = request.method();
     let canonical = format!("{method}\n/\n\n{lines}\n{names}\n{body}");

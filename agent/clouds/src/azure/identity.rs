@@ -4,15 +4,15 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use hyper::header::HeaderValue;
-use hyper::{Method, Request, Response, StatusCode};
+use hyper::{Request, Response, StatusCode};
 
 use super::environment::Environment;
 use super::wrong;
 use crate::ProviderError;
-use crate::oauth::{Token, TokenResponse, form, read_token};
+use crate::oauth::{Token, TokenResponse, read_token, request_token};
 use crate::request;
 use crate::request::one_line;
-use swarmer_core::config::{Secret, SecretSource};
+use swarmer_core::config::SecretSource;
 use swarmer_runtime::disk::read_secret;
 use swarmer_runtime::http_client::{HttpClient, escape};
 
@@ -119,27 +119,17 @@ impl Identity {
             call: LOGIN,
             tried: format!("secret_access_key: {error}"),
         })?;
-        let body = form(&[
-            ("grant_type", &Secret::new("client_credentials")),
-            ("client_id", &Secret::new(&application.client)),
-            ("client_secret", &secret),
-            ("scope", &Secret::new(format!("{}/.default", self.manager))),
-        ]);
-        let built = Request::builder()
-            .method(Method::POST)
-            .uri(format!(
-                "{}/{}/oauth2/v2.0/token",
-                self.login,
-                escape(&application.tenant)
-            ))
-            .header("content-type", "application/x-www-form-urlencoded")
-            .body(body);
-        let answer = request::send(&self.http, LOGIN, built).await?;
-        read_token(
-            LOGIN,
-            &answer,
-            "check tenant_id, client_id and secret_access_key",
-        )
+        let scope = format!("{}/.default", self.manager);
+        let form = [
+            ("grant_type", "client_credentials"),
+            ("client_id", &application.client),
+            ("client_secret", secret.expose()),
+            ("scope", &scope),
+        ];
+        let tenant = escape(&application.tenant);
+        let uri = format!("{}/{tenant}/oauth2/v2.0/token", self.login);
+        let hint = "check tenant_id, client_id and secret_access_key";
+        request_token(&self.http, LOGIN, &uri, &form, hint).await
     }
 
     async fn managed(&self) -> Result<TokenResponse, ProviderError> {
@@ -160,9 +150,7 @@ impl Identity {
         call: &'static str,
         path: &str,
     ) -> Result<Response<Bytes>, ProviderError> {
-        let built = Request::builder()
-            .method(Method::GET)
-            .uri(format!("{}/metadata/{path}", self.metadata))
+        let built = Request::get(format!("{}/metadata/{path}", self.metadata))
             .header("metadata", "true")
             .body(Bytes::new());
         request::send(&self.http.clone().without_proxies(), call, built).await

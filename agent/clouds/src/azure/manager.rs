@@ -1,7 +1,7 @@
 //! Lists from the Resource Manager.
 
 use bytes::Bytes;
-use hyper::{Method, Request, Response, StatusCode, Uri};
+use hyper::{Request, Response, StatusCode, Uri};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
@@ -67,9 +67,7 @@ impl Manager {
     }
 
     async fn ask(&self, call: &'static str, uri: &str) -> Result<Response<Bytes>, ProviderError> {
-        let built = Request::builder()
-            .method(Method::GET)
-            .uri(uri)
+        let built = Request::get(uri)
             .header("authorization", self.identity.authorization().await?)
             .body(Bytes::new());
         let answer = request::send(&self.http, call, built).await?;
@@ -98,7 +96,7 @@ impl Manager {
         call: &'static str,
         path: String,
     ) -> Result<Vec<T>, ProviderError> {
-        let unreadable = |why: String| ProviderError::Unreadable { call, why };
+        let unreadable = |why: &str| ProviderError::unreadable(call, why);
         let mut found = Vec::new();
         let mut uri = format!("{}{path}", self.base);
         for _ in 0..MAX_PAGES {
@@ -108,21 +106,14 @@ impl Manager {
             }
             let page: Page<T> = request::json(call, &answer)?;
             found.extend(page.value);
-            match page.next.filter(|next| !next.is_empty()) {
-                None => return Ok(found),
-                // The token must not go to another host.
-                Some(next) => {
-                    let path = self.path_of(&next);
-                    let path = path.ok_or_else(|| {
-                        unreadable(
-                            "the link to the next page points to a different host".to_owned(),
-                        )
-                    })?;
-                    uri = format!("{}{path}", self.base);
-                }
-            }
+            let Some(next) = page.next.filter(|next| !next.is_empty()) else {
+                return Ok(found);
+            };
+            // The token must not go to another host.
+            let foreign = || unreadable("the link to the next page points to a different host");
+            uri = format!("{}{}", self.base, self.path_of(&next).ok_or_else(foreign)?);
         }
-        Err(unreadable(format!("more than {MAX_PAGES} pages")))
+        Err(unreadable(&format!("more than {MAX_PAGES} pages")))
     }
 }
 

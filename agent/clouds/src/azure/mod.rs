@@ -203,10 +203,7 @@ impl Azure {
         // If no peer is listed, this identity may no longer list machines at all.
         let interfaces = self.interfaces().await?;
         let is_listed = |resource: &String| machines.contains_key(resource);
-        let resource = {
-            let seen = self.seen.lock();
-            seen.get(&id).cloned()
-        };
+        let resource = self.seen.lock().get(&id).cloned();
         let Some(resource) = resource.filter(|_| interfaces.keys().any(is_listed)) else {
             return Ok(MachineStatus::Unknown);
         };

@@ -5,7 +5,6 @@ use std::time::UNIX_EPOCH;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use hyper::{Method, Request};
 use ring::rand::SystemRandom;
 use ring::signature::{RSA_PKCS1_SHA256, RsaKeyPair};
 use rustls::pki_types::PrivatePkcs8KeyDer;
@@ -13,9 +12,7 @@ use rustls::pki_types::pem::PemObject as _;
 use serde::Deserialize;
 
 use crate::ProviderError;
-use crate::oauth::{TokenResponse, form, read_token};
-use crate::request;
-use swarmer_core::config::Secret;
+use crate::oauth::{TokenResponse, request_token};
 use swarmer_runtime::http_client::HttpClient;
 use swarmer_runtime::task::clock;
 
@@ -56,18 +53,9 @@ impl Account {
             call: TOKEN,
             tried: format!("the private key of {} is not an RSA key", self.client_email),
         })?;
-        let body = form(&[
-            ("grant_type", &Secret::new(GRANT)),
-            ("assertion", &Secret::new(assertion)),
-        ]);
-        let built = Request::builder()
-            .method(Method::POST)
-            .uri(&self.token_uri)
-            .header("content-type", "application/x-www-form-urlencoded")
-            .body(body);
-        let answer = request::send(http, TOKEN, built).await?;
+        let form = [("grant_type", GRANT), ("assertion", &assertion)];
         let hint = "check that the key in credentials_file is still valid and that this host's clock is correct";
-        read_token(TOKEN, &answer, hint)
+        request_token(http, TOKEN, &self.token_uri, &form, hint).await
     }
 
     /// RFC 7515 section 3.1, signed as RFC 7518 section 3.3 says.

@@ -1,7 +1,7 @@
 //! Google's metadata server.
 
 use bytes::Bytes;
-use hyper::{Method, Request, Response, StatusCode};
+use hyper::{Request, Response, StatusCode};
 
 use crate::ProviderError;
 use crate::oauth::{TokenResponse, read_token};
@@ -71,9 +71,7 @@ impl Metadata {
     }
 
     async fn get(&self, call: &'static str, path: &str) -> Result<Response<Bytes>, ProviderError> {
-        let built = Request::builder()
-            .method(Method::GET)
-            .uri(format!("{}/computeMetadata/v1/{path}", self.server))
+        let built = Request::get(format!("{}/computeMetadata/v1/{path}", self.server))
             .header("metadata-flavor", "Google")
             .body(Bytes::new());
         request::send(&self.http, call, built).await

@@ -13,8 +13,8 @@ use std::path::PathBuf;
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
+use hyper::Request;
 use hyper::header::HeaderValue;
-use hyper::{Method, Request};
 use regex::Regex;
 use tokio::sync::OnceCell;
 
@@ -134,9 +134,7 @@ impl Gce {
         let mut whole = true;
         let mut next = String::new();
         for _ in 0..MAX_PAGES {
-            let built = Request::builder()
-                .method(Method::GET)
-                .uri(format!(
+            let built = Request::get(format!(
                     "{}/compute/v1/projects/{project}/aggregated/instances?maxResults=500&returnPartialSuccess=true{next}",
                     self.api
                 ))
@@ -155,10 +153,8 @@ impl Gce {
             };
             next = format!("&pageToken={}", escape(&token));
         }
-        Err(ProviderError::Unreadable {
-            call: LIST,
-            why: format!("more than {MAX_PAGES} pages"),
-        })
+        let why = format!("more than {MAX_PAGES} pages");
+        Err(ProviderError::unreadable(LIST, why))
     }
 
     /// Whether it is one of the nodes.

@@ -18,10 +18,10 @@ pub(super) fn bios_uuids(tables: &Path) -> Result<Vec<String>, ProviderError> {
         match std::fs::read_to_string(&path) {
             Ok(text) => Ok(Some(text.trim().to_owned())),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            Err(error) => Err(ProviderError::Unreadable {
-                call: CALL,
-                why: format!("{}: {error}", path.display()),
-            }),
+            Err(error) => Err(ProviderError::unreadable(
+                CALL,
+                format!("{}: {error}", path.display()),
+            )),
         }
     };
     let vendor = read("sys_vendor")?;

@@ -171,10 +171,7 @@ fn continued(session: &Session, token: &str) -> String {
 }
 
 fn unreadable(why: &str) -> SoapError {
-    SoapError::Other(ProviderError::Unreadable {
-        call: MACHINES,
-        why: why.to_owned(),
-    })
+    SoapError::Other(ProviderError::unreadable(MACHINES, why))
 }
 
 /// The result of a search: type and managed object id.

@@ -128,10 +128,7 @@ impl Vsphere {
         if others.next().is_none() {
             return Ok(MachineStatus::Unknown);
         }
-        let reference = {
-            let seen = self.seen.lock();
-            seen.get(&uuid).cloned()
-        };
+        let reference = self.seen.lock().get(&uuid).cloned();
         match reference {
             Some(known) if inventory::is_gone(&self.soap, &known).await? => {
                 Ok(MachineStatus::Missing)

@@ -64,25 +64,8 @@ impl Rest {
         }
     }
 
-    /// `None` if the path does not exist.
-    pub(super) async fn get<T: DeserializeOwned + Default>(
-        &self,
-        call: &'static str,
-        path: &str,
-    ) -> Result<Option<T>, ProviderError> {
-        self.ask(call, Method::GET, path).await
-    }
-
-    /// For queries that this API takes as a `POST`; `None` if the object does not exist.
-    pub(super) async fn post<T: DeserializeOwned + Default>(
-        &self,
-        call: &'static str,
-        path: &str,
-    ) -> Result<Option<T>, ProviderError> {
-        self.ask(call, Method::POST, path).await
-    }
-
-    async fn ask<T: DeserializeOwned + Default>(
+    /// Returns `None` if the path or object does not exist. This API takes some queries as a `POST`.
+    pub(super) async fn ask<T: DeserializeOwned + Default>(
         &self,
         call: &'static str,
         method: Method,
@@ -144,9 +127,7 @@ impl Rest {
             credentials.user.expose(),
             credentials.password.expose()
         ));
-        let built = Request::builder()
-            .method(Method::POST)
-            .uri(self.client.uri(SESSION))
+        let built = Request::post(self.client.uri(SESSION))
             .header(AUTHORIZATION, format!("Basic {basic}"))
             .body(Bytes::new());
         let answer = self.client.send(LOGIN, built).await?;
@@ -160,9 +141,8 @@ impl Rest {
             _ => return Err(refused(LOGIN, &answer)),
         }
         let id: String = read(LOGIN, &answer)?;
-        let mut session = HeaderValue::from_str(&id).map_err(|_| ProviderError::Unreadable {
-            call: LOGIN,
-            why: "the session ID is not a valid HTTP header value".to_owned(),
+        let mut session = HeaderValue::from_str(&id).map_err(|_| {
+            ProviderError::unreadable(LOGIN, "the session ID is not a valid HTTP header value")
         })?;
         session.set_sensitive(true);
         Ok(session)

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use hyper::header::{CONTENT_TYPE, COOKIE, HeaderName, HeaderValue, SET_COOKIE};
-use hyper::{Method, Request, Response, StatusCode};
+use hyper::{Request, Response, StatusCode};
 use roxmltree::{Document, Node};
 use tokio::sync::Mutex;
 
@@ -63,16 +63,13 @@ impl From<ProviderError> for SoapError {
 
 impl From<SoapError> for ProviderError {
     fn from(error: SoapError) -> Self {
-        let SoapError::Fault {
-            call,
-            kind,
-            message,
-        } = error
-        else {
-            let SoapError::Other(error) = error else {
-                unreachable!("the other variant");
-            };
-            return error;
+        let (call, kind, message) = match error {
+            SoapError::Fault {
+                call,
+                kind,
+                message,
+            } => (call, kind, message),
+            SoapError::Other(error) => return error,
         };
         let hint = match kind.as_str() {
             "InvalidLogin" => {
@@ -105,13 +102,9 @@ impl Soap {
         body: impl Fn(&Session) -> String,
     ) -> Result<Reply, SoapError> {
         let session = self.session(None).await?;
-        let first = self
-            .send(call, body(&session), Some(&session.cookie))
-            .await
-            .map(|(_, reply)| reply);
-        match first {
+        match self.send(call, body(&session), Some(&session.cookie)).await {
             Err(SoapError::Fault { kind, .. }) if kind == "NotAuthenticated" => {}
-            answered => return answered,
+            answered => return Ok(answered?.1),
         }
         // It has expired, or vCenter was restarted.
         let session = self.session(Some(&session)).await?;
@@ -162,10 +155,9 @@ impl Soap {
                 service("searchIndex")?,
             ))
         })?;
-        let (manager, collector, index) = services.ok_or_else(|| ProviderError::Unreadable {
-            call: CONTENT,
-            why: "it lists no services, so the host is not a vCenter".to_owned(),
-        })?;
+        let why = "it lists no services, so the host is not a vCenter";
+        let (manager, collector, index) =
+            services.ok_or_else(|| ProviderError::unreadable(CONTENT, why))?;
         let credentials = self.login.credentials(LOGIN).await?;
         let arguments = format!(
             "<userName>{}</userName><password>{}</password>",
@@ -187,10 +179,8 @@ impl Soap {
             }
             Err(error) => return Err(error),
         };
-        let cookie = cookie(&head).ok_or_else(|| ProviderError::Unreadable {
-            call: LOGIN,
-            why: "it has no session cookie".to_owned(),
-        })?;
+        let cookie = cookie(&head)
+            .ok_or_else(|| ProviderError::unreadable(LOGIN, "it has no session cookie"))?;
         Ok(Session {
             cookie,
             manager,
@@ -205,9 +195,7 @@ impl Soap {
         body: String,
         cookie: Option<&HeaderValue>,
     ) -> Result<(Response<()>, Reply), SoapError> {
-        let mut built = Request::builder()
-            .method(Method::POST)
-            .uri(self.client.uri("/sdk"))
+        let mut built = Request::post(self.client.uri("/sdk"))
             .header(CONTENT_TYPE, "text/xml; charset=utf-8")
             .header(ACTION.0, ACTION.1);
         if let Some(cookie) = cookie {
@@ -244,10 +232,8 @@ impl Reply {
         call: &'static str,
         found: impl FnOnce(Node<'_, '_>) -> T,
     ) -> Result<T, ProviderError> {
-        let document = Document::parse(&self.0).map_err(|error| ProviderError::Unreadable {
-            call,
-            why: error.to_string(),
-        })?;
+        let document = Document::parse(&self.0)
+            .map_err(|error| ProviderError::unreadable(call, error.to_string()))?;
         Ok(found(document.root()))
     }
 
@@ -268,10 +254,7 @@ impl Reply {
                 kind,
                 message,
             },
-            Ok(None) => SoapError::Other(ProviderError::Unreadable {
-                call,
-                why: "a SOAP fault without a type".to_owned(),
-            }),
+            Ok(None) => ProviderError::unreadable(call, "a SOAP fault without a type").into(),
             Err(error) => SoapError::Other(error),
         }
     }

@@ -1,5 +1,6 @@
 //! Finding the machines with a tag.
 
+use hyper::Method;
 use parking_lot::Mutex;
 use serde::Deserialize;
 
@@ -43,7 +44,8 @@ impl Tag {
 
     /// The virtual machines that carry it, by their managed object ids.
     pub(super) async fn attached(&self, rest: &Rest) -> Result<Vec<String>, ProviderError> {
-        if let Some(id) = self.known()
+        let known = self.id.lock().clone();
+        if let Some(id) = known
             && let Some(found) = listed(rest, &id).await?
         {
             return Ok(found);
@@ -51,22 +53,14 @@ impl Tag {
         // Not looked up yet, or deleted; there may be a new tag of that name.
         let id = self.find(rest).await?;
         let found = listed(rest, &id).await?;
-        self.know(id);
-        found.ok_or_else(|| self.missing(ATTACHED, "it has just been deleted"))
-    }
-
-    fn known(&self) -> Option<String> {
-        let id = self.id.lock();
-        id.clone()
-    }
-
-    fn know(&self, id: String) {
         *self.id.lock() = Some(id);
+        found.ok_or_else(|| self.missing(ATTACHED, "it has just been deleted"))
     }
 
     async fn find(&self, rest: &Rest) -> Result<String, ProviderError> {
         let path = format!("{BASE}/category");
-        let ids: Vec<String> = rest.get(FIND_CATEGORY, &path).await?.unwrap_or_default();
+        let ids = rest.ask(FIND_CATEGORY, Method::GET, &path).await?;
+        let ids: Vec<String> = ids.unwrap_or_default();
         let category = first_named(rest, FIND_CATEGORY, "category", &ids, &self.category).await?;
         let category = category.ok_or_else(|| ProviderError::Refused {
             call: FIND_CATEGORY,
@@ -78,7 +72,8 @@ impl Tag {
             hint: Some("check category_name, and that the account may read tags"),
         })?;
         let path = format!("{BASE}/tag/id:{category}?~action=list-tags-for-category");
-        let ids: Vec<String> = rest.post(FIND_TAG, &path).await?.unwrap_or_default();
+        let ids = rest.ask(FIND_TAG, Method::POST, &path).await?;
+        let ids: Vec<String> = ids.unwrap_or_default();
         let tag = first_named(rest, FIND_TAG, "tag", &ids, &self.name).await?;
         tag.ok_or_else(|| {
             let seen = format!("this account can see {} other tags there", ids.len());
@@ -101,7 +96,7 @@ impl Tag {
 /// `None`: there is no such tag.
 async fn listed(rest: &Rest, tag: &str) -> Result<Option<Vec<String>>, ProviderError> {
     let path = format!("{BASE}/tag-association/id:{tag}?~action=list-attached-objects");
-    let objects: Option<Vec<Object>> = rest.post(ATTACHED, &path).await?;
+    let objects: Option<Vec<Object>> = rest.ask(ATTACHED, Method::POST, &path).await?;
     Ok(objects.map(|objects| {
         let machines = objects.into_iter().filter(|o| o.kind == "VirtualMachine");
         machines.map(|object| object.id).collect()
@@ -117,7 +112,8 @@ async fn first_named(
 ) -> Result<Option<String>, ProviderError> {
     for id in ids {
         // It may have been deleted meanwhile.
-        let found: Option<Named> = rest.get(call, &format!("{BASE}/{kind}/id:{id}")).await?;
+        let path = format!("{BASE}/{kind}/id:{id}");
+        let found: Option<Named> = rest.ask(call, Method::GET, &path).await?;
         if found.is_some_and(|found| found.name == name) {
             return Ok(Some(id.clone()));
         }

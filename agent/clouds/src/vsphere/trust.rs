@@ -1,29 +1,23 @@
 //! Verification of vCenter's certificate: by its thumbprint, by `ca_file`, or by the host's authorities.
 //! It cannot be turned off.
 
-use std::fmt::Write as _;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 use ring::digest::{self, SHA1_FOR_LEGACY_USE_ONLY, SHA256};
 use rustls::client::WebPkiServerVerifier;
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{
-    CryptoProvider, ring as rustls_ring, verify_tls12_signature, verify_tls13_signature,
-};
+use rustls::client::danger::{ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
-};
+use rustls::{CertificateError, ClientConfig, Error, RootCertStore};
 
 use crate::ProviderError;
 use swarmer_runtime::http_client::host_authorities;
+use swarmer_runtime::pki::tls::{client_builder, provider};
 
 #[derive(Debug)]
 pub(super) struct Trust {
     rule: Rule,
-    algorithms: CryptoProvider,
     refused: Mutex<Option<String>>,
 }
 
@@ -77,24 +71,14 @@ impl Trust {
         };
         Ok(Self {
             rule,
-            algorithms: rustls_ring::default_provider(),
             refused: Mutex::new(None),
         })
     }
 
     pub(super) fn config(self: &Arc<Self>) -> Arc<ClientConfig> {
-        let provider = Arc::new(rustls_ring::default_provider());
-        let config =
-            ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
-        match config {
-            Ok(builder) => Arc::new(
-                builder
-                    .dangerous()
-                    .with_custom_certificate_verifier(Arc::clone(self) as _)
-                    .with_no_client_auth(),
-            ),
-            Err(_) => unreachable!("ring speaks TLS 1.2 and 1.3"),
-        }
+        let builder = client_builder().dangerous();
+        let builder = builder.with_custom_certificate_verifier(Arc::clone(self) as _);
+        Arc::new(builder.with_no_client_auth())
     }
 
     /// Why the last certificate was refused, if one was since the last call.
@@ -133,24 +117,14 @@ fn signed_by_file(path: &str) -> Result<Rule, ProviderError> {
 
 /// `None` if there is no authority at all.
 fn verifier(roots: RootCertStore) -> Option<Arc<WebPkiServerVerifier>> {
-    let provider = Arc::new(rustls_ring::default_provider());
-    WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider)
+    WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider())
         .build()
         .ok()
 }
 
 impl Thumbprint {
     fn read(text: &str) -> Option<Self> {
-        let digits: Vec<u8> = text.bytes().filter(|byte| *byte != b':').collect();
-        let value = |digit: u8| char::from(digit).to_digit(16);
-        let bytes: Option<Vec<u8>> = digits
-            .chunks(2)
-            .map(|pair| match pair {
-                [high, low] => u8::try_from(value(*high)? * 16 + value(*low)?).ok(),
-                _ => None,
-            })
-            .collect();
-        let bytes = bytes?;
+        let bytes = hex::decode(text.replace(':', "")).ok()?;
         match bytes.len() {
             20 => Some(Self::Sha1(bytes)),
             32 => Some(Self::Sha256(bytes)),
@@ -176,13 +150,8 @@ impl Thumbprint {
 
     fn text(&self) -> String {
         let (Self::Sha1(bytes) | Self::Sha256(bytes)) = self;
-        let mut text = String::new();
-        for byte in bytes {
-            let colon = if text.is_empty() { "" } else { ":" };
-            // Writing to a String can't fail.
-            let _ = write!(text, "{colon}{byte:02X}");
-        }
-        text
+        let pairs: Vec<String> = bytes.iter().map(|byte| format!("{byte:02X}")).collect();
+        pairs.join(":")
     }
 }
 
@@ -243,31 +212,7 @@ impl ServerCertVerifier for Trust {
         refused
     }
 
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        let algorithms = &self.algorithms.signature_verification_algorithms;
-        verify_tls12_signature(message, cert, dss, algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        let algorithms = &self.algorithms.signature_verification_algorithms;
-        verify_tls13_signature(message, cert, dss, algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms
-            .signature_verification_algorithms
-            .supported_schemes()
-    }
+    swarmer_runtime::handshake_signatures!();
 }
 
 #[cfg(test)]

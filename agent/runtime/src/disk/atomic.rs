@@ -17,12 +17,8 @@ pub fn replace(path: &Path, bytes: &[u8], mode: u32) -> Result<(), DiskError> {
 /// Like [`replace`], for a file in a user's directory. Several processes may write it at the same
 /// time. The directory is not synced, because shared folders and some network file systems refuse that.
 pub fn replace_user_file(path: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
-    Ok(replace_through(
-        &std::process::id().to_string(),
-        path,
-        bytes,
-        mode,
-    )?)
+    let suffix = std::process::id().to_string();
+    Ok(replace_through(&suffix, path, bytes, mode)?)
 }
 
 fn replace_through(suffix: &str, path: &Path, bytes: &[u8], mode: u32) -> Result<(), DiskError> {

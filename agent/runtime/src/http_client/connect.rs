@@ -12,6 +12,7 @@ use rustls::{ClientConfig, RootCertStore};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, ToSocketAddrs};
 
+use crate::pki::tls::client_builder;
 use crate::task;
 
 /// Whether this address may be connected to. It sees what a name resolved to, so that no name can
@@ -71,14 +72,8 @@ pub fn host_authorities() -> RootCertStore {
 pub(super) fn host_tls() -> Arc<ClientConfig> {
     static CONFIG: OnceLock<Arc<ClientConfig>> = OnceLock::new();
     let config = CONFIG.get_or_init(|| {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let config = ClientConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()
-            .map(|builder| builder.with_root_certificates(host_authorities()));
-        match config {
-            Ok(builder) => Arc::new(builder.with_no_client_auth()),
-            Err(_) => unreachable!("ring speaks TLS 1.2 and 1.3"),
-        }
+        let builder = client_builder().with_root_certificates(host_authorities());
+        Arc::new(builder.with_no_client_auth())
     });
     Arc::clone(config)
 }

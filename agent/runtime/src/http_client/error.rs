@@ -1,9 +1,9 @@
 //! Errors of [`AgentClient`](super::AgentClient).
 
-use std::fmt;
 use std::time::Duration;
 
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("{at}: {why}")]
 pub struct Failed {
     pub at: String,
     pub why: String,
@@ -11,12 +11,6 @@ pub struct Failed {
     pub absent: bool,
     /// The socket exists, but this user may not use it.
     pub denied: bool,
-}
-
-impl fmt::Display for Failed {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.at, self.why)
-    }
 }
 
 #[derive(Debug, thiserror::Error)]

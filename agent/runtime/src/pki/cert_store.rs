@@ -136,8 +136,7 @@ impl CertStore {
     }
 
     fn present(&self) -> Present {
-        let present = self.present.read();
-        present.clone()
+        self.present.read().clone()
     }
 
     fn certified(&self) -> Option<Arc<CertifiedKey>> {

@@ -47,9 +47,7 @@ pub(super) struct FrontCertificates {
 impl ResolvesServerCert for FrontCertificates {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         let asked = hello.server_name();
-        let names = self.front.names.iter();
-        let mut names = names.map(|name| Some(name.as_str()));
-        if names.any(|name| name == asked) {
+        if self.front.names.iter().any(|name| asked == Some(name)) {
             return Some(Arc::clone(&self.front.certified));
         }
         self.node.resolve(hello)

@@ -158,18 +158,12 @@ pub fn joiner_mac(key: &ProofKey, binding: &Binding) -> [u8; 32] {
 
 /// The joiner checks the server, in constant time.
 pub fn verify_server_mac(key: &ProofKey, binding: &Binding, sent: &[u8]) -> Result<(), PkiError> {
-    Ok(
-        hmac::verify(&key.hmac(), &binding.text(SERVER), sent)
-            .map_err(|_| ProofError::ServerMac)?,
-    )
+    hmac::verify(&key.hmac(), &binding.text(SERVER), sent).map_err(|_| ProofError::ServerMac.into())
 }
 
 /// The server checks the joiner, in constant time.
 pub fn verify_joiner_mac(key: &ProofKey, binding: &Binding, sent: &[u8]) -> Result<(), PkiError> {
-    Ok(
-        hmac::verify(&key.hmac(), &binding.text(JOINER), sent)
-            .map_err(|_| ProofError::JoinerMac)?,
-    )
+    hmac::verify(&key.hmac(), &binding.text(JOINER), sent).map_err(|_| ProofError::JoinerMac.into())
 }
 
 /// The server's signature over the channel, sent with [`JoinKey::public`].

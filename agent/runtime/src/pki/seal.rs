@@ -100,10 +100,7 @@ fn seal_under(key: &[u8; 32], context: &str, plain: &[u8]) -> Result<Vec<u8>, Se
         .map_err(|_| SealError::TooLong {
             context: context.to_owned(),
         })?;
-    let mut sealed = vec![VERSION];
-    sealed.extend(nonce);
-    sealed.extend(body);
-    Ok(sealed)
+    Ok([&[VERSION][..], &nonce, &body].concat())
 }
 
 fn open_under(key: &[u8; 32], context: &str, sealed: &[u8]) -> Result<Vec<u8>, SealError> {
@@ -137,7 +134,5 @@ fn open_under(key: &[u8; 32], context: &str, sealed: &[u8]) -> Result<Vec<u8>, S
 
 /// The version is authenticated, too, so that no other format can pass for this one.
 fn aad(context: &str) -> Vec<u8> {
-    let mut aad = vec![VERSION];
-    aad.extend(context.as_bytes());
-    aad
+    [&[VERSION], context.as_bytes()].concat()
 }

@@ -15,7 +15,7 @@ use rustls::server::{NoServerSessionStorage, ResolvesServerCert};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::time_provider::TimeProvider;
 use rustls::version::{TLS12, TLS13};
-use rustls::{ClientConfig, ServerConfig, SupportedProtocolVersion};
+use rustls::{ClientConfig, ConfigBuilder, ServerConfig, SupportedProtocolVersion, WantsVerifier};
 
 use super::PkiError;
 pub use super::cert_store::CertStore;
@@ -87,13 +87,8 @@ pub fn rpc_server_config(certificates: Arc<CertStore>) -> Result<Arc<ServerConfi
         hints: OnceLock::new(),
     };
     let clock = certificates.clock().clone();
-    Ok(server(
-        ONLY_13,
-        clock,
-        Some(clients),
-        certificates,
-        ALPN_RPC,
-    )?)
+    let config = server(ONLY_13, clock, Some(clients), certificates, ALPN_RPC)?;
+    Ok(config)
 }
 
 /// The RPC port for joins: asks for no certificate, and shows a self-signed one, so that nobody
@@ -114,12 +109,8 @@ pub fn rpc_client_config(certificates: Arc<CertStore>) -> Result<Arc<ClientConfi
 
 /// RPC from a server to any member, whose certificate must have the address.
 pub fn rpc_node_client_config(certificates: Arc<CertStore>) -> Result<Arc<ClientConfig>, PkiError> {
-    Ok(Arc::new(member(
-        ONLY_13,
-        certificates,
-        Expect::NamedNode,
-        ALPN_RPC,
-    )?))
+    let config = member(ONLY_13, certificates, Expect::NamedNode, ALPN_RPC)?;
+    Ok(Arc::new(config))
 }
 
 /// Joins: takes any certificate, since the token's proof follows and is bound to the handshake.
@@ -138,16 +129,9 @@ pub fn join_client_config() -> Result<Arc<ClientConfig>, PkiError> {
 /// To a server whose certificate nobody checks.
 #[must_use]
 pub fn any_server_config() -> Arc<ClientConfig> {
-    let config = ClientConfig::builder_with_provider(provider());
-    match config.with_safe_default_protocol_versions() {
-        Ok(config) => Arc::new(
-            config
-                .dangerous()
-                .with_custom_certificate_verifier(Arc::new(AnyCertificate))
-                .with_no_client_auth(),
-        ),
-        Err(_) => unreachable!("ring speaks TLS 1.2 and 1.3"),
-    }
+    let builder = client_builder().dangerous();
+    let builder = builder.with_custom_certificate_verifier(Arc::new(AnyCertificate));
+    Arc::new(builder.with_no_client_auth())
 }
 
 /// HTTPS and the registry: a client certificate is optional, since some clients have a token instead,
@@ -195,8 +179,17 @@ pub fn https_node_client_config(
     Ok(Arc::new(config))
 }
 
-pub(super) fn provider() -> Arc<CryptoProvider> {
+#[must_use]
+pub fn provider() -> Arc<CryptoProvider> {
     PROVIDER.clone()
+}
+
+/// Starts a client configuration for TLS 1.2 and 1.3.
+#[must_use]
+pub fn client_builder() -> ConfigBuilder<ClientConfig, WantsVerifier> {
+    ClientConfig::builder_with_provider(provider())
+        .with_safe_default_protocol_versions()
+        .unwrap_or_else(|_| unreachable!("ring speaks TLS 1.2 and 1.3"))
 }
 
 /// Certificates can be checked only once there is a CA.

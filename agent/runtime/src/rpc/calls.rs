@@ -10,7 +10,7 @@ use bytes::{Bytes, BytesMut};
 use futures_util::StreamExt as _;
 use futures_util::future::{AbortHandle, Abortable, BoxFuture};
 use futures_util::stream::FuturesUnordered;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::io::{ReadHalf, WriteHalf};
 use tokio::sync::{mpsc, oneshot};
 
@@ -51,13 +51,9 @@ struct Waiting {
 }
 
 impl Waiting {
-    fn calls(&self) -> MutexGuard<'_, HashMap<u64, oneshot::Sender<Bytes>>> {
-        self.calls.lock()
-    }
-
     fn close(&self) {
         self.closed.store(true, Ordering::SeqCst);
-        self.calls().clear();
+        self.calls.lock().clear();
     }
 }
 
@@ -119,7 +115,7 @@ impl Calls {
         };
         let number = self.inner.next.fetch_add(1, Ordering::Relaxed);
         let (answered, answer) = oneshot::channel();
-        self.inner.waiting.calls().insert(number, answered);
+        self.inner.waiting.calls.lock().insert(number, answered);
         let mut guard = CallGuard {
             inner: &self.inner,
             number,
@@ -152,13 +148,11 @@ struct CallGuard<'a> {
 
 impl Drop for CallGuard<'_> {
     fn drop(&mut self) {
-        self.inner.waiting.calls().remove(&self.number);
+        self.inner.waiting.calls.lock().remove(&self.number);
         if !self.done {
             // If the queue is full, the answer will arrive and be ignored.
-            let _ = self
-                .inner
-                .out
-                .try_send(Frame::new(Kind::Cancel, self.number, Bytes::new()));
+            let cancel = Frame::new(Kind::Cancel, self.number, Bytes::new());
+            let _ = self.inner.out.try_send(cancel);
         }
     }
 }
@@ -176,7 +170,7 @@ async fn read_replies(
                 let Some(frame) = frame? else { return Ok(()) };
                 unanswered = 0;
                 if frame.kind == Kind::Reply
-                    && let Some(call) = waiting.calls().remove(&frame.number)
+                    && let Some(call) = waiting.calls.lock().remove(&frame.number)
                 {
                     let _ = call.send(frame.payload);
                 }
@@ -185,7 +179,7 @@ async fn read_replies(
             Err(_) if reader.pending() != pending => unanswered = 0,
             Err(_) => {
                 let out = out.upgrade();
-                if out.is_some() && waiting.calls().is_empty() {
+                if out.is_some() && waiting.calls.lock().is_empty() {
                     unanswered = 0;
                     continue;
                 }

@@ -39,16 +39,8 @@ pub async fn dial(
             .await
             .map_err(|error| failed(error.to_string()))?;
         let (_, session) = tls.get_ref();
-        let exporter = channel_binding(|out, label, context| {
-            session.export_keying_material(out, label, context)
-        })
-        .map_err(|error| failed(error.to_string()))?;
-        let certificates = session
-            .peer_certificates()
-            .unwrap_or_default()
-            .iter()
-            .map(|c| c.clone().into_owned());
-        let certificates = certificates.collect();
+        let exporter = channel_binding(session).map_err(|error| failed(error.to_string()))?;
+        let certificates = session.peer_certificates().unwrap_or_default().to_vec();
         Ok(Dialed {
             address,
             certificates,

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use rustls::ServerConfig;
 use rustls::pki_types::CertificateDer;
 use rustls::server::ClientHello;
+use rustls::{ConnectionCommon, ServerConfig};
 use tokio::io::{ReadHalf, WriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::LazyConfigAcceptor;
@@ -148,18 +148,11 @@ async fn secure(
     let config = pick(&start.client_hello()).ok_or_else(|| refuse("no common protocol"))?;
     let tls = start.into_stream(config).await?;
     let (_, session) = tls.get_ref();
-    let exporter =
-        channel_binding(|out, label, context| session.export_keying_material(out, label, context))
-            .map_err(|error| refuse(&error.to_string()))?;
+    let exporter = channel_binding(session).map_err(|error| refuse(&error.to_string()))?;
     let peer = Peer {
         address,
         alpn: session.alpn_protocol().unwrap_or_default().to_vec(),
-        certificates: session
-            .peer_certificates()
-            .unwrap_or_default()
-            .iter()
-            .map(|certificate| certificate.clone().into_owned())
-            .collect(),
+        certificates: session.peer_certificates().unwrap_or_default().to_vec(),
         exporter,
     };
     let limits = if peer.certificates.is_empty() {
@@ -173,15 +166,13 @@ async fn secure(
         .next()
         .await?
         .ok_or_else(|| refuse("the peer closed the connection before its first frame"))?;
-    Ok((
-        peer,
-        Incoming {
-            first,
-            reader,
-            writer,
-            address,
-        },
-    ))
+    let incoming = Incoming {
+        first,
+        reader,
+        writer,
+        address,
+    };
+    Ok((peer, incoming))
 }
 
 /// Sends small frames at once (no Nagle) and detects dead peers.
@@ -200,9 +191,6 @@ pub(super) fn tune(tcp: &TcpStream) {
     }
 }
 
-pub(super) fn channel_binding<F>(export: F) -> Result<[u8; 32], rustls::Error>
-where
-    F: FnOnce([u8; 32], &[u8], Option<&[u8]>) -> Result<[u8; 32], rustls::Error>,
-{
-    export([0; 32], b"EXPORTER-Channel-Binding", Some(b""))
+pub(super) fn channel_binding<D>(session: &ConnectionCommon<D>) -> Result<[u8; 32], rustls::Error> {
+    session.export_keying_material([0; 32], b"EXPORTER-Channel-Binding", Some(b""))
 }

@@ -7,7 +7,7 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
 
@@ -112,14 +112,14 @@ impl Tasks {
     pub async fn drain(&self, deadline: Duration) -> Vec<String> {
         let mut ended = self.count.subscribe();
         let all_ended = async {
-            while !self.lock().is_empty() {
+            while !self.running.lock().is_empty() {
                 let _ = ended.changed().await;
             }
         };
         if tokio::time::timeout(deadline, all_ended).await.is_ok() {
             return Vec::new();
         }
-        let running = self.lock();
+        let running = self.running.lock();
         running.values().for_each(|late| late.abort.abort());
         running.values().map(|late| late.name.clone()).collect()
     }
@@ -136,24 +136,15 @@ impl Tasks {
             result: None,
         };
         // Held until the task is in the map: its report waits for this lock.
-        let mut running = self.lock();
+        let mut running = self.running.lock();
         report.number = running.last_key_value().map_or(0, |(last, _)| last + 1);
         let (number, text) = (report.number, report.name.clone());
         let handle = spawn(name, async move {
             let mut report = report;
             report.result = Some(future.await.into_result());
         });
-        running.insert(
-            number,
-            Running {
-                name: text,
-                abort: handle.abort_handle(),
-            },
-        );
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Running>> {
-        self.running.lock()
+        let abort = handle.abort_handle();
+        running.insert(number, Running { name: text, abort });
     }
 }
 
@@ -193,7 +184,7 @@ impl Drop for Report {
         } else if !fine {
             tracing::warn!("{failure}");
         }
-        self.tasks.lock().remove(&self.number);
+        self.tasks.running.lock().remove(&self.number);
         self.tasks.count.send_modify(|ended| *ended += 1);
     }
 }

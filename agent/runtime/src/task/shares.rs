@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 /// What all addresses may hold at once, and each of them.
 #[derive(Debug)]
@@ -43,7 +43,7 @@ impl Shares {
     /// requests would never succeed.
     pub fn take(self: &Arc<Self>, address: IpAddr, amount: usize) -> Option<Share> {
         let address = address.to_canonical();
-        let mut held = self.lock();
+        let mut held = self.held.lock();
         let here = held.by_address.get(&address).copied().unwrap_or(0);
         let fits = |held: usize, most| held == 0 || held.saturating_add(amount) <= most;
         if !fits(here, self.each) || !fits(held.all, self.all) {
@@ -58,15 +58,11 @@ impl Shares {
             amount,
         })
     }
-
-    fn lock(&self) -> MutexGuard<'_, Held> {
-        self.held.lock()
-    }
 }
 
 impl Drop for Share {
     fn drop(&mut self) {
-        let mut held = self.shares.lock();
+        let mut held = self.shares.held.lock();
         held.all = held.all.saturating_sub(self.amount);
         if let Some(here) = held.by_address.get_mut(&self.address) {
             *here = here.saturating_sub(self.amount);
@@ -92,7 +88,7 @@ mod tests {
         drop(other);
         assert!(shares.take(from(3), 3).is_some());
         drop(held);
-        assert!(shares.lock().by_address.is_empty() && shares.lock().all == 0);
+        assert!(shares.held.lock().by_address.is_empty() && shares.held.lock().all == 0);
     }
 
     #[test]

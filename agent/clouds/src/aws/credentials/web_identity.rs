@@ -87,10 +87,7 @@ pub(super) async fn exchange(
         let message = AwsError::read(&body.replace(token.expose(), "[secret]"));
         return Err(message.error(CALL, &answer));
     }
-    read(&text(CALL, answer)?).map_err(|why| ProviderError::Unreadable {
-        call: CALL.action,
-        why,
-    })
+    read(&text(CALL, answer)?).map_err(|why| ProviderError::unreadable(CALL.action, why))
 }
 
 fn read(text: &str) -> Result<Credentials, String> {
