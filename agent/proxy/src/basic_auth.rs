@@ -51,7 +51,7 @@ impl BasicAuth {
     async fn is_right(&self, login: &Login, password: &str) -> bool {
         let print = digest(&SHA256, format!("{}\n{password}", login.hash).as_bytes());
         let print: [u8; 32] = print.as_ref().try_into().unwrap_or_default();
-        if self.known().contains(&print) {
+        if self.known.lock().contains(&print) {
             return true;
         }
         let turn = Arc::clone(&self.turns).acquire_owned().await;
@@ -63,17 +63,13 @@ impl BasicAuth {
         };
         let is_right = tokio::task::spawn_blocking(check).await.unwrap_or(false);
         if is_right {
-            let mut known = self.known();
+            let mut known = self.known.lock();
             if known.len() >= KNOWN {
                 known.clear();
             }
             known.insert(print);
         }
         is_right
-    }
-
-    fn known(&self) -> parking_lot::MutexGuard<'_, HashSet<[u8; 32]>> {
-        self.known.lock()
     }
 }
 

@@ -31,8 +31,7 @@ impl FdStore {
 
     /// The port as the process before had it.
     pub(crate) fn take(&self, port: u16) -> Option<TcpListener> {
-        let mut left = self.left.lock();
-        left.remove(&port)
+        self.left.lock().remove(&port)
     }
 
     pub(crate) fn keep(&self, port: u16, listener: &impl AsFd) {

@@ -22,7 +22,7 @@ use crate::fd_store::FdStore;
 use crate::idle_timeout::{MayIdle, Watched};
 use crate::peer_server;
 use crate::proxy_protocol;
-use crate::routing_table::{Own, Shared};
+use crate::routing_table::{Own, RoutingTable, Shared};
 use crate::web::Web;
 use swarmer_core::plan::proxy::{PORT, Trouble};
 use swarmer_runtime::task::{AcceptLoop, Shutdown, spawn};
@@ -59,8 +59,7 @@ pub(crate) async fn serve_web(
 ) {
     let mut news = shared.view.subscribe();
     while !shutdown.is_begun() {
-        let opens =
-            |view: &Arc<crate::routing_table::RoutingTable>| view.web && view.sites.is_some();
+        let opens = |view: &Arc<RoutingTable>| view.web && view.sites.is_some();
         let opens = tokio::select! {
             opens = news.wait_for(opens) => opens.is_ok(),
             () = shutdown.begun() => false,
@@ -280,9 +279,8 @@ pub(crate) async fn serve_peers(shared: Arc<Shared>, shutdown: Shutdown) {
                 drop(place);
             }
         });
-        let moves = |view: &Arc<crate::routing_table::RoutingTable>| {
-            view.own.as_ref().is_none_or(|own| own.address != address)
-        };
+        let moves =
+            |view: &Arc<RoutingTable>| view.own.as_ref().is_none_or(|own| own.address != address);
         tokio::select! {
             () = serving => {}
             () = shutdown.begun() => {}

@@ -22,7 +22,6 @@ impl Counters {
     }
 
     pub(crate) fn now(&self) -> Answers {
-        let all = self.0.lock();
-        all.clone()
+        self.0.lock().clone()
     }
 }

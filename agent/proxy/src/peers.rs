@@ -61,8 +61,7 @@ enum PeerError {
 impl Peers {
     /// A connection to a task of `service` on that node.
     pub(crate) async fn open(&self, node: NodeId, service: &str) -> Option<Stream> {
-        let sender = self.all().get(&node).cloned();
-        let mut sender = sender?;
+        let mut sender = self.open.lock().get(&node).cloned()?;
         let request = Request::connect(service).body(Empty::new()).ok()?;
         let answer = async {
             sender.ready().await.ok()?;
@@ -73,12 +72,13 @@ impl Peers {
             return None;
         }
         let stream = hyper::upgrade::on(answer).await.ok()?;
-        Some(Box::new(Tunnel::new(TokioIo::new(stream))))
+        let (reader, writer) = tokio::io::split(TokioIo::new(stream));
+        Some(Box::new(tokio::io::join(Tunnel::new(reader), writer)))
     }
 
     /// What a CA is to be answered, if one of the other entries knows it.
     pub(crate) async fn challenge(&self, token: &str) -> Option<String> {
-        let all: Vec<_> = self.all().values().cloned().collect();
+        let all: Vec<_> = self.open.lock().values().cloned().collect();
         for mut peer in all {
             let request = Request::get(format!("{CHALLENGES}{token}")).body(Empty::new());
             let Ok(request) = request else { return None };
@@ -94,10 +94,6 @@ impl Peers {
             }
         }
         None
-    }
-
-    fn all(&self) -> parking_lot::MutexGuard<'_, HashMap<NodeId, SendRequest<Empty<Bytes>>>> {
-        self.open.lock()
     }
 }
 
@@ -164,7 +160,7 @@ async fn follow(shared: Arc<Shared>, peers: Arc<Peers>, id: NodeId, peer: Peer) 
 
 /// Its tasks can't be reached any more.
 fn forget(shared: &Shared, peers: &Peers, id: NodeId) {
-    peers.all().remove(&id);
+    peers.open.lock().remove(&id);
     if shared.now().elsewhere.contains_key(&id) {
         shared.change(|view| drop(Arc::make_mut(&mut view.elsewhere).remove(&id)));
     }
@@ -200,7 +196,7 @@ async fn listen(
     if answer.status() != StatusCode::OK {
         return Err(PeerError::Refused(answer.status()));
     }
-    peers.all().insert(id, sender);
+    peers.open.lock().insert(id, sender);
     shared.trouble(&id.to_string(), None);
     let mut body = answer.into_body();
     let mut line = Vec::new();

@@ -54,8 +54,7 @@ impl ConnectionPool {
     pub(crate) async fn clean(self: Arc<Self>) {
         loop {
             tokio::time::sleep(LONGEST).await;
-            let mut all = self.0.lock();
-            all.retain(|_, idle| {
+            self.0.lock().retain(|_, idle| {
                 idle.retain(is_open);
                 !idle.is_empty()
             });

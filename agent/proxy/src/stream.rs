@@ -35,7 +35,7 @@ pub(crate) async fn connect(address: SocketAddr) -> Option<Task> {
     })
 }
 
-/// A connection to a task through another entry.
+/// The reading half of a connection to a task through another node's proxy.
 pub(crate) struct Tunnel<S> {
     stream: S,
     /// Nothing has come yet.
@@ -65,24 +65,6 @@ impl<S: AsyncRead + Unpin> AsyncRead for Tunnel<S> {
             }
             _ => Poll::Ready(Ok(())),
         }
-    }
-}
-
-impl<S: AsyncWrite + Unpin> AsyncWrite for Tunnel<S> {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write(context, bytes)
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(context)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(context)
     }
 }
 
@@ -161,7 +143,8 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let to = connect(listener.local_addr().unwrap()).await.unwrap();
         let (near, far) = tokio::io::duplex(64);
-        let mut tunnel = Tunnel::new(near);
+        let (reader, writer) = tokio::io::split(near);
+        let mut tunnel = tokio::io::join(Tunnel::new(reader), writer);
         tunnel.write_all(b"POST").await.unwrap();
         let acts = async {
             let (stream, _) = listener.accept().await.unwrap();
