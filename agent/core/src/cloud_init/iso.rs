@@ -81,16 +81,13 @@ fn pad(bytes: &mut Vec<u8>) {
 }
 
 fn both_32(number: u32) -> [u8; 8] {
-    let mut both = [0; 8];
-    let bytes = number.to_le_bytes().into_iter().chain(number.to_be_bytes());
-    both.iter_mut().zip(bytes).for_each(|(to, from)| *to = from);
-    both
+    let [a, b, c, d] = number.to_le_bytes();
+    [a, b, c, d, d, c, b, a]
 }
 
 fn both_16(number: u16) -> [u8; 4] {
     let [a, b] = number.to_le_bytes();
-    let [c, d] = number.to_be_bytes();
-    [a, b, c, d]
+    [a, b, b, a]
 }
 
 fn ucs2(text: &str) -> Vec<u8> {

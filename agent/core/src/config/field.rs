@@ -191,8 +191,7 @@ impl<'t> Field<'t> {
         let Value::Map(entries) = &self.node.value else {
             return None;
         };
-        let is_it = |key: &Node| matches!(&key.value, Value::Text(text) if text == name);
-        let (key, node) = entries.iter().find(|(key, _)| is_it(key))?;
+        let (key, node) = entries.iter().find(|(key, _)| key.value.is(name))?;
         Some(self.entry(name, key, node))
     }
 

@@ -161,10 +161,9 @@ fn health(keys: &mut Keys<'_, '_>) -> Option<Value> {
 fn environment(keys: &mut Keys<'_, '_>, sections: &Sections<'_>) -> Vec<String> {
     let mut all: BTreeMap<String, Option<String>> = BTreeMap::new();
     let own = keys.pairs("environment").unwrap_or_default();
-    let files = keys.take("env_file").map(|field| match field.items() {
-        Some(items) => items,
-        None => vec![field],
-    });
+    let files = keys
+        .take("env_file")
+        .map(|field| field.items().unwrap_or_else(|| vec![field]));
     let mut from_files = BTreeMap::new();
     for field in files.unwrap_or_default() {
         let name = field.scalar().unwrap_or_default();

@@ -228,11 +228,8 @@ impl<'t, 'e> Keys<'t, 'e> {
     /// The same, with an empty text for none.
     pub(super) fn texts(&mut self, key: &str) -> Option<BTreeMap<String, String>> {
         let pairs = self.pairs(key)?.into_iter();
-        Some(
-            pairs
-                .map(|(name, value)| (name, value.unwrap_or_default()))
-                .collect(),
-        )
+        let texts = pairs.map(|(name, value)| (name, value.unwrap_or_default()));
+        Some(texts.collect())
     }
 
     /// One of several words.

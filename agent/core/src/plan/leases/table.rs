@@ -36,7 +36,7 @@ pub struct StreamId {
     pub via: NodeId,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 struct LeaseEntry {
     stream: Option<StreamId>,
     heard: Duration,
@@ -311,16 +311,8 @@ impl LeaseTable {
 impl LeaseEntry {
     fn at(heard: Duration) -> Self {
         Self {
-            stream: None,
             heard,
-            closed: false,
-            hold_until: None,
-            ending: false,
-            being_removed: false,
-            silence_reported: false,
-            losses: VecDeque::new(),
-            held_since: None,
-            stable_at: None,
+            ..Self::default()
         }
     }
 

@@ -4,7 +4,6 @@
 //! that may still live elsewhere must be too few for a quorum.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::time::Duration;
 
 use super::leader_plan::quorum;
@@ -42,31 +41,52 @@ pub struct ReportedEngine {
 }
 
 /// Why a node may not revive the Swarm.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     /// The leader of our raft did not answer, or the managers were never recorded.
+    #[error("the cluster's leader does not know the Swarm's managers")]
     Unknown,
+    #[error(
+        "the Swarm's managers are locked (`docker swarm update --autolock`), and a locked Swarm cannot be recovered"
+    )]
     Locked,
     /// The engine was no manager, and this server has no copy of the Swarm's state.
+    #[error("the node was not a Swarm manager and has no snapshot of the Swarm's state")]
     NoState,
     /// The engine's state is older than a revival by this node.
+    #[error("{0} has already recovered the Swarm from newer state")]
     Outdated(String),
     /// This node is reviving it.
+    #[error("{0} is already recovering the Swarm")]
     Begun(String),
     /// This node's engine answers as a manager.
+    #[error("the Docker Engine on {0} reports that the Swarm works")]
     Works(String),
     /// These managers would be a quorum without this engine.
+    #[error("{} may still form a quorum without this node: start or replace them", .0.join(", "))]
     Elsewhere(Vec<String>),
     /// With these engines, which do not answer their agents, the Swarm would have a quorum.
+    #[error("the Docker Engines on {} do not respond, but would give the Swarm a quorum: start them", .0.join(", "))]
     Stopped(Vec<String>),
     /// These engines still have the Swarm's state, which is newer than the copy.
+    #[error("the Docker Engines on {} still have Swarm state that is newer than the snapshot: start or replace them", .0.join(", "))]
     Newer(Vec<String>),
     /// The copy is of a manager at this server's address, where the others will look for it.
+    #[error("{0} will recover the Swarm, because the snapshot was taken there")]
     Copied(String),
     /// The engine is in another Swarm, which lacks these services.
+    #[error("the node's Docker Engine is in another Swarm, {}", lacking(.0))]
     Lacks(Vec<String>),
     /// It has been without a leader for this long only.
+    #[error("the Swarm has had no leader for only {} s, and recovery starts after {} s", .0.as_secs(), SILENCE.as_secs())]
     Early(Duration),
+}
+
+fn lacking(services: &[String]) -> String {
+    match services {
+        [] => "and no service of the lost Swarm is known".to_owned(),
+        _ => format!("which lacks the services {}", services.join(", ")),
+    }
 }
 
 /// Whether this node may revive the Swarm, and from what.
@@ -271,52 +291,5 @@ impl<'a> Others<'a> {
         let recorded = self.recorded().into_iter();
         let found = recorded.filter(|(id, node, _)| has(id, node));
         found.map(|(_, _, name)| name).collect()
-    }
-}
-
-impl fmt::Display for Refusal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Unknown => f.write_str("the cluster's leader did not answer, or has no record of the Swarm's managers"),
-            Self::Locked => f.write_str(
-                "the Swarm's managers are locked (`docker swarm update --autolock`), and a locked Swarm cannot be recovered",
-            ),
-            Self::NoState => f.write_str(
-                "the node was not a Swarm manager and has no snapshot of the Swarm's state",
-            ),
-            Self::Outdated(name) => write!(f, "{name} has already recovered the Swarm from newer state"),
-            Self::Begun(name) => write!(f, "{name} is already recovering the Swarm"),
-            Self::Works(name) => write!(f, "the Docker Engine on {name} reports that the Swarm works"),
-            Self::Elsewhere(names) => write!(
-                f,
-                "recovery could split the Swarm, because the managers on {} may still form a quorum without this node: start or replace them",
-                names.join(", ")
-            ),
-            Self::Stopped(names) => write!(
-                f,
-                "the Docker Engines on {} do not respond: start them, which restores the quorum without a recovery",
-                names.join(", ")
-            ),
-            Self::Newer(names) => write!(
-                f,
-                "the Docker Engines on {} still have Swarm state that is newer than the snapshot: start or replace them",
-                names.join(", ")
-            ),
-            Self::Copied(name) => write!(f, "{name} will recover the Swarm, because the snapshot was taken there"),
-            Self::Lacks(names) if names.is_empty() => {
-                f.write_str("the node's Docker Engine is in another Swarm, which cannot replace the lost Swarm because there is no record of services to compare it with")
-            }
-            Self::Lacks(names) => write!(
-                f,
-                "the node's Docker Engine is in another Swarm, which cannot replace the lost Swarm because it lacks the services {}",
-                names.join(", ")
-            ),
-            Self::Early(silence) => write!(
-                f,
-                "the Swarm has had no leader for only {} s, and recovery starts after {} s",
-                silence.as_secs(),
-                SILENCE.as_secs()
-            ),
-        }
     }
 }
