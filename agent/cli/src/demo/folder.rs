@@ -15,11 +15,7 @@ const LONGEST: &str = "/worker-100/data/swarmer.sock";
 
 /// Creates the folder, or uses an existing one that belongs to this user. Returns its canonical path.
 pub(super) fn open(folder: &Path) -> Result<PathBuf, DemoError> {
-    let made = fs::DirBuilder::new()
-        .recursive(true)
-        .mode(0o700)
-        .create(folder);
-    made.map_err(|error| DemoError::io("create", folder.display(), error))?;
+    make(folder)?;
     // Another user may have been here first: in a folder for temporary files anyone can make one.
     let found = fs::symlink_metadata(folder)
         .map_err(|error| DemoError::io("inspect", folder.display(), error))?;

@@ -3,6 +3,7 @@
 
 use std::fmt::Write as _;
 use std::io::Write as _;
+use std::path::Path;
 
 use super::error::DemoError;
 use super::record::{Demo, DemoNode, OPERATOR};
@@ -46,10 +47,7 @@ fn guide(demo: &Demo, detached: bool) -> String {
     operate(&mut text, demo, first, &swarmer);
     failures(&mut text, demo, first, last, &swarmer);
     let option = match demo.named {
-        true => format!(
-            " --dir {}",
-            programs::quoted(&demo.dir.display().to_string())
-        ),
+        true => format!(" --dir {}", quoted_path(&demo.dir)),
         false => String::new(),
     };
     let end = match detached {
@@ -103,6 +101,10 @@ fn summary(demo: &Demo) -> String {
     text
 }
 
+fn quoted_path(path: &Path) -> String {
+    programs::quoted(&path.display().to_string())
+}
+
 fn counted(count: usize, what: &str) -> String {
     match count {
         1 => format!("1 {what}"),
@@ -148,7 +150,7 @@ fn try_it(text: &mut String, demo: &Demo, first: &DemoNode, last: &DemoNode, swa
         last.http
     );
     let name = format!("registry.service.{}.{}", demo.dc, demo.stack);
-    let ca = programs::quoted(&demo.ca.display().to_string());
+    let ca = quoted_path(&demo.ca);
     let _ = writeln!(text, "  {}", dig(last, &name));
     let _ = writeln!(
         text,
@@ -156,11 +158,7 @@ fn try_it(text: &mut String, demo: &Demo, first: &DemoNode, last: &DemoNode, swa
         first.registry.port(),
         first.registry.ip(),
         first.registry.port(),
-        programs::quoted(
-            &files::token_file(&demo.dir, Role::Worker)
-                .display()
-                .to_string()
-        ),
+        quoted_path(&files::token_file(&demo.dir, Role::Worker)),
     );
     let missing: Vec<&str> = ["dig", "curl"]
         .into_iter()
@@ -180,9 +178,9 @@ fn try_it(text: &mut String, demo: &Demo, first: &DemoNode, last: &DemoNode, swa
 
 fn operate(text: &mut String, demo: &Demo, first: &DemoNode, swarmer: &str) {
     let token = files::token_file(&demo.dir, Role::Operator);
-    let token = programs::quoted(&token.display().to_string());
-    let folder = programs::quoted(&demo.dir.join(OPERATOR).display().to_string());
-    let socket = programs::quoted(&first.socket.display().to_string());
+    let token = quoted_path(&token);
+    let folder = quoted_path(&demo.dir.join(OPERATOR));
+    let socket = quoted_path(&first.socket);
     text.push_str("\nOpen the web UI with operator access:\n");
     let _ = writeln!(text, "  {swarmer} ui --socket {socket}");
     text.push_str("\nLog in as an operator, over TLS:\n");

@@ -70,9 +70,7 @@ impl DemoNode {
             socket: node.settings.data_dir.join("swarmer.sock"),
         }
     }
-}
 
-impl DemoNode {
     pub(super) fn program(&self) -> &Path {
         Path::new(self.command.first().map_or("swarmer", String::as_str))
     }

@@ -266,22 +266,19 @@ fn moving(
 
 async fn set(server: &AgentClient, node: &str, availability: &str) -> Result<(), Failure> {
     let path = format!("{}?availability={availability}", path(node));
-    connect::ask(server, Request::put(&path, ""))
-        .await
-        .map(drop)
+    connect::ask(server, Request::put(&path, "")).await?;
+    Ok(())
 }
 
 /// Replaces the service's tasks, as its update policy says.
 pub(super) async fn restart(server: &AgentClient, service: &str) -> Result<(), Failure> {
     let path = format!("{SERVICES}{}?restart", escape_path(service));
-    connect::ask(server, Request::put(&path, ""))
-        .await
-        .map(drop)
+    connect::ask(server, Request::put(&path, "")).await?;
+    Ok(())
 }
 
 async fn scale(server: &AgentClient, service: &str, replicas: u64) -> Result<(), Failure> {
     let path = format!("{SERVICES}{}?replicas={replicas}", escape_path(service));
-    connect::ask(server, Request::put(&path, ""))
-        .await
-        .map(drop)
+    connect::ask(server, Request::put(&path, "")).await?;
+    Ok(())
 }
