@@ -22,6 +22,7 @@ use crate::store::{Store, StoreError};
 use crate::swarm::copies::StoredCopies;
 use swarmer_core::model::{NodeId, Operator, Requester, Topic};
 use swarmer_core::plan::deploys::{DEPLOYS, Deploy, History, Progress, changed, histories};
+use swarmer_core::plan::docker::json::{container_spec, string};
 use swarmer_core::plan::docker::rollback::is_job;
 use swarmer_core::plan::docker::stack_changes::StackPlan;
 use swarmer_core::state::RecordError;
@@ -102,10 +103,7 @@ impl Deploys {
         let sealed = content.seal(&self.stored)?;
         let digest = self.stored.put(&sealed, None).map_err(ContentError::from)?;
         let services = &content.stack.services;
-        let image = |spec: &serde_json::Value| {
-            let image = spec["TaskTemplate"]["ContainerSpec"]["Image"].as_str();
-            image.unwrap_or_default().to_owned()
-        };
+        let image = |spec| string(&container_spec(spec)["Image"]).to_owned();
         let jobs = plan.services.iter().filter(|one| {
             let spec = services.get(&one.name);
             one.is_written() && spec.is_some_and(is_job)

@@ -7,6 +7,7 @@ use super::error::EngineError;
 use super::local::LocalEngine;
 use super::sequence::in_sequence;
 use super::stack_files::text;
+use swarmer_core::plan::docker::json::items;
 use swarmer_core::plan::swarm::Availability;
 use swarmer_runtime::http_client::{escape, escape_path};
 
@@ -41,9 +42,9 @@ impl LocalEngine {
         let path = format!("/tasks?filters={}", escape(&filter.to_string()));
         let tasks = self.get("node ps", &path).await?;
         let services = self.get("service ls", "/services").await?;
-        let services = services.as_array().map_or(&[][..], Vec::as_slice);
+
         let task = |task: &Value| {
-            let service = services.iter().find(|one| one["ID"] == task["ServiceID"])?;
+            let service = items(&services).find(|one| one["ID"] == task["ServiceID"])?;
             let image = text(&task["Spec"]["ContainerSpec"]["Image"]);
             Some(NodeTask {
                 service: text(&service["Spec"]["Name"]),
@@ -52,8 +53,7 @@ impl LocalEngine {
                 global: service["Spec"]["Mode"]["Global"].is_object(),
             })
         };
-        let tasks = tasks.as_array().into_iter().flatten().filter_map(task);
-        let mut tasks: Vec<NodeTask> = tasks.collect();
+        let mut tasks: Vec<NodeTask> = items(&tasks).filter_map(task).collect();
         tasks.sort_by(|one, other| one.service.cmp(&other.service));
         let description = &node["Description"];
         Ok(SwarmNode {

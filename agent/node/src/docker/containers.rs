@@ -93,7 +93,7 @@ impl Containers for LocalEngine {
                 ("event", KINDS.to_vec()),
             ]);
             let options = EventsOptionsBuilder::new().since(&since).filters(&filters);
-            let socket = self.socket().to_owned();
+            let socket = self.socket.clone();
             let stream = docker.events(Some(options.build()));
             let stream = stream.filter_map(move |event| {
                 let event = match event {
@@ -109,7 +109,7 @@ impl Containers for LocalEngine {
     fn keeps_containers(&self) -> BoxFuture<'_, Result<bool, EngineError>> {
         Box::pin(async {
             let info = self
-                .call("info", self.timeout(), async |docker| docker.info().await)
+                .call("info", self.timeout, async |docker| docker.info().await)
                 .await?;
             Ok(info.live_restore_enabled == Some(true))
         })
@@ -118,7 +118,7 @@ impl Containers for LocalEngine {
     fn running(&self) -> BoxFuture<'_, Result<Vec<String>, EngineError>> {
         Box::pin(async {
             let listed = self
-                .call("container ls", self.timeout(), async |docker| {
+                .call("container ls", self.timeout, async |docker| {
                     docker.list_containers(None::<ListContainersOptions>).await
                 })
                 .await?;
@@ -129,7 +129,7 @@ impl Containers for LocalEngine {
     fn inspect<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<Option<Container>, EngineError>> {
         Box::pin(async move {
             let found = self
-                .call("container inspect", self.timeout(), async |docker| {
+                .call("container inspect", self.timeout, async |docker| {
                     docker
                         .inspect_container(id, None::<InspectContainerOptions>)
                         .await
@@ -146,7 +146,7 @@ impl Containers for LocalEngine {
     fn services(&self) -> BoxFuture<'_, Result<Option<Vec<SwarmService>>, EngineError>> {
         Box::pin(async {
             let listed = self
-                .call("service ls", self.timeout(), async |docker| {
+                .call("service ls", self.timeout, async |docker| {
                     docker.list_services(None::<ListServicesOptions>).await
                 })
                 .await;

@@ -9,6 +9,7 @@ use super::local::LocalEngine;
 use super::read;
 use super::sequence::Outdated as _;
 use super::specs::update_path;
+use swarmer_core::plan::docker::json::items;
 use swarmer_core::plan::swarm::{Movable, Replicas, TEMPORARY_REPLICAS, TemporaryReplicas};
 use swarmer_runtime::http_client::escape_path;
 
@@ -65,6 +66,14 @@ fn replicas(spec: &Value) -> Replicas {
     Replicas::read(all, spec["Labels"][TEMPORARY_REPLICAS].as_str())
 }
 
+/// The replica count without temporary replicas.
+fn requested(spec: &Value) -> Replicas {
+    Replicas {
+        stand_ins: 0,
+        ..replicas(spec)
+    }
+}
+
 fn set(spec: &mut Value, replicas: Replicas) {
     spec["Mode"]["Replicated"]["Replicas"] = json!(replicas.all());
     if replicas.stand_ins > 0 {
@@ -77,14 +86,7 @@ fn set(spec: &mut Value, replicas: Replicas) {
 /// The specification without stand-ins, as whoever runs the service has asked for it.
 pub(super) fn as_asked(spec: &mut Value) {
     if spec["Labels"][TEMPORARY_REPLICAS].is_string() {
-        let replicas = replicas(spec);
-        set(
-            spec,
-            Replicas {
-                stand_ins: 0,
-                ..replicas
-            },
-        );
+        set(spec, requested(spec));
     }
 }
 
@@ -106,22 +108,13 @@ fn version_before(found: &Value) -> Option<Value> {
     let (now, mut before) = (&found["Spec"], found["PreviousSpec"].clone());
     let is_other = before.is_object() && before["TaskTemplate"] != now["TaskTemplate"];
     let has_same = |key: &str| before[key] == now[key];
-    let ports = now["EndpointSpec"]["Ports"].as_array();
-    let mut ports = ports.into_iter().flatten();
-    let on_host = ports.any(|port| port["PublishMode"] == "host");
+    let on_host = items(&now["EndpointSpec"]["Ports"]).any(|port| port["PublishMode"] == "host");
     if !is_other || !has_same("EndpointSpec") || on_host {
         return None;
     }
     before["Mode"] = now["Mode"].clone();
     // Whoever rolls back gets no stand-ins with it.
-    let asked = replicas(now);
-    set(
-        &mut before,
-        Replicas {
-            stand_ins: 0,
-            ..asked
-        },
-    );
+    set(&mut before, requested(now));
     before["UpdateConfig"]["Order"] = json!("start-first");
     before["Labels"][PASSING] = json!("");
     Some(before)

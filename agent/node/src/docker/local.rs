@@ -5,9 +5,9 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use bollard::models::NodeSpecAvailabilityEnum::{self, ACTIVE, PAUSE};
 use bollard::models::{
-    NodeSpec, NodeSpecAvailabilityEnum, NodeSpecRoleEnum, SwarmInitRequest, SwarmJoinRequest,
-    SwarmSpec, TaskState,
+    NodeSpec, NodeSpecRoleEnum, SwarmInitRequest, SwarmJoinRequest, SwarmSpec, TaskState,
 };
 use bollard::query_parameters::{
     DeleteNodeOptionsBuilder, LeaveSwarmOptionsBuilder, ListNodesOptions,
@@ -42,8 +42,8 @@ const SUBNET: u32 = 24;
 /// Negotiates the API version with the first call, and again after the engine was unreachable: it may
 /// have been upgraded.
 pub struct LocalEngine {
-    socket: PathBuf,
-    timeout: Duration,
+    pub(super) socket: PathBuf,
+    pub(super) timeout: Duration,
     client: Mutex<Option<Docker>>,
     last_info: Mutex<Option<EngineInfo>>,
 }
@@ -60,16 +60,8 @@ impl LocalEngine {
         }
     }
 
-    pub(super) fn socket(&self) -> &Path {
-        &self.socket
-    }
-
-    pub(super) fn timeout(&self) -> Duration {
-        self.timeout
-    }
-
     pub(super) async fn client(&self) -> Result<Docker, EngineError> {
-        let present = self.lock().clone();
+        let present = self.client.lock().clone();
         if let Some(client) = present {
             return Ok(client);
         }
@@ -83,7 +75,7 @@ impl LocalEngine {
         let client = bounded(act, self.timeout, fresh.negotiate_version())
             .await?
             .map_err(|cause| EngineError::of(act, &self.socket, cause))?;
-        *self.lock() = Some(client.clone());
+        *self.client.lock() = Some(client.clone());
         Ok(client)
     }
 
@@ -101,26 +93,16 @@ impl LocalEngine {
             .await
             .and_then(|answer| answer.map_err(|cause| EngineError::of(act, &self.socket, cause)));
         if answer.as_ref().is_err_and(EngineError::is_unreachable) {
-            *self.lock() = None;
+            *self.client.lock() = None;
         }
         answer
-    }
-
-    fn lock(&self) -> parking_lot::MutexGuard<'_, Option<Docker>> {
-        self.client.lock()
-    }
-
-    fn last_info(&self) -> parking_lot::MutexGuard<'_, Option<EngineInfo>> {
-        self.last_info.lock()
     }
 
     /// The last `info`, once the engine answers as a manager of the same Swarm. All who ask for `info` share
     /// one answer, and if that was asked of a leader that has died, it takes 30 s.
     async fn still_manages(&self) -> Option<EngineInfo> {
-        let last = self
-            .last_info()
-            .clone()
-            .filter(|last| last.cluster.is_some())?;
+        let last = self.last_info.lock().clone();
+        let last = last.filter(|last| last.cluster.is_some())?;
         loop {
             tokio::time::sleep(REPEAT_AFTER).await;
             let docker = self.client().await.ok()?;
@@ -223,7 +205,7 @@ impl Engine for LocalEngine {
                 answer = asked => read::info(answer?),
                 Some(same) = self.still_manages() => same,
             };
-            *self.last_info() = Some(info.clone());
+            *self.last_info.lock() = Some(info.clone());
             Ok(info)
         })
     }
@@ -355,20 +337,8 @@ impl Engine for LocalEngine {
                 NodeChange::Promote => self.edit(node, role(NodeSpecRoleEnum::MANAGER)).await,
                 NodeChange::Demote => self.edit(node, role(NodeSpecRoleEnum::WORKER)).await,
                 NodeChange::Drain => self.set_availability(node, Availability::Drain).await,
-                NodeChange::Pause => {
-                    let (from, to) = (
-                        NodeSpecAvailabilityEnum::ACTIVE,
-                        NodeSpecAvailabilityEnum::PAUSE,
-                    );
-                    self.edit(node, availability(from, to)).await
-                }
-                NodeChange::Activate => {
-                    let (from, to) = (
-                        NodeSpecAvailabilityEnum::PAUSE,
-                        NodeSpecAvailabilityEnum::ACTIVE,
-                    );
-                    self.edit(node, availability(from, to)).await
-                }
+                NodeChange::Pause => self.edit(node, availability(ACTIVE, PAUSE)).await,
+                NodeChange::Activate => self.edit(node, availability(PAUSE, ACTIVE)).await,
                 NodeChange::Remove => {
                     let options = DeleteNodeOptionsBuilder::new().force(true).build();
                     self.call("node rm", self.timeout, async |docker| {

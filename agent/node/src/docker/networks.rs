@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use super::error::EngineError;
 use super::local::LocalEngine;
 use super::stack_files::text;
+use swarmer_core::plan::docker::json::items;
 use swarmer_runtime::http_client::escape;
 
 /// Docker connects every task to it, beside the networks of its service.
@@ -44,10 +45,9 @@ fn containers(network: &Value) -> BTreeMap<String, IpAddr> {
 }
 
 fn subnets(networks: &Value) -> Vec<(String, Ipv4Net)> {
-    let networks = networks.as_array().into_iter().flatten();
-    let subnets = networks.flat_map(|network| {
-        let parts = network["IPAM"]["Config"].as_array().into_iter().flatten();
-        let parts = parts.filter_map(|part| part["Subnet"].as_str()?.parse().ok());
+    let subnets = items(networks).flat_map(|network| {
+        let parts = items(&network["IPAM"]["Config"])
+            .filter_map(|part| part["Subnet"].as_str()?.parse().ok());
         parts.map(|subnet| (text(&network["Name"]), subnet))
     });
     subnets.collect()

@@ -66,7 +66,7 @@ impl LocalEngine {
     /// With its stop signal; it is killed after `grace` seconds.
     pub async fn stop_container(&self, container: &str, grace: u64) -> Result<(), EngineError> {
         let options = StopContainerOptionsBuilder::new().t(grace.try_into().unwrap_or(i32::MAX));
-        let limit = self.timeout() + Duration::from_secs(grace);
+        let limit = self.timeout + Duration::from_secs(grace);
         self.call("stop", limit, async |docker| {
             docker
                 .stop_container(container, Some(options.build()))

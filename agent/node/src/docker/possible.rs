@@ -6,6 +6,7 @@ use super::error::EngineError;
 use super::local::LocalEngine;
 use super::sequence::Outdated as _;
 use super::stack_files::{FileKind, text};
+use swarmer_core::plan::docker::json::string;
 use swarmer_runtime::http_client::{Request, escape_path};
 
 /// A config that nobody has. Older engines log each question as an error, so its name explains it.
@@ -73,7 +74,7 @@ fn without(wanted: &Value, later: &Later<'_>) -> Value {
         }
     };
     keep("/TaskTemplate/Networks", &|one| {
-        let name = one["Target"].as_str().unwrap_or_default();
+        let name = string(&one["Target"]);
         !later.networks.contains(&name)
     });
     keep("/EndpointSpec/Ports", &|one| {

@@ -51,7 +51,7 @@ impl LocalEngine {
         let nodes = self.nodes().await?;
         let filters = HashMap::from([("service", vec![name])]);
         let options = ListTasksOptionsBuilder::new().filters(&filters).build();
-        let tasks = self.call("service ps", self.timeout(), async |docker| {
+        let tasks = self.call("service ps", self.timeout, async |docker| {
             docker.list_tasks(Some(options)).await
         });
         let names = names(&nodes);
@@ -102,7 +102,7 @@ impl LocalEngine {
             .tail(&lines.to_string())
             .build();
         let id = task.id.as_deref().unwrap_or_default();
-        let read = self.call("service logs", self.timeout(), async |docker| {
+        let read = self.call("service logs", self.timeout, async |docker| {
             let log = docker.task_logs(id, Some(options));
             let lines = log.try_filter_map(async |output| Ok(line(node, &output)));
             lines.try_collect().await

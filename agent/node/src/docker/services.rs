@@ -77,7 +77,7 @@ impl LocalEngine {
     }
 
     pub async fn services(&self) -> Result<Vec<SwarmServiceStatus>, EngineError> {
-        let tasks = self.call("service ps", self.timeout(), async |docker| {
+        let tasks = self.call("service ps", self.timeout, async |docker| {
             docker.list_tasks(None::<ListTasksOptions>).await
         });
         let (services, tasks, nodes) = tokio::try_join!(self.list(), tasks, self.nodes())?;
@@ -85,7 +85,7 @@ impl LocalEngine {
     }
 
     pub(super) async fn nodes(&self) -> Result<Vec<Node>, EngineError> {
-        self.call("node ls", self.timeout(), async |docker| {
+        self.call("node ls", self.timeout, async |docker| {
             docker.list_nodes(None::<ListNodesOptions>).await
         })
         .await
@@ -93,7 +93,7 @@ impl LocalEngine {
 
     async fn list(&self) -> Result<Vec<Service>, EngineError> {
         let options = ListServicesOptionsBuilder::new().status(true).build();
-        self.call("service ls", self.timeout(), async |docker| {
+        self.call("service ls", self.timeout, async |docker| {
             docker.list_services(Some(options)).await
         })
         .await
@@ -111,7 +111,7 @@ impl LocalEngine {
     }
 
     pub async fn remove_service(&self, name: &str) -> Result<(), EngineError> {
-        self.call("service rm", self.timeout(), async |docker| {
+        self.call("service rm", self.timeout, async |docker| {
             docker.delete_service(name).await
         })
         .await

@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 
 use super::error::{EngineError, without_tokens};
 use super::local::LocalEngine;
+use swarmer_core::plan::docker::json::{items, string};
 use swarmer_runtime::http_client::{AgentClient, Request, Target, escape, escape_path};
 
 /// Docker's names for its own registry.
@@ -30,9 +31,9 @@ impl LocalEngine {
         act: &'static str,
         request: Request<'_>,
     ) -> Result<Value, EngineError> {
-        let client = AgentClient::new(Target::Socket(self.socket().to_owned()));
-        let answer = client.with_timeout(self.timeout()).send(request).await;
-        let answer = answer.map_err(|cause| EngineError::of_client(act, self.socket(), cause))?;
+        let client = AgentClient::new(Target::Socket(self.socket.clone()));
+        let answer = client.with_timeout(self.timeout).send(request).await;
+        let answer = answer.map_err(|cause| EngineError::of_client(act, &self.socket, cause))?;
         let body = answer.json().unwrap_or(Value::Null);
         if answer.is_success() {
             return Ok(body);
@@ -71,7 +72,7 @@ impl LocalEngine {
         login: Option<&str>,
     ) -> Option<EngineError> {
         let task = &mut spec["TaskTemplate"];
-        let named = task["ContainerSpec"]["Image"].as_str().unwrap_or_default();
+        let named = string(&task["ContainerSpec"]["Image"]);
         let image = with_tag(named);
         let path = format!("/distribution/{}/json", escape_path(&image));
         let request = Request {
@@ -89,8 +90,7 @@ impl LocalEngine {
         {
             task["ContainerSpec"]["Image"] = json!(format!("{image}@{digest}"));
         }
-        let platforms = found["Platforms"].as_array().into_iter().flatten();
-        let platforms = platforms.map(|platform| {
+        let platforms = items(&found["Platforms"]).map(|platform| {
             // Nodes call it armv7l, and would not match.
             let architecture = match platform["architecture"].as_str() {
                 Some("arm") | None => "",
@@ -107,7 +107,7 @@ impl LocalEngine {
 }
 
 pub(super) fn update_path(found: &Value, more: &str) -> String {
-    let id = found["ID"].as_str().unwrap_or_default();
+    let id = string(&found["ID"]);
     let version = &found["Version"]["Index"];
     format!("/services/{id}/update?version={version}{more}")
 }

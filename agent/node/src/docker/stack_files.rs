@@ -10,6 +10,7 @@ use super::local::LocalEngine;
 use super::sequence::Outdated as _;
 use super::specs::with_label;
 use swarmer_core::config::{STACK_LABEL, StackFile};
+use swarmer_core::plan::docker::json::items;
 use swarmer_runtime::http_client::Request;
 
 /// On a later version: the name in the Compose file.
@@ -53,7 +54,7 @@ impl LocalEngine {
         files: &BTreeMap<String, StackFile>,
     ) -> Result<BTreeMap<String, PlacedFile>, EngineError> {
         let all = self.get("config ls", kind.path()).await?;
-        let all: Vec<&Value> = all.as_array().into_iter().flatten().collect();
+        let all: Vec<&Value> = items(&all).collect();
         let mut found = BTreeMap::new();
         for one in &all {
             let name = text(&one["Spec"]["Name"]);
@@ -138,7 +139,7 @@ impl LocalEngine {
     ) -> Result<(), EngineError> {
         let path = format!("{}?filters={}", kind.path(), with_label(STACK_LABEL, stack));
         let all = self.get("config ls", &path).await?;
-        let all: Vec<&Value> = all.as_array().into_iter().flatten().collect();
+        let all: Vec<&Value> = items(&all).collect();
         let names = all.iter().map(|one| &one["Spec"]["Labels"][VERSION_OF]);
         let mut names: Vec<String> = names.map(text).filter(|name| !name.is_empty()).collect();
         names.sort();

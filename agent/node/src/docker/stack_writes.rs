@@ -11,6 +11,7 @@ use super::specs::{update_path, with_label};
 use super::stack_files::{FileKind, text};
 use super::stacks::{FILES, Found, StackOptions, refer};
 use swarmer_core::config::{STACK_LABEL, Stack};
+use swarmer_core::plan::docker::json::items;
 use swarmer_core::plan::docker::stack_changes::{Act, StackPlan};
 use swarmer_runtime::http_client::{Request, escape_path};
 use swarmer_runtime::task::clock;
@@ -131,7 +132,7 @@ impl LocalEngine {
             ("network rm", "networks"),
         ] {
             let all = self.get(act, &format!("/{kind}?filters={filter}")).await?;
-            for one in all.as_array().into_iter().flatten() {
+            for one in items(&all) {
                 let id = one["ID"].as_str().or_else(|| one["Id"].as_str());
                 let path = format!("/{kind}/{}", escape_path(id.unwrap_or_default()));
                 match self.ask(act, Request::delete(&path)).await {

@@ -14,6 +14,7 @@ use super::possible::{Later, PublishedPort, published};
 use super::specs::registry_of;
 use super::stack_files::{FileKind, PlacedFile, text};
 use swarmer_core::config::{IMAGE_LABEL, STACK_LABEL, Stack};
+use swarmer_core::plan::docker::json::{container_spec, items, string};
 use swarmer_core::plan::docker::placement::unmet;
 use swarmer_core::plan::docker::rollback::{as_today, lasting};
 use swarmer_core::plan::docker::stack_changes::{
@@ -113,9 +114,10 @@ impl LocalEngine {
     /// How many services each stack has.
     pub async fn stacks(&self) -> Result<BTreeMap<String, u64>, EngineError> {
         let services = self.get("service ls", "/services").await?;
-        let services = services.as_array().into_iter().flatten();
+
         let mut stacks = BTreeMap::new();
-        for stack in services.filter_map(|one| one["Spec"]["Labels"][STACK_LABEL].as_str()) {
+        for stack in items(&services).filter_map(|one| one["Spec"]["Labels"][STACK_LABEL].as_str())
+        {
             *stacks.entry(stack.to_owned()).or_default() += 1;
         }
         Ok(stacks)
@@ -130,8 +132,7 @@ impl LocalEngine {
         )?;
         as_asked(&mut service["Spec"]);
         name_networks(&mut service["Spec"], &names(&networks));
-        let networks = networks.as_array().into_iter().flatten();
-        let networks = networks.map(|one| (text(&one["Name"]), one.clone()));
+        let networks = items(&networks).map(|one| (text(&one["Name"]), one.clone()));
         Ok(compose_file(&service["Spec"], &networks.collect()))
     }
 
@@ -215,7 +216,7 @@ impl LocalEngine {
     ) {
         let is_asked = |(name, spec): &(&String, &mut Value)| {
             let stays = found.service(name).is_some_and(|one| one["Spec"] == **spec);
-            let image = &spec["TaskTemplate"]["ContainerSpec"]["Image"];
+            let image = &container_spec(spec)["Image"];
             // Whoever carries a deploy out has what its plan has found.
             let is_known = options.go_on.is_some() && text(image).contains('@');
             !stays && !is_known
@@ -228,7 +229,7 @@ impl LocalEngine {
         });
         let pinned = join_all(pinned).await;
         for (name, spec, problem) in pinned {
-            let host = registry_of(spec["Labels"][IMAGE_LABEL].as_str().unwrap_or_default());
+            let host = registry_of(string(&spec["Labels"][IMAGE_LABEL]));
             if options.logins.contains_key(host) {
                 plan.logins.insert(host.to_owned());
             }
@@ -237,7 +238,7 @@ impl LocalEngine {
             if is_refused(&why) {
                 plan.want_login.insert(host.to_owned());
             }
-            let image = text(&spec["TaskTemplate"]["ContainerSpec"]["Image"]);
+            let image = text(&container_spec(spec)["Image"]);
             let what = format!("cannot find image {image} in registry {host}: {why}");
             keep_digest(spec, found.service(name).map(|one| &one["Spec"]));
             // Several services may have one image.
@@ -324,8 +325,7 @@ fn is_unknown(why: &str) -> bool {
 
 /// Of networks, by their ids.
 fn names(networks: &Value) -> BTreeMap<String, String> {
-    let networks = networks.as_array().into_iter().flatten();
-    let names = networks.map(|one| (text(&one["Id"]), text(&one["Name"])));
+    let names = items(networks).map(|one| (text(&one["Id"]), text(&one["Name"])));
     names.collect()
 }
 
@@ -342,7 +342,7 @@ fn name_networks(spec: &mut Value, names: &BTreeMap<String, String>) {
 fn keep_digest(spec: &mut Value, present: Option<&Value>) {
     let Some(present) = present else { return };
     if present["Labels"][IMAGE_LABEL] == spec["Labels"][IMAGE_LABEL] {
-        let image = &present["TaskTemplate"]["ContainerSpec"]["Image"];
+        let image = &container_spec(present)["Image"];
         spec["TaskTemplate"]["ContainerSpec"]["Image"] = image.clone();
         let platforms = &present["TaskTemplate"]["Placement"]["Platforms"];
         spec["TaskTemplate"]["Placement"]["Platforms"] = platforms.clone();
@@ -375,8 +375,7 @@ fn problems(stack: &Stack, found: &Found, options: &StackOptions) -> Vec<StackPr
     for (name, spec) in &stack.services {
         for (kind, placed) in FILES.into_iter().zip(&found.files) {
             let (list, key, _) = kind.keys();
-            let wanted = spec["TaskTemplate"]["ContainerSpec"][list].as_array();
-            let wanted = wanted.into_iter().flatten().map(|one| text(&one[key]));
+            let wanted = items(&container_spec(spec)[list]).map(|one| text(&one[key]));
             for file in wanted.filter(|file| !placed.contains_key(file)) {
                 let kind = list.trim_end_matches('s').to_lowercase();
                 fails.push(format!(
@@ -399,7 +398,7 @@ fn problems(stack: &Stack, found: &Found, options: &StackOptions) -> Vec<StackPr
         }
     }
     for (name, spec) in &stack.networks {
-        let driver = spec["Driver"].as_str().unwrap_or_default();
+        let driver = string(&spec["Driver"]);
         if OF_ONE_NODE.contains(&driver) {
             fails.push(format!(
                 "the network {name} has the driver {driver}, which only connects containers of one node: use overlay"
@@ -436,11 +435,8 @@ fn problems(stack: &Stack, found: &Found, options: &StackOptions) -> Vec<StackPr
 
 /// What it publishes, and whether only on the nodes that run it: then the scheduler keeps services apart.
 fn wanted_ports(spec: &Value) -> Vec<(PublishedPort, bool)> {
-    let ports = spec["EndpointSpec"]["Ports"]
-        .as_array()
-        .into_iter()
-        .flatten();
-    let ports = ports.filter_map(|port| Some((published(port)?, port["PublishMode"] == "host")));
+    let ports = items(&spec["EndpointSpec"]["Ports"])
+        .filter_map(|port| Some((published(port)?, port["PublishMode"] == "host")));
     ports.collect()
 }
 
@@ -451,8 +447,7 @@ pub(super) fn ports(spec: &Value) -> Vec<PublishedPort> {
 
 /// Swarm starts a task only where the memory that it reserves is free.
 fn memory(stack: &Stack, found: &Found) -> Option<StackProblem> {
-    let nodes = found.nodes.as_array().into_iter().flatten();
-    let active = nodes.filter(|node| {
+    let active = items(&found.nodes).filter(|node| {
         node["Status"]["State"] == "ready" && node["Spec"]["Availability"] == "active"
     });
     let sizes = active.filter_map(|node| node["Description"]["Resources"]["MemoryBytes"].as_u64());

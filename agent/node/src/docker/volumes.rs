@@ -27,12 +27,12 @@ impl LocalEngine {
     /// The volumes on this machine's disk that have a name.
     pub async fn volumes(&self) -> Result<Vec<LocalVolume>, EngineError> {
         let listed = self
-            .call("volume ls", self.timeout(), async |docker| {
+            .call("volume ls", self.timeout, async |docker| {
                 docker.list_volumes(None::<ListVolumesOptions>).await
             })
             .await?;
         let running = self
-            .call("container ls", self.timeout(), async |docker| {
+            .call("container ls", self.timeout, async |docker| {
                 docker.list_containers(None::<ListContainersOptions>).await
             })
             .await?;

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 
 use crate::config::Stack;
+use crate::plan::docker::json::{container_spec, items};
 
 /// Whether it ends by itself.
 #[must_use]
@@ -20,9 +21,7 @@ pub fn is_job(spec: &Value) -> bool {
 
 /// The volumes that a service keeps data in.
 fn volumes(spec: &Value) -> impl Iterator<Item = &str> {
-    let mounts = spec["TaskTemplate"]["ContainerSpec"]["Mounts"].as_array();
-    let mounts = mounts.into_iter().flatten();
-    let volumes = mounts.filter(|mount| mount["Type"] == "volume");
+    let volumes = items(&container_spec(spec)["Mounts"]).filter(|mount| mount["Type"] == "volume");
     volumes.filter_map(|mount| mount["Source"].as_str())
 }
 

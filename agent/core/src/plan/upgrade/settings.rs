@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use crate::plan::docker::json::{items, string};
 use crate::state::Record;
 
 pub const SETTINGS: Record<Settings> = Record::new("upgrade/settings");
@@ -49,11 +50,11 @@ impl Settings {
             begun,
             ..Self::default()
         };
-        for service in services.as_array().into_iter().flatten() {
+        for service in items(services) {
             let spec = &service["Spec"];
             let mut fields = BTreeSet::new();
             collect(spec, "", &mut fields);
-            let name = spec["Name"].as_str().unwrap_or_default().to_owned();
+            let name = string(&spec["Name"]).to_owned();
             settings.services.insert(name, fields);
         }
         settings

@@ -3,12 +3,14 @@
 
 use serde_json::Value;
 
+use crate::plan::docker::json::{container_spec, items};
+
 /// The names of those that may, of Docker's own list: replicated ones that keep nothing on their node, and of
 /// which an instance runs all the time.
 #[must_use]
 pub fn may_spread(services: &Value) -> Vec<String> {
-    let specs = services.as_array().into_iter().flatten();
-    let specs = specs.map(|service| &service["Spec"]).filter(|spec| {
+    let specs = items(services).map(|service| &service["Spec"]);
+    let specs = specs.filter(|spec| {
         let replicas = spec["Mode"]["Replicated"]["Replicas"].as_u64();
         let replicas = replicas.unwrap_or(0);
         replicas > 0 && !keeps_data(spec) && stays_up(&spec["UpdateConfig"], replicas)
@@ -21,9 +23,7 @@ pub fn may_spread(services: &Value) -> Vec<String> {
 }
 
 fn keeps_data(spec: &Value) -> bool {
-    let mounts = spec["TaskTemplate"]["ContainerSpec"]["Mounts"].as_array();
-    let mut mounts = mounts.into_iter().flatten();
-    mounts.any(|mount| mount["Type"] != "tmpfs")
+    items(&container_spec(spec)["Mounts"]).any(|mount| mount["Type"] != "tmpfs")
 }
 
 /// Whether an update leaves an instance running. Docker replaces one at a time unless it is told otherwise; 0

@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
+use crate::plan::docker::json::{items, string};
+
 /// The value of a home's label.
 pub const HERE: &str = "here";
 
@@ -69,26 +71,25 @@ impl Service {
         let grace = container["StopGracePeriod"].as_u64();
         let mut service = Self {
             name: name.to_owned(),
-            image: container["Image"].as_str().unwrap_or_default().to_owned(),
+            image: string(&container["Image"]).to_owned(),
             replicas: replicated.map(|mode| mode["Replicas"].as_u64().unwrap_or(1)),
             starts_first: orders.iter().any(|order| *order == "start-first"),
             grace: grace.map_or(10, |nanos| nanos.div_ceil(1_000_000_000)),
             ..Self::default()
         };
-        let constraints = task["Placement"]["Constraints"].as_array();
-        for text in constraints.into_iter().flatten().filter_map(Value::as_str) {
+        for text in items(&task["Placement"]["Constraints"]).filter_map(Value::as_str) {
             match pinned_by(text) {
                 Some(volume) => drop(service.pins.insert(volume.to_owned())),
                 None => service.constraints.push(text.to_owned()),
             }
         }
-        for mount in container["Mounts"].as_array().into_iter().flatten() {
+        for mount in items(&container["Mounts"]) {
             let driver = &mount["VolumeOptions"]["DriverConfig"];
             let is_local = matches!(driver["Name"].as_str(), None | Some("" | "local"))
                 && driver["Options"]
                     .as_object()
                     .is_none_or(|all| all.is_empty());
-            let source = mount["Source"].as_str().unwrap_or_default();
+            let source = string(&mount["Source"]);
             if mount["Type"] == "bind" && mount["ReadOnly"] != true && !source.ends_with(".sock") {
                 service.binds.push(source.to_owned());
             }

@@ -9,12 +9,13 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use self::values::{
-    Entries, dollars, environment, generic, hosts, is_blank, items, labels, limits, mode, port,
-    preferences, put, renamed, replicas, string,
+    Entries, dollars, environment, generic, hosts, is_blank, labels, limits, mode, port,
+    preferences, put, renamed, replicas,
 };
 use super::facts::{compose_key, line};
 use super::{name_in_file, service_changes};
 use crate::config::{ComposeFile, IMAGE_LABEL, STACK_LABEL, write_yaml};
+use crate::plan::docker::json::{container_spec, items, string};
 
 const UPDATE: &str = "Parallelism Delay FailureAction Monitor MaxFailureRatio Order";
 
@@ -133,14 +134,14 @@ fn lost(spec: &Value, stack: &str, text: &str) -> Vec<String> {
     let changes =
         changes.filter_map(|change| Some(format!("{}: {}", change.key.join("."), change.from?)));
     // A deploy does not compare these.
-    let privileges = line(&spec["TaskTemplate"]["ContainerSpec"]["Privileges"]);
+    let privileges = line(&container_spec(spec)["Privileges"]);
     let privileges = (!privileges.is_empty()).then(|| format!("privileges: {privileges}"));
     changes.chain(privileges).collect()
 }
 
 /// As the service was given it; Docker adds the digest.
 fn image(spec: &Value) -> &str {
-    let image = string(&spec["TaskTemplate"]["ContainerSpec"]["Image"]);
+    let image = string(&container_spec(spec)["Image"]);
     let given = string(&spec["Labels"][IMAGE_LABEL]);
     let named = image.split('@').next().unwrap_or_default();
     let is_given = image == given || named.strip_suffix(":latest").unwrap_or(named) == given;
@@ -168,10 +169,7 @@ impl Writer<'_> {
                 }
             }
         }
-        let (task, container) = (
-            &spec["TaskTemplate"],
-            &spec["TaskTemplate"]["ContainerSpec"],
-        );
+        let (task, container) = (&spec["TaskTemplate"], container_spec(spec));
         let reserved = &task["Resources"]["Reservations"]["GenericResources"];
         for (key, value) in [
             ("deploy.labels", labels(&spec["Labels"])),

@@ -6,8 +6,9 @@ use serde_json::{Value, json};
 
 use super::super::name_in_file;
 use super::Writer;
-use super::values::{Entries, dollars, entries, items, labels, network, string};
+use super::values::{Entries, dollars, entries, labels, network};
 use crate::config::STACK_LABEL;
+use crate::plan::docker::json::{items, string};
 
 impl Writer<'_> {
     /// Names what the service refers to in its section, and returns the name there.

@@ -5,6 +5,7 @@ use serde_json::{Map, Value, json};
 use super::super::DEFAULTS;
 use super::super::facts::{port_line, text};
 use crate::config::{IMAGE_LABEL, STACK_LABEL};
+use crate::plan::docker::json::{items, string};
 
 pub(super) type Entries = Map<String, Value>;
 
@@ -38,14 +39,6 @@ pub(super) fn put(entries: &mut Entries, key: &[String], value: Value) {
             }
         }
     }
-}
-
-pub(super) fn string(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
-}
-
-pub(super) fn items(value: &Value) -> impl Iterator<Item = &Value> {
-    value.as_array().into_iter().flatten()
 }
 
 pub(super) fn is_blank(value: &Value) -> bool {
