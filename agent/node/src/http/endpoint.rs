@@ -307,7 +307,7 @@ fn refusal(caller: &Caller) -> Problem {
 /// The error for a body that is too large or incomplete.
 fn no_body(limit: usize, error: &BodyError) -> Problem {
     match *error {
-        BodyError::Broken => Problem::Bad("the request body was incomplete or timed out".into()),
+        BodyError::Broken => Problem::bad("the request body was incomplete or timed out"),
         BodyError::NoMemory => Problem::Busy,
         BodyError::TooLarge(length) => Problem::TooLarge(format!(
             "Request body({length} bytes) too large, max size: {limit} bytes. See {LIMIT_URL}."

@@ -103,8 +103,7 @@ impl Api {
             return;
         }
         let text = format!("{what:?} was registered with an {}", keys.join("; and an "));
-        let mut log = self.0.unknown.lock();
-        if log.is_due(&text) {
+        if self.0.unknown.lock().is_due(&text) {
             tracing::warn!("{text}");
         }
     }
@@ -152,7 +151,7 @@ impl Api {
     pub(crate) fn check_dc(&self, request: &Request) -> Result<(), Problem> {
         match request.query.some("dc") {
             Some(dc) if !dc.eq_ignore_ascii_case(self.0.node.dc.as_str()) => {
-                Err(Problem::Failed("No path to datacenter".into()))
+                Err(Problem::failed("No path to datacenter"))
             }
             _ => Ok(()),
         }

@@ -32,7 +32,7 @@ impl Object {
     /// Parses a body. An empty body is an error: see [`Self::parse_or_empty`].
     pub(crate) fn parse(body: &[u8]) -> Result<Self, Problem> {
         if body.is_empty() {
-            return Err(Problem::Bad("Request decode failed: EOF".into()));
+            return Err(Problem::bad("Request decode failed: EOF"));
         }
         let value: Value = serde_json::from_slice(body)
             .map_err(|error| Problem::Bad(format!("Request decode failed: {error}")))?;
@@ -59,11 +59,8 @@ impl Object {
 
     fn fold(map: Map<String, Value>) -> Self {
         let present = map.into_iter().filter(|(_, value)| !value.is_null());
-        Self(
-            present
-                .map(|(key, value)| (fold_key(&key), value))
-                .collect(),
-        )
+        let folded = present.map(|(key, value)| (fold_key(&key), value));
+        Self(folded.collect())
     }
 
     fn value(&self, key: &str) -> Option<&Value> {
@@ -86,6 +83,10 @@ impl Object {
             Some(Value::String(text)) => Ok(text.clone()),
             Some(other) => Err(wrong(key, other, "a string")),
         }
+    }
+
+    pub(crate) fn nonempty_text(&self, key: &str) -> Result<Option<String>, Problem> {
+        Ok(Some(self.text(key)?).filter(|text| !text.is_empty()))
     }
 
     /// A boolean; false if absent.

@@ -70,8 +70,8 @@ impl Parts {
     fn of_member<'p, T>(&self, part: &'p OnceLock<T>) -> Result<&'p T, Problem> {
         part.get().ok_or_else(|| match self.role {
             Role::Server => Problem::Starting,
-            _ => Problem::Bad(
-                "only a server can handle this request; send it to a server of the cluster".into(),
+            _ => Problem::bad(
+                "only a server can handle this request; send it to a server of the cluster",
             ),
         })
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::api::Api;
 use super::reply::{Outcome, Problem, Reply};
-use super::request::Request;
+use super::request::{Request, parse_uint};
 use swarmer_core::model::Topic;
 use swarmer_core::model::duration;
 use swarmer_core::state::State;
@@ -36,21 +36,18 @@ pub(crate) struct ReadOptions {
     pub(crate) wait: Duration,
 }
 
-fn bad(text: &str) -> Problem {
-    Problem::Bad(text.to_owned())
-}
-
 impl ReadOptions {
     /// `age`: the time since this node last heard from the leader.
     pub(crate) fn parse(request: &Request, age: Duration) -> Result<Self, Problem> {
         let query = &request.query;
         let index = match query.some("index") {
-            Some(text) => parse_index(text)?,
+            Some(text) => parse_uint(text).map_err(|_| Problem::bad("Invalid index"))?,
             None => 0,
         };
         let wait = match query.some("wait") {
             Some(text) => {
-                let nanos = duration::parse_nanos(text).map_err(|_| bad("Invalid wait time"))?;
+                let nanos =
+                    duration::parse_nanos(text).map_err(|_| Problem::bad("Invalid wait time"))?;
                 // Negative waits count as absent.
                 Duration::from_nanos(u64::try_from(nanos).unwrap_or(0))
             }
@@ -69,31 +66,26 @@ impl ReadOptions {
     }
 }
 
-fn parse_index(text: &str) -> Result<u64, Problem> {
-    super::request::parse_uint(text).map_err(|_| bad("Invalid index"))
-}
-
 fn parse_mode(request: &Request, age: Duration) -> Result<Mode, Problem> {
     let query = &request.query;
     let consistent = query.has("consistent");
     let mut stale = query.has("stale");
+    let conflict = |flag| {
+        Problem::Bad(format!(
+            "Cannot specify ?{flag} with ?consistent, conflicting semantics."
+        ))
+    };
     if stale && consistent {
-        return Err(bad(
-            "Cannot specify ?stale with ?consistent, conflicting semantics.",
-        ));
+        return Err(conflict("stale"));
     }
     if query.has("cached") && consistent {
-        return Err(bad(
-            "Cannot specify ?cached with ?consistent, conflicting semantics.",
-        ));
+        return Err(conflict("cached"));
     }
     if let Some(text) = query.some("max_stale") {
         let most = duration::parse(text)
             .map_err(|_| Problem::Bad(format!("Invalid max_stale value {text:?}")))?;
         if consistent && !most.is_zero() {
-            return Err(bad(
-                "Cannot specify ?stale with ?consistent, conflicting semantics.",
-            ));
+            return Err(conflict("stale"));
         }
         stale = !most.is_zero() && age <= most;
     }
@@ -115,7 +107,7 @@ fn check_cache_control(request: &Request) -> Result<(), Problem> {
             && matches!(name, "max-age" | "stale-if-error")
             && value.parse::<u64>().is_err()
         {
-            return Err(bad("Invalid Cache-Control header."));
+            return Err(Problem::bad("Invalid Cache-Control header."));
         }
     }
     Ok(())

@@ -178,6 +178,14 @@ pub(crate) enum Problem {
 }
 
 impl Problem {
+    pub(crate) fn bad(why: impl ToString) -> Self {
+        Self::Bad(why.to_string())
+    }
+
+    pub(crate) fn failed(why: impl ToString) -> Self {
+        Self::Failed(why.to_string())
+    }
+
     pub(crate) fn reply(&self) -> Reply {
         let status = match self {
             Self::Bad(_) => StatusCode::BAD_REQUEST,

@@ -71,17 +71,13 @@ impl Request {
         let (path, query) = uri.split_once('?').unwrap_or((uri, ""));
         let path = unescape(path)
             .and_then(|bytes| String::from_utf8(bytes).ok())
-            .ok_or_else(|| {
-                Problem::Bad("Invalid URL path: invalid percent-encoding or UTF-8".into())
-            })?;
+            .ok_or_else(|| Problem::bad("Invalid URL path: invalid percent-encoding or UTF-8"))?;
         let removes = match *method {
             Method::PUT => REMOVALS.iter().any(|one| path.starts_with(one)),
             _ => *method == Method::DELETE,
         };
         if path.chars().any(char::is_control) && !removes {
-            return Err(Problem::Bad(
-                "URL path contains non-printable characters".into(),
-            ));
+            return Err(Problem::bad("URL path contains non-printable characters"));
         }
         let query = Query::parse(query).ok_or(Problem::Query)?;
         if path.starts_with("/v1/") {
@@ -135,7 +131,7 @@ impl Request {
 }
 
 fn unread() -> Problem {
-    Problem::Failed("internal error: the request was not parsed".into())
+    Problem::failed("internal error: the request was not parsed")
 }
 
 /// Handlers get it after the gate of their endpoint: axum's own extractors decode the path's parts one by

@@ -10,7 +10,7 @@ use super::room;
 use super::views::CheckView;
 use crate::http::base::{Api, Object, Outcome, Problem, Reply, Request, parse_bool};
 use swarmer_core::config::unknown_check_keys;
-use swarmer_core::model::{CheckDefinition, CheckRow, CheckStatus, NODE_MAINTENANCE, ServiceRow};
+use swarmer_core::model::{CheckDefinition, CheckStatus, NODE_MAINTENANCE, ServiceRow};
 use swarmer_core::plan::services::checks::{CheckSpec, Probe, cut_output};
 use swarmer_core::plan::services::sync::LocalCheck;
 
@@ -50,7 +50,7 @@ pub(crate) async fn list(api: Api, request: Request) -> Outcome {
 pub(crate) async fn register(api: Api, request: Request) -> Outcome {
     let input = Object::parse(&request.body)?;
     if input.text("Name")?.is_empty() {
-        return Err(Problem::Bad("Missing check name".into()));
+        return Err(Problem::bad("Missing check name"));
     }
     let mut check = CheckInput::parse(&input, &request.caller, "Bad check status")?;
     if check.id.is_empty() {
@@ -152,7 +152,7 @@ pub(crate) async fn turn_maintenance(
     service: impl FnOnce() -> Result<Option<ServiceRow>, Problem>,
 ) -> Outcome {
     let enable = match request.query.some("enable") {
-        None => return Err(Problem::Bad("Missing value for enable".into())),
+        None => return Err(Problem::bad("Missing value for enable")),
         Some(text) => parse_bool(text)
             .ok_or_else(|| Problem::Bad(format!("Invalid value for enable: {text:?}")))?,
     };
@@ -181,32 +181,15 @@ fn maintenance(
         || format!("Maintenance mode is enabled for this {what}, but no reason was provided. This is a default message."),
         str::to_owned,
     );
-    let row = CheckRow {
-        node: api.node().name.to_string(),
-        check_id: id,
+    let input = CheckInput {
+        id,
         name: name.into(),
-        status: CheckStatus::Critical,
         notes,
-        output: String::new(),
-        service_id: service
-            .as_ref()
-            .map(|row| row.id.clone())
-            .unwrap_or_default(),
-        service_name: service
-            .as_ref()
-            .map(|row| row.name.clone())
-            .unwrap_or_default(),
-        service_tags: service.map(|row| row.tags).unwrap_or_default(),
-        kind: "maintenance".into(),
+        status: Some(CheckStatus::Critical),
+        service_id: String::new(),
+        kind: "maintenance",
         definition: CheckDefinition::default(),
-        create_index: 0,
-        modify_index: 0,
-    };
-    LocalCheck {
-        row,
         spec: CheckSpec::fixed(),
-        beat: Duration::ZERO,
-        restored: false,
-        quiet_until: None,
-    }
+    };
+    input.local(api.node().name.as_str(), service.as_ref())
 }

@@ -77,9 +77,7 @@ impl<'a> MemberView<'a> {
 pub(crate) async fn members(api: Api, request: Request) -> Outcome {
     let query = &request.query;
     if query.some("wan").is_some() && query.some("segment").is_some_and(|s| s != "_all") {
-        return Err(Problem::Bad(
-            "Cannot provide a segment with wan=true".into(),
-        ));
+        return Err(Problem::bad("Cannot provide a segment with wan=true"));
     }
     let state = api.store().state();
     let dc = api.node().dc.as_str();

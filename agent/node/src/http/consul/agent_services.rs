@@ -69,7 +69,7 @@ pub(crate) async fn one(api: Api, request: Request) -> Outcome {
     let id = request.argument("Missing service ID")?;
     let wait = match request.query.some("wait") {
         Some(text) => duration::parse(text)
-            .map_err(|_| Problem::Bad("Invalid wait time".into()))?
+            .map_err(|_| Problem::bad("Invalid wait time"))?
             .min(HASH_WAIT_MAX),
         None => HASH_WAIT,
     };
@@ -77,13 +77,10 @@ pub(crate) async fn one(api: Api, request: Request) -> Outcome {
     let mut changes = api.local().changes();
     loop {
         let (view, hash) = hashed(&api, id)?;
-        let news = async {
-            // Never an error: the sender lives as long as the API.
-            let _ = changes.changed().await;
-            true
-        };
         let waits = request.query.some("hash") == Some(hash.as_str());
-        let again = waits && tokio::select! { again = news => again, () = &mut over => false };
+        // `changed` never fails: the sender lives as long as the API.
+        let again =
+            waits && tokio::select! { _ = changes.changed() => true, () = &mut over => false };
         if !again {
             return Ok(Reply::json(request.pretty(), &view).with("x-consul-contenthash", hash));
         }
@@ -94,7 +91,7 @@ pub(crate) async fn register(api: Api, request: Request) -> Outcome {
     let input = Object::parse(&request.body)?;
     let name = input.text("Name")?;
     if name.is_empty() {
-        return Err(Problem::Bad("Missing service name".into()));
+        return Err(Problem::bad("Missing service name"));
     }
     let node = api.node().name.as_str();
     let mut service = parse_agent_service(&input, name, node)?;

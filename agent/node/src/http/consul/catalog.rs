@@ -134,16 +134,13 @@ async fn of_node(
         let catalog = state.catalog();
         let name = node_name(state, wanted);
         let node = catalog.node(&name);
-        let services: Vec<_> = catalog.services_of(&name).collect();
-        let mut services: Vec<&ServiceRow> = services.iter().map(|row| &***row).collect();
+        let mut services: Vec<&ServiceRow> = catalog.services_of(&name).map(|row| &**row).collect();
         keep_by(request, Shape::Service, &mut services, |row| {
             serde_json::to_value(ServiceView::from(*row)).unwrap_or_default()
         })?;
         let dc = api.node().dc.as_str();
-        Ok(render(
-            node.as_ref().map(|row| NodeView::new(row, dc)),
-            &services,
-        ))
+        let node = node.map(|row| NodeView::new(row, dc));
+        Ok(render(node, &services))
     };
     read(api, request, topics, index, render).await
 }

@@ -33,9 +33,7 @@ pub(crate) async fn service(api: Api, request: Request) -> Outcome {
     let passing = match request.query.get("passing") {
         None => false,
         Some("") => true,
-        Some(text) => {
-            parse_bool(text).ok_or_else(|| Problem::Bad("Invalid value for ?passing".into()))?
-        }
+        Some(text) => parse_bool(text).ok_or_else(|| Problem::bad("Invalid value for ?passing"))?,
     };
     let fine = |instance: &Instance| {
         let mut checks = instance.checks.iter();
@@ -71,8 +69,8 @@ pub(crate) async fn node(api: Api, request: Request) -> Outcome {
     let name = request.argument("Missing node name")?;
     let index = |state: &State| state.catalog().checks_index();
     let render = |state: &State| {
-        let rows: Vec<_> = state.catalog().checks_of(name).collect();
-        let mut views: Vec<_> = rows.iter().map(|row| CheckView::from(&***row)).collect();
+        let rows = state.catalog().checks_of(name);
+        let mut views: Vec<_> = rows.map(|row| CheckView::from(&**row)).collect();
         keep(&request, Shape::Check, &mut views)?;
         Ok(Reply::json(request.pretty(), &views))
     };

@@ -69,7 +69,7 @@ pub(crate) async fn get(api: Api, request: Request) -> Outcome {
         return read(&api, &request, topics, index, render).await;
     }
     if key.is_empty() {
-        return Err(Problem::Bad("Missing key name".into()));
+        return Err(Problem::bad("Missing key name"));
     }
     let topics = vec![Topic::Key(key.to_owned())];
     let index = |state: &State| state.kv().key_index(key);
@@ -95,14 +95,11 @@ fn one(state: &State, request: &Request) -> Outcome {
 
 fn subtree(state: &State, request: &Request) -> Outcome {
     let kv = state.kv();
-    let entries: Vec<_> = kv.range(request.tail()).collect();
-    if entries.is_empty() {
+    let entries = kv.range(request.tail());
+    let views: Vec<_> = entries.map(|entry| EntryView::from(&**entry)).collect();
+    if views.is_empty() {
         return Ok(Reply::empty().status(404));
     }
-    let views: Vec<_> = entries
-        .iter()
-        .map(|entry| EntryView::from(&***entry))
-        .collect();
     Ok(Reply::json(request.pretty(), &views))
 }
 
@@ -141,7 +138,7 @@ pub(crate) async fn put(api: Api, request: Request) -> Outcome {
     let flags = query.some("flags").map_or(Ok(0), parse_uint)?;
     let op = if let Some(session) = query.get("acquire") {
         let session = match session {
-            "" => return Err(Problem::Failed("missing session".into())),
+            "" => return Err(Problem::failed("missing session")),
             text => text.parse().map_err(|_| no_session(text))?,
         };
         KvOp::Acquire {

@@ -52,7 +52,9 @@ pub(crate) fn probe_of(
         return Err(invalid("TTL must be not be set for Alias checks"));
     }
     if runs_command && !caller.may(Access::Operator, "PUT") {
-        return Err(Problem::Failed("Scripts are disabled on this agent from remote calls; only operators may register script checks, either as root on this host with `swarmer services register FILE` or on the TLS port".into()));
+        return Err(Problem::failed(
+            "Scripts are disabled on this agent from remote calls; only operators may register script checks, either as root on this host with `swarmer services register FILE` or on the TLS port",
+        ));
     }
     let ttl = Some(ttl).filter(|ttl| !ttl.is_zero()).map(Probe::Ttl);
     let probe = ttl.or(asks).or(alias);
@@ -61,17 +63,12 @@ pub(crate) fn probe_of(
 
 /// What runs as root on this host, or in any of its containers.
 fn command(input: &Object) -> Result<Option<Probe>, Problem> {
-    let some = |key| {
-        input
-            .text(key)
-            .map(|text| Some(text).filter(|text| !text.is_empty()))
-    };
     let mut args = input.texts("Args")?;
     if args.is_empty() {
         args = input.texts("ScriptArgs")?;
     }
-    let (container, unit) = (some("DockerContainerID")?, some("OSService")?);
-    Ok(match (container, unit) {
+    let container = input.nonempty_text("DockerContainerID")?;
+    Ok(match (container, input.nonempty_text("OSService")?) {
         (Some(container), _) if !args.is_empty() => Some(Probe::Command { container, args }),
         (_, Some(name)) => Some(Probe::Unit { name }),
         _ if !args.is_empty() => Some(Probe::Script { args }),

@@ -61,10 +61,6 @@ fn unknown(id: &str) -> Problem {
     Problem::Failed(format!("Cannot modify non-existent prepared query: '{id}'"))
 }
 
-fn options(api: &Api, request: &Request) -> Result<ReadOptions, Problem> {
-    ReadOptions::parse(request, api.store().contact().age)
-}
-
 async fn list(api: &Api, request: &Request, wanted: impl Fn(&PreparedQuery) -> bool) -> Outcome {
     let index = |state: &State| state.queries().index();
     let render = |state: &State| {
@@ -194,10 +190,8 @@ fn view(query: &PreparedQuery) -> Value {
 async fn explain(api: &Api, request: &Request, name: &str) -> Outcome {
     answer(api, request, |state| {
         let query = resolve(state, name).ok_or_else(not_found)?;
-        Ok(Reply::json(
-            request.pretty(),
-            &json!({ "Query": view(&query) }),
-        ))
+        let answer = json!({ "Query": view(&query) });
+        Ok(Reply::json(request.pretty(), &answer))
     })
     .await
 }
@@ -233,7 +227,7 @@ async fn execute(api: &Api, request: &Request, name: &str) -> Outcome {
 
 /// These two don't wait for changes.
 async fn answer(api: &Api, request: &Request, render: impl FnOnce(&State) -> Outcome) -> Outcome {
-    let options = options(api, request)?;
+    let options = ReadOptions::parse(request, api.store().contact().age)?;
     linearize(api, options.mode).await?;
     let state = api.store().state();
     let reply = stamp_contact(api, options.mode, render(&state)?);

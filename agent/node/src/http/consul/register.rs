@@ -8,27 +8,21 @@ use crate::http::base::{Api, Object, Outcome, Problem, Reply, Request, done};
 use swarmer_core::model::{CheckRow, CheckStatus, NodeId, NodeRow, Op, Registration, ServiceRow};
 use swarmer_core::state::State;
 
-fn failed(text: impl Into<String>) -> Problem {
-    Problem::Failed(text.into())
-}
-
 pub(crate) async fn register(api: Api, request: Request) -> Outcome {
     let input = Object::parse(&request.body)?;
-    check_dc(&api, &input)?;
-    let node = input.text("Node")?;
-    if node.is_empty() {
-        return Err(failed("Must provide node"));
-    }
+    let node = named_node(&api, &input)?;
     for (what, text) in names(&input)? {
         if text.chars().any(char::is_control) {
-            return Err(failed(format!(
+            return Err(Problem::Failed(format!(
                 "Invalid {what}: {text:?} has a control character"
             )));
         }
     }
     let skip_node_update = input.flag("SkipNodeUpdate")?;
     if input.text("Address")?.is_empty() && !skip_node_update {
-        return Err(failed("Must provide address if SkipNodeUpdate is not set"));
+        return Err(Problem::failed(
+            "Must provide address if SkipNodeUpdate is not set",
+        ));
     }
     let state = api.store().state();
     let registration = Registration {
@@ -38,28 +32,17 @@ pub(crate) async fn register(api: Api, request: Request) -> Outcome {
         checks: check_rows(&input, &node)?,
     };
     drop(state);
-    done(
-        api.write(&request, Op::Register(Box::new(registration)))
-            .await?,
-    )?;
+    let op = Op::Register(Box::new(registration));
+    done(api.write(&request, op).await?)?;
     Ok(Reply::json(request.pretty(), &true))
 }
 
 pub(crate) async fn deregister(api: Api, request: Request) -> Outcome {
     let input = Object::parse(&request.body)?;
-    check_dc(&api, &input)?;
-    let node = input.text("Node")?;
-    if node.is_empty() {
-        return Err(failed("Must provide node"));
-    }
-    let some = |key: &str| {
-        input
-            .text(key)
-            .map(|text| Some(text).filter(|t| !t.is_empty()))
-    };
+    let node = named_node(&api, &input)?;
     let op = Op::Deregister {
-        service: some("ServiceID")?,
-        check: some("CheckID")?,
+        service: input.nonempty_text("ServiceID")?,
+        check: input.nonempty_text("CheckID")?,
         node,
     };
     done(api.write(&request, op).await?)?;
@@ -80,12 +63,14 @@ fn names(input: &Object) -> Result<Vec<(&'static str, String)>, Problem> {
     Ok(names)
 }
 
-fn check_dc(api: &Api, input: &Object) -> Result<(), Problem> {
+/// The name of the node that the request is about, which must be in this data center.
+fn named_node(api: &Api, input: &Object) -> Result<String, Problem> {
     let dc = input.text("Datacenter")?;
-    if dc.is_empty() || dc.eq_ignore_ascii_case(api.node().dc.as_str()) {
-        return Ok(());
+    if !dc.is_empty() && !dc.eq_ignore_ascii_case(api.node().dc.as_str()) {
+        return Err(Problem::failed("No path to datacenter"));
     }
-    Err(failed("No path to datacenter"))
+    let node = input.nonempty_text("Node")?;
+    node.ok_or_else(|| Problem::failed("Must provide node"))
 }
 
 /// The row of `node`, with its metadata under the key `meta`.
@@ -99,12 +84,12 @@ pub(crate) fn node_row(
     let id = match (input.text("ID")?, before) {
         (text, _) if !text.is_empty() => text
             .parse()
-            .map_err(|error| failed(format!("Bad node ID: {error}")))?,
+            .map_err(|error| Problem::Failed(format!("Bad node ID: {error}")))?,
         (_, Some(row)) => row.id,
         _ => id_from_name(node),
     };
     let meta = input.map(meta)?;
-    check_meta(&meta).map_err(|why| failed(format!("Invalid Node Meta: {why}")))?;
+    check_meta(&meta).map_err(|why| Problem::Failed(format!("Invalid Node Meta: {why}")))?;
     Ok(NodeRow {
         id,
         name: before.map_or_else(|| node.to_owned(), |row| row.name.clone()),
@@ -124,10 +109,7 @@ fn id_from_name(node: &str) -> NodeId {
     let name = format!("swarmer node {}", node.to_lowercase());
     let hash = digest::digest(&digest::SHA256, name.as_bytes());
     let mut bytes = [0u8; 16];
-    bytes
-        .iter_mut()
-        .zip(hash.as_ref())
-        .for_each(|(to, from)| *to = *from);
+    bytes.copy_from_slice(&hash.as_ref()[..16]);
     NodeId(uuid::Builder::from_custom_bytes(bytes).into_uuid())
 }
 
@@ -138,7 +120,7 @@ fn service_rows(input: &Object, node: &str) -> Result<Vec<ServiceRow>, Problem> 
     let (name, id) = (given.text("Service")?, given.text("ID")?);
     match (name.is_empty(), id.is_empty()) {
         (true, true) => Ok(Vec::new()),
-        (true, false) => Err(failed(
+        (true, false) => Err(Problem::failed(
             "Must provide service name (Service.Service) when service ID is provided",
         )),
         _ => Ok(vec![parse_catalog_service(&given, name, node)?]),
@@ -154,13 +136,10 @@ fn check_rows(input: &Object, node: &str) -> Result<Vec<CheckRow>, Problem> {
 }
 
 pub(crate) fn check_row(input: &Object, node: &str) -> Result<CheckRow, Problem> {
-    let (id, name, on) = (
-        input.text("CheckID")?,
-        input.text("Name")?,
-        input.text("Node")?,
-    );
+    let (id, name) = (input.text("CheckID")?, input.text("Name")?);
+    let on = input.text("Node")?;
     if !on.is_empty() && !on.eq_ignore_ascii_case(node) {
-        return Err(failed(format!(
+        return Err(Problem::Failed(format!(
             "Node name for check {on:?} does not match register node name {node:?}"
         )));
     }

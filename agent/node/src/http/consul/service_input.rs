@@ -17,13 +17,7 @@ enum ServiceProblem {
     #[error("Invalid Weights: {0}")]
     Weights(&'static str),
     #[error(transparent)]
-    Input(Problem),
-}
-
-impl From<Problem> for ServiceProblem {
-    fn from(problem: Problem) -> Self {
-        Self::Input(problem)
-    }
+    Input(#[from] Problem),
 }
 
 impl ServiceProblem {

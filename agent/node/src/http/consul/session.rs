@@ -87,10 +87,8 @@ pub(crate) async fn create(api: Api, request: Request) -> Outcome {
         modify_index: 0,
     };
     let id = session.id;
-    done(
-        api.write(&request, Op::SessionCreate(Box::new(session)))
-            .await?,
-    )?;
+    let op = Op::SessionCreate(Box::new(session));
+    done(api.write(&request, op).await?)?;
     let created = serde_json::json!({ "ID": id });
     Ok(Reply::json(request.pretty(), &created))
 }
@@ -158,18 +156,12 @@ pub(crate) async fn renew(api: Api, request: Request) -> Outcome {
     let text = request.argument("Missing session")?;
     let missing = || Problem::Missing(format!("Session id '{text}' not found"));
     let id = text.parse().map_err(|_| missing())?;
-    match api
-        .store()
-        .leader()?
-        .ask(Question::RenewSession(id))
-        .await?
-    {
-        Answer::Session(Some(session)) => Ok(Reply::json(
-            request.pretty(),
-            &[SessionView::from(&session)],
-        )),
-        _ => Err(missing()),
-    }
+    let question = Question::RenewSession(id);
+    let Answer::Session(Some(session)) = api.store().leader()?.ask(question).await? else {
+        return Err(missing());
+    };
+    let views = [SessionView::from(&session)];
+    Ok(Reply::json(request.pretty(), &views))
 }
 
 pub(crate) async fn info(api: Api, request: Request) -> Outcome {
@@ -193,11 +185,8 @@ async fn sessions(api: &Api, request: &Request, wanted: impl Fn(&Session) -> boo
     let index = |state: &State| state.sessions().index();
     let render = |state: &State| {
         let sessions = state.sessions();
-        let found: Vec<_> = sessions.iter().filter(|session| wanted(session)).collect();
-        let views: Vec<_> = found
-            .iter()
-            .map(|session| SessionView::from(&***session))
-            .collect();
+        let found = sessions.iter().filter(|session| wanted(session));
+        let views: Vec<_> = found.map(|one| SessionView::from(&**one)).collect();
         Ok(Reply::json(request.pretty(), &views))
     };
     read(api, request, vec![Topic::Sessions], index, render).await

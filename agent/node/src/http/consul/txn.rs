@@ -101,16 +101,9 @@ fn answer(api: &Api, request: &Request, outcome: &TxnOutcome) -> Reply {
         TxnResult::Check(row) => json!({ "Check": with_nulls(CheckView::from(&**row)) }),
     };
     let error = |error: &TxnError| json!({ "OpIndex": error.op, "What": error.why });
-    let some = |list: Vec<Value>| {
-        if list.is_empty() {
-            Value::Null
-        } else {
-            list.into()
-        }
-    };
     let body = json!({
-        "Results": some(outcome.results.iter().map(result).collect()),
-        "Errors": some(outcome.errors.iter().map(error).collect()),
+        "Results": or_null(outcome.results.iter().map(result).collect::<Vec<_>>()),
+        "Errors": or_null(outcome.errors.iter().map(error).collect::<Vec<_>>()),
     });
     let status = if outcome.errors.is_empty() { 200 } else { 409 };
     Reply::json(request.pretty(), &body).status(status)
@@ -282,8 +275,8 @@ fn parse_service_op(api: &Api, input: &Object, verb: &str) -> Result<TxnOp, Wron
     let index = input.number("ModifyIndex")?;
     catalog_op("Service", verb, index, row, || {
         if name.is_empty() {
-            return Err(Problem::Failed(
-                "Must provide service name (Service.Service) when service ID is provided".into(),
+            return Err(Problem::failed(
+                "Must provide service name (Service.Service) when service ID is provided",
             ));
         }
         let service = parse_catalog_service(&input, name, &node)?;
@@ -296,11 +289,8 @@ fn parse_service_op(api: &Api, input: &Object, verb: &str) -> Result<TxnOp, Wron
 
 fn parse_check(api: &Api, input: &Object, verb: &str) -> Result<TxnOp, Wrong> {
     let input = input.object("Check")?.unwrap_or_default();
-    let (node, id, name) = (
-        input.text("Node")?,
-        input.text("CheckID")?,
-        input.text("Name")?,
-    );
+    let node = input.text("Node")?;
+    let (id, name) = (input.text("CheckID")?, input.text("Name")?);
     let row = RowId::Check {
         node: node.clone(),
         id: if id.is_empty() { name } else { id },

@@ -45,10 +45,8 @@ pub(crate) async fn fire(api: Api, request: Request) -> Outcome {
         )));
     }
     event.nodes = receivers(&event, &api.store().state())?;
-    match api
-        .write(&request, Op::UserEvent(Box::new(event.clone())))
-        .await?
-    {
+    let op = Op::UserEvent(Box::new(event.clone()));
+    match api.write(&request, op).await? {
         Committed::Index(index) => event.index = index,
         other => drop(done(other)?),
     }

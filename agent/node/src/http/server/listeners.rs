@@ -87,10 +87,9 @@ pub async fn serve_plain(
         true => limits.admit_known(),
         false => limits.admit(address),
     };
-    let (stop, memory) = (shutdown.clone(), BodyMemory::shares());
-    let serve = move |stream, address, place| {
+    let stop = shutdown.clone();
+    let serve = move |stream, memory: BodyMemory, place| {
         let (server, stop) = (Arc::clone(&server), stop.clone());
-        let memory = BodyMemory::new(&memory, address);
         async move {
             let caller = origin::caller(&stream, containers);
             connection(stream, &server, |_| ready(caller), &memory, &stop).await;
@@ -103,10 +102,9 @@ pub async fn serve_plain(
 /// HTTP over TLS, for members, operators, and clients with a token.
 pub async fn serve_tls(listener: TcpListener, tls: Tls, server: Arc<Server>, shutdown: Shutdown) {
     let limits = ConnectionLimits::new(KNOWN, UNKNOWN);
-    let (stop, memory) = (shutdown.clone(), BodyMemory::shares());
-    let serve = move |stream, address, place| {
+    let stop = shutdown.clone();
+    let serve = move |stream, memory: BodyMemory, place| {
         let (tls, server, stop) = (tls.clone(), Arc::clone(&server), stop.clone());
-        let memory = BodyMemory::new(&memory, address);
         async move { tls_connection(stream, place, &tls, &server, &memory, &stop).await }
     };
     run(listener, shutdown, |address| limits.admit(address), serve).await;
@@ -184,10 +182,9 @@ async fn with_token(token: String, tls: &Tls, api: &Api) -> Caller {
 /// HTTP on a unix socket that only root can open: its callers are operators.
 pub async fn serve_unix(listener: UnixListener, server: Arc<Server>, shutdown: Shutdown) {
     let limits = ConnectionLimits::new(KNOWN, (0, 0));
-    let (stop, memory) = (shutdown.clone(), BodyMemory::shares());
-    let serve = move |stream, address, place| {
+    let stop = shutdown.clone();
+    let serve = move |stream, memory: BodyMemory, place| {
         let (server, stop) = (Arc::clone(&server), stop.clone());
-        let memory = BodyMemory::new(&memory, address);
         async move {
             connection(stream, &server, |_| ready(Caller::socket()), &memory, &stop).await;
             drop::<Place>(place);
@@ -254,10 +251,10 @@ async fn run<L, C, F>(
     serve: C,
 ) where
     L: Accept,
-    C: Fn(L::Stream, IpAddr, Place) -> F,
+    C: Fn(L::Stream, BodyMemory, Place) -> F,
     F: Future<Output = ()> + Send + 'static,
 {
-    let mut connections = JoinSet::new();
+    let (mut connections, shares) = (JoinSet::new(), BodyMemory::shares());
     loop {
         let accepted = tokio::select! {
             () = shutdown.begun() => break,
@@ -267,7 +264,7 @@ async fn run<L, C, F>(
         match accepted {
             Ok((stream, client)) => {
                 if let Some(place) = admit(client) {
-                    connections.spawn(serve(stream, client, place));
+                    connections.spawn(serve(stream, BodyMemory::new(&shares, client), place));
                 }
             }
             Err(error) => {

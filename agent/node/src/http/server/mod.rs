@@ -60,7 +60,7 @@ impl Server {
         let mut request = HttpRequest::new(Body::empty());
         match call.uri.parse() {
             Ok(uri) => *request.uri_mut() = uri,
-            Err(_) => return Problem::Bad("Invalid URL path".into()).reply().into(),
+            Err(_) => return Problem::bad("Invalid URL path").reply().into(),
         }
         let headers = call.headers.into_iter().filter_map(|(name, value)| {
             Some((HeaderName::try_from(name).ok()?, value.try_into().ok()?))

@@ -106,7 +106,7 @@ pub(crate) async fn certificates(api: Api, request: Request) -> Outcome {
 pub(crate) async fn put_certificate(api: Api, request: Request) -> Outcome {
     let authority = api.parts().authority()?;
     // Not the error's own text: it may quote the key.
-    let wrong = |_| Problem::Bad("expected JSON with `chain` and `key`, both in PEM".into());
+    let wrong = |_| Problem::bad("expected JSON with `chain` and `key`, both in PEM");
     let given: Given = serde_json::from_slice(&request.body).map_err(wrong)?;
     let put = proxy::put_certificate(api.store(), authority, &given.chain, &given.key);
     Ok(Reply::json(request.pretty(), &put.await?))

@@ -14,9 +14,7 @@ pub(crate) async fn save(api: Api, request: Request) -> Outcome {
     let (state, index) = api.store().state_at();
     let archive = archive::pack(&state.saved(), index, 0);
     let reply = Reply {
-        body: archive
-            .map_err(|error| Problem::Failed(error.to_string()))?
-            .into(),
+        body: archive.map_err(Problem::failed)?.into(),
         ..Reply::empty()
     };
     Ok(reply
@@ -28,8 +26,7 @@ pub(crate) async fn save(api: Api, request: Request) -> Outcome {
 
 pub(crate) async fn restore(api: Api, request: Request) -> Outcome {
     api.check_dc(&request)?;
-    let unpacked = archive::unpack(&request.body);
-    let (meta, saved) = unpacked.map_err(|error| Problem::Failed(error.to_string()))?;
+    let (meta, saved) = archive::unpack(&request.body).map_err(Problem::failed)?;
     let done = api.act(&request, Op::Restore(Box::new(saved))).await?;
     tracing::warn!(index = meta.index, "restored a snapshot");
     Ok(done)
@@ -42,7 +39,7 @@ pub(crate) async fn swarm_copy(api: Api) -> Outcome {
         (Some(stored), Some(newest)) => stored.read(&newest.digest),
         _ => Ok(None),
     };
-    let packed = packed.map_err(|error| Problem::Failed(error.to_string()))?;
+    let packed = packed.map_err(Problem::failed)?;
     let missing = "this node has no snapshot of the Swarm's state: send the request to a server";
     let reply = Reply {
         body: packed.ok_or(Problem::Missing(missing.into()))?.into(),

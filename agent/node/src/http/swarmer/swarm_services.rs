@@ -74,22 +74,21 @@ pub(crate) async fn create(api: Api, request: Request) -> Outcome {
 
 fn new(name: String, request: &Request) -> Result<NewService, Problem> {
     let image = request.query.some("image");
-    let image =
-        image.ok_or_else(|| Problem::Bad("specify an image with ?image=NAME".to_owned()))?;
+    let image = image.ok_or_else(|| Problem::bad("specify an image with ?image=NAME"))?;
     let port = request.query.some("port").map(parse_uint).transpose()?;
     let port = port.map(u16::try_from).transpose();
     Ok(NewService {
         name,
         image: image.to_owned(),
         replicas: replicas(request)?.unwrap_or(1),
-        port: port.map_err(|_| Problem::Bad("the port must be between 1 and 65535".to_owned()))?,
+        port: port.map_err(|_| Problem::bad("the port must be between 1 and 65535"))?,
     })
 }
 
 fn replicas(request: &Request) -> Result<Option<i64>, Problem> {
     let replicas = request.query.some("replicas").map(parse_uint).transpose()?;
     let replicas = replicas.map(i64::try_from).transpose();
-    replicas.map_err(|_| Problem::Bad("the number of replicas is too large".to_owned()))
+    replicas.map_err(|_| Problem::bad("the number of replicas is too large"))
 }
 
 pub(crate) async fn update(api: Api, request: Request) -> Outcome {
@@ -155,13 +154,13 @@ pub(crate) async fn show_node(api: Api, request: Request) -> Outcome {
 fn engine_unit(api: &Api) -> Result<&EngineUnit, Problem> {
     api.parts().manager()?;
     let unit = api.parts().engine_unit.as_ref();
-    unit.ok_or_else(|| Problem::Bad("this server is configured not to manage the Swarm".to_owned()))
+    unit.ok_or_else(|| Problem::bad("this server is configured not to manage the Swarm"))
 }
 
 /// Answers with the node whose older engine leads, if it can hand over, and whether to ask again later.
 pub(crate) async fn leader(api: Api, request: Request) -> Outcome {
     let seat = engine_unit(&api)?.swarm_leader().await;
-    let (outdated, later) = match seat.map_err(|error| Problem::Failed(error.to_string()))? {
+    let (outdated, later) = match seat.map_err(Problem::failed)? {
         Seat::Newest => (None, false),
         Seat::MustStay => (None, true),
         Seat::Outdated(name) => (Some(name), false),

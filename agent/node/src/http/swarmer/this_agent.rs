@@ -1,7 +1,6 @@
 //! What operators, and the unit of the Docker Engine, ask of one agent: its log, and the engine's stop.
 
 use std::convert::Infallible;
-use std::error::Error;
 
 use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
@@ -14,8 +13,7 @@ use crate::machine::log;
 /// The Docker Engine is about to start: answers when it may.
 pub(crate) async fn engine_starting(api: Api) -> Outcome {
     if let Some(unit) = &api.parts().engine_unit {
-        let may_start = unit.starting().await;
-        may_start.map_err(|error| Problem::Failed(error.to_string()))?;
+        unit.starting().await.map_err(Problem::failed)?;
     }
     Ok(Reply::empty())
 }
@@ -33,13 +31,12 @@ pub(crate) async fn engine_stopping(api: Api) -> Outcome {
 }
 
 async fn take_containers_out_of_dns(api: &Api) -> Result<(), Problem> {
-    let failed = |error: &dyn Error| Problem::Failed(error.to_string());
     tracing::info!("the Docker Engine is about to stop: taking its containers out of DNS");
     let suspended = api.local().engine_stopping().await;
-    suspended.map_err(|error| failed(&error))?;
+    suspended.map_err(Problem::failed)?;
     api.parts().machine_stop.check().await;
     let synced = api.local().sync(api.store()).await;
-    synced.map(drop).map_err(|error| failed(&error))
+    synced.map(drop).map_err(Problem::failed)
 }
 
 pub(crate) async fn log_level(request: Request) -> Outcome {
@@ -47,8 +44,7 @@ pub(crate) async fn log_level(request: Request) -> Outcome {
         "PUT" => Some(Object::parse(&request.body)?.text("Level")?),
         _ => None,
     };
-    let level = log::change(wanted.as_deref());
-    let level = level.map_err(|error| Problem::Bad(error.to_string()))?;
+    let level = log::change(wanted.as_deref()).map_err(Problem::bad)?;
     let answer = serde_json::json!({ "Level": level });
     Ok(Reply::json(request.pretty(), &answer))
 }

@@ -69,11 +69,9 @@ pub(crate) async fn rotate(api: Api, request: Request) -> Outcome {
     let old = old.filter(|row| !state.is_revoked(row.id));
     let old: Vec<TokenId> = old.map(|row| row.id).collect();
     let made = make(&api, &request, role, "").await?;
+    let (authority, by) = (api.parts().authority()?, request.caller.operator());
     for id in old {
-        let authority = api.parts().authority()?;
-        authority
-            .revoke_token(request.caller.operator(), id)
-            .await?;
+        authority.revoke_token(by, id).await?;
     }
     Ok(made)
 }
@@ -87,10 +85,8 @@ pub(crate) async fn revoke(api: Api, request: Request) -> Outcome {
         ))
     };
     view_of(&api, id).ok_or_else(missing)?;
-    let authority = api.parts().authority()?;
-    authority
-        .revoke_token(request.caller.operator(), id)
-        .await?;
+    let by = request.caller.operator();
+    api.parts().authority()?.revoke_token(by, id).await?;
     let view = view_of(&api, id).ok_or_else(missing)?;
     Ok(Reply::json(request.pretty(), &view))
 }

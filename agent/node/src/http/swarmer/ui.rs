@@ -50,7 +50,7 @@ pub(crate) async fn serve(request: Request) -> Outcome {
     }
     let mut plain = Vec::new();
     let unpacked = GzDecoder::new(*packed).read_to_end(&mut plain);
-    unpacked.map_err(|error| Problem::Failed(error.to_string()))?;
+    unpacked.map_err(Problem::failed)?;
     let body = plain.into();
     Ok(Reply { body, ..reply })
 }

@@ -69,7 +69,7 @@ pub(crate) async fn package(api: Api, request: Request) -> Outcome {
 
 pub(crate) async fn install_package(api: Api, request: Request) -> Outcome {
     let digest = request.query.some("digest").and_then(Digest::parse);
-    let digest = digest.ok_or(Problem::Bad("Missing or invalid package digest".into()))?;
+    let digest = digest.ok_or(Problem::bad("Missing or invalid package digest"))?;
     let seconds = parse_uint(request.query.some("seconds").unwrap_or("600"))?;
     api.parts().package()?.install(&digest, seconds).await?;
     Ok(Reply::empty())

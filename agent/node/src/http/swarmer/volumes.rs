@@ -8,7 +8,7 @@ use crate::http::base::{Api, Outcome, Problem, Reply, Request, parse_uint};
 use crate::http::responses::VolumeDetails;
 use crate::volumes::VolumeError;
 use crate::volumes::record::{self, Environment};
-use swarmer_core::model::{MemberStatus, NewEvent, NodeId, Requester, Subject};
+use swarmer_core::model::{MemberStatus, NodeId, Subject};
 use swarmer_core::plan::volumes::{Kind, Summary, Volume, VolumeRequest};
 use swarmer_runtime::task::{Chain, clock};
 
@@ -53,10 +53,8 @@ fn target(api: &Api, request: &Request) -> Result<Option<NodeId>, Problem> {
 pub(crate) async fn show(api: Api, request: Request) -> Outcome {
     if request.tail().is_empty() {
         api.parts().authority()?;
-        return Ok(Reply::json(
-            request.pretty(),
-            &record::read(api.store()).await?.summaries(),
-        ));
+        let all = record::read(api.store()).await?;
+        return Ok(Reply::json(request.pretty(), &all.summaries()));
     }
     let (name, volume) = named(&api, &request).await?;
     let answer = VolumeDetails {
@@ -78,12 +76,8 @@ pub(crate) async fn move_to(api: Api, request: Request) -> Outcome {
     let (name, _) = named(&api, &request).await?;
     let preferred = request.query.get("prefer").unwrap_or_default().split(',');
     let away = VolumeRequest::Evacuate(preferred.filter_map(|id| id.parse().ok()).collect());
-    ask(
-        &api,
-        name,
-        &target(&api, &request)?.map_or(away, VolumeRequest::Move),
-    )
-    .await
+    let wanted = target(&api, &request)?.map_or(away, VolumeRequest::Move);
+    ask(&api, name, &wanted).await
 }
 
 pub(crate) async fn restore(api: Api, request: Request) -> Outcome {
@@ -121,7 +115,7 @@ pub(crate) async fn copy(api: Api, request: Request) -> Outcome {
             .map_err(|error| Problem::Bad(format!("invalid backup schedule: {error}")))?,
     };
     if matches!(change.every, Some(1..SHORTEST_INTERVAL)) {
-        return Err(Problem::Bad("the minimum interval is 10 s".into()));
+        return Err(Problem::bad("the minimum interval is 10 s"));
     }
     let key = api.parts().authority()?.data_key();
     // The same address alone keeps its login.
@@ -177,12 +171,5 @@ pub(crate) async fn forget(api: Api, request: Request) -> Outcome {
 }
 
 async fn tell(api: &Api, request: &Request, what: String) {
-    let event = NewEvent {
-        subject: Subject::Cluster,
-        what,
-        seen: String::new(),
-        cause: None,
-    };
-    let by = Requester::Operator(request.caller.operator());
-    api.store().add_event(by, event).await;
+    super::swarm_services::tell(api, request, Subject::Cluster, what, String::new()).await;
 }
