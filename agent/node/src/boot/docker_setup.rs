@@ -198,20 +198,13 @@ pub(super) fn swarm(joined: &Joined<'_>) -> Option<watch::Receiver<SwarmStatus>>
     let shutdown = agent.tasks.shutdown();
     agent.tasks.critical("swarm", swarm.run(shutdown));
     if let Some(server) = &joined.server {
-        let (peers, leader) = (Arc::clone(&joined.peers), Arc::clone(&joined.leader));
+        let fetch = fetcher(joined);
         let copies = CopyLoop::new(
             &agent.node,
             Arc::clone(&agent.store),
             Arc::clone(&agent.engine) as _,
             server.swarm_copies(agent),
-            Box::new(move |server, copy| {
-                let (peers, leader) = (Arc::clone(&peers), Arc::clone(&leader));
-                async move {
-                    let (digest, size) = (&copy.digest, copy.size);
-                    transfer::fetch(&peers, &leader, server, digest, size).await
-                }
-                .boxed()
-            }),
+            Box::new(move |server, copy| fetch(server, copy.digest, copy.size)),
             Arc::clone(&joined.report),
         );
         agent
@@ -228,19 +221,24 @@ pub(super) fn swarm(joined: &Joined<'_>) -> Option<watch::Receiver<SwarmStatus>>
     Some(status)
 }
 
+/// Downloads a Swarm snapshot or a stack definition from another server.
+fn fetcher(joined: &Joined<'_>) -> deploys::Fetch {
+    let (peers, leader) = (Arc::clone(&joined.peers), Arc::clone(&joined.leader));
+    Box::new(move |server, digest, size| {
+        let (peers, leader) = (Arc::clone(&peers), Arc::clone(&leader));
+        async move { transfer::fetch(&peers, &leader, server, &digest, size).await }.boxed()
+    })
+}
+
 /// Keeps what is deployed, and carries deploys out.
 pub(super) fn deploys(joined: &Joined<'_>, server: &RaftServer) {
     let agent = joined.agent;
-    let (peers, leader) = (Arc::clone(&joined.peers), Arc::clone(&joined.leader));
     let deploys = Deploys::new(
         agent.node.id,
         Arc::clone(&agent.store),
         Arc::clone(&agent.engine),
         server.stored_deploys(agent),
-        Box::new(move |server, digest, size| {
-            let (peers, leader) = (Arc::clone(&peers), Arc::clone(&leader));
-            async move { transfer::fetch(&peers, &leader, server, &digest, size).await }.boxed()
-        }),
+        fetcher(joined),
     );
     let _ = agent.api.parts().deploys.set(Arc::clone(&deploys));
     let shutdown = agent.tasks.shutdown().clone();
@@ -260,11 +258,8 @@ fn join_info(joined: &Joined<'_>) -> Arc<dyn JoinInfo> {
 pub(super) fn checks_and_registrator(joined: &Joined<'_>) {
     let (agent, tasks) = (joined.agent, &joined.agent.tasks);
     let docker = &agent.config.docker;
-    let engine: Option<Arc<dyn Containers>> = if docker.enabled {
-        Some(Arc::clone(&agent.engine) as _)
-    } else {
-        None
-    };
+    let engine = Arc::clone(&agent.engine) as Arc<dyn Containers>;
+    let engine = docker.enabled.then_some(engine);
     let services = || Arc::clone(&agent.services);
     let ports = agent.node.ports;
     let (store, shutdown) = (Arc::clone(&agent.store), tasks.shutdown().clone());
@@ -348,6 +343,11 @@ fn admit_operators(joined: &Joined<'_>) -> Admit {
     })
 }
 
+fn unix_seconds(time: std::time::SystemTime) -> String {
+    let since = time.duration_since(std::time::UNIX_EPOCH);
+    since.unwrap_or_default().as_secs().to_string()
+}
+
 /// Called with every new certificate: reports its expiry, and writes it where the engine looks for
 /// its credentials for the registry.
 pub(super) fn on_certificate(joined: &Joined<'_>) -> Box<dyn Fn(&NodeCredentials) + Send + Sync> {
@@ -355,20 +355,12 @@ pub(super) fn on_certificate(joined: &Joined<'_>) -> Box<dyn Fn(&NodeCredentials
     let (docker, front) = (joined.agent.config.docker.enabled, joined.front.clone());
     Box::new(move |credentials| {
         if let Ok(validity) = Validity::of_pem(&credentials.certificate) {
-            let expires = validity
-                .not_after
-                .duration_since(std::time::SystemTime::UNIX_EPOCH);
-            let expires = expires.unwrap_or_default().as_secs();
-            report.set(facts::CERTIFICATE_EXPIRES, expires.to_string());
+            report.set(facts::CERTIFICATE_EXPIRES, unix_seconds(validity.not_after));
         }
         if let Ok(validity) = Validity::of_pem(&credentials.ca)
             && validity.is_to_come(clock::wall())
         {
-            let begins = validity
-                .not_before
-                .duration_since(std::time::SystemTime::UNIX_EPOCH);
-            let begins = begins.unwrap_or_default().as_secs();
-            report.set(facts::CA_BEGINS, begins.to_string());
+            report.set(facts::CA_BEGINS, unix_seconds(validity.not_before));
         }
         if !docker {
             return;

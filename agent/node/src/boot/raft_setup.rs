@@ -151,11 +151,7 @@ async fn start_raft(
 }
 
 fn voter(member: &Member) -> (NodeId, Peer) {
-    let peer = Peer {
-        rpc: member.rpc(),
-        name: member.name.to_string(),
-    };
-    (member.id, peer)
+    (member.id, Peer::from(member))
 }
 
 /// The proposer has just handed out the credentials, so it need not wait for an election timeout.

@@ -60,11 +60,8 @@ pub(super) fn start(joined: &Joined<'_>) -> Result<Option<Arc<Host>>, AgentError
 }
 
 pub(super) fn bar_others(agent: &Agent) -> BeforeRestore {
-    let (engine, store, me) = (
-        Arc::clone(&agent.engine),
-        Arc::clone(&agent.store),
-        agent.node.id,
-    );
+    let (engine, store) = (Arc::clone(&agent.engine), Arc::clone(&agent.store));
+    let me = agent.node.id;
     Box::new(move || {
         let (engine, state) = (Arc::clone(&engine), store.state());
         async move {

@@ -60,9 +60,8 @@ impl Autopilot {
         let state = self.context.store.state();
         let Some(cluster) = state.cluster() else {
             if let Some(genesis) = self.genesis.clone() {
-                self.context
-                    .propose(Op::InitCluster(Box::new(genesis)))
-                    .await?;
+                let op = Op::InitCluster(Box::new(genesis));
+                self.context.propose(op).await?;
                 tracing::info!("the cluster has started");
             }
             return Ok(Next::OnTick);
@@ -122,13 +121,13 @@ impl Autopilot {
             Step::AddLearner(id) => {
                 if let Some(member) = members.get(&id) {
                     tracing::info!(node = %member.name, "adding a Raft learner");
-                    raft.add_learner(id, peer(member)).await?;
+                    raft.add_learner(id, Peer::from(member)).await?;
                 }
             }
             Step::SetAddress(id) => {
                 if let Some(member) = members.get(&id) {
                     tracing::info!(node = %member.name, at = %member.rpc(), "changing a server's address in Raft");
-                    raft.set_address(id, peer(member)).await?;
+                    raft.set_address(id, Peer::from(member)).await?;
                 }
             }
             Step::RemoveLearner(id) => {
@@ -149,13 +148,6 @@ impl Autopilot {
             }
         }
         Ok(())
-    }
-}
-
-fn peer(member: &Member) -> Peer {
-    Peer {
-        rpc: member.rpc(),
-        name: member.name.to_string(),
     }
 }
 

@@ -163,18 +163,13 @@ impl LeaseClient {
             let begun = clock::now();
             let (report, version) = self.report.since(sent);
             let (node, boot) = (self.node, self.boot);
-            let reply = keeper
-                .handle(
-                    self.node,
-                    LeaseUpdate::Renew {
-                        node,
-                        boot,
-                        number,
-                        report,
-                    },
-                )
-                .await;
-            match reply {
+            let update = LeaseUpdate::Renew {
+                node,
+                boot,
+                number,
+                report,
+            };
+            match keeper.handle(node, update).await {
                 Some(LeaseReply::Renewed) => {
                     sent = version;
                     self.renewed(begun, attempts);

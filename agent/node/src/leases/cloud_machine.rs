@@ -42,11 +42,8 @@ async fn ask(sources: &Sources, local: &LocalServices, boot: BootId) {
                         machine,
                         "identified the cloud machine that this node runs on"
                     );
-                    local.set_machine_metadata(silent_members::metadata(
-                        provider.kind(),
-                        &machine,
-                        boot,
-                    ));
+                    let metadata = silent_members::metadata(provider.kind(), &machine, boot);
+                    local.set_machine_metadata(metadata);
                     return;
                 }
                 Ok(None) => {}

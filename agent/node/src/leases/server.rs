@@ -105,11 +105,8 @@ impl LeaseKeeper {
                 if self.raft.is_leader() {
                     return self.handle(self.node, news.clone()).await;
                 }
-                match self
-                    .leader
-                    .call_leader(&Call::Lease(news.clone()), left)
-                    .await
-                {
+                let call = Call::Lease(news.clone());
+                match self.leader.call_leader(&call, left).await {
                     Some(CallReply::Lease(reply)) => Some(reply),
                     _ => None,
                 }
@@ -159,21 +156,16 @@ impl LeaseKeeper {
         let members = state.members().map(|member| &**member);
         self.memory.lead(term, members, self.node);
         if let Some(before) = self.memory.take_predecessor() {
-            let (leader, memory, lease) = (
-                Arc::clone(&self.leader),
-                Arc::clone(&self.memory),
-                self.lease,
-            );
+            let (leader, memory) = (Arc::clone(&self.leader), Arc::clone(&self.memory));
+            let lease = self.lease;
             let _ = task::spawn("leases of the previous leader", async move {
                 let call = Call::SilentNodes(before.term);
                 if let Some(CallReply::SilentNodes(unheard)) =
                     leader.call_server(before.leader, &call, lease).await
                 {
                     let unheard = unheard.into_iter();
-                    memory.inherit(
-                        term,
-                        unheard.map(|(node, age)| (node, Duration::from_millis(age))),
-                    );
+                    let unheard = unheard.map(|(node, age)| (node, Duration::from_millis(age)));
+                    memory.inherit(term, unheard);
                 }
             });
         }

@@ -38,12 +38,8 @@ impl Sessions {
             return Ok(Next::OnTick);
         }
         let state = self.context.store.state();
-        let alive: BTreeSet<_> = state
-            .sessions()
-            .iter()
-            .filter(|s| s.ttl.is_some())
-            .map(|s| s.id)
-            .collect();
+        let with_ttl = state.sessions().iter().filter(|one| one.ttl.is_some());
+        let alive: BTreeSet<_> = with_ttl.map(|one| one.id).collect();
         let over = self.context.memory.expire_sessions(&alive, |renewed, now| {
             let sessions = state.sessions().iter().map(|session| &**session);
             plan(sessions, renewed, now)

@@ -240,8 +240,7 @@ impl CloudChecks {
     /// Whether the member is to be removed. If so, it can no longer renew its lease.
     fn begin_removal(&self, query: &CloudQuery, asked: Duration) -> bool {
         let now = self.context.memory.now();
-        let name = self.with_others(|members| {
-            let mut members = members;
+        let name = self.with_others(|mut members| {
             let other = Iterator::find(&mut members, |other| other.member.id == query.node)?;
             is_gone(now, self.lease, other, query, asked).then(|| other.member.name.clone())
         });

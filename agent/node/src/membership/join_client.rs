@@ -123,43 +123,39 @@ impl JoinChannel {
         let call = JoinCall::Announce(Box::new(ours), bundle.map(Box::new));
         match self.call(&call, ANSWER).await? {
             JoinReply::Announced(theirs, bundle) => Ok((*theirs, bundle.map(|bundle| *bundle))),
-            _ => Err(JoinError::Garbled {
-                address: self.address,
-            }),
+            _ => Err(self.garbled()),
         }
     }
 
     pub async fn promise(&self, proposal: Proposal) -> Result<(), JoinError> {
         match self.call(&JoinCall::Promise(proposal), ANSWER).await? {
             JoinReply::Promised => Ok(()),
-            _ => Err(JoinError::Garbled {
-                address: self.address,
-            }),
+            _ => Err(self.garbled()),
         }
     }
 
     pub async fn join(&self, member: Member) -> Result<NodeCredentials, JoinError> {
         match self.call(&JoinCall::Join(Box::new(member)), JOIN).await? {
             JoinReply::Joined(credentials) => Ok(*credentials),
-            _ => Err(JoinError::Garbled {
-                address: self.address,
-            }),
+            _ => Err(self.garbled()),
         }
     }
 
     pub async fn login(&self) -> Result<Login, JoinError> {
         match self.call(&JoinCall::Login, ANSWER).await? {
             JoinReply::LoggedIn(login) => Ok(*login),
-            _ => Err(JoinError::Garbled {
-                address: self.address,
-            }),
+            _ => Err(self.garbled()),
+        }
+    }
+
+    fn garbled(&self) -> JoinError {
+        JoinError::Garbled {
+            address: self.address,
         }
     }
 
     async fn call(&self, call: &JoinCall, deadline: Duration) -> Result<JoinReply, JoinError> {
-        let garbled = |_: postcard::Error| JoinError::Garbled {
-            address: self.address,
-        };
+        let garbled = |_: postcard::Error| self.garbled();
         let request = postcard::to_stdvec(call).map_err(garbled)?;
         let answer = self.calls.call(request, deadline).await?;
         match postcard::from_bytes(&answer).map_err(garbled)? {

@@ -77,7 +77,7 @@ pub async fn serve(host: Arc<dyn Host>, peer: Peer, incoming: Incoming, log: Arc
         let stage = Arc::clone(&stage);
         async move {
             tokio::time::sleep(PROOF).await;
-            if matches!(&*lock(&stage), Stage::Proven(_)) {
+            if matches!(&*stage.lock(), Stage::Proven(_)) {
                 std::future::pending::<()>().await;
             }
         }
@@ -86,14 +86,14 @@ pub async fn serve(host: Arc<dyn Host>, peer: Peer, incoming: Incoming, log: Arc
     let answers = incoming.answer(move |request| {
         let (host, stage, peer) = (Arc::clone(&host), Arc::clone(&stage), peer.clone());
         let (log, limits) = (Arc::clone(&log), limits.clone());
-        let is_proven = matches!(&*lock(&stage), Stage::Proven(_));
+        let is_proven = matches!(&*stage.lock(), Stage::Proven(_));
         if messages.fetch_add(1, Ordering::Relaxed) >= MAX_UNPROVEN && !is_proven {
             end.notify_one();
             return std::future::pending().boxed();
         }
         async move {
             let call = postcard::from_bytes(&request);
-            let name = match (&call, &*lock(&stage)) {
+            let name = match (&call, &*stage.lock()) {
                 (Ok(JoinCall::Hello { name, .. }), _) => name.clone(),
                 (_, Stage::Challenged { joiner, .. } | Stage::Proven(joiner)) => {
                     joiner.name.clone()
@@ -156,7 +156,7 @@ async fn answer(
         }
         JoinCall::Prove(mac) => prove(stage, &mac),
         proven => {
-            let joiner = match &*lock(stage) {
+            let joiner = match &*stage.lock() {
                 Stage::Proven(joiner) => (**joiner).clone(),
                 _ => return Err("authenticate with a join token first".into()),
             };
@@ -189,7 +189,7 @@ fn challenge(
         signature: proof::join_signature(&join_key, &binding).to_vec(),
     };
     let (binding, joiner) = (Box::new(binding), Box::new(joiner));
-    *lock(stage) = Stage::Challenged {
+    *stage.lock() = Stage::Challenged {
         binding,
         key,
         joiner,
@@ -198,7 +198,7 @@ fn challenge(
 }
 
 fn prove(stage: &Mutex<Stage>, mac: &[u8]) -> Result<JoinReply, String> {
-    let mut stage = lock(stage);
+    let mut stage = stage.lock();
     // After a failure the client must start again with `Hello`.
     match std::mem::replace(&mut *stage, Stage::Fresh) {
         Stage::Challenged {
@@ -259,8 +259,4 @@ async fn serve_proven(
             Err("the join handshake is already complete".into())
         }
     }
-}
-
-fn lock(stage: &Mutex<Stage>) -> parking_lot::MutexGuard<'_, Stage> {
-    stage.lock()
 }

@@ -159,12 +159,8 @@ impl FounderBundle {
         if !waits || member.key != founder.member.key || csr.fingerprint() != member.key {
             return None;
         }
-        let key = open(
-            &DataKey::from_bytes(self.data_key),
-            CA_KEY,
-            &genesis.ca.sealed_key,
-        )
-        .ok()?;
+        let data_key = DataKey::from_bytes(self.data_key);
+        let key = open(&data_key, CA_KEY, &genesis.ca.sealed_key).ok()?;
         let ca = Ca::from_parts(&genesis.ca.cert_pem, &key).ok()?;
         Some(Self {
             genesis: genesis.clone(),

@@ -1,7 +1,6 @@
 //! Renews this node's certificate at half of its lifetime, and when the node has another address,
 //! without a restart.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -14,10 +13,10 @@ use super::worker_join;
 use crate::local_node::LocalNode;
 use crate::peers::connections::Peers;
 use crate::peers::leader_client::LeaderClient;
-use crate::peers::messages::{Call, CallReply};
+use crate::peers::messages::{Call, CallReply, server_addresses};
 use crate::store::Store;
 use swarmer_clouds::Sources;
-use swarmer_core::model::{MemberStatus, Role, Topic};
+use swarmer_core::model::{Role, Topic};
 use swarmer_runtime::disk::{DataDir, DiskError};
 use swarmer_runtime::pki::{CertStore, Csr, PkiError, Token, Validity, addresses_of_pem};
 use swarmer_runtime::task::{Backoff, Shutdown, clock};
@@ -106,10 +105,8 @@ impl Renewal {
         {
             return Ok(None);
         }
-        let (validity, now) = (
-            Validity::of_pem(&self.credentials.certificate)?,
-            clock::wall(),
-        );
+        let validity = Validity::of_pem(&self.credentials.certificate)?;
+        let now = clock::wall();
         if validity.is_to_come(now) {
             return Ok(None);
         }
@@ -122,11 +119,7 @@ impl Renewal {
     /// A node that starts again finds the servers where they were last, not where they were when it
     /// joined.
     fn save_servers(&mut self) -> Result<(), DiskError> {
-        let state = self.store.state();
-        let servers = state
-            .members()
-            .filter(|member| member.role == Role::Server && member.status != MemberStatus::Leaving);
-        let servers: BTreeMap<_, _> = servers.map(|member| (member.id, member.rpc())).collect();
+        let servers = server_addresses(&self.store.state());
         if servers.is_empty() || servers == self.credentials.servers {
             return Ok(());
         }

@@ -149,17 +149,13 @@ impl Peers {
     }
 
     async fn connect_once(&self, node: NodeId, address: SocketAddr) -> Result<Calls, PeersError> {
-        let turn = {
-            let mut dialing = self.dialing.lock();
-            Arc::clone(dialing.entry(address).or_default())
-        };
+        let turn = Arc::clone(self.dialing.lock().entry(address).or_default());
         let _turn = tokio::time::timeout(TURN, turn.lock()).await;
         if let Some(calls) = self.present(node, address) {
             return Ok(calls);
         }
         let calls = Calls::over(self.dial(node, address, DIAL).await?);
-        let mut all = self.calls.lock();
-        all.insert(address, (node, calls.clone()));
+        self.calls.lock().insert(address, (node, calls.clone()));
         Ok(calls)
     }
 

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use parking_lot::{Mutex, MutexGuard, RwLock};
+use parking_lot::{Mutex, RwLock};
 
 use super::connections::{Peers, PeersError};
 use super::messages::{Call, CallError, CallReply, ServerList};
@@ -86,8 +86,7 @@ impl LeaderClient {
         if let Some(raft) = &self.raft {
             list.servers.remove(&raft.id());
         }
-        let mut servers = self.servers.write();
-        servers.set(list);
+        self.servers.write().set(list);
     }
 
     /// The servers in the state.
@@ -114,26 +113,21 @@ impl LeaderClient {
     /// A leader has renewed this node's lease, which it does only if a quorum answers it (R7).
     /// `asked`: when this node asked for that.
     pub fn confirmed(&self, asked: Instant) {
-        *self.confirmed_at() = Some(asked);
-    }
-
-    fn confirmed_at(&self) -> MutexGuard<'_, Option<Instant>> {
-        self.confirmed.lock()
+        *self.confirmed.lock() = Some(asked);
     }
 
     /// Whether a leader has renewed this node's lease so lately that a server without a leader must
     /// be cut off from it.
     #[must_use]
     pub fn is_led(&self) -> bool {
-        let confirmed = *self.confirmed_at();
+        let confirmed = *self.confirmed.lock();
         confirmed.is_some_and(|at| at.elapsed() < LOST / 2)
     }
 
     /// The servers, in the order in which this node tries them.
     #[must_use]
     pub fn candidates(&self) -> Vec<(NodeId, SocketAddr)> {
-        let servers = self.servers.read();
-        servers.candidates()
+        self.servers.read().candidates()
     }
 
     /// Commits a request of this or (on a server) of another node.
@@ -147,20 +141,14 @@ impl LeaderClient {
         let mut unknown = None;
         loop {
             let left = deadline.saturating_duration_since(clock::now());
-            let miss = match self
-                .try_write(request, requester, op.clone(), left.min(TRY))
-                .await
-            {
+            let attempt = self.try_write(request, requester, op.clone(), left.min(TRY));
+            match attempt.await {
                 Ok(done) => return Ok(done),
                 Err(Miss::Final(error)) => return Err(error),
-                Err(miss) => miss,
-            };
-            match miss {
-                Miss::Unknown(why) => unknown = Some(why),
-                Miss::Nothing(why) => {
+                Err(Miss::Unknown(why)) => unknown = Some(why),
+                Err(Miss::Nothing(why)) => {
                     tracing::debug!(why, "cannot send a write to the leader; trying again")
                 }
-                Miss::Final(_) => {}
             }
             if left <= PAUSE {
                 return Err(unknown.map_or(StoreError::NoLeader, StoreError::Unknown));
@@ -197,10 +185,8 @@ impl LeaderClient {
                 Err(_) => Err(Miss::Unknown("the leader has no quorum".into())),
             };
         }
-        match self
-            .send(&Call::Write(request, requester, op), deadline)
-            .await?
-        {
+        let call = Call::Write(request, requester, op);
+        match self.send(&call, deadline).await? {
             CallReply::Written(reply, index) => Ok((reply, index)),
             _ => Err(Miss::Unknown("unexpected response type".into())),
         }
@@ -274,8 +260,7 @@ impl LeaderClient {
 
     /// Workers: prefer another server from now on.
     pub fn avoid(&self, node: NodeId) {
-        let mut servers = self.servers.write();
-        servers.avoid(node);
+        self.servers.write().avoid(node);
     }
 
     /// Answers from this leader's memory, once a quorum has confirmed the leader after the question
@@ -294,12 +279,8 @@ impl LeaderClient {
         self.store.reached(index).await;
         let answer = match question {
             Question::RenewSession(id) => {
-                let session = self
-                    .store
-                    .state()
-                    .sessions()
-                    .get(&id)
-                    .map(|s| (**s).clone());
+                let state = self.store.state();
+                let session = state.sessions().get(&id).map(|s| (**s).clone());
                 if session.is_some() && !self.memory.renew_session(id) {
                     return Err(Miss::Nothing(
                         "the session has expired and is being removed".into(),
@@ -436,7 +417,7 @@ impl Leader for LeaderClient {
         };
         // A leader that has lost its quorum does not step down, and a follower without a quorum
         // goes on naming the dead leader.
-        let confirmed = since(self.confirmed_at().unwrap_or(self.started));
+        let confirmed = since(self.confirmed.lock().unwrap_or(self.started));
         match leader {
             Some(_) if confirmed < LOST => Contact { leader, age: heard },
             _ => Contact {

@@ -8,8 +8,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::raft::format::{AppendReply, SnapshotHeader, Transfer, Vote, VoteReply, VoteRequest};
 use crate::store::{Answer, HttpCall, HttpReply, Question, StoreError};
-use swarmer_core::model::{BootId, ClusterId, Member, NodeId, Op, Reply, RequestId, Requester};
-use swarmer_core::state::Row;
+use swarmer_core::model::{
+    BootId, ClusterId, Member, MemberStatus, NodeId, Op, Reply, RequestId, Requester, Role,
+};
+use swarmer_core::state::{Row, State};
 
 /// Every raft message names its cluster, sender and recipient. One for another cluster, or for a
 /// node that had this address before, is refused before raft sees it (R2).
@@ -98,6 +100,14 @@ pub enum Moved {
 pub struct ServerList {
     pub leader: Option<NodeId>,
     pub servers: BTreeMap<NodeId, SocketAddr>,
+}
+
+/// The RPC addresses of all servers that are not leaving the cluster.
+pub(crate) fn server_addresses(state: &State) -> BTreeMap<NodeId, SocketAddr> {
+    let members = state.members();
+    let servers =
+        members.filter(|one| one.role == Role::Server && one.status != MemberStatus::Leaving);
+    servers.map(|member| (member.id, member.rpc())).collect()
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize, thiserror::Error)]

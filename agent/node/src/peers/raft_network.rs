@@ -12,15 +12,15 @@ use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable}
 use openraft::network::v2::RaftNetworkV2;
 use openraft::network::{RPCOption, RaftNetworkFactory};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::type_config::alias::{SnapshotOf, VoteOf};
 use tokio::sync::oneshot;
 
 use super::connections::{Peers, PeersError};
 use super::messages::{Call, CallReply, Envelope, Open, RaftCall, RaftReply, SnapshotAnswer};
-use super::pipeline::{Failure, Line, broken, pipeline};
+use super::pipeline::{Answer, Failure, Line, broken, pipeline};
 use crate::raft::state_machine::SnapshotBytes;
 use crate::raft::types::{Peer, TypeConfig};
 use crate::store::Store;
@@ -166,10 +166,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
         &'s mut self,
         input: S,
         _option: RPCOption,
-    ) -> BoxFuture<
-        's,
-        Result<BoxStream<'s, Result<StreamAppendResult<TypeConfig>, Failure>>, Failure>,
-    >
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Answer>, Failure>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {

@@ -55,8 +55,7 @@ impl Requests {
 
 impl Drop for OpenRequest<'_> {
     fn drop(&mut self) {
-        let mut inner = self.requests.inner.lock();
-        inner.open.remove(&self.id.seq);
+        self.requests.inner.lock().open.remove(&self.id.seq);
     }
 }
 

@@ -7,7 +7,7 @@ use openraft::RaftTypeConfig;
 use openraft::vote::RaftLeaderId;
 use serde::{Deserialize, Serialize};
 
-use swarmer_core::model::NodeId;
+use swarmer_core::model::{Member, NodeId};
 
 openraft::declare_raft_types!(
     /// Our commands, replies and identities as openraft's parameters.
@@ -32,6 +32,15 @@ pub type SnapshotMeta = openraft::type_config::alias::SnapshotMetaOf<TypeConfig>
 pub struct Peer {
     pub rpc: SocketAddr,
     pub name: String,
+}
+
+impl From<&Member> for Peer {
+    fn from(member: &Member) -> Self {
+        Self {
+            rpc: member.rpc(),
+            name: member.name.to_string(),
+        }
+    }
 }
 
 impl Default for Peer {

@@ -1,6 +1,5 @@
 //! Answers and errors in the form of the OCI Distribution Specification.
 
-use std::fmt;
 use std::io;
 
 use bytes::Bytes;
@@ -23,7 +22,8 @@ pub(super) const API_VERSION: HeaderName =
 
 /// Why a request is refused. Docker shows the message of 4xx answers only, and repeats requests after
 /// others.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("{code}: {message}")]
 pub(super) struct Refusal {
     status: StatusCode,
     code: &'static str,
@@ -102,12 +102,6 @@ impl Refusal {
             headers.insert(WWW_AUTHENTICATE, basic);
         }
         answer
-    }
-}
-
-impl fmt::Display for Refusal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.code, self.message)
     }
 }
 

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use rustix::fs::{FlockOperation, flock};
 use tokio::sync::mpsc::Receiver;
 use uuid::Uuid;
@@ -45,10 +45,6 @@ pub(super) struct Blobs {
     open: Mutex<HashMap<Uuid, Open>>,
     /// Held while content is marked as wanted, and while it is decided whether to delete it.
     wanted: Mutex<()>,
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock()
 }
 
 fn sync_folder(path: &Path) -> io::Result<()> {
@@ -126,7 +122,7 @@ impl Blobs {
 
     /// The content's length. It is not deleted soon, since a push may refer to it.
     pub(super) fn want(&self, digest: &Digest) -> Option<u64> {
-        let _wanted = lock(&self.wanted);
+        let _wanted = self.wanted.lock();
         let (file, length) = self.get(digest)?;
         file.set_modified(clock::wall()).ok()?;
         Some(length)
@@ -141,7 +137,7 @@ impl Blobs {
 
     /// Undoes [`Self::hide`]: something needs it. Returns whether it is here.
     pub(super) fn reveal(&self, digest: &Digest) -> bool {
-        let _wanted = lock(&self.wanted);
+        let _wanted = self.wanted.lock();
         let file = File::open(self.path(digest));
         file.is_ok_and(|file| file.set_modified(clock::wall()).is_ok())
     }
@@ -238,7 +234,7 @@ impl Blobs {
     }
 
     pub(super) fn cancel(&self, id: Uuid) -> io::Result<()> {
-        lock(&self.open).remove(&id);
+        self.open.lock().remove(&id);
         fs::remove_file(self.upload_path(id))
     }
 
@@ -250,7 +246,7 @@ impl Blobs {
         mut body: Receiver<Piece>,
     ) -> io::Result<u64> {
         self.check_room()?;
-        let slot = Arc::clone(lock(&self.open).entry(id).or_default());
+        let slot = Arc::clone(self.open.lock().entry(id).or_default());
         let mut slot = slot.lock().await;
         let known = slot.take().filter(|upload| upload.length() == from);
         let mut upload = match known {
@@ -265,7 +261,7 @@ impl Blobs {
             upload = blocking(move || upload.write(&pieces).map(|()| upload)).await?;
         }
         let length = upload.length();
-        let mut open = lock(&self.open);
+        let mut open = self.open.lock();
         if open.len() <= MOST_OPEN {
             *slot = Some(upload);
         } else {
@@ -276,7 +272,7 @@ impl Blobs {
 
     /// Makes content of a complete upload.
     pub(super) async fn finish(&self, id: Uuid, digest: &Digest) -> io::Result<()> {
-        let slot = lock(&self.open).remove(&id);
+        let slot = self.open.lock().remove(&id);
         let known = match slot {
             Some(slot) => slot.lock().await.take(),
             None => None,
@@ -314,7 +310,7 @@ impl Blobs {
         };
         let mut freed = 0;
         for digest in self.list()? {
-            let _wanted = lock(&self.wanted);
+            let _wanted = self.wanted.lock();
             let about = fs::metadata(self.path(&digest))?;
             if !is_needed(&digest) && is_old(&about) {
                 fs::remove_file(self.path(&digest))?;

@@ -4,13 +4,12 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::fs::File;
-use std::future::Future;
 use std::io::{self, Read};
-use std::pin::Pin;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use futures_util::TryStreamExt as _;
+use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 use http_body_util::BodyExt as _;
 use hyper::{Request, Response};
@@ -21,7 +20,7 @@ use object_store::client::{
 };
 use object_store::path::Path;
 use object_store::{ObjectStore as _, ObjectStoreExt as _, WriteMultipart};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::takeover::{self, OldImage};
@@ -92,12 +91,8 @@ impl Bucket {
             .fold(self.root.clone(), |path, part| path.join(part))
     }
 
-    fn known(&self) -> MutexGuard<'_, BTreeMap<Digest, u64>> {
-        self.known.lock()
-    }
-
     pub(super) fn length(&self, digest: &Digest) -> Option<u64> {
-        self.known().get(digest).copied()
+        self.known.lock().get(digest).copied()
     }
 
     pub(super) fn has(&self, digest: &Digest) -> bool {
@@ -118,7 +113,7 @@ impl Bucket {
         let sizes = blobs
             .iter()
             .map(|(digest, object)| (digest.clone(), object.size));
-        *self.known() = sizes.collect();
+        *self.known.lock() = sizes.collect();
         let times = blobs.into_iter();
         let times = times.map(|(digest, object)| (digest, object.last_modified.into()));
         Ok(times.collect())
@@ -153,7 +148,7 @@ impl Bucket {
             upload.put(read.into());
         }
         upload.finish().await?;
-        self.known().insert(digest.clone(), length);
+        self.known.lock().insert(digest.clone(), length);
         Ok(())
     }
 
@@ -166,7 +161,7 @@ impl Bucket {
     }
 
     pub(super) async fn delete(&self, digest: &Digest) -> Result<(), object_store::Error> {
-        self.known().remove(digest);
+        self.known.lock().remove(digest);
         self.store.delete(&self.at(&blob_path(digest))).await
     }
 
@@ -286,7 +281,7 @@ impl HttpService for Service {
     fn call<'s, 'a>(
         &'s self,
         request: HttpRequest,
-    ) -> Pin<Box<dyn Future<Output = Result<HttpResponse, HttpError>> + Send + 'a>>
+    ) -> BoxFuture<'a, Result<HttpResponse, HttpError>>
     where
         's: 'a,
         Self: 'a,

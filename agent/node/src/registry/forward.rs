@@ -52,10 +52,8 @@ impl Peers {
         for name in [CONNECTION, EXPECT, HOST, TRANSFER_ENCODING, PASSED] {
             parts.headers.remove(name);
         }
-        if is_granted {
-            parts.headers.remove(AUTHORIZATION);
-        }
         let passed = if is_granted {
+            parts.headers.remove(AUTHORIZATION);
             AUTHENTICATED
         } else {
             UNAUTHENTICATED

@@ -96,9 +96,7 @@ impl Front {
         let certificate = tls.get_ref().1.peer_certificates();
         let certificate = certificate.and_then(<[_]>::first);
         let certificate = certificate.map(|certificate| certificate.to_vec());
-        let admission = certificate.as_ref().map_or(Admission::Refused, |der| {
-            (self.authorize)(Credential::Certificate(der))
-        });
+        let admission = self.certified(certificate.as_deref());
         // Clients with a password keep their address's share.
         let _place = match admission {
             Admission::Refused => place,
@@ -129,6 +127,11 @@ impl Front {
         }
     }
 
+    fn certified(&self, certificate: Option<&[u8]>) -> Admission {
+        let credential = certificate.map(Credential::Certificate);
+        credential.map_or(Admission::Refused, |shown| (self.authorize)(shown))
+    }
+
     /// `certificate`: the client's, in DER.
     async fn serve(
         &self,
@@ -136,9 +139,7 @@ impl Front {
         certificate: Option<&[u8]>,
     ) -> Response<Body> {
         // Asked for each request: its node may have been removed since the last one.
-        let certified = certificate.map_or(Admission::Refused, |der| {
-            (self.authorize)(Credential::Certificate(der))
-        });
+        let certified = self.certified(certificate);
         let admission = admission(&self.authorize, certified, request.headers());
         if admission == Admission::Refused {
             return Refusal::unauthorized().answer();

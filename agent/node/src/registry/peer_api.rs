@@ -22,7 +22,6 @@ use super::api::query;
 use super::copies::{WAITING, pieces, send};
 use super::images::Images;
 use super::manifests::MOST_BYTES;
-use super::reading::file;
 use swarmer_core::model::Role;
 use swarmer_core::plan::registry::Digest;
 
@@ -44,12 +43,7 @@ impl Images {
         let (kind, name) = path.split_once('/').unwrap_or((path, ""));
         let digest = |text: &str| Digest::parse(text).ok_or_else(|| Refusal::digest(text));
         match (request.method(), kind) {
-            (&Method::GET, "blobs") => {
-                let digest = digest(name)?;
-                let found = self.blobs.get(&digest);
-                let (found, length) = found.ok_or_else(|| Refusal::no_blob(&digest))?;
-                return file(found, length, request.headers());
-            }
+            (&Method::GET, "blobs") => return self.local_blob(&digest(name)?, request.headers()),
             (&Method::POST, "has") => return self.has(request).await,
             _ if role != Role::Server => return Err(Refusal::method()),
             (&Method::POST, "blobs") => self.fetch(&digest(name)?, u64::MAX).await?,

@@ -73,7 +73,7 @@ fn answer(headers: &HeaderMap, length: u64, body: impl FnOnce(u64, u64) -> Body)
 }
 
 /// A file on this server's disk.
-pub(super) fn file(file: File, length: u64, headers: &HeaderMap) -> Answer {
+fn file(file: File, length: u64, headers: &HeaderMap) -> Answer {
     answer(headers, length, |from, to| {
         let pieces = stream::try_unfold((Arc::new(file), from), move |(file, from)| async move {
             if from >= to {
@@ -99,21 +99,23 @@ fn piece(file: &File, from: u64, most: u64) -> io::Result<Bytes> {
 }
 
 impl Images {
+    pub(super) fn local_blob(&self, digest: &Digest, headers: &HeaderMap) -> Answer {
+        let found = self.blobs.get(digest);
+        let (found, length) = found.ok_or_else(|| Refusal::no_blob(digest))?;
+        file(found, length, headers)
+    }
+
     pub(super) async fn blob(&self, digest: &Digest, headers: &HeaderMap) -> Answer {
         if let Some((found, length)) = self.blobs.get(digest) {
             return file(found, length, headers);
         }
         if self.in_bucket(digest).is_some() && self.fetch(digest, u64::MAX).await.is_ok() {
-            let found = self.blobs.get(digest);
-            let (found, length) = found.ok_or_else(|| Refusal::no_blob(digest))?;
-            return file(found, length, headers);
+            return self.local_blob(digest, headers);
         }
         match self.peers.blob(digest, headers).await {
             // Somebody deleted it in the very moment in which a push referred to it.
             Err(_) if self.index.needed().contains(digest) && self.blobs.reveal(digest) => {
-                let found = self.blobs.get(digest);
-                let (found, length) = found.ok_or_else(|| Refusal::no_blob(digest))?;
-                file(found, length, headers)
+                self.local_blob(digest, headers)
             }
             answer => answer,
         }

@@ -85,14 +85,10 @@ impl Images {
             let used = self.in_use(engine).await?;
             let mut used = used.iter().filter(|used| used.repository == *name);
             let used = used.find(|used| {
-                let by_tag = used
-                    .tag()
-                    .is_some_and(|tag| gone.tags.iter().any(|gone| gone == tag));
-                by_tag
-                    || used
-                        .digest
-                        .as_ref()
-                        .is_some_and(|digest| gone.manifests.contains(digest))
+                let is_gone = |tag| gone.tags.iter().any(|gone| gone == tag);
+                let digest = used.digest.as_ref();
+                used.tag().is_some_and(is_gone)
+                    || digest.is_some_and(|digest| gone.manifests.contains(digest))
             });
             if let Some(used) = used {
                 let tag = used.tag().unwrap_or("its digest");
@@ -244,11 +240,8 @@ impl Round for PolicyLoop {
         if rules.is_empty() || store.contact().leader != Some(self.images.peers.me()) {
             return Ok(Next::OnTick);
         }
-        match self
-            .images
-            .prune(&rules, self.engine.as_deref(), false)
-            .await
-        {
+        let engine = self.engine.as_deref();
+        match self.images.prune(&rules, engine, false).await {
             Ok(gone) if gone.is_empty() => {}
             Ok(gone) => {
                 tracing::info!(

@@ -123,12 +123,10 @@ impl UpkeepLoop {
         self.missing_since = (left.count > 0).then(|| self.missing_since.unwrap_or(now));
         let since = self.missing_since.map(|since| since.to_string());
         let bytes: u64 = left.bytes.values().sum();
-        self.report
-            .set(facts::IMAGES_MISSING, left.count.to_string());
-        self.report
-            .set(facts::IMAGES_MISSING_BYTES, bytes.to_string());
-        self.report
-            .set(facts::IMAGES_MISSING_SINCE, since.unwrap_or_default());
+        let report = &self.report;
+        report.set(facts::IMAGES_MISSING, left.count.to_string());
+        report.set(facts::IMAGES_MISSING_BYTES, bytes.to_string());
+        report.set(facts::IMAGES_MISSING_SINCE, since.unwrap_or_default());
     }
 
     async fn clean(&self, needed: BTreeSet<Digest>) {

@@ -234,9 +234,7 @@ impl Images {
 
 /// The upload with the servers that have all of it; an error, if none has.
 fn survivors(upload: &Upload, received: Vec<io::Result<u64>>) -> Result<(Upload, u64), Refusal> {
-    let lengths = received.iter().flatten();
-    let length = lengths.max().copied();
-    let Some(length) = length else {
+    let Some(&length) = received.iter().flatten().max() else {
         let problem = received.into_iter().find_map(Result::err);
         let problem = problem.unwrap_or_else(|| io::Error::other("no server has this upload"));
         return Err(problem.into());

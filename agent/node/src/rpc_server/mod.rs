@@ -21,11 +21,12 @@ use super::peers::messages::{Call, CallError, CallReply, LeaseUpdate, Moved, Ope
 use raft_calls::RaftCalls;
 
 use super::membership::worker_join_server;
+use crate::peers::messages::server_addresses;
 use crate::proxy::ProxyConfigServer;
 use crate::store::{Answer, HOLD, HttpCall, HttpReply, Leader as _, Question, Store};
 use crate::swarm::copies::{StoredCopies, transfer};
 use crate::volumes;
-use swarmer_core::model::{MemberStatus, NodeId, Role};
+use swarmer_core::model::{NodeId, Role};
 use swarmer_runtime::pki::{ALPN_JOIN, PeerIdentity, Token};
 use swarmer_runtime::rpc::{Handler, Incoming, MAX_PAYLOAD, Peer, PeerLimits};
 use swarmer_runtime::task::PeerLog;
@@ -103,10 +104,6 @@ impl RpcServer {
     pub fn set_services(&self, services: Arc<Services>) {
         *self.services.write() = Some(services);
     }
-
-    fn services(&self) -> Option<Arc<Services>> {
-        self.services.read().clone()
-    }
 }
 
 impl Handler for RpcServer {
@@ -134,7 +131,7 @@ impl Handler for RpcServer {
                 }
                 return;
             }
-            let Some(services) = self.services() else {
+            let Some(services) = self.services.read().clone() else {
                 return;
             };
             match identify(&services.certificates, &peer) {
@@ -211,16 +208,9 @@ impl Services {
                 }
             }
             Open::Lease(boot, number) => {
-                self.leases
-                    .serve(
-                        Renewer {
-                            node: caller.node,
-                            boot,
-                            number,
-                        },
-                        stream,
-                    )
-                    .await;
+                let node = caller.node;
+                let renewer = Renewer { node, boot, number };
+                self.leases.serve(renewer, stream).await;
                 return;
             }
             // See `serve_volumes`.
@@ -332,13 +322,9 @@ impl Services {
     }
 
     fn servers(&self) -> ServerList {
-        let state = self.store.state();
-        let servers = state
-            .members()
-            .filter(|member| member.role == Role::Server && member.status != MemberStatus::Leaving);
         ServerList {
             leader: self.raft.raft.leader(),
-            servers: servers.map(|member| (member.id, member.rpc())).collect(),
+            servers: server_addresses(&self.store.state()),
         }
     }
 }

@@ -153,10 +153,7 @@ async fn tcp(address: &str, allowed: &AddressFilter) -> Finding {
             status: CheckStatus::Passing,
             output: format!("TCP connect {address}: Success"),
         },
-        Err(error) => Finding {
-            status: CheckStatus::Critical,
-            output: format!("dial tcp {address}: {error}"),
-        },
+        Err(error) => critical(format!("dial tcp {address}: {error}")),
     }
 }
 
@@ -214,10 +211,7 @@ async fn http(probe: &HttpProbe, spec: &CheckSpec, allowed: AddressFilter) -> Fi
                 String::from_utf8_lossy(&body)
             ),
         },
-        Err(error) => Finding {
-            status: CheckStatus::Critical,
-            output: format!("{method} {url:?}: {error}"),
-        },
+        Err(error) => critical(format!("{method} {url:?}: {error}")),
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::watched_prefixes::WatchedPrefixes;
@@ -38,7 +38,7 @@ impl Watches {
     pub fn subscribe(&self, topics: Vec<Topic>) -> Watch {
         let id = NEXT.fetch_add(1, Ordering::Relaxed);
         let notify = Arc::new(Notify::new());
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         for topic in &topics {
             inner.add(topic, id, &notify);
         }
@@ -55,7 +55,7 @@ impl Watches {
     /// of its prefixes. `Topic::Prefix(p)`, a recursive delete, also wakes those of keys and
     /// prefixes under it.
     pub fn wake(&self, changed: &[Topic]) {
-        let inner = self.lock();
+        let inner = self.inner.lock();
         if inner.by_topic.is_empty() {
             return;
         }
@@ -75,16 +75,12 @@ impl Watches {
     }
 
     pub fn wake_all(&self) {
-        let inner = self.lock();
+        let inner = self.inner.lock();
         inner
             .by_topic
             .values()
             .flat_map(HashMap::values)
             .for_each(|waiter| waiter.notify_one());
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock()
     }
 }
 
@@ -150,7 +146,7 @@ impl Watch {
 
 impl Drop for Watch {
     fn drop(&mut self) {
-        let mut inner = self.register.lock();
+        let mut inner = self.register.inner.lock();
         for topic in &self.topics {
             inner.remove(topic, self.id);
         }
@@ -199,7 +195,7 @@ mod tests {
         // A topic that comes twice is one.
         let topics = vec![Topic::Sessions, prefix.clone(), prefix];
         drop(watches.subscribe(topics));
-        let inner = watches.lock();
+        let inner = watches.inner.lock();
         assert!(inner.by_topic.is_empty() && inner.prefixes == WatchedPrefixes::default());
     }
 

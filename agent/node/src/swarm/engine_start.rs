@@ -132,10 +132,8 @@ fn unix_time() -> Duration {
 
 /// Moves the engine's Swarm state out of its way.
 fn set_aside(root: &Path, now: Duration) -> io::Result<()> {
-    fs::rename(
-        root.join(FOLDER),
-        root.join(format!("{OLD}{}", now.as_secs())),
-    )
+    let aside = root.join(format!("{OLD}{}", now.as_secs()));
+    fs::rename(root.join(FOLDER), aside)
 }
 
 fn remove_old(root: &Path, now: Duration) -> io::Result<()> {

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::io::AsyncWriteExt as _;
 use tokio::process::Command;
 
@@ -79,7 +79,7 @@ impl Firewall {
 
     /// Whether the Swarm ports are shut now; without `nft` they can't be.
     pub(super) async fn is_shut(&self) -> bool {
-        if self.known().open {
+        if self.known.lock().open {
             return false;
         }
         // Somebody may have flushed the tables.
@@ -87,17 +87,17 @@ impl Firewall {
             .run(&["list", "table", "inet", FENCE], "")
             .await
             .is_ok();
-        self.known().open = !shut;
+        self.known.lock().open = !shut;
         shut
     }
 
     /// Has the next [`Self::is_shut`] look again.
     pub(super) fn forget(&self) {
-        self.known().open = false;
+        self.known.lock().open = false;
     }
 
     pub(super) async fn shut(&self) -> Result<(), FenceError> {
-        self.known().open = false;
+        self.known.lock().open = false;
         self.load(FENCE, SHUT).await
     }
 
@@ -107,14 +107,14 @@ impl Firewall {
 
     /// What is forwarded; `None`: not known since the agent's start.
     pub(super) fn forwarded(&self) -> Option<Forwarded> {
-        self.known().forwarded.clone()
+        self.known.lock().forwarded.clone()
     }
 
     pub(super) async fn forward(&self, forwarded: &Forwarded) -> Result<(), FenceError> {
         let loaded = self.load(FORWARD, &forwarding(forwarded)).await;
         if forwarded.is_empty() || loaded.is_ok() {
             // Without nft there was nothing to remove.
-            self.known().forwarded = Some(forwarded.clone());
+            self.known.lock().forwarded = Some(forwarded.clone());
             return Ok(());
         }
         loaded
@@ -150,10 +150,6 @@ impl Firewall {
         }
         let said = String::from_utf8_lossy(&output.stderr);
         Err(FenceError::Refused(said.trim().to_owned()))
-    }
-
-    fn known(&self) -> MutexGuard<'_, Known> {
-        self.known.lock()
     }
 }
 

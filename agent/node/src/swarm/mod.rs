@@ -296,6 +296,7 @@ impl SwarmLoop {
         let voters = self.server.as_ref().map(|server| (server.voters)());
         let now = clock::now();
         let since = |then: Instant| now.saturating_duration_since(then);
+        let unchanged = self.engine_since.map(|(_, then)| since(then));
         let view = SwarmInput {
             me: self.node,
             role: self.role,
@@ -307,10 +308,7 @@ impl SwarmLoop {
             members: &members,
             voters: &voters.unwrap_or_default(),
             copy: newest.as_ref().filter(|copy| has(copy)),
-            unchanged: self
-                .engine_since
-                .map(|(_, then)| since(then))
-                .unwrap_or_default(),
+            unchanged: unchanged.unwrap_or_default(),
             unlisted: self.unlisted_since.map(since).unwrap_or_default(),
             stopping: self.stopping_since.map(|(_, then)| since(then)),
             leaving: self.leaving_since.map(since),
@@ -409,10 +407,8 @@ impl SwarmLoop {
             return Ok(());
         };
         let networks = (server.networks)();
-        let engine = &self.engine;
-        engine
-            .init(self.advertise, generation, force, networks)
-            .await
+        let (engine, advertise) = (&self.engine, self.advertise);
+        engine.init(advertise, generation, force, networks).await
     }
 
     async fn demote(&self, node: &str) -> Result<(), EngineError> {

@@ -82,14 +82,10 @@ fn outlook(report: &StatusReport, state: &State) -> Outlook {
         };
         Some((lease.node, engine))
     });
+    let servers = report.voters.iter().chain(&report.learners);
     Outlook {
         now: report.time,
-        servers: report
-            .voters
-            .iter()
-            .chain(&report.learners)
-            .copied()
-            .collect(),
+        servers: servers.copied().collect(),
         engines: engines.collect(),
     }
 }

@@ -23,7 +23,7 @@ impl Bootstrap {
         let mut founders = BTreeMap::from([(self.node.id, self.server_info())]);
         let others = answers.values().flatten();
         founders.extend(others.map(|other| (other.node, other.clone())));
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         let BootstrapState::Promised(proposal) = inner.record.state.clone() else {
             return Ok(());
         };
@@ -60,7 +60,7 @@ impl Bootstrap {
         answers: &Answers,
         channels: &BTreeMap<SocketAddr, JoinChannel>,
     ) -> Result<Outcome, BootstrapError> {
-        let Some(bundle) = self.lock().bundle.clone() else {
+        let Some(bundle) = self.inner.lock().bundle.clone() else {
             return Ok(Outcome::Waiting);
         };
         let ours = self.server_info();
@@ -77,7 +77,7 @@ impl Bootstrap {
         for (address, answer) in sent {
             match answer {
                 Ok((other, _)) => {
-                    self.lock().answers.insert(address, Some(other));
+                    self.inner.lock().answers.insert(address, Some(other));
                 }
                 Err(error) => {
                     tracing::info!(%address, %error, "cannot send credentials to another server of the new cluster");
@@ -99,7 +99,7 @@ impl Bootstrap {
     /// A majority of the founders has credentials: the cluster starts, and this founder is a
     /// member.
     pub(super) fn begin(&self) -> Result<NodeCredentials, BootstrapError> {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         let bundle = inner.bundle.clone().ok_or(BootstrapError::Stopped)?;
         let credentials = into_credentials(self.node.id, bundle);
         self.save_locked(&mut inner, &credentials)?;
@@ -111,7 +111,7 @@ impl Bootstrap {
     /// given it up meanwhile.
     pub(super) fn accept_bundle(&self, bundle: FounderBundle) -> Result<(), String> {
         let cluster = bundle.genesis.cluster;
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         if inner.record.has_credentials(cluster) {
             return Ok(());
         }

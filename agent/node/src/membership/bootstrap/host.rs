@@ -36,7 +36,7 @@ impl Host for Bootstrap {
             self.accept_bundle(bundle)?;
         }
         let new = {
-            let mut inner = self.lock();
+            let mut inner = self.inner.lock();
             let latest = (theirs.clone(), clock::now());
             let before = inner.callers.insert(theirs.node, latest);
             before.is_none_or(|(known, _)| known != theirs)
@@ -44,13 +44,13 @@ impl Host for Bootstrap {
         if new {
             self.news.notify_one();
         }
-        let bundle = self.lock().bundle.clone();
+        let bundle = self.inner.lock().bundle.clone();
         let bundle = bundle.and_then(|ours| ours.for_founder(&theirs, &self.node, clock::wall()));
         Ok((self.server_info(), bundle))
     }
 
     fn promise(&self, proposal: Proposal) -> Result<(), String> {
-        let kept = matches!(&self.lock().record.state, BootstrapState::Promised(present) if *present == proposal);
+        let kept = matches!(&self.inner.lock().record.state, BootstrapState::Promised(present) if *present == proposal);
         if !kept {
             self.with_view(|view| may_promise(view, &proposal))?;
         }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::credentials::{self, NodeCredentials, Record};
@@ -153,7 +153,7 @@ impl Bootstrap {
                 self.news.notify_one();
             }
             {
-                let mut inner = self.lock();
+                let mut inner = self.inner.lock();
                 inner.answers.clone_from(&answers);
                 inner.asked = clock::now();
             }
@@ -176,7 +176,7 @@ impl Bootstrap {
     }
 
     fn server_info(&self) -> ServerInfo {
-        let inner = self.lock();
+        let inner = self.inner.lock();
         ServerInfo {
             node: self.node.id,
             name: self.node.name.to_string(),
@@ -200,7 +200,7 @@ impl Bootstrap {
         let (mut addresses, unresolved) = sources.resolve().await;
         addresses.remove(&self.node.rpc());
         {
-            let mut inner = self.lock();
+            let mut inner = self.inner.lock();
             inner.known = &addresses - &inner.workers;
             inner.unresolved = unresolved;
         }
@@ -229,7 +229,7 @@ impl Bootstrap {
                 }
             }
         }
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         inner.known = &addresses - &workers;
         inner.workers = workers;
         answers
@@ -260,7 +260,7 @@ impl Bootstrap {
     fn with_view<T>(&self, decide: impl FnOnce(&BootstrapInput<'_>) -> T) -> T {
         let me = self.server_info();
         // Servers that called this one count as well as those that it called.
-        let inner = self.lock();
+        let inner = self.inner.lock();
         let mut answers = inner.answers.clone();
         let fresh = inner
             .callers
@@ -326,7 +326,7 @@ impl Bootstrap {
                 self.collect(&proposal, channels).await;
             }
             Step::RequestPromises(_) => {
-                let state = self.lock().record.state.clone();
+                let state = self.inner.lock().record.state.clone();
                 if let BootstrapState::Promised(proposal) = state {
                     self.collect(&proposal, channels).await;
                 }
@@ -404,7 +404,7 @@ impl Bootstrap {
     /// Promises to found a cluster with `proposal`, unless there is another promise. Check and promise
     /// are one step, since two proposers may ask at the same time.
     fn promise_to(&self, proposal: &Proposal) -> Result<(), String> {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         if inner.record.abandoned.contains(&proposal.cluster) {
             return Err(format!(
                 "this server has abandoned the bootstrap of cluster {}",
@@ -435,7 +435,7 @@ impl Bootstrap {
     }
 
     fn save(&self, credentials: &NodeCredentials) -> Result<(), DiskError> {
-        self.save_locked(&mut self.lock(), credentials)
+        self.save_locked(&mut self.inner.lock(), credentials)
     }
 
     fn save_locked(
@@ -450,7 +450,7 @@ impl Bootstrap {
     }
 
     fn change(&self, change: impl FnOnce(&mut Record)) -> Result<(), DiskError> {
-        self.change_locked(&mut self.lock(), change)
+        self.change_locked(&mut self.inner.lock(), change)
     }
 
     /// On disk before any other server can learn of it.
@@ -467,7 +467,7 @@ impl Bootstrap {
     }
 
     fn note_progress(&self, other: &ServerInfo) {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         let BootstrapState::Promised(proposal) = &inner.record.state else {
             return;
         };
@@ -484,10 +484,6 @@ impl Bootstrap {
         if theirs {
             inner.alive = clock::now();
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock()
     }
 }
 

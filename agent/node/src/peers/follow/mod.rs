@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use super::connections::Peers;
 use super::leader_client::LeaderClient;
-use super::messages::{Followed, Open};
+use super::messages::{Followed, Open, server_addresses};
 use crate::store::Store;
-use swarmer_core::model::{MemberStatus, NodeId, Role, Topic};
+use swarmer_core::model::{NodeId, Topic};
 use swarmer_core::state::State;
 use swarmer_runtime::rpc::{FrameStream, RpcError};
 use swarmer_runtime::task::{Backoff, Shutdown, clock};
@@ -32,15 +32,8 @@ pub async fn serve(store: &Store, mut stream: FrameStream) -> Result<(), RpcErro
     let parts = whole.chunks(PART).count().max(1);
     for (at, part) in whole.chunks(PART).enumerate() {
         let last = at + 1 == parts;
-        send(
-            &mut stream,
-            &Followed::Snapshot {
-                index,
-                part: part.to_vec(),
-                last,
-            },
-        )
-        .await?;
+        let part = part.to_vec();
+        send(&mut stream, &Followed::Snapshot { index, part, last }).await?;
     }
     drop(whole);
     let mut just_sent = None;
@@ -74,10 +67,8 @@ pub async fn serve(store: &Store, mut stream: FrameStream) -> Result<(), RpcErro
 }
 
 async fn send(stream: &mut FrameStream, item: &Followed) -> Result<(), RpcError> {
-    stream
-        .sink
-        .send(postcard::to_stdvec(item).unwrap_or_default())
-        .await
+    let bytes = postcard::to_stdvec(item).unwrap_or_default();
+    stream.sink.send(bytes).await
 }
 
 pub struct Follower {
@@ -140,19 +131,10 @@ impl Follower {
                     .heard_server(server, *leader, Duration::from_millis(*age));
             }
             if feed.take(item)? {
-                self.learn_servers(&feed.state);
+                self.leader.learn(server_addresses(&feed.state));
                 backoff.reset();
             }
         }
-    }
-
-    fn learn_servers(&self, state: &State) {
-        let servers = state
-            .members()
-            .filter(|member| member.role == Role::Server && member.status != MemberStatus::Leaving)
-            .map(|member| (member.id, member.rpc()))
-            .collect();
-        self.leader.learn(servers);
     }
 }
 

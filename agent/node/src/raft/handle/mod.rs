@@ -8,8 +8,11 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::{ClientWriteError, ForwardToLeader, LinearizableReadError, RaftError};
+use openraft::metrics::RaftServerMetrics;
 use openraft::network::RaftNetworkFactory;
+use openraft::type_config::alias::WatchReceiverOf;
 use openraft::{ChangeMembers, Config, ReadPolicy, SnapshotPolicy};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
@@ -182,7 +185,6 @@ impl Raft {
     /// The term in which this server believes that it leads.
     #[must_use]
     pub fn leading(&self) -> Option<u64> {
-        use openraft::async_runtime::WatchReceiver as _;
         let metrics = self.inner.metrics();
         let metrics = metrics.borrow_watched();
         metrics.state.is_leader().then_some(metrics.current_term)
@@ -224,7 +226,6 @@ impl Raft {
     /// it copies nothing else.
     #[must_use]
     pub fn leader(&self) -> Option<NodeId> {
-        use openraft::async_runtime::WatchReceiver as _;
         let metrics = self.inner.server_metrics();
         metrics.borrow_watched().current_leader
     }
@@ -232,20 +233,14 @@ impl Raft {
     /// Whether this server knows the raft membership. A new one does not until the leader adds it.
     #[must_use]
     pub fn has_voters(&self) -> bool {
-        use openraft::async_runtime::WatchReceiver as _;
         let metrics = self.inner.server_metrics();
         let metrics = metrics.borrow_watched();
-        metrics
-            .membership_config
-            .membership()
-            .voter_ids()
-            .next()
-            .is_some()
+        let membership = metrics.membership_config.membership();
+        membership.voter_ids().next().is_some()
     }
 
     #[must_use]
     pub fn view(&self) -> RaftView {
-        use openraft::async_runtime::WatchReceiver as _;
         let metrics = self.inner.metrics();
         let metrics = metrics.borrow_watched();
         let membership = metrics.membership_config.membership();
@@ -268,7 +263,6 @@ impl Raft {
     #[must_use]
     pub fn quorum_age(&self) -> Duration {
         use openraft::Instant as _;
-        use openraft::async_runtime::WatchReceiver as _;
         let metrics = self.inner.metrics();
         let metrics = metrics.borrow_watched();
         // A single voter is a quorum by itself, and openraft counts only its writes as
@@ -284,19 +278,14 @@ impl Raft {
     /// A node's RPC address in the raft membership.
     #[must_use]
     pub fn peer_address(&self, node: NodeId) -> Option<std::net::SocketAddr> {
-        use openraft::async_runtime::WatchReceiver as _;
         let metrics = self.inner.metrics();
         let metrics = metrics.borrow_watched();
-        metrics
-            .membership_config
-            .membership()
-            .get_node(&node)
-            .map(|peer| peer.rpc)
+        let membership = metrics.membership_config.membership();
+        membership.get_node(&node).map(|peer| peer.rpc)
     }
 
     /// Returns when the leader, the term or the membership may have changed.
     pub async fn changed(&self, seen: &mut ViewWatch) {
-        use openraft::async_runtime::WatchReceiver as _;
         if seen.0.changed().await.is_err() {
             std::future::pending::<()>().await;
         }
@@ -352,7 +341,6 @@ impl Raft {
     /// Returns when raft has ended, and why. After an error of its log or state machine it neither
     /// votes nor applies entries, so the process has to restart.
     pub async fn ended(&self) -> String {
-        use openraft::async_runtime::WatchReceiver as _;
         // This channel closes when raft ends, and changes far less often than the full metrics.
         let mut seldom = self.inner.server_metrics();
         while seldom.changed().await.is_ok() {}
@@ -405,7 +393,6 @@ impl Raft {
 
     #[must_use]
     pub fn view_term(&self) -> u64 {
-        use openraft::async_runtime::WatchReceiver as _;
         self.inner.metrics().borrow_watched().current_term
     }
 
@@ -416,12 +403,7 @@ impl Raft {
 }
 
 /// See [`Raft::watch`].
-pub struct ViewWatch(
-    openraft::type_config::alias::WatchReceiverOf<
-        TypeConfig,
-        openraft::metrics::RaftServerMetrics<TypeConfig>,
-    >,
-);
+pub struct ViewWatch(WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>);
 
 fn config() -> Config {
     Config {

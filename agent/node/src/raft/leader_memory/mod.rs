@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::store::LeaseView;
@@ -70,12 +70,12 @@ impl LeaderMemory {
     /// empties it (L4), so nobody acts on what an earlier term knew.
     pub fn lead<'a>(&self, term: u64, members: impl Iterator<Item = &'a Member>, me: NodeId) {
         let now = self.now();
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         if inner.term == Some(term) {
             return;
         }
         // Taken, so that a later election does not ask this leader again.
-        let before = self.heard_leader().take();
+        let before = self.heard_leader.lock().take();
         let before = before.filter(|heard| heard.leader != me);
         let deposed = before.map(|heard| {
             let at = heard.at.saturating_duration_since(self.origin);
@@ -91,20 +91,20 @@ impl LeaderMemory {
 
     /// The previous leader, to be asked once which nodes were silent (L4).
     pub fn take_predecessor(&self) -> Option<LeaderContact> {
-        self.lock().predecessor.take()
+        self.inner.lock().predecessor.take()
     }
 
     /// Who led before this term, and for how long it was silent then.
     #[must_use]
     pub fn led_before(&self) -> Option<(NodeId, Duration)> {
-        self.lock().led_before
+        self.inner.lock().led_before
     }
 
     /// The nodes that were silent while this server led in `term`, and for how long.
     #[must_use]
     pub fn unheard(&self, term: u64) -> Vec<(NodeId, Duration)> {
         let now = self.now();
-        let inner = self.lock();
+        let inner = self.inner.lock();
         if inner.term != Some(term) {
             return Vec::new();
         }
@@ -114,7 +114,7 @@ impl LeaderMemory {
     /// The previous leader reports how long these nodes were silent.
     pub fn inherit(&self, term: u64, unheard: impl Iterator<Item = (NodeId, Duration)>) {
         let now = self.now();
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         if inner.term == Some(term) {
             unheard.for_each(|(node, age)| inner.table.inherit(node, now.saturating_sub(age)));
         }
@@ -122,7 +122,7 @@ impl LeaderMemory {
     }
 
     pub fn heard_from(&self, leader: NodeId, term: u64) {
-        *self.heard_leader() = Some(LeaderContact {
+        *self.heard_leader.lock() = Some(LeaderContact {
             leader,
             term,
             at: clock::now(),
@@ -131,11 +131,7 @@ impl LeaderMemory {
 
     #[must_use]
     pub fn heard(&self) -> Option<LeaderContact> {
-        *self.heard_leader()
-    }
-
-    fn heard_leader(&self) -> MutexGuard<'_, Option<LeaderContact>> {
-        self.heard_leader.lock()
+        *self.heard_leader.lock()
     }
 
     pub fn renew(
@@ -146,7 +142,7 @@ impl LeaderMemory {
         report: Option<BTreeMap<String, String>>,
     ) -> Renewal {
         let now = self.now();
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         let renewal = inner.table.heard(node, stream, now, lease);
         if let Some(mut report) = report {
             compare_clocks(&mut report, clock::unix_millis());
@@ -156,30 +152,30 @@ impl LeaderMemory {
     }
 
     pub fn closed(&self, node: NodeId, stream: StreamId) {
-        self.lock().table.closed(node, stream);
+        self.inner.lock().table.closed(node, stream);
         self.wake.notify_one();
     }
 
     pub fn restarting(&self, node: NodeId) {
         let now = self.now();
-        self.lock().table.restarting(node, now);
+        self.inner.lock().table.restarting(node, now);
     }
 
     /// An agent with the disk of `node` also runs at this address, and waits there.
     pub fn runs_twice(&self, node: NodeId, at: SocketAddr) {
         let now = self.now();
-        self.lock().second.insert(node, (at, now));
+        self.inner.lock().second.insert(node, (at, now));
     }
 
     pub fn with_table<T>(&self, work: impl FnOnce(&mut LeaseTable, Duration) -> T) -> T {
         let now = self.now();
-        work(&mut self.lock().table, now)
+        work(&mut self.inner.lock().table, now)
     }
 
     /// Renews a session. `false`: its end is proposed already.
     pub fn renew_session(&self, id: SessionId) -> bool {
         let now = self.now();
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         if inner.ending.contains(&id) {
             return false;
         }
@@ -196,7 +192,7 @@ impl LeaderMemory {
         plan: impl FnOnce(&BTreeMap<SessionId, Duration>, Duration) -> Vec<SessionId>,
     ) -> Vec<SessionId> {
         let now = self.now();
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         inner.renewals.retain(|id, _| alive.contains(id));
         let renewed = alive
             .iter()
@@ -213,7 +209,7 @@ impl LeaderMemory {
     pub fn lease_views(&self) -> Vec<LeaseView> {
         let millis = |span: Duration| u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
         let now = self.now();
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         let seen_lately = |(_, seen): &(_, Duration)| now.saturating_sub(*seen) < SECOND_SEEN;
         inner.second.retain(|_, second| seen_lately(second));
         let report = |node: &NodeId| {
@@ -231,10 +227,6 @@ impl LeaderMemory {
             report: report(&node),
         })
         .collect()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock()
     }
 }
 

@@ -95,13 +95,9 @@ impl Round for Runner {
 impl Runner {
     fn take_results(&mut self) {
         let now = self.local.now();
-        for Run {
-            check,
-            spec,
-            finding,
-        } in self.finished.drain(..)
-        {
-            if let Some(status) = self.checks.finished(&check, &spec, finding.status, now) {
+        for run in self.finished.drain(..) {
+            let (check, finding) = (run.check, run.finding);
+            if let Some(status) = self.checks.finished(&check, &run.spec, finding.status, now) {
                 self.local.report(&check, status, finding.output);
             }
         }

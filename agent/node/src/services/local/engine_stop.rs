@@ -2,8 +2,6 @@
 
 use std::time::{Duration, Instant};
 
-use parking_lot::{Mutex, MutexGuard};
-
 use super::LocalServices;
 use swarmer_core::plan::services::registrator::suspend;
 use swarmer_runtime::disk::DiskError;
@@ -14,19 +12,10 @@ use swarmer_runtime::task::clock;
 const STOP_TAKES: Duration = Duration::from_secs(120);
 
 #[derive(Default)]
-pub(super) struct EngineStop(Mutex<Known>);
-
-#[derive(Default)]
-struct Known {
+pub(super) struct EngineStop {
     /// Its containers go on running without it (`live-restore`).
     keeps_containers: bool,
     announced: Option<Instant>,
-}
-
-impl EngineStop {
-    fn lock(&self) -> MutexGuard<'_, Known> {
-        self.0.lock()
-    }
 }
 
 impl LocalServices {

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::sync::watch as signal;
 
 use self::engine_stop::EngineStop;
@@ -49,7 +49,7 @@ pub struct LocalServices {
     changed: signal::Sender<u64>,
     syncing: tokio::sync::Mutex<WrittenIds>,
     saving: tokio::sync::Mutex<()>,
-    engine_stop: EngineStop,
+    engine_stop: Mutex<EngineStop>,
     data: Option<DataDir>,
     origin: Instant,
 }
@@ -77,7 +77,7 @@ impl LocalServices {
             changed: signal::Sender::new(0),
             syncing: tokio::sync::Mutex::default(),
             saving: tokio::sync::Mutex::new(()),
-            engine_stop: EngineStop::default(),
+            engine_stop: Mutex::default(),
             data,
             origin: clock::now(),
         }))
@@ -103,12 +103,12 @@ impl LocalServices {
 
     #[must_use]
     pub fn rows(&self) -> LocalRows {
-        self.lock().clone()
+        self.rows.lock().clone()
     }
 
     /// Reads the rows without a copy. Keep it short: writers wait.
     pub fn read<T>(&self, read: impl FnOnce(&LocalRows) -> T) -> T {
-        read(&self.lock())
+        read(&self.rows.lock())
     }
 
     /// The clock of [`LocalCheck::beat`]: time since this was opened.
@@ -187,7 +187,7 @@ impl LocalServices {
     /// check. Watchers are not woken for a new output alone, unless it is the first.
     pub fn report(&self, check: &str, status: CheckStatus, output: String) -> Option<bool> {
         let now = self.now();
-        let mut rows = self.lock();
+        let mut rows = self.rows.lock();
         let check = rows.checks.get_mut(&check.to_lowercase())?;
         check.beat = now;
         let changed = check.row.status != status;
@@ -252,7 +252,7 @@ impl LocalServices {
                     };
                     write(store, op).await?;
                     written += 1;
-                    let mut rows = self.lock();
+                    let mut rows = self.rows.lock();
                     if let Some(check) =
                         updated.and_then(|check| rows.checks.get_mut(&check.to_lowercase()))
                     {
@@ -281,13 +281,10 @@ impl LocalServices {
             }
         }
         written_ids.keep_only(&own);
-        let mut rows = self.lock();
-        let LocalRows {
-            services,
-            unwritten,
-            ..
-        } = &mut *rows;
-        unwritten.retain(|id| services.get(id) != own.services.get(id));
+        let mut rows = self.rows.lock();
+        let rows = &mut *rows;
+        rows.unwritten
+            .retain(|id| rows.services.get(id) != own.services.get(id));
         Ok(written)
     }
 
@@ -301,13 +298,9 @@ impl LocalServices {
     }
 
     fn edit<T>(&self, change: impl FnOnce(&mut LocalRows) -> T) -> T {
-        let result = change(&mut self.lock());
+        let result = change(&mut self.rows.lock());
         self.changed.send_modify(|version| *version += 1);
         result
-    }
-
-    fn lock(&self) -> MutexGuard<'_, LocalRows> {
-        self.rows.lock()
     }
 
     async fn save(&self) -> Result<(), DiskError> {
