@@ -377,7 +377,7 @@ fn errors_say_what_to_do_next() {
         "{error}"
     );
     let (code, error) = fail(&["snapshot", "inspect", path]);
-    assert!(code == 1 && error.contains("can't be unpacked"), "{error}");
+    assert!(code == 1 && error.contains("cannot be unpacked"), "{error}");
 }
 
 #[test]

@@ -55,6 +55,18 @@ const REWORDED: &[(&str, &str)] = &[
     ("Missing stack name", "Missing name of a stack"),
     ("Missing image name", "Missing name of an image"),
     ("Missing limit name", "Missing name of a limit"),
+    (
+        "there are no network coordinates; `?near=NODE` only lists that node first",
+        "nodes do not measure how far they are from each other; `?near=` puts one first",
+    ),
+    (
+        "data centers are separate clusters that cannot be federated or peered",
+        "each data center is a cluster of its own",
+    ),
+    (
+        "the snapshot cannot be unpacked",
+        "the snapshot can't be unpacked",
+    ),
     ("the cluster has no node", "there is no member"),
     ("invalid number of voting servers ", ""),
     ("\": use 1 to ", "\" is no number of voters: 1 to "),

@@ -102,7 +102,7 @@ impl Shop {
         let with_data = format!("{with_data}volumes: {{data: }}\n");
         let stops = self.deploy(&with_data, &["--rollback-on-failure"])?;
         let said = [
-            "a rollback does not undo this: the data in shop_data",
+            "a rollback cannot revert the data in shop_data",
             "`swarmer stack rollback shop`",
         ];
         says(&stops, false, &said)

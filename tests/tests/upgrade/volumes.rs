@@ -15,7 +15,7 @@ fn v2_an_upgrade_takes_the_data_along() -> Result<()> {
     let _story = Story::of("all machines are replaced under a service with data");
     let cluster = start(3, 0)?;
     let shop = Shop::deploy(&cluster, "node.platform.os == linux", "--pin")?;
-    swarmer(&cluster, "volume copy shop_db")?;
+    swarmer(&cluster, "volume backup shop_db")?;
     status_says(&cluster, "health healthy")?;
     let cloud = Cloud::of(&cluster, Some(cluster.net()))?;
     let (code, said) = cloud.upgrade(None, &["--same-versions"], None)?;

@@ -44,7 +44,7 @@ pub struct ReportedEngine {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     /// The leader of our raft did not answer, or the managers were never recorded.
-    #[error("the cluster's leader does not know the Swarm's managers")]
+    #[error("the cluster's leader did not answer, or has no record of the Swarm's managers")]
     Unknown,
     #[error(
         "the Swarm's managers are locked (`docker swarm update --autolock`), and a locked Swarm cannot be recovered"
@@ -63,10 +63,10 @@ pub enum Refusal {
     #[error("the Docker Engine on {0} reports that the Swarm works")]
     Works(String),
     /// These managers would be a quorum without this engine.
-    #[error("{} may still form a quorum without this node: start or replace them", .0.join(", "))]
+    #[error("recovery could split the Swarm, because the managers on {} may still form a quorum without this node: start or replace them", .0.join(", "))]
     Elsewhere(Vec<String>),
     /// With these engines, which do not answer their agents, the Swarm would have a quorum.
-    #[error("the Docker Engines on {} do not respond, but would give the Swarm a quorum: start them", .0.join(", "))]
+    #[error("the Docker Engines on {} do not respond: start them, which restores the quorum without a recovery", .0.join(", "))]
     Stopped(Vec<String>),
     /// These engines still have the Swarm's state, which is newer than the copy.
     #[error("the Docker Engines on {} still have Swarm state that is newer than the snapshot: start or replace them", .0.join(", "))]
@@ -75,7 +75,7 @@ pub enum Refusal {
     #[error("{0} will recover the Swarm, because the snapshot was taken there")]
     Copied(String),
     /// The engine is in another Swarm, which lacks these services.
-    #[error("the node's Docker Engine is in another Swarm, {}", lacking(.0))]
+    #[error("the node's Docker Engine is in another Swarm, which cannot replace the lost Swarm because {}", lacking(.0))]
     Lacks(Vec<String>),
     /// It has been without a leader for this long only.
     #[error("the Swarm has had no leader for only {} s, and recovery starts after {} s", .0.as_secs(), SILENCE.as_secs())]
@@ -84,8 +84,8 @@ pub enum Refusal {
 
 fn lacking(services: &[String]) -> String {
     match services {
-        [] => "and no service of the lost Swarm is known".to_owned(),
-        _ => format!("which lacks the services {}", services.join(", ")),
+        [] => "there is no record of services to compare it with".to_owned(),
+        _ => format!("it lacks the services {}", services.join(", ")),
     }
 }
 
