@@ -12,7 +12,9 @@ SKIPPED := $(TARGET)/skipped.txt
 IMAGES := $(TARGET)/image
 ROUNDS ?= 1000
 # The integration tests of `make soak`. ONLY=kv_faults runs the tests whose names contain kv_faults.
-ONLY ?= kv_faults histories proxy::numbers deploy_faults upgrade lose_power replacement volumes:: swarm_revival patroni vault consul_template prometheus go_client conformance traefik
+ONLY ?= kv_faults histories proxy::numbers deploy_faults two_versions upgrade lose_power replacement volumes:: swarm_revival patroni vault consul_template prometheus go_client conformance traefik
+# Those of them that start an old release. They run with 0.1.0, and again with 0.2.0.
+OLD = $(filter two_versions% upgrade%,$(ONLY))
 # This directory caches the Terraform providers, the simulators and the policy linter.
 export SWARMER_TERRAFORM ?= $(abspath $(TARGET))/terraform
 
@@ -149,10 +151,14 @@ bench: build
 soak: setup build
 	@tests/setup.sh programs
 	@tests/setup.sh soak
+	$(if $(OLD),tests/v0.2.0/build.sh)
 	@[ -x target/traefik/traefik ] || echo 'make soak: the Traefik test is skipped, because Traefik is not installed (install micromamba)'
 	SWARMER_BIN=$(abspath $(SWARMER)) SWARMER_NO_SKIP=1 SWARMER_ROUNDS=$(ROUNDS) \
 		cargo test --locked --test stories -- $(ONLY) --include-ignored --test-threads 1 --nocapture \
 		$$([ -x target/traefik/traefik ] || echo --skip ::traefik::)
+	$(if $(OLD),SWARMER_BIN=$(abspath $(SWARMER)) SWARMER_NO_SKIP=1 SWARMER_ROUNDS=$(ROUNDS) SWARMER_OLD_RELEASE=0.2.0 \
+		cargo test --locked --test stories -- $(OLD) --include-ignored --test-threads 1 --nocapture \
+		--skip upgrade::package --skip upgrade::volumes --skip an_undo_names --skip an_image_whose --skip pinned_data_moves)
 	@# The tests that depend on the Docker Engine's behaviour run again with the host's older engine.
 	SWARMER_BIN=$(abspath $(SWARMER)) SWARMER_HOST_ENGINE=1 \
 		cargo test --locked --test stories -- proxy::from_outside proxy::labels silent_nodes volumes:: --test-threads 1 --nocapture
