@@ -169,7 +169,7 @@ fn next_of(error: &ClientError) -> Option<&'static str> {
             )
         }
         ClientError::Unreachable(_) => Some(
-            "On the node, check the agent with `systemctl status swarmer` and `journalctl -u swarmer`.\n  To reach another cluster, run `swarmer login ADDRESS`, or add --cluster STACK:DC or --http ADDR.",
+            "On the node, check the agent with `systemctl status swarmer` and `journalctl -u swarmer`.\n  `swarmer use` shows your default cluster. To reach another, run `swarmer login ADDRESS`, or add --cluster STACK:DC or --http ADDR.",
         ),
         ClientError::Late { .. } => Some(CHECK_LEADER),
         ClientError::Broken { .. } => {

@@ -151,7 +151,7 @@ fn flag<'c>(command: &'c Command, name: &str) -> Option<&'c Arg> {
         .filter(|_| name.len() > 1)
 }
 
-/// clap suggests hidden commands, too.
+/// clap also suggests hidden commands and hidden aliases. An alias is replaced by its command's name.
 fn without_hidden(mut error: Error, command: &Command) -> Error {
     let kind = ContextKind::SuggestedSubcommand;
     let Some(ContextValue::Strings(names)) = error.remove(kind) else {
@@ -161,11 +161,28 @@ fn without_hidden(mut error: Error, command: &Command) -> Error {
         let found = command.find_subcommand(name);
         found.is_some_and(Command::is_hide_set)
     };
-    let shown: Vec<String> = names.into_iter().filter(|name| !hidden(name)).collect();
+    let shown = names.into_iter().filter(|name| !hidden(name));
+    let mut shown: Vec<String> = shown
+        .map(|name| renamed(command, &name).unwrap_or(name))
+        .collect();
+    shown.dedup();
     if !shown.is_empty() {
         error.insert(kind, ContextValue::Strings(shown));
     }
     error
+}
+
+/// The current name of a command that was released as `old`.
+fn renamed(command: &Command, old: &str) -> Option<String> {
+    if SYNONYMS.iter().any(|names| names.contains(&old)) {
+        return None;
+    }
+    command.get_subcommands().find_map(|below| {
+        match below.get_all_aliases().any(|alias| alias == old) {
+            true => Some(below.get_name().to_owned()),
+            false => renamed(below, old),
+        }
+    })
 }
 
 #[cfg(test)]
@@ -261,6 +278,7 @@ mod tests {
             "{}",
             error("memebrs")
         );
+        assert!(error("entri").contains("'proxy'"), "{}", error("entri"));
         let hidden = error("engine-startin");
         assert!(!hidden.contains("engine-starting"), "{hidden}");
     }
