@@ -4,7 +4,6 @@
 //! order until one accepts the connection.
 
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicUsize, Ordering};
 
 use crate::routing_table::RoutingTable;
 use swarmer_core::model::NodeId;
@@ -14,17 +13,6 @@ use swarmer_core::model::NodeId;
 pub(crate) enum Target {
     Here(SocketAddr),
     There(NodeId),
-}
-
-/// The round-robin counter. All services share it.
-#[derive(Default)]
-pub(crate) struct RoundRobin(AtomicUsize);
-
-impl RoundRobin {
-    /// Returns the next number, which selects the task that is tried first.
-    pub(crate) fn turn(&self) -> usize {
-        self.0.fetch_add(1, Ordering::Relaxed)
-    }
 }
 
 /// Returns the service's targets in the order in which to try them. Another node comes first in proportion

@@ -125,7 +125,7 @@ async fn tunnel(shared: &Shared, request: Request<Incoming>) -> Reply {
     let Some(site) = site.filter(|site| !site.closed) else {
         return status(StatusCode::NOT_FOUND);
     };
-    for address in local_tasks(&view, &site.id, shared.round_robin.turn()) {
+    for address in local_tasks(&view, &site.id, shared.next_turn()) {
         if let Some(task) = connect(address).await {
             let goes_on = Arc::clone(&shared.tunnels);
             let _ = spawn("tunnel", async move {

@@ -4,13 +4,13 @@
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use ipnet::IpNet;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::certificates::Certificates;
-use crate::load_balancing::RoundRobin;
 use crate::metrics::Counters;
 use swarmer_core::model::NodeId;
 use swarmer_core::plan::proxy::{AgentMessage, PORT, Peer, ProxyMessage, Site, Trouble};
@@ -50,11 +50,17 @@ pub(crate) struct Shared {
     /// Held by each request that another node has sent here, until it ends.
     pub(crate) tunnels: Arc<()>,
     pub(crate) counters: Counters,
-    pub(crate) round_robin: RoundRobin,
+    /// The round-robin counter, which all services share.
+    turns: AtomicUsize,
     troubles: Mutex<BTreeMap<String, Trouble>>,
 }
 
 impl Shared {
+    /// Returns the next number, which selects the task that is tried first.
+    pub(crate) fn next_turn(&self) -> usize {
+        self.turns.fetch_add(1, Ordering::Relaxed)
+    }
+
     pub(crate) fn new() -> Arc<Self> {
         Arc::new(Self {
             view: watch::Sender::new(Arc::default()),
@@ -62,7 +68,7 @@ impl Shared {
             said: watch::Sender::new(ProxyMessage::default()),
             tunnels: Arc::default(),
             counters: Counters::default(),
-            round_robin: RoundRobin::default(),
+            turns: AtomicUsize::default(),
             troubles: Mutex::default(),
         })
     }

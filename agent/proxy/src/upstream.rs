@@ -111,7 +111,7 @@ impl Upstreams {
                 }
             };
             timeout_at(until, next).await.map_err(|_| NoTask::TooLate)?;
-            turn = self.shared.round_robin.turn();
+            turn = self.shared.next_turn();
         }
     }
 

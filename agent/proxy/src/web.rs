@@ -225,7 +225,7 @@ impl Web {
         may_reuse: bool,
         until: Instant,
     ) -> Result<Response<Incoming>, Failure> {
-        let turn = self.shared.round_robin.turn();
+        let turn = self.shared.next_turn();
         let target = self.upstreams.next(service, turn).filter(|_| may_reuse);
         let pooled = target.and_then(|target| {
             let to = (service.to_owned(), target);
