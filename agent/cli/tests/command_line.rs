@@ -205,7 +205,9 @@ fn lists_accept_ls_and_list(user: &User) {
         );
     }
     // A service with such a name can still be shown.
-    user.ok("swarmer services register --name list --port 81");
+    let service = json!({"service": {"name": "list", "port": 81}}).to_string();
+    fs::write(user.home().join("list.json"), service).unwrap();
+    user.ok("swarmer services register list.json");
     let begun = clock::now();
     while !user.ok("swarmer services list").out.contains(":81") {
         assert!(begun.elapsed() < Duration::from_secs(30));

@@ -257,7 +257,7 @@ async fn the_error_for_a_wrong_region_names_it() {
     let aws = Aws::with_environment(&all, &network("10.0.0.0/8"), env(&[])).unwrap();
     let error = aws.machines().await.unwrap_err().to_string();
     assert!(error.contains("ec2.eu-mars-1.amazonaws.com:443"), "{error}");
-    assert!(error.contains("is eu-mars-1 the right region"), "{error}");
+    assert!(error.contains("eu-mars-1 is the right region"), "{error}");
     assert!(!error.contains('\n'), "{error}");
 }
 

@@ -351,7 +351,7 @@ fn invalid_arguments_are_errors_before_any_request() {
         ":443",
     ] {
         let error = judge("host", host).unwrap_or_default();
-        assert!(error.contains("with or without a port"), "{host}: {error}");
+        assert!(error.contains("with an optional port"), "{host}: {error}");
     }
     for timeout in ["15", "0s", "-1s", "soon"] {
         let error = judge("timeout", timeout).unwrap_or_default();

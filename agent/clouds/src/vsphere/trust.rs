@@ -262,7 +262,7 @@ mod tests {
         let refused = judge(&trust, &certificate, "vcenter.test").unwrap_err();
         let thumbprint = Thumbprint::sha256(&certificate).text();
         assert!(
-            refused.contains(&format!("thumbprint={thumbprint} once")),
+            refused.contains(&format!("thumbprint={thumbprint} after")),
             "{refused}"
         );
     }

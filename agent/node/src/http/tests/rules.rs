@@ -211,7 +211,7 @@ async fn operators_endpoints_work_for_operators() {
     let gone = agent
         .ask_as(operator, "PUT", "/v1/swarmer/members/remove/none", "")
         .await;
-    gone.is(404, "there is no member \"none\"");
+    gone.is(404, "the cluster has no node \"none\"");
     let snapshot = agent.ask_as(operator, "GET", "/v1/snapshot", "").await;
     assert_eq!(snapshot.header("content-type"), "application/x-gzip");
     assert_eq!(snapshot.index(), agent.store.state().index());

@@ -177,7 +177,7 @@ fn t5_both_sides_report_an_expired_certificate() {
     assert_eq!(refused, expired);
     assert_eq!(
         refused.to_string(),
-        "the certificate expired at Jan 18 08:00:00 2027 +00:00, now is Jan 18 08:00:01 2027 +00:00"
+        "the certificate expired at Jan 18 08:00:00 2027 +00:00; the current time is Jan 18 08:00:01 2027 +00:00"
     );
 
     server.renew(&ca, 1, Role::Server);

@@ -160,7 +160,7 @@ fn b1_a_silent_address_counts_as_a_server_and_a_worker_does_not() {
     assert_eq!(table.step(), Step::Propose(ids(&[1, 2, 3])));
     let mut unresolved = three().without_answer(4).without_answer(5);
     unresolved.unresolved = 1;
-    unresolved.waits("6 servers");
+    unresolved.waits("6 known servers");
 }
 
 #[test]
@@ -170,7 +170,7 @@ fn b1_servers_that_only_others_know_count() {
     let table = Knowledge::of(server(1, 3))
         .with_answer(told)
         .with_answer(server(3, 3));
-    table.waits("6 servers");
+    table.waits("6 known servers");
 }
 
 #[test]
