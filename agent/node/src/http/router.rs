@@ -26,7 +26,7 @@ const SNAPSHOT_LIMIT: usize = 1024 * 1024 * 1024;
 const ALL: &str = "GET,PUT,POST,DELETE";
 const FORCE: &[(&str, &str)] = &[(
     "force",
-    "Proceed even if this causes the named loss, such as `quorum`; a GET request to the same path reports what would be lost",
+    "Name of a loss that you accept, such as `quorum`, so that the request is not refused because of it; a GET request to the same path reports what would be lost",
 )];
 
 #[rustfmt::skip] // A line is an endpoint.
@@ -186,7 +186,7 @@ fn members_and_machines() -> Vec<Endpoint> {
         operator("/v1/swarmer/limits/{name}")
             .on("PUT", members::set_limit).says("Sets the cluster's storage limit for keys, sessions or services").query(&[("number", "Maximum number of items"), ("bytes", "Maximum total size in bytes")]),
         operator("/v1/swarmer/engine/starting")
-            .on("PUT", this_agent::engine_starting).says("Waits until the Docker Engine may start; called by Docker's systemd unit"),
+            .on("PUT", this_agent::engine_starting).says("Checks that this node's Docker Engine can start safely, and moves its Swarm state aside if the Swarm was recovered while Docker was stopped; called by Docker's systemd unit"),
         operator("/v1/swarmer/engine/stopping")
             .on("PUT", this_agent::engine_stopping).says("Removes this node's containers from DNS and transfers the Swarm leadership before the Docker Engine stops; called by Docker's systemd unit"),
         operator("/v1/swarmer/agent-log/{node}")
@@ -226,9 +226,9 @@ fn swarm_and_images() -> Vec<Endpoint> {
                 .query(&[("availability", "One of active, pause (no new tasks) or drain (tasks move to other nodes)")]),
         operator("/v1/swarmer/swarm/leader")
             .on("GET", swarm_services::leader).says("Reports whether the Swarm leader runs an older Docker Engine than another manager")
-            .on("PUT", swarm_services::hand_over).says("Transfers the Swarm leadership from this node's older Docker Engine to another manager"),
+            .on("PUT", swarm_services::hand_over).says("Makes this node give up the Swarm leadership if another manager runs a newer Docker Engine; Docker chooses the next leader"),
         operator("/v1/swarmer/swarm/adopt/{node}")
-            .on("PUT", members::adopt_swarm).says("Replaces the cluster's Swarm with the existing Swarm that the given node manages"),
+            .on("PUT", members::adopt_swarm).says("Adopts the separate Swarm that the given server manages: all other nodes leave their current Swarm and join it. Services, networks and secrets that exist only in the current Swarm are lost"),
         operator("/v1/swarmer/swarm-copy")
             .on("GET", snapshots::swarm_copy).says("Downloads the newest snapshot of the Swarm's state"),
         operator("/v1/swarmer/stacks/{name}").up_to(STACK_LIMIT)
@@ -259,7 +259,7 @@ fn swarm_and_images() -> Vec<Endpoint> {
             .lists("Lists the images in the registry"),
         operator("/v1/swarmer/images-prune")
             .on("PUT", images::prune).says("Deletes old images from the registry").query(&[
-                ("repository", "Pattern of the repository names to prune (default: *)"),
+                ("repository", "Prune only the repositories whose names match this pattern (default: *)"),
                 ("keep", "Number of newest tags to keep in each repository"),
                 ("older_than", "Delete only images that are older than this many seconds"),
                 ("dry_run", "Only list the images that would be deleted"),

@@ -101,7 +101,7 @@ impl LeaseClient {
                 Ended::TryNext => {}
                 Ended::DuplicateProcess(boot) => tracing::error!(
                     other = %boot,
-                    "another process holds the lease with this node's key; check whether a copy of this data directory is in use elsewhere. Waiting until that process stops"
+                    "another agent is connected to the cluster with this node's key and holds its lease; check whether a copy of this data directory is in use elsewhere. Waiting until that agent stops"
                 ),
             }
             tokio::select! {

@@ -12,7 +12,7 @@ use swarmer_runtime::task::Next;
 pub enum LeaderError {
     #[error("cannot commit: {0}")]
     Propose(#[from] ProposeError),
-    #[error("a quorum of servers is not responding")]
+    #[error("timed out waiting for a quorum of servers to respond")]
     NoQuorum,
     #[error("refused: {0}")]
     Refused(Refusal),

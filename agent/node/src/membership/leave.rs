@@ -102,9 +102,9 @@ pub(crate) async fn leave(
         let removed = tokio::time::timeout(patience, removed_from_raft(store, node.id)).await;
         match removed {
             Ok(true) => tracing::info!("this server was removed from the Raft voters"),
-            Ok(false) => tracing::warn!("no other live server can take over this Raft vote"),
+            Ok(false) => tracing::warn!("still a Raft voter, because no other server is alive"),
             Err(_) => tracing::warn!(
-                "this server is still a Raft voter: the other servers have no quorum without it"
+                "timed out waiting for this server's removal from the Raft voters: the other servers may have no quorum without it"
             ),
         }
         if removed != Ok(true) && !forced {

@@ -80,7 +80,7 @@ impl Page {
         let known = if contact.leader.is_some() { 1.0 } else { 0.0 };
         self.one(
             "swarmer_leader_known",
-            "Whether this node knows a leader that has a quorum",
+            "1 if this node knows of a Raft leader that has a quorum, otherwise 0",
             known,
         );
         let age = contact.millis() as f64 / 1000.0;

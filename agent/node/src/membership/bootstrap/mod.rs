@@ -42,7 +42,7 @@ pub enum BootstrapError {
     #[error(transparent)]
     NewCluster(#[from] NewClusterError),
     #[error(
-        "the other servers finished bootstrapping cluster {0} after this node had given up; starting again as a new node"
+        "the other servers finished bootstrapping cluster {0} after this server had abandoned that bootstrap; starting again as a new node"
     )]
     LeftBehind(ClusterId),
     #[error("the agent stopped before the node joined a cluster")]
