@@ -357,7 +357,7 @@ fn unknown(host: &str) -> Reply {
 
 fn moved(to: &str) -> Reply {
     let Ok(to) = HeaderValue::from_str(to) else {
-        return text(StatusCode::BAD_REQUEST, "this URL cannot be redirected");
+        return text(StatusCode::BAD_REQUEST, "invalid URL for an HTTPS redirect");
     };
     let mut reply = text(StatusCode::PERMANENT_REDIRECT, "use HTTPS");
     reply.headers_mut().insert(LOCATION, to);

@@ -72,7 +72,7 @@ pub async fn accept(store: &Store, now: &Member) -> Result<Moved, MoveError> {
             Ok(Moved::Accepted)
         }
         Verdict::RunsTwice => {
-            tracing::warn!(node = %name, one = %old, other = %new, "a node is running twice because its data directory was copied: stop the agent that uses the copy");
+            tracing::warn!(node = %name, one = %old, other = %new, "two agents are running as the same node because its data directory was copied: stop the agent that uses the copy");
             Ok(Moved::RunsTwice)
         }
         Verdict::NoLease => refuse(format!(

@@ -39,7 +39,7 @@ pub async fn join(
             match tried {
                 Ok(credentials) => return Ok(Some(credentials)),
                 Err(JoinError::Rpc(error)) => {
-                    tracing::debug!(%address, %error, "no response from a join address");
+                    tracing::debug!(%address, %error, "the join request to a server address failed");
                     reasons.add("none of the servers in `join` answers");
                 }
                 // Discovery finds servers and workers.

@@ -214,7 +214,7 @@ impl Acme<'_> {
                 (Some(moment), again.clamp(ASK, ASK * 4))
             }
             Err(error) => {
-                tracing::debug!(%error, "cannot ask the CA when to renew a certificate");
+                tracing::debug!(%error, "cannot get a certificate's suggested renewal time (ACME Renewal Information) from the CA");
                 (None, ASK)
             }
         }

@@ -160,7 +160,7 @@ impl Round for UpkeepLoop {
             Ok(true) => {}
             Ok(false) => return Ok(Next::After(UNTIL_ALIVE)),
             Err(error) => {
-                tracing::debug!(%error, "this server's registry is not in the catalog yet");
+                tracing::debug!(%error, "cannot register this server's registry in the service catalog; trying again");
                 return Ok(Next::After(AFTER_CHANGE));
             }
         }

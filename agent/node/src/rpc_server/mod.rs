@@ -127,7 +127,7 @@ impl Handler for RpcServer {
                 if let Err(why) = self.serve_volumes(&peer, incoming).await
                     && self.refusals.is_due(peer.address.ip())
                 {
-                    tracing::warn!(peer = %peer.address, why, "refused a stream of volume commands");
+                    tracing::warn!(peer = %peer.address, why, "refused a peer's RPC stream for operations on pinned volumes");
                 }
                 return;
             }

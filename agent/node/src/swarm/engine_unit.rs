@@ -75,7 +75,7 @@ impl EngineUnit {
             Err(other) => {
                 let other = state.name_of(other);
                 tracing::info!(
-                    "not demoting this Swarm manager: Docker on {other} is still restarting"
+                    "not demoting this Swarm manager: Docker on {other} is still restarting, and only one manager is demoted at a time"
                 );
                 Ok(false)
             }

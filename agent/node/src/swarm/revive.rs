@@ -125,7 +125,7 @@ pub async fn adopt(store: &Store, by: Operator, node: NodeId) -> Result<(), Adop
     let next = records.next_revival(member, Source::Adopted, report.time);
     let op = REVIVAL.put(Some(&next.value), Some(next.index))?;
     if store.compare_and_set(op).await? {
-        tracing::warn!(node = %name, "adopting this node's Swarm at an operator's request");
+        tracing::warn!(node = %name, "at an operator's request, the separate Swarm that the named node manages becomes the cluster's Swarm");
         let event = NewEvent {
             subject: Subject::Cluster,
             what: format!("the Swarm on {name} replaces the cluster's Swarm"),

@@ -31,7 +31,7 @@ impl Waiting {
                 Some(Some((same, since))) if same == tasks && since.elapsed() >= PATIENCE => {
                     tracing::info!(
                         service = service.name,
-                        "the service's task is still pending although its node is ready: forcing an update"
+                        "the service's task is still pending although its volume's node is ready: forcing a service update so that Swarm schedules it again"
                     );
                     engine
                         .change_service(&service.name, ServiceChange::Restart)

@@ -65,7 +65,7 @@ pub struct Ca {
 pub enum CaError {
     #[error("the CA's certificate is not PEM (BEGIN CERTIFICATE)")]
     NotPem,
-    #[error("the CA's certificate is for key {certificate}, but its private key is {key}")]
+    #[error("the CA's certificate (key {certificate}) does not match its private key ({key})")]
     KeyMismatch {
         certificate: KeyFingerprint,
         key: KeyFingerprint,

@@ -187,7 +187,7 @@ pub(super) fn tune(tcp: &TcpStream) {
         .and_then(|()| socket.set_tcp_keepalive(&probes))
         .and_then(|()| socket.set_tcp_user_timeout(Some(UNANSWERED)));
     if let Err(error) = tuned {
-        tracing::debug!(%error, "cannot set the options of an RPC connection");
+        tracing::debug!(%error, "cannot set the TCP options (no-delay, keepalive, user timeout) of an RPC connection");
     }
 }
 

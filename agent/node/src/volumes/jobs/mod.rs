@@ -72,7 +72,7 @@ impl Work {
             .commit(|_, volume| volume.end(kind, failure.clone()))
             .await
         {
-            tracing::debug!(%error, "cannot record the end of a volume operation");
+            tracing::debug!(%error, "cannot record in the cluster's state that a volume operation has ended");
         }
     }
 
