@@ -177,7 +177,7 @@ impl<'c> Connect<'c> {
         self.cluster()?.ok_or_else(|| {
             Failure::usage(
                 "this command requires a login to a cluster",
-                "Run `swarmer login ADDRESS`. On a node, or while a demo runs, also add --cluster STACK:DC.",
+                "Run `swarmer login ADDRESS`. On a node, or while a demo runs, also add --cluster STACK:DC to this command.",
             )
         })
     }

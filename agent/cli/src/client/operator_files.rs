@@ -248,7 +248,7 @@ pub(super) fn root() -> Result<PathBuf, Failure> {
         Some(home) => Ok(Path::new(&home).join(".swarmer")),
         None => Err(Failure::usage(
             "cannot find ~/.swarmer, because HOME is not set",
-            "Set HOME, or use `swarmer login --dir DIR` and then --cluster DIR/.",
+            "Set HOME, or log in with `swarmer login --dir DIR` and add --cluster DIR/ to later commands.",
         )),
     }
 }

@@ -37,7 +37,7 @@ pub(crate) struct Arguments {
     /// Remove services of this stack that are no longer in the file
     #[arg(long)]
     prune: bool,
-    /// Edit the file so that each single-replica service is pinned to its volumes, which are then backed up
+    /// Add placement constraints to the file that keep each single-replica service on the node that has its volumes. This also enables backups of those volumes
     #[arg(long)]
     pin: bool,
     /// Do not ask for confirmation. Required with --prune when there is no terminal

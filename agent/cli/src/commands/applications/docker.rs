@@ -231,7 +231,7 @@ async fn first_that_answers<'e>(
     if failed.is_empty() {
         return Err(Failure::not(
             format!("no node of {cluster} has a Docker Engine"),
-            "Remove docker: {enabled: false} from the configuration file of a node.",
+            "To enable Docker on a node, remove `docker: {enabled: false}` from its configuration file.",
         ));
     }
     Err(Failure::not(

@@ -32,16 +32,16 @@ enum Act {
     /// Enable the proxy on all servers. It serves HTTPS for every service with the label swarmer.host
     On {
         /// The certificate authority: letsencrypt, letsencrypt-staging, the https:// URL of another ACME
-        /// directory, or `cluster` for the cluster's own CA. You thereby accept the CA's terms of service
+        /// directory, or `cluster` for the cluster's own CA. By choosing an ACME CA, you accept its terms of service
         #[arg(long)]
         ca: String,
         /// Also run the proxy on these workers
         #[arg(long, value_delimiter = ',', value_name = "NAMES")]
         nodes: Vec<String>,
-        /// Trust the client address that these load balancers send (IP addresses or networks)
+        /// Trust the X-Forwarded-For header in requests from these load balancers (IP addresses or networks)
         #[arg(long, value_delimiter = ',', value_name = "NETWORKS", value_parser = network)]
         trusted: Vec<IpNet>,
-        /// Only obtain certificates, for use by Traefik. They are written to
+        /// Obtain certificates for Traefik instead of serving HTTPS. The certificates are written to
         /// /run/swarmer/traefik/swarmer.yml on the servers and on the workers in --nodes
         #[arg(long, conflicts_with = "trusted")]
         certificates_only: bool,
@@ -146,7 +146,7 @@ fn text(found: &Value) -> String {
     };
     for name in list("Gone").iter().filter_map(Value::as_str) {
         text += &format!(
-            "{name} has left the cluster. To use a new worker with that name, run `swarmer proxy on --nodes` again.\n"
+            "{name} has left the cluster. To run the proxy on a new worker with the same name, run `swarmer proxy on` again with that name in --nodes.\n"
         );
     }
     if sites.is_empty() && problems.is_empty() {

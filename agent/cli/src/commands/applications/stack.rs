@@ -52,7 +52,7 @@ pub(crate) struct Rollback {
     /// The deploy to roll back to, by its number in `swarmer stack history`. Default: the previous successful one
     #[arg(value_name = "DEPLOY")]
     number: Option<u64>,
-    /// Also run the jobs of the earlier deploy again
+    /// Also rerun the jobs of the deploy that you roll back to
     #[arg(long)]
     jobs: bool,
     /// Also restore that deploy's secrets

@@ -54,7 +54,7 @@ pub(crate) enum VolumeCommand {
         /// The name of the volume
         volume: String,
     },
-    /// Stop managing an unused or lost volume, and delete its backups in the cluster and their password
+    /// Stop managing an unused or lost volume, and delete its restic password and the backups that are stored in the cluster
     Forget {
         /// The name of the volume
         volume: String,
@@ -68,11 +68,11 @@ pub(crate) enum VolumeCommand {
 pub(crate) struct BackupArguments {
     /// The name of the volume
     volume: String,
-    /// The interval between backups, such as 1h (15m until changed). `off` disables scheduled backups and skips this one
+    /// The interval between backups, such as 1h (initially 15m). `off` disables scheduled backups, and no backup is made now
     #[arg(long, value_name = "INTERVAL", value_parser = interval)]
     every: Option<u64>,
     /// A restic repository for this volume alone: s3:HOST/BUCKET/NAME, sftp:USER@HOST:PATH, or a directory
-    /// below /mnt that all servers share. Until changed, it is `cluster`, the built-in repository
+    /// below /mnt that all servers share. The initial setting is `cluster`, the built-in repository
     #[arg(long, value_name = "URL")]
     to: Option<String>,
     /// Pass this environment variable to restic, such as AWS_SECRET_ACCESS_KEY. Its value is stored encrypted
@@ -221,7 +221,7 @@ async fn end(client: &AgentClient, volume: &str, kind: Kind) -> Result<Summary, 
         }
     };
     let lost = |why| {
-        let next = "The cluster continues without this command. Run `swarmer volume ls` to see the result.";
+        let next = "The cluster continues the operation in the background. Run `swarmer volume ls` to see the result.";
         Failure::not(format!("lost contact with the cluster: {why}"), next)
     };
     poll::until(None, poll, lost).await

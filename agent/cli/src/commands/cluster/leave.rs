@@ -58,7 +58,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     match connect.json() {
         true => output::json(&json!({"leaving": name})),
         false => output::line(&format!(
-            "{name} is leaving: its services are removed first, then its Raft vote, and then the node itself. Run `swarmer members` on another machine to follow the progress"
+            "{name} is leaving: its services are removed first, then it gives up its Raft vote if it has one, and then it is removed from the cluster. Run `swarmer members` on another machine to follow the progress"
         )),
     }
 }

@@ -26,7 +26,7 @@ pub(crate) struct Arguments {
 
 #[derive(Subcommand)]
 enum Act {
-    /// Remove a node that is permanently gone from the cluster.
+    /// Remove a node whose machine is permanently gone.
     ///
     /// To remove a node that is still running, use `swarmer leave`. Requires operator access.
     Remove {

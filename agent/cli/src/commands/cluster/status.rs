@@ -19,10 +19,10 @@ pub(crate) struct Arguments {
     /// The cluster to show instead of the default one. You must be logged in to it
     #[arg(value_name = "STACK:DC")]
     of: Option<String>,
-    /// Exit with 1 if anything is failing. Warnings do not count
+    /// Exit with status 1 if any failure is reported. Warnings do not affect the exit status
     #[arg(long, conflicts_with = "watch")]
     check: bool,
-    /// Wait until the cluster is healthy, such as after a node was replaced. Exits with 3 on timeout
+    /// Wait until the cluster is healthy, for example after replacing a node. Exits with status 3 on timeout
     #[arg(long)]
     wait_healthy: bool,
     /// Report a failure if the cluster has fewer nodes than this

@@ -21,8 +21,8 @@ const ADOPTED_WITHIN: Duration = Duration::from_secs(60);
 pub(crate) enum SwarmCommand {
     /// Replace the cluster's Docker Swarm with one that was created manually on a node.
     ///
-    /// This command is needed only if the new Swarm lacks some services of the cluster's current
-    /// Swarm. Those services will be lost. Requires operator access.
+    /// The other nodes join the new Swarm automatically if it has all services of the current Swarm and no former manager is left.
+    /// This command makes them join regardless. Services that exist only in the current Swarm will be lost. Requires operator access.
     Adopt {
         /// Node whose Docker Engine manages the Swarm to adopt
         #[arg(value_name = "NODE")]

@@ -126,7 +126,7 @@ fn announce(
         }
     };
     output::line(&format!(
-        "DNS on {}: forwarding names of {of} to {}, and all other names to {}\nTo make this machine use this server, see `swarmer dns snippet {of} --for systemd-resolved` (or dnsmasq, NetworkManager)",
+        "DNS on {}: forwarding queries for cluster {of} to {}, and all other queries to {}\nTo make this machine use this server, see `swarmer dns snippet {of} --for systemd-resolved` (or dnsmasq, NetworkManager)",
         list(at),
         list(nodes),
         list(resolvers)
