@@ -60,7 +60,7 @@ const NOT_IN_A_SWARM: [(&str, &str); 24] = [
 const IGNORED: [(&str, &str); 5] = [
     (
         "container_name",
-        "Swarm names containers itself; use the service name to reach them",
+        "Swarm generates the container names; connect to the containers by their service name",
     ),
     (
         "depends_on",

@@ -231,7 +231,7 @@ impl Config {
         };
         self.manages_swarm().then(|| {
             format!(
-                "the Swarm's networks {pool}, and use {}/udp between nodes (docker.data_port); neither can be changed after the first start",
+                "the Swarm's networks {pool}, and use {}/udp between nodes (docker.data_port); the address pool and this port cannot be changed once the Swarm has been created",
                 docker.data_port
             )
         })

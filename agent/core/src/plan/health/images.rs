@@ -27,8 +27,7 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
 fn copies(status: &ClusterStatus, server: &MemberSummary, missing: &str) -> Finding {
     let finding = Finding::fails(&server.name, "does not have all images yet");
     let Some(since) = server.number::<u64>(facts::IMAGES_MISSING_SINCE) else {
-        return finding
-            .evidence("The server is comparing its images with those of the other servers.");
+        return finding.evidence("The server is still checking which images it has to replicate.");
     };
     let bytes: u64 = server.number(facts::IMAGES_MISSING_BYTES).unwrap_or(0);
     let mib = bytes.div_ceil(1 << 20);

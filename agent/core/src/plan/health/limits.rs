@@ -29,7 +29,7 @@ fn full(resource: Resource, stored: Amount, limit: Amount) -> Option<Finding> {
             .evidence(format!(
                 "Stored {resource}: {stored}. The limit is {limit}."
             ))
-            .cost("At 100 %, clients cannot add any more. Deletions and unlocks always work.")
+            .cost("At 100 %, writes that need more space are rejected. Deletions and lock releases still work.")
             .next(format!(
                 "Delete unused {resource}, or raise the limit with `swarmer limits set {resource}`."
             )),

@@ -118,7 +118,7 @@ fn missing_voters(status: &ClusterStatus) -> Option<Finding> {
     let finding = finding.cost(spare(status));
     Some(if new.is_empty() {
         finding.next(format!(
-            "Add servers ({} missing), or change the expected number with `swarmer members expect N`.",
+            "Add servers ({} missing), or change the expected number of voting servers with `swarmer members expect N`.",
             expect - voters
         ))
     } else {
@@ -160,7 +160,7 @@ fn runs_twice(member: &MemberSummary) -> Option<Finding> {
     let problem = format!("runs twice, at {} and at {copy}", member.address);
     (!copy.is_empty()).then(|| {
         Finding::warns(&member.name, problem)
-            .evidence("The second agent uses a copy of this node's data directory. The cluster ignores that agent.")
+            .evidence("The agent at the second address uses a copy of this node's data directory. The cluster ignores that agent.")
             .next(format!(
                 "Stop the agent at {copy}, or start it with an empty data directory."
             ))

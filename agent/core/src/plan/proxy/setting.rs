@@ -93,7 +93,7 @@ impl Setting {
             let worker = workers.find(|worker| worker.name.as_str().eq_ignore_ascii_case(name));
             let Some(worker) = worker else {
                 return Err(format!(
-                    "there is no worker named {name:?}: `swarmer members` lists the nodes. Servers always run the proxy and need not be named"
+                    "there is no worker named {name:?}: `swarmer members` lists the nodes. Specify only workers, because servers always run the proxy"
                 ));
             };
             self.ids.insert(name.clone(), worker.id);

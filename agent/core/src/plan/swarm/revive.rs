@@ -72,7 +72,7 @@ pub enum Refusal {
     #[error("the Docker Engines on {} still have Swarm state that is newer than the snapshot: start or replace them", .0.join(", "))]
     Newer(Vec<String>),
     /// The copy is of a manager at this server's address, where the others will look for it.
-    #[error("{0} will recover the Swarm, because the snapshot was taken there")]
+    #[error("{0} will recover the Swarm, because the Swarm's snapshot was taken on that server")]
     Copied(String),
     /// The engine is in another Swarm, which lacks these services.
     #[error("the node's Docker Engine is in another Swarm, which cannot replace the lost Swarm because {}", lacking(.0))]
@@ -84,7 +84,7 @@ pub enum Refusal {
 
 fn lacking(services: &[String]) -> String {
     match services {
-        [] => "there is no record of services to compare it with".to_owned(),
+        [] => "the lost Swarm's services are unknown, so the two cannot be compared".to_owned(),
         _ => format!("it lacks the services {}", services.join(", ")),
     }
 }
