@@ -153,7 +153,7 @@ impl Failure {
     }
 }
 
-const OPERATORS_ONLY: &str = "This command requires operator access. Run it as root on a node, or log in with `swarmer login ADDRESS` (on a node, then add --cluster STACK:DC).";
+const OPERATORS_ONLY: &str = "This command requires operator access. Run it as root on a node, or log in with `swarmer login ADDRESS` (if you log in on a node, also add --cluster STACK:DC to this command).";
 const CHECK_LEADER: &str = "Run `swarmer status` to see whether the cluster has a leader.";
 
 fn next_of(error: &ClientError) -> Option<&'static str> {

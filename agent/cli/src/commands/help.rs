@@ -45,7 +45,7 @@ const EXAMPLES: &[(&str, &[(&str, &str)])] = &[
     ("volume", &[
         ("Back up a volume now, and then every hour", "volume backup shop_db --every 1h"),
         ("Restore its latest backup", "volume restore shop_db"),
-        ("Move it to another node", "volume move shop_db worker-2"),
+        ("Move the volume to another node", "volume move shop_db worker-2"),
     ]),
     ("registry", &[
         ("List the tags of an image", "registry tags shop/web"),
@@ -53,7 +53,7 @@ const EXAMPLES: &[(&str, &[(&str, &str)])] = &[
     ]),
     ("proxy", &[
         ("Serve HTTPS with certificates from Let's Encrypt", "proxy on --ca letsencrypt"),
-        ("Show which host names lead to which services", "proxy"),
+        ("Show the service that each host name is routed to", "proxy"),
     ]),
     ("certificate", &[
         ("List certificates and their expiry dates", "certificate ls"),
@@ -77,7 +77,7 @@ const EXAMPLES: &[(&str, &[(&str, &str)])] = &[
     ]),
     ("use", &[
         ("List the clusters that you are logged in to", "use"),
-        ("Make one of them the default", "use shop:prod"),
+        ("Make a cluster the default", "use shop:prod"),
     ]),
     ("members", &[
         ("List all nodes", "members"),

@@ -109,7 +109,7 @@ enum Command {
     Ui(web_ui::Arguments),
     /// Run a docker command against the cluster
     Docker(docker::Arguments),
-    /// Show which servers the `join` setting finds
+    /// List the machines that the `join` setting discovers
     Discover(discover::Arguments),
     /// Resolve the cluster's DNS names on this machine, or debug them
     #[command(subcommand)]

@@ -73,7 +73,7 @@ pub(crate) async fn starting(arguments: &Arguments, connect: &Connect<'_>) -> Re
     }
     match swarm::shut_ports().await {
         Ok(()) => eprintln!(
-            "  Docker starts with ports 2377 and 7946 blocked until the agent confirms it. See `journalctl -u swarmer`."
+            "  Docker starts with ports 2377 and 7946 blocked until the agent confirms that the Swarm state is up to date. See `journalctl -u swarmer`."
         ),
         Err(error) => eprintln!(
             "  Docker starts although its Swarm ports could not be blocked: {}",

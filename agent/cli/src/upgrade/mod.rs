@@ -66,7 +66,7 @@ struct Wanted {
     /// How long to monitor each upgraded node before continuing. The first node is monitored twice as long
     #[arg(long, value_name = "TIME", default_value = "5m")]
     bake: String,
-    /// How long to wait for a node's tasks to move to other nodes. Remaining tasks stop with the node
+    /// How long to wait for a node's tasks to move to other nodes. Tasks that have not moved by then stop when the node stops
     #[arg(long, value_name = "TIME", default_value = "5m")]
     drain_timeout: String,
     /// How long to wait for an upgraded node to become healthy
@@ -430,7 +430,7 @@ async fn finish(connect: &Connect<'_>) -> Result<(), Failure> {
         return output::json(&finished);
     }
     output::line(&format!(
-        "upgrade finished: the oldest version that nodes can join with or downgrade to is now {}",
+        "upgrade finished: nodes can no longer join with, or downgrade to, a version older than {}",
         finished.oldest_reader
     ))
 }

@@ -87,7 +87,7 @@ impl NodeActions<'_> {
         if !keeps_rolls(&leader.version) {
             let version = &leader.version;
             return Ok(Leader::Stays(format!(
-                "{name} runs Swarmer {version}, which cannot hand over the leadership"
+                "{name} runs Swarmer {version}, which cannot hand over the Swarm's leadership"
             )));
         }
         match connect::ask(&self.client(leader)?, Request::put(LEADER, "")).await {

@@ -60,7 +60,7 @@ pub(super) fn plan(roll: &RollingUpgrade, outlook: &Outlook<'_>) -> Vec<String> 
     let moves: Vec<&str> = moves.filter(|name| !stops.contains(name)).collect();
     if !moves.is_empty() {
         lines.push(format!(
-            "These services have a single replica, and may be down briefly if their volume moves or no other node can run a second replica: {}.",
+            "These services have a single replica, and may be down briefly while their volume moves, or if no other node can run a temporary second replica: {}.",
             moves.join(", ")
         ));
     }
@@ -92,7 +92,7 @@ pub(super) fn end(
     let is_renamed = |new: &&MemberSummary| roll.has_other_name(new);
     if let Some(new) = members.find(is_renamed) {
         lines.push(format!(
-            "Node {} joined under a new name, so it may belong to an autoscaling group. Make sure that each group's template uses the new image (Swarmer {}), or future machines will start with the old one.",
+            "Node {} has a different name from the node that it replaced, so it may belong to an autoscaling group. Make sure that each group's template uses the new image (Swarmer {}), or future machines will start with the old one.",
             new.name, new.version
         ));
     }

@@ -16,7 +16,7 @@ use crate::request::one_line;
 
 const LOGIN: &str = "logging in to vCenter";
 const LOGOUT: &str = "logging out of vCenter";
-const CONTENT: &str = "asking vCenter for its services";
+const CONTENT: &str = "asking vCenter for its API services (RetrieveServiceContent)";
 /// The oldest supported version; newer ones answer in its format.
 const ACTION: (HeaderName, HeaderValue) = (
     HeaderName::from_static("soapaction"),

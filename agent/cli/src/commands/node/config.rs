@@ -22,7 +22,7 @@ pub(crate) enum ConfigCommand {
     Check {
         /// File to validate (default: /etc/swarmer/swarmer.yaml, or servers.yml with --servers)
         file: Option<PathBuf>,
-        /// Validate a machine list (servers.yml) instead of a node's configuration. With --json, print the list with its defaults filled in
+        /// Validate servers.yml, the list of a cluster's machines, instead of a node's configuration. With --json, print the list with its defaults filled in
         #[arg(long)]
         servers: bool,
     },
@@ -73,7 +73,7 @@ fn check_servers(file: &Path, connect: &Connect<'_>) -> Result<(), Failure> {
     match connect.json() {
         true => output::json(&as_json(&servers)),
         false => output::line(&format!(
-            "{} is valid: it lists {} servers and {} other nodes of {}:{}",
+            "{} is valid: it lists {} servers and {} other nodes of cluster {}:{}",
             file.display(),
             servers.voters().count(),
             servers.servers.len() - servers.voters().count(),

@@ -158,7 +158,7 @@ fn execute(command: &str) -> Result<(), Failure> {
     let said = String::from_utf8_lossy(&ran.stderr);
     Err(Failure::not(
         format!("{command} failed ({}): {}", ran.status, said.trim()),
-        format!("the files were updated; fix the error and run {command} again"),
+        format!("the CA files were already updated; fix the error and run {command} again"),
     ))
 }
 
