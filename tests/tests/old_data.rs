@@ -103,7 +103,10 @@ fn has_everything(cluster: &Cluster, node: &Node) -> Result<()> {
             continue;
         }
         cluster.wait(&format!("{name} has {path}"), SOON, || {
-            let now = ask(node, path)?;
+            // An event's text is made when it is read, and this one was reworded in 0.3.0.
+            let now = ask(node, path)?.to_string();
+            let now = now.replace("the limit for keys was set to", "the limit of keys is");
+            let now: Value = serde_json::from_str(&now)?;
             ensure!(keeps(&now, then), "{now}\nhad been\n{then}");
             Ok(())
         })?;
