@@ -2,6 +2,7 @@
 
 mod changes;
 mod deploy_faults;
+mod safeguards;
 mod promises;
 
 use std::collections::BTreeMap;

@@ -171,7 +171,7 @@ fn in_order<'p>(stack: &Stack, found: &Found, plan: &'p StackPlan, prune: bool) 
     let frees = |name: &str| {
         let present = found
             .service(name)
-            .map(|one| super::stacks::ports(&one["Spec"]));
+            .map(|one| super::stack_problems::ports(&one["Spec"]));
         present
             .into_iter()
             .flatten()

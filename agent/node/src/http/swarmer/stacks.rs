@@ -1,6 +1,8 @@
 //! `/v1/swarmer/stacks/NAME`: deploys a Compose file, or says what that would change; goes back to an earlier
 //! deploy, and lists them.
 
+mod safeguards;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -15,7 +17,6 @@ use crate::deploys::{Content, DeployError};
 use crate::docker::{EngineError, RollbackOptions};
 use crate::http::base::{Api, Outcome, Problem, Reply, Request, parse_uint};
 use crate::http::responses::StackSummary;
-use crate::proxy;
 use swarmer_core::config::{self, ComposeFile, ConfigErrors};
 use swarmer_core::model::Subject;
 use swarmer_core::plan::deploys::{Deploy, DeploySummary, Progress};
@@ -159,9 +160,7 @@ async fn carry_out(
     let planned = engine.plan_stack(&mut content.stack, &content.options);
     let mut plan = Box::pin(planned).await?;
     plan.back_to = back_to;
-    let outlook = proxy::outlook(&api.store().state(), &content.stack.services, api.node())?;
-    plan.addresses = outlook.addresses;
-    plan.problems.extend(outlook.problems);
+    safeguards::check(api, &content, &mut plan).await?;
     if request.query.has("dry_run") {
         return Ok(plan);
     }

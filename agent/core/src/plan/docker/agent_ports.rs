@@ -1,0 +1,1 @@
+//! Refuses published ports that the agent itself listens on.

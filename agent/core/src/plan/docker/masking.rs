@@ -1,0 +1,1 @@
+//! Masks the values in a deploy plan that may be secret.

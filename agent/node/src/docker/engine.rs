@@ -1,0 +1,59 @@
+//! The operations on a Docker Engine that keep the Swarm together.
+
+use std::net::SocketAddr;
+
+use futures_util::future::BoxFuture;
+
+use super::error::EngineError;
+use swarmer_core::plan::swarm::{EngineInfo, JoinOffer, Networks, SwarmView, TemporaryReplicas};
+
+/// A change of a Swarm node. Only managers can make it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NodeChange {
+    Promote,
+    Demote,
+    Drain,
+    /// Unless its availability is another than `active`.
+    Pause,
+    /// If it is paused.
+    Activate,
+    /// Even if it seems to be alive. A manager must be demoted first.
+    Remove,
+}
+
+/// A Docker Engine as a member of a Swarm.
+pub trait Engine: Send + Sync + 'static {
+    fn info(&self) -> BoxFuture<'_, Result<EngineInfo, EngineError>>;
+    /// Only managers can answer.
+    fn swarm(&self) -> BoxFuture<'_, Result<SwarmView, EngineError>>;
+    /// Creates a Swarm with these networks, and labels it with this generation. Other engines reach this
+    /// one at `advertise`. `force`: from the state that the engine has, with it as the only manager, although
+    /// the others may live.
+    fn init(
+        &self,
+        advertise: SocketAddr,
+        generation: u64,
+        force: bool,
+        networks: Networks,
+    ) -> BoxFuture<'_, Result<(), EngineError>>;
+    /// Labels the Swarm that this engine manages with this generation.
+    fn label(&self, generation: u64) -> BoxFuture<'_, Result<(), EngineError>>;
+    /// Joins through a manager that answers now.
+    fn join<'a>(
+        &'a self,
+        offer: &'a JoinOffer,
+        advertise: SocketAddr,
+    ) -> BoxFuture<'a, Result<(), EngineError>>;
+    /// `force`: also if it is a manager.
+    fn leave(&self, force: bool) -> BoxFuture<'_, Result<(), EngineError>>;
+    fn change<'a>(
+        &'a self,
+        node: &'a str,
+        change: NodeChange,
+    ) -> BoxFuture<'a, Result<(), EngineError>>;
+    /// Has a service run so many tasks more than it was asked to.
+    fn set_temporary_replicas<'a>(
+        &'a self,
+        wanted: &'a TemporaryReplicas,
+    ) -> BoxFuture<'a, Result<(), EngineError>>;
+}

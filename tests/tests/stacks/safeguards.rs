@@ -1,0 +1,1 @@
+//! The plan refuses what cannot work, and masks secret values.
