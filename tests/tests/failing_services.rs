@@ -1,13 +1,16 @@
-//! A service whose checks fail counts in the verdict, wherever that is read.
+//! A service that fails is reported as failing: by `swarmer status` if its checks fail, and by `swarmer ps`
+//! if its tasks do.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
-use harness::Cluster;
+use anyhow::{Context as _, Result, ensure};
+use harness::lab::{self, Lab};
 use harness::node::Node;
 use harness::process::{output, printed, run};
 use harness::story::Story;
-use serde_json::Value;
+use harness::{Cluster, needs, swarm};
+use serde_json::{Value, json};
 
 const SOON: Duration = Duration::from_secs(60);
 /// The exit code of `--wait-healthy` after its time-out.
@@ -112,4 +115,90 @@ fn a_service_that_fails_is_told_everywhere() -> Result<()> {
     let waited = wait("60s")?;
     ensure!(waited.status.success(), "{}", printed(&waited));
     Ok(())
+}
+
+/// `swarmer ps`, with an operator's login.
+struct Ps<'c> {
+    cluster: &'c Cluster,
+    login: String,
+}
+
+impl Ps<'_> {
+    fn command(&self, name: &str) -> Result<std::process::Command> {
+        let arguments = ["ps", name, "--cluster", &self.login];
+        self.cluster.node("w1").swarmer(&arguments)
+    }
+
+    /// Waits until the service has these fields, and returns it with its tasks.
+    fn shows(&self, name: &str, fields: &Value) -> Result<Value> {
+        let fields = fields.as_object().context("the fields are no object")?;
+        self.cluster.wait(&format!("{name}: {fields:?}"), SOON, || {
+            let listed: Value = serde_json::from_str(&run(self.command(name)?.arg("--json"))?)?;
+            let service = &listed[0];
+            let matches = fields.iter().all(|(key, value)| service[key] == *value);
+            ensure!(matches, "{service:#}");
+            Ok(service.clone())
+        })
+    }
+}
+
+#[test]
+fn ps_shows_what_runs_and_why_it_fails() -> Result<()> {
+    if !needs::met("ps_shows_what_runs_and_why_it_fails", lab::ENGINE_NEEDS) {
+        return Ok(());
+    }
+    let story = Story::of("swarmer ps shows what runs, and why it fails");
+    let lab = Arc::new(Lab::new()?);
+    let cluster = Cluster::of(1).workers(1).in_lab(&lab).docker().start()?;
+    swarm::start_web(&cluster, "--constraint node.role==worker", SOON)?;
+    let docker = |words: &str, last: &str| {
+        let words: Vec<&str> = words.split(' ').chain([last]).collect();
+        cluster.engine("s1").docker(&words)
+    };
+    let create = "service create -d --no-resolve-image --constraint node.role==manager";
+    let crashes = format!("{create} --name crashes --restart-delay 1s busybox:test sh -c");
+    docker(&crashes, "sleep 2; exit 3")?;
+    let job = "--name job --mode replicated-job --restart-condition none";
+    docker(&format!("{create} {job} busybox:test sh -c"), "true")?;
+    let login = format!("{}/", cluster.folder().join("operator").display());
+    let server = cluster.node("s1").rpc_address().to_string();
+    let mut log_in = cluster
+        .node("w1")
+        .swarmer(&["login", &server, "--dir", &login])?;
+    run(log_in.env("SWARMER_TOKEN", cluster.token()))?;
+    let ps = Ps {
+        cluster: &cluster,
+        login,
+    };
+
+    story.phase("a service without a port is listed, with the usage of its task on the worker");
+    let web = ps.shows("web", &json!({ "health": "healthy", "nodes": ["w1"] }))?;
+    let task = &web["tasks"][0];
+    ensure!(task["current"] == true && task["node"] == "w1", "{web:#}");
+    ensure!(task["cpu_percent"].is_number(), "{web:#}");
+    let mistyped = output(&mut ps.command("wbe")?)?;
+    let is_refused = printed(&mistyped).contains("there is no stack or service \"wbe\"");
+    ensure!(is_refused && !mistyped.status.success(), "{mistyped:?}");
+
+    story.phase("a crash loop is failing while its task runs, until a new version fixes it");
+    let looping = ps.shows("crashes", &json!({ "health": "failing", "running": 1 }))?;
+    let reason = looping["reason"].as_str().unwrap_or_default();
+    ensure!(reason.contains("non-zero exit (3)"), "{looping:#}");
+    let update = "service update -d --no-resolve-image";
+    docker(&format!("{update} crashes --args"), "sleep 9999")?;
+    let fixed = json!({ "health": "healthy", "restarts": 0, "reason": null });
+    ps.shows("crashes", &fixed)?;
+
+    story.phase("a job that completed once fails in its next run");
+    ps.shows("job", &json!({ "health": "completed" }))?;
+    docker(&format!("{update} job --args"), "false")?;
+    ps.shows("job", &json!({ "health": "failing", "restarts": 1 }))?;
+
+    story.phase("the task of an unreachable node is no replica, and has no usage");
+    cluster.node("w1").kill()?;
+    let web = ps.shows("web", &json!({ "health": "failing", "available": 0 }))?;
+    let reason = web["reason"].as_str().unwrap_or_default();
+    ensure!(reason.starts_with("node w1 is unreachable"), "{web:#}");
+    ensure!(web["tasks"][0]["cpu_percent"].is_null(), "{web:#}");
+    cluster.still_serves()
 }

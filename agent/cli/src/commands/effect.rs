@@ -57,7 +57,7 @@ mod tests {
 
     /// `docker` and `log-level` depend on their arguments.
     const READ_ONLY_OR_LOCAL: &str = "agent,demo,demo stop,status,why,members,limits,kv get,kv list,kv export,watch,services,\
-        catalog services,catalog nodes,catalog datacenters,stack ls,stack history,volume ls,volume key,registry ls,\
+        catalog services,catalog nodes,catalog datacenters,ps,stack ls,stack history,volume ls,volume key,registry ls,\
         registry tags,registry inspect,registry policy,proxy,proxy serve,certificate list,ui,docker,discover,dns serve,\
         dns snippet,dns explain,token new,token derive,token list,login,use,upgrade status,cloud-init,config check,\
         config schema,snapshot save,snapshot save-swarm,snapshot inspect,ca show,trust,log-level,console,version,\

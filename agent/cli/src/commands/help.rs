@@ -8,7 +8,7 @@ use clap::Command;
 const GROUPS: [(&str, &str); 4] = [
     (
         "Applications",
-        "deploy stack volume registry proxy certificate docker",
+        "deploy ps stack volume registry proxy certificate docker",
     ),
     (
         "Cluster",
@@ -36,6 +36,11 @@ const EXAMPLES: &[(&str, &[(&str, &str)])] = &[
         ("Show what would change", "deploy compose.yml --dry-run"),
         ("Deploy, and keep each service on the node that has its volumes", "deploy compose.yml --name shop --pin"),
         ("Deploy from CI", "deploy compose.yml --prune --yes --rollback-on-failure"),
+    ]),
+    ("ps", &[
+        ("List all services", "ps"),
+        ("List the services of the stack shop", "ps shop"),
+        ("Show one service's tasks with their CPU and memory usage", "ps shop_web"),
     ]),
     ("stack", &[
         ("List the recent deploys of the stack shop", "stack history shop"),

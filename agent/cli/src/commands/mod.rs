@@ -19,7 +19,7 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 
-use applications::{certificate, deploy, docker, proxy, registry, stack, volume};
+use applications::{certificate, deploy, docker, proxy, ps, registry, stack, volume};
 use cluster::{
     ca, cloud_init, leave, limits, login, members, snapshot, status, swarm, token, use_cluster, why,
 };
@@ -90,6 +90,8 @@ enum Command {
     Event(event::Arguments),
     /// Deploy a Compose file as a stack
     Deploy(deploy::Arguments),
+    /// List the services that run, with their health and URLs
+    Ps(ps::Arguments),
     /// List, roll back and remove stacks
     #[command(subcommand)]
     Stack(stack::StackCommand),
@@ -218,6 +220,7 @@ async fn run(command: Command, connect: &Connect<'_>) -> Result<(), Failure> {
         Command::Event(arguments) => event::run(&arguments, connect).await,
         Command::Services(arguments) => services::run(&arguments, connect).await,
         Command::Deploy(arguments) => deploy::run(&arguments, connect).await,
+        Command::Ps(arguments) => ps::run(&arguments, connect).await,
         Command::Stack(command) => stack::run(&command, connect).await,
         Command::Volume(command) => volume::run(&command, connect).await,
         Command::Registry(command) => registry::run(&command, connect).await,

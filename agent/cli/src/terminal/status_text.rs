@@ -34,9 +34,7 @@ pub(crate) fn render(status: &ClusterStatus, answering: Option<&[bool]>) -> Stri
     };
     let summary = paint(colour, health::summary(&status.findings));
     let _ = writeln!(text, "health    {summary}");
-    for finding in &status.findings {
-        describe(&mut text, finding);
-    }
+    describe_all(&mut text, &status.findings);
     if status.cluster.is_none() {
         return text;
     }
@@ -48,8 +46,22 @@ pub(crate) fn render(status: &ClusterStatus, answering: Option<&[bool]>) -> Stri
     text
 }
 
+/// Each cause, with its consequences indented below it.
+pub(crate) fn describe_all(text: &mut String, findings: &[Finding]) {
+    for (cause, consequences) in health::by_cause(findings) {
+        describe(text, cause);
+        if !consequences.is_empty() {
+            let _ = writeln!(text, "{:<10}Consequences:", "");
+        }
+        for finding in consequences {
+            let _ = writeln!(text, "{:<10}- {finding}", "");
+            details(text, finding, 12);
+        }
+    }
+}
+
 /// The finding and, below it, what else is known: each a sentence.
-pub(crate) fn describe(text: &mut String, finding: &Finding) {
+fn describe(text: &mut String, finding: &Finding) {
     let severity = match finding.severity {
         Severity::Fails => paint(BAD, "FAILING"),
         Severity::Warns => paint(WARNING, "warning"),
@@ -57,9 +69,13 @@ pub(crate) fn describe(text: &mut String, finding: &Finding) {
     let since = finding.since.map(|since| format!(", for {}", age(since)));
     let since = since.unwrap_or_default();
     let _ = writeln!(text, "\n{severity}   {finding}{since}");
+    details(text, finding, 10);
+}
+
+fn details(text: &mut String, finding: &Finding, indent: usize) {
     for more in [&finding.evidence, &finding.cost, &finding.next] {
         if !more.is_empty() {
-            let _ = writeln!(text, "{:<10}{more}", "");
+            let _ = writeln!(text, "{:<indent$}{more}", "");
         }
     }
 }
@@ -262,6 +278,29 @@ mod tests {
         ] {
             assert!(text.contains(part), "{part:?} is not in\n{text}");
         }
+    }
+
+    #[test]
+    fn consequences_are_listed_below_their_cause() {
+        let cause = Finding::fails("w1", "is unreachable");
+        let findings = [
+            cause.clone(),
+            Finding::fails("api", "is down"),
+            Finding::warns("web", "is slow")
+                .next("Wait.")
+                .caused_by(&cause),
+        ];
+        let mut text = String::new();
+        describe_all(&mut text, &findings);
+        let expected = "
+FAILING   w1 is unreachable
+          Consequences:
+          - web is slow
+            Wait.
+
+FAILING   api is down
+";
+        assert_eq!(text, expected);
     }
 
     #[test]

@@ -43,6 +43,8 @@ pub const SWARM_PAUSED: &str = "swarm_paused";
 /// Of the Swarm's leader: services of one task that keep data in a volume, and how many nodes may run
 /// them, as `db=3,cache=1`.
 pub const SWARM_SINGLE: &str = "swarm_single";
+/// The Swarm's services that have a running task on this node, as `shop_db,shop_web`.
+pub const SWARM_TASKS: &str = "swarm_tasks";
 /// The digest of the newest copy of the Swarm's state that the server has.
 pub const SWARM_COPY: &str = "swarm_copy";
 /// Since when (Unix milliseconds) the server has failed to copy the Swarm's state. Empty: it has not.

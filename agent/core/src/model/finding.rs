@@ -25,6 +25,9 @@ pub struct Finding {
     /// It has nothing to do with the nodes that come and go, so `--wait-healthy` only names it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub apart: bool,
+    /// The finding of which this one is only a consequence, as its subject and problem: `w1 is unreachable`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cause: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -48,6 +51,7 @@ impl Finding {
             cost: String::new(),
             next: String::new(),
             apart: false,
+            cause: None,
         }
     }
 
@@ -71,6 +75,14 @@ impl Finding {
     #[must_use]
     pub fn set_apart(self, apart: bool) -> Self {
         Self { apart, ..self }
+    }
+
+    #[must_use]
+    pub fn caused_by(self, cause: &Self) -> Self {
+        Self {
+            cause: Some(cause.to_string()),
+            ..self
+        }
     }
 
     #[must_use]

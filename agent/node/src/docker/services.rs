@@ -1,5 +1,8 @@
 //! The Swarm's services, as operators see and change them. Only a manager's engine can answer.
 
+mod overview;
+mod usage;
+
 use std::collections::{BTreeMap, HashMap};
 
 use bollard::models::{Node, Service, Task, TaskState};
@@ -12,6 +15,9 @@ use super::failover;
 use super::local::LocalEngine;
 use super::sequence::in_sequence;
 use swarmer_runtime::http_client::escape_path;
+
+pub use overview::{ClusterNode, ClusterNodes, ServiceOverview, TaskOverview};
+pub use usage::{Usage, UsageByTask, UsageReader};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewService {
@@ -272,6 +278,7 @@ fn is_given_up(place: &[&Task]) -> bool {
 }
 
 /// A place's newest task says whether it runs, and if it does not, the newest that has an error says why.
+/// Errors of an older version of the service, or of an earlier run of a job, are left out.
 /// `lacks`: the service has fewer tasks than it is to have.
 fn errors(places: Vec<Vec<&Task>>, names: &HashMap<&str, &str>, lacks: bool) -> Vec<TaskError> {
     let errors = places.into_iter().filter_map(|tasks| {
@@ -289,7 +296,10 @@ fn errors(places: Vec<Vec<&Task>>, names: &HashMap<&str, &str>, lacks: bool) -> 
         ) {
             return None;
         }
-        tasks.iter().find_map(|task| {
+        let mut same_version = tasks
+            .iter()
+            .filter(|task| task.spec == wanted.spec && task.job_iteration == wanted.job_iteration);
+        same_version.find_map(|task| {
             let error = task.status.as_ref()?.err.clone()?;
             let node = task.node_id.as_deref().and_then(|id| names.get(id));
             (!error.is_empty()).then(|| TaskError {
@@ -350,6 +360,15 @@ mod tests {
         assert_eq!(of(Some(2)), [error]);
         let given_up = of(Some(3)).into_iter().map(|one| one.error);
         assert_eq!(given_up.collect::<Vec<_>>(), ["No such image", "exit (1)"]);
+    }
+
+    #[test]
+    fn the_error_of_an_older_version_is_not_shown_for_a_new_task() {
+        let old = task(1, 1, TaskState::SHUTDOWN, TaskState::FAILED, "exit (1)");
+        let mut new = task(1, 2, TaskState::RUNNING, TaskState::PREPARING, "");
+        new.spec = Some(bollard::models::TaskSpec::default());
+        let places = places([&old, &new].into_iter(), Some(1));
+        assert_eq!(errors(places, &HashMap::new(), true), []);
     }
 
     #[test]

@@ -89,6 +89,15 @@ pub(crate) fn operator(path: &'static str) -> Endpoint {
     }
 }
 
+/// For operators, and for servers that collect an answer from several nodes.
+pub(crate) fn servers(path: &'static str) -> Endpoint {
+    let access = Access::Server;
+    Endpoint {
+        access,
+        ..api(path)
+    }
+}
+
 /// For everybody: it reveals nothing about the cluster.
 pub(crate) fn open(path: &'static str) -> Endpoint {
     let access = Access::Anyone;

@@ -7,6 +7,7 @@ use swarmer_core::plan::deploys::DeploySummary;
 use swarmer_core::plan::upgrade::rolling::RollingUpgrade;
 use swarmer_core::plan::volumes::{Backup, Summary};
 
+pub use crate::docker::services::{ServiceOverview, TaskOverview};
 pub use crate::docker::{SwarmNode, SwarmServiceStatus, TaskError};
 pub use crate::machine::package::Installed;
 

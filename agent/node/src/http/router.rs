@@ -8,10 +8,10 @@ use super::consul::{
     agent_checks, agent_info, agent_services, autopilot, catalog, health, kv, left_out, machine,
     queries, register, session, status, txn, user_events,
 };
-use super::endpoint::{Endpoint, api, here, open, operator};
+use super::endpoint::{Endpoint, api, here, open, operator, servers};
 use super::swarmer::{
     cluster_status, images, logins, members, metrics, metrics_json, openapi, proxy, snapshots,
-    stacks, swarm_services, this_agent, tokens, ui, upgrades, volumes,
+    stacks, swarm_services, swarm_tasks, this_agent, tokens, ui, upgrades, volumes,
 };
 
 /// The largest KV value, as in Consul.
@@ -217,7 +217,7 @@ fn swarm_and_images() -> Vec<Endpoint> {
                 ("rollback", "Roll the service back to its definition before the last update"),
             ])
             .on("DELETE", swarm_services::remove).says("Removes a Swarm service")
-            .lists("Lists the Swarm's services, with the reasons why replicas are not running"),
+            .lists("Lists the Swarm's services with their stack, URLs, nodes, restarts and health, and the reason why a service is not healthy"),
         operator("/v1/swarmer/swarm/log/{name}")
             .on("GET", swarm_services::log).says("Returns a service's most recent log lines from all nodes").query(&[("lines", "Number of lines (default: 200)")]),
         operator("/v1/swarmer/swarm/nodes/{node}")
@@ -271,6 +271,18 @@ fn swarm_and_images() -> Vec<Endpoint> {
 }
 
 #[rustfmt::skip]
+fn tasks() -> Vec<Endpoint> {
+    vec![
+        operator("/v1/swarmer/swarm/tasks/{service}")
+            .on("GET", swarm_tasks::list_tasks).says("Lists a Swarm service's tasks, current ones first").query(&[
+                ("stats", "Also measure each task's CPU and memory usage, which takes up to 4 seconds; the values are null if the task's node does not answer"),
+            ]),
+        servers("/v1/swarmer/task-usage/{id}")
+            .on("GET", swarm_tasks::local_usage).says("Measures the CPU and memory usage of the tasks that the service with this ID has on this node; called by servers"),
+    ]
+}
+
+#[rustfmt::skip]
 fn pinned_volumes() -> Vec<Endpoint> {
     vec![
         operator("/v1/swarmer/volumes/{name}")
@@ -304,6 +316,7 @@ pub(crate) fn table() -> Vec<Endpoint> {
         swarmers(),
         members_and_machines(),
         swarm_and_images(),
+        tasks(),
         pinned_volumes(),
     ];
     all.into_iter().flatten().collect()

@@ -1,4 +1,4 @@
-//! Reports which data of services is on this machine.
+//! Reports which services have data or tasks on this machine.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -12,7 +12,7 @@ use swarmer_core::model::facts;
 use swarmer_core::plan::services::volumes::{self, Volume};
 use swarmer_runtime::task::Shutdown;
 
-/// Both calls take an engine a few milliseconds.
+/// The calls take an engine a few milliseconds.
 const INTERVAL: Duration = Duration::from_secs(5);
 /// The others are not reported.
 const MOST: usize = 100;
@@ -24,6 +24,10 @@ pub(crate) async fn run(engine: Arc<LocalEngine>, report: Arc<Report>, shutdown:
             let found = tokio::task::spawn_blocking(|| with_data(found)).await;
             // The task is never aborted, and a panic ends the process.
             report.set(facts::VOLUMES, volumes::report(&found.unwrap_or_default()));
+        }
+        if let Ok(services) = engine.local_services().await {
+            let services: Vec<String> = services.into_iter().take(MOST).collect();
+            report.set(facts::SWARM_TASKS, services.join(","));
         }
         tokio::select! {
             () = shutdown.begun() => return,

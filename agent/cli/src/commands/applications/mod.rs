@@ -5,6 +5,7 @@ pub(crate) mod deploy;
 mod deploy_pins;
 pub(crate) mod docker;
 pub(crate) mod proxy;
+pub(crate) mod ps;
 pub(crate) mod registry;
 pub(crate) mod stack;
 pub(crate) mod volume;

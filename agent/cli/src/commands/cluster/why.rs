@@ -37,14 +37,11 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         return output::json(&events);
     }
     let (_, status) = cluster_status::fetch_from(&client).await?;
-    let about = |finding: &&Finding| match &arguments.subject {
-        Some(subject) => finding.subject.eq_ignore_ascii_case(subject),
-        None => true,
-    };
     let mut now = String::new();
-    for finding in status.findings.iter().filter(about) {
-        status_text::describe(&mut now, finding);
-    }
+    status_text::describe_all(
+        &mut now,
+        &about(status.findings, arguments.subject.as_deref()),
+    );
     if events.is_empty() && !now.is_empty() {
         return output::raw(now.trim_start().as_bytes());
     }
@@ -63,6 +60,22 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     // As in a log, the newest is the nearest to the prompt.
     events.reverse();
     output::raw((render(&events) + &now).as_bytes())
+}
+
+/// The findings about `subject`, with their causes and their consequences.
+fn about(mut findings: Vec<Finding>, subject: Option<&str>) -> Vec<Finding> {
+    let is_meant =
+        |one: &Finding| subject.is_none_or(|subject| one.subject.eq_ignore_ascii_case(subject));
+    let meant: Vec<Finding> = findings
+        .iter()
+        .filter(|one| is_meant(one))
+        .cloned()
+        .collect();
+    let causes = |cause: &Finding, other: &Finding| other.cause == Some(cause.to_string());
+    findings.retain(|one| {
+        is_meant(one) || (meant.iter()).any(|meant| causes(one, meant) || causes(meant, one))
+    });
+    findings
 }
 
 /// Whether the catalog has a node or service of this name.
@@ -103,6 +116,16 @@ fn render(events: &[EventSummary]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_subject_is_shown_with_its_cause_or_its_consequences() {
+        let node = Finding::fails("w1", "is unreachable");
+        let service = |name| Finding::fails(name, "is down").caused_by(&node);
+        let all = vec![node.clone(), service("web"), service("db")];
+        assert_eq!(about(all.clone(), Some("w1")), all);
+        assert_eq!(about(all.clone(), Some("web")), all[..2]);
+        assert_eq!(about(all, Some("w2")), []);
+    }
 
     #[test]
     fn an_event_has_its_evidence_and_its_cause() {

@@ -1,19 +1,24 @@
 //! Whether the cluster is whole, and if not, what is wrong: the one verdict behind `swarmer status`,
 //! `--wait-healthy`, the console and `/metrics`.
 
+mod causes;
 mod images;
 mod limits;
 mod machines;
 mod pinned;
 mod proxy;
 mod servers;
+pub mod service_health;
 mod services;
 mod swarm;
 mod volumes;
 
 use crate::model::{ClusterStatus, Finding, MemberSummary, Severity};
 
-/// All findings, the worst first; none if the cluster is whole. One cause is one finding.
+pub use causes::by_cause;
+
+/// All findings, the worst first; none if the cluster is healthy. A finding that is only a consequence of
+/// another one names it as its `cause`.
 #[must_use]
 pub fn findings(status: &ClusterStatus) -> Vec<Finding> {
     if let Some(finding) = servers::no_leader(status) {
@@ -24,7 +29,10 @@ pub fn findings(status: &ClusterStatus) -> Vec<Finding> {
     findings.extend(machines::findings(status));
     findings.extend(swarm::findings(status));
     findings.extend(images::findings(status));
-    findings.extend(services::findings(status));
+    let mut symptoms = swarm::missing_tasks(status);
+    symptoms.extend(services::findings(status));
+    symptoms.extend(proxy::failing_services(status));
+    findings.extend(causes::group_symptoms(status, symptoms));
     findings.extend(pinned::findings(status));
     findings.extend(volumes::findings(status));
     findings.extend(proxy::findings(status));
@@ -67,13 +75,13 @@ pub fn in_the_way(status: &ClusterStatus) -> Vec<Finding> {
     findings.chain(unheard).collect()
 }
 
-/// `healthy`, or the worst in a sentence and how many more there are.
+/// `healthy`, or the worst cause in a sentence and how many more causes there are.
 #[must_use]
 pub fn summary(findings: &[Finding]) -> String {
-    match findings {
+    match &by_cause(findings)[..] {
         [] => "healthy".to_owned(),
-        [only] => only.to_string(),
-        [first, rest @ ..] => format!("{first}, and {} more", rest.len()),
+        [(only, _)] => only.to_string(),
+        [(first, _), rest @ ..] => format!("{first}, and {} more", rest.len()),
     }
 }
 

@@ -1,6 +1,6 @@
 //! Pinned volumes: lost homes, copies that fail, services that endanger the data.
 
-use super::{is_silent, list};
+use super::{is_silent, list, servers};
 use crate::model::{ClusterStatus, Finding};
 use crate::plan::volumes::{Kind, Summary, pinned};
 
@@ -42,7 +42,8 @@ fn unusable(status: &ClusterStatus, volume: &Summary, subject: &str) -> Option<F
             subject,
             format!("is unavailable: node {home} is unreachable"),
         )
-        .since(member.since),
+        .since(member.since)
+        .caused_by(&servers::unreachable(status, member)),
         (None, _) if volume.node.is_some() => Finding::fails(
             subject,
             format!("was on {home}, which has left the cluster"),

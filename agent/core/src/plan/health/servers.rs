@@ -54,10 +54,29 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
     findings
 }
 
+/// The finding that reports `member` as unreachable, which may be the finding about several workers.
+pub(super) fn unreachable(status: &ClusterStatus, member: &MemberSummary) -> Finding {
+    match (member.role.as_str(), &silent_workers(status)[..]) {
+        ("server", _) | (_, [] | [_, _, ..]) => silent(member),
+        (_, [workers]) => workers.clone(),
+    }
+}
+
 fn silent(member: &MemberSummary) -> Finding {
+    let mut evidence =
+        "The node has stopped renewing its lease, so its services were removed from DNS."
+            .to_owned();
+    // The Swarm keeps counting these tasks as running, so their services may have no finding of their own.
+    let services = member.reported(facts::SWARM_TASKS);
+    if !services.is_empty() {
+        let services = list(&services.split(',').collect::<Vec<_>>());
+        evidence = format!(
+            "{evidence} It had tasks of {services}: `swarmer ps` shows whether they were replaced."
+        );
+    }
     Finding::fails(&member.name, "is unreachable")
         .since(member.since)
-        .evidence("The node has stopped renewing its lease, so its services were removed from DNS.")
+        .evidence(evidence)
         .next(format!(
             "Restart or replace the machine. If it will not come back, run `swarmer members remove {}`.",
             member.name
@@ -115,7 +134,14 @@ fn missing_voters(status: &ClusterStatus) -> Option<Finding> {
         "the cluster",
         format!("has {voters} of {expect} voting servers"),
     );
-    let finding = finding.cost(spare(status));
+    let mut finding = finding.cost(spare(status));
+    let lost = status.members.iter();
+    let lost: Vec<&MemberSummary> = lost
+        .filter(|member| member.role == "server" && !member.voter && is_silent(member))
+        .collect();
+    if let Some(server) = lost.first().filter(|_| voters + lost.len() >= expect) {
+        finding = finding.caused_by(&silent(server));
+    }
     Some(if new.is_empty() {
         finding.next(format!(
             "Add servers ({} missing), or change the expected number of voting servers with `swarmer members expect N`.",

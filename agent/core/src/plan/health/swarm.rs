@@ -28,7 +28,6 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
     }
     let mut findings: Vec<Finding> = alive().filter_map(engine).collect();
     if !managers.is_empty() {
-        findings.extend(managers.iter().flat_map(|manager| services(manager)));
         findings.extend(copies(status));
         findings.extend(not_copied(status));
         findings.extend(locked(status));
@@ -39,7 +38,13 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
     findings
 }
 
-/// What the Swarm's leader reports of its services; other managers report nothing.
+/// The services with too few running tasks. Only the Swarm's leader reports them.
+pub(super) fn missing_tasks(status: &ClusterStatus) -> Vec<Finding> {
+    let managers = status.members.iter();
+    let managers = managers.filter(|one| is_heard(one) && role_of(one) == EngineRole::Manager);
+    managers.flat_map(services).collect()
+}
+
 fn services(manager: &MemberSummary) -> Vec<Finding> {
     let lacking = manager.reported(facts::SWARM_LACKS);
     let lacking = lacking.split(',').filter_map(|one| one.rsplit_once('='));
@@ -47,7 +52,7 @@ fn services(manager: &MemberSummary) -> Vec<Finding> {
         .map(|(name, tasks)| {
             let tasks = tasks.replace('/', " of ");
             Finding::fails(name, format!("has {tasks} tasks running"))
-                .next(format!("Run `docker service ps {name}` to see why."))
+                .next(format!("Run `swarmer ps {name}` to see why."))
         })
         .collect()
 }

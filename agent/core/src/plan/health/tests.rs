@@ -28,7 +28,7 @@ fn member(name: &str, role: &str) -> MemberSummary {
     }
 }
 
-fn whole() -> ClusterStatus {
+pub(super) fn whole() -> ClusterStatus {
     ClusterStatus {
         cluster: Some("c".into()),
         node: "s1".into(),
@@ -52,11 +52,11 @@ fn whole() -> ClusterStatus {
     }
 }
 
-fn report(member: &mut MemberSummary, key: &str, value: &str) {
+pub(super) fn report(member: &mut MemberSummary, key: &str, value: &str) {
     member.report.insert(key.into(), value.into());
 }
 
-fn fails(service: &str, passing: usize, nodes: &[&str]) -> FailingService {
+pub(super) fn fails(service: &str, passing: usize, nodes: &[&str]) -> FailingService {
     let instance = |node: &&str| FailingInstance {
         node: (*node).to_owned(),
         check: "up".to_owned(),

@@ -102,6 +102,10 @@ impl Caller {
             (Access::ThisAgent, Via::Host | Via::Container(_) | Via::Socket) => true,
             (Access::ThisAgent, Via::Tls) => self.role == Some(Role::Operator),
             (Access::ThisAgent, Via::Rpc) => false,
+            (Access::Server, via) => {
+                matches!(via, Via::Tls | Via::Socket)
+                    && matches!(self.role, Some(Role::Server | Role::Operator))
+            }
         }
     }
 
@@ -131,6 +135,8 @@ pub enum Access {
     ThisAgent,
     /// Operators: their certificate or token on the TLS port, or root on this host.
     Operator,
+    /// Operators, and servers on the TLS port.
+    Server,
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@ use std::sync::{Arc, OnceLock};
 
 use crate::deploys::Deploys;
 use crate::docker::LocalEngine;
+use crate::docker::services::UsageReader;
 use crate::machine::package::Package;
 use crate::machine::stop::MachineStop;
 use crate::membership::authority::Authority;
@@ -35,6 +36,8 @@ pub struct Parts {
     pub(crate) images: OnceLock<Images>,
     /// Set when this node's registry port serves: the agent's package comes over it.
     pub(crate) package: OnceLock<Package>,
+    /// Set when a node with a Docker Engine has become a member.
+    pub(crate) usage: OnceLock<UsageReader>,
 }
 
 impl Parts {
@@ -55,6 +58,7 @@ impl Parts {
             deploys: OnceLock::new(),
             images: OnceLock::new(),
             package: OnceLock::new(),
+            usage: OnceLock::new(),
         }
     }
 

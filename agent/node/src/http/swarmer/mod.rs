@@ -13,6 +13,7 @@ pub(crate) mod proxy;
 pub(crate) mod snapshots;
 pub(crate) mod stacks;
 pub(crate) mod swarm_services;
+pub(crate) mod swarm_tasks;
 pub(crate) mod this_agent;
 pub(crate) mod tokens;
 pub(crate) mod ui;

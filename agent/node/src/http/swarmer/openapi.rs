@@ -75,7 +75,7 @@ fn operation(endpoint: &Endpoint, act: &Act, path: &str) -> Value {
         let content = json!({ "application/json": { "example": example } });
         operation["requestBody"] = json!({ "required": true, "content": content });
     }
-    if endpoint.access == Access::Operator {
+    if matches!(endpoint.access, Access::Operator | Access::Server) {
         operation["security"] = json!([{ "certificate": [] }, { "token": [] }]);
     }
     operation

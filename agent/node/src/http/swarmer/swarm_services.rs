@@ -2,6 +2,7 @@
 
 use serde_json::json;
 
+use super::swarm_tasks;
 use crate::docker::{Availability, EngineError, NewService, ServiceChange};
 use crate::http::base::{Api, Outcome, Problem, Reply, Request, parse_uint};
 use crate::swarm::{EngineUnit, HandOverError, Seat, forget_pause, swarm_node_named};
@@ -56,10 +57,10 @@ fn name(request: &Request) -> Result<&str, Problem> {
 
 /// A service as a Compose file; without a name, lists all.
 pub(crate) async fn show(api: Api, request: Request) -> Outcome {
-    let engine = api.parts().manager()?;
     if request.tail().is_empty() {
-        return Ok(Reply::json(request.pretty(), &engine.services().await?));
+        return swarm_tasks::list_services(&api, &request).await;
     }
+    let engine = api.parts().manager()?;
     let file = engine.compose_file(name(&request)?).await?;
     Ok(Reply::json(request.pretty(), &json!({ "compose": file })))
 }

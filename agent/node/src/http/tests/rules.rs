@@ -134,6 +134,7 @@ async fn t6_operators_endpoints_are_refused_on_plain_http_and_for_nodes() {
         ("DELETE", "/v1/swarmer/swarm/services/web"),
         ("GET", "/v1/swarmer/swarm/services/web"),
         ("GET", "/v1/swarmer/swarm/log/web"),
+        ("GET", "/v1/swarmer/swarm/tasks/web?stats"),
         ("GET", "/v1/swarmer/agent-log/n1"),
         ("GET", "/v1/snapshot"),
         ("PUT", "/v1/snapshot"),
@@ -171,6 +172,23 @@ async fn t6_operators_endpoints_are_refused_on_plain_http_and_for_nodes() {
     assert_eq!(agent.ask_as(tls, "GET", "/v1/kv/a", "").await.status, 403);
     assert_eq!(agent.ask_as(tls, "GET", "/metrics", "").await.status, 403);
     assert_eq!(agent.ask_as(tls, "GET", "/healthz", "").await.status, 200);
+}
+
+#[tokio::test]
+async fn t6_only_servers_and_operators_may_read_the_usage_of_tasks() {
+    let agent = TestAgent::new();
+    for (caller, is_refused) in [
+        (Caller::plain(Via::Host), true),
+        (Caller::tls(None), true),
+        (Caller::tls(Some((Role::Worker, Some(WORKER)))), true),
+        (Caller::rpc(Role::Server, NODE), true),
+        (Caller::tls(Some((Role::Server, Some(NODE)))), false),
+        (Caller::socket(), false),
+    ] {
+        let uri = "/v1/swarmer/task-usage/w";
+        let seen = agent.ask_as(caller, "GET", uri, "").await;
+        assert_eq!(seen.status == 403, is_refused, "{caller:?}: {}", seen.body);
+    }
 }
 
 #[tokio::test]

@@ -1,0 +1,347 @@
+//! `swarmer ps`: the Swarm's services with their health, and the tasks of one service.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Write as _;
+
+use clap::Args;
+use serde::Serialize;
+use serde::de::IgnoredAny;
+use serde_json::Value;
+
+use super::docker::is_cluster;
+use super::registry::size;
+use crate::client::connect::{self, Connect};
+use crate::failure::Failure;
+use crate::terminal::colour::{BAD, GOOD, PLAIN, WARNING};
+use crate::terminal::output;
+use crate::terminal::table::{Table, clean};
+use swarmer_core::model::duration::age;
+use swarmer_core::plan::docker::json::{items, string};
+use swarmer_core::plan::health::service_health::{Health, Mode};
+use swarmer_node::http::responses::{ServiceOverview, TaskOverview};
+use swarmer_runtime::http_client::{AgentClient, escape_path};
+use swarmer_runtime::task::clock;
+
+/// A list in a table cell or in an error names this many items, and counts the rest.
+const LISTED: usize = 5;
+/// Task IDs are shortened to this length, as in `docker service ps`.
+const SHORT_ID: usize = 12;
+const LIST_ALL: &str = "Run `swarmer ps` to list all services.";
+
+#[derive(Args)]
+pub(crate) struct Arguments {
+    /// Show only this stack's services, or this service and its tasks
+    #[arg(value_name = "STACK|SERVICE")]
+    name: Option<String>,
+}
+
+#[derive(Serialize)]
+struct Listed {
+    #[serde(flatten)]
+    service: ServiceOverview,
+    /// Only for the service that the command line names.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    tasks: Option<Vec<TaskOverview>>,
+}
+
+pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Failure> {
+    let client = connect.operator()?;
+    let mut services: Vec<ServiceOverview> =
+        connect::read(&client, "/v1/swarmer/swarm/services/").await?;
+    let is_older_server = services.iter().any(|service| service.health.is_none());
+    if is_older_server {
+        complete_from_older_server(&client, &mut services).await;
+    }
+    let name = arguments.name.as_deref();
+    let mut listed = Vec::new();
+    for service in select(services, name)? {
+        let tasks = match name.filter(|name| *name == service.status.name && !is_older_server) {
+            Some(name) => {
+                let path = format!("/v1/swarmer/swarm/tasks/{}?stats", escape_path(name));
+                Some(connect::read(&client, &path).await?)
+            }
+            None => None,
+        };
+        listed.push(Listed { service, tasks });
+    }
+    if is_older_server {
+        output::note(
+            "This server runs an older version, which does not report nodes, restarts, crash loops or tasks. Run `swarmer docker service ps SERVICE` to see them.",
+        );
+    }
+    match (connect.json(), listed.is_empty()) {
+        (true, _) => output::json(&listed),
+        (false, true) => output::line("No services yet. Run `swarmer deploy FILE` to deploy some."),
+        (false, false) => output::raw(render(&listed, clock::unix_millis()).as_bytes()),
+    }
+}
+
+/// Adds what servers up to version 0.2.0 provide on other routes. Version 0.1.0 does not have these routes.
+async fn complete_from_older_server(client: &AgentClient, services: &mut [ServiceOverview]) {
+    let stacks = connect::read(client, "/v1/swarmer/stacks/").await;
+    let stacks: BTreeMap<String, IgnoredAny> = stacks.unwrap_or_default();
+    let proxy = connect::read(client, "/v1/swarmer/entry").await;
+    let (stacks, proxy): (Vec<String>, Value) =
+        (stacks.into_keys().collect(), proxy.unwrap_or_default());
+    for service in services {
+        complete(service, &stacks, &proxy);
+    }
+}
+
+fn complete(service: &mut ServiceOverview, stacks: &[String], proxy: &Value) {
+    let name = service.status.name.as_str();
+    let stacks = stacks.iter();
+    let stacks = stacks.filter(|stack| name.starts_with(&format!("{stack}_")));
+    service.stack = stacks.max_by_key(|stack| stack.len()).cloned();
+    let sites = items(&proxy["Sites"]);
+    let sites = sites.filter(|site| site["Service"] == name && site["Closed"] != true);
+    let places = sites.flat_map(|site| items(&site["Places"]));
+    let urls = places.map(|place| format!("https://{}", string(place)));
+    service.urls = urls.collect();
+    service.reason = service
+        .status
+        .errors
+        .first()
+        .map(|error| match error.node.as_str() {
+            "" => error.error.clone(),
+            node => format!("{} (on {node})", error.error),
+        });
+}
+
+fn select(
+    mut services: Vec<ServiceOverview>,
+    name: Option<&str>,
+) -> Result<Vec<ServiceOverview>, Failure> {
+    let Some(name) = name else {
+        return Ok(services);
+    };
+    let is_meant =
+        |one: &ServiceOverview| one.status.name == name || one.stack.as_deref() == Some(name);
+    if !services.iter().any(is_meant) {
+        let found = format!("there is no stack or service {name:?}");
+        return Err(Failure::not(found, hint(&services, name)));
+    }
+    services.retain(is_meant);
+    Ok(services)
+}
+
+fn hint(services: &[ServiceOverview], name: &str) -> String {
+    if is_cluster(name) {
+        return format!("To list the services of another cluster, use --cluster {name}.");
+    }
+    let stacks = services.iter().filter_map(|one| one.stack.as_deref());
+    let stacks: BTreeSet<&str> = stacks.collect();
+    let names = services.iter().map(|one| one.status.name.as_str());
+    // A Compose file names its services without the stack's prefix.
+    let similar = names.filter(|known| known.to_lowercase().contains(&name.to_lowercase()));
+    let similar: Vec<String> = similar.map(str::to_owned).collect();
+    let stacks: Vec<String> = stacks.into_iter().map(str::to_owned).collect();
+    match (similar.is_empty(), stacks.is_empty()) {
+        (false, _) => format!("Did you mean {}?", short_list(&similar, " or ")),
+        (true, false) => format!("Stacks: {}. {LIST_ALL}", short_list(&stacks, ", ")),
+        (true, true) => LIST_ALL.to_owned(),
+    }
+}
+
+fn short_list(items: &[String], separator: &str) -> String {
+    match items.split_at_checked(LISTED) {
+        Some((first, rest @ [_, ..])) => {
+            format!("{} and {} more", first.join(separator), rest.len())
+        }
+        _ => items.join(separator),
+    }
+}
+
+fn render(listed: &[Listed], now: u64) -> String {
+    let headings = [
+        "SERVICE", "REPLICAS", "HEALTH", "RESTARTS", "IMAGE", "NODES", "URL",
+    ];
+    let mut table = Table::new(&headings).with_style(|column, cell| match (column, cell) {
+        (2, "healthy" | "completed") => GOOD,
+        (2, "starting") => WARNING,
+        (2, "failing") => BAD,
+        _ => PLAIN,
+    });
+    let mut reasons = String::new();
+    for Listed { service, .. } in listed {
+        let (name, restarts) = (&service.status.name, service.restarts);
+        table.row([
+            name.clone(),
+            replicas(service),
+            health(service).to_owned(),
+            restarts.map(|count| count.to_string()).unwrap_or_default(),
+            without_digest(&service.status.image),
+            short_list(&service.nodes, ","),
+            short_list(&service.urls, ","),
+        ]);
+        if let Some(reason) = &service.reason {
+            let line = format!("{name} is {}: {reason}", health(service));
+            let _ = writeln!(reasons, "{}", clean(&line));
+        }
+    }
+    let tasks = listed.iter().filter_map(|one| one.tasks.as_deref());
+    let tasks = tasks.filter(|tasks| !tasks.is_empty());
+    let mut parts = vec![table.render(), reasons];
+    parts.extend(tasks.map(|tasks| task_table(tasks, now).render()));
+    parts.retain(|part| !part.is_empty());
+    parts.join("\n")
+}
+
+fn replicas(service: &ServiceOverview) -> String {
+    let status = &service.status;
+    let available = service.available.unwrap_or(status.running);
+    match service.mode {
+        Some(Mode::ReplicatedJob | Mode::GlobalJob) => "job".to_owned(),
+        Some(Mode::Global) => format!("{available} (global)"),
+        Some(Mode::Replicated) | None => format!("{available}/{}", status.desired),
+    }
+}
+
+/// An older server does not detect crash loops, so its services are at best "running".
+fn health(service: &ServiceOverview) -> &'static str {
+    let status = &service.status;
+    match service.health {
+        Some(Health::Healthy) => "healthy",
+        Some(Health::Starting) => "starting",
+        Some(Health::Failing) => "failing",
+        Some(Health::Completed) => "completed",
+        Some(Health::Stopped) => "stopped",
+        None if service.reason.is_some() || status.given_up > 0 => "failing",
+        None if status.running < status.desired => "starting",
+        None if status.running > 0 => "running",
+        None if status.ended > 0 => "completed",
+        None => "stopped",
+    }
+}
+
+/// An image that has no tag keeps its digest.
+fn without_digest(image: &str) -> String {
+    let has_tag = |name: &&str| {
+        name.rsplit('/')
+            .next()
+            .is_some_and(|last| last.contains(':'))
+    };
+    let name = image.split('@').next().filter(has_tag);
+    name.unwrap_or(image).to_owned()
+}
+
+fn task_table(tasks: &[TaskOverview], now: u64) -> Table {
+    let mut table = Table::new(&[
+        "TASK", "SLOT", "NODE", "STATE", "FOR", "CPU", "MEMORY", "IMAGE", "ERROR",
+    ]);
+    for task in tasks {
+        let state = match (task.current, task.state.as_str()) {
+            (false, "running") => "stopping",
+            (_, state) => state,
+        };
+        let slot = (task.slot > 0).then(|| task.slot.to_string());
+        let cpu = task.usage.cpu_percent.map(|cpu| format!("{cpu:.1}%"));
+        table.row([
+            task.id.chars().take(SHORT_ID).collect(),
+            slot.unwrap_or_default(),
+            task.node.clone(),
+            state.to_owned(),
+            age(now.saturating_sub(task.since)),
+            cpu.unwrap_or_default(),
+            task.usage.memory_bytes.map(size).unwrap_or_default(),
+            without_digest(&task.image),
+            task.error.clone().unwrap_or_default(),
+        ]);
+    }
+    table
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    fn services() -> Vec<ServiceOverview> {
+        let service = |name: &str, stack: Option<&str>| json!({ "name": name, "stack": stack });
+        let services = json!([
+            service("plain", None),
+            service("shop_db", Some("shop")),
+            service("shop_web", Some("shop")),
+            service("shop_two_web", Some("shop_two")),
+        ]);
+        serde_json::from_value(services).unwrap()
+    }
+
+    #[test]
+    fn a_name_selects_a_stack_or_a_service() {
+        let selected = |name| -> Vec<String> {
+            let selected = select(services(), name).unwrap().into_iter();
+            selected.map(|one| one.status.name).collect()
+        };
+        assert_eq!(selected(None).len(), 4);
+        assert_eq!(selected(Some("shop")), ["shop_db", "shop_web"]);
+        assert_eq!(selected(Some("plain")), ["plain"]);
+        let error = select(services(), Some("shop_")).unwrap_err().to_string();
+        assert_eq!(error, "there is no stack or service \"shop_\"");
+    }
+
+    #[test]
+    fn an_unknown_name_gets_a_hint() {
+        for (name, expected) in [
+            ("web", "Did you mean shop_web or shop_two_web?"),
+            (
+                "shpo",
+                "shop, shop_two. Run `swarmer ps` to list all services.",
+            ),
+            ("shop:prod", "use --cluster shop:prod."),
+        ] {
+            let hint = hint(&services(), name);
+            assert!(hint.ends_with(expected), "{name}: {hint}");
+        }
+    }
+
+    #[test]
+    fn a_service_is_shown_with_its_reason_and_its_tasks() {
+        let service = json!({
+            "name": "shop_web", "image": "shop:2@sha256:ab", "running": 2, "desired": 2, "available": 1,
+            "mode": "replicated", "health": "failing", "restarts": 3, "nodes": ["w1"],
+            "urls": ["https://shop.example.com"], "reason": "exit (1)\u{1b}[2J",
+        });
+        let tasks = json!([{
+            "id": "abcdefghijklmnop", "slot": 1, "node": "w1", "state": "running", "current": true,
+            "since": 1000, "image": "shop@sha256:ab", "cpu_percent": 12.5, "memory_bytes": 3_000_000,
+        }]);
+        let listed = Listed {
+            service: serde_json::from_value(service).unwrap(),
+            tasks: serde_json::from_value(tasks).unwrap(),
+        };
+        let expected = "\
+SERVICE   REPLICAS  HEALTH   RESTARTS  IMAGE   NODES  URL
+shop_web  1/2       failing  3         shop:2  w1     https://shop.example.com
+
+shop_web is failing: exit (1) [2J
+
+TASK          SLOT  NODE  STATE    FOR  CPU    MEMORY  IMAGE           ERROR
+abcdefghijkl  1     w1    running  9 s  12.5%  3 MB    shop@sha256:ab  -
+";
+        assert_eq!(render(&[listed], 10_000), expected);
+    }
+
+    #[test]
+    fn the_response_of_a_0_2_0_server_is_completed() {
+        let released = json!({
+            "name": "shop_two_web", "registered": null, "image": "shop:2", "replicas": 2, "running": 1,
+            "desired": 2, "stand_ins": 0, "ended": 0, "given_up": 0, "update": null,
+            "errors": [{ "node": "w1", "error": "exit (1)" }],
+        });
+        let mut service: ServiceOverview = serde_json::from_value(released).unwrap();
+        let site =
+            json!({ "Service": "shop_two_web", "Places": ["a.example.com"], "Closed": false });
+        let stacks = ["shop", "shop_two"].map(str::to_owned);
+        complete(&mut service, &stacks, &json!({ "Sites": [site] }));
+        assert_eq!(service.stack.as_deref(), Some("shop_two"));
+        let tasks = None;
+        let expected = "\
+SERVICE       REPLICAS  HEALTH   RESTARTS  IMAGE   NODES  URL
+shop_two_web  1/2       failing  -         shop:2  -      https://a.example.com
+
+shop_two_web is failing: exit (1) (on w1)
+";
+        assert_eq!(render(&[Listed { service, tasks }], 0), expected);
+    }
+}

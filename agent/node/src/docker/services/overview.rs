@@ -1,0 +1,344 @@
+//! The Swarm's services with their health, and their tasks.
+//!
+//! This module reads Docker's raw JSON. Bollard's types omit a service's health check, so they cannot tell
+//! all versions of a service apart.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use bollard::models::{Node, NodeSpecAvailabilityEnum, NodeState as DockerNodeState};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+
+use super::usage::Usage;
+use super::{SwarmServiceStatus, names, statuses};
+use crate::docker::{EngineError, LocalEngine};
+use swarmer_core::config::STACK_LABEL;
+use swarmer_core::plan::docker::json::{items, string};
+use swarmer_core::plan::health::service_health::{Health, Mode, NodeState, Service, Task};
+use swarmer_runtime::http_client::{escape, escape_path};
+use swarmer_runtime::task::clock;
+
+/// The parts of a service's `TaskTemplate` that Docker copies into each task's `Spec`.
+const TASK_SETTINGS: [&str; 7] = [
+    "ContainerSpec",
+    "ForceUpdate",
+    "LogDriver",
+    "Networks",
+    "Placement",
+    "Resources",
+    "RestartPolicy",
+];
+
+/// Servers of version 0.2.0 and older send only `status`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ServiceOverview {
+    #[serde(flatten)]
+    pub status: SwarmServiceStatus,
+    pub stack: Option<String>,
+    pub mode: Option<Mode>,
+    /// Where the reverse proxy serves the service.
+    pub urls: Vec<String>,
+    /// The nodes of the available tasks.
+    pub nodes: Vec<String>,
+    /// The running tasks. Unlike `running`, this excludes tasks that are stopping or on unreachable nodes.
+    pub available: Option<u64>,
+    /// The failed tasks of the current version that Swarm still lists.
+    pub restarts: Option<u64>,
+    pub health: Option<Health>,
+    /// Why the service is starting, failing or stopped.
+    pub reason: Option<String>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct TaskOverview {
+    pub id: String,
+    /// 0 for the tasks of a global service.
+    pub slot: u64,
+    /// Empty until the task is assigned to a node.
+    pub node: String,
+    pub state: String,
+    pub desired_state: String,
+    /// False for a task that was replaced or removed.
+    pub current: bool,
+    /// In Unix milliseconds.
+    pub created: u64,
+    /// When the task entered its state, in Unix milliseconds.
+    pub since: u64,
+    pub image: String,
+    pub error: Option<String>,
+    #[serde(flatten)]
+    pub usage: Usage,
+}
+
+/// What the cluster knows about one of the Swarm's nodes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ClusterNode {
+    /// The member's name, which can differ from the host name that Docker shows.
+    pub name: String,
+    /// The cluster notices a dead node several seconds before the Swarm does.
+    pub unreachable: bool,
+}
+
+/// The cluster's members by their node IDs in the Swarm.
+pub type ClusterNodes = BTreeMap<String, ClusterNode>;
+
+impl LocalEngine {
+    /// All services by name, without their `urls`.
+    pub async fn service_overviews(
+        &self,
+        members: &ClusterNodes,
+    ) -> Result<Vec<ServiceOverview>, EngineError> {
+        let (services, tasks, nodes) = tokio::try_join!(
+            self.get("service ls", "/services?status=true"),
+            self.get("service ps", "/tasks"),
+            self.nodes(),
+        )?;
+        let now = clock::unix_millis();
+        overviews(&services, &tasks, &nodes, members, now)
+    }
+
+    /// The service's ID and its tasks, without their `usage`.
+    pub async fn task_overviews(
+        &self,
+        name: &str,
+        members: &ClusterNodes,
+    ) -> Result<(String, Vec<TaskOverview>), EngineError> {
+        let path = format!("/services/{}", escape_path(name));
+        let found = self.get("service inspect", &path).await?;
+        let id = string(&found["ID"]);
+        let filters = escape(&json!({ "service": [id] }).to_string());
+        let path = format!("/tasks?filters={filters}");
+        let (tasks, nodes) = tokio::try_join!(self.get("service ps", &path), self.nodes())?;
+        let service = service(&found, &tasks, &node_states(&nodes, members));
+        let tasks = service.current_first().into_iter();
+        let tasks = tasks.map(|(task, current)| task_overview(task.clone(), current));
+        Ok((id.to_owned(), tasks.collect()))
+    }
+}
+
+fn typed<T: DeserializeOwned>(act: &'static str, list: &Value) -> Result<Vec<T>, EngineError> {
+    Vec::deserialize(list).map_err(|error| EngineError::Api {
+        act,
+        status: 500,
+        message: format!("cannot parse the response: {error}"),
+    })
+}
+
+fn overviews(
+    services: &Value,
+    tasks: &Value,
+    nodes: &[Node],
+    members: &ClusterNodes,
+    now: u64,
+) -> Result<Vec<ServiceOverview>, EngineError> {
+    let typed_tasks = typed("service ps", tasks)?;
+    let statuses = statuses(typed("service ls", services)?, &typed_tasks, &names(nodes));
+    let nodes = node_states(nodes, members);
+    let overviews = statuses.into_iter().filter_map(|status| {
+        let found = items(services).find(|one| one["Spec"]["Name"] == status.name)?;
+        let mut service = service(found, tasks, &nodes);
+        service.replicas = service.replicas.saturating_sub(status.stand_ins);
+        let verdict = service.verdict(now);
+        let available = || service.tasks.iter().filter(|task| task.is_available());
+        let nodes: BTreeSet<String> = available().map(|task| task.node.clone()).collect();
+        let stack = found["Spec"]["Labels"][STACK_LABEL].as_str();
+        Some(ServiceOverview {
+            status,
+            stack: stack.map(str::to_owned),
+            mode: Some(service.mode),
+            urls: Vec::new(),
+            nodes: nodes.into_iter().collect(),
+            available: Some(available().count() as u64),
+            restarts: Some(service.restarts()),
+            health: Some(verdict.health),
+            reason: verdict.reason,
+        })
+    });
+    Ok(overviews.collect())
+}
+
+/// The name and state of each node, by its ID in the Swarm.
+type NodeStates<'n> = HashMap<&'n str, (&'n str, NodeState)>;
+
+fn node_states<'n>(nodes: &'n [Node], members: &'n ClusterNodes) -> NodeStates<'n> {
+    let hostnames = names(nodes);
+    let states = nodes.iter().filter_map(|node| {
+        let id = node.id.as_deref()?;
+        let member = members.get(id);
+        let is_down =
+            node.status.as_ref().and_then(|status| status.state) == Some(DockerNodeState::DOWN);
+        let availability = node.spec.as_ref().and_then(|spec| spec.availability);
+        let state = if is_down || member.is_some_and(|member| member.unreachable) {
+            NodeState::Unreachable
+        } else if availability == Some(NodeSpecAvailabilityEnum::DRAIN) {
+            NodeState::Drained
+        } else {
+            NodeState::Ready
+        };
+        let name = member.map(|member| member.name.as_str());
+        let name = name.or_else(|| hostnames.get(id).copied()).unwrap_or(id);
+        Some((id, (name, state)))
+    });
+    states.collect()
+}
+
+/// `tasks` may include the tasks of other services.
+fn service(found: &Value, tasks: &Value, nodes: &NodeStates<'_>) -> Service {
+    let modes = &found["Spec"]["Mode"];
+    let (mode, replicas) = if let Some(job) = modes.get("ReplicatedJob") {
+        let completions = job["TotalCompletions"].as_u64();
+        let completions = completions.or_else(|| job["MaxConcurrent"].as_u64());
+        (Mode::ReplicatedJob, completions)
+    } else if modes.get("GlobalJob").is_some() {
+        (Mode::GlobalJob, None)
+    } else if modes.get("Global").is_some() {
+        (Mode::Global, None)
+    } else {
+        (Mode::Replicated, modes["Replicated"]["Replicas"].as_u64())
+    };
+    let is_up_to_date = |task: &Value| {
+        let run = |job: &Value| job["JobIteration"]["Index"].as_u64().unwrap_or(0);
+        let template = &found["Spec"]["TaskTemplate"];
+        let is_same = |key: &&str| task["Spec"][key] == template[key];
+        match mode.is_job() {
+            true => run(task) == run(&found["JobStatus"]),
+            false => TASK_SETTINGS.iter().all(is_same),
+        }
+    };
+    let own = items(tasks).filter(|task| task["ServiceID"] == found["ID"]);
+    let own = own.map(|found| task(found, is_up_to_date(found), nodes));
+    Service {
+        mode,
+        replicas: replicas.unwrap_or(1),
+        update: string(&found["UpdateStatus"]["State"]).to_owned(),
+        tasks: own.collect(),
+    }
+}
+
+fn task(found: &Value, up_to_date: bool, nodes: &NodeStates<'_>) -> Task {
+    let (node, node_state) = match string(&found["NodeID"]) {
+        "" => ("", NodeState::Ready),
+        // A node that is not listed was removed from the Swarm.
+        id => (nodes.get(id).copied()).unwrap_or((id, NodeState::Unreachable)),
+    };
+    let status = &found["Status"];
+    let error = status["Err"].as_str().filter(|error| !error.is_empty());
+    Task {
+        id: string(&found["ID"]).to_owned(),
+        slot: found["Slot"].as_u64().unwrap_or(0),
+        node: node.to_owned(),
+        node_state,
+        state: string(&status["State"]).to_owned(),
+        desired_state: string(&found["DesiredState"]).to_owned(),
+        up_to_date,
+        created: unix_millis(&found["CreatedAt"]),
+        since: unix_millis(&status["Timestamp"]),
+        image: string(&found["Spec"]["ContainerSpec"]["Image"]).to_owned(),
+        error: error.map(str::to_owned),
+    }
+}
+
+fn unix_millis(time: &Value) -> u64 {
+    let time = OffsetDateTime::parse(string(time), &Rfc3339);
+    let millis = time.map_or(0, |time| time.unix_timestamp_nanos() / 1_000_000);
+    u64::try_from(millis).unwrap_or(0)
+}
+
+fn task_overview(task: Task, current: bool) -> TaskOverview {
+    // Docker keeps the last state that a dead node has reported.
+    let is_unknown = task.node_state == NodeState::Unreachable && task.state == "running";
+    let unreachable = is_unknown.then(|| format!("node {} is unreachable", task.node));
+    TaskOverview {
+        id: task.id,
+        slot: task.slot,
+        node: task.node,
+        state: task.state,
+        desired_state: task.desired_state,
+        current,
+        created: task.created,
+        since: task.since,
+        image: task.image,
+        error: task.error.or(unreachable),
+        usage: Usage::default(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NOW: &str = "2026-01-01T00:01:00.5Z";
+
+    fn docker_task(second: u32, desired: &str, state: &str, spec: &Value) -> Value {
+        let time = format!("2026-01-01T00:00:{second}.123456789Z");
+        let error = (state == "failed").then_some("task: non-zero exit (1)");
+        json!({
+            "ID": time, "ServiceID": "s", "Slot": 1, "NodeID": "n", "CreatedAt": time,
+            "Version": { "Index": second }, "DesiredState": desired, "Spec": spec,
+            "Status": { "State": state, "Timestamp": time, "Err": error },
+        })
+    }
+
+    fn overview(service: &Value, tasks: &[Value], unreachable: bool) -> ServiceOverview {
+        let node = json!([{ "ID": "n", "Description": { "Hostname": "ip-10-0-0-4" } }]);
+        let nodes: Vec<Node> = typed("node ls", &node).unwrap();
+        let name = "w1".to_owned();
+        let members = [("n".to_owned(), ClusterNode { name, unreachable })].into();
+        let now = unix_millis(&json!(NOW));
+        let all = overviews(&json!([service]), &json!(tasks), &nodes, &members, now);
+        all.unwrap().remove(0)
+    }
+
+    #[test]
+    fn a_version_that_changes_only_the_health_check_has_its_own_restarts() {
+        let version =
+            |test: &str| json!({ "ContainerSpec": { "Healthcheck": { "Test": [test] } } });
+        let mut template = version("new");
+        template["Runtime"] = json!("container");
+        let service = json!({ "ID": "s", "Spec": {
+            "Name": "shop_web", "Labels": { STACK_LABEL: "shop" },
+            "Mode": { "Replicated": { "Replicas": 1 } }, "TaskTemplate": template,
+        }});
+        let tasks = |failed: &str| {
+            [
+                docker_task(50, "shutdown", "failed", &version(failed)),
+                docker_task(55, "shutdown", "failed", &version(failed)),
+                docker_task(59, "running", "running", &version("new")),
+            ]
+        };
+        let fixed = overview(&service, &tasks("old"), false);
+        assert_eq!(fixed.health, Some(Health::Healthy));
+        assert_eq!((fixed.restarts, fixed.available), (Some(0), Some(1)));
+        assert_eq!(fixed.stack.as_deref(), Some("shop"));
+        assert_eq!(fixed.nodes, ["w1"]);
+        let crashing = overview(&service, &tasks("new"), false);
+        assert_eq!(crashing.health, Some(Health::Failing));
+        assert_eq!(crashing.restarts, Some(2));
+        let lost = overview(&service, &tasks("old"), true);
+        assert_eq!(lost.reason.as_deref(), Some("node w1 is unreachable"));
+        assert_eq!((lost.available, lost.nodes.len()), (Some(0), 0));
+    }
+
+    #[test]
+    fn the_first_run_of_a_job_has_no_index() {
+        let mut job = json!({
+            "ID": "s", "JobStatus": { "JobIteration": {} },
+            "Spec": { "Name": "migrate", "Mode": { "ReplicatedJob": { "TotalCompletions": 1 } } },
+        });
+        let first = docker_task(10, "complete", "complete", &json!({}));
+        let mut second = docker_task(20, "shutdown", "failed", &json!({}));
+        second["JobIteration"] = json!({ "Index": 1 });
+        let completed = overview(&job, std::slice::from_ref(&first), false);
+        assert_eq!(completed.health, Some(Health::Completed));
+        job["JobStatus"]["JobIteration"]["Index"] = json!(1);
+        let failed = json!(overview(&job, &[first, second], false));
+        assert_eq!(failed["health"], "failing");
+        assert_eq!(failed["mode"], "replicated-job");
+        assert_eq!(failed["name"], "migrate");
+    }
+}

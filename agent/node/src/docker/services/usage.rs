@@ -1,0 +1,163 @@
+//! The CPU and memory usage of tasks. Only the Docker Engine that runs a task knows it, so a server asks
+//! the agents of the other nodes. Nothing is measured between requests.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use rustls::ClientConfig;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::docker::specs::with_label;
+use crate::docker::volumes::SERVICE;
+use crate::docker::{EngineError, LocalEngine};
+use swarmer_core::plan::docker::json::{items, string};
+use swarmer_runtime::http_client::{AgentClient, Request, Target, escape_path};
+
+const SERVICE_ID: &str = "com.docker.swarm.service.id";
+const TASK_ID: &str = "com.docker.swarm.task.id";
+/// Docker answers after two samples, which it takes once per second.
+const CONTAINER_TIMEOUT: Duration = Duration::from_millis(3500);
+/// For all tasks of one node, including the connection to it.
+const NODE_TIMEOUT: Duration = Duration::from_secs(4);
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Usage {
+    /// 100 is one core.
+    pub cpu_percent: Option<f64>,
+    /// Without the inactive page cache, as in `docker stats`.
+    pub memory_bytes: Option<u64>,
+    /// The node's memory if the task has no limit.
+    pub memory_limit_bytes: Option<u64>,
+}
+
+pub type UsageByTask = BTreeMap<String, Usage>;
+
+pub struct UsageReader {
+    pub engine: Arc<LocalEngine>,
+    /// Shows this node's certificate to other agents.
+    pub tls: Arc<ClientConfig>,
+}
+
+impl UsageReader {
+    /// The usage of a service's tasks on this node.
+    pub async fn local(&self, service_id: &str) -> Result<UsageByTask, EngineError> {
+        let filters = with_label(SERVICE_ID, service_id);
+        let path = format!("/containers/json?filters={filters}");
+        let containers = self.engine.get("container ls", &path).await?;
+        let reads = items(&containers).map(|container| self.container(container));
+        Ok(join_all(reads).await.into_iter().flatten().collect())
+    }
+
+    async fn container(&self, container: &Value) -> Option<(String, Usage)> {
+        let task = container["Labels"][TASK_ID].as_str()?;
+        let id = escape_path(string(&container["Id"]));
+        let path = format!("/containers/{id}/stats?stream=false");
+        let stats = tokio::time::timeout(CONTAINER_TIMEOUT, self.engine.get("stats", &path));
+        Some((task.to_owned(), usage(&stats.await.ok()?.ok()?)))
+    }
+
+    /// The usage of a service's tasks on the node with this HTTPS address; `None` means this node. The
+    /// result is empty if the node does not answer in time, or runs version 0.2.0 or older.
+    pub async fn on_node(&self, agent: Option<SocketAddr>, service_id: &str) -> UsageByTask {
+        let read = async {
+            let Some(agent) = agent else {
+                return self.local(service_id).await.ok();
+            };
+            let client = AgentClient::new(Target::Tls {
+                servers: vec![agent.to_string()],
+                config: Arc::clone(&self.tls),
+            });
+            let path = format!("/v1/swarmer/task-usage/{}", escape_path(service_id));
+            let answer = client.send(Request::get(&path)).await.ok()?;
+            answer.json().ok().filter(|_| answer.is_success())
+        };
+        let usage = tokio::time::timeout(NODE_TIMEOUT, Box::pin(read)).await;
+        usage.ok().flatten().unwrap_or_else(|| {
+            tracing::debug!(?agent, "cannot read the usage of service {service_id}");
+            UsageByTask::new()
+        })
+    }
+}
+
+impl LocalEngine {
+    /// The names of the Swarm services that have a running task on this node.
+    pub async fn local_services(&self) -> Result<BTreeSet<String>, EngineError> {
+        let containers = self.get("container ls", "/containers/json").await?;
+        let names = items(&containers).filter_map(|one| one["Labels"][SERVICE].as_str());
+        Ok(names.map(str::to_owned).collect())
+    }
+}
+
+/// Computes what `docker stats` shows. A value that the kernel does not account for is `None`.
+fn usage(stats: &Value) -> Usage {
+    let memory = &stats["memory_stats"];
+    // The first name is that of cgroup v1, the second that of cgroup v2.
+    let cache = memory["stats"]["total_inactive_file"].as_u64();
+    let cache = cache.or_else(|| memory["stats"]["inactive_file"].as_u64());
+    let used = memory["usage"].as_u64();
+    Usage {
+        cpu_percent: cpu_percent(&stats["precpu_stats"], &stats["cpu_stats"]),
+        memory_bytes: used.map(|used| used.checked_sub(cache.unwrap_or(0)).unwrap_or(used)),
+        memory_limit_bytes: memory["limit"].as_u64(),
+    }
+}
+
+fn cpu_percent(before: &Value, after: &Value) -> Option<f64> {
+    let increase = |at: &str| Some(after.pointer(at)?.as_f64()? - before.pointer(at)?.as_f64()?);
+    let container = increase("/cpu_usage/total_usage").filter(|time| *time >= 0.0)?;
+    let all_cores = increase("/system_cpu_usage").filter(|time| *time > 0.0)?;
+    let percent = container / all_cores * after["online_cpus"].as_f64()? * 100.0;
+    Some((percent * 10.0).round() / 10.0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+    use swarmer_runtime::pki::tls::client_builder;
+
+    #[test]
+    fn usage_is_computed_as_in_docker_stats() {
+        let sample = |container: u64, system: u64| json!({ "cpu_usage": { "total_usage": container }, "system_cpu_usage": system, "online_cpus": 4 });
+        for cache in ["inactive_file", "total_inactive_file"] {
+            let stats = json!({
+                "precpu_stats": sample(100, 4000), "cpu_stats": sample(1600, 8000),
+                "memory_stats": { "usage": 900, "limit": 2000, "stats": { cache: 600 } },
+            });
+            let expected = Usage {
+                cpu_percent: Some(150.0),
+                memory_bytes: Some(300),
+                memory_limit_bytes: Some(2000),
+            };
+            assert_eq!(usage(&stats), expected);
+        }
+        // Without a first sample or a memory controller, the values are unknown instead of 0.
+        let stats = json!({
+            "precpu_stats": { "cpu_usage": { "total_usage": 0 } }, "cpu_stats": sample(1600, 8000),
+            "memory_stats": {},
+        });
+        assert_eq!(usage(&stats), Usage::default());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_node_that_never_answers_has_no_usage_after_the_timeout() {
+        let frozen = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let tls = client_builder().with_root_certificates(rustls::RootCertStore::empty());
+        let folder = tempfile::tempdir().unwrap();
+        let reader = UsageReader {
+            engine: Arc::new(LocalEngine::new(&folder.path().join("docker.sock"))),
+            tls: Arc::new(tls.with_no_client_auth()),
+        };
+        let begun = swarmer_runtime::task::clock::now();
+        let usage = reader.on_node(frozen.local_addr().ok(), "s").await;
+        assert!(usage.is_empty());
+        assert!(
+            swarmer_runtime::task::clock::now() - begun <= NODE_TIMEOUT + Duration::from_secs(1)
+        );
+    }
+}

@@ -1,0 +1,98 @@
+//! What runs in the Swarm: the list of services with their health, their tasks, and the tasks' CPU and
+//! memory usage.
+
+use std::collections::BTreeSet;
+
+use futures_util::future::join_all;
+
+use crate::docker::services::{ClusterNode, ClusterNodes, TaskOverview, UsageByTask};
+use crate::http::base::{Api, Outcome, Problem, Reply, Request};
+use crate::proxy;
+use swarmer_core::model::{Member, MemberStatus};
+use swarmer_core::plan::proxy::Site;
+use swarmer_core::plan::swarm::Records;
+use swarmer_core::state::State;
+
+pub(super) async fn list_services(api: &Api, request: &Request) -> Outcome {
+    let engine = api.parts().manager()?;
+    let members = cluster_nodes(&api.store().state());
+    let mut services = Box::pin(engine.service_overviews(&members)).await?;
+    for site in open_sites(api).unwrap_or_default() {
+        let mut services = services.iter_mut();
+        if let Some(service) = services.find(|service| service.status.name == site.name) {
+            let urls = site.places.iter().map(|place| format!("https://{place}"));
+            service.urls.extend(urls);
+        }
+    }
+    Ok(Reply::json(request.pretty(), &services))
+}
+
+/// The services that the reverse proxy serves; `None` if the proxy is disabled.
+fn open_sites(api: &Api) -> Option<Vec<Site>> {
+    let state = api.store().state();
+    let setting = proxy::setting(&state).ok()??;
+    let mut sites = proxy::sites(&state, &setting, api.node()).ok()?.sites;
+    sites.retain(|site| !site.closed);
+    Some(sites)
+}
+
+fn is_unreachable(member: &Member) -> bool {
+    matches!(member.status, MemberStatus::Lapsed | MemberStatus::Failed)
+}
+
+fn cluster_nodes(state: &State) -> ClusterNodes {
+    let recorded = Records::read(state).ok().and_then(|records| records.nodes);
+    let recorded = recorded.into_iter().flat_map(|record| record.value.nodes);
+    let nodes = recorded.filter_map(|(id, entry)| {
+        let member = state.member(id)?;
+        let node = ClusterNode {
+            name: member.name.to_string(),
+            unreachable: is_unreachable(member),
+        };
+        Some((entry.swarm, node))
+    });
+    nodes.collect()
+}
+
+pub(crate) async fn list_tasks(api: Api, request: Request) -> Outcome {
+    let name = request.argument("Missing service name")?;
+    let engine = api.parts().manager()?;
+    let members = cluster_nodes(&api.store().state());
+    let (service_id, mut tasks) = Box::pin(engine.task_overviews(name, &members)).await?;
+    if request.query.has("stats") {
+        let usage = read_usage(&api, &service_id, &tasks).await;
+        for task in &mut tasks {
+            task.usage = usage.get(&task.id).copied().unwrap_or_default();
+        }
+    }
+    Ok(Reply::json(request.pretty(), &tasks))
+}
+
+/// Asks all reachable nodes that run one of the tasks, at the same time.
+async fn read_usage(api: &Api, service_id: &str, tasks: &[TaskOverview]) -> UsageByTask {
+    let Some(reader) = api.parts().usage.get() else {
+        return UsageByTask::new();
+    };
+    let has_container = |task: &&TaskOverview| matches!(&*task.state, "starting" | "running");
+    let nodes = tasks.iter().filter(has_container);
+    let nodes: BTreeSet<&str> = nodes.map(|task| task.node.as_str()).collect();
+    let mut reads = Vec::new();
+    for member in api.store().state().members() {
+        if nodes.contains(member.name.as_str()) && !is_unreachable(member) {
+            let agent = (member.address, member.ports.https).into();
+            let agent = (member.id != api.node().id).then_some(agent);
+            reads.push(reader.on_node(agent, service_id));
+        }
+    }
+    join_all(reads).await.into_iter().flatten().collect()
+}
+
+/// Answers a server's [`read_usage`].
+pub(crate) async fn local_usage(api: Api, request: Request) -> Outcome {
+    let service_id = request.argument("Missing service ID")?;
+    let reader = api.parts().usage.get().ok_or_else(|| {
+        Problem::bad("this node has no Docker Engine, or has not joined a cluster yet")
+    })?;
+    let usage = reader.local(service_id).await?;
+    Ok(Reply::json(request.pretty(), &usage))
+}
