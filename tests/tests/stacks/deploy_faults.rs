@@ -15,12 +15,13 @@ use serde_json::Value;
 
 use super::TAKES;
 use super::changes::says;
+use super::result_faults::Operator;
 
 /// In `make test`; `make soak` sets SWARMER_ROUNDS.
 const ROUNDS: u64 = 3;
 const MOST_ROUNDS: u64 = 50;
 const PASSWORD: &str = "kq7-marked-vx3";
-const IMAGE: &str = "registry.service.dev.test:5000/shop:1";
+pub(super) const IMAGE: &str = "registry.service.dev.test:5000/shop:1";
 
 struct Shop(Cluster);
 
@@ -181,6 +182,19 @@ impl Shop {
     }
 }
 
+/// Three servers with a registry that has the image.
+pub(super) fn start_cluster(lab: &Arc<Lab>) -> Result<Cluster> {
+    let cluster = Cluster::of(3).in_lab(lab).docker().registry().start()?;
+    for node in ["s1", "s2", "s3"] {
+        let has_managers = || swarm::has_managers(cluster.node(node), 3);
+        cluster.wait("all engines manage the Swarm", 3 * TAKES, has_managers)?;
+    }
+    cluster.engine("s1").import_busybox(IMAGE)?;
+    let push = || cluster.engine("s1").docker(&["push", IMAGE]).map(drop);
+    cluster.wait("the image is pushed", TAKES, push)?;
+    Ok(cluster)
+}
+
 #[test]
 fn d1_a_deploy_survives_who_asked_and_who_carries_it_out() -> Result<()> {
     let name = "d1_a_deploy_survives_who_asked_and_who_carries_it_out";
@@ -189,15 +203,7 @@ fn d1_a_deploy_survives_who_asked_and_who_carries_it_out() -> Result<()> {
     }
     let story = Story::of("a deploy survives who asked, and who carries it out");
     let lab = Arc::new(Lab::new()?);
-    let cluster = Cluster::of(3).in_lab(&lab).docker().registry().start()?;
-    for node in ["s1", "s2", "s3"] {
-        let has_managers = || swarm::has_managers(cluster.node(node), 3);
-        cluster.wait("all engines manage the Swarm", 3 * TAKES, has_managers)?;
-    }
-    cluster.engine("s1").import_busybox(IMAGE)?;
-    let push = || cluster.engine("s1").docker(&["push", IMAGE]).map(drop);
-    cluster.wait("the image is pushed", TAKES, push)?;
-    let shop = Shop(cluster);
+    let shop = Shop(start_cluster(&lab)?);
 
     story.phase("two deploys, and the history has both, without secrets");
     for number in [1, 2] {
@@ -216,6 +222,10 @@ fn d1_a_deploy_survives_who_asked_and_who_carries_it_out() -> Result<()> {
     for round in 0..rounds(ROUNDS).min(MOST_ROUNDS) {
         shop.survives(round)?;
     }
+    shop.0.wait_serving()?;
+
+    story.phase("the order of a deploy, and the command that waits, survive the executor");
+    Operator::log_in(&shop.0)?.order_survives_the_executor()?;
     shop.0.wait_serving()?;
     shop.hides_the_password()?;
     shop.0.still_serves()

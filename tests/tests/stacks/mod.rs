@@ -2,8 +2,10 @@
 
 mod changes;
 mod deploy_faults;
-mod safeguards;
 mod promises;
+mod result_faults;
+mod results;
+mod safeguards;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -60,6 +60,8 @@ fn a_deploy_keeps_what_its_plan_promises() -> Result<()> {
     shop.moves_a_port()?;
     story.phase("a deploy that fails goes back by itself, unless that could lose data");
     shop.goes_back_by_itself()?;
+    story.phase("a deploy succeeds only if the application runs");
+    super::results::are_true(&shop.0)?;
     shop.0.still_serves()
 }
 

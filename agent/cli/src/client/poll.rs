@@ -8,7 +8,7 @@ use swarmer_core::model::duration;
 use swarmer_runtime::task::{Backoff, clock};
 
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
-const LONGEST_PAUSE: Duration = Duration::from_millis(400);
+const LONGEST_PAUSE: Duration = Duration::from_millis(250);
 /// A wait without a timeout ends when no request has succeeded for this long.
 const UNREACHABLE_LIMIT: Duration = Duration::from_secs(60);
 

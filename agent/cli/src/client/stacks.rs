@@ -1,72 +1,127 @@
-//! How a stack gets into the cluster: its plan is shown, the cluster takes it over, and this command watches.
+//! How a stack gets into the cluster: its plan is shown, the cluster accepts the deploy, and the command follows it.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod follow;
+mod old_servers;
+
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use serde_json::{Value, json};
 
+pub(crate) use self::follow::explain;
+pub(crate) use self::old_servers::update_has_failed;
 use super::connect::{self, Connect};
 use super::docker_logins;
-use super::poll::{self, Poll};
 use crate::failure::Failure;
 use crate::terminal::colour::{BAD, GOOD, WARNING, paint};
 use crate::terminal::{output, progress};
-use swarmer_core::plan::deploys::DeploySummary;
-use swarmer_core::plan::docker::stack_changes::{Act, StackPlan};
-use swarmer_node::http::responses::{SwarmServiceStatus, TaskError};
-use swarmer_runtime::http_client::{AgentClient, Request, escape_path};
+use swarmer_core::config::Stack;
+use swarmer_core::model::duration;
+use swarmer_core::plan::docker::masking::mask;
+use swarmer_core::plan::docker::stack_changes::{Act, StackPlan, StackProblem};
+use swarmer_runtime::http_client::{AgentClient, ClientError, Request, escape, escape_path};
 use swarmer_runtime::task::clock;
 
-/// So long all instances must run: one that ends at once has failed.
-const STABLE: Duration = Duration::from_secs(5);
+/// A request is repeated for this long while Raft or the Swarm elects a leader, or an agent restarts.
+const RETRY_FOR: Duration = Duration::from_secs(45);
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
+const OLD_SERVER: &str = "the server that planned this deploy runs Swarmer 0.2.0. It ignores depends_on, does not \
+    run a failed job again, and may report a failed job as completed. --timeout and --rollback-on-failure work only \
+    while this command runs";
 
-pub(crate) struct StackClient<'c> {
+/// The options that `swarmer deploy` and `swarmer stack rollback` share.
+pub(crate) struct Options {
+    pub(crate) timeout: Duration,
+    pub(crate) detach: bool,
+    pub(crate) rollback_on_failure: bool,
+    pub(crate) show_values: bool,
+}
+
+pub(crate) struct StackClient {
     client: AgentClient,
-    name: &'c str,
+    /// Only its name is known for a rollback.
+    stack: Stack,
     path: String,
-    timeout: Duration,
+    options: Options,
     json: bool,
 }
 
-impl<'c> StackClient<'c> {
+impl StackClient {
     pub(crate) fn new(
         connect: &Connect<'_>,
-        name: &'c str,
-        timeout: Duration,
+        stack: Stack,
+        options: Options,
     ) -> Result<Self, Failure> {
         Ok(Self {
             client: connect.operator()?,
-            name,
-            path: format!("/v1/swarmer/stacks/{}", escape_path(name)),
-            timeout,
+            path: format!("/v1/swarmer/stacks/{}", escape_path(&stack.name)),
+            stack,
+            options,
             json: connect.json(),
         })
     }
 
-    async fn put(&self, query: &str, body: &Value) -> Result<StackPlan, Failure> {
-        let path = format!("{}?{query}", self.path);
-        let answer = connect::ask(&self.client, Request::put(&path, body.to_string())).await?;
-        connect::parse(&answer)
+    /// `has_answered`: the agent has answered before, so if it is unreachable now, it is probably restarting.
+    async fn put(
+        &self,
+        query: &str,
+        body: &Value,
+        has_answered: bool,
+    ) -> Result<StackPlan, Failure> {
+        let values = if self.options.show_values {
+            "&show_values"
+        } else {
+            ""
+        };
+        let path = format!("{}?{query}{values}", self.path);
+        let (mut client, begun) = (self.client.clone(), clock::now());
+        let answer = loop {
+            let answer = connect::ask(&client, Request::put(&path, body.to_string())).await;
+            let may_pass = match &answer {
+                Err(Failure::Client(ClientError::Late { .. })) => true,
+                Err(Failure::Client(_)) => has_answered,
+                Err(Failure::Refused { status, text, .. }) => {
+                    *status == 503 || *status == 500 && is_temporary(text)
+                }
+                _ => false,
+            };
+            match answer {
+                Err(error) if may_pass && clock::now() - begun < RETRY_FOR => {
+                    progress::set(&error.to_string());
+                }
+                answer => break answer?,
+            }
+            client.prefer_next_server();
+            tokio::time::sleep(RETRY_PAUSE).await;
+        };
+        let mut plan: StackPlan = connect::parse(&answer)?;
+        if !plan.verifies {
+            plan.problems
+                .push(StackProblem::warning(OLD_SERVER.to_owned()));
+            if !self.options.show_values {
+                mask(&mut plan, &self.stack, None);
+            }
+        }
+        Ok(plan)
     }
 
     /// What it would change. The body gets this user's logins for the registries that want one.
     pub(crate) async fn plan(&self, query: &str, body: &mut Value) -> Result<StackPlan, Failure> {
         progress::set("Planning the changes");
         let query = format!("dry_run&{query}");
-        let plan = self.put(&query, body).await?;
+        let plan = self.put(&query, body, false).await?;
         let logins = docker_logins::of(&plan.want_login)?;
         if logins.is_empty() {
             return Ok(plan);
         }
         body["logins"] = json!(logins);
-        self.put(&query, body).await
+        self.put(&query, body, true).await
     }
 
     /// Prints the plan; an error, if it can't work. `file`: which the lines are of.
     pub(crate) fn show(&self, plan: &StackPlan, file: Option<&Path>) -> Result<(), Failure> {
         if !self.json {
-            output::raw(describe(plan, self.name).as_bytes())?;
+            output::raw(describe(plan, &self.stack.name).as_bytes())?;
         }
         let fails = plan.problems.iter().filter(|one| one.fails);
         let fails = fails.map(|problem| match (file, problem.line) {
@@ -80,82 +135,24 @@ impl<'c> StackClient<'c> {
         }
     }
 
-    /// Returns when the cluster has taken it over, and goes on without this command.
+    /// Returns when the cluster has accepted the deploy, which then continues without this command.
     pub(crate) async fn begin(&self, query: &str, body: &Value) -> Result<StackPlan, Failure> {
         progress::set("Starting the deploy");
-        self.put(&format!("detach&{query}"), body).await
-    }
-
-    /// Waits until it is in the Swarm, and unless `detach` until all instances run.
-    pub(crate) async fn finish(&self, plan: &StackPlan, detach: bool) -> Result<(), Failure> {
-        if let Some(number) = plan.number {
-            self.carried_out(number).await?;
+        let timeout = escape(&duration::format(self.options.timeout));
+        let id = format!("{}-{}", clock::unix_millis(), std::process::id());
+        let mut query = format!("detach&timeout={timeout}&request_id={id}&{query}");
+        if self.options.rollback_on_failure {
+            query.push_str("&rollback_on_failure");
         }
-        let changed = plan.services.iter().filter(|one| one.is_written());
-        let changed = changed.map(|one| one.name.as_str()).collect();
-        match detach {
-            true => Ok(()),
-            false => wait(&self.client, &changed, self.timeout).await,
-        }
+        self.put(&query, body, true).await
     }
+}
 
-    async fn carried_out(&self, number: u64) -> Result<(), Failure> {
-        let name = self.name;
-        let history = format!("Run `swarmer stack history {name}` to see the result.");
-        let poll = async || {
-            let deploys: Vec<DeploySummary> = connect::read(&self.client, &self.path).await?;
-            let deploy = deploys.into_iter().find(|one| one.number == number);
-            match deploy.map(|one| (one.state, one.error)) {
-                Some((state, _)) if state == "wanted" => Ok(Poll::Waiting(
-                    "the Swarm services are being created or updated".into(),
-                )),
-                Some((_, Some(error))) => Err(Failure::not(error, &history)),
-                Some((state, None)) if state != "replaced" => Ok(Poll::Done(())),
-                _ => Err(Failure::not(
-                    format!("a newer deploy of {name} has replaced this one"),
-                    &history,
-                )),
-            }
-        };
-        let timed_out = |why| Failure::TimedOut {
-            found: format!("timed out waiting for deploy {number} of {name}: {why}"),
-            next: format!("The cluster continues the deploy. {history}"),
-        };
-        poll::until(Some(self.timeout), poll, timed_out).await
-    }
-
-    /// Undoes a deploy that has failed, once. The result is what to tell.
-    pub(crate) async fn roll_back(
-        &self,
-        failed: &StackPlan,
-        failure: &Failure,
-    ) -> Result<Failure, Failure> {
-        let by_hand = format!(
-            "To roll back anyway, run `swarmer stack rollback {}`.",
-            self.name
-        );
-        if !failed.lasting.is_empty() {
-            let lasting = failed.lasting.join(", ");
-            let found = format!(
-                "{failure}\nThe stack was not rolled back automatically, because a rollback cannot revert {lasting}"
-            );
-            return Ok(Failure::not(found, by_hand));
-        }
-        output::note(&failure.to_string());
-        let back = self.begin("back", &json!({})).await?;
-        self.finish(&back, false).await?;
-        let to = back.back_to.unwrap_or_default();
-        Ok(Failure::not(
-            format!(
-                "the deploy of {} failed, and the stack was rolled back to deploy {to}",
-                self.name
-            ),
-            format!(
-                "Run `swarmer stack history {}` to list its deploys.",
-                self.name
-            ),
-        ))
-    }
+/// Whether an error is about a missing leader or Docker Engine, which time or another server may fix.
+fn is_temporary(error: &str) -> bool {
+    ["leader", "Docker", "timed out"]
+        .iter()
+        .any(|word| error.contains(word))
 }
 
 fn describe(plan: &StackPlan, stack: &str) -> String {
@@ -206,117 +203,4 @@ fn describe(plan: &StackPlan, stack: &str) -> String {
         ));
     }
     text
-}
-
-/// Whether Docker has stopped or undone an update, by its own word for how that goes.
-pub(crate) fn update_has_failed(update: &str) -> bool {
-    ["paused", "rollback"]
-        .iter()
-        .any(|end| update.starts_with(end))
-}
-
-/// Until all instances of these services run, and go on running.
-async fn wait(
-    client: &AgentClient,
-    services: &BTreeSet<&str>,
-    timeout: Duration,
-) -> Result<(), Failure> {
-    if services.is_empty() {
-        return Ok(());
-    }
-    let mut reported = BTreeSet::new();
-    let mut all_run_since: Option<Instant> = None;
-    let mut given_up_since: BTreeMap<String, Instant> = BTreeMap::new();
-    let poll = async || {
-        // A failed request starts the stable period again.
-        let stable_since = all_run_since.take();
-        let all: Vec<SwarmServiceStatus> =
-            connect::read(client, "/v1/swarmer/swarm/services/").await?;
-        let own = all.iter();
-        let own = own.filter(|one| services.contains(one.name.as_str()));
-        let waiting: Vec<String> = own
-            .clone()
-            .filter_map(|one| waits_for(one, &mut reported).transpose())
-            .collect::<Result<_, _>>()?;
-        let now = clock::now();
-        for one in own {
-            // Until the update has reached them, tasks of the version before are there, too.
-            if one.given_up == 0 || one.update.is_some() {
-                given_up_since.remove(&one.name);
-                continue;
-            }
-            let since = *given_up_since.entry(one.name.clone()).or_insert(now);
-            if now.duration_since(since) >= STABLE {
-                return Err(has_failed(one));
-            }
-        }
-        if !waiting.is_empty() {
-            return Ok(Poll::Waiting(waiting.join("; ")));
-        }
-        Ok(
-            match now - *all_run_since.insert(stable_since.unwrap_or(now)) >= STABLE {
-                true => Poll::Done(()),
-                false => Poll::Waiting("checking that all replicas keep running".into()),
-            },
-        )
-    };
-    let timed_out = |waiting| Failure::TimedOut {
-        found: format!("timed out waiting for the replicas: {waiting}"),
-        next: "Docker keeps trying. Run `swarmer ui` to see the errors and logs.".to_owned(),
-    };
-    poll::until(Some(timeout), poll, timed_out).await
-}
-
-fn has_failed(service: &SwarmServiceStatus) -> Failure {
-    let mut errors = service.errors.iter().map(describe_error);
-    let why = errors.next().unwrap_or_default();
-    Failure::not(
-        format!(
-            "{} has failed, and Docker will not restart it: {why}",
-            service.name
-        ),
-        "Run `swarmer ui` to see the service's log.",
-    )
-}
-
-/// `None`: all instances run. Says on standard error what was not said before.
-fn waits_for(
-    service: &SwarmServiceStatus,
-    said: &mut BTreeSet<String>,
-) -> Result<Option<String>, Failure> {
-    let update = service.update.as_deref().unwrap_or_default();
-    if update_has_failed(update) {
-        let mut errors = service.errors.iter().map(describe_error);
-        let why = errors.next().unwrap_or_else(|| update.to_owned());
-        return Err(Failure::not(
-            format!(
-                "{}: the update failed, and Docker paused it or rolled it back: {why}",
-                service.name
-            ),
-            "Run `swarmer ui` to see the service's log.",
-        ));
-    }
-    let (running, desired) = (service.running, service.desired);
-    let text = match (desired, service.ended) {
-        (0, 1..) => format!("{} has completed", service.name),
-        _ => format!("{}: {running} of {desired} replicas running", service.name),
-    };
-    for text in [text.clone()].into_iter().chain(
-        service
-            .errors
-            .iter()
-            .map(|error| format!("{}: {}", service.name, describe_error(error))),
-    ) {
-        if said.insert(text.clone()) {
-            output::note(&text);
-        }
-    }
-    Ok((running < desired || !update.is_empty()).then_some(text))
-}
-
-fn describe_error(error: &TaskError) -> String {
-    match error.node.as_str() {
-        "" => error.error.clone(),
-        node => format!("{} on {node}", error.error),
-    }
 }

@@ -1,31 +1,29 @@
-//! What the cluster remembers of each stack's deploys, and who carries out the next one.
+//! The history of each stack's deploys.
 //!
-//! The content of a deploy lies sealed on two servers' disks before anything is written to the Swarm. Its row
-//! here says where, and which server carries it out; if that one dies, another names itself.
+//! A deploy's content is stored, encrypted, on two servers' disks before anything is written to the Swarm. Its
+//! entry here names those servers and the executor. [`rollout`] decides the deploy's steps and its result, which
+//! is stored in a [`verdict`].
+
+pub mod executors;
+pub mod observation;
+mod readiness;
+pub mod rollout;
+pub mod undo;
+pub mod verdict;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
-use semver::Version;
 use serde::{Deserialize, Serialize};
 
+use self::verdict::Report;
 use super::docker::stack_changes::{Act, ServiceChanges, StackPlan};
-use super::upgrade::version_of;
-use crate::model::{Member, MemberStatus, NodeId, Operator, Role};
+use crate::model::{NodeId, Operator};
 use crate::state::{Record, State};
 
 /// One record per stack, named after the stack.
 pub const DEPLOYS: Record<History> = Record::new("deploys/");
 /// Of each stack.
 const REMEMBERED: usize = 20;
-/// So many servers have a deploy's content before it begins, if there are as many.
-const COPIES: usize = 2;
-/// The first version whose servers carry out deploys.
-const SINCE: Version = Version::new(0, 2, 0);
-/// So long a removed stack is remembered, in milliseconds.
-const AFTER_REMOVAL: u64 = 30 * 24 * 3600 * 1000;
-/// So long somebody looks whether its instances run, in milliseconds.
-const LOOKED_AT: u64 = 10 * 60 * 1000;
 
 /// The deploys of one stack, the newest last.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -60,7 +58,7 @@ pub struct Deploy {
     /// The services that it ran to their end.
     pub jobs: Vec<String>,
     pub progress: Progress,
-    /// All instances have run for a while.
+    /// The deploy has succeeded. Version 0.2.0 sets this by weaker rules, so a verdict overrules it.
     pub ran: bool,
 }
 
@@ -99,37 +97,14 @@ pub struct DeploySummary {
     pub error: Option<String>,
     pub images: BTreeMap<String, String>,
     pub changes: Vec<String>,
-}
-
-/// What one server does next about the deploys of a stack.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Turn {
-    /// Fetch the content of the deploy with this number, and say so.
-    Keep(u64),
-    /// Carry out the newest.
-    Carry,
-    /// Name this server as the one that carries it out: the former is gone.
-    Name,
-    /// Look whether all instances of the newest run.
-    Look,
-    /// The stack was removed long ago.
-    Forget,
+    #[serde(flatten)]
+    pub report: Report,
 }
 
 /// All that can be read, by the names of their stacks.
 pub fn histories(state: &State) -> impl Iterator<Item = (String, History)> {
     let entries = DEPLOYS.entries(state);
     entries.filter_map(|(stack, bytes, _)| Some((stack.to_owned(), DEPLOYS.decode(bytes).ok()?)))
-}
-
-/// The servers that hold their lease and know of deploys.
-pub fn able<'m>(members: impl Iterator<Item = &'m Arc<Member>>) -> BTreeSet<NodeId> {
-    let servers = members.filter(|member| {
-        member.role == Role::Server
-            && member.status == MemberStatus::Alive
-            && version_of(member) >= SINCE
-    });
-    servers.map(|member| member.id).collect()
 }
 
 /// Everybody may read events, and commands, variables and labels can have passwords.
@@ -161,6 +136,7 @@ impl Changed {
         let what = match self.act {
             Act::Create => "created",
             Act::Remove => "removed",
+            _ if self.keys.is_empty() => "restarted",
             _ => "changed",
         };
         format!("{} was {what} by a deploy", self.service)
@@ -180,6 +156,7 @@ impl Deploy {
         let changes = self.changes.iter().map(|one| match one.act {
             Act::Create => format!("{} is new", one.service),
             Act::Remove => format!("{} is gone", one.service),
+            _ if one.keys.is_empty() => format!("{} runs again", one.service),
             _ => format!("{}: {}", one.service, one.keys),
         });
         DeploySummary {
@@ -191,6 +168,7 @@ impl Deploy {
             error,
             images: self.images.clone(),
             changes: changes.collect(),
+            report: Report::default(),
         }
     }
 }
@@ -239,50 +217,31 @@ impl History {
         older.find(|deploy| deploy.ran)
     }
 
-    /// The last one whose instances all ran, before the one that the Swarm has now. Going back twice goes
-    /// back further.
+    /// Whether no newer deploy, and no removal of the stack, has followed this deploy.
+    #[must_use]
+    pub fn is_current(&self, deploy: &Deploy) -> bool {
+        let newest = self.deploys.last();
+        self.removed.is_none() && newest.is_some_and(|newest| newest.content == deploy.content)
+    }
+
+    /// The default target of a rollback: the last successful deploy before the version that the Swarm has now.
+    /// A second rollback goes back further.
     #[must_use]
     pub fn previous(&self) -> Option<&Deploy> {
-        if self.removed.is_some() {
+        let mut now = self.deploys.last()?;
+        if self.removed.is_some() || !now.ran {
             return self.ran_before(u64::MAX);
         }
-        let mut now = self.deploys.last()?;
-        while let Some(older) = now.back_to.and_then(|number| self.find(number)) {
+        // A rollback, and a deploy that changed nothing, have the version of an earlier deploy.
+        let original = |deploy: &Deploy| match deploy.back_to {
+            Some(number) => self.find(number),
+            None if deploy.changes.is_empty() => self.find(deploy.number.checked_sub(1)?),
+            None => None,
+        };
+        while let Some(older) = original(now) {
             now = older;
         }
         self.ran_before(now.back_to.unwrap_or(now.number))
-    }
-
-    /// What `me` does next. `able`: see [`able`]. `now`: in Unix milliseconds.
-    #[must_use]
-    pub fn turn(&self, me: NodeId, able: &BTreeSet<NodeId>, now: u64) -> Option<Turn> {
-        let is_first = able.first() == Some(&me);
-        if let Some(removed) = self.removed {
-            let is_long_ago = now.saturating_sub(removed) > AFTER_REMOVAL;
-            return (is_first && is_long_ago).then_some(Turn::Forget);
-        }
-        let have = |deploy: &Deploy| deploy.kept.intersection(able).count();
-        let lacks = |deploy: &Deploy| COPIES.min(able.len()).saturating_sub(have(deploy));
-        let newest = self.deploys.last()?;
-        let is_carrier = newest.carrier == me;
-        if newest.progress == Progress::Wanted {
-            if is_carrier && lacks(newest) == 0 {
-                return Some(Turn::Carry);
-            }
-            if is_first && !able.contains(&newest.carrier) && have(newest) > 0 {
-                return Some(Turn::Name);
-            }
-        }
-        let is_mine = |deploy: &&Deploy| {
-            let mut others = able.difference(&deploy.kept).take(lacks(deploy));
-            have(deploy) > 0 && others.any(|id| *id == me)
-        };
-        if let Some(lacking) = self.deploys.iter().rev().find(is_mine) {
-            return Some(Turn::Keep(lacking.number));
-        }
-        let is_young = now.saturating_sub(newest.begun) < LOOKED_AT;
-        let is_to_see = newest.progress == Progress::Done && !newest.ran && is_young;
-        (is_to_see && is_carrier).then_some(Turn::Look)
     }
 }
 
@@ -290,52 +249,31 @@ impl History {
 mod tests {
     use super::*;
 
-    const A: NodeId = NodeId::from_u128(1);
-    const B: NodeId = NodeId::from_u128(2);
-    const C: NodeId = NodeId::from_u128(3);
+    pub(super) const A: NodeId = NodeId::from_u128(1);
+    pub(super) const B: NodeId = NodeId::from_u128(2);
+    pub(super) const C: NodeId = NodeId::from_u128(3);
 
-    fn deploy(number: u64, progress: Progress) -> Deploy {
+    pub(super) fn deploy(number: u64, progress: Progress) -> Deploy {
         Deploy {
             number,
             begun: 0,
             by: "root".into(),
             operator: Operator::Root,
             back_to: None,
-            content: "d".into(),
+            content: number.to_string(),
             size: 1,
             kept: [B].into(),
             carrier: B,
             images: BTreeMap::new(),
-            changes: Vec::new(),
+            changes: vec![Changed {
+                service: "shop_web".into(),
+                act: Act::Update,
+                keys: "image".into(),
+            }],
             jobs: Vec::new(),
             ran: progress == Progress::Done,
             progress,
         }
-    }
-
-    #[test]
-    fn a_deploy_begins_when_two_servers_have_it_and_goes_on_without_the_first() {
-        let mut history = History::default();
-        history.add(deploy(1, Progress::Wanted));
-        let all = BTreeSet::from([A, B, C]);
-        let turn = |history: &History, me, able: &BTreeSet<NodeId>| history.turn(me, able, 0);
-        assert_eq!(turn(&history, B, &all), None, "only it has the content");
-        assert_eq!(turn(&history, A, &all), Some(Turn::Keep(1)));
-        assert_eq!(turn(&history, C, &all), None, "one more is enough");
-        assert_eq!(turn(&history, A, &[A, C].into()), None, "nobody has it");
-        history.deploys[0].kept.insert(C);
-        assert_eq!(turn(&history, B, &all), Some(Turn::Carry));
-        let without = BTreeSet::from([A, C]);
-        assert_eq!(turn(&history, A, &without), Some(Turn::Name));
-        history.deploys[0].carrier = A;
-        assert_eq!(turn(&history, A, &without), Some(Turn::Keep(1)));
-        history.deploys[0].kept.insert(A);
-        assert_eq!(turn(&history, A, &without), Some(Turn::Carry));
-        assert_eq!(turn(&history, C, &without), None);
-        history.deploys[0].progress = Progress::Done;
-        assert_eq!(turn(&history, A, &without), Some(Turn::Look));
-        history.deploys[0].ran = true;
-        assert_eq!(turn(&history, A, &without), None);
     }
 
     #[test]
@@ -372,10 +310,12 @@ mod tests {
         assert_eq!(previous(&history), Some(1));
         history.add(back(5, 4));
         assert_eq!(previous(&history), Some(1), "it is the second one's twin");
+        history.add(Deploy {
+            changes: Vec::new(),
+            ..deploy(6, Progress::Done)
+        });
+        assert_eq!(previous(&history), Some(1), "nothing has changed");
         history.removed = Some(0);
-        assert_eq!(previous(&history), Some(5), "the last that it was");
-        assert_eq!(history.turn(A, &[A].into(), AFTER_REMOVAL), None);
-        let forget = history.turn(A, &[A].into(), AFTER_REMOVAL + 1);
-        assert_eq!(forget, Some(Turn::Forget));
+        assert_eq!(previous(&history), Some(6), "the last that it was");
     }
 }

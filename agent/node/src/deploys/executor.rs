@@ -5,22 +5,18 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use futures_util::FutureExt as _;
 use parking_lot::Mutex;
 
 use super::{DeployError, Deploys};
-use crate::docker::{EngineError, GoOn};
 use crate::store::Watch;
-use swarmer_core::model::{NewEvent, NodeId, Requester, Subject, Topic};
-use swarmer_core::plan::deploys::{DEPLOYS, Deploy, History, Progress, Turn, able};
+use swarmer_core::model::Topic;
+use swarmer_core::plan::deploys::executors::{Executors, Turn};
+use swarmer_core::plan::deploys::rollout::Failure;
+use swarmer_core::plan::deploys::verdict::{DEFAULT_TIMEOUT, VERDICTS, Verdict, verdict_of};
+use swarmer_core::plan::deploys::{DEPLOYS, Deploy, History};
 use swarmer_runtime::task::{self, Chain, Looper, Next, RepeatedLog, Round, Shutdown, clock};
 
 const TICK: Duration = Duration::from_secs(1);
-/// A deploy fails if no server's engine could carry it out for this long.
-const ENGINES_ANSWER: Duration = Duration::from_secs(60);
-/// An instance that ends at once does not run. `swarmer deploy` waits a little longer.
-const STABLE: Duration = Duration::from_secs(3);
-const STOPPED: Duration = Duration::from_millis(200);
 const SWEEP: Duration = Duration::from_mins(10);
 /// What no record names is deleted after this: a record may be about to name it.
 const LEFT_OVER: Duration = Duration::from_hours(1);
@@ -59,7 +55,7 @@ impl Round for Executor {
     async fn round(&mut self) -> Result<Next, Infallible> {
         self.read_changes();
         for (stack, (_, history)) in &self.read {
-            if self.deploys.turn(history).is_some() {
+            if self.deploys.turn(history).0.is_some() {
                 self.go_on(stack.clone());
             }
         }
@@ -69,6 +65,12 @@ impl Round for Executor {
             if let (true, Ok(named)) = (is_current, self.deploys.named()) {
                 let before = clock::wall() - LEFT_OVER;
                 self.deploys.stored.keep_only(&named, before);
+                if let Err(error) = self.deploys.delete_unused_verdicts(LEFT_OVER).await {
+                    tracing::warn!(
+                        "cannot delete the results of old deploys: {}",
+                        Chain(&error)
+                    );
+                }
             }
         }
         Ok(Next::OnTick)
@@ -96,7 +98,7 @@ impl Executor {
             return;
         }
         let work = async move {
-            if let Err(error) = deploys.take_turns(&stack).await {
+            if let Err(error) = Box::pin(deploys.take_turns(&stack)).await {
                 let why = Chain(&error).to_string();
                 if log.lock().is_due(&why) {
                     tracing::warn!(stack, "cannot continue the deploy of stack {stack}: {why}");
@@ -109,141 +111,63 @@ impl Executor {
 }
 
 impl Deploys {
-    fn turn(&self, history: &History) -> Option<Turn> {
-        let able = able(self.store.state().members());
-        history.turn(self.node, &able, clock::unix_millis())
+    /// Also returns the verdict of the newest deploy.
+    fn turn(&self, history: &History) -> (Option<Turn>, Verdict) {
+        let state = self.store.state();
+        let newest = history.deploys.last();
+        let verdict = newest.and_then(|newest| verdict_of(&state, newest));
+        let executors = Executors::of(state.members());
+        let turn = executors.turn(self.node, history, verdict.as_ref(), clock::unix_millis());
+        (turn, verdict.unwrap_or_default())
     }
 
     async fn take_turns(&self, stack: &str) -> Result<(), DeployError> {
+        let (me, mut execution) = (self.node, None);
         loop {
-            let (history, index) = self.history(stack)?;
-            let (Some(turn), Some(newest)) = (self.turn(&history), history.deploys.last()) else {
+            let (history, index) = DEPLOYS.named(stack).read_or_default(&self.store.state())?;
+            let ((Some(turn), verdict), Some(newest)) =
+                (self.turn(&history), history.deploys.last())
+            else {
                 return Ok(());
             };
-            let me = self.node;
             match turn {
-                Turn::Keep(number) => {
+                Turn::Replicate(number) => {
                     if let Some(deploy) = history.find(number) {
                         self.keep(deploy).await?;
                     }
                     let kept = |deploy: &mut Deploy| deploy.kept.extend([me]);
                     self.change_row(stack, number, kept).await?;
                 }
-                Turn::Name => {
+                Turn::TakeOver => {
                     let name = |deploy: &mut Deploy| deploy.carrier = me;
                     self.change_row(stack, newest.number, name).await?;
                 }
-                Turn::Carry => Box::pin(self.carry(stack, newest)).await?,
-                Turn::Look => return self.look(stack, newest).await,
+                Turn::Adopt => {
+                    let verdict = Verdict::new(clock::unix_millis(), DEFAULT_TIMEOUT);
+                    let create = VERDICTS
+                        .named(&newest.content)
+                        .put(Some(&verdict), Some(0))?;
+                    if !self.store.compare_and_set(create).await? {
+                        return Ok(());
+                    }
+                }
+                Turn::Execute => {
+                    execution = Box::pin(self.execute(stack, newest, &verdict, execution)).await?;
+                }
+                Turn::Expire => {
+                    let failure = Failure::timeout("no server has written it to the Swarm");
+                    self.conclude(stack, newest, Err(failure)).await?;
+                }
+                Turn::Record => {
+                    let copy = |deploy: &mut Deploy| verdict.copy_to(deploy);
+                    self.change_row(stack, newest.number, copy).await?;
+                }
+                Turn::RollBack => self.roll_back(stack, newest, &verdict).await?,
                 Turn::Forget => {
                     let forget = DEPLOYS.named(stack).put(None, Some(index))?;
                     return Ok(self.store.write(forget).await.map(drop)?);
                 }
             }
         }
-    }
-
-    async fn carry(&self, stack: &str, deploy: &Deploy) -> Result<(), DeployError> {
-        let number = deploy.number;
-        let mut content = self.content(deploy).await?;
-        content.options.go_on = Some(self.is_still_mine(stack, number));
-        let deployed = self
-            .engine
-            .deploy_stack(&mut content.stack, &content.options);
-        let progress = match deployed.await {
-            Ok(_) => Progress::Done,
-            Err(EngineError::Stopped) => {
-                // Without a leader nobody can say whether it is still this server's.
-                tokio::time::sleep(STOPPED).await;
-                return Ok(());
-            }
-            Err(error) if error.may_pass() => {
-                let age = clock::unix_millis().saturating_sub(deploy.begun);
-                if Duration::from_millis(age) < ENGINES_ANSWER {
-                    return self.hand_over(stack, number).await;
-                }
-                Progress::Failed(error.to_string())
-            }
-            Err(error) => Progress::Failed(error.reason()),
-        };
-        let is_done = progress == Progress::Done;
-        self.change_row(stack, number, |deploy| {
-            if deploy.progress == Progress::Wanted {
-                deploy.progress = progress.clone();
-            }
-        })
-        .await?;
-        if is_done {
-            self.tell(deploy).await;
-        }
-        Ok(())
-    }
-
-    /// Another server's engine may answer.
-    async fn hand_over(&self, stack: &str, number: u64) -> Result<(), DeployError> {
-        tokio::time::sleep(TICK).await;
-        let able = able(self.store.state().members());
-        let next: Option<&NodeId> = able.iter().find(|id| **id > self.node);
-        let next = next.or(able.first()).copied().unwrap_or(self.node);
-        let name = |deploy: &mut Deploy| deploy.carrier = next;
-        self.change_row(stack, number, name).await
-    }
-
-    async fn tell(&self, deploy: &Deploy) {
-        for changed in &deploy.changes {
-            let event = NewEvent {
-                subject: Subject::Service(changed.service.clone()),
-                what: changed.text(),
-                seen: changed.keys.clone(),
-                cause: None,
-            };
-            let by = Requester::Operator(deploy.operator);
-            self.store.add_event(by, event).await;
-        }
-    }
-
-    /// Notes when all instances have run for a while.
-    async fn look(&self, stack: &str, deploy: &Deploy) -> Result<(), DeployError> {
-        let services = self.engine.services().await?;
-        let all_run = deploy.images.keys().all(|name| {
-            let mut services = services.iter();
-            services.find(|one| one.name == *name).is_some_and(|one| {
-                one.running >= one.desired && one.given_up == 0 && one.update.is_none()
-            })
-        });
-        let is_stable = {
-            let mut running = self.running.lock();
-            if !all_run {
-                running.remove(stack);
-                return Ok(());
-            }
-            let since = running.entry(stack.to_owned()).or_insert_with(clock::now);
-            clock::now().duration_since(*since) >= STABLE
-        };
-        if is_stable {
-            self.running.lock().remove(stack);
-            let ran = |deploy: &mut Deploy| deploy.ran = true;
-            self.change_row(stack, deploy.number, ran).await?;
-        }
-        Ok(())
-    }
-
-    /// Asked before each service is written: this server may have been paused meanwhile.
-    fn is_still_mine(&self, stack: &str, number: u64) -> GoOn {
-        let (store, me, stack) = (Arc::clone(&self.store), self.node, stack.to_owned());
-        Arc::new(move || {
-            let (store, stack) = (Arc::clone(&store), stack.clone());
-            async move {
-                if store.linearize().await.is_err() {
-                    return false;
-                }
-                let read = DEPLOYS.named(&stack).read_or_default(&store.state());
-                let (history, _) = read.unwrap_or_default();
-                history.deploys.last().is_some_and(|last| {
-                    (last.number, last.carrier) == (number, me) && last.progress == Progress::Wanted
-                })
-            }
-            .boxed()
-        })
     }
 }

@@ -1,18 +1,19 @@
-//! Carries out the deploys of stacks, so that whoever asked for one may go away, and so may any server.
+//! Executes and verifies the deploys of stacks, so that the client may go away, and so may any server.
 //!
 //! To keep: before anything is written to the Swarm, two servers have the deploy's content on their disks; and
-//! before each service is written, this server is still the one that carries the newest deploy out.
+//! before each service is written or removed, this server is still the executor of the newest deploy (D1).
 
 mod content;
 mod executor;
+mod planning;
 mod rollback;
+mod rollout;
+mod verdicts;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Instant;
 
 use futures_util::future::BoxFuture;
-use parking_lot::Mutex;
 
 pub use content::{Content, ContentError};
 pub use executor::run;
@@ -21,9 +22,10 @@ use crate::docker::{EngineError, LocalEngine};
 use crate::store::{Store, StoreError};
 use crate::swarm::copies::StoredCopies;
 use swarmer_core::model::{NodeId, Operator, Requester, Topic};
+use swarmer_core::plan::deploys::verdict::{VERDICTS, Verdict, Verdicts};
 use swarmer_core::plan::deploys::{DEPLOYS, Deploy, History, Progress, changed, histories};
 use swarmer_core::plan::docker::json::{container_spec, string};
-use swarmer_core::plan::docker::rollback::is_job;
+use swarmer_core::plan::docker::rollback::jobs;
 use swarmer_core::plan::docker::stack_changes::StackPlan;
 use swarmer_core::state::RecordError;
 use swarmer_runtime::task::clock;
@@ -49,6 +51,8 @@ pub enum DeployError {
          stack history {0}` and run `swarmer stack rollback {0} NUMBER`"
     )]
     NoneRan(String),
+    #[error("a newer deploy of the same stack replaced this one")]
+    Superseded,
 }
 
 /// One server's part in all deploys.
@@ -58,8 +62,6 @@ pub struct Deploys {
     engine: Arc<LocalEngine>,
     stored: StoredCopies,
     fetch: Fetch,
-    /// Since when all instances of a stack run.
-    running: Mutex<BTreeMap<String, Instant>>,
 }
 
 impl Deploys {
@@ -77,13 +79,12 @@ impl Deploys {
             engine,
             stored,
             fetch,
-            running: Mutex::default(),
         })
     }
 
-    /// The history of a stack, and the index of its record (0: there is none).
+    /// The history of a stack as its verdicts correct it, and the index of its record (0: there is none).
     pub fn history(&self, stack: &str) -> Result<(History, u64), RecordError> {
-        DEPLOYS.named(stack).read_or_default(&self.store.state())
+        read_history(&self.store, stack)
     }
 
     /// All histories, by the names of their stacks.
@@ -92,29 +93,28 @@ impl Deploys {
         histories(&self.store.state()).collect()
     }
 
-    /// Takes a deploy over, and returns its number. `plan`: what it changes. `back_to`: see [`Deploy`].
+    /// Accepts a deploy, and returns its number. `verdict` has its deadline and options.
     pub async fn ask(
         &self,
         content: &Content,
         plan: &StackPlan,
         operator: Operator,
-        back_to: Option<u64>,
+        verdict: &Verdict,
     ) -> Result<u64, DeployError> {
         let sealed = content.seal(&self.stored)?;
         let digest = self.stored.put(&sealed, None).map_err(ContentError::from)?;
         let services = &content.stack.services;
         let image = |spec| string(&container_spec(spec)["Image"]).to_owned();
-        let jobs = plan.services.iter().filter(|one| {
-            let spec = services.get(&one.name);
-            one.is_written() && spec.is_some_and(is_job)
-        });
+        let written = plan.services.iter().filter(|one| one.is_written());
+        let mut jobs = jobs(&content.stack);
+        jobs.retain(|job| written.clone().any(|one| one.name == *job));
         let by = Requester::Operator(operator);
         let mut deploy = Deploy {
             number: 0,
-            begun: clock::unix_millis(),
+            begun: verdict.begun,
             by: self.store.state().author(Some(self.node), by).text(),
             operator,
-            back_to,
+            back_to: plan.back_to,
             content: digest.unwrap_or_default(),
             size: sealed.len() as u64,
             kept: [self.node].into(),
@@ -124,20 +124,29 @@ impl Deploys {
                 .map(|(name, spec)| (name.clone(), image(spec)))
                 .collect(),
             changes: changed(plan),
-            jobs: jobs.map(|one| one.name.clone()).collect(),
+            jobs: jobs.into_iter().collect(),
             progress: Progress::Wanted,
             ran: false,
         };
-        let stack = &content.stack.name;
-        self.change(stack, |history| {
+        let record = VERDICTS.named(&deploy.content);
+        self.store.write(record.put(Some(verdict), None)?).await?;
+        let add = |history: &mut History| {
+            // An automatic rollback undoes only its own deploy, and only while that is the newest.
+            let newest = history.deploys.last().filter(|_| history.removed.is_none());
+            if verdict.undoes.is_some() && verdict.undoes != newest.map(|newest| newest.number) {
+                return Err(DeployError::Superseded);
+            }
+            Verdicts::read(&self.store.state(), history).copy_to(history);
             deploy.number = history.next();
             history.add(deploy.clone());
-        })
-        .await?;
+            Ok(())
+        };
+        let history = DEPLOYS.named(&content.stack.name);
+        self.store.update(history, add).await?;
         Ok(deploy.number)
     }
 
-    /// Waits until a deploy has ended.
+    /// Waits until a deploy has been written to the Swarm, or has ended before that.
     pub async fn end(&self, stack: &str, number: u64) -> Result<Progress, RecordError> {
         let watch = self.store.watch(vec![Topic::Internal]);
         loop {
@@ -164,13 +173,6 @@ impl Deploys {
         .await?;
         let newest = history.deploys.last();
         Ok(newest.is_some_and(|newest| newest.progress == Progress::Wanted))
-    }
-
-    /// Whether the Swarm has the newest deploy of this stack, as far as is known.
-    pub fn is_settled(&self, stack: &str) -> Result<bool, RecordError> {
-        let (history, _) = self.history(stack)?;
-        let newest = history.deploys.last();
-        Ok(newest.is_some_and(|newest| newest.progress == Progress::Done))
     }
 
     /// What was deployed, from this server's disk or another's.
@@ -235,4 +237,11 @@ impl Deploys {
         }
         Ok(digests)
     }
+}
+
+fn read_history(store: &Store, stack: &str) -> Result<(History, u64), RecordError> {
+    let state = store.state();
+    let (mut history, index) = DEPLOYS.named(stack).read_or_default(&state)?;
+    Verdicts::read(&state, &history).copy_to(&mut history);
+    Ok((history, index))
 }

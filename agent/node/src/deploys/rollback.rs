@@ -1,16 +1,79 @@
-//! Builds the stack definition for a rollback to an earlier deploy.
+//! Builds the stack definition for a rollback to an earlier deploy, and rolls a failed deploy back automatically.
 
 use super::{Content, DeployError, Deploys};
+use crate::docker::{RollbackOptions, StackOptions};
+use swarmer_core::model::duration;
+use swarmer_core::plan::deploys::undo::{self, Undo};
+use swarmer_core::plan::deploys::verdict::{Verdict, Verdicts, rollback_timeout};
 use swarmer_core::plan::deploys::{Deploy, History};
+use swarmer_core::plan::docker::rollback::jobs;
+use swarmer_runtime::task::clock;
 
 impl Deploys {
-    /// What to deploy to go back to a deploy, and its number. Without `number` it is the last one that ran.
-    /// `secrets`: they go back, too.
+    /// Starts the automatic rollback of a failed deploy, or records why there is none.
+    pub(super) async fn roll_back(
+        &self,
+        stack: &str,
+        failed: &Deploy,
+        verdict: &Verdict,
+    ) -> Result<(), DeployError> {
+        let patience = duration::millis(rollback_timeout(verdict.timeout()));
+        let is_late = clock::unix_millis() > verdict.deadline.saturating_add(patience);
+        let declined = match Box::pin(self.start_rollback(stack, failed, verdict)).await {
+            Ok(None) | Err(DeployError::Superseded) => return Ok(()),
+            Ok(Some(why)) => why,
+            Err(error @ DeployError::Store(_)) => return Err(error),
+            Err(error) if is_late => format!("the rollback could not be started: {error}"),
+            Err(error) => return self.hand_over(stack, failed, &error).await,
+        };
+        let decline = |verdict: &mut Verdict| verdict.declined = Some(declined.clone());
+        self.change_verdict(failed, decline).await
+    }
+
+    /// Returns the reason if the rollback is declined.
+    async fn start_rollback(
+        &self,
+        stack: &str,
+        failed: &Deploy,
+        verdict: &Verdict,
+    ) -> Result<Option<String>, DeployError> {
+        self.store.linearize().await?;
+        let (history, _) = self.history(stack)?;
+        let verdicts = Verdicts::read(&self.store.state(), &history);
+        let deployed = self.content(failed).await?;
+        let Undo {
+            target,
+            created,
+            rescaled,
+        } = match undo::plan(&history, &verdicts, failed, &deployed.stack) {
+            Ok(undo) => undo,
+            Err(why) => return Ok(Some(why)),
+        };
+        let (mut content, _) = self.earlier(stack, Some(target), false, false).await?;
+        content.options.logins.extend(deployed.options.logins);
+        content.options.unwanted = created;
+        content.options.back = Some(RollbackOptions { rescaled });
+        let (mut plan, _) = self.plan(&mut content).await?;
+        if let Some(why) = undo::objection(&plan, target) {
+            return Ok(Some(why));
+        }
+        plan.back_to = Some(target);
+        let own = Verdict {
+            undoes: Some(failed.number),
+            ..Verdict::new(clock::unix_millis(), rollback_timeout(verdict.timeout()))
+        };
+        self.ask(&content, &plan, failed.operator, &own).await?;
+        Ok(None)
+    }
+
+    /// The content of a rollback, and the number of its target. The default is the last deploy that succeeded.
+    /// `secrets`: they are rolled back too. `run_jobs`: jobs run again.
     pub async fn earlier(
         &self,
         stack: &str,
         number: Option<u64>,
         secrets: bool,
+        run_jobs: bool,
     ) -> Result<(Content, u64), DeployError> {
         self.store.linearize().await?;
         let (history, _) = self.history(stack)?;
@@ -23,7 +86,17 @@ impl Deploys {
                 .ok_or_else(|| DeployError::NoneRan(stack.to_owned())),
         }?;
         let mut content = self.content(found).await?;
-        content.stack.notes = jobs_since(&history, found);
+        content.options = StackOptions {
+            logins: content.options.logins,
+            skipped: jobs(&content.stack),
+            back: Some(RollbackOptions::default()),
+            ..StackOptions::default()
+        };
+        if run_jobs {
+            content.options.skipped.clear();
+        }
+        let verdicts = Verdicts::read(&self.store.state(), &history);
+        content.stack.notes = jobs_since(&history, &verdicts, found);
         let newest = history.deploys.last();
         let newest = newest.filter(|newest| newest.number != found.number);
         if let (false, Some(newest)) = (secrets, newest) {
@@ -46,18 +119,13 @@ impl Deploys {
     }
 }
 
-fn jobs_since(history: &History, then: &Deploy) -> Vec<String> {
-    let later = history.deploys.iter();
-    let later = later.filter(|deploy| deploy.number > then.number);
-    let jobs = later.flat_map(|deploy| {
-        let jobs = deploy.jobs.iter();
-        jobs.map(|job| {
-            let number = deploy.number;
-            format!(
-                "job {job} ran in deploy {number}, and a rollback does not undo its changes: the older \
-                 version may not work with them"
-            )
-        })
+fn jobs_since(history: &History, verdicts: &Verdicts, target: &Deploy) -> Vec<String> {
+    let jobs = undo::jobs_since(history, verdicts, target.number);
+    let notes = jobs.map(|(job, number)| {
+        format!(
+            "job {job} ran in deploy {number}, and a rollback does not undo its changes: the older version may \
+             not work with them"
+        )
     });
-    jobs.collect()
+    notes.collect()
 }

@@ -9,6 +9,18 @@ use bollard::errors::Error as Bollard;
 
 use swarmer_runtime::http_client::ClientError;
 
+/// Parts of the errors that a manager returns while the Swarm has no working leader.
+const ELECTION: [&str; 8] = [
+    "does not have a leader",
+    "no elected cluster leader",
+    "lost leader status",
+    "raft: failed to process the request",
+    "code = Unavailable",
+    "code = DeadlineExceeded",
+    "code = Canceled",
+    "context deadline exceeded",
+];
+
 #[derive(Debug, thiserror::Error)]
 pub enum EngineError {
     #[error(
@@ -119,7 +131,7 @@ impl EngineError {
         match self {
             Self::Api {
                 status, message, ..
-            } => *status == 503 || message.contains("does not have a leader"),
+            } => *status == 503 || ELECTION.iter().any(|text| message.contains(text)),
             error => error.is_unreachable(),
         }
     }

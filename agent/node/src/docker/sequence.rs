@@ -35,6 +35,7 @@ pub async fn in_sequence<E: Outdated, F: Future<Output = Result<(), E>>>(
 
 #[cfg(test)]
 mod tests {
+    use std::sync::atomic::{AtomicUsize, Ordering};
     use std::sync::{Arc, Mutex};
 
     use axum::extract::Request;
@@ -57,7 +58,11 @@ mod tests {
     }
 
     fn spec(image: &str) -> Value {
-        json!({ "Name": "web", "TaskTemplate": { "ContainerSpec": { "Image": image } } })
+        json!({
+            "Name": "web",
+            "Labels": { "com.docker.stack.namespace": "shop" },
+            "TaskTemplate": { "ContainerSpec": { "Image": image } },
+        })
     }
 
     impl Swarm {
@@ -65,6 +70,7 @@ mod tests {
             let one =
                 json!({ "ID": "w", "Version": { "Index": self.version }, "Spec": spec("a:1") });
             let asked = request.uri().query().unwrap_or_default();
+            self.written += usize::from(request.method() == "DELETE");
             let found = match request.uri().path().rsplit('/').next() {
                 Some("update") => return self.update(asked),
                 Some("services") => json!([one]),
@@ -105,7 +111,7 @@ mod tests {
     }
 
     async fn deploy(engine: &LocalEngine, go_on: Option<GoOn>) -> Result<(), EngineError> {
-        let mut stack = Stack {
+        let stack = Stack {
             name: "shop".into(),
             services: [("web".into(), spec("a:2"))].into(),
             ..Stack::default()
@@ -114,7 +120,8 @@ mod tests {
             go_on,
             ..StackOptions::default()
         };
-        engine.deploy_stack(&mut stack, &options).await.map(drop)
+        let all = stack.services.keys().cloned().collect();
+        engine.apply_services(&stack, &options, &all, true).await
     }
 
     #[tokio::test]
@@ -143,14 +150,41 @@ mod tests {
     async fn d1_a_deploy_does_not_write_over_a_newer_one() {
         let (engine, swarm, _folder) = engine(0);
         let seen = Arc::clone(&swarm);
-        // The newer one begins and writes right after this one was told that it may go on.
+        // The newer one begins and writes right after this one was told that it may write the service.
+        let asked = AtomicUsize::new(0);
         let go_on: GoOn = Arc::new(move || {
-            let mut swarm = seen.lock().unwrap();
-            let is_newest = std::mem::replace(&mut swarm.version, 200) < 200;
-            std::future::ready(is_newest).boxed()
+            let before = asked.fetch_add(1, Ordering::Relaxed);
+            if before == 1 {
+                seen.lock().unwrap().version = 200;
+            }
+            std::future::ready(before <= 1).boxed()
         });
         let stopped = deploy(&engine, Some(go_on)).await.unwrap_err();
         assert!(matches!(stopped, EngineError::Stopped), "{stopped}");
         assert_eq!(swarm.lock().unwrap().written, 0);
+    }
+
+    #[tokio::test]
+    async fn d1_a_superseded_deploy_prunes_nothing() {
+        let stack = Stack {
+            name: "shop".into(),
+            ..Stack::default()
+        };
+        // The first check precedes the networks and configs, and the second one the removal.
+        for (allowed, is_last, removed) in [(1, true, 0), (9, false, 0), (9, true, 1)] {
+            let (engine, swarm, _folder) = engine(0);
+            let asked = AtomicUsize::new(0);
+            let options = StackOptions {
+                prune: true,
+                go_on: Some(Arc::new(move || {
+                    std::future::ready(asked.fetch_add(1, Ordering::Relaxed) < allowed).boxed()
+                })),
+                ..StackOptions::default()
+            };
+            let none = std::collections::BTreeSet::new();
+            let applied = engine.apply_services(&stack, &options, &none, is_last);
+            assert_eq!(applied.await.is_ok(), allowed > 1);
+            assert_eq!(swarm.lock().unwrap().written, removed);
+        }
     }
 }

@@ -75,7 +75,8 @@ impl LocalEngine {
         let read = tasks.into_iter().map(|task| {
             let node = task.node_id.as_deref().and_then(|id| names.get(id));
             let node = node.copied().unwrap_or_default();
-            async move { (node, self.task_log(&task, node, lines).await) }
+            let id = task.id.unwrap_or_default();
+            async move { (node, self.task_log(&id, node, lines).await) }
         });
         let mut read = stream::iter(read).buffer_unordered(AT_ONCE);
         while let Some((node, read)) = read.next().await {
@@ -89,9 +90,10 @@ impl LocalEngine {
         Ok(log)
     }
 
-    async fn task_log(
+    /// The last lines of the task with this ID. `node` only labels the lines.
+    pub async fn task_log(
         &self,
-        task: &Task,
+        id: &str,
         node: &str,
         lines: u64,
     ) -> Result<Vec<LogLine>, EngineError> {
@@ -101,7 +103,6 @@ impl LocalEngine {
             .timestamps(true)
             .tail(&lines.to_string())
             .build();
-        let id = task.id.as_deref().unwrap_or_default();
         let read = self.call("service logs", self.timeout, async |docker| {
             let log = docker.task_logs(id, Some(options));
             let lines = log.try_filter_map(async |output| Ok(line(node, &output)));

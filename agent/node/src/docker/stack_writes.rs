@@ -1,18 +1,21 @@
 //! Writes a stack into the Swarm, in an order in which each step is possible, and removes one.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::error::EngineError;
 use super::local::LocalEngine;
 use super::sequence::in_sequence;
 use super::specs::{update_path, with_label};
 use super::stack_files::{FileKind, text};
+use super::stack_problems::ports;
 use super::stacks::{FILES, Found, StackOptions, refer};
 use swarmer_core::config::{STACK_LABEL, Stack};
-use swarmer_core::plan::docker::json::items;
-use swarmer_core::plan::docker::stack_changes::{Act, StackPlan};
+use swarmer_core::plan::docker::json::{items, string};
+use swarmer_core::plan::docker::rollback::{jobs, volumes};
+use swarmer_core::plan::docker::stack_changes::Act;
 use swarmer_runtime::http_client::{Request, escape_path};
 use swarmer_runtime::task::clock;
 
@@ -22,18 +25,28 @@ const PORT_IS_FREE: Duration = Duration::from_secs(5);
 /// The network of a stack that was removed is in the way until its last container has stopped.
 const NETWORK_IS_GONE: Duration = Duration::from_secs(40);
 
-impl LocalEngine {
-    /// Deploys it unless that would fail, and does not wait for its tasks.
-    pub async fn deploy_stack(
-        &self,
-        stack: &mut Stack,
-        options: &StackOptions,
-    ) -> Result<StackPlan, EngineError> {
-        let mut found = Box::pin(self.find(stack)).await?;
-        let plan = self.plan(stack, &found, options).await?;
-        if let Some(problem) = plan.problems.iter().find(|problem| problem.fails) {
-            return Err(EngineError::of_deploy(problem.what.clone()));
+impl StackOptions {
+    /// Rule D1: fails unless this is still the stack's newest deploy, and this server its executor.
+    async fn may_write(&self) -> Result<(), EngineError> {
+        match &self.go_on {
+            Some(may_go_on) if !may_go_on().await => Err(EngineError::Stopped),
+            _ => Ok(()),
         }
+    }
+}
+
+impl LocalEngine {
+    /// Writes these services of a stack unless the Swarm has them already, and does not wait for their tasks.
+    /// `is_last`: no other service remains to be written, so obsolete services are removed now.
+    pub async fn apply_services(
+        &self,
+        stack: &Stack,
+        options: &StackOptions,
+        services: &BTreeSet<String>,
+        is_last: bool,
+    ) -> Result<(), EngineError> {
+        let mut found = Box::pin(self.find(stack)).await?;
+        options.may_write().await?;
         for name in stack.networks.keys() {
             if !found.networks.contains(name) {
                 self.make_network(stack, name).await?;
@@ -44,16 +57,29 @@ impl LocalEngine {
             .await?;
         self.create_files(FileKind::Secret, &stack.secrets, secrets)
             .await?;
-        for service in plan.services.iter().filter(|one| one.act == Act::Remove) {
-            self.remove_service(&service.name).await?;
+        for obsolete in found.of_stack(&stack.name) {
+            let name = string(&obsolete["Spec"]["Name"]);
+            let is_due = is_last || is_in_the_way(&obsolete["Spec"], stack, services);
+            if is_due && options.removes(name) && !stack.services.contains_key(name) {
+                options.may_write().await?;
+                // A newer deploy may have created another service of this name.
+                let path = format!("/services/{}", escape_path(string(&obsolete["ID"])));
+                match self.ask("service rm", Request::delete(&path)).await {
+                    Ok(_) | Err(EngineError::Api { status: 404, .. }) => {}
+                    Err(error) => return Err(error),
+                }
+            }
         }
-        for name in in_order(stack, &found, &plan, options.prune) {
+        for name in in_order(stack, &found, services, options) {
             in_sequence(|| Box::pin(self.write_service(stack, &found, name, options))).await?;
         }
-        for kind in FILES {
-            self.remove_old_files(kind, &stack.name).await?;
+        if is_last {
+            options.may_write().await?;
+            for kind in FILES {
+                self.remove_old_files(kind, &stack.name).await?;
+            }
         }
-        Ok(plan)
+        Ok(())
     }
 
     async fn make_network(&self, stack: &Stack, name: &str) -> Result<(), EngineError> {
@@ -81,17 +107,19 @@ impl LocalEngine {
             Some(planned) => {
                 let path = format!("/services/{}", escape_path(&text(&planned["ID"])));
                 let present = self.get("service inspect", &path).await?;
-                let times = &present["Spec"]["TaskTemplate"]["ForceUpdate"];
-                spec["TaskTemplate"]["ForceUpdate"] = times.clone();
+                let forced = present["Spec"]["TaskTemplate"]["ForceUpdate"].as_u64();
+                let (forced, retry) = (forced.unwrap_or(0), options.retries.get(name));
+                let wanted = forced.max(retry.copied().unwrap_or(0));
+                // Any update runs a job again, and an earlier attempt may have been written after all.
+                if wanted == forced && found.changes(stack, name, &present).act == Act::Keep {
+                    return Ok(());
+                }
+                spec["TaskTemplate"]["ForceUpdate"] = json!(wanted);
                 ("service update", update_path(&present, ""))
             }
         };
         // Asked after the version was read, so that Swarm refuses this write if a newer deploy gets in first (D1).
-        if let Some(may_go_on) = &options.go_on
-            && !may_go_on().await
-        {
-            return Err(EngineError::Stopped);
-        }
+        options.may_write().await?;
         let begun = clock::now();
         loop {
             let request = Request {
@@ -115,6 +143,7 @@ impl LocalEngine {
                 return written.map(drop);
             }
             tokio::time::sleep(POLL).await;
+            options.may_write().await?;
             if let Some(network) = lost {
                 self.make_network(stack, network).await?;
             }
@@ -165,27 +194,33 @@ impl LocalEngine {
     }
 }
 
+/// Whether an obsolete service holds a port that one of `services` needs, or a volume that one of them takes over.
+fn is_in_the_way(obsolete: &Value, stack: &Stack, services: &BTreeSet<String>) -> bool {
+    let (held, jobs) = (ports(obsolete), jobs(stack));
+    let mut written = stack
+        .services
+        .iter()
+        .filter(|(name, _)| services.contains(*name));
+    written.any(|(name, spec)| {
+        let is_shared = |volume: &str| volumes(obsolete).any(|other| other == volume);
+        ports(spec).iter().any(|port| held.contains(port))
+            || !jobs.contains(name) && volumes(spec).any(is_shared)
+    })
+}
+
 /// First the updates that give up a port, then the others, then new services.
-fn in_order<'p>(stack: &Stack, found: &Found, plan: &'p StackPlan, prune: bool) -> Vec<&'p str> {
-    let freed = found.freed(stack, prune);
-    let frees = |name: &str| {
-        let present = found
-            .service(name)
-            .map(|one| super::stack_problems::ports(&one["Spec"]));
-        present
-            .into_iter()
-            .flatten()
-            .any(|port| freed.contains(&port))
-    };
-    let rank = |name: &str, act| match act {
-        Act::Update if frees(name) => 0,
-        Act::Update => 1,
-        _ => 2,
-    };
-    let written = plan.services.iter().filter(|one| one.is_written());
-    let mut names: Vec<(i32, &str)> = written
-        .map(|one| (rank(&one.name, one.act), one.name.as_str()))
-        .collect();
-    names.sort_unstable();
-    names.into_iter().map(|(_, name)| name).collect()
+fn in_order<'s>(
+    stack: &Stack,
+    found: &Found,
+    services: &'s BTreeSet<String>,
+    options: &StackOptions,
+) -> Vec<&'s str> {
+    let freed = found.freed(stack, options);
+    let mut names: Vec<&str> = services.iter().map(String::as_str).collect();
+    names.sort_by_cached_key(|name| match found.service(name) {
+        Some(one) if ports(&one["Spec"]).iter().any(|port| freed.contains(port)) => 0,
+        Some(_) => 1,
+        None => 2,
+    });
+    names
 }

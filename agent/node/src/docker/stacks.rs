@@ -11,12 +11,13 @@ use super::error::EngineError;
 use super::failover::as_asked;
 use super::local::LocalEngine;
 use super::possible::{Later, PublishedPort};
-use super::specs::registry_of;
+use super::specs::{registry_of, with_label};
 use super::stack_files::{FileKind, PlacedFile, text};
 use super::stack_problems::{ports, problems};
 use swarmer_core::config::{STACK_LABEL, Stack};
-use swarmer_core::plan::docker::json::items;
-use swarmer_core::plan::docker::rollback::{as_today, lasting};
+use swarmer_core::plan::deploys::observation::Observation;
+use swarmer_core::plan::docker::json::{items, string};
+use swarmer_core::plan::docker::rollback::as_today;
 use swarmer_core::plan::docker::stack_changes::{
     Act, ServiceChanges, StackPlan, StackProblem, compose_file, service_changes,
 };
@@ -29,21 +30,30 @@ pub(super) const FILES: [FileKind; 2] = [FileKind::Config, FileKind::Secret];
 /// Whether a deploy may write its next service.
 pub type GoOn = Arc<dyn Fn() -> BoxFuture<'static, bool> + Send + Sync>;
 
-/// Nothing may be missing then, and what has changed since stays.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct RollbackOptions {
-    /// Jobs run again.
-    pub jobs: bool,
+    /// These services get their earlier replica count back. All others keep the present one.
+    pub rescaled: BTreeSet<String>,
 }
 
 /// How a stack is deployed.
 #[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub struct StackOptions {
     /// Services that are not in it any more are removed.
     pub prune: bool,
     /// For registries that want one, by their hosts, as Docker's API takes it.
     pub logins: BTreeMap<String, String>,
-    /// It goes back to what ran before.
+    /// These services are removed even without `prune`: the failed deploy that is rolled back created them.
+    pub unwanted: BTreeSet<String>,
+    /// The jobs that a rollback does not run.
+    pub skipped: BTreeSet<String>,
+    /// The services that Docker had given up on, with the `ForceUpdate` count that starts each again. A fixed
+    /// count runs a job only once, however many executors write it.
+    pub retries: BTreeMap<String, u64>,
+    /// The IDs of the tasks that had stopped before this deploy.
+    pub earlier_tasks: BTreeSet<String>,
+    /// Set for a rollback.
     #[serde(skip)]
     pub back: Option<RollbackOptions>,
     #[serde(skip)]
@@ -55,6 +65,8 @@ pub(super) struct Found {
     /// All services, with the names of their networks instead of ids.
     pub(super) services: Vec<Value>,
     pub(super) networks: BTreeSet<String>,
+    /// The names of the networks, by their IDs.
+    network_names: BTreeMap<String, String>,
     pub(super) files: [BTreeMap<String, PlacedFile>; 2],
     pub(super) nodes: Value,
 }
@@ -64,7 +76,17 @@ impl Found {
         self.services.iter().find(|one| one["Spec"]["Name"] == name)
     }
 
-    fn of_stack(&self, stack: &str) -> impl Iterator<Item = &Value> {
+    /// Compares a service as Docker has returned it with the stack's definition of it.
+    pub(super) fn changes(&self, stack: &Stack, name: &str, present: &Value) -> ServiceChanges {
+        let mut present = present["Spec"].clone();
+        as_asked(&mut present);
+        name_networks(&mut present, &self.network_names);
+        let mut wanted = stack.services.get(name).cloned().unwrap_or_default();
+        refer(&mut wanted, &self.files);
+        service_changes(name, Some(&present), &wanted)
+    }
+
+    pub(super) fn of_stack(&self, stack: &str) -> impl Iterator<Item = &Value> {
         let is_of = move |one: &&Value| one["Spec"]["Labels"][STACK_LABEL] == stack;
         self.services.iter().filter(is_of)
     }
@@ -76,12 +98,13 @@ impl Found {
     }
 
     /// The ports that services of this stack have now and give up in this deploy.
-    pub(super) fn freed(&self, stack: &Stack, prune: bool) -> Vec<PublishedPort> {
+    pub(super) fn freed(&self, stack: &Stack, options: &StackOptions) -> Vec<PublishedPort> {
         let freed = self.of_stack(&stack.name).flat_map(|one| {
             let now = ports(&one["Spec"]);
-            let later = match stack.services.get(&text(&one["Spec"]["Name"])) {
+            let name = string(&one["Spec"]["Name"]);
+            let later = match stack.services.get(name) {
                 Some(wanted) => ports(wanted),
-                None if prune => Vec::new(),
+                None if options.removes(name) => Vec::new(),
                 None => now.clone(),
             };
             now.into_iter().filter(move |port| !later.contains(port))
@@ -91,6 +114,11 @@ impl Found {
 }
 
 impl StackOptions {
+    /// Whether a service that the stack's definition lacks is removed.
+    pub(super) fn removes(&self, service: &str) -> bool {
+        self.prune || self.unwanted.contains(service)
+    }
+
     pub(super) fn login(&self, spec: &Value) -> Option<&str> {
         let image = spec["TaskTemplate"]["ContainerSpec"]["Image"].as_str()?;
         self.logins.get(registry_of(image)).map(String::as_str)
@@ -106,6 +134,38 @@ impl LocalEngine {
     ) -> Result<StackPlan, EngineError> {
         let found = Box::pin(self.find(stack)).await?;
         self.plan(stack, &found, options).await
+    }
+
+    /// The stack's services and their tasks, and all nodes.
+    pub async fn observe_stack(&self, stack: &str) -> Result<Observation, EngineError> {
+        let list = async |act, path: String| match self.get(act, &path).await? {
+            Value::Array(all) => Ok(all),
+            _ => Ok::<_, EngineError>(Vec::new()),
+        };
+        let filter = with_label(STACK_LABEL, stack);
+        let (mut services, tasks, nodes) = tokio::try_join!(
+            list("service ls", format!("/services?filters={filter}")),
+            list("service ps", format!("/tasks?filters={filter}")),
+            list("node ls", "/nodes".to_owned()),
+        )?;
+        for service in &mut services {
+            as_asked(&mut service["Spec"]);
+        }
+        Ok(Observation {
+            services,
+            tasks,
+            nodes,
+        })
+    }
+
+    /// The services of the stack that exist, but run something else than its definition says.
+    pub async fn differing_services(&self, stack: &Stack) -> Result<BTreeSet<String>, EngineError> {
+        let found = Box::pin(self.find(stack)).await?;
+        let differs = |name: &&String| {
+            let present = found.service(name);
+            present.is_some_and(|present| found.changes(stack, name, present).replaces_tasks())
+        };
+        Ok(stack.services.keys().filter(differs).cloned().collect())
     }
 
     /// How many services each stack has.
@@ -149,21 +209,23 @@ impl LocalEngine {
         }
         Ok(Found {
             services,
-            networks: networks.into_values().collect(),
+            networks: networks.values().cloned().collect(),
+            network_names: networks,
             files: [configs, secrets],
             nodes,
         })
     }
 
-    pub(super) async fn plan(
+    async fn plan(
         &self,
         stack: &mut Stack,
         found: &Found,
         options: &StackOptions,
     ) -> Result<StackPlan, EngineError> {
         let mut plan = StackPlan::default();
-        if let Some(back) = options.back {
-            let notes = as_today(stack, &found.specs(&stack.name), back.jobs);
+        if let Some(back) = &options.back {
+            let present = found.specs(&stack.name);
+            let notes = as_today(stack, &present, &options.skipped, &back.rescaled);
             plan.problems
                 .extend(notes.into_iter().map(StackProblem::warning));
         }
@@ -175,14 +237,14 @@ impl LocalEngine {
             refer(&mut named, &found.files);
             plan.services.push(service_changes(name, present, &named));
         }
-        let refusals = self.refusals(stack, found, &plan.services, options.prune);
+        let refusals = self.refusals(stack, found, &plan.services, options);
         plan.problems.extend(refusals.await?);
         for other in found.of_stack(&stack.name) {
             let name = text(&other["Spec"]["Name"]);
             if stack.services.contains_key(&name) {
                 continue;
             }
-            let (act, how) = match options.prune {
+            let (act, how) = match options.removes(&name) {
                 true => (Act::Remove, "All its replicas stop."),
                 false => (
                     Act::Leave,
@@ -197,9 +259,6 @@ impl LocalEngine {
             });
         }
         plan.made = made(stack, found);
-        let written = plan.services.iter().filter(|one| one.is_written());
-        let written: Vec<&str> = written.map(|one| one.name.as_str()).collect();
-        plan.lasting = lasting(stack, &written);
         Ok(plan)
     }
 
@@ -209,11 +268,11 @@ impl LocalEngine {
         stack: &Stack,
         found: &Found,
         services: &[ServiceChanges],
-        prune: bool,
+        options: &StackOptions,
     ) -> Result<Vec<StackProblem>, EngineError> {
         let later = Later {
             networks: absent(stack, found),
-            ports: found.freed(stack, prune),
+            ports: found.freed(stack, options),
         };
         let written = services.iter().filter(|one| one.is_written());
         let asked = written.filter_map(|one| {

@@ -122,6 +122,16 @@ impl AgentClient {
         self
     }
 
+    /// Tries the next of several servers first from now on. A server can accept connections and still be useless,
+    /// for example behind a network partition.
+    pub fn prefer_next_server(&mut self) {
+        if let Target::Tls { servers, .. } = &mut self.target
+            && !servers.is_empty()
+        {
+            servers.rotate_left(1);
+        }
+    }
+
     #[must_use]
     pub fn target(&self) -> &Target {
         &self.target

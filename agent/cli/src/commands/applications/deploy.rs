@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use super::deploy_pins;
 use crate::client::connect::Connect;
 use crate::client::poll;
-use crate::client::stacks::StackClient;
+use crate::client::stacks::{Options, StackClient};
 use crate::failure::Failure;
 use crate::terminal::consent;
 use crate::terminal::output;
@@ -43,19 +43,27 @@ pub(crate) struct Arguments {
     /// Do not ask for confirmation. Required with --prune when there is no terminal
     #[arg(long)]
     yes: bool,
-    /// Do not wait until all replicas are running
+    /// Do not wait for the result. `swarmer stack history` shows it later
     #[arg(long)]
     detach: bool,
-    /// If the deploy fails, roll back to the previous one, unless that could lose data
-    #[arg(long, alias = "back-on-failure", conflicts_with = "detach")]
+    /// If the deploy fails, roll back to the last successful one, unless a job has run or a changed service has a volume
+    #[arg(long, alias = "back-on-failure")]
     rollback_on_failure: bool,
-    /// How long to wait, such as 90s or 2m
+    /// Show the values that the plan masks: those from the environment or an env file, and credentials
+    #[arg(long)]
+    show_values: bool,
+    /// The deploy fails unless it has succeeded within this time, such as 90s or 2m
     #[arg(long, default_value = "10m")]
     timeout: String,
 }
 
 pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Failure> {
-    let timeout = poll::timeout(&arguments.timeout)?;
+    let options = Options {
+        timeout: poll::timeout(&arguments.timeout)?,
+        detach: arguments.detach,
+        rollback_on_failure: arguments.rollback_on_failure,
+        show_values: arguments.show_values,
+    };
     let text = text_file::read(&arguments.file)?;
     let name = match (&arguments.name, name_in_compose_file(&text)) {
         (Some(name), _) => name.clone(),
@@ -71,7 +79,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
             saved.map_err(|error| Failure::file("write", arguments.file.display(), error))?;
         }
     }
-    let stack = StackClient::new(connect, &name, timeout)?;
+    let stack = StackClient::new(connect, content, options)?;
     let prune = if arguments.prune { "prune" } else { "" };
     let plan = stack.plan(prune, &mut body).await?;
     stack.show(&plan, Some(&arguments.file))?;
@@ -89,16 +97,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         consent::confirm(&act, &[], arguments.yes, connect.json())?;
     }
     let plan = stack.begin(prune, &body).await?;
-    match stack.finish(&plan, arguments.detach).await {
-        Err(failure) if arguments.rollback_on_failure => {
-            return Err(stack.roll_back(&plan, &failure).await?);
-        }
-        done => done?,
-    }
-    match connect.json() {
-        true => output::json(&plan),
-        false => output::line(&format!("{name} is deployed")),
-    }
+    stack.finish(&plan, &format!("{name} is deployed")).await
 }
 
 /// `docker-compose.prod.yml` is called as its folder is, too.

@@ -7,12 +7,14 @@ use serde_json::json;
 
 use crate::client::connect::{self, Connect};
 use crate::client::poll;
-use crate::client::stacks::StackClient;
+use crate::client::stacks::{Options, StackClient, explain};
 use crate::failure::Failure;
 use crate::terminal::consent;
 use crate::terminal::output;
-use crate::terminal::table::Table;
+use crate::terminal::table::{Table, clean};
+use swarmer_core::config::Stack;
 use swarmer_core::plan::deploys::DeploySummary;
+use swarmer_core::plan::deploys::verdict::DeployResult;
 use swarmer_node::http::responses::StackSummary;
 use swarmer_runtime::http_client::{Request, escape_path};
 use swarmer_runtime::task::clock;
@@ -21,7 +23,7 @@ use swarmer_runtime::task::clock;
 pub(crate) enum StackCommand {
     /// List the stacks and their latest deploys
     Ls,
-    /// List the recent deploys of a stack: who deployed, when, and what changed
+    /// List the recent deploys of a stack: who deployed, when, the result, and what changed
     History {
         /// The name of the stack
         #[arg(value_name = "STACK")]
@@ -49,7 +51,7 @@ pub(crate) struct Rollback {
     /// The name of the stack
     #[arg(value_name = "STACK")]
     name: String,
-    /// The deploy to roll back to, by its number in `swarmer stack history`. Default: the previous successful one
+    /// The deploy to roll back to, by its number in `swarmer stack history`. Default: the last earlier one that succeeded
     #[arg(value_name = "DEPLOY")]
     number: Option<u64>,
     /// Also rerun the jobs of the deploy that you roll back to
@@ -67,10 +69,13 @@ pub(crate) struct Rollback {
     /// Do not ask for confirmation. Required when there is no terminal
     #[arg(long)]
     yes: bool,
-    /// Do not wait until all replicas are running
+    /// Do not wait for the result. `swarmer stack history` shows it later
     #[arg(long)]
     detach: bool,
-    /// How long to wait, such as 90s or 2m
+    /// Show the values that the plan masks: those from the environment or an env file, and credentials
+    #[arg(long)]
+    show_values: bool,
+    /// The rollback fails unless it has succeeded within this time, such as 90s or 2m
     #[arg(long, default_value = "10m")]
     timeout: String,
 }
@@ -84,12 +89,32 @@ pub(crate) async fn run(command: &StackCommand, connect: &Connect<'_>) -> Result
     }
 }
 
-/// The API's states are released, so they are translated here.
+/// A deploy by version 0.2.0 has no result, only a state.
 fn state(deploy: &DeploySummary) -> &str {
-    match deploy.state.as_str() {
-        "wanted" => "pending",
-        other => other,
+    match deploy.report.result {
+        Some(DeployResult::InProgress) => "in progress",
+        Some(DeployResult::Succeeded) => "succeeded",
+        Some(DeployResult::Failed) => "failed",
+        Some(DeployResult::RolledBack) => "rolled back",
+        Some(DeployResult::Superseded) => "superseded",
+        None if deploy.state == "wanted" => "pending",
+        None => &deploy.state,
     }
+}
+
+/// Explains why a deploy has failed, or what it waits for.
+fn details(deploy: &DeploySummary) -> String {
+    let (number, report) = (deploy.number, &deploy.report);
+    let mut text = String::new();
+    if report.reason.is_some() && report.result != Some(DeployResult::Superseded) {
+        text = format!("\nDeploy {number} failed: {}\n", explain(deploy));
+    } else if !report.waiting.is_empty() {
+        text = format!("\nDeploy {number} is in progress:\n");
+    }
+    for line in report.rollback.iter().chain(&report.waiting) {
+        text.push_str(&(clean(line) + "\n"));
+    }
+    text
 }
 
 async fn list(connect: &Connect<'_>) -> Result<(), Failure> {
@@ -121,9 +146,14 @@ async fn history(name: &str, connect: &Connect<'_>) -> Result<(), Failure> {
     if connect.json() {
         return output::json(&deploys);
     }
-    if deploys.is_empty() {
+    let Some(newest) = deploys.first() else {
         return output::line(&format!("The cluster has no recorded deploys of {name}."));
-    }
+    };
+    // If the newest deploy is an automatic rollback, the deploy that it undoes says more.
+    let undone = deploys
+        .iter()
+        .find(|one| one.report.rollback_deploy == Some(newest.number));
+    let details = details(undone.unwrap_or(newest));
     // As in a log, the newest is the nearest to the prompt.
     deploys.reverse();
     let mut table = Table::new(&["DEPLOY", "WHEN (UTC)", "BY", "STATE", "CHANGES"]);
@@ -132,7 +162,7 @@ async fn history(name: &str, connect: &Connect<'_>) -> Result<(), Failure> {
         let back = deploy.back_to.map(|number| format!("rollback to {number}"));
         let what: Vec<String> = back
             .into_iter()
-            .chain(deploy.error)
+            .chain(deploy.report.reason.or(deploy.error))
             .chain(deploy.changes)
             .collect();
         table.row([
@@ -143,12 +173,21 @@ async fn history(name: &str, connect: &Connect<'_>) -> Result<(), Failure> {
             what.join("; "),
         ]);
     }
-    output::raw(table.render().as_bytes())
+    output::raw((table.render() + &details).as_bytes())
 }
 
 async fn roll_back(rollback: &Rollback, connect: &Connect<'_>) -> Result<(), Failure> {
-    let timeout = poll::timeout(&rollback.timeout)?;
-    let stack = StackClient::new(connect, &rollback.name, timeout)?;
+    let options = Options {
+        timeout: poll::timeout(&rollback.timeout)?,
+        detach: rollback.detach,
+        rollback_on_failure: false,
+        show_values: rollback.show_values,
+    };
+    let named = Stack {
+        name: rollback.name.clone(),
+        ..Stack::default()
+    };
+    let stack = StackClient::new(connect, named, options)?;
     let mut query = match rollback.number {
         Some(number) => format!("back={number}"),
         None => "back".to_owned(),
@@ -180,14 +219,8 @@ async fn roll_back(rollback: &Rollback, connect: &Connect<'_>) -> Result<(), Fai
         usize::from(rollback.number.is_none()),
     );
     let plan = stack.begin(&query, &body).await?;
-    stack.finish(&plan, rollback.detach).await?;
-    match connect.json() {
-        true => output::json(&plan),
-        false => output::line(&format!(
-            "{} was rolled back to deploy {number}",
-            rollback.name
-        )),
-    }
+    let success = format!("{} was rolled back to deploy {number}", rollback.name);
+    stack.finish(&plan, &success).await
 }
 
 async fn remove(name: &str, yes: bool, connect: &Connect<'_>) -> Result<(), Failure> {

@@ -7,20 +7,25 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-use crate::config::Stack;
+use crate::config::{Condition, Stack};
 use crate::plan::docker::json::{container_spec, items};
 
-/// Whether it ends by itself.
+/// The services that end by themselves, and whose effects a rollback neither undoes nor repeats.
 #[must_use]
-pub fn is_job(spec: &Value) -> bool {
-    let mode = &spec["Mode"];
-    !mode["ReplicatedJob"].is_null()
-        || !mode["GlobalJob"].is_null()
-        || spec["TaskTemplate"]["RestartPolicy"]["Condition"] == "none"
+pub fn jobs(stack: &Stack) -> BTreeSet<String> {
+    let is_job = |(name, spec): &(&String, &Value)| {
+        let mut conditions = stack.depends_on.values().filter_map(|all| all.get(*name));
+        !spec["Mode"]["ReplicatedJob"].is_null()
+            || !spec["Mode"]["GlobalJob"].is_null()
+            || spec["TaskTemplate"]["RestartPolicy"]["Condition"] == "none"
+            || conditions.any(|condition| *condition == Condition::Completed)
+    };
+    let jobs = stack.services.iter().filter(is_job);
+    jobs.map(|(name, _)| name.clone()).collect()
 }
 
 /// The volumes that a service keeps data in.
-fn volumes(spec: &Value) -> impl Iterator<Item = &str> {
+pub fn volumes(spec: &Value) -> impl Iterator<Item = &str> {
     let volumes = items(&container_spec(spec)["Mounts"]).filter(|mount| mount["Type"] == "volume");
     volumes.filter_map(|mount| mount["Source"].as_str())
 }
@@ -31,9 +36,9 @@ pub fn lasting(stack: &Stack, written: &[&str]) -> Vec<String> {
     let written = written
         .iter()
         .filter_map(|name| stack.services.get_key_value(*name));
-    let mut lasting = BTreeSet::new();
+    let (mut lasting, jobs) = (BTreeSet::new(), jobs(stack));
     for (name, spec) in written {
-        if is_job(spec) {
+        if jobs.contains(name) {
             lasting.insert(format!("the effects of job {name}"));
         }
         lasting.extend(volumes(spec).map(|volume| format!("the data in {volume}")));
@@ -42,11 +47,16 @@ pub fn lasting(stack: &Stack, written: &[&str]) -> Vec<String> {
 }
 
 /// Makes an earlier stack fit what runs now, and says what stays. `present`: the stack's services, by name.
-/// `jobs`: they run again.
-pub fn as_today(stack: &mut Stack, present: &BTreeMap<String, Value>, jobs: bool) -> Vec<String> {
+/// `skipped`: the jobs that do not run again. `rescaled`: the services that get their earlier replica count back.
+pub fn as_today(
+    stack: &mut Stack,
+    present: &BTreeMap<String, Value>,
+    skipped: &BTreeSet<String>,
+    rescaled: &BTreeSet<String>,
+) -> Vec<String> {
     let mut notes = Vec::new();
     stack.services.retain(|name, spec| {
-        if !is_job(spec) || jobs {
+        if !skipped.contains(name) {
             return true;
         }
         notes.push(format!("job {name} is not run again; use --jobs to run it"));
@@ -62,7 +72,7 @@ pub fn as_today(stack: &mut Stack, present: &BTreeMap<String, Value>, jobs: bool
     for (name, spec) in &mut stack.services {
         data.extend(volumes(spec).map(str::to_owned));
         let count = |spec: &Value| spec["Mode"]["Replicated"]["Replicas"].as_u64();
-        let Some(today) = present.get(name) else {
+        let Some(today) = present.get(name).filter(|_| !rescaled.contains(name)) else {
             continue;
         };
         if let (Some(then), Some(now)) = (count(spec), count(today))
@@ -114,7 +124,7 @@ mod tests {
             ("shop_migrate".to_owned(), job("web:2")),
         ]);
         let mut stack = then.clone();
-        let notes = as_today(&mut stack, &today, false);
+        let notes = as_today(&mut stack, &today, &jobs(&then), &BTreeSet::new());
         assert_eq!(stack.services["shop_web"], service("web:1", 20));
         assert_eq!(stack.services["shop_migrate"], job("web:2"));
         assert!(!stack.services.contains_key("shop_import"));
@@ -127,7 +137,9 @@ mod tests {
             assert!(said.contains(part), "{said}");
         }
         let mut stack = then.clone();
-        as_today(&mut stack, &today, true);
+        let rescaled = BTreeSet::from(["shop_web".to_owned()]);
+        as_today(&mut stack, &today, &BTreeSet::new(), &rescaled);
+        assert_eq!(stack.services["shop_web"], service("web:1", 2));
         assert_eq!(stack.services["shop_migrate"], job("web:1"));
         let lasting = lasting(&then, &["shop_web", "shop_migrate", "other"]);
         assert_eq!(

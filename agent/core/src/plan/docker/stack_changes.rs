@@ -38,6 +38,9 @@ pub struct StackPlan {
     /// Registries that did not answer without one.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub want_login: BTreeSet<String>,
+    /// The server decides the deploy's result, enforces its timeout and rolls it back. Version 0.2.0 does not.
+    #[serde(default)]
+    pub verifies: bool,
 }
 
 impl StackPlan {
@@ -108,6 +111,20 @@ impl ServiceChanges {
     #[must_use]
     pub fn is_written(&self) -> bool {
         matches!(self.act, Act::Create | Act::Update)
+    }
+
+    /// Whether the changes go beyond the replica count, the service's labels and its update policy.
+    #[must_use]
+    pub fn replaces_tasks(&self) -> bool {
+        replaces_tasks(&self.changes)
+    }
+
+    /// Turns an unchanged service into one that is started again, because Docker has given up on it.
+    pub fn retry(&mut self) {
+        if self.act == Act::Keep {
+            self.act = Act::Update;
+            "It is unchanged, but has failed, so it runs again.".clone_into(&mut self.how);
+        }
     }
 }
 
@@ -242,6 +259,15 @@ fn how_a_job_runs(act: Act, wanted: &Value) -> Option<String> {
     })
 }
 
+fn replaces_tasks(changes: &[Change]) -> bool {
+    changes.iter().any(|change| {
+        let [first, second, ..] = change.key.as_slice() else {
+            return true;
+        };
+        first != "deploy" || !HARMLESS.contains(&second.as_str())
+    })
+}
+
 fn how(act: Act, changes: &[Change], present: Option<&Value>, wanted: &Value) -> String {
     let count = |spec: &Value| match &spec["Mode"]["Replicated"] {
         Value::Null => None,
@@ -258,16 +284,10 @@ fn how(act: Act, changes: &[Change], present: Option<&Value>, wanted: &Value) ->
             None => "One task starts on each node.".to_owned(),
         };
     }
-    let replaces = changes.iter().any(|change| {
-        let [first, second, ..] = change.key.as_slice() else {
-            return true;
-        };
-        first != "deploy" || !HARMLESS.contains(&second.as_str())
-    });
     let old = present.and_then(count);
     let stays = old.zip(new).map(|(old, new)| old.min(new));
     let mut parts = Vec::new();
-    if replaces && stays != Some(0) {
+    if replaces_tasks(changes) && stays != Some(0) {
         let update = &wanted["UpdateConfig"];
         let pace = match update["Parallelism"].as_u64() {
             Some(0) => "all at once".to_owned(),

@@ -14,21 +14,27 @@ use serde_json::{Value, json};
 
 use super::swarm_services::tell;
 use crate::deploys::{Content, DeployError};
-use crate::docker::{EngineError, RollbackOptions};
+use crate::docker::EngineError;
 use crate::http::base::{Api, Outcome, Problem, Reply, Request, parse_uint};
 use crate::http::responses::StackSummary;
 use swarmer_core::config::{self, ComposeFile, ConfigErrors};
-use swarmer_core::model::Subject;
-use swarmer_core::plan::deploys::{Deploy, DeploySummary, Progress};
+use swarmer_core::model::{Subject, duration};
+use swarmer_core::plan::deploys::verdict::{DEFAULT_TIMEOUT, Verdict};
+use swarmer_core::plan::deploys::{DeploySummary, Progress};
 use swarmer_core::plan::docker::stack_changes::{StackPlan, name_in_file};
 use swarmer_core::state::RecordError;
+use swarmer_runtime::task::clock;
 
 const ON_ITS_WAY: Duration = Duration::from_secs(1);
+const MAX_REQUEST_ID: usize = 64;
 
 impl From<DeployError> for Problem {
     fn from(error: DeployError) -> Self {
         match error {
+            // Clients try again after a status of 500.
+            DeployError::Engine(error) if error.may_pass() => Self::failed(error),
             DeployError::Engine(error) => error.into(),
+            DeployError::Superseded => EngineError::of_deploy(error.to_string()).into(),
             DeployError::Store(error) => Self::Store(error),
             DeployError::Missing(..) | DeployError::NoneRan(_) => Self::Missing(error.to_string()),
             DeployError::Record(_) | DeployError::Content(_) => Self::Failed(error.to_string()),
@@ -87,14 +93,14 @@ pub(crate) async fn show(api: Api, request: Request) -> Outcome {
             stacks.entry(name).or_default().services = services;
         }
         for (name, history) in deploys.histories() {
-            let newest = history.deploys.last().map(Deploy::summary);
+            let newest = deploys.summaries(&history).next();
             stacks.entry(name).or_default().newest = newest;
         }
         return Ok(Reply::json(request.pretty(), &stacks));
     }
     api.store().linearize().await?;
     let (history, _) = deploys.history(name(&request)?)?;
-    let all: Vec<DeploySummary> = history.deploys.iter().rev().map(Deploy::summary).collect();
+    let all: Vec<DeploySummary> = deploys.summaries(&history).collect();
     Ok(Reply::json(request.pretty(), &all))
 }
 
@@ -120,10 +126,8 @@ pub(crate) async fn deploy(api: Api, request: Request) -> Outcome {
         let logins: Logins = parsed(&request)?;
         let number = query.some("back").map(parse_uint).transpose()?;
         let deploys = api.parts().deploys()?;
-        let earlier = deploys.earlier(name, number, query.has("secrets"));
+        let earlier = deploys.earlier(name, number, query.has("secrets"), query.has("jobs"));
         let (mut content, number) = earlier.await?;
-        let jobs = query.has("jobs");
-        content.options.back = Some(RollbackOptions { jobs });
         content.options.logins.extend(logins.logins);
         let plan = carry_out(&api, &request, content, Some(number)).await?;
         return Ok(Reply::json(request.pretty(), &plan));
@@ -155,37 +159,65 @@ async fn carry_out(
     mut content: Content,
     back_to: Option<u64>,
 ) -> Result<StackPlan, Problem> {
-    let (engine, deploys) = (api.parts().manager()?, api.parts().deploys()?);
-    content.options.prune = request.query.has("prune");
-    let planned = engine.plan_stack(&mut content.stack, &content.options);
-    let mut plan = Box::pin(planned).await?;
+    api.parts().manager()?;
+    let (deploys, query) = (api.parts().deploys()?, &request.query);
+    let mut verdict = verdict(request)?;
+    content.options.prune = query.has("prune");
+    let (mut plan, runs) = deploys.plan(&mut content).await?;
     plan.back_to = back_to;
     safeguards::check(api, &content, &mut plan).await?;
-    if request.query.has("dry_run") {
-        return Ok(plan);
+    let mut shown = plan.clone();
+    safeguards::mask(api, &content, &mut plan).await;
+    if !query.has("show_values") {
+        shown.clone_from(&plan);
     }
-    if let Some(problem) = plan.problems.iter().find(|problem| problem.fails) {
-        return Err(EngineError::of_deploy(problem.what.clone()).into());
+    if query.has("dry_run") {
+        return Ok(shown);
     }
     let name = &content.stack.name;
-    // A job that deploys every hour must not push all others out of the history.
-    if !plan.changes() && deploys.is_settled(name)? {
-        return Ok(plan);
+    if let Some(id) = &verdict.request {
+        shown.number = deploys.requested(name, id).await?;
     }
-    let by = request.caller.operator();
-    let number = deploys.ask(&content, &plan, by, back_to).await?;
-    plan.number = Some(number);
-    if request.query.has("detach") {
-        return Ok(plan);
+    if shown.number.is_none() {
+        if let Some(problem) = plan.problems.iter().find(|problem| problem.fails) {
+            return Err(EngineError::of_deploy(problem.what.clone()).into());
+        }
+        // A job that deploys every hour must not push all others out of the history.
+        if runs {
+            return Ok(shown);
+        }
+        verdict.start_at(clock::unix_millis());
+        let by = request.caller.operator();
+        shown.number = Some(deploys.ask(&content, &plan, by, &verdict).await?);
     }
+    let Some(number) = shown.number.filter(|_| !query.has("detach")) else {
+        return Ok(shown);
+    };
     match deploys.end(name, number).await? {
         Progress::Failed(why) => Err(EngineError::of_deploy(why).into()),
-        Progress::Replaced => {
-            let newer = "a newer deploy of the same stack replaced this one".to_owned();
-            Err(EngineError::of_deploy(newer).into())
-        }
-        Progress::Done | Progress::Wanted => Ok(plan),
+        Progress::Replaced => Err(DeployError::Superseded.into()),
+        Progress::Done | Progress::Wanted => Ok(shown),
     }
+}
+
+/// The options of the request that are stored with the deploy.
+fn verdict(request: &Request) -> Result<Verdict, Problem> {
+    let timeout = request
+        .query
+        .some("timeout")
+        .map(duration::parse)
+        .transpose();
+    let timeout = timeout.map_err(|error| Problem::Bad(format!("invalid timeout: {error}")))?;
+    let id = request.query.some("request_id");
+    if id.is_some_and(|id| id.len() > MAX_REQUEST_ID) {
+        let why = format!("request_id is longer than {MAX_REQUEST_ID} bytes");
+        return Err(Problem::Bad(why));
+    }
+    Ok(Verdict {
+        rollback_on_failure: request.query.has("rollback_on_failure"),
+        request: id.map(str::to_owned),
+        ..Verdict::new(0, timeout.unwrap_or(DEFAULT_TIMEOUT))
+    })
 }
 
 impl Input {

@@ -53,10 +53,14 @@ impl StoredCopies {
         seal(&self.key, self.context, packed)
     }
 
+    pub fn open(&self, sealed: &[u8]) -> Result<Vec<u8>, PkiError> {
+        open(&self.key, self.context, sealed)
+    }
+
     /// The copy itself: a gzipped tar. `None`: this server does not have it.
     pub fn read(&self, digest: &str) -> Result<Option<Vec<u8>>, CopyError> {
         let sealed = self.get(digest)?;
-        let opened = sealed.map(|sealed| open(&self.key, self.context, &sealed));
+        let opened = sealed.map(|sealed| self.open(&sealed));
         Ok(opened.transpose()?)
     }
 

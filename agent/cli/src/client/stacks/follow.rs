@@ -1,0 +1,207 @@
+//! Follows a deploy through any server, and shows the result that the cluster has stored.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::StackClient;
+use crate::client::connect;
+use crate::client::poll::{self, Poll};
+use crate::failure::Failure;
+use crate::terminal::output;
+use crate::terminal::table::clean;
+use swarmer_core::plan::deploys::DeploySummary;
+use swarmer_core::plan::deploys::verdict::{DeployResult, rollback_timeout};
+use swarmer_core::plan::docker::stack_changes::StackPlan;
+use swarmer_runtime::task::clock;
+
+/// The cluster may need this long after the deadline to store the result, for example during an election.
+const AFTER_DEADLINE: Duration = Duration::from_secs(45);
+/// A server that takes longer to answer loses its turn to the next one.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
+/// In a cluster of mixed versions, a server that knows the result is looked for during this time.
+const FIND_NEWER_SERVER: Duration = Duration::from_secs(10);
+
+/// What is known when the command ends without an error.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Reached {
+    /// The deploy waits for a dependency before it writes the remaining services.
+    Started,
+    Written,
+    Succeeded,
+}
+
+impl StackClient {
+    /// Waits for the deploy's result, or with `--detach` only for its start, and prints `success` or the plan.
+    pub(crate) async fn finish(&self, plan: &StackPlan, success: &str) -> Result<(), Failure> {
+        let (detach, name) = (self.options.detach, &self.stack.name);
+        let mut reached = match plan.number {
+            Some(number) => match self.follow(number, plan, detach).await {
+                Err(failure) if self.options.rollback_on_failure && !plan.verifies && !detach => {
+                    return Err(self.roll_back(plan, &failure).await?);
+                }
+                reached => reached?,
+            },
+            None if plan.verifies => Reached::Succeeded,
+            None => Reached::Written,
+        };
+        if reached == Reached::Written && !detach {
+            self.wait_without_verdict(plan).await?;
+            reached = Reached::Succeeded;
+        }
+        let history = format!("Run `swarmer stack history {name}` to see the result.");
+        match reached {
+            _ if self.json => output::json(plan),
+            Reached::Succeeded => output::line(success),
+            Reached::Written => {
+                output::line(&format!("{success}, but not verified yet. {history}"))
+            }
+            Reached::Started => {
+                output::line(&format!("The deploy of {name} has started. {history}"))
+            }
+        }
+    }
+
+    pub(super) async fn follow(
+        &self,
+        number: u64,
+        plan: &StackPlan,
+        detach: bool,
+    ) -> Result<Reached, Failure> {
+        let mut client = self.client.clone().with_timeout(ANSWER_TIMEOUT);
+        let (mut printed, mut last_result) = (BTreeSet::new(), clock::now());
+        let poll = async || {
+            let deploys = connect::read::<Vec<DeploySummary>>(&client, &self.path).await;
+            let deploys = deploys.inspect_err(|_| client.prefer_next_server())?;
+            let Some(deploy) = deploys.iter().find(|one| one.number == number) else {
+                return Err(self.superseded("it is no longer in the stack's history"));
+            };
+            if deploy.report.result.is_some() {
+                last_result = clock::now();
+            } else if plan.verifies && !detach && clock::now() - last_result < FIND_NEWER_SERVER {
+                client.prefer_next_server();
+                return Ok(Poll::Waiting(
+                    "looking for a server that knows the result".into(),
+                ));
+            }
+            let report = &deploy.report;
+            if report.result == Some(DeployResult::InProgress) && !detach {
+                let news = report
+                    .reason
+                    .iter()
+                    .chain(&report.rollback)
+                    .chain(&report.waiting);
+                for text in news.filter(|text| printed.insert((*text).clone())) {
+                    output::note(&clean(text));
+                }
+            }
+            self.interpret(deploy, &deploys, detach)
+        };
+        let timed_out = |why| Failure::TimedOut {
+            found: format!(
+                "cannot get the result of deploy {number} of {}: {why}",
+                self.stack.name
+            ),
+            next: format!("The cluster continues the deploy. {}", self.see_history()),
+        };
+        let timeout = self.options.timeout;
+        let limit = match (plan.verifies, self.options.rollback_on_failure) {
+            (false, _) => timeout,
+            (true, false) => timeout + AFTER_DEADLINE,
+            (true, true) => timeout + rollback_timeout(timeout) + AFTER_DEADLINE,
+        };
+        poll::until(Some(limit), poll, timed_out).await
+    }
+
+    fn interpret(
+        &self,
+        deploy: &DeploySummary,
+        all: &[DeploySummary],
+        detach: bool,
+    ) -> Result<Poll<Reached>, Failure> {
+        let report = &deploy.report;
+        let writing = || Poll::Waiting("the Swarm services are being created or updated".into());
+        match (report.result, deploy.state.as_str()) {
+            (Some(DeployResult::Succeeded), _) => Ok(Poll::Done(Reached::Succeeded)),
+            (Some(DeployResult::Failed), _) => Err(self.failed(deploy)),
+            (Some(DeployResult::RolledBack), _) => {
+                let rollback = all
+                    .iter()
+                    .find(|one| Some(one.number) == report.rollback_deploy);
+                let to = rollback.and_then(|rollback| rollback.back_to);
+                output::note(&explain(deploy));
+                Err(self.rolled_back(to.unwrap_or_default()))
+            }
+            (Some(DeployResult::Superseded), _) => {
+                Err(self.superseded(report.reason.as_deref().unwrap_or_default()))
+            }
+            (Some(DeployResult::InProgress), _) if !detach => Ok(match report.waiting.is_empty() {
+                true => writing(),
+                false => Poll::Waiting(report.waiting.join("; ")),
+            }),
+            (_, "wanted") if report.waiting.is_empty() => Ok(writing()),
+            (_, "wanted") => Ok(Poll::Done(Reached::Started)),
+            (_, "failed") => {
+                let error = deploy.error.clone().unwrap_or_default();
+                Err(Failure::not(error, self.see_history()))
+            }
+            (_, "replaced") => Err(self.superseded("a newer deploy has replaced this one")),
+            _ => Ok(Poll::Done(Reached::Written)),
+        }
+    }
+
+    fn failed(&self, deploy: &DeploySummary) -> Failure {
+        let (name, report) = (&self.stack.name, &deploy.report);
+        let mut found = format!(
+            "deploy {} of {name} failed: {}",
+            deploy.number,
+            explain(deploy)
+        );
+        let mut next = format!(
+            "Run `swarmer ps {name}` to see what runs now. Fix the cause and deploy again, or roll back with \
+             `swarmer stack rollback {name}`."
+        );
+        if deploy.number == 1 {
+            next = format!(
+                "Run `swarmer ps {name}` to see what runs now. Fix the cause and deploy again."
+            );
+        }
+        if let Some(rollback) = &report.rollback {
+            found = format!("{found}\n{}", clean(rollback));
+        }
+        match report.timed_out {
+            true => Failure::TimedOut { found, next },
+            false => Failure::Not { found, next },
+        }
+    }
+
+    pub(super) fn rolled_back(&self, to: u64) -> Failure {
+        let name = &self.stack.name;
+        Failure::not(
+            format!("the deploy of {name} failed, and the stack was rolled back to deploy {to}"),
+            self.see_history(),
+        )
+    }
+
+    fn superseded(&self, why: &str) -> Failure {
+        let found = format!("the deploy of {} was superseded: {why}", self.stack.name);
+        Failure::not(found, self.see_history())
+    }
+
+    fn see_history(&self) -> String {
+        let name = &self.stack.name;
+        format!("Run `swarmer stack history {name}` to list the stack's deploys.")
+    }
+}
+
+/// The reason of a failure, and the failing container's log. Containers must not control the terminal.
+pub(crate) fn explain(deploy: &DeploySummary) -> String {
+    let report = &deploy.report;
+    let mut text = clean(report.reason.as_deref().unwrap_or_default());
+    if !report.log.is_empty() {
+        text.push_str("\nThe container's last log lines:");
+    }
+    for line in &report.log {
+        text.push_str(&format!("\n  | {}", clean(line)));
+    }
+    text
+}

@@ -1,0 +1,51 @@
+//! Completes the plan of a deploy with what the stack's present tasks reveal.
+
+use std::collections::BTreeMap;
+
+use super::{Content, DeployError, Deploys};
+use swarmer_core::plan::deploys::executors::mixed_versions_warning;
+use swarmer_core::plan::deploys::rollout::Goal;
+use swarmer_core::plan::docker::json::string;
+use swarmer_core::plan::docker::rollback::lasting;
+use swarmer_core::plan::docker::stack_changes::{StackPlan, StackProblem};
+use swarmer_runtime::task::clock;
+
+impl Deploys {
+    /// Plans a deploy, and adds to `content` what its executor needs to know. Also returns whether the stack
+    /// is verified to run already, so that no deploy is necessary.
+    pub async fn plan(&self, content: &mut Content) -> Result<(StackPlan, bool), DeployError> {
+        let Content { stack, options } = content;
+        let mut plan = Box::pin(self.engine.plan_stack(stack, options)).await?;
+        let observation = self.engine.observe_stack(&stack.name).await?;
+        let (goal, now) = (Goal::of(stack, &options.skipped), clock::unix_millis());
+        options.earlier_tasks = observation.ended_tasks();
+        options.retries = BTreeMap::new();
+        let stuck = goal.stuck(&observation, now);
+        for spec in observation.services.iter().map(|one| &one["Spec"]) {
+            if let Some(name) = stuck.get(string(&spec["Name"])) {
+                let forced = spec["TaskTemplate"]["ForceUpdate"].as_u64().unwrap_or(0);
+                options.retries.insert(name.clone(), forced + 1);
+            }
+        }
+        for service in &mut plan.services {
+            if stuck.contains(&service.name) {
+                service.retry();
+            }
+            if let (true, Some(conditions)) = (service.is_written(), goal.conditions(&service.name))
+            {
+                let how = format!("{} This waits until {conditions}.", service.how);
+                how.trim_start().clone_into(&mut service.how);
+            }
+        }
+        let written = plan.services.iter().filter(|one| one.is_written());
+        let written: Vec<&str> = written.map(|one| one.name.as_str()).collect();
+        plan.lasting = lasting(stack, &written);
+        plan.verifies = true;
+        let mixed = mixed_versions_warning(self.store.state().members());
+        plan.problems.extend(mixed.map(StackProblem::warning));
+        let (history, _) = self.history(&stack.name)?;
+        let has_succeeded = history.deploys.last().is_some_and(|newest| newest.ran);
+        let runs = has_succeeded && !plan.changes() && goal.is_met(&observation, now);
+        Ok((plan, runs))
+    }
+}

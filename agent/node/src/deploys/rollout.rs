@@ -1,0 +1,244 @@
+//! Executes one deploy step by step: observes the stack, lets [`Rollout`] decide, and acts.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures_util::FutureExt as _;
+
+use super::{Content, DeployError, Deploys};
+use crate::docker::{EngineError, GoOn};
+use swarmer_core::model::{NewEvent, Requester, Subject, duration};
+use swarmer_core::plan::deploys::executors::Executors;
+use swarmer_core::plan::deploys::rollout::{Failure, Goal, Rollout, Step, Time};
+use swarmer_core::plan::deploys::verdict::Verdict;
+use swarmer_core::plan::deploys::{Deploy, Progress};
+use swarmer_core::plan::docker::stack_changes::Act;
+use swarmer_runtime::task::clock;
+
+const POLL: Duration = Duration::from_millis(200);
+/// A rollout that has lasted this long is observed less often.
+const SLOW_AFTER: Duration = Duration::from_secs(60);
+const SLOW_POLL: Duration = Duration::from_millis(400);
+const BEFORE_HAND_OVER: Duration = Duration::from_secs(1);
+
+/// What the executor keeps between the steps of a deploy. It is dropped after every error.
+pub(super) struct Execution {
+    /// Identifies the deploy.
+    digest: String,
+    content: Content,
+    rollout: Rollout,
+    begun: Instant,
+}
+
+impl Deploys {
+    /// Takes one step, and returns what the next one continues with.
+    pub(super) async fn execute(
+        &self,
+        stack: &str,
+        deploy: &Deploy,
+        verdict: &Verdict,
+        execution: Option<Execution>,
+    ) -> Result<Option<Execution>, DeployError> {
+        let stepped = async {
+            let mut execution = match execution.filter(|one| one.digest == deploy.content) {
+                Some(execution) => execution,
+                None => self.resume(deploy, verdict).await?,
+            };
+            self.step(deploy, verdict, &mut execution).await?;
+            Ok::<_, DeployError>(execution)
+        };
+        // A 0.2.0 executor records its errors only in the history.
+        let error = match &deploy.progress {
+            Progress::Failed(why) => EngineError::of_deploy(why.clone()).into(),
+            _ => match Box::pin(stepped).await {
+                Ok(execution) => return Ok(Some(execution)),
+                Err(error) => error,
+            },
+        };
+        let is_late = clock::unix_millis() >= verdict.deadline;
+        let failure = match error {
+            DeployError::Engine(EngineError::Stopped) => {
+                // Without a leader, this server cannot know whether it is still the executor.
+                tokio::time::sleep(POLL).await;
+                return Ok(None);
+            }
+            DeployError::Engine(error) if is_final(&error, deploy) => Failure::new(error.reason()),
+            DeployError::Store(error) => return Err(error.into()),
+            error if is_late => Failure::timeout(&error.to_string()),
+            error => return self.hand_over(stack, deploy, &error).await.map(|()| None),
+        };
+        self.conclude(stack, deploy, Err(failure)).await?;
+        Ok(None)
+    }
+
+    /// Begins to follow a deploy, of which another executor may have written a part.
+    async fn resume(&self, deploy: &Deploy, verdict: &Verdict) -> Result<Execution, DeployError> {
+        let mut content = self.content(deploy).await?;
+        content.options.go_on = Some(self.is_still_mine(&content.stack.name, deploy.number));
+        let mut goal = Goal::of(&content.stack, &content.options.skipped);
+        goal.updated = deploy
+            .changes
+            .iter()
+            .map(|one| one.service.clone())
+            .collect();
+        goal.earlier_tasks = std::mem::take(&mut content.options.earlier_tasks);
+        let applied: BTreeSet<String> = match deploy.progress {
+            Progress::Done => goal.services().cloned().collect(),
+            _ => verdict.applied.clone(),
+        };
+        let mut rollout = Rollout::new(goal, verdict.deadline);
+        if !applied.is_empty() {
+            let differing = self.engine.differing_services(&content.stack).await?;
+            for service in &applied {
+                match differing.contains(service) {
+                    true => rollout.overwritten(service),
+                    false => rollout.applied(service),
+                }
+            }
+        }
+        Ok(Execution {
+            digest: deploy.content.clone(),
+            content,
+            rollout,
+            begun: clock::now(),
+        })
+    }
+
+    async fn step(
+        &self,
+        deploy: &Deploy,
+        verdict: &Verdict,
+        execution: &mut Execution,
+    ) -> Result<(), DeployError> {
+        let Content { stack, options } = &execution.content;
+        let rollout = &mut execution.rollout;
+        if deploy.progress == Progress::Wanted && rollout.is_all_applied() {
+            if rollout.is_empty() {
+                // A rollback of a stack that has only jobs may still have to remove services.
+                let none = BTreeSet::new();
+                self.engine
+                    .apply_services(stack, options, &none, true)
+                    .await?;
+            }
+            return self.mark_written(&stack.name, deploy).await;
+        }
+        let observation = self.engine.observe_stack(&stack.name).await?;
+        let elapsed = clock::now() - execution.begun;
+        let time = Time {
+            unix: clock::unix_millis(),
+            elapsed: duration::millis(elapsed),
+        };
+        match rollout.next(&observation, time) {
+            Step::Apply { services, is_last } => {
+                self.change_verdict(deploy, |verdict| {
+                    verdict.attempted.extend(services.iter().cloned());
+                    verdict.waiting.clear();
+                })
+                .await?;
+                let applied = self
+                    .engine
+                    .apply_services(stack, options, &services, is_last);
+                Box::pin(applied).await?;
+                let applied =
+                    |verdict: &mut Verdict| verdict.applied.extend(services.iter().cloned());
+                self.change_verdict(deploy, applied).await?;
+                for service in &services {
+                    rollout.applied(service);
+                }
+                self.add_events(deploy, &services, is_last).await;
+            }
+            Step::Wait(waiting) => {
+                if waiting != verdict.waiting {
+                    self.report_waiting(deploy, &waiting).await?;
+                }
+                tokio::time::sleep(if elapsed < SLOW_AFTER {
+                    POLL
+                } else {
+                    SLOW_POLL
+                })
+                .await;
+            }
+            Step::Succeed => self.conclude(&stack.name, deploy, Ok(())).await?,
+            Step::Fail(failure) => self.conclude(&stack.name, deploy, Err(failure)).await?,
+        }
+        Ok(())
+    }
+
+    async fn mark_written(&self, stack: &str, deploy: &Deploy) -> Result<(), DeployError> {
+        self.change_row(stack, deploy.number, |deploy| {
+            if deploy.progress == Progress::Wanted {
+                deploy.progress = Progress::Done;
+            }
+        })
+        .await
+    }
+
+    async fn report_waiting(&self, deploy: &Deploy, waiting: &[String]) -> Result<(), DeployError> {
+        self.change_verdict(deploy, |verdict| {
+            if verdict.outcome.is_none() {
+                waiting.clone_into(&mut verdict.waiting);
+            }
+        })
+        .await
+    }
+
+    /// Passes the deploy on, because another server's engine may answer.
+    pub(super) async fn hand_over(
+        &self,
+        stack: &str,
+        deploy: &Deploy,
+        error: &DeployError,
+    ) -> Result<(), DeployError> {
+        self.report_waiting(deploy, &[error.to_string()]).await?;
+        tokio::time::sleep(BEFORE_HAND_OVER).await;
+        let next = Executors::of(self.store.state().members()).after(self.node);
+        let name = |deploy: &mut Deploy| deploy.carrier = next;
+        self.change_row(stack, deploy.number, name).await
+    }
+
+    async fn add_events(&self, deploy: &Deploy, written: &BTreeSet<String>, is_last: bool) {
+        for changed in &deploy.changes {
+            if written.contains(&changed.service) || is_last && changed.act == Act::Remove {
+                let event = NewEvent {
+                    subject: Subject::Service(changed.service.clone()),
+                    what: changed.text(),
+                    seen: changed.keys.clone(),
+                    cause: None,
+                };
+                let by = Requester::Operator(deploy.operator);
+                self.store.add_event(by, event).await;
+            }
+        }
+    }
+
+    /// Asked before each write to the Swarm, because this server may have been paused meanwhile.
+    fn is_still_mine(&self, stack: &str, number: u64) -> GoOn {
+        let (store, me, stack) = (Arc::clone(&self.store), self.node, stack.to_owned());
+        Arc::new(move || {
+            let (store, stack) = (Arc::clone(&store), stack.clone());
+            async move {
+                if store.linearize().await.is_err() {
+                    return false;
+                }
+                let (history, _) = super::read_history(&store, &stack).unwrap_or_default();
+                history.deploys.last().is_some_and(|last| {
+                    (last.number, last.carrier) == (number, me) && last.progress == Progress::Wanted
+                })
+            }
+            .boxed()
+        })
+    }
+}
+
+/// Whether Docker has refused the deploy itself. A conflict means that a write which seemed lost has arrived.
+fn is_final(error: &EngineError, deploy: &Deploy) -> bool {
+    match error {
+        _ if matches!(deploy.progress, Progress::Failed(_)) => true,
+        EngineError::Api { act, status, .. } => {
+            let is_read = act.ends_with(" ls") || act.ends_with(" ps");
+            !is_read && *status != 409 && !error.may_pass()
+        }
+        _ => false,
+    }
+}

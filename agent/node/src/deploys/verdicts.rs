@@ -1,0 +1,131 @@
+//! Stores the verdicts of deploys, and reads them for the API.
+
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+
+use super::{DeployError, Deploys};
+use swarmer_core::model::{NewEvent, Requester, Subject, duration};
+use swarmer_core::plan::deploys::rollout::Failure;
+use swarmer_core::plan::deploys::verdict::{Outcome, VERDICTS, Verdict, Verdicts, verdict_of};
+use swarmer_core::plan::deploys::{DEPLOYS, Deploy, DeploySummary, History};
+use swarmer_runtime::task::clock;
+
+const LOG_LINES: u64 = 15;
+/// The verdict is replicated to every node, so longer log lines are cut.
+const LOG_LINE_BYTES: usize = 500;
+/// The verdict does not wait longer than this for the log of a task whose node is unreachable.
+const LOG_TIMEOUT: Duration = Duration::from_secs(3);
+
+impl Deploys {
+    /// Describes the deploys of a stack, newest first.
+    pub fn summaries<'d>(&'d self, history: &'d History) -> impl Iterator<Item = DeploySummary> {
+        let verdicts = Verdicts::read(&self.store.state(), history);
+        history.deploys.iter().rev().map(move |deploy| {
+            let mut summary = verdicts.summary(history, deploy);
+            let outcome = verdicts.0.get(&deploy.number);
+            if let Some(Outcome::Failed { log: Some(log), .. }) =
+                outcome.and_then(|verdict| verdict.outcome.as_ref())
+            {
+                summary.report.log = self.open_log(log).unwrap_or_default();
+            }
+            summary
+        })
+    }
+
+    /// The deploy that an earlier request with this ID has started.
+    pub async fn requested(&self, stack: &str, request: &str) -> Result<Option<u64>, DeployError> {
+        self.store.linearize().await?;
+        let (history, _) = self.history(stack)?;
+        let mut verdicts = Verdicts::read(&self.store.state(), &history).0.into_iter();
+        let found = verdicts.find(|(_, verdict)| verdict.request.as_deref() == Some(request));
+        Ok(found.map(|(number, _)| number))
+    }
+
+    pub(super) async fn change_verdict(
+        &self,
+        deploy: &Deploy,
+        change: impl Fn(&mut Verdict),
+    ) -> Result<(), DeployError> {
+        let edit = |verdict: &mut Verdict| {
+            change(verdict);
+            Ok(())
+        };
+        let record = VERDICTS.named(&deploy.content);
+        self.store.update(record, edit).await.map(drop)
+    }
+
+    /// Stores the result of a deploy, unless it has one already or has been superseded.
+    pub(super) async fn conclude(
+        &self,
+        stack: &str,
+        deploy: &Deploy,
+        result: Result<(), Failure>,
+    ) -> Result<(), DeployError> {
+        let outcome = match &result {
+            Ok(()) => Outcome::Succeeded,
+            Err(failure) => Outcome::Failed {
+                reason: failure.reason.clone(),
+                timed_out: failure.timed_out,
+                log: self.sealed_log(failure).await,
+            },
+        };
+        self.store.linearize().await?;
+        let (history, _) = DEPLOYS.named(stack).read_or_default(&self.store.state())?;
+        let verdict = verdict_of(&self.store.state(), deploy);
+        if !history.is_current(deploy) || verdict.is_none_or(|one| one.outcome.is_some()) {
+            return Ok(());
+        }
+        self.change_verdict(deploy, |verdict| {
+            verdict.outcome.get_or_insert_with(|| outcome.clone());
+            verdict.waiting.clear();
+        })
+        .await?;
+        if let Err(failure) = result {
+            // Everybody may read events, and the reason can quote a command line.
+            let event = NewEvent {
+                subject: failure.service.map_or(Subject::Cluster, Subject::Service),
+                what: format!("deploy {} of stack {stack} failed", deploy.number),
+                seen: format!("`swarmer stack history {stack}` shows the reason"),
+                cause: None,
+            };
+            let by = Requester::Operator(deploy.operator);
+            self.store.add_event(by, event).await;
+        }
+        Ok(())
+    }
+
+    async fn sealed_log(&self, failure: &Failure) -> Option<String> {
+        let read = self.engine.task_log(failure.task.as_ref()?, "", LOG_LINES);
+        let mut lines = tokio::time::timeout(LOG_TIMEOUT, read).await.ok()?.ok()?;
+        // Docker may deliver standard output and standard error out of order.
+        lines.sort_by(|one, other| one.time.cmp(&other.time));
+        let lines = lines.iter().map(|line| &line.text);
+        let lines = lines.map(|text| &text[..text.floor_char_boundary(LOG_LINE_BYTES)]);
+        let json = serde_json::to_vec(&lines.collect::<Vec<_>>()).ok()?;
+        Some(STANDARD.encode(self.stored.seal(&json).ok()?))
+    }
+
+    fn open_log(&self, sealed: &str) -> Option<Vec<String>> {
+        let json = self.stored.open(&STANDARD.decode(sealed).ok()?).ok()?;
+        serde_json::from_slice(&json).ok()
+    }
+
+    /// Deletes the verdicts older than `age` whose deploys are in no history.
+    pub(super) async fn delete_unused_verdicts(&self, age: Duration) -> Result<(), DeployError> {
+        let (named, state) = (self.named()?, self.store.state());
+        let before = clock::unix_millis().saturating_sub(duration::millis(age));
+        let mut deletions = Vec::new();
+        for (content, record, index) in VERDICTS.entries(&state) {
+            if !named.contains(content) && VERDICTS.decode(record)?.begun < before {
+                deletions.push(VERDICTS.named(content).put(None, Some(index))?);
+            }
+        }
+        drop(state);
+        for deletion in deletions {
+            self.store.write(deletion).await?;
+        }
+        Ok(())
+    }
+}
