@@ -47,6 +47,9 @@ pub enum Problem {
     NotInASwarm { instead: &'static str },
     #[error("ignored: {why}")]
     Ignored { why: &'static str },
+    /// An entry of `depends_on` in a Compose file cannot work as it is written.
+    #[error("{0}")]
+    Dependency(String),
     #[error("found {found}, expected {expected}")]
     Wrong { found: String, expected: String },
 }

@@ -128,6 +128,11 @@ impl<'t> Field<'t> {
         matches!(self.node.value, Value::Null)
     }
 
+    /// Whether the value is missing, or a map without entries.
+    pub(super) fn is_empty(&self) -> bool {
+        self.is_null() || matches!(&self.node.value, Value::Map(entries) if entries.is_empty())
+    }
+
     /// A list's items, each with its own path.
     pub(super) fn items(&self) -> Option<Vec<Self>> {
         let Value::List(items) = &self.node.value else {

@@ -30,7 +30,10 @@ mod yaml_errors;
 #[cfg(test)]
 mod tests;
 
-pub use compose::{ComposeFile, IMAGE_LABEL, STACK_LABEL, Stack, StackFile, name_in_compose_file};
+pub use compose::{
+    ComposeFile, Condition, IMAGE_LABEL, KeyPath, STACK_LABEL, Stack, StackFile,
+    name_in_compose_file,
+};
 pub use encoding::{NotText, decode, encode_like};
 pub use error::{ConfigError, ConfigErrors, Place, Problem};
 pub use join::{DEFAULT_RPC_PORT, JoinSource};

@@ -1,7 +1,7 @@
 //! A service, as Docker's API takes it: <https://docs.docker.com/reference/api/engine/>, `ServiceSpec`.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
@@ -11,16 +11,20 @@ use super::super::field::Field;
 use super::deploy::{self, Deploy};
 use super::keys::{Keys, assignments};
 use super::sections::{Kind, Sections};
-use super::{IMAGE_LABEL, mounts, ports};
+use super::{IMAGE_LABEL, KeyPath, mounts, ports};
 
+/// Adds to `external` the variables that the service takes from an env file or from the environment.
 pub(super) fn service(
     name: &str,
     field: Field<'_>,
     sections: &Sections<'_>,
+    external: &mut BTreeSet<KeyPath>,
     errors: &RefCell<Diagnostics>,
 ) -> Value {
     let place = field.clone();
     let mut keys = Keys::new(field, errors);
+    // `depends_on::read` needs all services first.
+    keys.skip(&["depends_on"]);
     let image = keys.text("image").unwrap_or_default();
     if image.is_empty() {
         place.wrong_key("image", "an image", &mut errors.borrow_mut());
@@ -42,7 +46,7 @@ pub(super) fn service(
         "Name": sections.full_name(name),
         "Labels": labels,
         "TaskTemplate": {
-            "ContainerSpec": container(image, &mut keys, sections),
+            "ContainerSpec": container(image, &mut keys, sections, external),
             "LogDriver": keys.map("logging").map(|mut logging| json!({
                 "Name": logging.text("driver").unwrap_or_default(),
                 "Options": logging.texts("options"),
@@ -59,7 +63,12 @@ pub(super) fn service(
     })
 }
 
-fn container(image: String, keys: &mut Keys<'_, '_>, sections: &Sections<'_>) -> Value {
+fn container(
+    image: String,
+    keys: &mut Keys<'_, '_>,
+    sections: &Sections<'_>,
+    external: &mut BTreeSet<KeyPath>,
+) -> Value {
     let (add, drop) = capabilities(keys);
     let (dns, search) = (keys.list("dns"), keys.list("dns_search"));
     let has_dns = dns.is_some() || search.is_some();
@@ -71,7 +80,7 @@ fn container(image: String, keys: &mut Keys<'_, '_>, sections: &Sections<'_>) ->
         "Hosts": hosts(keys),
         "DNSConfig": has_dns.then(|| json!({ "Nameservers": dns, "Search": search })),
         "Healthcheck": health(keys),
-        "Env": environment(keys, sections),
+        "Env": environment(keys, sections, external),
         "Labels": sections.labels(keys.texts("labels")),
         "Dir": keys.text("working_dir"),
         "User": keys.text("user"),
@@ -101,7 +110,11 @@ fn words(key: &str, keys: &mut Keys<'_, '_>) -> Option<Vec<String>> {
     }
     let words = shlex::split(&keys.text_of(&field)?);
     if words.is_none() {
-        keys.wrong(&field, "a command with balanced quotes");
+        // The command is not quoted: the stray quote is often part of a password from a variable.
+        let expected = "a command with balanced quotes, or a list of arguments";
+        let problem = Problem::wrong("an unclosed quote", expected);
+        let mut errors = keys.errors.borrow_mut();
+        errors.add(field.place(), &field.path, problem);
     }
     words
 }
@@ -158,7 +171,11 @@ fn health(keys: &mut Keys<'_, '_>) -> Option<Value> {
 }
 
 /// What the file says wins over its `env_file`. A name without a value takes that of the variable.
-fn environment(keys: &mut Keys<'_, '_>, sections: &Sections<'_>) -> Vec<String> {
+fn environment(
+    keys: &mut Keys<'_, '_>,
+    sections: &Sections<'_>,
+    external: &mut BTreeSet<KeyPath>,
+) -> Vec<String> {
     let mut all: BTreeMap<String, Option<String>> = BTreeMap::new();
     let own = keys.pairs("environment").unwrap_or_default();
     let files = keys
@@ -180,9 +197,15 @@ fn environment(keys: &mut Keys<'_, '_>, sections: &Sections<'_>) -> Vec<String> 
     }
     // A bare name that has no value here leaves the image its own.
     from_files.retain(|name, value| value.is_some() || (sections.file.variable)(name).is_some());
+    let key = |name: &String| vec!["environment".to_owned(), name.clone()];
+    let not_overridden = from_files.keys().filter(|name| !own.contains_key(*name));
+    external.extend(not_overridden.map(key));
     for (name, value) in from_files.into_iter().chain(own) {
         let is_empty = value.as_ref().is_none_or(String::is_empty);
         let from_outside = is_empty.then(|| (sections.file.variable)(&name)).flatten();
+        if from_outside.is_some() {
+            external.insert(key(&name));
+        }
         all.insert(name, from_outside.or(value));
     }
     assignments(&all)

@@ -57,14 +57,10 @@ const NOT_IN_A_SWARM: [(&str, &str); 24] = [
 ];
 
 /// What Docker ignores as well, and nobody misses.
-const IGNORED: [(&str, &str); 5] = [
+const IGNORED: [(&str, &str); 4] = [
     (
         "container_name",
         "Swarm generates the container names; connect to the containers by their service name",
-    ),
-    (
-        "depends_on",
-        "services start in any order, also after a reboot, so each service must wait for its own dependencies",
     ),
     (
         "domainname",

@@ -2,6 +2,7 @@
 //! can't do is refused with its line, or noted if nobody misses it.
 
 mod container;
+mod depends_on;
 mod deploy;
 mod keys;
 mod mounts;
@@ -26,6 +27,11 @@ use super::diagnostics::Diagnostics;
 use super::error::{ConfigError, ConfigErrors, Problem};
 use super::field::Field;
 use super::yaml::{self, Node};
+
+pub use self::depends_on::Condition;
+
+/// A key with the keys above it, such as `environment`, `DATABASE_URL`.
+pub type KeyPath = Vec<String>;
 
 /// With it Docker knows a stack's services, networks, configs and secrets.
 pub const STACK_LABEL: &str = "com.docker.stack.namespace";
@@ -58,6 +64,13 @@ pub struct Stack {
     pub secrets: BTreeMap<String, StackFile>,
     /// What the file says in vain.
     pub notes: Vec<String>,
+    /// For each dependent service, its dependencies and their conditions. Names are as in `services`.
+    #[serde(default)]
+    pub depends_on: BTreeMap<String, BTreeMap<String, Condition>>,
+    /// For each service, the keys whose values come from a variable or an env file. A service is missing if
+    /// that is unknown, as in a stack that version 0.2.0 stored.
+    #[serde(default)]
+    pub from_environment: BTreeMap<String, BTreeSet<KeyPath>>,
 }
 
 /// The content of a config or secret, and the rest of its specification.
@@ -99,9 +112,9 @@ impl ComposeFile<'_> {
     pub fn read(&self) -> Result<Stack, ConfigErrors> {
         let mut root = self.parse()?;
         let mut errors = Diagnostics::default();
-        variables::fill_in(&mut root, self.variable, &mut errors);
+        let filled = variables::fill_in(&mut root, self.variable, &mut errors);
         let errors = RefCell::new(errors);
-        let mut stack = self.stack(&root, &errors);
+        let mut stack = self.stack(&root, &filled, &errors);
         let mut errors = errors.into_inner();
         stack.notes = self.notes(errors.take_notes());
         match errors.is_empty() {
@@ -137,15 +150,19 @@ impl ComposeFile<'_> {
         })
     }
 
-    fn stack(&self, root: &Node, errors: &RefCell<Diagnostics>) -> Stack {
+    fn stack(&self, root: &Node, filled: &[KeyPath], errors: &RefCell<Diagnostics>) -> Stack {
         let mut keys = Keys::new(Field::root(root), errors);
         // The one is Docker's past, and the other is `stack`, unless somebody has chosen another.
         keys.skip(&["version", "name"]);
         let sections = Sections::read(self, &mut keys);
         let mut services = BTreeMap::new();
-        for (name, field) in keys.entries("services") {
-            let spec = container::service(name, field, &sections, errors);
+        let mut from_environment = BTreeMap::new();
+        let entries = keys.entries("services");
+        for (name, field) in &entries {
+            let mut external = variables::of_service(filled, name);
+            let spec = container::service(name, field.clone(), &sections, &mut external, errors);
             services.insert(sections.full_name(name), spec);
+            from_environment.insert(sections.full_name(name), external);
         }
         if services.is_empty() {
             let missing = Problem::Missing {
@@ -153,7 +170,11 @@ impl ComposeFile<'_> {
             };
             errors.borrow_mut().add(root.number, "services", missing);
         }
-        sections.stack(services)
+        Stack {
+            depends_on: depends_on::read(&entries, &services, &sections, errors),
+            from_environment,
+            ..sections.stack(services)
+        }
     }
 
     /// Finds the line of a key, or of the nearest one above it that the file has.

@@ -335,7 +335,7 @@ impl<'a> Sections<'a> {
             external_networks: external,
             configs: files(self.configs),
             secrets: files(self.secrets),
-            notes: Vec::new(),
+            ..Stack::default()
         }
     }
 }

@@ -20,7 +20,7 @@ fn read_with(text: &str, variables: &[(&str, &str)]) -> Result<Stack, String> {
     compose.read().map_err(|errors| errors.to_string())
 }
 
-fn read(text: &str) -> Result<Stack, String> {
+pub(super) fn read(text: &str) -> Result<Stack, String> {
     read_with(text, &[])
 }
 

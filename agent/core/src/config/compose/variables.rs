@@ -1,10 +1,13 @@
 //! Variables (`${IMAGE:-nginx}`) and merged maps (`<<: *common`), before anything else is read.
 
+use std::cell::Cell;
+use std::collections::BTreeSet;
 use std::mem;
 
 use super::super::diagnostics::Diagnostics;
 use super::super::error::Problem;
 use super::super::yaml::{Node, Value};
+use super::KeyPath;
 
 type Lookup<'a> = &'a dyn Fn(&str) -> Option<String>;
 
@@ -14,19 +17,43 @@ const EXPECTED: &str =
 /// Docker replaces variables in these sections, and only in values.
 const SECTIONS: [&str; 5] = ["services", "networks", "volumes", "configs", "secrets"];
 
-pub(super) fn fill_in(root: &mut Node, variable: Lookup<'_>, errors: &mut Diagnostics) {
+/// Returns the keys whose values contain the value of a variable. A default in the file does not count.
+pub(super) fn fill_in(
+    root: &mut Node,
+    variable: Lookup<'_>,
+    errors: &mut Diagnostics,
+) -> Vec<KeyPath> {
     merge(root);
+    let mut filled = Vec::new();
     let Value::Map(entries) = &mut root.value else {
-        return;
+        return filled;
     };
     for (key, section) in entries {
         if let Value::Text(name) = &key.value
             && SECTIONS.contains(&name.as_str())
         {
-            let path = name.clone();
-            replace(section, &path, variable, errors);
+            filled.extend(below(name, replace(section, name, variable, errors)));
         }
     }
+    filled
+}
+
+/// Selects the keys of one service from the result of [`fill_in`].
+pub(super) fn of_service(filled: &[KeyPath], service: &str) -> BTreeSet<KeyPath> {
+    let keys = filled.iter().filter_map(|path| match path.as_slice() {
+        [section, name, key @ ..] if section == "services" && name == service => Some(key.to_vec()),
+        // The options of a volume become part of each service that mounts it.
+        [section, ..] if section == "volumes" => Some(vec![section.clone()]),
+        _ => None,
+    });
+    keys.collect()
+}
+
+fn below(name: &str, keys: Vec<KeyPath>) -> impl Iterator<Item = KeyPath> {
+    keys.into_iter().map(move |mut key| {
+        key.insert(0, name.to_owned());
+        key
+    })
 }
 
 /// Puts the entries of `<<` where they are used. A key's own value wins.
@@ -58,15 +85,38 @@ fn merge(node: &mut Node) {
     }
 }
 
-fn replace(node: &mut Node, path: &str, variable: Lookup<'_>, errors: &mut Diagnostics) {
+/// Returns the keys below `node` that were filled in. The empty key is `node` itself.
+fn replace(
+    node: &mut Node,
+    path: &str,
+    variable: Lookup<'_>,
+    errors: &mut Diagnostics,
+) -> Vec<KeyPath> {
+    let mut filled = Vec::new();
     match &mut node.value {
-        Value::Text(text) if text.contains('$') => match substitute(text, variable) {
-            Ok(replaced) => *text = replaced,
-            Err(problem) => errors.add(node.number, path, problem),
-        },
+        Value::Text(text) if text.contains('$') => {
+            let has_value = Cell::new(false);
+            let observed = |name: &str| {
+                let value = variable(name);
+                has_value.set(has_value.get() || value.as_ref().is_some_and(|it| !it.is_empty()));
+                value
+            };
+            match substitute(text, &observed) {
+                Ok(replaced) => *text = replaced,
+                Err(problem) => errors.add(node.number, path, problem),
+            }
+            filled.extend(has_value.get().then(KeyPath::new));
+        }
         Value::List(items) => {
+            let has_pairs = matches!(path.rsplit('.').next(), Some("environment" | "labels"));
             for (at, item) in items.iter_mut().enumerate() {
-                replace(item, &format!("{path}[{at}]"), variable, errors);
+                let keys = replace(item, &format!("{path}[{at}]"), variable, errors);
+                match &item.value {
+                    Value::Text(pair) if has_pairs => {
+                        filled.extend(below(pair.split('=').next().unwrap_or_default(), keys));
+                    }
+                    _ => filled.extend(keys),
+                }
             }
         }
         Value::Map(entries) => {
@@ -75,11 +125,13 @@ fn replace(node: &mut Node, path: &str, variable: Lookup<'_>, errors: &mut Diagn
                     Value::Text(name) => name.as_str(),
                     _ => "",
                 };
-                replace(value, &format!("{path}.{name}"), variable, errors);
+                let keys = replace(value, &format!("{path}.{name}"), variable, errors);
+                filled.extend(below(name, keys));
             }
         }
         _ => {}
     }
+    filled
 }
 
 fn substitute(text: &str, variable: Lookup<'_>) -> Result<String, Problem> {
