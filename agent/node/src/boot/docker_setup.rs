@@ -14,6 +14,7 @@ use super::member::Joined;
 use super::raft_setup::RaftServer;
 use super::volume_setup;
 use crate::deploys::{self, Deploys};
+use crate::docker::services::UsageReader;
 use crate::docker::{Admit, Containers, EngineProxy, LocalEngine, trust};
 use crate::local_node::LocalNode;
 use crate::machine::package::Package;
@@ -23,6 +24,7 @@ use crate::registry::{
     Admission, Authorizer, Bucket, BucketLoop, Credential, Front, Images, Peers, PolicyLoop,
     RereadLoop, Serves, UpkeepLoop,
 };
+use crate::rpc_server::inventory::InventoryServer;
 use crate::services::checks;
 use crate::services::registrator::{RegistratorLoop, Tasks};
 use crate::store::Store;
@@ -246,6 +248,23 @@ pub(super) fn deploys(joined: &Joined<'_>, server: &RaftServer) {
     agent.tasks.critical("deploys", carrying);
 }
 
+/// Lets the server that plans a deploy ask each node which images it has.
+pub(super) fn inventory(joined: &Joined<'_>) -> Result<(), AgentError> {
+    let agent = joined.agent;
+    if agent.config.docker.enabled {
+        agent.rpc_server.set_inventory(InventoryServer {
+            certificates: joined.certificates(),
+            engine: Arc::clone(&agent.engine),
+            is_registry_enabled: agent.config.registry.enabled,
+        });
+    }
+    if joined.server.is_some() {
+        let tls = tls::rpc_node_client_config(Arc::clone(&agent.certificates))?;
+        agent.store.connect_members(tls);
+    }
+    Ok(())
+}
+
 fn join_info(joined: &Joined<'_>) -> Arc<dyn JoinInfo> {
     let (node, store) = (&joined.agent.node, Arc::clone(&joined.agent.store));
     match node.role {
@@ -305,9 +324,13 @@ fn entry(joined: &Joined<'_>, tasks: watch::Receiver<Option<Vec<Task>>>) {
     agent.tasks.critical("entry", link.run(shutdown));
 }
 
-/// Serves the Docker Engine's API to operators.
+/// Serves the Docker Engine's API to operators, and the CPU and memory usage of its tasks to servers.
 pub(super) fn engine_proxy(joined: &Joined<'_>, listener: TcpListener) -> Result<(), AgentError> {
     let agent = joined.agent;
+    let _ = agent.api.parts().usage.set(UsageReader {
+        engine: Arc::clone(&agent.engine),
+        tls: tls::https_node_client_config(Arc::clone(&agent.certificates))?,
+    });
     let proxy = EngineProxy::new(
         tls::https_server_config(Arc::clone(&agent.certificates))?,
         admit_operators(joined),

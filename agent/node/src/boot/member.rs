@@ -72,6 +72,7 @@ pub(super) async fn run(
     if let Some(listener) = listeners.registry {
         docker_setup::registry(&joined, listener)?;
     }
+    docker_setup::inventory(&joined)?;
     let swarm = docker_setup::swarm(&joined);
     if let Some(listener) = listeners.docker {
         docker_setup::engine_proxy(&joined, listener)?;

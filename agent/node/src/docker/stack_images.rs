@@ -1,8 +1,13 @@
 //! Resolves the images of a stack to digests, and reports those that a registry does not provide.
 
+pub mod missing;
+
+use std::collections::BTreeMap;
+
 use futures_util::future::join_all;
 use serde_json::Value;
 
+use super::error::EngineError;
 use super::local::LocalEngine;
 use super::specs::registry_of;
 use super::stack_files::text;
@@ -10,6 +15,7 @@ use super::stacks::{Found, StackOptions};
 use swarmer_core::config::{IMAGE_LABEL, Stack};
 use swarmer_core::plan::docker::json::{container_spec, string};
 use swarmer_core::plan::docker::stack_changes::{StackPlan, StackProblem};
+use swarmer_runtime::http_client::escape_path;
 
 impl LocalEngine {
     /// Gives each image its digest.
@@ -29,32 +35,115 @@ impl LocalEngine {
         };
         let asked = stack.services.iter_mut().filter(is_asked);
         let pinned = asked.map(async |(name, spec)| {
-            let login = options.login(spec);
-            let problem = self.pin_image(spec, login).await;
-            (name, spec, problem)
+            let present = found.service(name).map(|one| &one["Spec"]);
+            let failure = self.resolve(spec, present, options.login(spec)).await;
+            (name, spec, failure)
         });
         let pinned = join_all(pinned).await;
-        for (name, spec, problem) in pinned {
+        for (name, spec, failure) in pinned {
             let host = registry_of(string(&spec["Labels"][IMAGE_LABEL]));
             if options.logins.contains_key(host) {
                 plan.logins.insert(host.to_owned());
             }
-            let Some(error) = problem else { continue };
-            let why = error.reason();
-            if is_refused(&why) {
+            let Some(failure) = failure else { continue };
+            if is_refused(&failure.why) {
                 plan.want_login.insert(host.to_owned());
             }
-            let image = text(&container_spec(spec)["Image"]);
-            let what = format!("cannot find image {image} in registry {host}: {why}");
-            keep_digest(spec, found.service(name).map(|one| &one["Spec"]));
+            let problem = failure.problem(name, spec, options);
             // Several services may have one image.
-            if plan.problems.iter().any(|problem| problem.what == what) {
-                continue;
+            if !plan.problems.contains(&problem) {
+                plan.problems.push(problem);
             }
-            plan.problems.push(StackProblem {
-                fails: options.back.is_some() && (is_refused(&why) || is_unknown(&why)),
+        }
+    }
+
+    /// Pins the image to its digest. If the registry does not provide it, the running service's digest stays.
+    async fn resolve(
+        &self,
+        spec: &mut Value,
+        present: Option<&Value>,
+        login: Option<&str>,
+    ) -> Option<Failure> {
+        let why = self.pin_image(spec, login).await?.reason();
+        let image = text(&container_spec(spec)["Image"]);
+        let mut is_missing = is_missing(&image, &why, login.is_some());
+        keep_digest(spec, present);
+        if is_missing && container_spec(spec)["Image"] != image {
+            // The tag was deleted, but nodes pull by digest, which the registry may still have.
+            is_missing = self.pin_image(&mut spec.clone(), login).await.is_some();
+        }
+        Some(Failure {
+            image,
+            why,
+            is_missing,
+        })
+    }
+
+    /// Whether this engine has each image. An image is left out if the engine does not answer.
+    pub async fn local_images(&self, images: Vec<String>) -> BTreeMap<String, bool> {
+        let mut answers = BTreeMap::new();
+        for image in images {
+            let path = format!("/images/{}/json", escape_path(&image));
+            match self.get("image inspect", &path).await {
+                Ok(_) => answers.insert(image, true),
+                Err(EngineError::Api { status: 404, .. }) => answers.insert(image, false),
+                Err(_) => continue,
+            };
+        }
+        answers
+    }
+
+    /// This engine's node ID in the Swarm.
+    pub async fn swarm_node_id(&self) -> Result<String, EngineError> {
+        Ok(text(&self.get("info", "/info").await?["Swarm"]["NodeID"]))
+    }
+
+    /// The Swarm's nodes as Docker lists them, and the Swarm as Docker inspects it.
+    pub async fn nodes_and_swarm(&self) -> Result<(Value, Value), EngineError> {
+        tokio::try_join!(
+            self.get("node ls", "/nodes"),
+            self.get("swarm inspect", "/swarm"),
+        )
+    }
+}
+
+/// Why a registry did not provide an image.
+struct Failure {
+    image: String,
+    /// Docker's message.
+    why: String,
+    /// Whether it is certain that no node can pull the image.
+    is_missing: bool,
+}
+
+impl Failure {
+    fn problem(&self, service: &str, spec: &Value, options: &StackOptions) -> StackProblem {
+        let Self { image, why, .. } = self;
+        let has_login = options.login(spec).is_some();
+        if self.is_missing && options.back.is_none() {
+            let what = match is_refused(why) && has_login {
+                true => format!(
+                    "{}, or your login may not pull it ({why})",
+                    missing::headline(spec)
+                ),
+                false => missing::headline(spec),
+            };
+            return StackProblem {
+                service: Some(service.to_owned()),
                 ..StackProblem::warning(what)
-            });
+            };
+        }
+        let host = registry_of(image);
+        let hint = match is_refused(why) && !has_login {
+            true => format!("; check the image's name, or run `docker login {host}`"),
+            false => String::new(),
+        };
+        let is_checked_rollback = options.back.is_some() && options.go_on.is_none();
+        StackProblem {
+            fails: is_checked_rollback && (is_refused(why) || is_unknown(why)),
+            ..StackProblem::warning(format!(
+                "cannot find image {image} in registry {host}: {why}{hint}"
+            ))
         }
     }
 }
@@ -68,12 +157,30 @@ fn is_refused(why: &str) -> bool {
         "no basic auth",
         "denied",
     ];
-    words.iter().any(|word| why.contains(word))
+    // A local firewall gives "connect: permission denied".
+    words.iter().any(|word| why.contains(word)) && !why.contains("dial tcp")
 }
 
 /// Whether a registry has answered that it does not have the image.
 fn is_unknown(why: &str) -> bool {
-    why.contains("manifest unknown") || why.contains("not found")
+    let why = why.to_lowercase();
+    // Harbor has its own wording. A bare "404 page not found" may come from a load balancer instead.
+    let is_harbor = ["unknown: artifact ", "unknown: repository "]
+        .iter()
+        .any(|start| why.starts_with(start) && why.ends_with("not found"));
+    is_harbor || why.contains("manifest unknown") || why.contains("name unknown")
+}
+
+/// Whether the registry's answer proves that nodes cannot pull the image.
+///
+/// Docker Hub denies access to a missing repository as it does to a private one, and Swarm may hold a login from
+/// an earlier deploy. So a denial counts only with a login, or for an official image, which is never private.
+fn is_missing(image: &str, why: &str, has_login: bool) -> bool {
+    let is_official = !image.contains('/') && why.contains("access to the resource is denied");
+    match is_refused(why) {
+        true => has_login || is_official,
+        false => is_unknown(why),
+    }
 }
 
 /// What the registry can't tell now, the running service may know.
@@ -86,3 +193,6 @@ fn keep_digest(spec: &mut Value, present: Option<&Value>) {
         spec["TaskTemplate"]["Placement"]["Platforms"] = platforms.clone();
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -179,6 +179,9 @@ pub enum Open {
     SwarmCopy(String),
     /// Orders about a volume, from a server to any member. Items: see `volumes/orders.rs`.
     Volume,
+    /// Asks any member which of these images its engine has. Servers only. One item back: an
+    /// [`Inventory`](super::inventory::Inventory). Version 0.2.0 closes the stream instead.
+    Inventory(Vec<String>),
 }
 
 pub type AppendAnswer = Result<AppendReply, String>;

@@ -1,5 +1,6 @@
 pub mod connections;
 pub mod follow;
+pub mod inventory;
 pub mod leader_client;
 pub mod messages;
 pub mod pipeline;

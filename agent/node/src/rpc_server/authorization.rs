@@ -43,6 +43,7 @@ pub fn stream(role: Role, open: &Open) -> Result<(), CallError> {
         }
         (Role::Worker, Open::SwarmCopy(_)) => Err(denied(role, "read the Swarm's state")),
         (Role::Worker, Open::Volume) => Err(denied(role, "send volume commands")),
+        (Role::Worker, Open::Inventory(_)) => Err(denied(role, "ask for a node's images")),
         (Role::Operator, _) => Err(denied(role, "connect to the RPC port: use the HTTPS API")),
     }
 }
@@ -72,5 +73,13 @@ mod tests {
         assert!(call(Role::Operator, ME, &write).is_err());
         assert!(call(Role::Worker, ME, &Call::ReadIndex).is_err());
         assert!(call(Role::Server, ME, &Call::ReadIndex).is_ok());
+    }
+
+    #[test]
+    fn t6_only_servers_may_ask_for_a_nodes_images() {
+        let open = Open::Inventory(Vec::new());
+        assert!(stream(Role::Server, &open).is_ok());
+        assert!(stream(Role::Worker, &open).is_err());
+        assert!(stream(Role::Operator, &open).is_err());
     }
 }

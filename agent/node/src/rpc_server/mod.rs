@@ -2,6 +2,7 @@
 //! that answers it.
 
 pub mod authorization;
+pub mod inventory;
 pub mod raft_calls;
 
 use std::sync::{Arc, OnceLock};
@@ -18,6 +19,7 @@ use super::membership::new_address;
 use super::peers::follow;
 use super::peers::leader_client::LeaderClient;
 use super::peers::messages::{Call, CallError, CallReply, LeaseUpdate, Moved, Open, ServerList};
+use inventory::InventoryServer;
 use raft_calls::RaftCalls;
 
 use super::membership::worker_join_server;
@@ -60,6 +62,7 @@ pub struct RpcServer {
     host: RwLock<Option<Arc<dyn Host>>>,
     worker: OnceLock<Token>,
     volumes: OnceLock<(Certificates, Arc<volumes::Host>)>,
+    inventory: OnceLock<InventoryServer>,
     services: RwLock<Option<Arc<Services>>>,
     /// Limits the lines about clients that are refused.
     refusals: Arc<PeerLog>,
@@ -82,7 +85,21 @@ impl RpcServer {
         let _ = self.worker.set(token);
     }
 
-    /// The only thing that workers serve, too.
+    /// Workers serve this, too.
+    pub fn set_inventory(&self, server: InventoryServer) {
+        let _ = self.inventory.set(server);
+    }
+
+    async fn serve_inventory(&self, peer: &Peer, images: Vec<String>, incoming: Incoming) {
+        if let Some(server) = self.inventory.get()
+            && let Err(why) = Box::pin(server.serve(peer, images, incoming)).await
+            && self.refusals.is_due(peer.address.ip())
+        {
+            tracing::warn!(peer = %peer.address, why, "did not answer a peer's request for this node's images");
+        }
+    }
+
+    /// Workers serve this, too.
     pub fn set_volumes(&self, certificates: Certificates, host: Arc<volumes::Host>) {
         let _ = self.volumes.set((certificates, host));
     }
@@ -121,6 +138,10 @@ impl Handler for RpcServer {
                     }
                     (None, None) => {}
                 }
+                return;
+            }
+            if let Some(Ok(Open::Inventory(images))) = incoming.opening().map(postcard::from_bytes) {
+                self.serve_inventory(&peer, images, incoming).await;
                 return;
             }
             if let Some(Ok(Open::Volume)) = incoming.opening().map(postcard::from_bytes) {
@@ -213,8 +234,8 @@ impl Services {
                 self.leases.serve(renewer, stream).await;
                 return;
             }
-            // See `serve_volumes`.
-            Open::Volume => return,
+            // See `serve_volumes` and `serve_inventory`.
+            Open::Volume | Open::Inventory(_) => return,
             Open::Follow => follow::serve(&self.store, stream).await,
             Open::SwarmCopy(digest) => transfer::serve(&self.sealed, &digest, stream).await,
         };

@@ -40,6 +40,7 @@ pub struct Store {
     applied: signal::Sender<u64>,
     watches: Watches,
     leader: OnceLock<Arc<dyn Leader>>,
+    member_tls: OnceLock<Arc<rustls::ClientConfig>>,
     replica: bool,
 }
 
@@ -52,6 +53,7 @@ impl Store {
             applied: signal::Sender::new(0),
             watches: Watches::default(),
             leader: OnceLock::new(),
+            member_tls: OnceLock::new(),
             replica,
         })
     }
@@ -59,6 +61,17 @@ impl Store {
     /// Called once, when the client to the leader exists.
     pub fn connect(&self, leader: Arc<dyn Leader>) {
         let _ = self.leader.set(leader);
+    }
+
+    /// Called once on a server, with the TLS configuration for RPC to any member.
+    pub fn connect_members(&self, tls: Arc<rustls::ClientConfig>) {
+        let _ = self.member_tls.set(tls);
+    }
+
+    /// The TLS configuration for RPC to any member. Only servers have one.
+    #[must_use]
+    pub fn member_tls(&self) -> Option<&Arc<rustls::ClientConfig>> {
+        self.member_tls.get()
     }
 
     /// Whether this is a server's copy, with all of the state.

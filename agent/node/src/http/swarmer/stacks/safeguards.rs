@@ -1,9 +1,19 @@
 //! Protects the user of a deploy plan: refuses what cannot work in this cluster, and masks secret values.
 
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+
 use crate::deploys::Content;
+use crate::docker::stack_images::missing;
 use crate::http::base::{Api, Problem};
+use crate::peers::inventory::{self, Inventory};
 use crate::proxy;
-use swarmer_core::plan::docker::stack_changes::StackPlan;
+use swarmer_core::config::Stack;
+use swarmer_core::model::{NodeId, Ports};
+use swarmer_core::plan::docker::agent_ports::UsedPorts;
+use swarmer_core::plan::docker::masking;
+use swarmer_core::plan::docker::stack_changes::{StackPlan, StackProblem};
 
 /// Adds the problems that only the cluster's state reveals.
 pub(super) async fn check(
@@ -11,11 +21,68 @@ pub(super) async fn check(
     content: &Content,
     plan: &mut StackPlan,
 ) -> Result<(), Problem> {
-    let outlook = proxy::outlook(&api.store().state(), &content.stack.services, api.node())?;
+    let stack = &content.stack;
+    let outlook = proxy::outlook(&api.store().state(), &stack.services, api.node())?;
     plan.addresses = outlook.addresses;
     plan.problems.extend(outlook.problems);
+
+    let (nodes, swarm) = Box::pin(api.parts().manager()?.nodes_and_swarm()).await?;
+    let images = missing::images(plan, stack);
+    let conflicts = |inventories: &_| port_conflicts(api, stack, plan, &nodes, &swarm, inventories);
+    // The nodes are asked only if something is wrong, so an ordinary deploy does not wait for them.
+    if images.is_empty() && conflicts(&BTreeMap::new()).is_empty() {
+        return Ok(());
+    }
+    let inventories = Box::pin(inventory::collect(api.store(), &images)).await;
+    let conflicts = conflicts(&inventories);
+    plan.problems.extend(conflicts);
+    missing::refuse_unavailable(plan, stack, &nodes, |node, image| {
+        let inventory = inventories.values().find(|one| one.swarm_node == node)?;
+        inventory.images.get(image).copied()
+    });
     Ok(())
 }
 
+fn port_conflicts(
+    api: &Api,
+    stack: &Stack,
+    plan: &StackPlan,
+    nodes: &Value,
+    swarm: &Value,
+    inventories: &BTreeMap<NodeId, Inventory>,
+) -> Vec<StackProblem> {
+    let state = api.store().state();
+    let agents = state.members().map(|member| {
+        // A member's row has the registry's port even if the registry is disabled.
+        let registry = match inventories.get(&member.id) {
+            Some(inventory) if !inventory.is_registry_enabled => 0,
+            _ => member.ports.registry,
+        };
+        let ports = Ports {
+            registry,
+            ..member.ports
+        };
+        (member.address.to_string(), ports)
+    });
+    let used = UsedPorts {
+        nodes,
+        swarm,
+        agents: agents.collect(),
+    };
+    used.conflicts(stack, plan)
+}
+
 /// Masks the values in the plan that may be secret.
-pub(super) async fn mask(_api: &Api, _content: &Content, _plan: &mut StackPlan) {}
+pub(super) async fn mask(api: &Api, content: &Content, plan: &mut StackPlan) {
+    let deployed = Box::pin(deployed(api, &content.stack.name, plan.number)).await;
+    masking::mask(plan, &content.stack, deployed.as_ref());
+}
+
+/// The stack of the newest deploy before deploy `number`. Without it, all old values are masked.
+async fn deployed(api: &Api, name: &str, number: Option<u64>) -> Option<Stack> {
+    let deploys = api.parts().deploys().ok()?;
+    let (history, _) = deploys.history(name).ok()?;
+    let mut newest_first = history.deploys.iter().rev();
+    let previous = newest_first.find(|deploy| number.is_none_or(|own| deploy.number < own))?;
+    Some(deploys.content(previous).await.ok()?.stack)
+}

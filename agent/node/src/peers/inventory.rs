@@ -1,0 +1,72 @@
+//! Asks members which images their Docker Engines have, before a deploy changes anything.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use rustls::ClientConfig;
+use serde::{Deserialize, Serialize};
+
+use super::messages::Open;
+use crate::store::Store;
+use swarmer_core::model::{Member, MemberStatus, NodeId};
+use swarmer_runtime::pki::PeerIdentity;
+use swarmer_runtime::rpc::{self, FrameStream};
+
+/// A member that has not answered within this time is left out.
+const TIMEOUT: Duration = Duration::from_secs(4);
+
+/// A member's answer to [`Open::Inventory`], in JSON.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Inventory {
+    /// The engine's node ID in the Swarm. It is empty if the engine did not answer.
+    pub swarm_node: String,
+    /// Whether the engine has each of the requested images. An image is missing if the engine did not say.
+    pub images: BTreeMap<String, bool>,
+    pub is_registry_enabled: bool,
+}
+
+/// Asks all members that have an engine. Unreachable members and those of version 0.2.0 do not answer.
+pub async fn collect(store: &Store, images: &[String]) -> BTreeMap<NodeId, Inventory> {
+    let Some(tls) = store.member_tls() else {
+        return BTreeMap::new();
+    };
+    let state = store.state();
+    let members = state
+        .members()
+        .filter(|member| member.ports.docker != 0 && member.status != MemberStatus::Failed);
+    let requests: Vec<_> = members.map(|member| ask(member, tls, images)).collect();
+    join_all(requests).await.into_iter().flatten().collect()
+}
+
+async fn ask(
+    member: &Member,
+    tls: &Arc<ClientConfig>,
+    images: &[String],
+) -> Option<(NodeId, Inventory)> {
+    let request = Box::pin(request(member, Arc::clone(tls), images));
+    let answer = tokio::time::timeout(TIMEOUT, request).await;
+    match answer.unwrap_or_else(|elapsed| Err(elapsed.into())) {
+        Ok(inventory) => Some((member.id, inventory)),
+        Err(error) => {
+            tracing::debug!(node = %member.name, %error, "cannot ask a node for its images");
+            None
+        }
+    }
+}
+
+async fn request(
+    member: &Member,
+    tls: Arc<ClientConfig>,
+    images: &[String],
+) -> Result<Inventory, Box<dyn std::error::Error + Send + Sync>> {
+    let dialed = rpc::dial(member.rpc(), tls, TIMEOUT).await?;
+    let identity = dialed.certificates.first().map(PeerIdentity::from_der);
+    if !matches!(identity, Some(Ok(identity)) if identity.node == member.id) {
+        return Err("a different node answers at its address".into());
+    }
+    let open = postcard::to_stdvec(&Open::Inventory(images.to_vec()))?;
+    let mut stream = FrameStream::open(dialed, open).await?;
+    Ok(serde_json::from_slice(&stream.source.next().await?)?)
+}
