@@ -97,13 +97,15 @@ fn s5_two_containers_never_write_to_one_volume() -> Result<()> {
     })
 }
 
+fn docker(cluster: &Cluster, node: &str, line: &str) -> Result<String> {
+    let words: Vec<&str> = line.split_whitespace().collect();
+    cluster.engine(node).docker(&words)
+}
+
 /// How many of the service's tasks run on nodes other than `w1`, and its replicas as Docker shows them.
 fn elsewhere(cluster: &Cluster) -> Result<(usize, String)> {
     let list = "service ps --filter desired-state=running --format {{.Node}}={{.CurrentState}} api";
-    let ask = |line: &str| {
-        let words: Vec<&str> = line.split_whitespace().collect();
-        cluster.engine("s1").docker(&words)
-    };
+    let ask = |line: &str| docker(cluster, "s1", line);
     let tasks = ask(list)?;
     let runs = |line: &&str| line.contains("=Running") && !line.starts_with("w1");
     let replicas = ask("service inspect --format {{.Spec.Mode.Replicated.Replicas}} api")?;
@@ -111,6 +113,26 @@ fn elsewhere(cluster: &Cluster) -> Result<(usize, String)> {
         tasks.lines().filter(runs).count(),
         replicas.trim().to_owned(),
     ))
+}
+
+fn no_failover_for_a_hanging_agent(cluster: &Cluster) -> Result<()> {
+    cluster.node("w1").pause()?;
+    let node_is = |availability: &str| {
+        cluster.wait(&format!("w1 is {availability}"), SETTLES_WITHIN, || {
+            let found = docker(
+                cluster,
+                "s1",
+                "node inspect --format {{.Spec.Availability}} w1",
+            )?;
+            ensure!(found.trim() == availability, "{found}");
+            Ok(())
+        })
+    };
+    node_is("pause")?;
+    wait::a_while("a failover would happen", Duration::from_secs(1));
+    ensure!(elsewhere(cluster)?.1 == "2");
+    cluster.node("w1").resume()?;
+    node_is("active")
 }
 
 #[test]
@@ -122,10 +144,7 @@ fn s6_a_silent_node_s_services_run_elsewhere_at_once() -> Result<()> {
     let story = Story::of("a worker with half of a service is cut off for some seconds");
     let lab = Arc::new(Lab::new()?);
     let cluster = Cluster::of(1).workers(2).in_lab(&lab).docker().start()?;
-    let docker = |node: &str, line: &str| {
-        let words: Vec<&str> = line.split_whitespace().collect();
-        cluster.engine(node).docker(&words)
-    };
+    let docker = |node: &str, line: &str| docker(&cluster, node, line);
     cluster.wait("three engines are in the Swarm", SETTLES_WITHIN, || {
         let nodes = docker("s1", "node ls --format {{.Status}}")?;
         ensure!(nodes.matches("Ready").count() == 3, "{nodes}");
@@ -154,6 +173,9 @@ fn s6_a_silent_node_s_services_run_elsewhere_at_once() -> Result<()> {
     let before = docker("w1", "ps -q")?;
     ensure!(before.lines().count() == 1, "not one on each: {before}");
 
+    story.phase("only its agent hangs: its engine still answers, so nothing is added");
+    no_failover_for_a_hanging_agent(&cluster)?;
+
     story.phase("it is cut off");
     lab.isolate("w1")?;
     let (took, there) = wait::timed(|| {
@@ -171,6 +193,13 @@ fn s6_a_silent_node_s_services_run_elsewhere_at_once() -> Result<()> {
     lab.heal_all()?;
     settled("2")?;
     ensure!(docker("w1", "ps -q")? == before, "another container runs");
+    let why = printed(&output(&mut cluster.swarmer("s1", &["why", "api"])?)?);
+    for event in [
+        "has 1 temporary replica",
+        "no longer has temporary replicas",
+    ] {
+        ensure!(why.contains(event), "{why}");
+    }
 
     story.phase("a rollback leads to the version before");
     docker("s1", "service rollback -q api")?;

@@ -1,11 +1,13 @@
 //! The operations on a Docker Engine that keep the Swarm together.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use futures_util::future::BoxFuture;
 
 use super::error::EngineError;
-use swarmer_core::plan::swarm::{EngineInfo, JoinOffer, Networks, SwarmView, TemporaryReplicas};
+use swarmer_core::plan::swarm::{
+    EngineInfo, JoinOffer, Networks, ReplicatedService, SwarmView, TemporaryReplicas, WantedTask,
+};
 
 /// A change of a Swarm node. Only managers can make it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,9 +53,18 @@ pub trait Engine: Send + Sync + 'static {
         node: &'a str,
         change: NodeChange,
     ) -> BoxFuture<'a, Result<(), EngineError>>;
-    /// Has a service run so many tasks more than it was asked to.
+    /// Changes a service's temporary replicas. `false`: the service has changed since this was planned.
     fn set_temporary_replicas<'a>(
         &'a self,
         wanted: &'a TemporaryReplicas,
-    ) -> BoxFuture<'a, Result<(), EngineError>>;
+    ) -> BoxFuture<'a, Result<bool, EngineError>>;
+    /// The tasks of all services that Swarm wants to run. Only managers can answer.
+    fn wanted_tasks<'a>(
+        &'a self,
+        services: &'a [ReplicatedService],
+    ) -> BoxFuture<'a, Result<Vec<WantedTask>, EngineError>>;
+    /// Which of this engine's Swarm containers have a volume, as the fact `TASK_VOLUMES`.
+    fn task_volumes(&self) -> BoxFuture<'_, Result<String, EngineError>>;
+    /// Whether the engine or the proxy of the node at `address` accepts a connection.
+    fn probe(&self, address: IpAddr) -> BoxFuture<'_, bool>;
 }

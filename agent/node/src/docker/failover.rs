@@ -1,220 +1,293 @@
-//! Failover: sets the number of a service's temporary replicas. Swarm keeps one previous specification,
-//! the target of `docker service rollback`. To preserve it, the service gets it back for some milliseconds.
+//! Failover: reads what it needs from the engine, and sets the number of a service's temporary replicas.
+//!
+//! Swarm keeps one previous specification, the target of `docker service rollback`. To preserve it, a change
+//! takes two updates: the service gets that specification back for some milliseconds.
 
-use bollard::models::{MountType, Service, ServiceUpdateStatusStateEnum};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bollard::models::Service;
+use serde::Serialize;
 use serde_json::{Value, json};
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
 
 use super::error::EngineError;
-use super::local::LocalEngine;
-use super::read;
+use super::local::{LocalEngine, QUORUM_TIMEOUT, bounded};
 use super::sequence::Outdated as _;
 use super::specs::update_path;
-use swarmer_core::plan::docker::json::items;
-use swarmer_core::plan::swarm::{Movable, Replicas, TEMPORARY_REPLICAS, TemporaryReplicas};
-use swarmer_runtime::http_client::escape_path;
+use swarmer_core::plan::docker::json::{items, string};
+use swarmer_core::plan::swarm::{
+    FailoverReason, PASSING, Replicas, ReplicatedService, TEMPORARY_REPLICAS, TemporaryReplicas,
+    WantedTask, is_half_way, task_volumes_fact,
+};
+use swarmer_runtime::http_client::{escape, escape_path};
+use swarmer_runtime::task::clock;
 
-/// A label of the version before.
-const PASSING: &str = "swarmer:passing";
 /// Swarm writes to a service that is being updated, and refuses whoever has read it earlier.
 const TRIES: usize = 50;
 const ACT: &str = "service scale";
+/// Swarm has acted on a changed service or a new task by then, or never will.
+const ACTS_WITHIN: Duration = Duration::from_secs(5);
+const SERVICE_ID: &str = "com.docker.swarm.service.id";
+/// The registry login belongs to the specification that is written, which is the previous one both times.
+const PREVIOUS_LOGIN: &str = "&registryAuthFrom=previous-spec";
 
 impl LocalEngine {
+    pub(super) async fn list_wanted_tasks(
+        &self,
+        services: &[ReplicatedService],
+    ) -> Result<Vec<WantedTask>, EngineError> {
+        let act = "service ps";
+        let filters = json!({ "desired-state": ["running", "ready"] }).to_string();
+        let path = format!("/tasks?filters={}", escape(&filters));
+        let tasks = bounded(act, QUORUM_TIMEOUT, self.get(act, &path)).await??;
+        let by_id: BTreeMap<&str, _> = services.iter().map(|one| (&*one.id, one)).collect();
+        let tasks = items(&tasks).map(|task| {
+            let service = by_id.get(string(&task["ServiceID"])).copied();
+            WantedTask::read(task, service, is_old(&task["CreatedAt"]))
+        });
+        Ok(tasks.collect())
+    }
+
+    pub(super) async fn read_task_volumes(&self) -> Result<String, EngineError> {
+        let containers = self.get("container ls", "/containers/json").await?;
+        let tasks = items(&containers).filter_map(|container| {
+            let service = container["Labels"][SERVICE_ID].as_str()?;
+            let has_volume = items(&container["Mounts"]).any(|mount| mount["Type"] == "volume");
+            Some((service, string(&container["Image"]), has_volume))
+        });
+        Ok(task_volumes_fact(tasks))
+    }
+
+    /// Returns `false` if somebody else has changed or removed the service since the change was planned.
     pub(super) async fn write_temporary_replicas(
         &self,
-        to: &TemporaryReplicas,
-    ) -> Result<(), EngineError> {
-        let path = format!("/services/{}", escape_path(&to.service));
-        let found = self.get(ACT, &path).await?;
-        let mut wanted = match to.half_way {
-            true => found["PreviousSpec"].clone(),
-            false => found["Spec"].clone(),
+        change: &TemporaryReplicas,
+    ) -> Result<bool, EngineError> {
+        let Some(found) = self.inspect_raw(&change.service).await? else {
+            return Ok(false);
         };
-        let now = replicas(&wanted);
-        let stand_ins = to.count;
-        set(&mut wanted, Replicas { stand_ins, ..now });
-        if !to.half_way {
-            let Some(before) = version_before(&found) else {
-                return self.update_spec(&found, &wanted).await;
-            };
-            let path = update_path(&found, "&registryAuthFrom=previous-spec");
-            self.post(ACT, &path, &before).await?;
+        if change.reason == FailoverReason::HalfWay {
+            return self
+                .complete(change, &found["Spec"]["Labels"][PASSING])
+                .await;
         }
-        let mut refused = None;
+        if found["Version"]["Index"] != change.version {
+            return Ok(false);
+        }
+        let Some(before) = version_before(&found, change.replicas) else {
+            let wanted = with_replicas(&found["Spec"], change.replicas);
+            return self.write_over(&found, "", &wanted).await;
+        };
+        let written = self.write_over(&found, PREVIOUS_LOGIN, &before).await?;
+        Ok(written && self.complete(change, &before["Labels"][PASSING]).await?)
+    }
+
+    /// The second update of a change: returns from the previous specification, whose label is `passing`.
+    async fn complete(
+        &self,
+        change: &TemporaryReplicas,
+        passing: &Value,
+    ) -> Result<bool, EngineError> {
         for _ in 0..TRIES {
-            let found = self.get(ACT, &path).await?;
-            // Somebody has changed it meanwhile.
-            if found["Spec"]["Labels"][PASSING].is_null() {
-                return Ok(());
+            let found = self.inspect_raw(&change.service).await?.unwrap_or_default();
+            if !is_half_way(&found) || found["Spec"]["Labels"][PASSING] != *passing {
+                break;
             }
-            let path = update_path(&found, "&registryAuthFrom=previous-spec");
-            match self.post(ACT, &path, &wanted).await {
-                Err(error) if error.is_outdated() => refused = Some(error.reason()),
-                done => return done.map(drop),
+            let wanted = with_replicas(&found["PreviousSpec"], change.replicas);
+            if self.write_over(&found, PREVIOUS_LOGIN, &wanted).await? {
+                return Ok(true);
             }
         }
-        Err(EngineError::Api {
-            act: ACT,
-            status: 500,
-            message: refused.unwrap_or_default(),
-        })
+        Ok(false)
+    }
+
+    /// Returns `false` if the service no longer has the version of `found`.
+    async fn write_over(
+        &self,
+        found: &Value,
+        query: &str,
+        spec: &Value,
+    ) -> Result<bool, EngineError> {
+        match self.post(ACT, &update_path(found, query), spec).await {
+            Err(error) if error.is_outdated() => Ok(false),
+            written => written.map(|_| true),
+        }
+    }
+
+    /// `None`: the service was removed.
+    async fn inspect_raw(&self, id: &str) -> Result<Option<Value>, EngineError> {
+        let path = format!("/services/{}", escape_path(id));
+        match self.get("service inspect", &path).await {
+            Err(EngineError::Api { status: 404, .. }) => Ok(None),
+            found => found.map(Some),
+        }
     }
 }
 
-fn replicas(spec: &Value) -> Replicas {
-    let all = spec["Mode"]["Replicated"]["Replicas"].as_u64().unwrap_or(1);
-    Replicas::read(all, spec["Labels"][TEMPORARY_REPLICAS].as_str())
+/// The replicated services in Docker's raw list. bollard's types lack the previous specification.
+pub(super) fn replicated(services: &Value) -> Vec<ReplicatedService> {
+    let read = |service: &Value| ReplicatedService::read(service, is_old(&service["UpdatedAt"]));
+    items(services).filter_map(read).collect()
 }
 
-/// The replica count without temporary replicas.
-fn requested(spec: &Value) -> Replicas {
-    Replicas {
-        stand_ins: 0,
-        ..replicas(spec)
-    }
+/// One of bollard's objects as Docker's JSON.
+pub(super) fn as_json(object: &impl Serialize) -> Value {
+    serde_json::to_value(object).unwrap_or_default()
+}
+
+fn is_old(timestamp: &Value) -> bool {
+    let at = OffsetDateTime::parse(string(timestamp), &Rfc3339);
+    at.is_ok_and(|at| at + ACTS_WITHIN < clock::wall())
 }
 
 fn set(spec: &mut Value, replicas: Replicas) {
     spec["Mode"]["Replicated"]["Replicas"] = json!(replicas.all());
     if replicas.stand_ins > 0 {
         spec["Labels"][TEMPORARY_REPLICAS] = json!(replicas.label());
-    } else if let Some(labels) = spec["Labels"].as_object_mut() {
-        labels.remove(TEMPORARY_REPLICAS);
+    } else {
+        remove_label(spec, TEMPORARY_REPLICAS);
     }
 }
 
-/// The specification without stand-ins, as whoever runs the service has asked for it.
+fn remove_label(spec: &mut Value, label: &str) {
+    if let Some(labels) = spec["Labels"].as_object_mut() {
+        labels.remove(label);
+    }
+}
+
+fn with_replicas(spec: &Value, replicas: Replicas) -> Value {
+    let mut spec = spec.clone();
+    set(&mut spec, replicas);
+    // A rollback leaves this label behind.
+    remove_label(&mut spec, PASSING);
+    spec
+}
+
+/// Removes the temporary replicas from a specification, which leaves what the operator has asked for.
 pub(super) fn as_asked(spec: &mut Value) {
-    if spec["Labels"][TEMPORARY_REPLICAS].is_string() {
-        set(spec, requested(spec));
+    if spec["Labels"][TEMPORARY_REPLICAS].is_string()
+        && let Some(replicas) = Replicas::of_spec(spec)
+    {
+        set(spec, Replicas::read(replicas.asked, None));
     }
 }
 
-/// `None`: it is not replicated.
+/// `None`: the service is not replicated.
 pub(super) fn replicas_of(service: &Service) -> Option<Replicas> {
-    let spec = service.spec.as_ref()?;
-    let all = spec.mode.as_ref()?.replicated.as_ref()?.replicas?;
-    let label = spec
-        .labels
-        .as_ref()
-        .and_then(|all| all.get(TEMPORARY_REPLICAS));
-    let all = u64::try_from(all).ok()?;
-    Some(Replicas::read(all, label.map(String::as_str)))
+    Replicas::of_spec(&as_json(&service.spec))
 }
 
-/// The version before the present one, as the service can pass through it without harm: new tasks come first,
-/// and are gone before they start. `None`: there is none, or passing through it would close a port.
-fn version_before(found: &Value) -> Option<Value> {
+/// The previous specification, changed so that the service can pass through it without harm: new tasks come
+/// first, and are gone before they start. `None`: there is none, or passing through it would close a port.
+fn version_before(found: &Value, wanted: Replicas) -> Option<Value> {
     let (now, mut before) = (&found["Spec"], found["PreviousSpec"].clone());
     let is_other = before.is_object() && before["TaskTemplate"] != now["TaskTemplate"];
-    let has_same = |key: &str| before[key] == now[key];
     let on_host = items(&now["EndpointSpec"]["Ports"]).any(|port| port["PublishMode"] == "host");
-    if !is_other || !has_same("EndpointSpec") || on_host {
+    if !is_other || before["EndpointSpec"] != now["EndpointSpec"] || on_host {
         return None;
     }
+    // No task of the previous version is added, and no replica that stays is removed.
+    let stand_ins = Replicas::of_service(found)?.stand_ins.min(wanted.stand_ins);
     before["Mode"] = now["Mode"].clone();
-    // Whoever rolls back gets no stand-ins with it.
-    set(&mut before, requested(now));
-    before["UpdateConfig"]["Order"] = json!("start-first");
-    before["Labels"][PASSING] = json!("");
-    Some(before)
-}
-
-/// `None`: it keeps data, belongs to one node, or ends by itself.
-pub(super) fn movable(service: &Service) -> Option<Movable> {
-    let replicas = replicas_of(service)?;
-    let spec = service.spec.as_ref()?;
-    let task = spec.task_template.as_ref()?;
-    let container = task.container_spec.as_ref()?;
-    let mut mounts = container.mounts.iter().flatten();
-    let keeps_data = mounts.any(|mount| {
-        let is_written = mount.read_only != Some(true);
-        mount.typ == Some(MountType::VOLUME) || mount.typ == Some(MountType::BIND) && is_written
-    });
-    let placement = task.placement.as_ref();
-    let constraints = placement.and_then(|placement| placement.constraints.as_ref());
-    let mut constraints = constraints.into_iter().flatten();
-    let of_one_node = constraints.any(|one| {
-        let key = one.split("==").next().unwrap_or_default().trim();
-        one.contains("==") && ["node.id", "node.hostname"].contains(&key)
-    });
-    if keeps_data || of_one_node || read::runs_once(spec) {
-        return None;
-    }
-    let update = service
-        .update_status
-        .as_ref()
-        .and_then(|update| update.state);
-    let settled = matches!(
-        update,
-        None | Some(
-            ServiceUpdateStatusStateEnum::COMPLETED
-                | ServiceUpdateStatusStateEnum::ROLLBACK_COMPLETED
-        )
+    set(
+        &mut before,
+        Replicas {
+            stand_ins,
+            ..wanted
+        },
     );
-    let labels = spec.labels.as_ref();
-    Some(Movable {
-        id: service.id.clone()?,
-        replicas,
-        settled,
-        passing: labels.is_some_and(|labels| labels.contains_key(PASSING)),
-        surplus: false,
-    })
+    before["UpdateConfig"]["Order"] = json!("start-first");
+    before["Labels"][PASSING] = json!(found["Version"]["Index"].to_string());
+    Some(before)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use std::sync::{Arc, Mutex};
 
-    #[test]
-    fn the_version_before_is_passed_through_only_without_harm() {
-        let spec = |image: &str, port: u16| {
-            json!({
-                "Labels": { TEMPORARY_REPLICAS: "2+1" },
-                "Mode": { "Replicated": { "Replicas": 3 } },
-                "TaskTemplate": { "ContainerSpec": { "Image": image } },
-                "EndpointSpec": { "Ports": [{ "PublishedPort": port }] },
-            })
-        };
-        let found = |before: Value| json!({ "Spec": spec("b", 80), "PreviousSpec": before });
-        let before = version_before(&found(spec("a", 80))).unwrap();
-        assert_eq!(before["UpdateConfig"]["Order"], "start-first");
-        assert_eq!(before["Labels"], json!({ PASSING: "" }));
-        assert_eq!(replicas(&before).asked, 2);
-        let mut asked = spec("b", 80);
-        as_asked(&mut asked);
-        assert_eq!((replicas(&asked).all(), &asked["Labels"]), (2, &json!({})));
-        for other in [spec("b", 80), spec("a", 81), Value::Null] {
-            assert_eq!(version_before(&found(other)), None);
+    use axum::http::StatusCode;
+
+    use super::*;
+    use crate::docker::test_engine;
+
+    fn spec(image: &str, port: u16) -> Value {
+        json!({
+            "Labels": { TEMPORARY_REPLICAS: "2+1" },
+            "Mode": { "Replicated": { "Replicas": 3 } },
+            "TaskTemplate": { "ContainerSpec": { "Image": image } },
+            "EndpointSpec": { "Ports": [{ "PublishedPort": port }] },
+        })
+    }
+
+    fn service(previous: &Value) -> Value {
+        json!({ "ID": "w", "Version": { "Index": 7 }, "Spec": spec("b", 80), "PreviousSpec": previous })
+    }
+
+    fn two_and(stand_ins: u64) -> Replicas {
+        Replicas {
+            asked: 2,
+            stand_ins,
         }
     }
 
     #[test]
-    fn services_that_keep_data_or_belong_to_a_node_have_no_stand_ins() {
-        let service = |change: fn(&mut Value)| {
-            let mut service = json!({
-                "ID": "i",
-                "Spec": {
-                    "Mode": { "Replicated": { "Replicas": 2 } },
-                    "TaskTemplate": { "ContainerSpec": {}, "Placement": {}, "RestartPolicy": {} },
-                },
-            });
-            change(&mut service["Spec"]["TaskTemplate"]);
-            movable(&serde_json::from_value(service).unwrap())
-        };
-        assert_eq!(service(|_| {}).unwrap().replicas.asked, 2);
-        let changes: [fn(&mut Value); 4] = [
-            |task| task["ContainerSpec"]["Mounts"] = json!([{ "Type": "volume", "Source": "d" }]),
-            |task| task["ContainerSpec"]["Mounts"] = json!([{ "Type": "bind", "Source": "/d" }]),
-            |task| task["Placement"]["Constraints"] = json!(["node.hostname == w1"]),
-            |task| task["RestartPolicy"]["Condition"] = json!("none"),
-        ];
-        assert!(changes.into_iter().all(|change| service(change).is_none()));
-        let socket = |task: &mut Value| {
-            let mount =
-                json!({ "Type": "bind", "Source": "/var/run/docker.sock", "ReadOnly": true });
-            task["ContainerSpec"]["Mounts"] = json!([mount]);
-        };
-        assert!(service(socket).is_some());
+    fn the_version_before_is_passed_through_only_without_harm() {
+        for (wanted, meanwhile) in [(0, 0), (2, 1)] {
+            let before = version_before(&service(&spec("a", 80)), two_and(wanted)).unwrap();
+            assert_eq!(before["UpdateConfig"]["Order"], "start-first");
+            assert_eq!(before["Labels"][PASSING], "7");
+            assert_eq!(Replicas::of_spec(&before), Some(two_and(meanwhile)));
+        }
+        for other in [spec("b", 80), spec("a", 81), Value::Null] {
+            assert_eq!(version_before(&service(&other), two_and(0)), None);
+        }
+    }
+
+    #[test]
+    fn a_specification_without_temporary_replicas_keeps_its_task_template() {
+        let mut asked = spec("b", 80);
+        as_asked(&mut asked);
+        assert_eq!(Replicas::of_spec(&asked), Some(two_and(0)));
+        assert_eq!(asked["Labels"], json!({}));
+        assert_eq!(asked["TaskTemplate"], spec("b", 80)["TaskTemplate"]);
+        let mut rolled_back = spec("b", 80);
+        rolled_back["Labels"][PASSING] = json!("7");
+        assert_eq!(with_replicas(&rolled_back, two_and(0)), asked);
+    }
+
+    #[tokio::test]
+    async fn a_change_is_dropped_if_the_service_has_changed_since_it_was_planned() {
+        let directory = tempfile::tempdir().unwrap();
+        let socket = directory.path().join("docker.sock");
+        let updates = Arc::new(Mutex::new(0));
+        let counted = Arc::clone(&updates);
+        test_engine::serve(&socket, move |request| match request.uri().path() {
+            "/services/w" => (StatusCode::OK, service(&Value::Null)),
+            "/services/w/update" => {
+                *counted.lock().unwrap() += 1;
+                (StatusCode::OK, json!({}))
+            }
+            _ => (StatusCode::NOT_FOUND, json!({})),
+        });
+        let engine = LocalEngine::new(&socket);
+        for (id, version, reason, is_written) in [
+            ("w", 6, FailoverReason::NoLongerNeeded, false),
+            ("removed", 7, FailoverReason::NoLongerNeeded, false),
+            ("w", 7, FailoverReason::HalfWay, false),
+            ("w", 7, FailoverReason::NoLongerNeeded, true),
+        ] {
+            let change = TemporaryReplicas {
+                service: id.into(),
+                name: "web".into(),
+                version,
+                replicas: two_and(0),
+                reason,
+            };
+            let written = engine.write_temporary_replicas(&change).await.unwrap();
+            assert_eq!(written, is_written);
+            assert_eq!(*updates.lock().unwrap(), u8::from(is_written));
+        }
     }
 }

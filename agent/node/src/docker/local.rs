@@ -1,28 +1,31 @@
 //! The client for the engine's local socket.
 
 use std::future::Future;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bollard::models::NodeSpecAvailabilityEnum::{self, ACTIVE, PAUSE};
 use bollard::models::{
-    NodeSpec, NodeSpecRoleEnum, SwarmInitRequest, SwarmJoinRequest, SwarmSpec, TaskState,
+    NodeSpec, NodeSpecRoleEnum, Service, SwarmInitRequest, SwarmJoinRequest, SwarmSpec,
 };
 use bollard::query_parameters::{
-    DeleteNodeOptionsBuilder, LeaveSwarmOptionsBuilder, ListNodesOptions,
-    ListServicesOptionsBuilder, ListTasksOptions, UpdateNodeOptionsBuilder,
-    UpdateSwarmOptionsBuilder,
+    DeleteNodeOptionsBuilder, LeaveSwarmOptionsBuilder, ListNodesOptions, ListTasksOptions,
+    UpdateNodeOptionsBuilder, UpdateSwarmOptionsBuilder,
 };
 use bollard::{API_DEFAULT_VERSION, Docker};
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use parking_lot::Mutex;
+use serde::Deserialize as _;
+use serde_json::Value;
 
 use super::error::EngineError;
-use super::{Engine, NodeChange, reach, read};
+use super::{Engine, NodeChange, failover, reach, read};
+use swarmer_core::plan::proxy;
 use swarmer_core::plan::swarm::{
-    Availability, EngineInfo, JoinOffer, LABEL, Networks, SwarmView, TemporaryReplicas,
+    Availability, EngineInfo, JoinOffer, LABEL, Networks, ReplicatedService, SwarmView,
+    TemporaryReplicas, WantedTask,
 };
 
 /// For most calls.
@@ -35,6 +38,10 @@ const REPEAT_AFTER: Duration = Duration::from_millis(500);
 const SWARM_TIMEOUT: Duration = Duration::from_secs(30);
 /// A revived Swarm may have to wait for an election.
 const REVIVE_TIMEOUT: Duration = Duration::from_secs(60);
+/// The kernel completes a TCP handshake even on a busy node. A dead node delays its failover by this long.
+const PROBE_TIMEOUT: Duration = Duration::from_millis(200);
+/// Every engine in a Swarm listens on this port, also a worker's.
+const GOSSIP_PORT: u16 = 7946;
 
 /// The prefix of each network's addresses, as Docker has it by default.
 const SUBNET: u32 = 24;
@@ -112,6 +119,18 @@ impl LocalEngine {
         }
     }
 
+    /// All services with their task counts, as raw JSON and as bollard's types.
+    async fn services_with_counts(&self) -> Result<(Value, Vec<Service>), EngineError> {
+        let act = "service ls";
+        let raw = bounded(act, QUORUM_TIMEOUT, self.get(act, "/services?status=true")).await??;
+        let services = Vec::deserialize(&raw).map_err(|cause| EngineError::Api {
+            act,
+            status: 500,
+            message: format!("cannot read the list of services: {cause}"),
+        })?;
+        Ok((raw, services))
+    }
+
     /// Asks for the tasks of paused nodes, which are few.
     async fn count_tasks(&self, view: &mut SwarmView) -> Result<(), EngineError> {
         let paused = (view.nodes.iter_mut())
@@ -133,12 +152,7 @@ impl LocalEngine {
         for node in paused {
             let own = tasks.iter();
             let own = own.filter(|task| task.node_id.as_ref() == Some(&node.id));
-            let outdated = own.clone().filter(|task| read::is_outdated(task));
-            node.outdated_tasks = outdated.count();
-            let wanted = own.filter(|task| task.desired_state == Some(TaskState::RUNNING));
-            for service in wanted.filter_map(|task| task.service_id.clone()) {
-                *node.tasks.entry(service).or_default() += 1;
-            }
+            node.outdated_tasks = own.filter(|task| read::is_outdated(task)).count();
         }
         Ok(())
     }
@@ -222,15 +236,12 @@ impl Engine for LocalEngine {
                     docker.list_nodes(None::<ListNodesOptions>).await
                 })
                 .await?;
-            let services = self
-                .call("service ls", QUORUM_TIMEOUT, async |docker| {
-                    let options = ListServicesOptionsBuilder::new().status(true).build();
-                    docker.list_services(Some(options)).await
-                })
-                .await?;
+            let (raw, services) = self.services_with_counts().await?;
             let mut view = read::swarm(swarm, nodes, &services);
             self.count_tasks(&mut view).await?;
-            self.find_surplus(&services, &mut view.movable).await?;
+            let replicated = &mut view.failover.services;
+            *replicated = failover::replicated(&raw);
+            self.find_surplus(&services, replicated).await?;
             Ok(view)
         })
     }
@@ -353,8 +364,28 @@ impl Engine for LocalEngine {
     fn set_temporary_replicas<'a>(
         &'a self,
         wanted: &'a TemporaryReplicas,
-    ) -> BoxFuture<'a, Result<(), EngineError>> {
+    ) -> BoxFuture<'a, Result<bool, EngineError>> {
         Box::pin(self.write_temporary_replicas(wanted))
+    }
+
+    fn wanted_tasks<'a>(
+        &'a self,
+        services: &'a [ReplicatedService],
+    ) -> BoxFuture<'a, Result<Vec<WantedTask>, EngineError>> {
+        Box::pin(self.list_wanted_tasks(services))
+    }
+
+    fn task_volumes(&self) -> BoxFuture<'_, Result<String, EngineError>> {
+        Box::pin(self.read_task_volumes())
+    }
+
+    fn probe(&self, address: IpAddr) -> BoxFuture<'_, bool> {
+        Box::pin(async move {
+            let ports = [GOSSIP_PORT, proxy::PORT];
+            let targets = ports.map(|port| SocketAddr::new(address, port).to_string());
+            let answer = tokio::time::timeout(PROBE_TIMEOUT, reach::answering(&targets));
+            matches!(answer.await, Ok(Some(_)))
+        })
     }
 }
 

@@ -18,7 +18,8 @@ use swarmer_core::plan::services::registrator::{
     Binding, Container, Health, HealthStatus, Port, Protocol, is_ours,
 };
 use swarmer_core::plan::swarm::{
-    Availability, EngineInfo, EngineState, LABEL, SwarmNode, SwarmPort, SwarmService, SwarmView,
+    Availability, EngineInfo, EngineState, FailoverView, LABEL, SwarmNode, SwarmPort, SwarmService,
+    SwarmView,
 };
 
 /// Docker's own, which need not be recorded.
@@ -74,7 +75,10 @@ pub(super) fn swarm(swarm: Swarm, nodes: Vec<Node>, services: &[Service]) -> Swa
             .iter()
             .filter_map(|service| volumes::single(service, &nodes))
             .collect(),
-        movable: services.iter().filter_map(failover::movable).collect(),
+        failover: FailoverView {
+            has_down_node: nodes.iter().any(is_down),
+            ..FailoverView::default()
+        },
         services: registrator_services(services),
         nodes: nodes.into_iter().map(node).collect(),
     }
@@ -98,7 +102,13 @@ pub(super) fn runs_once(spec: &ServiceSpec) -> bool {
     restart.is_some_and(|policy| policy.condition == Some(TaskSpecRestartPolicyConditionEnum::NONE))
 }
 
+fn is_down(node: &Node) -> bool {
+    let status = node.status.as_ref();
+    status.is_some_and(|status| status.state == Some(NodeState::DOWN))
+}
+
 fn node(answer: Node) -> SwarmNode {
+    let (inspect, down) = (failover::as_json(&answer), is_down(&answer));
     let spec = answer.spec.unwrap_or_default();
     let status = answer.status.unwrap_or_default();
     let manages = answer.manager_status;
@@ -116,14 +126,14 @@ fn node(answer: Node) -> SwarmNode {
             .is_some_and(|manages| manages.leader == Some(true)),
         manages_at: manages.and_then(|manages| manages.addr),
         ready: status.state == Some(NodeState::READY),
-        down: status.state == Some(NodeState::DOWN),
+        down,
         availability: match spec.availability {
             Some(NodeSpecAvailabilityEnum::DRAIN) => Availability::Drain,
             Some(NodeSpecAvailabilityEnum::PAUSE) => Availability::Pause,
             _ => Availability::Active,
         },
         outdated_tasks: 0,
-        tasks: BTreeMap::new(),
+        inspect,
         nameless: about.hostname.is_none_or(|name| name.is_empty()),
     }
 }

@@ -1,32 +1,30 @@
 //! Finds services of which Swarm keeps more tasks than they have replicas.
 
 use std::collections::BTreeSet;
-use std::time::{Duration, SystemTime};
 
 use bollard::models::{Service, Task, TaskState};
 use bollard::query_parameters::ListTasksOptions;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 use super::error::EngineError;
 use super::local::{LocalEngine, QUORUM_TIMEOUT};
-use swarmer_core::plan::swarm::Movable;
-use swarmer_runtime::task::clock;
-
-/// Swarm has acted on a change of a service by then, or never will.
-const ACTS_WITHIN: Duration = Duration::from_secs(5);
+use swarmer_core::plan::swarm::ReplicatedService;
 
 impl LocalEngine {
-    /// Sets [`Movable::surplus`]. Lists tasks only for services that Docker shows with more than their replicas.
+    /// Sets [`ReplicatedService::surplus`]. Lists tasks only for services that Docker shows with more than their replicas.
     pub(super) async fn find_surplus(
         &self,
         services: &[Service],
-        movable: &mut [Movable],
+        replicated: &mut [ReplicatedService],
     ) -> Result<(), EngineError> {
-        let now = clock::wall();
-        let suspects = services.iter().filter(|service| is_suspect(service, now));
+        let suspects = services.iter().filter(|service| is_suspect(service));
         let mut ids: Vec<String> = suspects.filter_map(|service| service.id.clone()).collect();
-        ids.retain(|id| movable.iter().any(|service| service.id == *id));
+        // Services without failover are left alone, unless an older agent gave them temporary replicas.
+        let may_repeat = |service: &ReplicatedService| {
+            service.quiet && (service.obstacle.is_none() || service.follows_failover)
+        };
+        ids.retain(|id| {
+            (replicated.iter()).any(|service| service.id == *id && may_repeat(service))
+        });
         if ids.is_empty() {
             return Ok(());
         }
@@ -39,7 +37,7 @@ impl LocalEngine {
             Err(EngineError::Api { .. }) => return Ok(()),
             listed => listed?,
         };
-        for service in movable {
+        for service in replicated {
             service.surplus = slots(&tasks, &service.id) > service.replicas.all();
         }
         Ok(())
@@ -47,12 +45,9 @@ impl LocalEngine {
 }
 
 /// Only a suspicion: Docker's count includes tasks that are stopping, and those of dead nodes.
-fn is_suspect(service: &Service, now: SystemTime) -> bool {
+fn is_suspect(service: &Service) -> bool {
     let status = service.service_status.as_ref();
-    let too_many = status.is_some_and(|status| status.running_tasks > status.desired_tasks);
-    let changed = service.updated_at.as_deref();
-    let changed = changed.and_then(|at| OffsetDateTime::parse(at, &Rfc3339).ok());
-    too_many && changed.is_some_and(|at| at + ACTS_WITHIN < now)
+    status.is_some_and(|status| status.running_tasks > status.desired_tasks)
 }
 
 /// Counts the slots in which Swarm wants a task to run. While a task is replaced, its slot has two.
@@ -66,12 +61,16 @@ fn slots(tasks: &[Task], service: &str) -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use axum::http::StatusCode;
     use serde_json::{Value, json};
+    use time::OffsetDateTime;
+    use time::format_description::well_known::Rfc3339;
 
     use super::*;
-    use crate::docker::test_engine;
-    use swarmer_core::plan::swarm::Replicas;
+    use crate::docker::{failover, test_engine};
+    use swarmer_runtime::task::clock;
 
     /// Whether a service of two replicas, of which three run, has too many.
     async fn has_surplus(changed_ago: u64, tasks: &[(u64, &str)]) -> bool {
@@ -86,18 +85,15 @@ mod tests {
         let changed = OffsetDateTime::from(clock::wall() - Duration::from_secs(changed_ago));
         let service = json!({
             "ID": "w",
+            "Spec": { "Mode": { "Replicated": { "Replicas": 2 } } },
             "UpdatedAt": changed.format(&Rfc3339).unwrap(),
             "ServiceStatus": { "RunningTasks": 3, "DesiredTasks": 2 },
         });
+        let mut found = failover::replicated(&json!([service]));
         let services = [serde_json::from_value(service).unwrap()];
-        let mut movable = [Movable {
-            id: "w".into(),
-            replicas: Replicas::read(2, None),
-            ..Movable::default()
-        }];
         let engine = LocalEngine::new(&socket);
-        engine.find_surplus(&services, &mut movable).await.unwrap();
-        movable[0].surplus
+        engine.find_surplus(&services, &mut found).await.unwrap();
+        found[0].surplus
     }
 
     #[tokio::test]

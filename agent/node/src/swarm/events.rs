@@ -1,9 +1,9 @@
-//! The events that tell how the Swarm was repaired.
+//! The events that tell how the Swarm was repaired, and what failover did.
 
 use std::time::Duration;
 
 use swarmer_core::model::{NewEvent, Subject};
-use swarmer_core::plan::swarm::{Records, Source, Step};
+use swarmer_core::plan::swarm::{FailoverReason, Records, Source, Step};
 use swarmer_core::state::State;
 
 /// What this step does, if people want to know it. `silence`: for how long no engine has worked as a
@@ -52,6 +52,52 @@ pub(super) fn event(
         Step::Promote(engine) => about(engine, "becomes a Swarm manager"),
         Step::Demote(engine) => about(engine, "is no longer a Swarm manager"),
         Step::Remove(engine) => about(engine, "was removed from the Swarm"),
-        _ => None,
+        _ => failover_event(step, records, state),
     }
+}
+
+fn failover_event(step: &Step, records: &Records, state: &State) -> Option<NewEvent> {
+    let name_of = |engine: &str| {
+        let mut nodes = records.nodes.iter().flat_map(|at| at.value.nodes.values());
+        let node = nodes.find(|node| node.swarm == engine);
+        node.map_or(engine, |node| &node.name).to_owned()
+    };
+    let event = |service: &str, what: String, seen: String, node: Option<&str>| NewEvent {
+        subject: Subject::Service(service.to_owned()),
+        what: format!("{service} {what}"),
+        seen,
+        cause: node.and_then(|node| state.events().absence(node)),
+    };
+    let change = match step {
+        Step::SetTemporaryReplicas(change) => change,
+        Step::DeclineFailover(declined) => {
+            let node = name_of(&declined.node);
+            let what = format!("gets no temporary replicas for its tasks on {node}");
+            let seen = declined.reason.to_string();
+            return Some(event(&declined.name, what, seen, Some(&node)));
+        }
+        _ => return None,
+    };
+    let asked = change.replicas.asked;
+    let what = match change.replicas.stand_ins {
+        0 => format!("no longer has temporary replicas: its replica count is {asked}"),
+        1 => format!("has 1 temporary replica in addition to its {asked}"),
+        count => format!("has {count} temporary replicas in addition to its {asked}"),
+    };
+    let seen = match &change.reason {
+        FailoverReason::NodeUnreachable(node) => {
+            let node = name_of(node);
+            let seen =
+                format!("the agent, the Docker Engine and the proxy on {node} do not answer");
+            return Some(event(&change.name, what, seen, Some(&node)));
+        }
+        FailoverReason::ForgottenTask => {
+            "Swarm does not schedule a pending task although a node has room for it"
+        }
+        FailoverReason::Scaled => "an operator scaled the service during the failover",
+        FailoverReason::HalfWay => "an agent had stopped in the middle of this change",
+        FailoverReason::NoLongerNeeded => "",
+        FailoverReason::Surplus => return None,
+    };
+    Some(event(&change.name, what, seen.to_owned(), None))
 }

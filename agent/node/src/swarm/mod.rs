@@ -5,6 +5,7 @@ pub mod copies;
 mod engine_start;
 mod engine_unit;
 mod events;
+mod failover;
 mod fence;
 mod hand_over;
 mod join_info;
@@ -12,6 +13,7 @@ mod networks;
 mod report;
 mod revive;
 mod server_parts;
+mod steps;
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -19,7 +21,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, FutureExt as _, join};
 use tokio::sync::watch;
 
 pub use engine_start::{StartError, swarm_on_disk};
@@ -36,21 +38,19 @@ pub use revive::{AdoptError, adopt};
 pub use server_parts::{BeforeRestore, ServerParts};
 pub use swarmer_core::plan::swarm::services;
 
-use copies::restore;
 use fence::Firewall;
 use revive::Silence;
 
-use crate::docker::{Engine, EngineError, NodeChange};
+use crate::docker::{Engine, EngineError};
 use crate::local_node::LocalNode;
 use crate::store::report::Report as NodeReport;
 use crate::store::{Store, Watch};
-use swarmer_core::model::{JsonVersion, Member, MemberStatus, NodeId, Op, Requester, Role, Topic};
+use swarmer_core::model::{JsonVersion, Member, MemberStatus, NodeId, Requester, Role, Topic};
 use swarmer_core::plan::swarm::{
-    CHANGING, CLUSTER, COPY, EngineInfo, EngineState, Forwarded, INTENT, Indexed, Intent,
-    JoinOffer, LocalRecord, MANAGERS, NODES, Outlook, PAUSED, Plan, REVIVAL, Records, SERVICES,
-    STOPPING, Source, Step, SwarmCopy, SwarmInput, SwarmView, TOKENS, may_revive, plan,
+    COPY, EngineInfo, EngineState, Forwarded, JoinOffer, LocalRecord, Outlook, Plan, Records,
+    SwarmCopy, SwarmInput, SwarmView, may_revive, plan,
 };
-use swarmer_core::state::{Record, RecordError};
+use swarmer_core::state::RecordError;
 use swarmer_runtime::disk::DataDir;
 use swarmer_runtime::task::{Backoff, Looper, Next, Round, Shutdown, clock};
 
@@ -63,8 +63,6 @@ const UNSETTLED: Duration = Duration::from_secs(1);
 const SETTLED: Duration = Duration::from_secs(5);
 /// The Swarm's leader polls more often: nodes that join wait for it.
 const SETTLED_LEADER: Duration = Duration::from_secs(2);
-/// Docker's error for a manager that its raft no longer has.
-const NOT_IN_RAFT: &str = "can't find manager in raft memberlist";
 /// One change often allows the next.
 const AFTER_A_CHANGE: Duration = Duration::from_millis(200);
 /// Docker's own port for Swarm management.
@@ -87,6 +85,7 @@ pub struct SwarmLoop {
     /// The engine's state, whether it works as a manager, and since when.
     engine_since: Option<((EngineState, bool), Instant)>,
     silence: Silence,
+    failover: failover::Observer,
     /// The index of the record of this engine's stop, and since when it is known.
     stopping_since: Option<(u64, Instant)>,
     leaving_since: Option<Instant>,
@@ -132,6 +131,7 @@ impl SwarmLoop {
             firewall: Firewall::new(),
             engine_since: None,
             silence: Silence::default(),
+            failover: failover::Observer::default(),
             stopping_since: None,
             leaving_since: None,
             unlisted_since: None,
@@ -141,11 +141,17 @@ impl SwarmLoop {
 
     pub fn run(self, shutdown: &Shutdown) -> BoxFuture<'static, ()> {
         let looper = Looper::new("swarm", SETTLED, shutdown);
-        Box::pin(looper.run(self))
+        let (engine, report) = (Arc::clone(&self.engine), Arc::clone(&self.report.node));
+        let volumes = failover::report_volumes(engine, report, shutdown.clone());
+        Box::pin(join(looper.run(self), volumes).map(drop))
     }
 
     async fn work(&mut self) -> Result<Next, WorkError> {
-        let observed = self.observe().await?;
+        let mut observed = self.observe().await?;
+        if let Some(swarm) = &mut observed.swarm {
+            let (engine, own) = (&*self.engine, &observed.engine.node);
+            self.failover.observe(engine, &self.store, own, swarm).await;
+        }
         let (mut next, mut records) = self.decide(&observed)?;
         if !next.steps.is_empty() && self.role == Role::Server {
             // Some steps can't be undone, so don't base them on an outdated copy of the state.
@@ -323,141 +329,6 @@ impl SwarmLoop {
         let next = plan(&view);
         Ok((next, records))
     }
-
-    /// Does one step; `false`: something has changed since the plan was made, so make a new one.
-    async fn perform(&self, step: Step, records: &Records) -> Result<bool, WorkError> {
-        let engine = &self.engine;
-        tracing::debug!(?step, "swarm");
-        match step {
-            Step::RecordIntent { engine, expect } => {
-                let node = self.node;
-                return self.write(INTENT, &Intent { node, engine }, expect).await;
-            }
-            Step::RecordCluster(cluster) => {
-                return self.write(CLUSTER, &cluster.value, cluster.index).await;
-            }
-            Step::ForgetCluster(index) => return self.put(CLUSTER.put(None, Some(index))?).await,
-            Step::RecordTokens(new) => {
-                return self.write(TOKENS, &new, index(&records.tokens)).await;
-            }
-            Step::RecordNodes(new) => return self.write(NODES, &new, index(&records.nodes)).await,
-            Step::RecordServices(new) => {
-                return self.write(SERVICES, &new, index(&records.services)).await;
-            }
-            Step::RecordManagers(new) => {
-                return self.write(MANAGERS, &new, index(&records.managers)).await;
-            }
-            Step::RecordPaused(new) => {
-                return self.write(PAUSED, &new, index(&records.paused)).await;
-            }
-            Step::RecordChanging(new) => {
-                return self.write(CHANGING, &new, index(&records.changing)).await;
-            }
-            Step::RecordRevival(next) => {
-                return self.write(REVIVAL, &next.value, next.index).await;
-            }
-            Step::EndStop(index) => return self.put(STOPPING.put(None, Some(index))?).await,
-            Step::Shut => self.firewall.shut().await?,
-            Step::Open => self.open_ports().await?,
-            Step::Restore(digest) => {
-                let Some(server) = &self.server else {
-                    return Ok(false);
-                };
-                (server.before_restore)()
-                    .await
-                    .map_err(WorkError::Volumes)?;
-                restore(&server.copies, digest, &engine.info().await?.root).await?;
-            }
-            Step::Revive(source, generation) => {
-                let force = source != Source::New;
-                self.init(generation, force).await?;
-            }
-            Step::Label(generation) => engine.label(generation).await?,
-            Step::Forward(forwarded) => self.firewall.forward(&forwarded).await?,
-            Step::SaveRecord(record) => self.remember(Some(record)).await?,
-            Step::DeleteRecord => self.remember(None).await?,
-            Step::Init(intent) => {
-                if !self.may_init(&intent).await? {
-                    return Ok(false);
-                }
-                self.init(0, false).await?;
-            }
-            Step::Join(offer) => engine.join(&offer, self.advertise).await?,
-            Step::Leave { force } => engine.leave(force).await?,
-            Step::Promote(node) => engine.change(&node, NodeChange::Promote).await?,
-            Step::Demote(node) => self.demote(&node).await?,
-            Step::Drain(node) => engine.change(&node, NodeChange::Drain).await?,
-            Step::Pause(node) => engine.change(&node, NodeChange::Pause).await?,
-            Step::Activate(node) => engine.change(&node, NodeChange::Activate).await?,
-            Step::Remove(node) => engine.change(&node, NodeChange::Remove).await?,
-            Step::SetTemporaryReplicas(wanted) => engine.set_temporary_replicas(&wanted).await?,
-        }
-        Ok(true)
-    }
-
-    async fn open_ports(&self) -> Result<(), WorkError> {
-        self.firewall.open().await?;
-        // Another node may have revived the Swarm since the last read.
-        Ok(self.store.linearize().await?)
-    }
-
-    /// Only servers create and revive the Swarm.
-    async fn init(&self, generation: u64, force: bool) -> Result<(), EngineError> {
-        let Some(server) = &self.server else {
-            return Ok(());
-        };
-        let networks = (server.networks)();
-        let (engine, advertise) = (&self.engine, self.advertise);
-        engine.init(advertise, generation, force, networks).await
-    }
-
-    async fn demote(&self, node: &str) -> Result<(), EngineError> {
-        match self.engine.change(node, NodeChange::Demote).await {
-            // The Swarm was repaired with `--force-new-cluster` since this manager died.
-            Err(error) if error.to_string().contains(NOT_IN_RAFT) => {
-                self.engine.change(node, NodeChange::Remove).await
-            }
-            done => done,
-        }
-    }
-
-    async fn write<T: serde::Serialize>(
-        &self,
-        record: Record<T>,
-        value: &T,
-        expect: u64,
-    ) -> Result<bool, WorkError> {
-        self.put(record.put(Some(value), Some(expect))?).await
-    }
-
-    async fn put(&self, op: Op) -> Result<bool, WorkError> {
-        Ok(self.store.compare_and_set(op).await?)
-    }
-
-    /// Whether the cluster still has this intent, and no Swarm yet (rule S1). Asked again because
-    /// the node's record was written since the plan was made.
-    async fn may_init(&self, intent: &Intent) -> Result<bool, WorkError> {
-        self.store.linearize().await?;
-        let state = self.store.state();
-        let records = Records::read(&state)?;
-        let same = records.intent.is_some_and(|at| at.value == *intent);
-        Ok(same && records.cluster.is_none() && state.member(self.node).is_some())
-    }
-
-    async fn remember(&self, record: Option<LocalRecord>) -> Result<(), WorkError> {
-        let disk = self.disk.clone();
-        let written = tokio::task::spawn_blocking(move || match record {
-            Some(record) => disk.write_versioned(MEMORY, MEMORY_VERSION, &record),
-            None => disk.remove(MEMORY),
-        });
-        // The task is never aborted, and a panic ends the process.
-        Ok(written.await.unwrap_or(Ok(()))?)
-    }
-}
-
-/// Of a record; 0: there is none.
-fn index<T>(record: &Option<Indexed<T>>) -> u64 {
-    record.as_ref().map_or(0, |at| at.index)
 }
 
 impl Round for SwarmLoop {

@@ -67,7 +67,7 @@ pub enum WorkError {
 
 pub(super) struct Report {
     status: watch::Sender<SwarmStatus>,
-    node: Arc<NodeReport>,
+    pub(super) node: Arc<NodeReport>,
     log: RepeatedLog,
 }
 

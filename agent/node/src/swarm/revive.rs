@@ -53,7 +53,7 @@ impl Silence {
     }
 }
 
-async fn ask(store: &Store) -> Result<StatusReport, StoreError> {
+pub(super) async fn ask(store: &Store) -> Result<StatusReport, StoreError> {
     match store.leader()?.ask(Question::Status).await? {
         Answer::Status(report) => Ok(report),
         _ => Err(StoreError::Unknown("unexpected response type".into())),

@@ -2,11 +2,13 @@ use std::sync::Mutex;
 
 use super::copies::StoredCopies;
 use super::*;
-use crate::docker::{Availability, EngineError};
+use crate::docker::{Availability, EngineError, NodeChange};
 use crate::store::test_leader::{Cluster, member};
 use swarmer_core::model::{Op, RemovalReason};
 use swarmer_core::plan::swarm::Networks;
-use swarmer_core::plan::swarm::{Origin, SwarmNode, TemporaryReplicas};
+use swarmer_core::plan::swarm::{
+    NODES, Origin, ReplicatedService, SwarmNode, TemporaryReplicas, WantedTask,
+};
 use swarmer_runtime::pki::DataKey;
 use swarmer_runtime::task;
 
@@ -45,7 +47,7 @@ impl FakeEngine {
             down: false,
             availability: Availability::Active,
             outdated_tasks: 0,
-            tasks: BTreeMap::new(),
+            inspect: serde_json::Value::Null,
             nameless: false,
         });
         *self.swarm.lock().unwrap() = Some(swarm);
@@ -159,8 +161,20 @@ impl Engine for FakeEngine {
         })
     }
 
-    fn set_temporary_replicas<'a>(&'a self, _: &'a TemporaryReplicas) -> Asked<'a, ()> {
-        Box::pin(async { Ok(()) })
+    fn set_temporary_replicas<'a>(&'a self, _: &'a TemporaryReplicas) -> Asked<'a, bool> {
+        Box::pin(async { Ok(true) })
+    }
+
+    fn wanted_tasks<'a>(&'a self, _: &'a [ReplicatedService]) -> Asked<'a, Vec<WantedTask>> {
+        Box::pin(async { Ok(Vec::new()) })
+    }
+
+    fn task_volumes(&self) -> Asked<'_, String> {
+        Box::pin(async { Ok(String::new()) })
+    }
+
+    fn probe(&self, _: std::net::IpAddr) -> BoxFuture<'_, bool> {
+        Box::pin(async { false })
     }
 }
 

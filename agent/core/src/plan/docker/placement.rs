@@ -1,7 +1,11 @@
 //! Whether any node may run a service. If none may, Swarm waits without a word.
 
+use std::net::IpAddr;
+
 use serde_json::Value;
 
+use super::json::{items, string};
+use crate::plan::proxy::network;
 use crate::plan::volumes::pinned_by;
 
 /// The service's constraints, if no node that takes tasks meets all of them. `nodes`: as Docker lists them.
@@ -33,6 +37,11 @@ pub(crate) fn meets(node: &Value, constraint: &str) -> bool {
     let has = match key.to_ascii_lowercase().as_str() {
         "node.id" => &node["ID"],
         "node.hostname" => &about["Hostname"],
+        "node.ip" => {
+            let address = string(&node["Status"]["Addr"]).parse::<IpAddr>().ok();
+            let both = address.zip(network(value.trim()).ok());
+            return both.is_none_or(|(address, network)| network.contains(&address) == is_equal);
+        }
         "node.role" => &node["Spec"]["Role"],
         "node.platform.os" => &about["Platform"]["OS"],
         "node.platform.arch" => &about["Platform"]["Architecture"],
@@ -46,6 +55,25 @@ pub(crate) fn meets(node: &Value, constraint: &str) -> bool {
     };
     let has = has.as_str().unwrap_or_default();
     has.eq_ignore_ascii_case(value.trim()) == is_equal
+}
+
+/// Whether the node can run an image that is built for `platforms`. An empty list or field matches any node.
+pub(crate) fn has_platform(node: &Value, platforms: &Value) -> bool {
+    fn normalized(name: &Value) -> &str {
+        match string(name) {
+            "x86_64" => "amd64",
+            "aarch64" => "arm64",
+            other => other,
+        }
+    }
+    let own = &node["Description"]["Platform"];
+    let matches = |platform: &Value| {
+        ["OS", "Architecture"].into_iter().all(|key| {
+            let wanted = normalized(&platform[key]);
+            wanted.is_empty() || wanted == normalized(&own[key])
+        })
+    };
+    items(platforms).next().is_none() || items(platforms).any(matches)
 }
 
 #[cfg(test)]

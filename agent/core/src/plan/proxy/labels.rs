@@ -6,6 +6,7 @@ use ipnet::IpNet;
 
 use super::names::Place;
 use super::sites::Login;
+use crate::plan::swarm::FAILOVER_LABEL;
 
 const PREFIX: &str = "swarmer.";
 /// What only the Swarm's managers know, and their agents add to the labels: when the service was made,
@@ -25,7 +26,7 @@ const KNOWN: [&str; 5] = [
 /// Whether a service's label is for the entry.
 #[must_use]
 pub fn is_ours(key: &str) -> bool {
-    key.starts_with(PREFIX)
+    key.starts_with(PREFIX) && key != FAILOVER_LABEL
 }
 
 /// What the labels say. What is wrong is in `wrong`, and keeps the service closed: it may be its lock.

@@ -22,14 +22,18 @@ mod view;
 
 use std::time::Duration;
 
-pub use failover::{Changing, Movable, Replicas, TEMPORARY_REPLICAS, TemporaryReplicas};
+pub use failover::{
+    Changing, DeclinedFailover, FAILOVER_LABEL, FailoverReason, FailoverView, Failovers,
+    NoFailover, PASSING, Replicas, ReplicatedService, TASK_VOLUMES, TEMPORARY_REPLICAS,
+    TemporaryReplicas, UpdateState, WantedTask, is_half_way, task_volumes_fact,
+};
 pub use forward::Forwarded;
 pub use leadership::{EngineVersion, Leadership, leadership, may_return};
 pub use networks::{Networks, free_pool, hiding};
 pub use pausing::Paused;
 pub use records::{
-    CHANGING, CLUSTER, COPY, INTENT, Indexed, MANAGERS, NODES, PAUSED, REVIVAL, Records, SERVICES,
-    STOPPING, TOKENS, services, summary,
+    CHANGING, CLUSTER, COPY, FAILOVERS, INTENT, Indexed, MANAGERS, NODES, PAUSED, REVIVAL, Records,
+    SERVICES, STOPPING, TOKENS, services, summary,
 };
 pub use revival::{LABEL, Progress, Revival, Source};
 pub use revive::{Outlook, Refusal, ReportedEngine, may_revive};

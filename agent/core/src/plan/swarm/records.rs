@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use serde::de::DeserializeOwned;
 
-use super::failover::Changing;
+use super::failover::{Changing, Failovers};
 use super::pausing::Paused;
 use super::revival::Revival;
 use super::stopping::Stopping;
@@ -26,6 +26,7 @@ pub const REVIVAL: Record<Revival> = Record::new("swarm/revival");
 pub const STOPPING: Record<Stopping> = Record::new("swarm/stopping");
 pub const PAUSED: Record<Paused> = Record::new("swarm/paused");
 pub const CHANGING: Record<Changing> = Record::new("swarm/changing");
+pub const FAILOVERS: Record<Failovers> = Record::new("swarm/failovers");
 pub const COPY: Record<SwarmCopy> = Record::new("swarm/copy");
 
 /// A value with its index, which a change must name.
@@ -47,6 +48,7 @@ pub struct Records {
     pub stopping: Option<Indexed<Stopping>>,
     pub paused: Option<Indexed<Paused>>,
     pub changing: Option<Indexed<Changing>>,
+    pub failovers: Option<Indexed<Failovers>>,
 }
 
 impl Records {
@@ -63,6 +65,7 @@ impl Records {
             stopping: indexed(&STOPPING, state)?,
             paused: indexed(&PAUSED, state)?,
             changing: indexed(&CHANGING, state)?,
+            failovers: indexed(&FAILOVERS, state)?,
         })
     }
 
@@ -186,6 +189,14 @@ mod tests {
         let changing: Changing = CHANGING.decode(written).unwrap();
         assert!(changing.services.contains("i1"));
         assert_eq!(CHANGING.encode(&changing).unwrap(), &written[..]);
+    }
+
+    #[test]
+    fn failovers_of_version_1_are_read() {
+        let written = br#"{"v":1,"volumes":{"i1 app:1":false},"raised":["i1"],"declined":["i2"]}"#;
+        let failovers: Failovers = FAILOVERS.decode(written).unwrap();
+        assert!(failovers.raised.contains("i1"));
+        assert_eq!(FAILOVERS.encode(&failovers).unwrap(), &written[..]);
     }
 
     #[test]

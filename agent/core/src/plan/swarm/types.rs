@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
-use super::failover::Movable;
+use super::failover::FailoverView;
 use crate::model::{Member, NodeId};
 use crate::plan::services::registrator::Port;
 
@@ -94,8 +95,8 @@ pub struct SwarmNode {
     /// Tasks that the Swarm has given up, and whose containers may still run there. Only known of nodes
     /// that are paused.
     pub outdated_tasks: usize,
-    /// How many tasks it should run, by their service's id. Only known of nodes that are paused.
-    pub tasks: BTreeMap<String, u64>,
+    /// The node as Docker lists it, for placement constraints.
+    pub inspect: Value,
     /// The managers do not know its host name: its join is not complete, and may never be.
     pub nameless: bool,
 }
@@ -115,8 +116,7 @@ pub struct SwarmView {
     pub lacking: Vec<(String, u64, u64)>,
     /// Services of one task that keep data in a volume, and how many nodes may run them.
     pub single: Vec<(String, usize)>,
-    /// Services that can have stand-ins.
-    pub movable: Vec<Movable>,
+    pub failover: FailoverView,
     /// Those with published ports, `SERVICE_*` labels or a stop time-out.
     pub services: Vec<SwarmService>,
     pub nodes: Vec<SwarmNode>,

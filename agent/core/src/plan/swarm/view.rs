@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::failover::{Changing, TemporaryReplicas};
+use super::failover::{Changing, DeclinedFailover, Failovers, TemporaryReplicas};
 use super::forward::Forwarded;
 use super::pausing::Paused;
 use super::records::{Indexed, Records};
@@ -79,6 +79,7 @@ pub enum Step {
     RecordManagers(Managers),
     RecordPaused(Paused),
     RecordChanging(Changing),
+    RecordFailovers(Failovers),
     /// Replaces the revival that has this index: takes the lock, or returns it.
     RecordRevival(Indexed<Revival>),
     /// Shut the engine's Swarm ports in both directions.
@@ -111,6 +112,8 @@ pub enum Step {
     Remove(String),
     /// Have a service run so many tasks more than it was asked to.
     SetTemporaryReplicas(TemporaryReplicas),
+    /// Only adds an event, which says why a service gets no temporary replicas.
+    DeclineFailover(DeclinedFailover),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -370,59 +370,6 @@ fn s5_a_silent_node_is_paused_until_its_old_containers_have_stopped() {
 }
 
 #[test]
-fn s6_a_silent_node_s_services_get_stand_ins_until_it_is_back() {
-    let mut scenario = leader_plan(vec![manager("sb", 2), manager("sc", 3), worker("sw", 9)]);
-    let service = |id: &str, asked, stand_ins, settled| Movable {
-        id: id.into(),
-        replicas: Replicas { asked, stand_ins },
-        settled,
-        ..Movable::default()
-    };
-    let changes = |steps: Vec<Step>| {
-        let steps = steps.into_iter();
-        let changes = steps.filter_map(|step| match step {
-            Step::SetTemporaryReplicas(wanted) => Some((wanted.service, wanted.count)),
-            _ => None,
-        });
-        changes.collect::<Vec<_>>()
-    };
-    scenario.swarm.as_mut().unwrap().movable =
-        vec![service("api", 3, 0, true), service("new", 2, 0, false)];
-    scenario.node("sw").tasks = [("api".into(), 2), ("new".into(), 1), ("db".into(), 1)].into();
-    assert_eq!(changes(scenario.steps()), []);
-    scenario.members.get_mut(&W).unwrap().status = MemberStatus::Lapsed;
-    let steps = scenario.steps();
-    let api = Changing {
-        services: ["api".to_owned()].into(),
-    };
-    assert!(steps.contains(&Step::RecordChanging(api.clone())));
-    assert_eq!(changes(steps), [("api".to_owned(), 2)]);
-    scenario.records.changing = Some(Indexed {
-        value: api,
-        index: 5,
-    });
-    scenario.swarm.as_mut().unwrap().movable = vec![service("api", 3, 2, true)];
-    assert_eq!(changes(scenario.steps()), []);
-    // Another agent has died in between: the next one completes the change.
-    scenario.swarm.as_mut().unwrap().movable[0].passing = true;
-    assert_eq!(changes(scenario.steps()), [("api".to_owned(), 2)]);
-    scenario.records.changing = None;
-    assert_eq!(changes(scenario.steps()), [], "somebody has rolled it back");
-    // The Swarm has moved the tasks, or the node is back.
-    scenario.node("sw").tasks.clear();
-    assert_eq!(changes(scenario.steps()), [("api".to_owned(), 0)]);
-    // The Swarm has lost that scale-down.
-    for (settled, surplus, again) in [(true, true, 1), (false, true, 0), (true, false, 0)] {
-        let api = service("api", 3, 0, settled);
-        scenario.swarm.as_mut().unwrap().movable = vec![Movable { surplus, ..api }];
-        assert_eq!(
-            changes(scenario.steps()),
-            vec![("api".to_owned(), 0); again]
-        );
-    }
-}
-
-#[test]
 fn s5_an_engine_that_only_its_managers_miss_is_paused_too() {
     let mut scenario = leader_plan(vec![manager("sb", 2), manager("sc", 3), worker("sw", 9)]);
     scenario.kill("sw");

@@ -4,6 +4,8 @@ use self::leader_plan::{manager, worker};
 use super::*;
 use crate::model::{KeyFingerprint, Member, MemberStatus, Name, NodeId, Ports};
 
+/// Temporary replicas.
+mod failover;
 /// The plan of the agent on the Swarm leader's node.
 mod leader_plan;
 /// Which engine leads while they have different versions.

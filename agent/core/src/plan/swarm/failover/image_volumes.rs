@@ -1,0 +1,53 @@
+//! Finds out whether a service's image declares a `VOLUME`. The Swarm's managers cannot tell, so each node
+//! reports it for its containers. The Swarm leader's agent records the answers, because a node's report is lost
+//! when that node also led the cluster.
+
+use std::collections::BTreeMap;
+
+use super::FailoverView;
+
+/// A node's fact: whether its Swarm containers have a volume, as JSON by service id and image.
+pub const TASK_VOLUMES: &str = "task_volumes";
+/// This much of a digest tells the images of one service apart.
+const DIGEST_LENGTH: usize = "sha256:".len() + 12;
+
+/// Builds [`TASK_VOLUMES`] from each container's service id, its image, and whether it has a volume.
+#[must_use]
+pub fn task_volumes_fact<'a>(containers: impl Iterator<Item = (&'a str, &'a str, bool)>) -> String {
+    let mut volumes: BTreeMap<String, bool> = BTreeMap::new();
+    for (service, image, has_volume) in containers {
+        *volumes.entry(image_key(service, image)).or_default() |= has_volume;
+    }
+    serde_json::to_string(&volumes).unwrap_or_default()
+}
+
+/// The key is the same for the image name in a specification and the normalized name in its containers.
+pub(super) fn image_key(service: &str, image: &str) -> String {
+    let image = match image.split_once('@') {
+        Some((_, digest)) => digest.get(..DIGEST_LENGTH).unwrap_or(digest),
+        None => {
+            let name = image.strip_prefix("docker.io/").unwrap_or(image);
+            let name = name.strip_prefix("library/").unwrap_or(name);
+            name.strip_suffix(":latest").unwrap_or(name)
+        }
+    };
+    format!("{service} {image}")
+}
+
+/// The answers for the present image of each service. Reports replace recorded answers, and one container with
+/// a volume outweighs all others.
+pub(super) fn learn(
+    recorded: &BTreeMap<String, bool>,
+    seen: &FailoverView,
+) -> BTreeMap<String, bool> {
+    let reports = seen.volume_reports.iter();
+    let reports = reports.filter_map(|fact| serde_json::from_str(fact).ok());
+    let reports: Vec<BTreeMap<String, bool>> = reports.collect();
+    let services = seen.services.iter().filter(|one| one.obstacle.is_none());
+    let answers = services.filter_map(|service| {
+        let key = &service.image_key;
+        let reported = reports.iter().filter_map(|report| report.get(key)).max();
+        Some((key.clone(), *reported.or(recorded.get(key))?))
+    });
+    answers.collect()
+}

@@ -1,0 +1,161 @@
+//! Carries out the steps of the Swarm's plan.
+
+use super::copies::restore;
+use super::{MEMORY, MEMORY_VERSION, SwarmLoop, WorkError};
+use crate::docker::{EngineError, NodeChange};
+use swarmer_core::model::Op;
+use swarmer_core::plan::swarm::{
+    CHANGING, CLUSTER, FAILOVERS, INTENT, Indexed, Intent, LocalRecord, MANAGERS, NODES, PAUSED,
+    REVIVAL, Records, SERVICES, STOPPING, Source, Step, TOKENS,
+};
+use swarmer_core::state::Record;
+
+/// Docker's error for a manager that its raft no longer has.
+const NOT_IN_RAFT: &str = "can't find manager in raft memberlist";
+
+impl SwarmLoop {
+    /// Does one step; `false`: something has changed since the plan was made, so make a new one.
+    pub(super) async fn perform(&self, step: Step, records: &Records) -> Result<bool, WorkError> {
+        let engine = &self.engine;
+        tracing::debug!(?step, "swarm");
+        match step {
+            Step::RecordIntent { engine, expect } => {
+                let node = self.node;
+                return self.write(INTENT, &Intent { node, engine }, expect).await;
+            }
+            Step::RecordCluster(cluster) => {
+                return self.write(CLUSTER, &cluster.value, cluster.index).await;
+            }
+            Step::ForgetCluster(index) => return self.put(CLUSTER.put(None, Some(index))?).await,
+            Step::RecordTokens(new) => {
+                return self.write(TOKENS, &new, index(&records.tokens)).await;
+            }
+            Step::RecordNodes(new) => return self.write(NODES, &new, index(&records.nodes)).await,
+            Step::RecordServices(new) => {
+                return self.write(SERVICES, &new, index(&records.services)).await;
+            }
+            Step::RecordManagers(new) => {
+                return self.write(MANAGERS, &new, index(&records.managers)).await;
+            }
+            Step::RecordPaused(new) => {
+                return self.write(PAUSED, &new, index(&records.paused)).await;
+            }
+            Step::RecordChanging(new) => {
+                return self.write(CHANGING, &new, index(&records.changing)).await;
+            }
+            Step::RecordFailovers(new) => {
+                return self.write(FAILOVERS, &new, index(&records.failovers)).await;
+            }
+            Step::RecordRevival(next) => {
+                return self.write(REVIVAL, &next.value, next.index).await;
+            }
+            Step::EndStop(index) => return self.put(STOPPING.put(None, Some(index))?).await,
+            Step::Shut => self.firewall.shut().await?,
+            Step::Open => self.open_ports().await?,
+            Step::Restore(digest) => return self.restore(digest).await,
+            Step::Revive(source, generation) => {
+                let force = source != Source::New;
+                self.init(generation, force).await?;
+            }
+            Step::Label(generation) => engine.label(generation).await?,
+            Step::Forward(forwarded) => self.firewall.forward(&forwarded).await?,
+            Step::SaveRecord(record) => self.remember(Some(record)).await?,
+            Step::DeleteRecord => self.remember(None).await?,
+            Step::Init(intent) => {
+                if !self.may_init(&intent).await? {
+                    return Ok(false);
+                }
+                self.init(0, false).await?;
+            }
+            Step::Join(offer) => engine.join(&offer, self.advertise).await?,
+            Step::Leave { force } => engine.leave(force).await?,
+            Step::Promote(node) => engine.change(&node, NodeChange::Promote).await?,
+            Step::Demote(node) => self.demote(&node).await?,
+            Step::Drain(node) => engine.change(&node, NodeChange::Drain).await?,
+            Step::Pause(node) => engine.change(&node, NodeChange::Pause).await?,
+            Step::Activate(node) => engine.change(&node, NodeChange::Activate).await?,
+            Step::Remove(node) => engine.change(&node, NodeChange::Remove).await?,
+            Step::SetTemporaryReplicas(new) => {
+                return Ok(engine.set_temporary_replicas(&new).await?);
+            }
+            Step::DeclineFailover(_) => {}
+        }
+        Ok(true)
+    }
+
+    /// `false`: this node is not a server.
+    async fn restore(&self, digest: String) -> Result<bool, WorkError> {
+        let Some(server) = &self.server else {
+            return Ok(false);
+        };
+        (server.before_restore)()
+            .await
+            .map_err(WorkError::Volumes)?;
+        restore(&server.copies, digest, &self.engine.info().await?.root).await?;
+        Ok(true)
+    }
+
+    pub(super) async fn open_ports(&self) -> Result<(), WorkError> {
+        self.firewall.open().await?;
+        // Another node may have revived the Swarm since the last read.
+        Ok(self.store.linearize().await?)
+    }
+
+    /// Only servers create and revive the Swarm.
+    async fn init(&self, generation: u64, force: bool) -> Result<(), EngineError> {
+        let Some(server) = &self.server else {
+            return Ok(());
+        };
+        let networks = (server.networks)();
+        let (engine, advertise) = (&self.engine, self.advertise);
+        engine.init(advertise, generation, force, networks).await
+    }
+
+    async fn demote(&self, node: &str) -> Result<(), EngineError> {
+        match self.engine.change(node, NodeChange::Demote).await {
+            // The Swarm was repaired with `--force-new-cluster` since this manager died.
+            Err(error) if error.to_string().contains(NOT_IN_RAFT) => {
+                self.engine.change(node, NodeChange::Remove).await
+            }
+            done => done,
+        }
+    }
+
+    async fn write<T: serde::Serialize>(
+        &self,
+        record: Record<T>,
+        value: &T,
+        expect: u64,
+    ) -> Result<bool, WorkError> {
+        self.put(record.put(Some(value), Some(expect))?).await
+    }
+
+    async fn put(&self, op: Op) -> Result<bool, WorkError> {
+        Ok(self.store.compare_and_set(op).await?)
+    }
+
+    /// Whether the cluster still has this intent, and no Swarm yet (rule S1). Asked again because
+    /// the node's record was written since the plan was made.
+    async fn may_init(&self, intent: &Intent) -> Result<bool, WorkError> {
+        self.store.linearize().await?;
+        let state = self.store.state();
+        let records = Records::read(&state)?;
+        let same = records.intent.is_some_and(|at| at.value == *intent);
+        Ok(same && records.cluster.is_none() && state.member(self.node).is_some())
+    }
+
+    async fn remember(&self, record: Option<LocalRecord>) -> Result<(), WorkError> {
+        let disk = self.disk.clone();
+        let written = tokio::task::spawn_blocking(move || match record {
+            Some(record) => disk.write_versioned(MEMORY, MEMORY_VERSION, &record),
+            None => disk.remove(MEMORY),
+        });
+        // The task is never aborted, and a panic ends the process.
+        Ok(written.await.unwrap_or(Ok(()))?)
+    }
+}
+
+/// Of a record; 0: there is none.
+fn index<T>(record: &Option<Indexed<T>>) -> u64 {
+    record.as_ref().map_or(0, |at| at.index)
+}
