@@ -12,6 +12,8 @@ export interface Finding {
   evidence?: string;
   cost?: string;
   next?: string;
+  /** The subject and problem of the finding of which this one is only a consequence. */
+  cause?: string;
 }
 
 export interface Member {
@@ -92,6 +94,7 @@ export async function ask(path: string, init?: RequestInit): Promise<Response> {
 
 export const status = signal<Status | null>(null);
 export const services = signal<Service[]>([]);
+export const catalogLoaded = signal(false);
 /** When the agent was last heard. */
 export const heard = signal(0);
 export const now = signal(Date.now());
@@ -101,6 +104,8 @@ const NEVER = 9_223_372_036_854;
 /** After so long without a word the page says how old it is. */
 const SILENT = 3000;
 const EVERY = 2000;
+/** A poll that gets no answer within this time is abandoned, so that the next one can start. */
+const POLL_TIMEOUT = 30_000;
 
 export const age = computed(() => (heard.value ? now.value - heard.value : 0));
 /** Why nothing can be changed now; empty if it can. */
@@ -136,6 +141,7 @@ async function follow() {
       index = answer.headers.get("X-Consul-Index") ?? "";
       const text = await answer.text();
       services.value = JSON.parse(text);
+      catalogLoaded.value = true;
       // A node that falls silent changes its checks: say so at once, but not with thousands of them.
       if (text.length < 100_000) void look().catch(() => {});
       // While much changes in a large cluster, one look a second is enough.
@@ -171,6 +177,8 @@ export function start() {
 export function useAnswer<T>(path: string) {
   const answer = useSignal<T | null>(null);
   const refused = useSignal("");
+  /** The HTTP status of the last failed poll, or 0 if there was no response. */
+  const refusedWith = useSignal(0);
   const changes = useRef(0);
   /** What this page has changed shows at once; an answer that was asked for before must not undo it. */
   const change = (to: (known: T | null) => T) => {
@@ -179,24 +187,34 @@ export function useAnswer<T>(path: string) {
   };
   useEffect(() => {
     let asked = false;
+    const unmounted = new AbortController();
     const look = async () => {
       if (!path || asked || document.hidden) return;
       asked = true;
       const before = changes.current;
+      const late = new AbortController();
+      const deadline = setTimeout(() => late.abort(new Error(`no response within ${ago(POLL_TIMEOUT)}`)), POLL_TIMEOUT);
       try {
-        const found = await (await ask(path)).json();
+        const found = await (await ask(path, { signal: AbortSignal.any([unmounted.signal, late.signal]) })).json();
         if (before === changes.current) answer.value = found;
         refused.value = "";
       } catch (error) {
+        if (unmounted.signal.aborted) return;
+        refusedWith.value = error instanceof Refused ? error.status : 0;
         refused.value = (error as Error).message;
+      } finally {
+        clearTimeout(deadline);
       }
       asked = false;
     };
     void look();
     const timer = setInterval(() => void look(), 3000);
-    return () => clearInterval(timer);
+    return () => {
+      clearInterval(timer);
+      unmounted.abort();
+    };
   }, [path]);
-  return { answer, refused, change };
+  return { answer, refused, refusedWith, change };
 }
 
 /** `4 min`, as `swarmer status` rounds. */
@@ -220,7 +238,7 @@ export const away = (member: Member) => (isSilent(member) ? `unreachable for ${a
 export function stateOf(member: Member, findings: Finding[]): State {
   if (isSilent(member)) return "gone";
   if (member.status === "leaving") return "todo";
-  const worst = findings.find((finding) => finding.subject === member.name);
+  const worst = findings.find((finding) => finding.subject === member.name && !finding.cause);
   if (!worst) return "ok";
   if (worst.severity === "warns") return "warn";
   return member.health === "passing" ? "bad" : "busy";
@@ -239,7 +257,7 @@ export const OF_CHECK: Record<string, State> = { passing: "ok", warning: "warn",
 
 // As a text, which only changes if they do: thousands of instances look here.
 const silentNames = computed(() => status.value?.members.filter(isSilent).map(({ name }) => name).join(" ") ?? "");
-const silent = computed(() => new Set(silentNames.value.split(" ")));
+export const silent = computed(() => new Set(silentNames.value.split(" ")));
 
 /** What runs on a silent node is silent, too: what its checks said is old. */
 export const stateOn = (node: string, check: string): State => (silent.value.has(node) ? "gone" : (OF_CHECK[check] ?? "ok"));

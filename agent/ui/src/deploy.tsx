@@ -1,10 +1,11 @@
 // A Compose file: what it would change, whether that can work, and how it goes.
-import { useSignal } from "@preact/signals";
+import { type Signal, useSignal } from "@preact/signals";
 import { useEffect } from "preact/hooks";
-import { ask, operator, stale, status, useAnswer } from "./api";
+import { Refused, ask, operator, stale, status, useAnswer } from "./api";
 import { type Given, add, baseName, begin, given, isDeployed } from "./compose";
-import { Copy, ForOperators, Mark, Problem, confirm } from "./parts";
-import type { SwarmService } from "./swarm";
+import { type DeployEntry, PollFailure, ResultDetails, labelOf } from "./deploy-result";
+import { Copy, ForOperators, Mark, Problem } from "./parts";
+import { ServiceLink, Urls } from "./service-cells";
 
 interface Change {
   key: string[];
@@ -28,6 +29,8 @@ export interface Plan {
   problems: { fails: boolean; what: string }[];
   /** Where its services can be reached from outside. */
   addresses?: string[];
+  /** The number of the deploy that was started. It is absent if there was nothing to do. */
+  number?: number;
 }
 
 interface Wrong {
@@ -57,10 +60,10 @@ function title({ services }: Plan): [string, string] {
   return [said || "No changes", kept ? `${count(kept, "service is", "services are")} unchanged.` : ""];
 }
 
-function command({ name, stack, variables }: Given): string {
+function command({ name, stack, variables }: Given, rollBack: boolean): string {
   const set = Object.entries(variables).map(([key, value]) => `${key}=${value} `);
   const named = name.replace(/\.ya?ml$/, "") === stack ? "" : `--name ${stack} `;
-  return `${set.join("")}swarmer deploy ${named}${name}`;
+  return `${set.join("")}swarmer deploy ${named}${rollBack ? "--rollback-on-failure " : ""}${name}`;
 }
 
 /** The lines that are new, or say something new. */
@@ -80,30 +83,23 @@ function changed(text: string, plan: Plan | null): Set<number> {
   return found;
 }
 
-function Changes({ service, stack, now }: { service: Service; stack: string; now?: SwarmService }) {
+function Changes({ service, stack, linked }: { service: Service; stack: string; linked?: boolean }) {
   const name = service.name.replace(`${stack}_`, "");
   return (
     <li>
-      <h3>{name} {service.act === "create" && <span class="tag">new</span>}</h3>
+      <h3>{linked ? <ServiceLink name={service.name} label={name} /> : name} {service.act === "create" && <span class="tag">new</span>}</h3>
       <dl class="kv">
         {service.changes.map(({ key, from, to }) => (
           <><dt>{key.at(-1)}</dt><dd>{from !== null && <s>{from}</s>} {to}</dd></>
         ))}
       </dl>
-      {now ? <Progress service={now} /> : <p>{service.how}</p>}
+      <p>{service.how}</p>
     </li>
   );
 }
 
-function Progress({ service: { name, running, desired, ended, update, errors } }: { service: SwarmService }) {
-  return (
-    <div class="now">
-      {Array.from({ length: Math.min(desired, 40) }, (_, at) => <Mark key={at} state={at < running ? "ok" : errors.length ? "bad" : "busy"} />)}
-      <p>{!desired && ended ? "completed successfully" : `${Math.min(running, desired)} of ${desired} running`}{update && `, ${update}`}</p>
-      {running < desired && errors.slice(0, 1).map(({ node, error }) => <p class="log" key={error}><span class="dim">{node || "not scheduled on any node"}</span> {error}</p>)}
-      {running < desired && errors.length > 0 && <a href={`#/services/${encodeURIComponent(name)}`}>Log of {name}</a>}
-    </div>
-  );
+function Option({ label, checked }: { label: string; checked: Signal<boolean> }) {
+  return <label class="option"><input type="checkbox" checked={checked.value} onChange={(event) => (checked.value = event.currentTarget.checked)} />{label}</label>;
 }
 
 function Choose({ label }: { label: string }) {
@@ -141,35 +137,39 @@ function Missing({ wrong }: { wrong: Wrong[] }) {
 }
 
 /** What the agent says about the file. What it said before stays until then, but is not `current`. */
-function usePlan() {
+function usePlan(options: string) {
   const [plan, wrong, refused] = [useSignal<Plan | null>(null), useSignal<Wrong[]>([]), useSignal("")];
   const missing = useSignal<string[]>([]);
   const about = useSignal<Given | null>(null);
 
-  async function look(asked: Given) {
+  async function look(asked: Given, outdated: AbortSignal) {
     let files: string[] = [];
     try {
-      let answer: Plan & { errors?: Wrong[] } = await (await put(asked, files, "dry_run")).json();
+      let answer: Plan & { errors?: Wrong[] } = await (await put(asked, files, `dry_run${options}`)).json();
       // The agent says which files it needs.
       const named = (answer.errors ?? []).flatMap(({ file }) => file ?? []);
       if (named.some((path) => baseName(path) in asked.files)) {
         files = named;
-        answer = await (await put(asked, files, "dry_run")).json();
+        answer = await (await put(asked, files, `dry_run${options}`)).json();
       }
-      if (asked !== given.value) return;
+      if (outdated.aborted) return;
       [missing.value, wrong.value, refused.value, about.value] = [files, answer.errors ?? [], "", asked];
       plan.value = answer.errors ? null : answer;
     } catch (error) {
-      if (asked === given.value) [plan.value, refused.value] = [null, (error as Error).message];
+      if (!outdated.aborted) [plan.value, refused.value] = [null, (error as Error).message];
     }
   }
 
   useEffect(() => {
     const { text, stack } = given.value;
     if (!operator || !text.trim() || !stack.trim()) return void ([plan.value, wrong.value, refused.value] = [null, [], ""]);
-    const timer = setTimeout(() => void look(given.value), 400);
-    return () => clearTimeout(timer);
-  }, [given.value]);
+    const outdated = new AbortController();
+    const timer = setTimeout(() => void look(given.value, outdated.signal), 400);
+    return () => {
+      clearTimeout(timer);
+      outdated.abort();
+    };
+  }, [given.value, options]);
   return { plan: plan.value, wrong: wrong.value, refused, missing: missing.value, current: about.value === given.value };
 }
 
@@ -191,9 +191,11 @@ function useDrop() {
 }
 
 export function Deploy() {
-  const { plan, wrong, refused, missing, current } = usePlan();
-  /** Which services it has changed. */
-  const begun = useSignal<string[] | null>(null);
+  const [showValues, rollBack, starting] = [useSignal(false), useSignal(false), useSignal(false)];
+  const options = `${showValues.value ? "&show_values" : ""}${rollBack.value ? "&rollback_on_failure" : ""}`;
+  const { plan, wrong, refused, missing, current } = usePlan(options);
+  /** The server's answer to the request that started the deploy. */
+  const begun = useSignal<Plan | null>(null);
   useEffect(() => void (begun.value = null), [given.value]);
   useEffect(begin, []);
   useDrop();
@@ -202,18 +204,21 @@ export function Deploy() {
   const cluster = `${status.value?.stack}:${status.value?.dc}`;
 
   async function deploy(asked: Given) {
-    refused.value = "";
+    [refused.value, starting.value] = ["", true];
     try {
-      const done: Plan = await (await put(asked, missing, "")).json();
+      const started: Plan = await (await put(asked, missing, `detach${options}`)).json();
       isDeployed(asked);
-      begun.value = done.services.filter(({ act }) => act === "create" || act === "update").map((service) => service.name);
+      begun.value = started;
     } catch (error) {
-      refused.value = (error as Error).message;
+      // Without a response, the server may have accepted the deploy.
+      const hint = error instanceof Refused ? "" : `. The deploy may have started: check the history of ${asked.stack} before you try again.`;
+      refused.value = (error as Error).message + hint;
     }
+    starting.value = false;
   }
 
-  if (begun.value) return <Running names={begun.value} cluster={cluster} plan={plan} stack={stack} again={() => (given.value = { ...given.value })} />;
-  const why = stale.value || (current ? "" : "The file is being checked");
+  if (begun.value) return <Running plan={begun.value} stack={stack} again={() => (given.value = { ...given.value })} />;
+  const why = stale.value || (starting.value ? "The deploy is starting" : current ? "" : "The file is being checked");
   return (
     <>
       <header>
@@ -223,7 +228,8 @@ export function Deploy() {
         </div>
         {plan && (
           <div class="acts">
-            <Copy dim text={command(given.value)} />
+            <Copy dim text={command(given.value, rollBack.value)} />
+            <Option label="Roll back if the deploy fails" checked={rollBack} />
             <button class="btn main" disabled={!!why || plan.problems.some(({ fails }) => fails)} title={why} onClick={() => void deploy(given.value)}>Deploy to {cluster}</button>
           </div>
         )}
@@ -232,7 +238,7 @@ export function Deploy() {
       <div class="halves">
         <File plan={plan} />
         <div class="stack">
-          {plan && <What plan={plan} stack={stack} />}
+          {plan && <What plan={plan} stack={stack} showValues={showValues} />}
           <Missing wrong={wrong} />
         </div>
       </div>
@@ -271,16 +277,16 @@ function File({ plan }: { plan: Plan | null }) {
   );
 }
 
-function What({ plan, stack }: { plan: Plan; stack: string }) {
+function What({ plan, stack, showValues }: { plan: Plan; stack: string; showValues: Signal<boolean> }) {
   const shown = plan.services.filter(({ act }) => act !== "keep");
   return (
     <>
       {shown.length > 0 && (
         <section>
-          <div class="head"><h2>Planned changes</h2></div>
+          <div class="head"><h2>Planned changes</h2><Option label="Show values" checked={showValues} /></div>
           <ul class="diff">{shown.map((service) => <Changes key={service.name} service={service} stack={stack} />)}</ul>
           {plan.made.length > 0 && <p class="dim">Also created: {plan.made.join(", ")}.</p>}
-          {plan.addresses && <p>Public URLs: {plan.addresses.map((address) => <a key={address} class="tag" href={address} rel="noreferrer" target="_blank">{address}</a>)}</p>}
+          {plan.addresses && <p>Public URLs: <Urls urls={plan.addresses} /></p>}
         </section>
       )}
       <section>
@@ -294,33 +300,31 @@ function What({ plan, stack }: { plan: Plan; stack: string }) {
   );
 }
 
-function Running({ names, cluster, plan, stack, again }: { names: string[]; cluster: string; plan: Plan | null; stack: string; again: () => void }) {
-  const { answer } = useAnswer<SwarmService[]>("swarmer/swarm/services/");
-  const services = names.flatMap((name) => answer.value?.find((service) => service.name === name) ?? []);
-  const isDone = ({ running, desired, update }: SwarmService) => running >= desired && !update;
-  const failing = services.filter((service) => !isDone(service) && service.errors.length > 0);
-  const said = services.length === names.length && services.every(isDone)
-    ? names.length === 1 ? `${names[0]} is running` : `All ${names.length} services are running`
-    : failing.length ? `${failing.map(({ name }) => name).join(", ")}: some replicas are not running` : `Deploying to ${cluster}`;
-  const back = (service: SwarmService) => {
-    const act = () => ask(`swarmer/swarm/services/${encodeURIComponent(service.name)}?rollback`, { method: "PUT" });
-    confirm({ title: `Roll back ${service.name} on ${cluster}?`, costs: ["The service returns to the configuration that it had before this deploy."], button: `Roll back ${service.name}`, act });
-  };
-  const updated = (name: string) => plan?.services.some((service) => service.name === name && service.act === "update");
+/** Watches a deploy that the server runs, and shows the server's result. */
+function Running({ plan, stack, again }: { plan: Plan; stack: string; again: () => void }) {
+  const { number } = plan;
+  const { answer, refused } = useAnswer<DeployEntry[]>(number ? `swarmer/stacks/${encodeURIComponent(stack)}` : "");
+  const history = answer.value ?? [];
+  const deploy = history.find((entry) => entry.number === number);
+  const pending = !deploy || labelOf(deploy).mark === "busy";
+  const changed = plan.services.filter(({ act }) => act === "create" || act === "update");
   return (
     <>
       <header>
-        <div><h1 aria-live="polite">{said}</h1><p class="dim">You can close this page. The deploy continues in the cluster.</p></div>
+        <div>
+          <h1 aria-live="polite">{number ? `${stack}: deploy ${number} ${deploy ? labelOf(deploy).text : "has started"}` : `${stack} is up to date`}</h1>
+          {!number && <p class="dim">Nothing had to be deployed. The <a href="#/">overview</a> shows the state of the stack's services.</p>}
+          {!!number && pending && <p class="dim">You can close this page. The deploy continues in the cluster.</p>}
+          {deploy?.result === "succeeded" && plan.addresses && <p><Urls urls={plan.addresses} /></p>}
+          <PollFailure error={refused.value} />
+        </div>
         <div class="acts">
-          {failing.filter(({ name }) => updated(name)).map((service) => <button key={service.name} onClick={() => back(service)}>Roll back {service.name}…</button>)}
+          <a class="btn" href={`#/stacks/${encodeURIComponent(stack)}`}>History and rollback</a>
           <button onClick={again}>Change the file</button>
         </div>
       </header>
-      <ul class="diff">
-        {plan?.services.filter(({ name }) => names.includes(name)).map((service) => (
-          <Changes key={service.name} service={service} stack={stack} now={services.find(({ name }) => name === service.name)} />
-        ))}
-      </ul>
+      {deploy && <ResultDetails deploy={deploy} history={history} />}
+      <ul class="diff">{changed.map((service) => <Changes key={service.name} service={service} stack={stack} linked />)}</ul>
     </>
   );
 }

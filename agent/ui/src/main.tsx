@@ -7,7 +7,7 @@ import { Images } from "./images";
 import { Keys } from "./keys";
 import { NodePage } from "./node";
 import { Nodes } from "./nodes";
-import { Overview, heading } from "./overview";
+import { Overview, problems } from "./overview";
 import { Confirm, Copy, Empty, said } from "./parts";
 import { ProxyPage } from "./proxy";
 import { RunService } from "./run";
@@ -120,7 +120,7 @@ addEventListener("keydown", (event) => {
 
 effect(() => {
   const seen = status.value;
-  document.title = seen ? `${seen.stack}:${seen.dc}: ${heading()}` : "Swarmer";
+  document.title = seen ? [`${seen.stack}:${seen.dc}`, problems()].filter(Boolean).join(": ") : "Swarmer";
 });
 start();
 render(<Page />, document.body);

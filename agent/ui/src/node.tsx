@@ -42,7 +42,7 @@ export function NodePage({ name }: { name: string }) {
   const failing = checks.value?.filter(fails) ?? [];
   const own = stateOf(member, seen.findings);
   const state = own === "ok" && failing.length ? (failing.some(({ Status }) => Status === "critical") ? "bad" : "warn") : own;
-  const findings = seen.findings.filter(({ subject }) => subject === name);
+  const findings = seen.findings.filter(({ subject, cause }) => subject === name && !cause);
   const said = away(member) || verdict(checks.value ?? []);
   const { disk_free, disk_size, clock_offset, swarm } = member.report;
   const facts: [string, preact.ComponentChildren][] = [

@@ -1,6 +1,9 @@
-import { type Member, type Service, leaderless, services, stale, stateOf, stateOn, status, useAnswer } from "./api";
+import { type Finding, type Member, leaderless, operator, stale, stateOf, status, useAnswer } from "./api";
 import { type Event, Happened } from "./events";
-import { Empty, Found, Mark, Rows } from "./parts";
+import { Empty, Found } from "./parts";
+import { ServiceLink } from "./service-cells";
+import { ServiceGrid } from "./service-grid";
+import { type ServiceList, type ServiceRow, summarize, useServiceList } from "./service-rows";
 import { UpgradeRuns } from "./upgrade";
 
 /** Above this a table has no room for names. */
@@ -10,89 +13,20 @@ function count(number: number, one: string) {
   return `${number} ${one}${number === 1 ? "" : "s"}`;
 }
 
-/** The answer: what the cluster's verdict is, or which services fail in a cluster that is well. */
-export function heading(): string {
+/** Counts the cluster's findings, without those that are consequences of others. The text is empty if there are none. */
+export function problems(): string {
   if (leaderless.value) return "No leader: writes fail, but services keep running";
-  const findings = status.value?.findings ?? [];
+  const findings = status.value?.findings.filter(({ cause }) => !cause) ?? [];
   const fails = findings.filter((finding) => finding.severity === "fails").length;
   const warns = findings.length - fails;
-  const parts = [fails && count(fails, "problem"), warns && count(warns, "warning")];
-  const failing = services.value.filter((service) => passing(service).good < service.instances.length);
-  if (!findings.length && failing.length) return failing.length === 1 ? `${failing[0]?.name} has failing instances` : `${failing.length} services have failing instances`;
-  return parts.filter(Boolean).join(", ") || "Healthy";
+  return [fails && count(fails, "problem"), warns && count(warns, "warning")].filter(Boolean).join(", ");
 }
 
-export function passing(service: Service) {
-  const good = service.instances.filter(([, check]) => check !== "critical").length;
-  return { good, all: service.instances.length };
-}
-
-/** Those that fail come first. */
-export function sorted(all: Service[]): Service[] {
-  const fails = (service: Service) => Number(passing(service).good < service.instances.length);
-  return [...all].sort((one, other) => fails(other) - fails(one));
-}
-
-/** `worker-5`, of which a narrow table keeps `w5`. */
-function Name({ name }: { name: string }) {
-  const [, first, middle, last] = /^(.)(.*?)(\d*)$/.exec(name) ?? [];
-  return (
-    <a href={`#/nodes/${encodeURIComponent(name)}`} title={name}>
-      {first}
-      {last ? <span class="mid">{middle}</span> : middle}
-      {last}
-    </a>
-  );
-}
-
-function Grid({ members, found }: { members: Member[]; found: Service[] }) {
-  const findings = status.value?.findings ?? [];
-  return (
-    <table class="grid">
-      <colgroup>
-        <col class="name" />
-        {members.map((member) => <col key={member.name} />)}
-        <col class="sum" />
-      </colgroup>
-      <thead>
-        <tr>
-          <th scope="col">Service</th>
-          {members.map((member) => {
-            const state = stateOf(member, findings);
-            return (
-              <th scope="col" key={member.name} class={state === "gone" ? "out" : ""}>
-                {state !== "ok" && <Mark state={state} />}
-                <Name name={member.name} />
-              </th>
-            );
-          })}
-          <th scope="col" class="num">Healthy</th>
-        </tr>
-      </thead>
-      <Rows
-        all={found}
-        columns={members.length + 2}
-        row={(service) => {
-          const { good, all } = passing(service);
-          return (
-            <tr key={service.name}>
-              <th scope="row"><a href={`#/services/${encodeURIComponent(service.name)}`}>{service.name}</a></th>
-              {members.map((member) => {
-                const here = service.instances.filter(([node]) => node === member.name);
-                const out = member.status === "alive" ? "" : "out ";
-                return (
-                  <td key={member.name} class={out + (here.length ? "" : "none")}>
-                    {here.map(([, check], at) => <Mark key={at} state={stateOn(member.name, check)} />)}
-                  </td>
-                );
-              })}
-              <td class="num">{good === all ? all : <b class={good ? "warn" : "bad"}>{good} of {all}</b>}</td>
-            </tr>
-          );
-        }}
-      />
-    </table>
-  );
+/** A service can fail before the server reports a finding for it, so the heading also considers the services. */
+function heading(list: ServiceList): string {
+  const known = list.coverage === "complete" || list.coverage === "partial";
+  const settled = list.rows.every(({ health }) => health !== "failing" && health !== "starting");
+  return problems() || (known && settled ? "Healthy" : summarize(list));
 }
 
 /** One cell is one node. */
@@ -131,7 +65,7 @@ function Facts() {
         <dt>Leader</dt><dd>{seen.leader ?? <b class="bad">none for {leaderless.value}</b>}</dd>
         <dt>Voters</dt><dd>{voters}</dd>
         <dt>Swarm</dt>
-        <dd>{managers ? `${managers} managers, ${engines.filter((role) => role === "worker").length} workers` : "off"}</dd>
+        <dd>{managers ? `${count(managers, "manager")}, ${count(engines.filter((role) => role === "worker").length, "worker")}` : "off"}</dd>
         <dt>Images</dt><dd>{lacking ? `still replicating to ${count(lacking, "server")}` : "replicated to every server"}</dd>
         <dt>Version</dt><dd>{versions.join(", ")}</dd>
       </dl>
@@ -153,46 +87,62 @@ function WhatChanged() {
 }
 
 /** Names the first few. */
-function Failing({ services }: { services: Service[] }) {
+function Failing({ services }: { services: ServiceRow[] }) {
   const shown = services.slice(0, 5);
   return (
-    <>
-      {shown.map((service, at) => {
-        const { good, all } = passing(service);
-        return <span key={service.name}>{at > 0 && ", "}<a href={`#/services/${encodeURIComponent(service.name)}`}>{service.name}</a>: {good} of {all} instances healthy</span>;
-      })}
-      {services.length > shown.length && `, and ${count(services.length - shown.length, "more service")}`}.
-    </>
+    <ul class="failing dim">
+      {shown.map(({ key, name, swarm, healthy, wanted, reason }) => (
+        <li key={key}>
+          <ServiceLink name={name} />: {healthy < wanted ? `${healthy} of ${wanted} ${swarm ? "replicas" : "instances"} healthy` : "failing"}
+          {reason && ` (${reason})`}
+        </li>
+      ))}
+      {services.length > shown.length && <li><a href="#/services">and {count(services.length - shown.length, "more service")}</a></li>}
+    </ul>
   );
 }
 
 export function Overview() {
+  const list = useServiceList();
   const seen = status.value;
   if (!seen) return null;
+  const { rows, coverage, note } = list;
   const members = [...seen.members].sort((one, other) => one.role.localeCompare(other.role));
-  const found = sorted(services.value);
-  const failing = found.filter((service) => passing(service).good < service.instances.length);
+  const stacks = new Set(rows.flatMap(({ stack }) => stack ?? [])).size;
+  // A service that has a finding is not named a second time.
+  const unreported = rows.filter(({ name, health }) => health === "failing" && !seen.findings.some(({ subject }) => subject === name));
+  const explained = (finding: Finding) => ({ ...finding, evidence: finding.evidence ?? rows.find(({ name }) => name === finding.subject)?.reason });
+  const [title, summary] = [heading(list), summarize(list)];
   return (
     <div class="split">
       <div class="stack">
         <section>
-          <h1>{heading()}</h1>
+          <h1>{title}</h1>
           <p class="dim">
-            {leaderless.value && `There has been no leader for ${leaderless.value}, so this page shows the last known state. DNS and API reads use the same state, and may return instances that have since become unreachable. `}
-            {failing.length ? <Failing services={failing} /> : !leaderless.value && "All service instances are healthy."}
+            {leaderless.value
+              ? `There has been no leader for ${leaderless.value}, so this page shows the last known state. DNS and API reads use the same state, and may return instances that have since become unreachable.`
+              : summary !== title && coverage !== "loading" && rows.length > 0 && `${summary}.`}
           </p>
+          {unreported.length > 0 && <Failing services={unreported} />}
           <UpgradeRuns />
           <ul aria-live="polite">
-            {seen.findings.map((finding) => <Found key={finding.subject + finding.problem} finding={finding} />)}
+            {seen.findings.filter(({ cause }) => !cause).map((finding) => <Found key={finding.subject + finding.problem} finding={explained(finding)} />)}
           </ul>
         </section>
-        <section class={stale.value ? "stale" : ""}>
-          <div class="head"><h2>{count(found.length, "service")} on {count(members.length, "node")}</h2></div>
-          {members.length > TABLE ? <Field members={members} /> : found.length > 0 && <Grid members={members} found={found} />}
-          {found.length === 0 && (
-            <Empty title="No services yet">Containers with a published port are registered as services, for example: docker run -d -P -e SERVICE_NAME=web …</Empty>
-          )}
-        </section>
+        {coverage !== "loading" && (
+          <section class={stale.value || coverage === "failed" ? "stale" : ""}>
+            <div class="head"><h2>{stacks > 0 && `${count(stacks, "stack")}, `}{count(rows.length, "service")} on {count(members.length, "node")}</h2></div>
+            {note && <p class="dim">{note}</p>}
+            {members.length > TABLE && <Field members={members} />}
+            {rows.length > 0 && <ServiceGrid rows={rows} members={members.length > TABLE ? null : members} />}
+            {rows.length === 0 && coverage === "complete" && (
+              <Empty title="No services yet">
+                {operator && <><a href="#/deploy">Deploy a Compose file</a> to start a stack. </>}
+                Containers with a published port are registered as services, for example: docker run -d -P -e SERVICE_NAME=web …
+              </Empty>
+            )}
+          </section>
+        )}
       </div>
       <aside class="stack"><Facts /><WhatChanged /></aside>
     </div>

@@ -45,6 +45,7 @@ const sentence = (text: string) => (/[.!?:`…]$/.test(text.trim()) ? text : `${
 
 export function Found({ finding }: { finding: Finding }) {
   const { subject, problem, since, evidence, cost, next } = finding;
+  const consequences = status.value?.findings.filter(({ cause }) => cause === `${subject} ${problem}`) ?? [];
   const more = [evidence, cost, next].filter((text) => text !== undefined && text !== "");
   return (
     <li class="finding">
@@ -56,6 +57,12 @@ export function Found({ finding }: { finding: Finding }) {
         <p>
           <Text>{more.map((text) => sentence(text ?? "")).join(" ")}</Text>
         </p>
+        {consequences.length > 0 && (
+          <details>
+            <summary>As a result: {consequences.map((one) => `${one.subject} ${one.problem}`).join("; ")}.</summary>
+            <ul>{consequences.map((one) => <Found key={one.subject + one.problem} finding={one} />)}</ul>
+          </details>
+        )}
       </div>
     </li>
   );
@@ -129,7 +136,7 @@ export function Rows<T>({ all, columns, row }: { all: T[]; columns: number; row:
   const [{ from, to, height }, set] = useState({ from: 0, to: 60, height: 32 });
   useEffect(() => {
     const look = () => {
-      const height = body.current?.querySelector<HTMLElement>("tr:not([aria-hidden])")?.offsetHeight || 32;
+      const height = body.current?.querySelector<HTMLElement>("tr:not([aria-hidden], .group)")?.offsetHeight || 32;
       const above = Math.floor(-(body.current?.getBoundingClientRect().top ?? 0) / height);
       const from = Math.max(0, above - MORE);
       const to = Math.max(from, above + Math.ceil(innerHeight / height)) + MORE;

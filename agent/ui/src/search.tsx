@@ -1,12 +1,11 @@
 // Everything that has a name, from every page and with the keyboard alone.
 import { signal, useSignal } from "@preact/signals";
 import { useEffect, useLayoutEffect, useMemo, useRef } from "preact/hooks";
-import { type State, away, operator, services, stateOf, status, useAnswer } from "./api";
+import { type State, away, operator, stateOf, status, useAnswer } from "./api";
 import { drafts } from "./key";
 import { type Image, nameOf } from "./images";
 import { Mark, open } from "./parts";
-import { rows } from "./services";
-import { type SwarmService, useSwarm } from "./swarm";
+import { HEALTH_MARKS, type ServiceRow, useServiceList } from "./service-rows";
 
 interface Hit {
   kind: string;
@@ -37,15 +36,14 @@ function find(all: Hit[], wanted: string): Hit[] {
   return (word ? found.sort((one, other) => one.at - other.at) : found).map(({ hit }) => hit);
 }
 
-function hitsOf(pages: Hit[], swarm: SwarmService[], stacks: string[], keys: string[], images: Image[]): Hit[] {
+function hitsOf(pages: Hit[], rows: ServiceRow[], stacks: string[], keys: string[], images: Image[]): Hit[] {
   const { members = [], findings = [] } = status.value ?? {};
   return [
     ...pages,
     ...members.map((member) => ({ kind: "node", name: member.name, said: away(member) || member.address, state: stateOf(member, findings), also: member.address, to: link("nodes", member.name) })),
-    ...rows(services.value, swarm).map(({ name, marks, good, all }) => {
-      const state = (["bad", "gone", "warn", "busy"] as const).find((state) => marks.includes(state)) ?? "ok";
-      return { kind: "service", name, said: `${good} of ${all}`, state, to: link("services", name) };
-    }),
+    ...rows.map(({ name, catalogNames, health, healthy, wanted }) => (
+      { kind: "service", name, said: healthy < wanted || health === "healthy" ? `${healthy} of ${wanted}` : health, state: HEALTH_MARKS[health], also: catalogNames.join(" "), to: link("services", name) }
+    )),
     ...stacks.map((name) => ({ kind: "stack", name, to: link("stacks", name) })),
     ...keys.map((name) => ({ kind: "key", name, to: link("keys", name) })),
     ...images.map((image) => ({ kind: "image", name: nameOf(image), also: image.digest, to: link("images", nameOf(image)) })),
@@ -57,12 +55,12 @@ function useHits(pages: Hit[]) {
   const keys = useAnswer<string[]>("kv/?keys");
   const stacks = useAnswer<Record<string, unknown>>(operator ? "swarmer/stacks/" : "");
   const images = useAnswer<Image[]>(operator ? "swarmer/images/" : "");
-  const swarm = useSwarm();
-  const known = [status.value, services.value, drafts.value, swarm.answer.value, stacks.answer.value, keys.answer.value, images.answer.value];
+  const { rows } = useServiceList();
+  const known = [status.value, rows, drafts.value, stacks.answer.value, keys.answer.value, images.answer.value];
   // Not again for each letter: there may be thousands.
   const hits = useMemo(() => {
     const names = new Set([...(keys.answer.value ?? []), ...drafts.value.keys()]);
-    return hitsOf(pages, swarm.answer.value ?? [], Object.keys(stacks.answer.value ?? {}), [...names], images.answer.value ?? []);
+    return hitsOf(pages, rows, Object.keys(stacks.answer.value ?? {}), [...names], images.answer.value ?? []);
   }, known);
   const lists = Object.entries({ keys, stacks, images }).filter(([name]) => operator || name === "keys");
   const missing = lists.filter(([, { answer, refused }]) => !answer.value && refused.value).map(([name]) => name);

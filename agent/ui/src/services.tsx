@@ -1,8 +1,12 @@
-import { useSignal, useSignalEffect } from "@preact/signals";
-import { type Service, type State, ask, operator, services, stale, stateOn, status } from "./api";
-import { passing } from "./overview";
+import { useSignal } from "@preact/signals";
+import { useEffect } from "preact/hooks";
+import { ask, operator, services, stale, stateOn, status } from "./api";
+import { Log } from "./log";
 import { Copy, Empty, Mark, Rows } from "./parts";
-import { Acts, AsCompose, InSwarm, type SwarmService, useSwarm, withoutDigest } from "./swarm";
+import { HealthyCount, ReplicaMarks, ServiceLink, Urls } from "./service-cells";
+import { type ServiceRow, summarize, useServiceList } from "./service-rows";
+import { Acts, AsCompose, withoutDigest } from "./swarm";
+import { Tasks } from "./tasks";
 
 interface Check {
   Name: string;
@@ -18,76 +22,34 @@ interface Instance {
 
 const worst = ({ Checks }: Instance) => ["critical", "warning"].find((word) => Checks.some((check) => check.Status === word)) ?? "passing";
 
-/** A service as its users know it: registered, run by the Swarm, or both. */
-interface Row {
-  name: string;
-  image: string;
-  marks: State[];
-  good: number;
-  all: number;
-}
-
-/** With several ports, each is registered as `NAME-PORT`. */
-function isOf(name: string, { name: own, registered }: SwarmService) {
-  const known = registered ?? own;
-  return name === known || (name.startsWith(`${known}-`) && /^\d+$/.test(name.slice(known.length + 1)));
-}
-
-export function rows(registered: Service[], swarm: SwarmService[]): Row[] {
-  const known = registered.map((service) => {
-    const runs = swarm.find((one) => isOf(service.name, one));
-    const { good, all } = passing(service);
-    const missing = runs ? Math.max(0, runs.desired - runs.running) : 0;
-    const marks: State[] = service.instances.map(([node, check]) => stateOn(node, check));
-    return { name: service.name, image: runs?.image ?? "", marks: [...marks, ...Array<State>(missing).fill("busy")], good, all: all + missing };
-  });
-  const others = swarm.filter((one) => !registered.some(({ name }) => isOf(name, one)));
-  const unknown = others.map(({ name, image, running, desired, ended, errors }) => {
-    // What has ended well is as good as what runs.
-    const [good, all] = [running + ended, desired + ended];
-    const marks = Array.from({ length: all }, (_, at): State => (at < good ? "ok" : errors.length ? "bad" : "busy"));
-    return { name, image, marks, good, all };
-  });
-  const fails = ({ good, all }: Row) => Number(good < all);
-  return [...known, ...unknown].sort((one, other) => fails(other) - fails(one) || one.name.localeCompare(other.name));
-}
-
-function verdict(all: Row[]): string {
-  if (!all.length) return "No services yet";
-  const wrong = all.filter(({ good, all }) => good < all);
-  // What only lacks instances that are on their way does not fail.
-  const failing = wrong.filter(({ marks }) => marks.some((state) => state !== "ok" && state !== "busy")).length;
-  if (failing) return `${failing} of ${all.length} services ${failing === 1 ? "has" : "have"} failing instances`;
-  return wrong.length ? `${wrong.length} of ${all.length} services ${wrong.length === 1 ? "is" : "are"} starting` : `All ${all.length} services are healthy`;
-}
-
 export function Services() {
   const wanted = useSignal("");
-  const { answer: swarm } = useSwarm();
-  const all = rows(services.value, swarm.value ?? []);
-  const fits = ({ name, image }: Row) => `${name} ${image}`.toLowerCase().includes(wanted.value.toLowerCase());
+  const list = useServiceList();
+  const all = list.rows;
+  const fits = ({ name, catalogNames, swarm }: ServiceRow) => `${name} ${catalogNames.join(" ")} ${swarm?.image ?? ""}`.toLowerCase().includes(wanted.value.toLowerCase());
   const found = all.filter(fits);
   return (
     <>
       <header>
         <div>
-          <h1>{verdict(all)}</h1>
+          <h1>{summarize(list)}</h1>
+          {list.note && <p class="dim">{list.note}</p>}
         </div>
         {operator && <div class="acts"><a class="btn" href="#/entry">HTTPS proxy</a><a class="btn" href="#/stacks">Stacks</a><a class="btn" href="#/volumes">Volumes</a><a class="btn main" href="#/run">Run a service</a></div>}
       </header>
-      <section class={stale.value ? "stale" : ""}>
+      <section class={stale.value || list.coverage === "failed" ? "stale" : ""}>
         <input type="search" aria-label="Search the services" placeholder={`Search ${all.length} services`} onInput={(event) => (wanted.value = event.currentTarget.value)} />
         <table class="folds">
           <thead><tr><th scope="col">Service</th><th scope="col">Instances</th>{operator && <th scope="col" class="only-wide">Image</th>}<th scope="col" class="num">Healthy</th></tr></thead>
           <Rows
             all={found}
             columns={operator ? 4 : 3}
-            row={({ name, image, marks, good, all }) => (
-              <tr key={name}>
-                <td><a href={`#/services/${encodeURIComponent(name)}`}>{name}</a></td>
-                <td>{marks.slice(0, 60).map((state, at) => <span key={at}><Mark state={state} /> </span>)}</td>
-                {operator && <td class="only-wide dim">{withoutDigest(image)}</td>}
-                <td class="num sum">{good === all ? all : <b class={good ? "warn" : "bad"}>{good} of {all}</b>}</td>
+            row={(row) => (
+              <tr key={row.key}>
+                <td><ServiceLink name={row.name} /> {row.catalogNames.filter((name) => name !== row.name).map((name) => <span class="tag" key={name} title="Name in the catalog">{name}</span>)}</td>
+                <td><span class="marks"><ReplicaMarks replicas={row.replicas} /></span></td>
+                {operator && <td class="only-wide dim">{withoutDigest(row.swarm?.image ?? "")}</td>}
+                <td class="num sum"><HealthyCount row={row} /></td>
               </tr>
             )}
           />
@@ -97,52 +59,62 @@ export function Services() {
   );
 }
 
-function title(name: string, good: number, all: number, runs?: SwarmService): string {
-  if (runs && runs.running < runs.desired) return `${name}: ${runs.running} of ${runs.desired} replicas running`;
-  if (runs?.ended && !runs.desired) return `${name} completed successfully`;
-  if (!all) return `${name}: ${runs?.desired ?? 0} of ${runs?.desired ?? 0} replicas running`;
-  return `${name}: ${good} of ${all} instances healthy`;
+function title({ name, swarm, health, healthy, wanted }: ServiceRow): string {
+  if (health === "completed") return `${name} completed successfully`;
+  if (health === "stopped" || (health !== "healthy" && healthy >= wanted)) return `${name} is ${health}`;
+  return `${name}: ${healthy} of ${wanted} ${swarm ? "replicas" : "instances"} healthy`;
 }
 
 export function ServicePage({ name }: { name: string }) {
-  const found = useSignal<Instance[] | null>(null);
-  const { answer: swarm, refused } = useSwarm();
-  useSignalEffect(() => {
-    // Again with every change of the catalog.
-    void services.value;
-    const path = `health/service/${encodeURIComponent(name)}?stale`;
-    void ask(path).then(async (answer) => (found.value = await answer.json())).catch(() => {});
-  });
-  const instances = found.value;
-  if (!instances || (operator && !swarm.value && !refused.value)) return <p class="dim">Loading {name}…</p>;
-  const runs = swarm.value?.find((one) => one.name === name) ?? swarm.value?.find((one) => isOf(name, one));
-  if (!instances.length && !runs) {
-    return <Empty title={`Service ${name} not found`}>No instance of this service is registered. <a href="#/services">All services</a></Empty>;
+  const { rows, coverage, note } = useServiceList();
+  if (coverage === "loading") return <p class="dim">Loading {name}…</p>;
+  const row = rows.find((one) => one.swarm?.name === name) ?? rows.find((one) => one.catalogNames.includes(name));
+  if (!row) {
+    return <Empty title={`Service ${name} not found`}>{note || "No service has this name."} <a href="#/services">All services</a></Empty>;
   }
-  const good = instances.filter((instance) => worst(instance) !== "critical").length;
+  const { swarm: runs, stack, health, reason } = row;
   return (
     <>
       <header>
         <div>
-          <h1>{title(name, good, instances.length, runs)}</h1>
+          <h1>{title(row)}</h1>
+          {reason && <p><span class={health === "failing" ? "bad" : ""}>{reason}</span></p>}
+          {coverage === "failed" && <p role="status"><span class="warn">{note}</span></p>}
           {runs && <p class="dim"><Copy dim text={withoutDigest(runs.image)} />{runs.update && ` ${runs.update}`} <AsCompose service={runs} /></p>}
+          {runs && (
+            <p class="facts">
+              {stack && <span>Stack <a href={`#/stacks/${encodeURIComponent(stack)}`}>{stack}</a></span>}
+              {!!runs.restarts && <span>{runs.restarts} failed {runs.restarts === 1 ? "task" : "tasks"} in this version</span>}
+              {!!runs.urls?.length && <span><Urls urls={runs.urls} /></span>}
+            </p>
+          )}
         </div>
         {runs && <Acts service={runs} />}
       </header>
-      {instances.length > 0 && <Registered name={name} instances={instances} />}
-      {runs && <InSwarm service={runs} />}
+      {runs && <Tasks key={runs.name} service={runs} />}
+      {row.catalogNames.map((name) => <Registered key={name} name={name} titled={!!runs} />)}
+      {runs && <Log title="Log" path={`swarmer/swarm/log/${encodeURIComponent(runs.name)}?lines=500`} />}
     </>
   );
 }
 
 /** What the catalog knows: where it is, and which checks fail. */
-function Registered({ name, instances }: { name: string; instances: Instance[] }) {
+function Registered({ name, titled }: { name: string; titled: boolean }) {
+  const found = useSignal<Instance[]>([]);
+  // Again with every change of the catalog.
+  useEffect(() => {
+    const path = `health/service/${encodeURIComponent(name)}?stale`;
+    void ask(path).then(async (answer) => (found.value = await answer.json())).catch(() => {});
+  }, [name, services.value]);
+  const instances = found.value;
+  if (!instances.length) return null;
   const domain = `${status.value?.dc}.${status.value?.stack}`;
   const fails = (instance: Instance) => Number(worst(instance) === "critical");
   const sorted = [...instances].sort((one, other) => fails(other) - fails(one));
   return (
     <div class="split">
       <section class={stale.value ? "stale" : ""}>
+        {titled && <div class="head"><h2>Registered as {name}</h2></div>}
         <table class="folds">
           <thead><tr>{["Node", "Address", "Tags"].map((title) => <th scope="col" key={title}>{title}</th>)}</tr></thead>
           <tbody>

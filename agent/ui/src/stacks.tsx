@@ -1,32 +1,14 @@
 // The stacks, the deploys that the cluster remembers of each, and the way back to one.
+import { Fragment } from "preact";
 import { ago, ask, now, operator, stale, status, useAnswer } from "./api";
 import type { Plan } from "./deploy";
-import { Copy, Empty, ForOperators, Mark, confirm, say } from "./parts";
-
-interface Deployed {
-  number: number;
-  /** In Unix milliseconds. */
-  time: number;
-  by: string;
-  back_to: number | null;
-  state: "wanted" | "done" | "running" | "failed" | "replaced";
-  error: string | null;
-  changes: string[];
-}
-
-const MARKS = { wanted: "busy", done: "warn", running: "ok", failed: "bad", replaced: "warn" } as const;
-const SAID = {
-  wanted: "The deploy is in progress.",
-  done: "The deploy was applied, but not all replicas have been seen running.",
-  running: "The deploy succeeded: all replicas started.",
-  failed: "The deploy failed.",
-  replaced: "The deploy was superseded by a newer one.",
-} as const;
+import { type DeployEntry, LastDeploy, PollFailure, ResultDetails, ResultMark, labelOf } from "./deploy-result";
+import { Copy, Empty, ForOperators, confirm, say } from "./parts";
 
 const since = (time: number) => ago(Math.max(0, now.value - time));
 
 export function Stacks() {
-  const { answer, refused } = useAnswer<Record<string, { services: number; newest: Deployed | null }>>(operator ? "swarmer/stacks/" : "");
+  const { answer, refused } = useAnswer<Record<string, { services: number; newest: DeployEntry | null }>>(operator ? "swarmer/stacks/" : "");
   if (!operator) return <ForOperators what="Stacks" />;
   if (refused.value) return <Empty title="Cannot load the stacks">{refused.value}</Empty>;
   if (!answer.value) return <p class="dim">Loading stacks…</p>;
@@ -43,7 +25,7 @@ export function Stacks() {
               <tr key={name}>
                 <td><a href={`#/stacks/${encodeURIComponent(name)}`}>{name}</a></td>
                 <td data-of="Services">{services || "removed"}</td>
-                <td>{newest ? <><Mark state={MARKS[newest.state]} /> {since(newest.time)} ago</> : <span class="dim">deployed with another tool</span>}</td>
+                <td>{newest ? <LastDeploy deploy={newest} /> : <span class="dim">deployed with another tool</span>}</td>
                 <td data-of={newest ? "By" : undefined}>{newest?.by}</td>
               </tr>
             ))}
@@ -56,12 +38,13 @@ export function Stacks() {
 
 export function StackPage({ name }: { name: string }) {
   const path = `swarmer/stacks/${encodeURIComponent(name)}`;
-  const { answer, refused } = useAnswer<Deployed[]>(operator ? path : "");
+  const { answer, refused } = useAnswer<DeployEntry[]>(operator ? path : "");
   if (!operator) return <ForOperators what="Stacks" />;
-  if (refused.value) return <Empty title={`Cannot load the deploy history of ${name}`}>{refused.value}</Empty>;
+  if (refused.value && !answer.value) return <Empty title={`Cannot load the deploy history of ${name}`}>{refused.value}</Empty>;
   if (!answer.value) return <p class="dim">Loading {name}…</p>;
   const deploys = answer.value;
-  if (!deploys.length) return <Empty title={`${name} has no deploy history`}>The stack was deployed with another tool, or does not exist. <a href="#/deploy">Deploy a Compose file</a></Empty>;
+  const [newest] = deploys;
+  if (!newest) return <Empty title={`${name} has no deploy history`}>The stack was deployed with another tool, or does not exist. <a href="#/deploy">Deploy a Compose file</a></Empty>;
   const put = (query: string) => ask(`${path}?${query}`, { method: "PUT", body: "{}" });
   async function back(number: number) {
     try {
@@ -72,7 +55,7 @@ export function StackPage({ name }: { name: string }) {
         title: `Roll back ${name} to deploy ${number} on ${status.value?.stack}:${status.value?.dc}?`,
         costs: [...changes, ...plan.problems.map(({ what }) => what)],
         button: `Roll back to deploy ${number}`,
-        act: () => put(`back=${number}`),
+        act: () => put(`detach&back=${number}`),
       });
     } catch (error) {
       say((error as Error).message);
@@ -81,21 +64,28 @@ export function StackPage({ name }: { name: string }) {
   return (
     <>
       <header>
-        <div><h1>{name}: deploy {deploys[0]?.number}</h1><p class="dim">{deploys[0] && SAID[deploys[0].state]}</p></div>
+        <div><h1 aria-live="polite">{name}: deploy {newest.number} {labelOf(newest).text}</h1><PollFailure error={refused.value} /></div>
         <div class="acts"><Copy dim text={`swarmer stack history ${name}`} /></div>
       </header>
-      <section class={stale.value ? "stale" : ""}>
+      <section class={stale.value || refused.value ? "stale" : ""}>
         <table class="folds">
-          <thead><tr>{["Deploy", "By", "Changes"].map((title) => <th scope="col" key={title}>{title}</th>)}<th /></tr></thead>
+          <thead><tr>{["Deploy", "Started", "By", "Changes"].map((title) => <th scope="col" key={title}>{title}</th>)}<th /></tr></thead>
           <tbody>
-            {deploys.map(({ number, time, by, state, back_to, error, changes }, at) => (
-              <tr key={number}>
-                <td class="nb"><Mark state={MARKS[state]} /> {number} <span class="dim">{since(time)} ago</span></td>
-                <td data-of="By">{by}</td>
-                <td>{back_to !== null && `rollback to deploy ${back_to}`} {error && <b class="bad">{error}</b>} {changes.map((change) => <div key={change}>{change}</div>)}</td>
-                <td class="num">{at > 0 && <button class="btn small" disabled={!!stale.value} title={stale.value} aria-label={`Roll back to deploy ${number}`} onClick={() => void back(number)}>Roll back…</button>}</td>
-              </tr>
-            ))}
+            {deploys.map((deploy, at) => {
+              const { number, time, by, back_to, changes } = deploy;
+              return (
+                <Fragment key={number}>
+                  <tr>
+                    <td><ResultMark deploy={deploy} /> Deploy {number} {labelOf(deploy).text}</td>
+                    <td class="nb dim">{since(time)} ago</td>
+                    <td data-of="By">{by}</td>
+                    <td>{back_to !== null && `rollback to deploy ${back_to}`} {changes.map((change) => <div key={change}>{change}</div>)}</td>
+                    <td class="num">{at > 0 && <button class="btn small" disabled={!!stale.value} title={stale.value} aria-label={`Roll back to deploy ${number}`} onClick={() => void back(number)}>Roll back…</button>}</td>
+                  </tr>
+                  <tr class="why"><td colSpan={5}><ResultDetails deploy={deploy} history={deploys} /></td></tr>
+                </Fragment>
+              );
+            })}
           </tbody>
         </table>
       </section>

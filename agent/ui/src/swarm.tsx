@@ -2,8 +2,9 @@
 import { useSignal } from "@preact/signals";
 import { useEffect } from "preact/hooks";
 import { ask, operator, stale, status, useAnswer } from "./api";
-import { Log } from "./log";
 import { Copy, type Question, confirm, say } from "./parts";
+
+export type Health = "healthy" | "starting" | "failing" | "completed" | "stopped";
 
 export interface SwarmService {
   name: string;
@@ -18,6 +19,17 @@ export interface SwarmService {
   ended: number;
   update: string | null;
   errors: { node: string; error: string }[];
+  // Servers of version 0.2.0 and older do not send the remaining fields.
+  stack?: string | null;
+  urls?: string[];
+  /** The nodes on which its tasks run. */
+  nodes?: string[];
+  /** Like `running`, but without the tasks that are stopping or on unreachable nodes. */
+  available?: number | null;
+  /** The number of failed tasks of the current version that Swarm still lists. */
+  restarts?: number;
+  health?: Health;
+  reason?: string | null;
 }
 
 export const withoutDigest = (image: string) => image.replace(/@.*/, "");
@@ -92,19 +104,4 @@ export function AsCompose({ service: { name, image, replicas, update } }: { serv
     void asked.then(({ compose }) => (file.value = compose)).catch(() => {});
   }, [name, image, replicas, update]);
   return file.value ? <Copy dim text={file.value} as="Copy as Compose" /> : null;
-}
-
-/** Why not all instances run, and the log of all. */
-export function InSwarm({ service: { name, errors } }: { service: SwarmService }) {
-  return (
-    <>
-      {errors.length > 0 && (
-        <section>
-          <div class="head"><h2>Task errors</h2></div>
-          {errors.map(({ node, error }) => <p class="log" key={node + error}><span class="dim">{node || "not scheduled on any node"}</span><br />{error}</p>)}
-        </section>
-      )}
-      <Log title="Log" path={`swarmer/swarm/log/${encodeURIComponent(name)}?lines=500`} />
-    </>
-  );
 }

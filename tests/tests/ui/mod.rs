@@ -106,6 +106,7 @@ fn a_person_sees_what_is_wrong_and_edits_a_key() -> Result<()> {
     uses("create", worker)?;
     uses("typed", worker)?;
     uses("search", worker)?;
+    uses("applications", worker)?;
 
     story.phase("a page of another agent may not write here");
     let mut foreign = browser("foreign", &url(worker))?;
@@ -206,7 +207,8 @@ fn an_operator_sees_why_a_service_does_not_run_and_repairs_it() -> Result<()> {
     for name in ["s1", "w1"] {
         cluster.engine(name).import_busybox("busybox:test")?;
     }
-    let create = "service create -d --no-resolve-image --name greeter --env A=b --label team=x --env SERVICE_NAME=hi -p 8080";
+    // A failover would make Swarm forget the worker's task, and the last phase needs that task.
+    let create = "service create -d --no-resolve-image --name greeter --env A=b --label swarmer.failover=off --env SERVICE_NAME=hi -p 8080";
     let says = "while true; do echo hello; sleep 1; done";
     let create: Vec<&str> = create
         .split(' ')
@@ -226,7 +228,7 @@ fn an_operator_sees_why_a_service_does_not_run_and_repairs_it() -> Result<()> {
     let spec = ["service", "inspect", "greeter", "--format", format];
     let spec = cluster.engine("s1").docker(&spec)?;
     ensure!(
-        spec.trim() == r#"["A=b","SERVICE_NAME=hi"] {"team":"x"} 2"#,
+        spec.trim() == r#"["A=b","SERVICE_NAME=hi"] {"swarmer.failover":"off"} 2"#,
         "{spec}"
     );
 

@@ -1,6 +1,7 @@
 // Uses the web page as a person would. page.mjs PLAYWRIGHT ACT URL [ARGUMENT]
 import { createRequire } from "node:module";
 import { tooWide } from "../../../agent/ui/long-names.mjs";
+import { checkApplications } from "./applications.mjs";
 
 const [, , playwright, act, url, argument, folder] = process.argv;
 const { chromium } = createRequire(`${playwright}/`)("playwright-core");
@@ -25,6 +26,8 @@ page.on("request", (request) => {
 const acts = {
   // With the longest names nothing is cut off, whatever the window's width and the machine's font.
   widths: async () => void failed.push(...(await tooWide(chromium, url, folder))),
+  // Stacks, tasks and deploy results, with mocked API responses.
+  applications: () => checkApplications(page, url),
   // A service fails on one node; another one has a hostile name.
   async overview() {
     await page.goto(`${url}/ui/`);
@@ -352,24 +355,28 @@ const acts = {
     await page.goto(`${url}/ui/${argument}`);
     await page.getByRole("link", { name: "Services", exact: true }).click();
     await page.getByRole("link", { name: "greeter" }).click();
-    await page.getByRole("heading", { name: "greeter: 0 of 1 replicas running" }).waitFor();
-    await page.getByText("No such image: busybox:tset").waitFor();
+    await page.getByRole("heading", { name: "greeter: 0 of 1 replicas healthy" }).waitFor();
+    await page.getByText("No such image: busybox:tset").first().waitFor();
     const act = async (open, label, value, button) => {
       await page.getByRole("button", { name: open }).click();
       if (label) await page.getByRole("dialog").getByLabel(label).fill(value);
       await page.getByRole("dialog").getByRole("button", { name: button }).click();
     };
     await act("Update…", "Image", "busybox:test", "Update greeter");
-    await page.getByRole("heading", { name: "greeter: 1 of 1 replicas running" }).waitFor();
+    await page.getByRole("heading", { name: "greeter: 1 of 1 replicas healthy" }).waitFor();
+    // The task's row has its node, age, CPU and memory.
+    await page.getByRole("table", { name: "Tasks" }).getByRole("row", { name: /(s1|w1) running busybox:test \d+ (s|min) [\d.]+ % [\d.]+ MiB/ }).waitFor();
     await page.getByText("hello").first().waitFor();
     await act("Scale…", "Replicas", "2", "Scale greeter");
-    await page.getByRole("heading", { name: "greeter: 2 of 2 replicas running" }).waitFor();
+    await page.getByRole("heading", { name: "greeter: 2 of 2 replicas healthy" }).waitFor();
     await act("Restart…", "", "", "Restart greeter");
     await page.getByText("Restarting greeter").waitFor();
-    // In the list it has the name that others resolve, and is still one service.
+    // The list also shows the name that others resolve, and both names lead to the same service.
     await page.getByRole("link", { name: "Services", exact: true }).click();
-    await page.getByRole("link", { name: "hi", exact: true }).click();
-    await page.getByRole("heading", { name: "hi: 2 of 2 instances healthy" }).waitFor();
+    await page.getByRole("cell", { name: "greeter hi", exact: true }).waitFor();
+    await page.goto(`${url}/ui/#/services/hi`);
+    await page.getByRole("heading", { name: "greeter: 2 of 2 replicas healthy" }).waitFor();
+    await page.getByRole("heading", { name: "Registered as hi" }).waitFor();
     await page.getByRole("button", { name: "Roll back…" }).waitFor();
     await page.getByText("hello").first().waitFor();
   },
@@ -387,7 +394,7 @@ const acts = {
     await page.getByLabel("TAG").press("Enter");
     await page.getByRole("heading", { name: "1 service to create" }).waitFor();
     await page.getByRole("button", { name: /^Deploy to/ }).click();
-    await page.getByRole("heading", { name: "shop_web is running" }).waitFor();
+    await page.getByRole("heading", { name: "shop: deploy 1 succeeded" }).waitFor();
     await page.getByRole("button", { name: "Change the file" }).click();
     await page.getByRole("heading", { name: "No changes" }).waitFor();
     await page.getByRole("button", { name: "Edit" }).click();
@@ -396,7 +403,7 @@ const acts = {
     await page.getByRole("button", { name: "Show changes" }).click();
     await page.locator("li.new", { hasText: "replicas: 2" }).waitFor();
     await page.getByRole("button", { name: /^Deploy to/ }).click();
-    await page.getByText("2 of 2 running").waitFor();
+    await page.getByRole("heading", { name: "shop: deploy 2 succeeded" }).waitFor();
     // What a Swarm does not have is refused, with its line.
     await page.getByRole("button", { name: "Change the file" }).click();
     await page.getByRole("button", { name: "Edit" }).click();
@@ -416,6 +423,22 @@ const acts = {
     await page.getByRole("link", { name: "Events", exact: true }).click();
     await page.getByRole("link", { name: /shop_web was changed by a deploy/ }).click();
     await page.getByText("deploy.replicas: 1 -> 2").waitFor();
+    // The overview lists the stack's service, which publishes no port, and the failing service without a stack.
+    await page.getByRole("link", { name: "Overview" }).click();
+    await page.getByRole("heading", { name: "1 stack, 2 services on 2 nodes" }).waitFor();
+    await page.getByRole("row", { name: /^web( healthy)+ 2$/ }).waitFor();
+    await page.getByText("1 of 2 services is failing").waitFor();
+    // A job fails. The plan hides its password, and the result has its log as text.
+    await page.getByRole("link", { name: "Deploy", exact: true }).click();
+    const job = "services:\n  migrate:\n    image: busybox:test\n    command: [sh, -c, 'echo \"<b>no such table\"; exit 3']\n    environment: {DB_PASSWORD: hunter2}\n    deploy: {mode: replicated-job, restart_policy: {condition: none}}\n";
+    await page.getByLabel("Add files").setInputFiles([{ name: "jobs.yml", mimeType: "text/yaml", buffer: Buffer.from(job) }]);
+    await page.getByRole("heading", { name: "1 service to create" }).waitFor();
+    if (await page.locator(".diff").getByText("hunter2").count()) failed.push("the plan shows a password");
+    await page.getByLabel("Show values").check();
+    await page.locator(".diff").getByText("hunter2").waitFor();
+    await page.getByRole("button", { name: /^Deploy to/ }).click();
+    await page.getByRole("heading", { name: "jobs: deploy 1 failed" }).waitFor();
+    await page.getByLabel("Last log lines").getByText("<b>no such table").waitFor();
   },
   // A developer runs a service, sees it run, and removes it.
   async run() {
@@ -427,7 +450,7 @@ const acts = {
     await page.getByLabel("Replicas").fill("2");
     await page.getByLabel("Container port").fill("80");
     await page.getByRole("button", { name: "Run sleeper" }).click();
-    await page.getByRole("heading", { name: /^sleeper: [01] of 2 replicas running/ }).waitFor();
+    await page.getByRole("heading", { name: /^sleeper: [01] of 2 replicas healthy/ }).waitFor();
     // A name that is taken is refused, in Docker's words.
     await page.goto(`${url}/ui/#/run`);
     await page.getByLabel("Image").fill("busybox:test");
@@ -437,7 +460,7 @@ const acts = {
     await page.goto(`${url}/ui/#/services/sleeper`);
     await page.getByRole("button", { name: "Remove…" }).click();
     await page.getByRole("button", { name: "Remove sleeper" }).click();
-    await page.getByRole("heading", { name: /services are healthy|No services|failing instances/ }).waitFor();
+    await page.getByRole("heading", { name: /services? (is|are) / }).waitFor();
     await page.getByRole("link", { name: "sleeper" }).waitFor({ state: "detached" });
   },
   // A worker is emptied before somebody works on it, and used again.
@@ -466,20 +489,20 @@ const acts = {
       }
     };
     await page.setViewportSize({ width: 1280, height: 720 });
-    await page.getByRole("link", { name: "checkout" }).first().waitFor();
+    await page.getByText(/^\s*Deploy \d+ failed/).waitFor();
     await take("overview");
     await page.setViewportSize({ width: 390, height: 780 });
     await take("phone");
     await page.setViewportSize({ width: 1280, height: 720 });
-    await page.getByRole("link", { name: "checkout" }).first().click();
-    await page.getByText("connection refused").waitFor();
+    await page.getByTitle("shop_web").click();
+    await page.getByText("MiB").first().waitFor();
     await take("service");
     await page.getByRole("link", { name: "Deploy", exact: true }).click();
     await page.getByLabel("Choose files").setInputFiles(`${folder}/shop.yml`);
     await page.getByRole("heading", { name: "2 services to update, 1 service to create" }).waitFor();
     await take("deploy");
     // These are for whoever works on the page.
-    for (const at of ["nodes", "nodes/s1", "services", "services/checkout", "services/shop_web", "images", "keys", "events", "run"]) {
+    for (const at of ["nodes", "nodes/s1", "services", "services/postgres", "services/billing_worker", "stacks", "stacks/billing", "images", "keys", "events", "run"]) {
       await page.goto(`${url}/ui/#/${at}`);
       await page.waitForTimeout(1500);
       await take(at.replace("/", "-"));

@@ -3,7 +3,7 @@
 use std::fs;
 use std::sync::Arc;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use harness::lab::Lab;
 use harness::{Cluster, binary, process, swarm};
 
@@ -13,7 +13,7 @@ const REGISTRY: &str = "registry.service.prod.shop:5000";
 const SHOP: &str = "services:
   web:
     image: REGISTRY/web:2.8.3
-    command: sleep 9999
+    command: httpd -f -vv
     ports: [\"8080:80\"]
     deploy:
       replicas: 3
@@ -24,6 +24,7 @@ const SHOP: &str = "services:
     command: sleep 9999
     environment:
       CART_TTL: 1h
+      DB_PASSWORD: example-1h
     deploy:
       replicas: 2
 ";
@@ -35,6 +36,29 @@ const REVIEWS: &str = "
     deploy:
       replicas: 2
 ";
+/// A stack whose worker crashes.
+const BILLING: &str = "services:
+  api:
+    image: REGISTRY/billing:4.2.0
+    command: sleep 9999
+    deploy:
+      replicas: 3
+  migrate:
+    image: REGISTRY/billing:4.2.0
+    command: echo migrated
+    deploy:
+      mode: replicated-job
+  worker:
+    image: REGISTRY/billing:4.2.0
+    command: [sh, -c, 'echo \"cannot connect to the queue\"; exit 1']
+";
+const IMAGES: [&str; 5] = [
+    "web:2.8.3",
+    "web:2.9.0",
+    "cart:1.31.2",
+    "reviews:0.3.1",
+    "billing:4.2.0",
+];
 
 /// Debian's fonts-inter and fonts-jetbrains-mono.
 const FONTS: &str = r#"<?xml version="1.0"?>
@@ -65,7 +89,7 @@ fn the_documentation_has_pictures() -> Result<()> {
         swarm::has_managers(server, 3)
     })?;
     let engine = cluster.engine("s1");
-    for image in ["web:2.8.3", "web:2.9.0", "cart:1.31.2", "reviews:0.3.1"] {
+    for image in IMAGES {
         let image = format!("{REGISTRY}/{image}");
         engine.import_busybox(&image)?;
         cluster.wait("the registry takes it", ACTS_WITHIN, || {
@@ -76,39 +100,21 @@ fn the_documentation_has_pictures() -> Result<()> {
     let folder = binary::target_directory()?.join("pictures");
     fs::create_dir_all(&folder)?;
     fs::write(folder.join("fonts.conf"), FONTS)?;
-    let file = folder.join("shop.yml");
-    fs::write(&file, SHOP.replace("REGISTRY", REGISTRY))?;
     let socket = server.settings().data_dir.join("swarmer.sock");
-    let mut deploy = server.swarmer(&["deploy", "--socket", &socket.to_string_lossy()])?;
-    process::run(deploy.arg(&file))?;
+    let deploy = |name: &str, text: &str, flags: &[&str]| {
+        let file = folder.join(name);
+        fs::write(&file, text.replace("REGISTRY", REGISTRY))?;
+        let mut deploy = server.swarmer(&["deploy", "--socket", &socket.to_string_lossy()])?;
+        process::run(deploy.args(flags).arg(&file))
+    };
+    deploy("shop.yml", SHOP, &[])?;
+    deploy("billing.yml", BILLING, &["--detach", "--timeout=20s"])?;
     let changed = SHOP.replace("2.8.3", "2.9.0").replace("1h", "2h") + REVIEWS;
-    fs::write(&file, changed.replace("REGISTRY", REGISTRY))?;
-    register(&cluster)?;
+    let changed = changed.replace("REGISTRY", REGISTRY);
+    fs::write(folder.join("shop.yml"), changed)?;
+    // A service that runs outside the Swarm.
+    let postgres = r#"{"Name": "postgres", "Port": 5432}"#;
+    let path = "/v1/agent/service/register";
+    cluster.node("w2").http_put(path, postgres)?.ok()?;
     Root::on(server)?.does("pictures", &[&folder.to_string_lossy()])
-}
-
-/// Services of which one fails.
-fn register(cluster: &Cluster) -> Result<()> {
-    let services = ["web", "cart", "checkout", "search", "api"];
-    for (at, node) in cluster.nodes().iter().enumerate() {
-        for (number, name) in services
-            .iter()
-            .enumerate()
-            .filter(|(number, _)| (number + at) % 3 > 0)
-        {
-            let port = 8000 + number;
-            let check = r#"{"CheckID": "NAME", "Name": "HTTP", "TTL": "1h", "Status": "passing"}"#;
-            let service = format!(
-                r#"{{"Name": "{name}", "Port": {port}, "Tags": ["v2"], "Check": {check}}}"#
-            );
-            let path = "/v1/agent/service/register";
-            node.http_put(path, service.replace("NAME", name))?.ok()?;
-        }
-    }
-    let failed = cluster.nodes().iter().filter_map(|node| {
-        let why = r#"{"Status": "critical", "Output": "GET /health: 503\npostgres.service.prod.shop:5432: connection refused"}"#;
-        node.http_put("/v1/agent/check/update/checkout", why).ok()?.ok().is_ok().then_some(())
-    });
-    ensure!(failed.take(1).count() == 1, "no node has the service");
-    Ok(())
 }

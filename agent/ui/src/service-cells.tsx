@@ -1,0 +1,34 @@
+// The table cells that the overview and the list of services share.
+import type { JSX } from "preact";
+import { Mark } from "./parts";
+import type { Replica, ServiceRow } from "./service-rows";
+
+/** More marks than this do not fit into a row. */
+const MAX_MARKS = 60;
+
+export function ServiceLink({ name, label = name }: { name: string; label?: string }): JSX.Element {
+  return <a href={`#/services/${encodeURIComponent(name)}`} title={name}>{label}</a>;
+}
+
+export function ReplicaMarks({ replicas }: { replicas: Replica[] }): JSX.Element {
+  return <>{replicas.slice(0, MAX_MARKS).map(({ state }, index) => <Mark key={index} state={state} />)}</>;
+}
+
+/** The number of healthy replicas, or a word where the number would mislead. */
+export function HealthyCount({ row: { health, healthy, wanted, reason } }: { row: ServiceRow }): JSX.Element {
+  if (health === "healthy") return <>{wanted}</>;
+  if (health === "completed" || health === "stopped") return <span class="dim">{health}</span>;
+  // A service that crashes repeatedly has all its replicas for a moment after each restart.
+  const text = healthy < wanted ? `${healthy} of ${wanted}` : health;
+  if (health === "starting") return <span class="busy" title={reason}>{text}</span>;
+  return <b class={healthy > 0 && healthy < wanted ? "warn" : "bad"} title={reason}>{text}</b>;
+}
+
+/** A service's URLs come from its labels. Only HTTP URLs without a wildcard become links. */
+export function Urls({ urls }: { urls: string[] }): JSX.Element {
+  return (
+    <>
+      {urls.map((url) => (/^https?:\/\/[^*]+$/.test(url) ? <a key={url} class="tag" href={url} rel="noreferrer" target="_blank">{url}</a> : <span key={url} class="tag">{url}</span>))}
+    </>
+  );
+}
