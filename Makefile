@@ -12,7 +12,7 @@ SKIPPED := $(TARGET)/skipped.txt
 IMAGES := $(TARGET)/image
 ROUNDS ?= 1000
 # The integration tests of `make soak`. ONLY=kv_faults runs the tests whose names contain kv_faults.
-ONLY ?= kv_faults histories proxy::numbers deploy_faults two_versions upgrade lose_power replacement volumes:: swarm_revival patroni vault consul_template prometheus go_client conformance traefik
+ONLY ?= kv_faults histories proxy::numbers deploy_faults result_faults two_versions upgrade lose_power replacement volumes:: swarm_revival patroni vault consul_template prometheus go_client conformance traefik
 # Those of them that start an old release. They run with 0.1.0, and again with 0.2.0.
 OLD = $(filter two_versions% upgrade%,$(ONLY))
 # This directory caches the Terraform providers, the simulators and the policy linter.
@@ -27,7 +27,7 @@ LINT_PATH := PATH="$(CURDIR)/target/lint-conda/bin:$(CURDIR)/target/lint-python/
 
 .NOTPARALLEL:
 .PHONY: help demo ui pictures test fix bench soak setup build check compile packer unit stories report deb box image iso test-image setup-image terraform test-terraform
-.PHONY: setup-lint licenses advisories lint check-ui integration
+.PHONY: setup-compiler setup-lint licenses advisories lint check-ui integration
 
 help:
 	@echo 'make demo            Start a real cluster on this machine, without root or Docker'
@@ -66,7 +66,7 @@ pictures: build
 
 # Each step is a separate make, so that its duration can be reported even if it fails.
 test:
-	@seconds=; for step in setup check lint check-ui compile terraform unit integration; do \
+	@seconds=; for step in setup-compiler check lint check-ui compile terraform unit integration; do \
 		start=$$(date +%s); $(MAKE) --no-print-directory $$step; code=$$?; \
 		seconds="$$seconds$$(printf '%6d s  %s' $$(($$(date +%s) - start)) $$step)\n"; \
 		[ $$code = 0 ] || break; \
@@ -75,6 +75,10 @@ test:
 
 setup:
 	@tests/setup.sh packages
+	@mkdir -p $(TARGET) && rm -f $(SKIPPED)
+
+setup-compiler:
+	@tests/setup.sh demo
 	@mkdir -p $(TARGET) && rm -f $(SKIPPED)
 
 setup-lint:
@@ -103,9 +107,9 @@ check-ui: setup-lint
 	@if [ -d agent/ui/node_modules ]; then cd agent/ui && npm run --silent check; \
 	else echo 'web UI check: skipped, because its npm packages are not installed' | tee -a $(SKIPPED); fi
 
-# The programs that only the tests need are installed during the compilation.
+# The packages and programs that only the tests need are installed during the compilation.
 compile:
-	@tests/setup.sh programs & $(CARGO_TEST) --all-targets --no-run; code=$$?; wait; exit $$code
+	@tests/setup.sh all & $(CARGO_TEST) --all-targets --no-run; code=$$?; wait; exit $$code
 
 build:
 	cargo build --release --locked -p swarmer

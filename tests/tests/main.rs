@@ -63,12 +63,12 @@ use anyhow::{Context as _, Result, ensure};
 use harness::schedule::Cost;
 
 /// Measured on two cores; Docker Engines work outside of the story's own processes.
-const COSTS: [Cost; 25] = [
+const COSTS: [Cost; 26] = [
     cost("upgrade::", 120, 80),
     cost("images::engines", 100, 100),
     cost("swarm_revival::s4_a_swarm", 95, 80),
     cost("new_address::managers", 85, 80),
-    cost("ui::an_operator_sees", 85, 90),
+    cost("ui::an_operator_sees", 100, 90),
     cost("consul_contract::containers", 75, 50),
     cost("old_data::", 65, 60),
     cost("release_0_2_0::stored_data", 60, 60),
@@ -77,7 +77,8 @@ const COSTS: [Cost; 25] = [
     cost("verdict::", 60, 20),
     cost("replacement::two", 55, 100),
     cost("servers_leave::", 50, 80),
-    cost("stacks::deploy_faults", 65, 90),
+    cost("stacks::deploy_faults", 100, 70),
+    cost("stacks::promises", 70, 90),
     cost("stacks::changes", 45, 90),
     cost("images::faults::i1_no", 40, 20),
     cost("examples::", 40, 90),

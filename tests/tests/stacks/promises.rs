@@ -58,8 +58,6 @@ fn a_deploy_keeps_what_its_plan_promises() -> Result<()> {
     shop.refuses_first()?;
     story.phase("a port goes from one service to another, also after the stack was removed");
     shop.moves_a_port()?;
-    story.phase("a deploy that fails goes back by itself, unless that could lose data");
-    shop.goes_back_by_itself()?;
     story.phase("a deploy succeeds only if the application runs");
     super::results::are_true(&shop.0)?;
     shop.0.still_serves()
@@ -85,29 +83,6 @@ impl Shop {
             ensure!(tasks.lines().count() == 1, "{job} has run again: {tasks}");
         }
         Ok(())
-    }
-
-    fn goes_back_by_itself(&self) -> Result<()> {
-        let web = |more: &str| {
-            format!("services:\n  web: {{image: 'busybox:1', stop_grace_period: 0s, {more}}}\n")
-        };
-        let good = self.deploy(&web("command: sleep 9999"), &[])?;
-        says(&good, true, &["shop is deployed"])?;
-        let fails = web("command: sh -c 'exit 3'");
-        let back = self.deploy(&fails, &["--rollback-on-failure"])?;
-        let said = "the deploy of shop failed, and the stack was rolled back to deploy ";
-        says(&back, false, &[said])?;
-        let command = "service inspect shop_web --format {{.Spec.TaskTemplate.ContainerSpec.Args}}";
-        let runs = self.docker(command)?;
-        ensure!(runs.trim() == "[sleep 9999]", "{runs}");
-        let with_data = web("command: sh -c 'exit 3', volumes: ['data:/data']");
-        let with_data = format!("{with_data}volumes: {{data: }}\n");
-        let stops = self.deploy(&with_data, &["--rollback-on-failure"])?;
-        let said = [
-            "a rollback cannot revert the data in shop_data",
-            "`swarmer stack rollback shop`",
-        ];
-        says(&stops, false, &said)
     }
 
     fn refuses_first(&self) -> Result<()> {
@@ -147,6 +122,10 @@ impl Shop {
             let moved = self.deploy(text, &["--detach", "--prune", "--yes"])?;
             says(&moved, true, &["shop is deployed"])?;
         }
+        let waits = "{image: 'busybox:1', depends_on: {db: {condition: service_healthy}}}";
+        let late = format!("services:\n  proxy: {with_port}\n  web: {waits}\n  db: {without}\n");
+        let said = ["shop.yml:2: service shop_proxy needs port 8080"];
+        says(&self.deploy(&late, &[])?, false, &said)?;
         let socket = self.0.node("s1").settings().data_dir.join("swarmer.sock");
         let mut remove = self.0.node("s1").command("curl");
         remove.args(["-sS", "--fail-with-body", "-X", "DELETE", "--unix-socket"]);

@@ -113,11 +113,20 @@ impl<'c> Operator<'c> {
         self.cluster.folder().join(name)
     }
 
-    fn start(&self, stack: &'static str, kind: Kind, version: String) -> Result<Running> {
+    /// With `on`, root runs the command on that server, through its agent's socket.
+    fn start(
+        &self,
+        stack: &'static str,
+        kind: Kind,
+        version: String,
+        on: Option<&Node>,
+    ) -> Result<Running> {
         let file = self.file(&format!("{stack}.yml"));
         fs::write(&file, compose(kind, &version))?;
         let timeout = if kind == Kind::Good { "3m" } else { "40s" };
-        let mut deploy = self.swarmer(&["deploy", "--timeout", timeout])?;
+        let words = ["deploy", "--timeout", timeout];
+        let mut deploy =
+            on.map_or_else(|| self.swarmer(&words), |on| on.swarmer_as_root(&words))?;
         deploy.arg(file);
         Ok(Running {
             number: self.history(stack)?.len() + 1,
@@ -198,7 +207,7 @@ impl<'c> Operator<'c> {
             ),
         }
         // An engine takes its containers with it, and a migration must not run twice.
-        let may_fail = victim == Victim::SwarmLeader || code.is_none() && result == "not accepted";
+        let may_fail = victim == Victim::SwarmLeader;
         let is_expected =
             has_succeeded == (deploy.kind == Kind::Good) || !has_succeeded && may_fail;
         ensure!(is_expected, "{:?}, but {result}:\n{printed}", deploy.kind);
@@ -210,7 +219,8 @@ impl<'c> Operator<'c> {
 
     /// The agent that the CLI talks to, and which executes the deploy, dies during the migration and stays down.
     pub(super) fn order_survives_the_executor(&self) -> Result<()> {
-        let mut deploy = self.start("red", Kind::Good, "first".to_owned())?;
+        let executor = self.first_server()?;
+        let mut deploy = self.start("red", Kind::Good, "first".to_owned(), Some(executor))?;
         self.cluster
             .wait("the migration has been written", TAKES, || {
                 let history = Value::from(self.history("red")?);
@@ -222,11 +232,14 @@ impl<'c> Operator<'c> {
                 );
                 Ok(())
             })?;
-        let executor = self.first_server()?;
         executor.kill()?;
-        let status = deploy.cli.exit(3 * TAKES)?;
+        let status = deploy.cli.exit(2 * TAKES);
         executor.start()?;
-        ensure!(status.success(), "{}", deploy.cli.log_end(20));
+        ensure!(
+            status.is_ok_and(|status| status.success()),
+            "{}",
+            deploy.cli.log_end(20)
+        );
         self.runs("first", Duration::ZERO)?;
         let tasks = swarm::ask(self.cluster.node("s1"), "/tasks")?;
         let tasks = tasks.as_array().context("no list")?.iter();
@@ -246,12 +259,24 @@ impl<'c> Operator<'c> {
     }
 
     fn round(&self, round: usize, kinds: Vec<Kind>, faults: &mut Faults) -> Result<()> {
-        let victim = *faults.one_of(&[Victim::Cli, Victim::Executor, Victim::SwarmLeader]);
+        let victim = [Victim::SwarmLeader, Victim::Executor, Victim::Cli][round % 3];
         let leader = swarm::leader(self.cluster.node("s1"))?;
         let deploys = STACKS.into_iter().zip(kinds);
         let deploys =
-            deploys.map(|(stack, kind)| self.start(stack, kind, format!("{stack}{round}")));
+            deploys.map(|(stack, kind)| self.start(stack, kind, format!("{stack}{round}"), None));
         let mut deploys = deploys.collect::<Result<Vec<_>>>()?;
+        if victim == Victim::Cli {
+            // A command that dies before the cluster has its deploy would test nothing.
+            for deploy in deploys.iter().filter(|one| one.kind != Kind::MissingImage) {
+                self.cluster.wait("the deploy is accepted", TAKES, || {
+                    ensure!(
+                        self.history(deploy.stack)?.len() >= deploy.number,
+                        "not yet"
+                    );
+                    Ok(())
+                })?;
+            }
+        }
         let after = Duration::from_millis(faults.below(12_000));
         wait::briefly(after);
         let outage = Duration::from_secs(faults.below(15));

@@ -39,7 +39,11 @@ impl Stack<'_> {
         let services = services.iter();
         let services = services.map(|(name, script, keys)| service(name, IMAGE, script, keys));
         let file = self.cluster.folder().join(format!("{}.yml", self.name));
-        fs::write(&file, format!("services:\n{}", String::from_iter(services)))?;
+        let services: String = services.collect();
+        fs::write(
+            &file,
+            format!("services:\n{services}volumes: {{files: }}\n"),
+        )?;
         let timeout = match options.contains("--timeout") {
             true => "",
             false => "--timeout 2m",
@@ -86,11 +90,13 @@ impl Stack<'_> {
 /// Runs all cases side by side, because each spends most of its time waiting.
 pub(super) fn are_true(cluster: &Cluster) -> Result<()> {
     type Case = fn(&Stack<'_>) -> Result<()>;
-    let cases: [(&str, Case); 6] = [
+    let cases: [(&str, Case); 8] = [
         ("order", a_failed_migration_leaves_the_old_version),
         ("again", an_unchanged_file_runs_a_failed_job_again),
         ("retry", the_retry_of_a_crash_loop_fails_too),
         ("undone", the_server_rolls_back_without_the_terminal),
+        ("data", the_command_reports_a_rollback_and_why_there_is_none),
+        ("hotfix", a_colleagues_change_is_not_rolled_back),
         ("newer", a_superseded_deploy_does_not_roll_back),
         ("policy", a_rollback_by_docker_is_a_failure),
     ];
@@ -114,16 +120,17 @@ fn a_failed_migration_leaves_the_old_version(stack: &Stack<'_>) -> Result<()> {
     ];
     says(&stack.deploy(&first, "")?, true, &said)?;
     // The log has a text that the command does not have.
-    let fails = "sleep 6; echo no table $$((40 + 2)) >&2; exit 7";
+    let fails = "sleep 6; echo no table $$((40 + 2)) $$PASSWORD >&2; exit 7";
+    let keys = format!("{JOB}, environment: {{PASSWORD: kq7-marked}}");
     let second = [
-        ("migrate", fails, JOB),
+        ("migrate", fails, &*keys),
         ("web", "sleep 1002", AFTER_MIGRATION),
     ];
     let failed = stack.deploy(&second, "--prune --yes --rollback-on-failure")?;
     let said = [
         "deploy 2 of order failed: order_migrate has failed, and Docker will not restart it",
         "non-zero exit (7)",
-        "  | no table 42",
+        "  | no table 42 (hidden)",
         "a rollback cannot revert the effects of job order_migrate",
     ];
     says(&failed, false, &said)?;
@@ -197,6 +204,28 @@ fn the_server_rolls_back_without_the_terminal(stack: &Stack<'_>) -> Result<()> {
     stack.has_services(&["web=sleep 1001"])
 }
 
+fn the_command_reports_a_rollback_and_why_there_is_none(stack: &Stack<'_>) -> Result<()> {
+    let fast = "deploy: {restart_policy: {delay: 1s}}";
+    says(
+        &stack.deploy(&[("web", "sleep 1001", fast)], "")?,
+        true,
+        &[],
+    )?;
+    let back = stack.deploy(&[("web", "exit 3", fast)], "--rollback-on-failure")?;
+    let said = "the deploy of data failed, and the stack was rolled back to deploy 1";
+    says(&back, false, &[said, "non-zero exit (3)"])?;
+    stack.has_services(&["web=sleep 1001"])?;
+    let with_data = format!("{fast}, volumes: ['files:/data']");
+    let stays = stack.deploy(&[("web", "exit 3", &with_data)], "--rollback-on-failure")?;
+    let said = [
+        "Docker paused the update",
+        "a rollback cannot revert the data in data_files",
+        "`swarmer stack rollback data`",
+    ];
+    says(&stays, false, &said)?;
+    says(&stack.swarmer("stack rm data --yes")?, true, &[])
+}
+
 fn a_superseded_deploy_does_not_roll_back(stack: &Stack<'_>) -> Result<()> {
     says(&stack.deploy(&[("web", "sleep 1001", "")], "")?, true, &[])?;
     let never = "healthcheck: {test: 'false', interval: 1h}";
@@ -215,6 +244,43 @@ fn a_superseded_deploy_does_not_roll_back(stack: &Stack<'_>) -> Result<()> {
         )
     })?;
     stack.has_results(&["succeeded", "superseded", "succeeded"])?;
+    stack.has_services(&["web=sleep 1003"])
+}
+
+fn a_colleagues_change_is_not_rolled_back(stack: &Stack<'_>) -> Result<()> {
+    says(&stack.deploy(&[("web", "sleep 1001", "")], "")?, true, &[])?;
+    let never = [(
+        "web",
+        "sleep 1002",
+        "healthcheck: {test: 'false', interval: 1h}",
+    )];
+    says(
+        &stack.deploy(&never, "--detach --rollback-on-failure")?,
+        true,
+        &[],
+    )?;
+    let history = |expected: &[&str]| {
+        stack
+            .cluster
+            .wait("the history explains the deploy", TAKES, || {
+                says(&stack.swarmer("stack history hotfix")?, true, expected)
+            })
+    };
+    history(&["has not passed its health check"])?;
+    let update = [
+        "service",
+        "update",
+        "-d",
+        "--no-resolve-image",
+        "--args",
+        "sh -c 'sleep 1003'",
+        "hotfix_web",
+    ];
+    stack.cluster.engine("s1").docker(&update)?;
+    history(&[
+        "changed by somebody else",
+        "was not rolled back automatically",
+    ])?;
     stack.has_services(&["web=sleep 1003"])
 }
 
@@ -237,5 +303,8 @@ fn a_rollback_by_docker_is_a_failure(stack: &Stack<'_>) -> Result<()> {
         true,
         &[],
     )?;
+    // Deploys 1 and 3 are the same version.
+    let back = stack.swarmer("stack rollback policy --yes")?;
+    says(&back, false, &["has no earlier deploy"])?;
     stack.has_results(&["succeeded", "failed", "succeeded"])
 }

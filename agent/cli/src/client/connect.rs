@@ -22,7 +22,7 @@ use swarmer_runtime::http_client::{
 use swarmer_runtime::pki::{CertStore, tls};
 
 const HTTP_PORT: u16 = 8500;
-const HTTPS_PORT: u16 = 8501;
+pub(super) const HTTPS_PORT: u16 = 8501;
 /// The agent's socket in its data folder. Root is an operator there.
 const SOCKET: &str = "swarmer.sock";
 pub(crate) const NODE_CONFIG: &str = "/etc/swarmer/swarmer.yaml";

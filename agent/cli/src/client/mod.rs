@@ -6,6 +6,7 @@ pub(crate) mod default_cluster;
 mod docker_logins;
 pub(crate) mod kv;
 pub(crate) mod operator_files;
+mod other_servers;
 pub(crate) mod poll;
 pub(crate) mod stacks;
 pub(crate) mod volumes;

@@ -208,7 +208,9 @@ impl History {
         self.deploys.iter().find(|deploy| deploy.number == number)
     }
 
-    fn ran_before(&self, number: u64) -> Option<&Deploy> {
+    /// The last successful deploy before the one with this number.
+    #[must_use]
+    pub fn ran_before(&self, number: u64) -> Option<&Deploy> {
         let mut older = self
             .deploys
             .iter()
@@ -230,15 +232,12 @@ impl History {
     pub fn previous(&self) -> Option<&Deploy> {
         let mut now = self.deploys.last()?;
         if self.removed.is_some() || !now.ran {
-            return self.ran_before(u64::MAX);
+            // Repeating a rollback that has not succeeded must not bring back the version that it was leaving.
+            let target = now.back_to.and_then(|number| self.find(number));
+            let target = target.filter(|target| target.ran && self.removed.is_none());
+            return target.or_else(|| self.ran_before(u64::MAX));
         }
-        // A rollback, and a deploy that changed nothing, have the version of an earlier deploy.
-        let original = |deploy: &Deploy| match deploy.back_to {
-            Some(number) => self.find(number),
-            None if deploy.changes.is_empty() => self.find(deploy.number.checked_sub(1)?),
-            None => None,
-        };
-        while let Some(older) = original(now) {
+        while let Some(older) = now.back_to.and_then(|number| self.find(number)) {
             now = older;
         }
         self.ran_before(now.back_to.unwrap_or(now.number))
@@ -265,11 +264,7 @@ mod tests {
             kept: [B].into(),
             carrier: B,
             images: BTreeMap::new(),
-            changes: vec![Changed {
-                service: "shop_web".into(),
-                act: Act::Update,
-                keys: "image".into(),
-            }],
+            changes: Vec::new(),
             jobs: Vec::new(),
             ran: progress == Progress::Done,
             progress,
@@ -310,12 +305,7 @@ mod tests {
         assert_eq!(previous(&history), Some(1));
         history.add(back(5, 4));
         assert_eq!(previous(&history), Some(1), "it is the second one's twin");
-        history.add(Deploy {
-            changes: Vec::new(),
-            ..deploy(6, Progress::Done)
-        });
-        assert_eq!(previous(&history), Some(1), "nothing has changed");
         history.removed = Some(0);
-        assert_eq!(previous(&history), Some(6), "the last that it was");
+        assert_eq!(previous(&history), Some(5), "the last that it was");
     }
 }

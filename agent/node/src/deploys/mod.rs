@@ -128,15 +128,29 @@ impl Deploys {
             progress: Progress::Wanted,
             ran: false,
         };
+        let verdict = Verdict {
+            follows_removal: self.history(&content.stack.name)?.0.removed.is_some(),
+            ..verdict.clone()
+        };
         let record = VERDICTS.named(&deploy.content);
-        self.store.write(record.put(Some(verdict), None)?).await?;
+        self.store.write(record.put(Some(&verdict), None)?).await?;
         let add = |history: &mut History| {
             // An automatic rollback undoes only its own deploy, and only while that is the newest.
             let newest = history.deploys.last().filter(|_| history.removed.is_none());
             if verdict.undoes.is_some() && verdict.undoes != newest.map(|newest| newest.number) {
                 return Err(DeployError::Superseded);
             }
-            Verdicts::read(&self.store.state(), history).copy_to(history);
+            let verdicts = Verdicts::read(&self.store.state(), history);
+            // The client may have repeated its request on another server meanwhile.
+            if let Some(number) = verdict
+                .request
+                .as_ref()
+                .and_then(|id| verdicts.requested(id))
+            {
+                deploy.number = number;
+                return Ok(());
+            }
+            verdicts.copy_to(history);
             deploy.number = history.next();
             history.add(deploy.clone());
             Ok(())

@@ -1,9 +1,14 @@
 //! Completes the plan of a deploy with what the stack's present tasks reveal.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use super::{Content, DeployError, Deploys};
+use crate::docker::EngineError;
+use crate::swarm::swarm_node_named;
+use swarmer_core::model::{Member, MemberStatus};
 use swarmer_core::plan::deploys::executors::mixed_versions_warning;
+use swarmer_core::plan::deploys::observation::Observation;
 use swarmer_core::plan::deploys::rollout::Goal;
 use swarmer_core::plan::docker::json::string;
 use swarmer_core::plan::docker::rollback::lasting;
@@ -16,11 +21,13 @@ impl Deploys {
     pub async fn plan(&self, content: &mut Content) -> Result<(StackPlan, bool), DeployError> {
         let Content { stack, options } = content;
         let mut plan = Box::pin(self.engine.plan_stack(stack, options)).await?;
-        let observation = self.engine.observe_stack(&stack.name).await?;
+        let observation = self.observe(&stack.name).await?;
         let (goal, now) = (Goal::of(stack, &options.skipped), clock::unix_millis());
         options.earlier_tasks = observation.ended_tasks();
         options.retries = BTreeMap::new();
-        let stuck = goal.stuck(&observation, now);
+        let replaced = plan.services.iter().filter(|one| one.replaces_tasks());
+        let replaced = replaced.map(|one| one.name.as_str()).collect();
+        let stuck = goal.stuck(&observation, &replaced, now);
         for spec in observation.services.iter().map(|one| &one["Spec"]) {
             if let Some(name) = stuck.get(string(&spec["Name"])) {
                 let forced = spec["TaskTemplate"]["ForceUpdate"].as_u64().unwrap_or(0);
@@ -47,5 +54,16 @@ impl Deploys {
         let has_succeeded = history.deploys.last().is_some_and(|newest| newest.ran);
         let runs = has_succeeded && !plan.changes() && goal.is_met(&observation, now);
         Ok((plan, runs))
+    }
+
+    pub(super) async fn observe(&self, stack: &str) -> Result<Observation, EngineError> {
+        let mut observation = self.engine.observe_stack(stack).await?;
+        let state = self.store.state();
+        let is_unreachable =
+            |one: &&Arc<Member>| matches!(one.status, MemberStatus::Lapsed | MemberStatus::Failed);
+        let unreachable = state.members().filter(is_unreachable);
+        let nodes = unreachable.filter_map(|one| swarm_node_named(&state, one.name.as_str()));
+        observation.suspect_nodes = nodes.collect();
+        Ok(observation)
     }
 }

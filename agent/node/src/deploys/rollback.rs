@@ -6,7 +6,7 @@ use swarmer_core::model::duration;
 use swarmer_core::plan::deploys::undo::{self, Undo};
 use swarmer_core::plan::deploys::verdict::{Verdict, Verdicts, rollback_timeout};
 use swarmer_core::plan::deploys::{Deploy, History};
-use swarmer_core::plan::docker::rollback::jobs;
+use swarmer_core::plan::docker::rollback::{is_same_version, jobs};
 use swarmer_runtime::task::clock;
 
 impl Deploys {
@@ -66,6 +66,26 @@ impl Deploys {
         Ok(None)
     }
 
+    /// Skips the successful deploys that have the same definition as the one that runs now, such as retries.
+    async fn previous_version<'h>(
+        &self,
+        history: &'h History,
+    ) -> Result<Option<&'h Deploy>, DeployError> {
+        let mut target = history.previous();
+        let running = history.deploys.last();
+        let Some(running) = running.filter(|one| one.ran && history.removed.is_none()) else {
+            return Ok(target);
+        };
+        let now = self.content(running).await?.stack;
+        while let Some(deploy) = target {
+            if !is_same_version(&self.content(deploy).await?.stack, &now) {
+                break;
+            }
+            target = history.ran_before(deploy.number);
+        }
+        Ok(target)
+    }
+
     /// The content of a rollback, and the number of its target. The default is the last deploy that succeeded.
     /// `secrets`: they are rolled back too. `run_jobs`: jobs run again.
     pub async fn earlier(
@@ -81,8 +101,8 @@ impl Deploys {
             Some(number) => history
                 .find(number)
                 .ok_or_else(|| DeployError::Missing(stack.to_owned(), number)),
-            None => history
-                .previous()
+            None => Box::pin(self.previous_version(&history))
+                .await?
                 .ok_or_else(|| DeployError::NoneRan(stack.to_owned())),
         }?;
         let mut content = self.content(found).await?;

@@ -13,6 +13,7 @@ use swarmer_core::plan::deploys::executors::Executors;
 use swarmer_core::plan::deploys::rollout::{Failure, Goal, Rollout, Step, Time};
 use swarmer_core::plan::deploys::verdict::Verdict;
 use swarmer_core::plan::deploys::{Deploy, Progress};
+use swarmer_core::plan::docker::masking::mask_texts;
 use swarmer_core::plan::docker::stack_changes::Act;
 use swarmer_runtime::task::clock;
 
@@ -29,6 +30,8 @@ pub(super) struct Execution {
     content: Content,
     rollout: Rollout,
     begun: Instant,
+    /// What was last reported, before masking.
+    waiting: Option<Vec<String>>,
 }
 
 impl Deploys {
@@ -45,7 +48,7 @@ impl Deploys {
                 Some(execution) => execution,
                 None => self.resume(deploy, verdict).await?,
             };
-            self.step(deploy, verdict, &mut execution).await?;
+            self.step(deploy, &mut execution).await?;
             Ok::<_, DeployError>(execution)
         };
         // A 0.2.0 executor records its errors only in the history.
@@ -102,15 +105,11 @@ impl Deploys {
             content,
             rollout,
             begun: clock::now(),
+            waiting: None,
         })
     }
 
-    async fn step(
-        &self,
-        deploy: &Deploy,
-        verdict: &Verdict,
-        execution: &mut Execution,
-    ) -> Result<(), DeployError> {
+    async fn step(&self, deploy: &Deploy, execution: &mut Execution) -> Result<(), DeployError> {
         let Content { stack, options } = &execution.content;
         let rollout = &mut execution.rollout;
         if deploy.progress == Progress::Wanted && rollout.is_all_applied() {
@@ -123,7 +122,7 @@ impl Deploys {
             }
             return self.mark_written(&stack.name, deploy).await;
         }
-        let observation = self.engine.observe_stack(&stack.name).await?;
+        let observation = self.observe(&stack.name).await?;
         let elapsed = clock::now() - execution.begun;
         let time = Time {
             unix: clock::unix_millis(),
@@ -131,6 +130,7 @@ impl Deploys {
         };
         match rollout.next(&observation, time) {
             Step::Apply { services, is_last } => {
+                execution.waiting = None;
                 self.change_verdict(deploy, |verdict| {
                     verdict.attempted.extend(services.iter().cloned());
                     verdict.waiting.clear();
@@ -148,8 +148,10 @@ impl Deploys {
                 }
                 self.add_events(deploy, &services, is_last).await;
             }
-            Step::Wait(waiting) => {
-                if waiting != verdict.waiting {
+            Step::Wait(mut waiting) => {
+                if execution.waiting.as_ref() != Some(&waiting) {
+                    execution.waiting = Some(waiting.clone());
+                    mask_texts(stack, &mut waiting);
                     self.report_waiting(deploy, &waiting).await?;
                 }
                 tokio::time::sleep(if elapsed < SLOW_AFTER {

@@ -10,6 +10,7 @@ use swarmer_core::model::{NewEvent, Requester, Subject, duration};
 use swarmer_core::plan::deploys::rollout::Failure;
 use swarmer_core::plan::deploys::verdict::{Outcome, VERDICTS, Verdict, Verdicts, verdict_of};
 use swarmer_core::plan::deploys::{DEPLOYS, Deploy, DeploySummary, History};
+use swarmer_core::plan::docker::masking::mask_texts;
 use swarmer_runtime::task::clock;
 
 const LOG_LINES: u64 = 15;
@@ -38,9 +39,7 @@ impl Deploys {
     pub async fn requested(&self, stack: &str, request: &str) -> Result<Option<u64>, DeployError> {
         self.store.linearize().await?;
         let (history, _) = self.history(stack)?;
-        let mut verdicts = Verdicts::read(&self.store.state(), &history).0.into_iter();
-        let found = verdicts.find(|(_, verdict)| verdict.request.as_deref() == Some(request));
-        Ok(found.map(|(number, _)| number))
+        Ok(Verdicts::read(&self.store.state(), &history).requested(request))
     }
 
     pub(super) async fn change_verdict(
@@ -65,11 +64,7 @@ impl Deploys {
     ) -> Result<(), DeployError> {
         let outcome = match &result {
             Ok(()) => Outcome::Succeeded,
-            Err(failure) => Outcome::Failed {
-                reason: failure.reason.clone(),
-                timed_out: failure.timed_out,
-                log: self.sealed_log(failure).await,
-            },
+            Err(failure) => Box::pin(self.failed(deploy, failure)).await,
         };
         self.store.linearize().await?;
         let (history, _) = DEPLOYS.named(stack).read_or_default(&self.store.state())?;
@@ -80,6 +75,12 @@ impl Deploys {
         self.change_verdict(deploy, |verdict| {
             verdict.outcome.get_or_insert_with(|| outcome.clone());
             verdict.waiting.clear();
+            let is_outside_change = result
+                .as_ref()
+                .is_err_and(|failure| failure.is_outside_change);
+            if is_outside_change && verdict.rollback_on_failure {
+                verdict.declined = Some("that would undo somebody else's change".to_owned());
+            }
         })
         .await?;
         if let Err(failure) = result {
@@ -96,15 +97,34 @@ impl Deploys {
         Ok(())
     }
 
-    async fn sealed_log(&self, failure: &Failure) -> Option<String> {
+    /// The reason and the log end up in the output of CI jobs, so the stack's secret values are masked in both.
+    async fn failed(&self, deploy: &Deploy, failure: &Failure) -> Outcome {
+        let mut reason = failure.reason.clone();
+        let mut lines = self.last_lines(failure).await.unwrap_or_default();
+        match self.content(deploy).await {
+            Ok(content) => mask_texts(&content.stack, lines.iter_mut().chain([&mut reason])),
+            Err(_) => lines.clear(),
+        }
+        for line in &mut lines {
+            line.truncate(line.floor_char_boundary(LOG_LINE_BYTES));
+        }
+        let json = serde_json::to_vec(&lines).ok();
+        let sealed = json.and_then(|json| self.stored.seal(&json).ok());
+        Outcome::Failed {
+            reason,
+            timed_out: failure.timed_out,
+            log: sealed.map(|sealed| STANDARD.encode(sealed)),
+        }
+    }
+
+    async fn last_lines(&self, failure: &Failure) -> Option<Vec<String>> {
         let read = self.engine.task_log(failure.task.as_ref()?, "", LOG_LINES);
         let mut lines = tokio::time::timeout(LOG_TIMEOUT, read).await.ok()?.ok()?;
+        // For a task without a container, Docker sends its own error as a line without a timestamp.
+        lines.retain(|line| line.time.starts_with(|c: char| c.is_ascii_digit()));
         // Docker may deliver standard output and standard error out of order.
         lines.sort_by(|one, other| one.time.cmp(&other.time));
-        let lines = lines.iter().map(|line| &line.text);
-        let lines = lines.map(|text| &text[..text.floor_char_boundary(LOG_LINE_BYTES)]);
-        let json = serde_json::to_vec(&lines.collect::<Vec<_>>()).ok()?;
-        Some(STANDARD.encode(self.stored.seal(&json).ok()?))
+        Some(lines.into_iter().map(|line| line.text).collect())
     }
 
     fn open_log(&self, sealed: &str) -> Option<Vec<String>> {

@@ -80,8 +80,37 @@ pub(super) fn problems(stack: &Stack, found: &Found, options: &StackOptions) -> 
             ))
         })
     });
-    let all = fails.chain(unmet).chain(memory(stack, found));
+    let all = fails
+        .chain(late_ports(stack, found))
+        .chain(unmet)
+        .chain(memory(stack, found));
     all.chain(notes).collect()
+}
+
+/// A service that waits for a dependency keeps its ingress ports until then, so no earlier service can take them.
+fn late_ports(stack: &Stack, found: &Found) -> Vec<StackProblem> {
+    let mut problems = Vec::new();
+    for (giver, conditions) in &stack.depends_on {
+        let held = found.service(giver).map(|one| wanted_ports(&one["Spec"]));
+        let takers = stack.services.iter().filter(|(taker, _)| {
+            let own = stack.depends_on.get(*taker);
+            !conditions.is_empty()
+                && own.is_none_or(|own| own != conditions && !own.contains_key(giver))
+        });
+        for (taker, spec) in takers {
+            let mut held = held.iter().flatten().filter(|(_, on_host)| !on_host);
+            if let Some(((port, _), _)) = held.find(|(port, _)| ports(spec).contains(port)) {
+                problems.push(StackProblem {
+                    service: Some(taker.clone()),
+                    ..StackProblem::failure(format!(
+                        "service {taker} needs port {port}, but {giver} keeps it until its depends_on conditions \
+                         hold: make {taker} depend on {giver} with `condition: service_started`"
+                    ))
+                });
+            }
+        }
+    }
+    problems
 }
 
 /// What it publishes, and whether only on the nodes that run it: then the scheduler keeps services apart.

@@ -21,6 +21,7 @@ use swarmer_core::plan::docker::rollback::as_today;
 use swarmer_core::plan::docker::stack_changes::{
     Act, ServiceChanges, StackPlan, StackProblem, compose_file, service_changes,
 };
+use swarmer_core::plan::swarm::is_half_way;
 use swarmer_runtime::http_client::escape_path;
 
 const NETWORKS: &str = "/networks?filters=%7B%22scope%22%3A%5B%22swarm%22%5D%7D";
@@ -78,8 +79,7 @@ impl Found {
 
     /// Compares a service as Docker has returned it with the stack's definition of it.
     pub(super) fn changes(&self, stack: &Stack, name: &str, present: &Value) -> ServiceChanges {
-        let mut present = present["Spec"].clone();
-        as_asked(&mut present);
+        let mut present = lasting_spec(present);
         name_networks(&mut present, &self.network_names);
         let mut wanted = stack.services.get(name).cloned().unwrap_or_default();
         refer(&mut wanted, &self.files);
@@ -149,12 +149,13 @@ impl LocalEngine {
             list("node ls", "/nodes".to_owned()),
         )?;
         for service in &mut services {
-            as_asked(&mut service["Spec"]);
+            service["Spec"] = lasting_spec(service);
         }
         Ok(Observation {
             services,
             tasks,
             nodes,
+            suspect_nodes: BTreeSet::new(),
         })
     }
 
@@ -187,7 +188,7 @@ impl LocalEngine {
             self.get("service inspect", &path),
             self.get("network ls", NETWORKS),
         )?;
-        as_asked(&mut service["Spec"]);
+        service["Spec"] = lasting_spec(&service);
         name_networks(&mut service["Spec"], &names(&networks));
         let networks = items(&networks).map(|one| (text(&one["Name"]), one.clone()));
         Ok(compose_file(&service["Spec"], &networks.collect()))
@@ -204,7 +205,7 @@ impl LocalEngine {
         let networks = names(&networks);
         let mut services = services.as_array().cloned().unwrap_or_default();
         for service in &mut services {
-            as_asked(&mut service["Spec"]);
+            service["Spec"] = lasting_spec(service);
             name_networks(&mut service["Spec"], &networks);
         }
         Ok(Found {
@@ -314,6 +315,18 @@ fn made(stack: &Stack, found: &Found) -> Vec<String> {
         new.map(move |place| format!("{kind} {}", place.name))
     });
     networks.chain(files).collect()
+}
+
+/// The service's specification without the passing changes of a failover.
+fn lasting_spec(service: &Value) -> Value {
+    let key = if is_half_way(service) {
+        "PreviousSpec"
+    } else {
+        "Spec"
+    };
+    let mut spec = service[key].clone();
+    as_asked(&mut spec);
+    spec
 }
 
 /// Of networks, by their ids.

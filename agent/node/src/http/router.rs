@@ -232,12 +232,16 @@ fn swarm_and_images() -> Vec<Endpoint> {
         operator("/v1/swarmer/swarm-copy")
             .on("GET", snapshots::swarm_copy).says("Downloads the newest snapshot of the Swarm's state"),
         operator("/v1/swarmer/stacks/{name}").up_to(STACK_LIMIT)
-            .on("GET", stacks::show).says("Lists the deploys of a stack, newest first")
+            .on("GET", stacks::show).says("Lists the deploys of a stack with their results, newest first")
             .on("PUT", stacks::deploy).says("Deploys a Compose file as a stack").query(&[
                 ("dry_run", "Only report what would change, or what is wrong with the file"),
                 ("prune", "Remove services that are no longer in the file"),
                 ("detach", "Respond as soon as two servers have stored the deploy, without waiting until it is applied to the Swarm"),
-                ("back", "Roll back to the deploy with this number instead of deploying a file; if empty, to the previous deploy that ran successfully"),
+                ("timeout", "The deploy fails unless it has succeeded within this time (default: 10m)"),
+                ("rollback_on_failure", "If the deploy fails, roll back to the last successful one, unless a job has run or a changed service has a volume"),
+                ("show_values", "Do not mask values from the environment or an env file, and credentials"),
+                ("request_id", "Any text of up to 64 bytes; a repeated request with the same ID starts no second deploy"),
+                ("back", "Roll back to the deploy with this number instead of deploying a file; if empty, to the last earlier deploy that succeeded"),
                 ("jobs", "In a rollback (`back`), run jobs again"),
                 ("secrets", "In a rollback (`back`), also roll back secrets"),
             ])
@@ -277,6 +281,8 @@ fn tasks() -> Vec<Endpoint> {
             .on("GET", swarm_tasks::list_tasks).says("Lists a Swarm service's tasks, current ones first").query(&[
                 ("stats", "Also measure each task's CPU and memory usage, which takes up to 4 seconds; the values are null if the task's node does not answer"),
             ]),
+        servers("/v1/swarmer/deploys/{stack}")
+            .on("GET", stacks::history).says("Lists the deploys of a stack, like GET /v1/swarmer/stacks/{name}; `swarmer deploy` on a server calls it on other servers while its own agent is down"),
         servers("/v1/swarmer/task-usage/{id}")
             .on("GET", swarm_tasks::local_usage).says("Measures the CPU and memory usage of the tasks that the service with this ID has on this node; called by servers"),
     ]

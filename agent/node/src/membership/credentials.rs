@@ -15,7 +15,7 @@ use swarmer_runtime::disk::{DataDir, DiskError};
 /// The node's private key, PKCS#8 DER.
 pub const NODE_KEY: &str = "node.key";
 const RAFT: &str = "raft";
-const CREDENTIALS: &str = "credentials.json";
+pub const CREDENTIALS: &str = "credentials.json";
 const BOOTSTRAP: &str = "bootstrap.json";
 const FORMER: &str = "former-nodes.json";
 const FOUNDER: &str = "founder.json";

@@ -4,14 +4,15 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::StackClient;
-use crate::client::connect;
 use crate::client::poll::{self, Poll};
+use crate::client::{connect, other_servers};
 use crate::failure::Failure;
 use crate::terminal::output;
 use crate::terminal::table::clean;
 use swarmer_core::plan::deploys::DeploySummary;
 use swarmer_core::plan::deploys::verdict::{DeployResult, rollback_timeout};
 use swarmer_core::plan::docker::stack_changes::StackPlan;
+use swarmer_runtime::http_client::{AgentClient, Target, escape_path};
 use swarmer_runtime::task::clock;
 
 /// The cluster may need this long after the deadline to store the result, for example during an election.
@@ -68,10 +69,13 @@ impl StackClient {
         detach: bool,
     ) -> Result<Reached, Failure> {
         let mut client = self.client.clone().with_timeout(ANSWER_TIMEOUT);
+        let mut others = match client.target() {
+            Target::Socket(socket) => other_servers::beside(socket),
+            _ => None,
+        };
         let (mut printed, mut last_result) = (BTreeSet::new(), clock::now());
         let poll = async || {
-            let deploys = connect::read::<Vec<DeploySummary>>(&client, &self.path).await;
-            let deploys = deploys.inspect_err(|_| client.prefer_next_server())?;
+            let deploys = self.read_history(&mut client, &mut others).await?;
             let Some(deploy) = deploys.iter().find(|one| one.number == number) else {
                 return Err(self.superseded("it is no longer in the stack's history"));
             };
@@ -110,6 +114,28 @@ impl StackClient {
             (true, true) => timeout + rollback_timeout(timeout) + AFTER_DEADLINE,
         };
         poll::until(Some(limit), poll, timed_out).await
+    }
+
+    /// After a failed request, the next one goes to another server.
+    async fn read_history(
+        &self,
+        client: &mut AgentClient,
+        others: &mut Option<AgentClient>,
+    ) -> Result<Vec<DeploySummary>, Failure> {
+        let failure = match connect::read(client, &self.path).await {
+            Ok(deploys) => return Ok(deploys),
+            Err(failure) => failure,
+        };
+        client.prefer_next_server();
+        let Some(others) = others else {
+            return Err(failure);
+        };
+        let path = format!("/v1/swarmer/deploys/{}", escape_path(&self.stack.name));
+        let read = connect::read(&others.clone().with_timeout(ANSWER_TIMEOUT), &path).await;
+        read.map_err(|_| {
+            others.prefer_next_server();
+            failure
+        })
     }
 
     fn interpret(

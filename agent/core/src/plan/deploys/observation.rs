@@ -24,6 +24,8 @@ pub struct Observation {
     pub services: Vec<Value>,
     pub tasks: Vec<Value>,
     pub nodes: Vec<Value>,
+    /// The IDs of the nodes whose agents are unreachable. Swarm notices a dead node much later.
+    pub suspect_nodes: BTreeSet<String>,
 }
 
 impl Observation {
@@ -50,7 +52,12 @@ impl Observation {
     fn task<'o>(&'o self, json: &'o Value) -> Task<'o> {
         let node = self.nodes.iter().find(|node| node["ID"] == json["NodeID"]);
         let node = node.unwrap_or(&Value::Null);
-        Task { json, node }
+        let is_suspect = self.suspect_nodes.contains(string(&json["NodeID"]));
+        Task {
+            json,
+            node,
+            is_suspect,
+        }
     }
 }
 
@@ -59,6 +66,8 @@ pub(super) struct Task<'o> {
     pub(super) json: &'o Value,
     /// Null if the task has no node, or its node has left the Swarm.
     pub(super) node: &'o Value,
+    /// The agent on its node is unreachable.
+    pub(super) is_suspect: bool,
 }
 
 impl<'o> Task<'o> {
@@ -92,8 +101,7 @@ impl<'o> Task<'o> {
         let number = |value: &Value| value.as_u64().unwrap_or(0);
         let (own, wanted) = (&self.json["Spec"], &service["Spec"]["TaskTemplate"]);
         // Swarm keeps a task if only the placement has changed and its node still qualifies.
-        let is_placed = own["Placement"] == wanted["Placement"]
-            || !self.has_ended() && self.node_qualifies(service);
+        let is_placed = own["Placement"] == wanted["Placement"] || self.node_qualifies(service);
         let run = number(&service["JobStatus"]["JobIteration"]["Index"]);
         is_placed
             && REPLACING.iter().all(|key| own[key] == wanted[key])

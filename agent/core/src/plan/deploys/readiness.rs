@@ -7,9 +7,12 @@ use serde_json::Value;
 
 use super::observation::{Observation, Task, unix_millis};
 use crate::plan::docker::json::string;
+use crate::plan::docker::rollback::is_one_shot;
 
 /// How long a replica must run before it counts as stable, in milliseconds.
 pub(super) const STABLE: u64 = 5000;
+/// The same on a node whose agent is unreachable. If the whole node is dead, Swarm notices within this time.
+const STABLE_IF_SUSPECT: u64 = 20_000;
 /// A container that has spent this long in the state `starting` has started, and awaits its health check.
 const STARTED: u64 = 2000;
 /// A replica that crashed within this time may crash again, so its replacement must outlive it.
@@ -28,6 +31,10 @@ pub(super) struct Readiness {
     pub(super) stage: Stage,
     /// Set if Docker has stopped trying. The text follows the service's name.
     pub(super) failure: Option<&'static str>,
+    /// Tasks of another version are still meant to run.
+    pub(super) is_outdated: bool,
+    /// Continuing the update would replace working replicas with a version that does not work.
+    pub(super) is_unsafe_to_resume: bool,
     /// What is still missing.
     pub(super) missing: String,
     /// The task that best explains what is missing, and its error.
@@ -61,6 +68,13 @@ struct Slot<'o> {
     is_abandoned: bool,
 }
 
+impl Slot<'_> {
+    /// Whether it has a task that works, of whichever version.
+    fn is_settled(&self) -> bool {
+        self.is_outdated || self.stage == Stage::Finished
+    }
+}
+
 impl<'c> Check<'c> {
     pub(super) fn is_job(&self) -> bool {
         let mode = &self.service["Spec"]["Mode"];
@@ -88,13 +102,15 @@ impl<'c> Check<'c> {
             _ if self.is_job() && wanted == 1 => "the job has not completed".to_owned(),
             _ if self.is_job() => format!("{finished} of {wanted} job tasks have completed"),
             Stage::Healthy if finished >= wanted => "Docker is monitoring the update".to_owned(),
-            Stage::Healthy => "its replicas are healthy, but not stable yet".to_owned(),
+            Stage::Healthy => "its replicas are running, but not stable yet".to_owned(),
             _ => format!("{healthy} of {wanted} replicas are healthy"),
         };
         let error = self.newest_error(&slots, stage);
         Readiness {
             stage,
             failure: self.failure(&slots, wanted),
+            is_outdated,
+            is_unsafe_to_resume: is_outdated && !slots.iter().all(Slot::is_settled),
             missing,
             cause: error.or_else(|| self.slowest(&slots)),
         }
@@ -151,7 +167,7 @@ impl<'c> Check<'c> {
         let is_complete = |task: &Task<'_>| task.state() == "complete";
         let has_completed = match self.is_job() {
             true => history.iter().any(is_complete),
-            false => !self.restarts_after_success() && history.first().is_some_and(is_complete),
+            false => is_one_shot(&self.service["Spec"]) && history.first().is_some_and(is_complete),
         };
         let stage = match task {
             _ if has_completed => Stage::Finished,
@@ -176,18 +192,18 @@ impl<'c> Check<'c> {
         let to_outlive = crashed_after.filter(|after| *after < CRASH_LOOP);
         let to_outlive = to_outlive.map_or(0, |after| after + STARTED);
         let age = observed.max(task.unchanged_for(self.now));
+        let stable = if task.is_suspect {
+            STABLE_IF_SUSPECT
+        } else {
+            STABLE
+        };
         match task.state() {
             _ if !task.is_on_ready_node() => Stage::Pending,
-            "running" if self.is_job() || observed < STABLE || age < to_outlive => Stage::Healthy,
+            "running" if self.is_job() || observed < stable || age < to_outlive => Stage::Healthy,
             "running" => Stage::Finished,
             "starting" if observed >= STARTED => Stage::Started,
             _ => Stage::Pending,
         }
-    }
-
-    fn restarts_after_success(&self) -> bool {
-        let condition = &self.service["Spec"]["TaskTemplate"]["RestartPolicy"]["Condition"];
-        !["none", "on-failure"].contains(&string(condition))
     }
 
     /// Docker does not show a task's ports, but a task from before an unfinished change of ports has the old ones.
@@ -219,7 +235,12 @@ impl<'c> Check<'c> {
                 .iter()
                 .any(|slot| slot.history.iter().filter(is_crash).count() > 1)
         };
-        let is_stuck = is_short || slots.iter().any(|slot| slot.is_outdated);
+        // An earlier deploy's paused update fails this one when it has an error of its own, or nothing to wait for.
+        let is_starting = |slot: &Slot<'_>| slot.task.is_some() && !slot.is_settled();
+        let is_decided = self.is_updated
+            || !slots.iter().any(is_starting)
+            || self.newest_error(slots, Stage::Pending).is_some();
+        let is_stuck = is_decided && (is_short || slots.iter().any(|slot| slot.is_outdated));
         let has_failed = is_stuck || self.is_updated && !self.is_job() && has_crashed();
         (update.ends_with("paused") && has_failed)
             .then_some("failed to update, and Docker paused the update")
@@ -228,8 +249,8 @@ impl<'c> Check<'c> {
     fn error(&self, task: Task<'_>) -> Option<String> {
         let error = match (string(&task.json["Status"]["Err"]), task.state()) {
             _ if !self.is_own(task) => return None,
-            ("", "complete") if !self.is_job() && self.restarts_after_success() => {
-                "the container exited with code 0"
+            ("", "complete") if !self.is_job() && !is_one_shot(&self.service["Spec"]) => {
+                "the service is not a job, but its container exited with code 0"
             }
             ("", _) | (_, "running" | "complete") => return None,
             (error, _) => error,

@@ -10,9 +10,11 @@ use super::readiness::{Check, Readiness, STABLE, Stage};
 use crate::config::{Condition, Stack};
 use crate::plan::docker::json::string;
 
-/// A failure must last this long, in milliseconds. Services and tasks are listed by separate requests, and a
-/// failover gives a service its previous specification for a moment.
+/// A failure must last this long, in milliseconds. Services and tasks are listed by separate requests, so
+/// one observation can be inconsistent.
 const CONFIRMED: u64 = 1000;
+const CHANGED_OUTSIDE: &str = "was changed by somebody else during the deploy";
+const REMOVED_OUTSIDE: &str = "was removed by somebody else during the deploy";
 
 /// What a deploy must achieve.
 #[derive(Clone, Debug, Default)]
@@ -33,6 +35,8 @@ pub struct Failure {
     /// The task whose log is most likely to explain it.
     pub task: Option<String>,
     pub timed_out: bool,
+    /// Somebody has changed or removed the service directly. A rollback must not undo that.
+    pub is_outside_change: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -64,8 +68,8 @@ pub struct Rollout {
     deadline: u64,
     /// The services that have been written, with their task templates as first observed after that.
     applied: BTreeMap<String, Option<Value>>,
-    /// The state of each task, and when it was first observed.
-    states: BTreeMap<String, (String, u64)>,
+    /// The state of each task and whether its node is suspect, and when that was first observed.
+    states: BTreeMap<String, ((String, bool), u64)>,
     failing_since: Option<u64>,
 }
 
@@ -98,13 +102,22 @@ impl Goal {
         (!conditions.is_empty()).then(|| conditions.join(" and "))
     }
 
-    /// The services that Docker has given up on. They need a forced update even if the file is unchanged.
+    /// The services that Docker has given up on, and that only a forced update starts again. `replaced`: the
+    /// deploy changes the tasks of these services.
     #[must_use]
-    pub fn stuck(&self, observation: &Observation, now: u64) -> BTreeSet<String> {
-        let present = self.without_history();
+    pub fn stuck(
+        &self,
+        observation: &Observation,
+        replaced: &BTreeSet<&str>,
+        now: u64,
+    ) -> BTreeSet<String> {
         let is_stuck = |name: &&String| {
-            let readiness = present.check(name, observation, now, &|task| task.unchanged_for(now));
-            readiness.is_some_and(|(readiness, _)| readiness.failure.is_some())
+            self.check_present(name, observation, now)
+                .is_some_and(|one| {
+                    // After a paused update, the replicas that were left behind may have the wanted version already.
+                    let is_replaced = one.is_outdated && replaced.contains(name.as_str());
+                    one.failure.is_some() && !one.is_unsafe_to_resume && !is_replaced
+                })
         };
         self.services().filter(is_stuck).cloned().collect()
     }
@@ -112,18 +125,26 @@ impl Goal {
     /// Whether all services are stable and all jobs have completed already, by the Swarm's own timestamps.
     #[must_use]
     pub fn is_met(&self, observation: &Observation, now: u64) -> bool {
-        let present = self.without_history();
         self.services().all(|name| {
-            let readiness = present.check(name, observation, now, &|task| task.unchanged_for(now));
-            readiness.is_some_and(|(one, _)| one.stage == Stage::Finished && one.failure.is_none())
+            let readiness = self.check_present(name, observation, now);
+            readiness.is_some_and(|one| one.stage == Stage::Finished && one.failure.is_none())
         })
     }
 
-    fn without_history(&self) -> Self {
-        Self {
+    /// Checks a service outside of a rollout.
+    fn check_present(&self, name: &str, observation: &Observation, now: u64) -> Option<Readiness> {
+        let present = Self {
             services: self.services.clone(),
             ..Self::default()
-        }
+        };
+        let age = |task: Task<'_>| {
+            if task.is_suspect {
+                0
+            } else {
+                task.unchanged_for(now)
+            }
+        };
+        Some(present.check(name, observation, now, &age)?.0)
     }
 
     /// Returns the service's readiness and whether it is a job. `None` if the service does not exist.
@@ -271,10 +292,10 @@ impl Rollout {
             first.get_or_insert_with(|| template(service));
             let tasks = observation.tasks_of(service);
             for task in tasks.filter(|task| task.is_on_ready_node() && !task.has_ended()) {
-                let known = before.get(task.id());
-                let known = known.filter(|(state, _)| state == task.state()).cloned();
-                let state = known.unwrap_or_else(|| (task.state().to_owned(), elapsed));
-                self.states.insert(task.id().to_owned(), state);
+                let state = (task.state().to_owned(), task.is_suspect);
+                let known = before.get(task.id()).filter(|(known, _)| *known == state);
+                let since = known.map_or(elapsed, |(_, since)| *since);
+                self.states.insert(task.id().to_owned(), (state, since));
             }
         }
     }
@@ -289,11 +310,13 @@ impl Rollout {
         let failed = |failure, cause| Readiness {
             stage: Stage::Pending,
             failure: Some(failure),
+            is_outdated: false,
+            is_unsafe_to_resume: false,
             missing: String::new(),
             cause,
         };
         let (Some(found), Some(service)) = (found, observation.service(name)) else {
-            return (failed("was removed during the deploy", None), false);
+            return (failed(REMOVED_OUTSIDE, None), false);
         };
         let is_rolled_back = string(&service["UpdateStatus"]["State"]).starts_with("rollback");
         if is_rolled_back && self.goal.updated.contains(name) {
@@ -309,8 +332,7 @@ impl Rollout {
         }
         match self.applied.get(name) {
             Some(Some(first)) if *first != template(service) => {
-                let why = "was changed by somebody else during the deploy";
-                (failed(why, None), false)
+                (failed(CHANGED_OUTSIDE, None), false)
             }
             _ => found,
         }
@@ -366,10 +388,15 @@ fn blame(name: &str, readiness: &Readiness, failure: Failure) -> Failure {
 }
 
 fn failure(services: &Services) -> Option<Failure> {
-    services.iter().find_map(|(name, (one, _))| {
-        let reason = with_cause(format!("{name} {}", one.failure?), one);
-        Some(blame(name, one, Failure::new(reason)))
-    })
+    let failures = services.iter().filter_map(|(name, (one, _))| {
+        let what = one.failure?;
+        let failure = Failure {
+            is_outside_change: [CHANGED_OUTSIDE, REMOVED_OUTSIDE].contains(&what),
+            ..Failure::new(with_cause(format!("{name} {what}"), one))
+        };
+        Some(blame(name, one, failure))
+    });
+    failures.min_by_key(|failure| !failure.is_outside_change)
 }
 
 fn missing(services: &Services) -> Vec<String> {

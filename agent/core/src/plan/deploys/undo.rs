@@ -12,7 +12,7 @@ use crate::plan::docker::stack_changes::{Act, StackPlan};
 pub struct Undo {
     /// The number of the last deploy that succeeded.
     pub target: u64,
-    /// The services that the failed deploy created.
+    /// The services that the failed deploy, or an earlier attempt at it, created.
     pub created: BTreeSet<String>,
     /// The services whose replica count it changed.
     pub rescaled: BTreeSet<String>,
@@ -27,8 +27,16 @@ pub fn plan(
 ) -> Result<Undo, String> {
     let target = history.ran_before(failed.number);
     let target = target.ok_or("no earlier deploy has succeeded")?.number;
-    let written = failed.changes.iter();
-    let written = written.filter(|one| may_have_written(verdicts, failed, &one.service));
+    // The user may have repeated the deploy, so all attempts since the target count.
+    let attempts = history.deploys.iter().filter(|one| one.number > target);
+    let mut after_target = verdicts.0.iter().filter(|(number, _)| **number > target);
+    if after_target.any(|(_, verdict)| verdict.follows_removal) {
+        return Err("no deploy has succeeded since the stack was removed".to_owned());
+    }
+    let written = attempts.flat_map(|attempt| {
+        let changes = attempt.changes.iter();
+        changes.filter(move |one| may_have_written(verdicts, attempt, &one.service))
+    });
     let names: Vec<&str> = written.clone().map(|one| one.service.as_str()).collect();
     let mut lasting = BTreeSet::from_iter(lasting(stack, &names));
     let jobs = jobs_since(history, verdicts, target);
@@ -142,7 +150,8 @@ mod tests {
             created: ["cache".to_owned()].into(),
             rescaled: ["web".to_owned()].into(),
         };
-        assert_eq!(undo(&["cache", "web"], false), Ok(expected));
+        assert_eq!(undo(&["cache", "web"], false).as_ref(), Ok(&expected));
+        assert_eq!(undo(&["cache", "web"], true), Ok(expected));
         for (attempted, is_retried, why) in [
             (&["db"][..], false, "revert the data in data"),
             (&["migrate"], false, "revert the effects of job migrate"),
@@ -152,5 +161,19 @@ mod tests {
             let declined = undo(attempted, is_retried).unwrap_err();
             assert!(declined.ends_with(why), "{declined}");
         }
+    }
+
+    #[test]
+    fn a_removed_stack_is_not_restored_automatically() {
+        let mut history = History::default();
+        history.add(deploy(1, Progress::Done));
+        history.add(deploy(2, Progress::Failed("no".into())));
+        let verdict = Verdict {
+            follows_removal: true,
+            ..Verdict::default()
+        };
+        let verdicts = Verdicts([(2, verdict)].into());
+        let undo = plan(&history, &verdicts, &history.deploys[1], &Stack::default());
+        assert!(undo.unwrap_err().ends_with("the stack was removed"));
     }
 }

@@ -28,6 +28,8 @@ pub struct Verdict {
     pub rollback_on_failure: bool,
     /// The number of the failed deploy that this automatic rollback undoes.
     pub undoes: Option<u64>,
+    /// The stack had been removed before this deploy.
+    pub follows_removal: bool,
     /// Chosen by the client, so that a repeated request does not start a second deploy.
     pub request: Option<String>,
     /// The services that the executor has begun to write, and those that it has finished.
@@ -142,6 +144,14 @@ impl Verdicts {
         let deploys = history.deploys.iter();
         let found = deploys.filter_map(|one| Some((one.number, verdict_of(state, one)?)));
         Self(found.collect())
+    }
+
+    /// The number of the deploy that a request with this ID has started.
+    #[must_use]
+    pub fn requested(&self, request: &str) -> Option<u64> {
+        let mut all = self.0.iter();
+        let found = all.find(|(_, verdict)| verdict.request.as_deref() == Some(request));
+        found.map(|(number, _)| *number)
     }
 
     /// Overrules what a 0.2.0 server has concluded about the same deploys.
@@ -340,7 +350,7 @@ mod tests {
             ("ssps", Some(2)),
             ("osf", Some(2)),
             ("of", Some(1)),
-            ("ssF>f", Some(2)),
+            ("ssF>f", Some(1)),
             ("fs", None),
         ] {
             let (mut history, verdicts) = stack(script);

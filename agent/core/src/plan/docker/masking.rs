@@ -39,6 +39,17 @@ pub fn mask(plan: &mut StackPlan, wanted: &Stack, deployed: Option<&Stack>) {
     }
 }
 
+/// Masks the stack's secret values in texts that may quote them, such as Docker's errors and a container's log.
+pub fn mask_texts<'t>(stack: &Stack, texts: impl IntoIterator<Item = &'t mut String>) {
+    let sources = stack.services.keys();
+    let sources: Vec<_> = sources.map(|name| Source::of(Some(stack), name)).collect();
+    for text in texts {
+        for source in &sources {
+            *text = source.mask_message(text, &[]);
+        }
+    }
+}
+
 fn mask_change(change: &mut Change, old: &Source<'_>, new: &Source<'_>) {
     let key = &change.key;
     let from = change.from.as_deref().map(|text| old.origin(key, text));

@@ -9,6 +9,17 @@ use serde_json::Value;
 
 use crate::config::{Condition, Stack};
 use crate::plan::docker::json::{container_spec, items};
+use crate::plan::docker::stack_changes::{Act, service_changes};
+
+/// Whether a service may be meant to run once: Docker never restarts it, and nothing shows that it is a server.
+#[must_use]
+pub fn is_one_shot(spec: &Value) -> bool {
+    let check = &container_spec(spec)["Healthcheck"]["Test"][0];
+    let is_server = items(&spec["EndpointSpec"]["Ports"]).next().is_some()
+        || check.is_string() && check != "NONE"
+        || spec["Labels"]["swarmer.host"].is_string();
+    spec["TaskTemplate"]["RestartPolicy"]["Condition"] == "none" && !is_server
+}
 
 /// The services that end by themselves, and whose effects a rollback neither undoes nor repeats.
 #[must_use]
@@ -17,11 +28,22 @@ pub fn jobs(stack: &Stack) -> BTreeSet<String> {
         let mut conditions = stack.depends_on.values().filter_map(|all| all.get(*name));
         !spec["Mode"]["ReplicatedJob"].is_null()
             || !spec["Mode"]["GlobalJob"].is_null()
-            || spec["TaskTemplate"]["RestartPolicy"]["Condition"] == "none"
+            || is_one_shot(spec)
             || conditions.any(|condition| *condition == Condition::Completed)
     };
     let jobs = stack.services.iter().filter(is_job);
     jobs.map(|(name, _)| name.clone()).collect()
+}
+
+/// Whether deploying one definition of a stack after the other would change nothing.
+#[must_use]
+pub fn is_same_version(one: &Stack, other: &Stack) -> bool {
+    let is_kept = |(name, spec): (&String, &Value)| {
+        service_changes(name, one.services.get(name), spec).act == Act::Keep
+    };
+    one.services.len() == other.services.len()
+        && other.services.iter().all(is_kept)
+        && (&one.configs, &one.secrets) == (&other.configs, &other.secrets)
 }
 
 /// The volumes that a service keeps data in.

@@ -98,6 +98,11 @@ pub(crate) async fn show(api: Api, request: Request) -> Outcome {
         }
         return Ok(Reply::json(request.pretty(), &stacks));
     }
+    history(api, request).await
+}
+
+pub(crate) async fn history(api: Api, request: Request) -> Outcome {
+    let deploys = api.parts().deploys()?;
     api.store().linearize().await?;
     let (history, _) = deploys.history(name(&request)?)?;
     let all: Vec<DeploySummary> = deploys.summaries(&history).collect();

@@ -175,7 +175,7 @@ async fn t6_operators_endpoints_are_refused_on_plain_http_and_for_nodes() {
 }
 
 #[tokio::test]
-async fn t6_only_servers_and_operators_may_read_the_usage_of_tasks() {
+async fn t6_only_servers_and_operators_may_read_task_usage_and_deploys() {
     let agent = TestAgent::new();
     for (caller, is_refused) in [
         (Caller::plain(Via::Host), true),
@@ -185,9 +185,10 @@ async fn t6_only_servers_and_operators_may_read_the_usage_of_tasks() {
         (Caller::tls(Some((Role::Server, Some(NODE)))), false),
         (Caller::socket(), false),
     ] {
-        let uri = "/v1/swarmer/task-usage/w";
-        let seen = agent.ask_as(caller, "GET", uri, "").await;
-        assert_eq!(seen.status == 403, is_refused, "{caller:?}: {}", seen.body);
+        for uri in ["/v1/swarmer/task-usage/w", "/v1/swarmer/deploys/shop"] {
+            let seen = agent.ask_as(caller, "GET", uri, "").await;
+            assert_eq!(seen.status == 403, is_refused, "{caller:?}: {}", seen.body);
+        }
     }
 }
 

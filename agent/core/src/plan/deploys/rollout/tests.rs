@@ -69,6 +69,7 @@ impl Swarm {
                 services: services.to_vec(),
                 tasks: Vec::new(),
                 nodes: vec![node("s1"), node("s2")],
+                suspect_nodes: BTreeSet::new(),
             },
             rollout: Rollout::new(goal(services, depends_on, &[]), START + DEADLINE * 1000),
         }
@@ -142,7 +143,11 @@ impl Swarm {
     }
 
     fn stuck(&self) -> Vec<String> {
-        Vec::from_iter(self.rollout.goal.stuck(&self.seen, START))
+        Vec::from_iter(
+            self.rollout
+                .goal
+                .stuck(&self.seen, &["reverted"].into(), START),
+        )
     }
 }
 
@@ -210,7 +215,7 @@ fn a_service_that_crashes_once_while_its_database_starts_succeeds() {
 }
 
 #[test]
-fn exit_code_0_is_fine_unless_docker_restarts_the_container() {
+fn exit_code_0_is_fine_only_for_a_service_that_runs_once() {
     let mut swarm = Swarm::of(&[one_shot("init")]);
     swarm.add("init", 1, "complete", 0);
     swarm.seen.services[0]["UpdateStatus"] = json!({ "State": "paused" });
@@ -222,6 +227,18 @@ fn exit_code_0_is_fine_unless_docker_restarts_the_container() {
     swarm.add("web", 1, "complete", 0);
     swarm.add("web", 1, "ready", 1);
     swarm.fails(1, DEADLINE, &["exited with code 0"]);
+    let (mut with_port, mut on_failure) = (one_shot("web"), one_shot("web"));
+    with_port["Spec"]["EndpointSpec"] = json!({ "Ports": [{ "TargetPort": 80 }] });
+    on_failure["Spec"]["TaskTemplate"]["RestartPolicy"]["Condition"] = json!("on-failure");
+    for server in [with_port, on_failure] {
+        let mut swarm = Swarm::of(&[server]);
+        swarm.add("web", 1, "complete", 0);
+        swarm.fails(
+            1,
+            2,
+            &["is not a job, but its container exited with code 0"],
+        );
+    }
 }
 
 #[test]
@@ -235,9 +252,13 @@ fn healthy_replicas_of_the_old_version_do_not_count() {
 
 #[test]
 fn a_task_on_a_node_that_violates_a_new_constraint_is_outdated() {
-    for (node, result) in [("s1", "succeed"), ("s2", "fail")] {
-        let mut swarm = Swarm::of(&[replicated("web", 1)]);
-        swarm.add("web", 1, "running", -30);
+    for (node, state, result) in [
+        ("s1", "running", "succeed"),
+        ("s1", "complete", "succeed"),
+        ("s2", "running", "fail"),
+    ] {
+        let mut swarm = Swarm::of(&[one_shot("web")]);
+        swarm.add("web", 1, state, -30);
         swarm.seen.services[0]["Spec"]["TaskTemplate"]["Placement"] =
             json!({ "Constraints": [format!("node.hostname == {node}")] });
         assert!(swarm.run(1).1.starts_with(result), "{node}");
@@ -417,4 +438,32 @@ fn only_what_docker_has_given_up_on_is_started_again() {
     swarm.begin_deploy();
     assert_eq!(swarm.stuck(), ["failed", "half"]);
     assert!(!swarm.rollout.goal.is_met(&swarm.seen, START));
+}
+
+#[test]
+fn a_retry_or_a_rollback_does_not_replace_the_replicas_that_still_serve() {
+    for (name, state) in [("web", "ready"), ("reverted", "running")] {
+        let mut swarm = Swarm::of(&[replicated(name, 2)]);
+        swarm.rollout.goal.updated.clear();
+        swarm.seen.services[0]["UpdateStatus"] = json!({ "State": "paused" });
+        swarm.add(name, 1, "failed", -20);
+        swarm.add(name, 1, state, -19);
+        swarm.add(name, 2, "running", -30)["Spec"] = version("old");
+        swarm.begin_deploy();
+        assert!(swarm.stuck().is_empty(), "{name}");
+        assert!(swarm.step(1).starts_with("wait") && swarm.step(3).starts_with("wait"));
+        swarm.set(1, "failed", 4);
+        swarm.add(name, 1, "ready", 4);
+        swarm.fails(4, 5, &["Docker paused the update", "task1"]);
+    }
+}
+
+#[test]
+fn a_replica_whose_agent_is_unreachable_must_outlast_swarms_failure_detection() {
+    let mut swarm = Swarm::of(&[replicated("db", 1)]);
+    swarm.add("db", 1, "running", -30);
+    swarm.step(1);
+    swarm.seen.suspect_nodes.insert("s1".to_owned());
+    assert!(!swarm.rollout.goal.is_met(&swarm.seen, START));
+    assert_eq!(swarm.run(4), (24, "succeed".to_owned()));
 }
