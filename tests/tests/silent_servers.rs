@@ -236,6 +236,8 @@ fn a_lost_quorum_is_told_whoever_died_first() -> Result<()> {
         for (node, before) in [survivor, worker].into_iter().zip(before) {
             let log = node.log();
             let lines = log[before..].lines().filter(|line| !line.is_empty());
+            // A node logs the end of the previous outage up to half a second late.
+            let lines = lines.skip_while(|line| line.contains("has a leader again"));
             let lines: Vec<&str> = lines.collect();
             let shown = lines.join("\n");
             story.phase(&format!("{} logs\n{shown}", node.name()));
