@@ -108,6 +108,11 @@ fn check_stored_data(story: &Story, server: &Server) -> Result<()> {
     // No service has this name, so any HTTP status will do.
     server.sh("curl -sS -m 5 --cacert own.pem https://own.example.com/")?;
 
+    // Unpacking replaced the volume's directory, so the database runs only after the restore. Until then no
+    // deploy or rollback of its stack can succeed.
+    let backups = &answers["GET /v1/swarmer/volumes/shop_db"]["copies"];
+    restores_the_volume(story, server, &backups[0])?;
+
     story.phase("the stack is rolled back to its first deploy");
     let plan = server.json("stack back shop --yes --timeout 2m")?;
     ensure!(
@@ -115,9 +120,6 @@ fn check_stored_data(story: &Story, server: &Server) -> Result<()> {
         "{plan}"
     );
     server.serves("shop.example.com", &stored_ca, "release 1 motto-1 secret")?;
-
-    let backups = &answers["GET /v1/swarmer/volumes/shop_db"]["copies"];
-    restores_the_volume(story, server, &backups[0])?;
     uses_the_acme_account(story, server)
 }
 
