@@ -4,6 +4,7 @@ mod backups;
 mod cuts;
 mod moves;
 mod numbers;
+mod pauses;
 mod postgres;
 pub(crate) mod shop;
 mod unpinned;

@@ -9,6 +9,7 @@ mod containers;
 mod engine;
 mod error;
 mod failover;
+mod inspect;
 mod local;
 mod networks;
 mod pinned;

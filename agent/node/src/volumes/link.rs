@@ -24,6 +24,8 @@ const SILENCE: Duration = Duration::from_secs(5);
 pub(super) struct Link {
     pub(super) node: NodeId,
     pub(super) name: String,
+    /// The node is not asked to pause or resume containers, because the volume has not changed.
+    pub(super) skips_pause: bool,
     store: Arc<Store>,
     stream: FrameStream,
 }
@@ -52,6 +54,7 @@ impl Link {
         Ok(Self {
             node,
             name,
+            skips_pause: false,
             store: Arc::clone(store),
             stream: FrameStream::open(dialed, open).await?,
         })
@@ -71,6 +74,9 @@ impl Link {
         &mut self,
         order: ContainerOrder,
     ) -> Result<T> {
+        if self.skips_pause && matches!(order, ContainerOrder::Pause | ContainerOrder::Resume) {
+            return Ok(serde_json::from_value(serde_json::Value::Null)?);
+        }
         self.ask(Order::Containers(order)).await
     }
 

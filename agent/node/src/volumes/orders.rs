@@ -40,6 +40,8 @@ pub(super) enum FolderOrder {
         moved: bool,
     },
     DropMirror,
+    /// Answer: whether nothing was written since `Install`. Version 0.2.0 does not know this request.
+    IsUnwritten,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -48,13 +50,15 @@ pub(super) enum ContainerOrder {
     List,
     /// Runs a command in one that belongs to these services.
     Run(BTreeSet<String>, String),
-    /// Until `Resume`, the stream's end, or for `LONGEST_STOP`.
+    /// Until `Resume`, the stream's end, or for `LONGEST_STOP` if a container uses the volume.
     Pause,
     /// Fails unless nothing ran since `Pause`.
     Resume,
     /// With so many seconds until they are killed.
     Stop(u64),
     Pull(String),
+    /// Answer: those of these host paths that do not exist. Version 0.2.0 does not know this request.
+    MissingPaths(Vec<String>),
 }
 
 /// Numbers are the tokens with which mirrors are sealed.

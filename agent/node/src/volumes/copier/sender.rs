@@ -1,8 +1,8 @@
-//! The side that reads.
+//! The reading side of the copier. It remembers what the mirror has, and sends the differences.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fs::{File, Metadata};
-use std::io::{self, Read as _};
+use std::io;
 use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
 use std::path::Path;
 use std::time::Duration;
@@ -14,54 +14,65 @@ use serde::{Deserialize, Serialize};
 use twox_hash::XxHash3_128;
 
 use super::attributes::Attributes;
+use super::blocks::{BLOCK, Blocks, ZEROS};
 use super::change::{Change, FileId, FileKind, RawPath, VERSION};
-use super::tree::{naming, open_in};
+use super::scan::{Entry, Stamp, changed_paths};
+use super::tree::{naming, open_in, split_path};
+use swarmer_core::plan::volumes::WriteActivity;
 use swarmer_runtime::pki::random;
 use swarmer_runtime::task::clock;
 
-const BLOCK: usize = 64 * 1024;
-static ZEROS: [u8; BLOCK] = [0; BLOCK];
-/// Changes are sent together up to so many bytes.
+/// Changes are sent in batches of about this many bytes.
 const BATCH: usize = 512 * 1024;
-/// Milliseconds. Files' times are coarse, and a write sets the time before it changes the content.
+/// A ctime is trusted only if it is this many milliseconds older than the last sync. Timestamps are coarse, and a
+/// write sets the time before it changes the content.
 const MARGIN: i64 = 1000;
 
-/// Length, inode, and when the inode changed last. Unlike the other times, programs can't set that one.
-type Stamp = (u64, u64, i64, i64);
-
-/// What the mirror has. After a pass that failed it is worthless.
+/// Describes the content of the mirror. It must be discarded after a pass has failed.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Sender {
-    /// Nobody who writes to the volume can know which blocks have equal hashes.
+    /// The hash seed is random, so that nobody who writes to the volume can construct blocks with equal hashes.
     seed: u64,
-    /// When all was last written to the disk, in Unix milliseconds.
+    /// When the file system was last synced, in Unix milliseconds.
     synced: i64,
-    /// Without a stamp: it may change without getting another one.
-    entries: BTreeMap<RawPath, (FileKind, Option<Stamp>)>,
+    /// The directory of each path is also an entry.
+    entries: BTreeMap<RawPath, Entry>,
+    /// The stamp and the block hashes of each regular file.
     files: HashMap<FileId, (Option<Stamp>, Vec<u128>)>,
 }
 
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Pass {
-    /// Of all files.
+    /// The total length of all files.
     pub(crate) bytes: u64,
     pub(crate) sent: u64,
-    /// Without the sync, which the last pass does not need.
+    /// The duration without the sync, which the final pass does not need.
     pub(crate) took: Duration,
+    /// The number of regular files. Nodes of version 0.2.0 do not report it.
+    #[serde(default)]
+    pub(crate) files: u64,
+    #[serde(default)]
+    pub(crate) activity: WriteActivity,
 }
 
+/// The state of one pass.
 struct Walk<'a> {
     known: &'a mut Sender,
+    root: &'a File,
+    live: bool,
     send: &'a mut dyn FnMut(Vec<Change>) -> io::Result<()>,
     batch: (Vec<Change>, usize),
-    entries: BTreeMap<RawPath, (FileKind, Option<Stamp>)>,
-    files: HashSet<FileId>,
+    /// The paths that this pass has added, removed or replaced, with what the mirror still has there.
+    replaced: BTreeMap<RawPath, Option<FileKind>>,
+    /// The lengths of the files that this pass has read and that have no stamp.
+    unstamped: HashMap<FileId, u64>,
     attributes: Vec<(RawPath, Attributes)>,
+    zeros_hash: u128,
     pass: Pass,
 }
 
 impl Sender {
-    /// For an empty mirror.
+    /// Creates the sender for an empty mirror.
     pub(crate) fn new() -> Self {
         Self {
             seed: random::u64(),
@@ -71,17 +82,26 @@ impl Sender {
         }
     }
 
-    /// For the mirror that is sealed with `token`.
+    /// Serializes the sender for the mirror that is sealed with `token`.
     pub(crate) fn encode(&self, token: u64) -> io::Result<Vec<u8>> {
         postcard::to_stdvec(&(VERSION, token, self)).map_err(io::Error::other)
     }
 
+    /// The first pass of the decoded sender lists all directories, because version 0.2.0 may have stored a
+    /// directory's stamp without all of its content.
     pub(crate) fn decode(bytes: &[u8], token: u64) -> Option<Self> {
         let (head, rest) = postcard::take_from_bytes::<(u32, u64)>(bytes).ok()?;
-        (head == (VERSION, token)).then(|| postcard::from_bytes(rest).ok())?
+        let mut sender: Self =
+            (head == (VERSION, token)).then(|| postcard::from_bytes(rest).ok())??;
+        for (kind, stamp) in sender.entries.values_mut() {
+            if *kind == FileKind::Folder {
+                *stamp = None;
+            }
+        }
+        Some(sender)
     }
 
-    /// Sends what has changed. `live`: programs may write meanwhile.
+    /// Sends what has changed. `live` means that programs may write during the pass.
     pub(crate) fn pass(
         &mut self,
         folder: &Path,
@@ -90,31 +110,46 @@ impl Sender {
     ) -> io::Result<Pass> {
         let root = File::open(folder)?;
         if live {
-            // A page of a memory-mapped file changes without a new time until it was written out.
+            // A dirty page of a memory-mapped file can change without a new ctime. The sync write-protects all
+            // pages, so the next write to any of them updates the ctime.
             self.synced = clock::unix_millis().cast_signed();
             syncfs(&root)?;
         }
         let begun = clock::now();
+        let changed = changed_paths(&root, &self.entries)?;
+        let activity = match changed.is_empty() {
+            true => WriteActivity::Unchanged,
+            false => WriteActivity::Settled,
+        };
         let mut walk = Walk {
+            zeros_hash: XxHash3_128::oneshot_with_seed(self.seed, &ZEROS),
             known: self,
+            root: &root,
+            live,
             send,
             batch: (vec![Change::Version(VERSION)], 0),
-            entries: BTreeMap::new(),
-            files: HashSet::new(),
+            replaced: BTreeMap::new(),
+            unstamped: HashMap::new(),
             attributes: Vec::new(),
-            pass: Pass::default(),
+            pass: Pass {
+                activity,
+                ..Pass::default()
+            },
         };
-        let mut paths = vec![b".".to_vec()];
-        while let Some(path) = paths.pop() {
-            match walk.visit(&root, &path) {
-                Ok(inside) => paths.extend(inside),
-                Err(error) if live && has_vanished(&error) => {}
-                Err(error) => return Err(naming(&path, &error)),
+        for path in changed {
+            // The path is no longer known if its directory has just been removed.
+            if walk.known.entries.contains_key(&path) {
+                walk.update(path)?;
             }
         }
         let pass = walk.finish()?;
         let took = begun.elapsed();
         Ok(Pass { took, ..pass })
+    }
+
+    #[cfg(test)]
+    pub(super) fn set_synced(&mut self, unix_millis: i64) {
+        self.synced = unix_millis;
     }
 
     fn stamp(&self, about: &Metadata) -> Option<Stamp> {
@@ -124,7 +159,7 @@ impl Sender {
     }
 }
 
-/// It was removed or replaced since its folder was listed.
+/// Whether the path was removed or replaced since its directory was listed.
 fn has_vanished(error: &io::Error) -> bool {
     let number = Errno::from_io_error(error);
     matches!(number, Some(Errno::NOENT | Errno::NOTDIR | Errno::LOOP))
@@ -139,70 +174,137 @@ fn reopen(root: &File, path: &[u8], about: &Metadata) -> io::Result<File> {
 }
 
 impl Walk<'_> {
-    /// Returns the paths in it, if it is a folder.
-    fn visit(&mut self, root: &File, path: &[u8]) -> io::Result<Vec<RawPath>> {
-        let found = open_in(root, path, OFlags::PATH)?;
+    /// Brings a known path up to date, together with all new paths below it.
+    fn update(&mut self, path: RawPath) -> io::Result<()> {
+        let mut paths = vec![path];
+        while let Some(path) = paths.pop() {
+            let found = open_in(self.root, &path, OFlags::PATH);
+            // Any other path that vanishes shows that something is writing to the volume right now.
+            let may_vanish = self.live || found.is_err() && self.known.entries.contains_key(&path);
+            match found.and_then(|found| self.visit(&path, &found)) {
+                Ok(new) => paths.extend(new),
+                Err(error) if may_vanish && has_vanished(&error) => self.vanish(&path),
+                Err(error) => return Err(naming(&path, &error)),
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the paths in a directory that are not known yet.
+    fn visit(&mut self, path: &[u8], found: &File) -> io::Result<Vec<RawPath>> {
         let about = found.metadata()?;
         let (kind, stamp) = (about.file_type(), self.known.stamp(&about));
-        let (mut inside, mut attributes) = (Vec::new(), Attributes::basic(&about));
+        let (mut new, mut attributes) = (Vec::new(), Attributes::basic(&about));
         let entry = if kind.is_file() {
             let id = (about.dev(), about.ino());
-            if !self.files.contains(&id) {
-                let before = self.known.files.get(&id).and_then(|(stamp, _)| *stamp);
-                if stamp.is_none() || stamp != before {
-                    self.send_file(id, &reopen(root, path, &about)?, &about)?;
-                }
-                self.files.insert(id);
-                self.pass.bytes += about.len();
+            let before = self.known.files.get(&id).and_then(|(stamp, _)| *stamp);
+            let is_current = match stamp {
+                Some(_) => stamp == before,
+                None => self.unstamped.contains_key(&id),
+            };
+            if !is_current {
+                self.send_file(id, &reopen(self.root, path, &about)?, &about)?;
             }
-            self.entries
-                .insert(path.to_vec(), (FileKind::File(id), None));
-            return Ok(inside);
+            self.record(path, (FileKind::File(id), stamp));
+            return Ok(new);
         } else if kind.is_dir() {
-            let folder = reopen(root, path, &about)?;
+            let folder = reopen(self.root, path, &about)?;
             attributes = Attributes::of(&folder, &about)?;
             for one in Dir::new(folder)? {
                 match one?.file_name().to_bytes() {
                     b"." | b".." => {}
-                    name => inside.push([path, b"/", name].concat()),
+                    name => {
+                        let inside = [path, b"/", name].concat();
+                        if !self.known.entries.contains_key(&inside) {
+                            new.push(inside);
+                        }
+                    }
                 }
             }
             FileKind::Folder
         } else if kind.is_symlink() {
-            FileKind::Symlink(readlinkat(&found, "", Vec::new())?.into_bytes())
+            FileKind::Symlink(readlinkat(found, "", Vec::new())?.into_bytes())
         } else if kind.is_fifo() {
             FileKind::Pipe
         } else if kind.is_socket() {
-            // It ends with the program that listens.
-            return Ok(inside);
+            // A socket is useless without the program that listens on it.
+            if self.known.entries.contains_key(path) {
+                self.vanish(path);
+            }
+            return Ok(new);
         } else {
             return Err(io::Error::other("device files cannot be copied"));
         };
-        let now = (entry, stamp);
-        if stamp.is_none() || self.known.entries.get(path) != Some(&now) {
-            self.attributes.push((path.to_vec(), attributes));
+        self.attributes.push((path.to_vec(), attributes));
+        self.record(path, (entry, stamp));
+        Ok(new)
+    }
+
+    fn record(&mut self, path: &[u8], entry: Entry) {
+        if entry.1.is_none() {
+            self.pass.activity = WriteActivity::Recent;
         }
-        self.entries.insert(path.to_vec(), now);
-        Ok(inside)
+        match self.known.entries.get_mut(path) {
+            Some(known) if known.0 == entry.0 => known.1 = entry.1,
+            known => {
+                if known.is_some() {
+                    self.remove(path);
+                }
+                self.replaced.entry(path.to_vec()).or_default();
+                self.known.entries.insert(path.to_vec(), entry);
+            }
+        }
+    }
+
+    /// Removes a path and everything below it.
+    fn remove(&mut self, path: &[u8]) {
+        // `0` is the character after `/`.
+        let below = [path, b"/"].concat()..[path, b"0"].concat();
+        let below = self
+            .known
+            .entries
+            .range(below)
+            .map(|(path, _)| path.clone());
+        for path in below.chain([path.to_vec()]).collect::<Vec<_>>() {
+            if let Some((kind, _)) = self.known.entries.remove(&path) {
+                self.replaced.entry(path).or_insert(Some(kind));
+            }
+        }
+    }
+
+    /// In a live pass, a path also vanishes while a directory further up is renamed and renamed back. The path's
+    /// own directory keeps its ctime then, so the next pass has to list that directory regardless.
+    fn vanish(&mut self, path: &[u8]) {
+        self.remove(path);
+        if self.live
+            && let Some((_, stamp)) = self.known.entries.get_mut(split_path(path).0)
+        {
+            *stamp = None;
+            self.pass.activity = WriteActivity::Recent;
+        }
     }
 
     fn send_file(&mut self, id: FileId, file: &File, about: &Metadata) -> io::Result<()> {
+        let mut blocks = Blocks::new(file, about)?;
         let (_, had) = self.known.files.remove(&id).unwrap_or_default();
         let (mut hashes, mut length) = (Vec::new(), 0);
-        let mut block = Vec::with_capacity(BLOCK);
-        // What is appended meanwhile waits for the next pass, or this one might never end.
+        // Data that is appended meanwhile waits for the next pass, or this pass might never end.
         while length < about.len() {
-            block.clear();
-            file.take(BLOCK as u64).read_to_end(&mut block)?;
-            let hash = XxHash3_128::oneshot_with_seed(self.known.seed, &block);
+            let (block, hash) = match blocks.read(length)? {
+                Some(block) => (
+                    block,
+                    XxHash3_128::oneshot_with_seed(self.known.seed, block),
+                ),
+                None => (&ZEROS[..], self.zeros_hash),
+            };
             let is_there = match had.get(hashes.len()) {
                 Some(before) => *before == hash,
-                // So holes stay holes.
-                None => block == ZEROS[..block.len()],
+                // Zeros beyond the end of the mirror's file are not sent, so that holes stay holes.
+                None => hash == self.zeros_hash || *block == ZEROS[..block.len()],
             };
             if !is_there {
                 self.pass.sent += block.len() as u64;
-                self.push(Change::Block(id, length, Bytes::copy_from_slice(&block)))?;
+                self.push(Change::Block(id, length, Bytes::copy_from_slice(block)))?;
             }
             hashes.push(hash);
             length += block.len() as u64;
@@ -211,37 +313,61 @@ impl Walk<'_> {
             }
         }
         let stamp = self.known.stamp(about);
+        if stamp.is_none() {
+            self.unstamped.insert(id, about.len());
+        }
+        hashes.shrink_to_fit();
         self.known.files.insert(id, (stamp, hashes));
         self.push(Change::File(id, length, Attributes::of(file, about)?))
     }
 
-    /// Names come after contents, and folders' times after what changes them.
+    /// Sends the names after the contents, and the times of directories after everything that changes them.
     fn finish(mut self) -> io::Result<Pass> {
-        let before = std::mem::take(&mut self.known.entries);
-        let now = std::mem::take(&mut self.entries);
-        for (path, (entry, _)) in before.iter().rev() {
-            if now.get(path).is_none_or(|(other, _)| other != entry) {
+        let replaced = std::mem::take(&mut self.replaced);
+        let mut unlinked = BTreeSet::new();
+        for (path, before) in replaced.iter().rev() {
+            if let Some(FileKind::File(id)) = before {
+                unlinked.insert(*id);
+            }
+            if before.is_some() {
                 self.push(Change::Remove(path.clone()))?;
             }
         }
-        for (path, (entry, _)) in &now {
-            if before.get(path).is_none_or(|(other, _)| other != entry) {
-                self.push(Change::Add(path.clone(), entry.clone()))?;
+        for path in replaced.into_keys() {
+            if let Some((kind, _)) = self.known.entries.get(&path) {
+                self.push(Change::Add(path, kind.clone()))?;
             }
         }
-        let gone = self
-            .known
-            .files
-            .extract_if(|id, _| !self.files.contains(id));
-        for id in gone.map(|(id, _)| id).collect::<Vec<_>>() {
-            self.push(Change::Forget(id))?;
-        }
+        self.forget(unlinked)?;
         while let Some((path, attributes)) = self.attributes.pop() {
             self.push(Change::Attributes(path, attributes))?;
         }
-        self.known.entries = now;
+        for (id, (stamp, _)) in &self.known.files {
+            self.pass.bytes += match stamp {
+                Some((length, ..)) => *length,
+                None => self.unstamped.get(id).copied().unwrap_or(0),
+            };
+        }
+        self.pass.files = self.known.files.len() as u64;
         (self.send)(self.batch.0)?;
         Ok(self.pass)
+    }
+
+    /// Deletes those of the `unlinked` files that have no other name.
+    fn forget(&mut self, mut unlinked: BTreeSet<FileId>) -> io::Result<()> {
+        for (kind, _) in self.known.entries.values() {
+            if unlinked.is_empty() {
+                break;
+            }
+            if let FileKind::File(id) = kind {
+                unlinked.remove(id);
+            }
+        }
+        for id in unlinked {
+            self.known.files.remove(&id);
+            self.push(Change::Forget(id))?;
+        }
+        Ok(())
     }
 
     fn push(&mut self, change: Change) -> io::Result<()> {

@@ -1,10 +1,11 @@
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::fs::{self, File};
-use std::io;
+use std::io::{self, Read as _, Write as _};
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::{FileExt as _, MetadataExt as _, PermissionsExt as _, lchown, symlink};
 use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use proptest::prelude::*;
@@ -13,6 +14,7 @@ use tempfile::TempDir;
 
 use super::change::FileKind;
 use super::*;
+use swarmer_core::plan::volumes::WriteActivity;
 
 struct Pair {
     disk: TempDir,
@@ -38,14 +40,31 @@ impl Pair {
 
     /// Returns how many bytes it sent, after which both sides must be equal.
     fn pass(&mut self, live: bool) -> u64 {
+        self.checked_pass(live).sent
+    }
+
+    fn checked_pass(&mut self, live: bool) -> Pass {
         let from = self.path("");
         let pass = self
             .sender
             .pass(&from, live, &mut |changes| self.mirror.apply(changes));
-        let sent = pass.unwrap().sent;
+        let pass = pass.unwrap();
         assert_eq!(listing(&self.disk.path().join("to/data")), listing(&from));
-        sent
+        let stored = fs::read_dir(self.disk.path().join("to/files")).unwrap();
+        let lengths: Vec<u64> = stored
+            .map(|file| file.unwrap().metadata().unwrap().len())
+            .collect();
+        assert_eq!(
+            (pass.files, pass.bytes),
+            (lengths.len() as u64, lengths.iter().sum())
+        );
+        pass
     }
+}
+
+/// Waits until the sender trusts the timestamps of all files that exist now.
+fn settle() {
+    std::thread::sleep(Duration::from_millis(1100));
 }
 
 /// All that a program can see. Of a file with several names, the first.
@@ -125,8 +144,7 @@ fn only_changed_blocks_are_sent_also_if_name_or_time_hide_them() {
     let file = File::create(pair.path("log.1")).unwrap();
     file.write_all_at(&vec![1; 1 << 20], 0).unwrap();
     let then = file.metadata().unwrap().modified().unwrap();
-    // Only then does the sender trust the file's times.
-    std::thread::sleep(Duration::from_millis(1100));
+    settle();
     assert_eq!(pair.pass(true), 1 << 20);
     let saved = pair.sender.encode(7).unwrap();
     assert!(Sender::decode(&saved, 8).is_none());
@@ -136,6 +154,115 @@ fn only_changed_blocks_are_sent_also_if_name_or_time_hide_them() {
     file.write_all_at(&vec![0; 1 << 16], 1 << 17).unwrap();
     file.set_modified(then).unwrap();
     assert_eq!(pair.pass(false), 1 << 16);
+}
+
+#[test]
+fn v3_a_volume_is_unchanged_only_if_all_timestamps_are_old_and_equal() {
+    let mut pair = Pair::new();
+    fs::create_dir(pair.path("a")).unwrap();
+    fs::write(pair.path("a/rows"), "1").unwrap();
+    let _socket = std::os::unix::net::UnixListener::bind(pair.path("socket")).unwrap();
+    let from = pair.path("");
+    let mut activity = || {
+        let pass = pair
+            .sender
+            .pass(&from, true, &mut |changes| pair.mirror.apply(changes));
+        pass.unwrap().activity
+    };
+    assert_ne!(activity(), WriteActivity::Unchanged);
+    settle();
+    activity();
+    assert_eq!(activity(), WriteActivity::Unchanged);
+    let file = File::options()
+        .write(true)
+        .open(from.join("a/rows"))
+        .unwrap();
+    let then = file.metadata().unwrap().modified().unwrap();
+    file.write_all_at(b"2", 0).unwrap();
+    file.set_modified(then).unwrap();
+    assert_ne!(activity(), WriteActivity::Unchanged);
+    // A ctime that is newer than the sync proves nothing, even if it stays the same.
+    file.write_all_at(b"3", 0).unwrap();
+    for _ in 0..2 {
+        let pass = pair.sender.pass(&from, false, &mut |_| Ok(()));
+        assert_eq!(pass.unwrap().activity, WriteActivity::Recent);
+    }
+}
+
+#[test]
+fn v3_a_write_through_a_memory_map_is_a_change() {
+    const WRITER: &str = "import mmap, sys
+file = open(sys.argv[1], 'r+b'); page = mmap.mmap(file.fileno(), 0)
+for line in sys.stdin: page[0] += 1; print(flush=True)";
+    let mut pair = Pair::new();
+    fs::write(pair.path("mapped"), [1; 4096]).unwrap();
+    if rustix::fs::statfs(pair.path("")).unwrap().f_type == 0x0102_1994 {
+        return eprintln!("skipped: tmpfs does not write-protect pages in a sync");
+    }
+    let mut writer = Command::new("python3");
+    writer.args(["-c", WRITER]).arg(pair.path("mapped"));
+    let mut writer = writer
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .spawn()
+        .unwrap();
+    for _ in 0..2 {
+        writer.stdin.as_mut().unwrap().write_all(b"\n").unwrap();
+        writer
+            .stdout
+            .as_mut()
+            .unwrap()
+            .read_exact(&mut [0])
+            .unwrap();
+        settle();
+        let pass = pair.checked_pass(true);
+        assert_eq!((pass.sent, pass.activity), (4096, WriteActivity::Settled));
+        assert_eq!(pair.checked_pass(true).activity, WriteActivity::Unchanged);
+    }
+    assert!(writer.wait().unwrap().success());
+}
+
+#[test]
+fn holes_are_not_read_and_a_new_hole_replaces_data() {
+    let bytes_read = || -> u64 {
+        let counters = fs::read_to_string("/proc/thread-self/io").unwrap();
+        counters.split_whitespace().nth(1).unwrap().parse().unwrap()
+    };
+    let mut pair = Pair::new();
+    let file = File::create(pair.path("sparse")).unwrap();
+    file.write_all_at(&vec![1; 70_000], (8 << 20) - 5).unwrap();
+    file.set_len((32 << 20) + 7).unwrap();
+    let (from, before) = (pair.path(""), bytes_read());
+    pair.sender
+        .pass(&from, false, &mut |changes| pair.mirror.apply(changes))
+        .unwrap();
+    let file_system = i128::from(rustix::fs::fstatfs(&file).unwrap().f_type);
+    assert!(bytes_read() - before < 1 << 20 || !blocks::RELIABLE_HOLES.contains(&file_system));
+    assert_eq!(pair.pass(false), 0);
+    file.set_len(0).unwrap();
+    file.set_len(32 << 20).unwrap();
+    assert_eq!(pair.pass(false), 3 << 16);
+}
+
+#[test]
+fn a_file_that_is_briefly_out_of_reach_is_found_again() {
+    let mut pair = Pair::new();
+    fs::create_dir_all(pair.path("a/b")).unwrap();
+    fs::write(pair.path("0"), vec![1; 1 << 20]).unwrap();
+    fs::write(pair.path("a/b/rows"), "1").unwrap();
+    settle();
+    pair.pass(true);
+    fs::write(pair.path("0"), vec![2; 1 << 20]).unwrap();
+    fs::write(pair.path("a/b/rows"), "2").unwrap();
+    let [from, here, away] = ["", "a", "away"].map(|name| pair.path(name));
+    // The first batch is sent after the scan, while the pass is reading `0`.
+    let mut send = |changes| {
+        let _ = fs::rename(&here, &away);
+        pair.mirror.apply(changes)
+    };
+    assert_eq!(pair.sender.pass(&from, true, &mut send).unwrap().files, 1);
+    fs::rename(away, here).unwrap();
+    pair.pass(false);
 }
 
 #[test]
@@ -204,5 +331,20 @@ proptest! {
             }
         }
         pair.pass(false);
+    }
+
+    #[test]
+    fn the_mirror_follows_changes_between_trusted_timestamps(rounds in prop::collection::vec(prop::collection::vec((0..8_u8, 0..5_usize, 0..5_usize, 0..200_000_u64), 0..6), 0..10)) {
+        let mut pair = Pair::new();
+        let paths = ["a", "a-b", "a/a", "a-b/c", "a/a/d"].map(|name| pair.path(name));
+        pair.sender.set_synced(i64::MAX);
+        for steps in rounds {
+            // Trusting all timestamps is correct if the file system's clock ticks between a pass and a change.
+            std::thread::sleep(Duration::from_millis(11));
+            for (kind, one, other, number) in steps {
+                drop(change(kind, &paths[one], &paths[other], number));
+            }
+            pair.pass(false);
+        }
     }
 }

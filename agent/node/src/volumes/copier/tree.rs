@@ -1,10 +1,11 @@
 //! Paths in a folder whose content is not trusted.
 
-use std::fs::{self, File};
+use std::fs::{self, File, Metadata};
 use std::io;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
-use rustix::fs::{Mode, OFlags, ResolveFlags, openat2};
+use rustix::fs::{Dir, Mode, OFlags, ResolveFlags, openat2};
 
 /// A pipe does not block this.
 pub(super) fn open_in(root: &File, path: &[u8], flags: OFlags) -> io::Result<File> {
@@ -26,6 +27,47 @@ pub(super) fn parent_in<'p>(root: &File, path: &'p [u8]) -> io::Result<(File, &'
         }
         _ => Err(io::ErrorKind::InvalidFilename.into()),
     }
+}
+
+/// Splits a path of the sender into its directory and its last name. Both are `.` for the root directory.
+pub(super) fn split_path(path: &[u8]) -> (&[u8], &[u8]) {
+    let mut start = path.len();
+    while start > 0 && path[start - 1] != b'/' {
+        start -= 1;
+    }
+    match start {
+        0 => (b".", path),
+        _ => (&path[..start - 1], &path[start..]),
+    }
+}
+
+/// Whether anything in `folder` was written, created or removed after `reference` was last modified.
+pub(crate) fn has_changed_since(folder: &Path, reference: &Metadata) -> io::Result<bool> {
+    let (root, since) = (
+        File::open(folder)?,
+        (reference.mtime(), reference.mtime_nsec()),
+    );
+    let mut paths = vec![b".".to_vec()];
+    while let Some(path) = paths.pop() {
+        let about = open_in(&root, &path, OFlags::PATH)?.metadata()?;
+        let changed = match &path[..] {
+            // Renaming the directory itself changes its ctime.
+            b"." => (about.mtime(), about.mtime_nsec()),
+            _ => (about.ctime(), about.ctime_nsec()),
+        };
+        if changed > since {
+            return Ok(true);
+        }
+        if about.is_dir() {
+            for one in Dir::new(open_in(&root, &path, OFlags::DIRECTORY)?)? {
+                match one?.file_name().to_bytes() {
+                    b"." | b".." => {}
+                    name => paths.push([&path[..], b"/", name].concat()),
+                }
+            }
+        }
+    }
+    Ok(false)
 }
 
 pub(super) fn naming(path: &[u8], error: &io::Error) -> io::Error {

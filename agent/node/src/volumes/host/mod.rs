@@ -1,5 +1,7 @@
-//! This node's part: it says what its disk has, and carries out the orders of jobs.
+//! The part of pinned volumes that runs on every node. It reports which volumes are on the node's disk, and
+//! executes the requests of jobs.
 
+mod health_watch;
 mod pause;
 mod restic;
 mod session;
@@ -13,6 +15,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use pause::Pauses;
 use volume_dir::VolumeDir;
 
 use super::error::{Result, refused};
@@ -29,11 +32,13 @@ use swarmer_runtime::task::{Chain, Looper, Next, Round, Shutdown, clock};
 /// The stream of a job whose server has died ends after 11 s.
 const LOCKED_WITHIN: Duration = Duration::from_secs(60);
 const UPKEEP: Duration = Duration::from_mins(1);
+const UPKEEP_RETRY: Duration = Duration::from_secs(2);
 
 pub struct Host {
     node: Arc<LocalNode>,
     disk: DataDir,
     engine: Arc<LocalEngine>,
+    pauses: Arc<Pauses>,
     /// On servers with a registry.
     images: Option<Images>,
     /// A manager without a quorum does not say it.
@@ -59,6 +64,7 @@ impl Host {
         Arc::new(Self {
             node,
             disk,
+            pauses: Pauses::new(Arc::clone(&engine)),
             engine,
             images,
             root: Mutex::default(),
@@ -67,13 +73,21 @@ impl Host {
         })
     }
 
-    /// Ends what jobs have left behind, and deletes what has expired.
+    /// Cleans up after jobs, deletes expired directories, and watches containers after a pause. When the agent
+    /// stops, this ends all pauses before it returns.
     pub(crate) async fn keep_up(self: Arc<Self>, shutdown: Shutdown) {
+        let upkeep = Upkeep {
+            host: Arc::clone(&self),
+            has_found_containers: false,
+        };
+        let health = Looper::new("health of resumed containers", UPKEEP, &shutdown);
         // A round may wait for an engine without a quorum.
         tokio::select! {
-            () = Looper::new("volume directories", UPKEEP, &shutdown).run(Upkeep(self)) => {}
+            () = Looper::new("volume directories", UPKEEP, &shutdown).run(upkeep) => {}
+            () = health.run(&self.pauses.health) => {}
             () = shutdown.begun() => {}
         }
+        self.pauses.end_all().await;
     }
 
     pub(super) fn set_leaving(&self, leaving: bool) {
@@ -142,12 +156,13 @@ impl Host {
         Err(refused(format!("another operation is using {volume}")))
     }
 
-    /// Unless a job works on it.
-    async fn tidy(&self, shelf: &VolumeDir) {
+    /// Cleans up unless a job is using the volume. Returns false if containers may have been left paused.
+    async fn tidy(&self, shelf: &VolumeDir) -> bool {
         let Some(locked) = self.try_lock(shelf, random::u64()) else {
-            return;
+            return true;
         };
-        let resumed = pause::resume(&self.engine, &locked).await;
+        let resumed = self.pauses.resume(&locked).await;
+        let is_resumed = resumed.is_ok();
         let cleared = blocking(move || {
             locked.clear()?;
             Ok(locked.expire(clock::unix_millis())?)
@@ -155,10 +170,24 @@ impl Host {
         if let Err(error) = resumed.and(cleared.await) {
             tracing::warn!(volume = shelf.volume, "cleanup failed: {}", Chain(&error));
         }
+        is_resumed
+    }
+
+    /// Watches all containers on these volumes, because the previous agent may have paused any of them.
+    async fn watch_containers(&self, directories: &[VolumeDir]) -> Result {
+        for directory in directories {
+            for user in self.engine.users_of(&directory.volume).await? {
+                self.pauses.health.add(user.id);
+            }
+        }
+        Ok(())
     }
 }
 
-struct Upkeep(Arc<Host>);
+struct Upkeep {
+    host: Arc<Host>,
+    has_found_containers: bool,
+}
 
 impl Round for Upkeep {
     type Error = Infallible;
@@ -169,13 +198,19 @@ impl Round for Upkeep {
 
     async fn round(&mut self) -> std::result::Result<Next, Infallible> {
         // An engine that does not answer is reported elsewhere.
-        let Ok(root) = self.0.root().await else {
-            return Ok(Next::After(Duration::from_secs(2)));
+        let Ok(root) = self.host.root().await else {
+            return Ok(Next::After(UPKEEP_RETRY));
         };
-        for shelf in VolumeDir::all(&root) {
-            self.0.tidy(&shelf).await;
+        let (directories, mut next) = (VolumeDir::all(&root), Next::OnTick);
+        for directory in &directories {
+            if !self.host.tidy(directory).await {
+                next = Next::After(UPKEEP_RETRY);
+            }
         }
-        Ok(Next::OnTick)
+        if !self.has_found_containers {
+            self.has_found_containers = self.host.watch_containers(&directories).await.is_ok();
+        }
+        Ok(next)
     }
 }
 

@@ -1,82 +1,155 @@
-//! Pauses a volume's containers for a copy's last pass. They go on whatever becomes of the job or the agent.
+//! Pauses a volume's containers for the final pass of a backup.
+//!
+//! A pause ends when the job ends it or goes away, after [`LONGEST_STOP`], or when the agent stops. If the agent
+//! is killed, the next agent finds the container IDs in the volume's directory and resumes the containers.
 
 use std::fs;
 use std::sync::Arc;
+use std::time::Duration;
 
-use tokio::sync::oneshot;
+use tokio::sync::{RwLock, oneshot};
 
+use super::health_watch::HealthWatch;
 use super::volume_dir::{PAUSED, VolumeDir};
 use crate::docker::LocalEngine;
-use crate::volumes::error::{Result, refused};
+use crate::volumes::error::{Result, VolumeError, refused};
 use swarmer_core::plan::volumes::LONGEST_STOP;
-use swarmer_runtime::task::{self, TaskHandle};
+use swarmer_runtime::task::{self, Shutdown, TaskHandle};
 
-/// Dropping it ends the pause.
+/// How often the engine is asked whether a container has started on a volume that had none.
+const UNUSED_POLL: Duration = Duration::from_millis(500);
+
+/// All pauses on this node.
+pub(super) struct Pauses {
+    engine: Arc<LocalEngine>,
+    stopping: Shutdown,
+    /// Each pause holds a read lock until it has resumed its containers.
+    active: RwLock<()>,
+    pub(super) health: HealthWatch,
+}
+
+/// Dropping this value ends the pause.
 pub(super) struct Pause {
     end: oneshot::Sender<()>,
     task: TaskHandle<Result>,
 }
 
-impl Pause {
-    pub(super) async fn begin(engine: Arc<LocalEngine>, shelf: Arc<VolumeDir>) -> Result<Self> {
-        let ((end, ended), (begin, begun)) = (oneshot::channel(), oneshot::channel());
-        let task = task::spawn("pause for a copy", async move {
-            let stood_still = hold(&engine, &shelf, begin, ended).await;
-            resume(&engine, &shelf).await.and(stood_still)
-        });
-        let pause = Self { end, task };
-        match begun.await {
-            Ok(()) => Ok(pause),
-            Err(error) => pause.end().await.and(Err(refused(error))),
-        }
-    }
+fn agent_is_stopping() -> VolumeError {
+    refused("the backup was cancelled because the agent is stopping")
+}
 
-    /// Fails unless nothing has run on the volume meanwhile.
+fn containers_changed() -> VolumeError {
+    refused("a container started or stopped during the final pass of the backup")
+}
+
+impl Pause {
+    /// Fails if a container may have run on the volume during the pause.
     pub(super) async fn end(self) -> Result {
         drop(self.end);
         self.task.join().await.map_err(refused)?
     }
 }
 
-async fn hold(
-    engine: &LocalEngine,
-    shelf: &VolumeDir,
-    begin: oneshot::Sender<()>,
-    ended: oneshot::Receiver<()>,
-) -> Result {
-    let users = engine.users_of(&shelf.volume).await?;
-    let running = users.iter().filter(|user| !user.paused);
-    let running: Vec<&str> = running.map(|user| user.id.as_str()).collect();
-    // For the next agent. No sync: no container outlives a power cut.
-    fs::write(shelf.path(PAUSED), running.join("\n"))?;
-    for container in running {
-        engine.set_paused(container, true).await?;
+impl Pauses {
+    pub(super) fn new(engine: Arc<LocalEngine>) -> Arc<Self> {
+        Arc::new(Self {
+            health: HealthWatch::new(Arc::clone(&engine)),
+            engine,
+            stopping: Shutdown::new(),
+            active: RwLock::default(),
+        })
     }
-    let _ = begin.send(());
-    if tokio::time::timeout(LONGEST_STOP, ended).await.is_err() {
-        let most = LONGEST_STOP.as_secs();
-        return Err(refused(format!(
-            "the backup did not finish within the {most} s for which containers may be paused, so they were resumed"
-        )));
-    }
-    let after = engine.users_of(&shelf.volume).await?;
-    match after.len() == users.len() && after.iter().all(|user| user.paused) {
-        true => Ok(()),
-        false => Err(refused(
-            "a container started or stopped during the final pass of the backup",
-        )),
-    }
-}
 
-/// Those that a person has paused stay so.
-pub(super) async fn resume(engine: &LocalEngine, shelf: &VolumeDir) -> Result {
-    let Ok(ours) = fs::read_to_string(shelf.path(PAUSED)) else {
-        return Ok(());
-    };
-    for user in engine.users_of(&shelf.volume).await? {
-        if user.paused && ours.contains(&user.id) {
-            engine.set_paused(&user.id, false).await?;
+    pub(super) async fn begin(self: &Arc<Self>, directory: Arc<VolumeDir>) -> Result<Pause> {
+        let ((end, ended), (begin, begun)) = (oneshot::channel(), oneshot::channel());
+        let this = Arc::clone(self);
+        let task = task::spawn("pause for a backup", async move {
+            let _active = this.active.read().await;
+            let stood_still = this.hold(&directory, begin, ended).await;
+            this.resume(&directory).await.and(stood_still)
+        });
+        let pause = Pause { end, task };
+        match begun.await {
+            Ok(()) => Ok(pause),
+            Err(error) => pause.end().await.and(Err(refused(error))),
         }
     }
-    Ok(fs::remove_file(shelf.path(PAUSED))?)
+
+    /// Ends all pauses and refuses new ones. Returns when the containers have been resumed.
+    pub(super) async fn end_all(&self) {
+        self.stopping.begin();
+        drop(self.active.write().await);
+    }
+
+    async fn hold(
+        &self,
+        directory: &VolumeDir,
+        begin: oneshot::Sender<()>,
+        ended: oneshot::Receiver<()>,
+    ) -> Result {
+        if self.stopping.is_begun() {
+            return Err(agent_is_stopping());
+        }
+        // Otherwise the list of containers that an earlier pause has left behind would be overwritten.
+        self.resume(directory).await?;
+        let users = self.engine.users_of(&directory.volume).await?;
+        let running = users.iter().filter(|user| !user.paused);
+        let running: Vec<&str> = running.map(|user| user.id.as_str()).collect();
+        // The file needs no sync, because no container outlives a power cut.
+        fs::write(directory.path(PAUSED), running.join("\n"))?;
+        for container in running {
+            self.engine.set_paused(container, true).await?;
+        }
+        let _ = begin.send(());
+        tokio::select! {
+            _ = ended => {}
+            () = self.stopping.begun() => return Err(agent_is_stopping()),
+            error = self.first_user(&directory.volume), if users.is_empty() => return Err(error),
+            () = tokio::time::sleep(LONGEST_STOP), if !users.is_empty() => {
+                let most = LONGEST_STOP.as_secs();
+                return Err(refused(format!(
+                    "the backup did not finish within the {most} s for which containers may be paused, so they were resumed"
+                )));
+            }
+        }
+        let after = self.engine.users_of(&directory.volume).await?;
+        match after.len() == users.len() && after.iter().all(|user| user.paused) {
+            true => Ok(()),
+            false => Err(containers_changed()),
+        }
+    }
+
+    /// Waits until a container uses the volume. An unused volume has no time limit, so a container could
+    /// otherwise start, write and exit unnoticed during a long final pass.
+    async fn first_user(&self, volume: &str) -> VolumeError {
+        loop {
+            tokio::time::sleep(UNUSED_POLL).await;
+            match self.engine.users_of(volume).await {
+                Ok(users) if users.is_empty() => {}
+                Ok(_) => return containers_changed(),
+                Err(error) => return error.into(),
+            }
+        }
+    }
+
+    /// Resumes the containers that a backup has paused. Containers that an operator has paused stay paused.
+    pub(super) async fn resume(&self, directory: &VolumeDir) -> Result {
+        let Ok(ours) = fs::read_to_string(directory.path(PAUSED)) else {
+            return Ok(());
+        };
+        let mut resumed = Ok(());
+        for user in self.engine.users_of(&directory.volume).await? {
+            if !ours.contains(&user.id) {
+                continue;
+            }
+            // A container that is listed as running may still be in a pause request that has timed out.
+            let result = self.engine.set_paused(&user.id, false).await;
+            if user.paused {
+                resumed = resumed.and(result);
+            }
+            self.health.add(user.id);
+        }
+        resumed?;
+        Ok(fs::remove_file(directory.path(PAUSED))?)
+    }
 }

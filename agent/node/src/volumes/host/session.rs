@@ -155,6 +155,7 @@ impl Session<'_> {
                     return Ok(json!(shelf.install(mirror.ok_or_else(out_of_turn)?, mark)?));
                 }
                 SetAside { moved } => return Ok(json!(shelf.set_aside(moved)?)),
+                FolderOrder::IsUnwritten => return Ok(json!(shelf.is_unwritten()?)),
                 DropMirror => Mirror::remove(&shelf.path(MIRROR))?,
             }
             Ok(Value::Null)
@@ -183,9 +184,14 @@ impl Session<'_> {
                     }
                 }
             }
-            ContainerOrder::Pause => {
-                self.pause = Some(Pause::begin(Arc::clone(engine), shelf).await?)
+            ContainerOrder::MissingPaths(mut paths) => {
+                let missing = blocking(move || {
+                    paths.retain(|path| matches!(fs::exists(path), Ok(false)));
+                    Ok(json!(paths))
+                });
+                return missing.await;
             }
+            ContainerOrder::Pause => self.pause = Some(self.host.pauses.begin(shelf).await?),
             ContainerOrder::Resume => self.pause.take().ok_or_else(out_of_turn)?.end().await?,
             ContainerOrder::Stop(grace) => {
                 for user in engine.users_of(&shelf.volume).await? {

@@ -7,7 +7,7 @@ use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
-use crate::volumes::copier::{Mirror, remove_all};
+use crate::volumes::copier::{Mirror, has_changed_since, remove_all};
 use crate::volumes::error::{Result, refused};
 use swarmer_core::plan::volumes::Holding;
 use swarmer_runtime::disk;
@@ -139,6 +139,12 @@ impl VolumeDir {
         Ok(disk::replace(&self.path(MARK), text.as_bytes(), 0o600)?)
     }
 
+    /// Whether nothing was written to the directory since this node became its owner.
+    pub(super) fn is_unwritten(&self) -> Result<bool> {
+        let adopted = fs::metadata(self.path(MARK))?;
+        Ok(!has_changed_since(&self.data(), &adopted)?)
+    }
+
     pub(super) fn hold(&self) -> Result {
         rename(&self.data(), &self.path(HELD))
     }
@@ -200,6 +206,30 @@ impl VolumeDir {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn v2_any_write_on_the_new_owner_is_noticed() {
+        let writes: [fn(&Path) -> io::Result<()>; 4] = [
+            |data| fs::write(data.join("a/rows"), "2"),
+            |data| fs::remove_file(data.join("a/rows")),
+            |data| fs::write(data.join("new"), ""),
+            |data| fs::remove_dir_all(data.join("a")),
+        ];
+        for write in writes {
+            let root = tempfile::tempdir().unwrap();
+            let directory = VolumeDir::new(root.path(), "db");
+            directory.make().unwrap();
+            fs::create_dir_all(directory.data().join("a")).unwrap();
+            fs::write(directory.data().join("a/rows"), "1").unwrap();
+            directory.adopt(7).unwrap();
+            // A task takes longer to start than one tick of the file system's clock.
+            std::thread::sleep(Duration::from_millis(20));
+            directory.hold().unwrap();
+            assert!(directory.is_unwritten().unwrap());
+            write(&directory.data()).unwrap();
+            assert!(!directory.is_unwritten().unwrap());
+        }
+    }
 
     #[test]
     fn v4_only_what_another_node_has_is_deleted_after_a_week() {

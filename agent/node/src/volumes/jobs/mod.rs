@@ -3,6 +3,7 @@
 
 mod backup;
 mod labels;
+mod move_result;
 mod moving;
 mod transfer;
 

@@ -1,16 +1,27 @@
-//! Gives volumes another home: with the data of the one before, or of a copy.
+//! Moves and restores volumes. Both give them a new owner, with the data of the previous owner or of a backup.
 
 use super::Work;
-use super::transfer::{Transfer, catch_up};
+use super::move_result::RunningServices;
+use super::transfer::{Transfer, catch_up_for_move};
 use crate::volumes::error::{Result, refused};
+use crate::volumes::link::Link;
 use crate::volumes::orders::{ContainerOrder, FolderOrder, Order, ResticOrder};
 use crate::volumes::record;
 use swarmer_core::model::{MemberStatus, NodeId, duration};
 use swarmer_core::plan::volumes::{Home, Kind};
 use swarmer_runtime::pki::random;
-use swarmer_runtime::task::clock;
+use swarmer_runtime::task::{Chain, clock};
+
+/// Sets aside the directories of former owners. If that fails, another job does it when the node is back.
+async fn retire(owners: Vec<&mut Link>) {
+    for owner in owners {
+        let order = FolderOrder::SetAside { moved: true };
+        let _ = owner.folder::<Option<String>>(order).await;
+    }
+}
 
 impl Work {
+    /// An `urgent` move evacuates a node. It is not checked, and never moves back.
     pub(super) async fn move_to(&mut self, to: NodeId, urgent: bool) -> Result {
         let mut transfers = Vec::new();
         for (name, volume) in &self.volumes {
@@ -30,7 +41,15 @@ impl Work {
             first.to.name
         );
         self.pull_images(first).await?;
-        catch_up(&mut transfers, urgent).await?;
+        if !urgent {
+            self.check_new_node(first).await?;
+        }
+        catch_up_for_move(&mut transfers, urgent).await?;
+        let previous = self.volumes.clone();
+        let running = match urgent {
+            true => RunningServices::new(),
+            false => self.running_services().await?,
+        };
 
         let stopped = clock::now();
         self.stop_services(transfers.iter_mut().map(|one| &mut one.from).collect())
@@ -43,14 +62,35 @@ impl Work {
         self.install(&mut transfers).await?;
         let started = self.start_services().await;
         let away = duration::age(duration::millis(stopped.elapsed()));
-        for transfer in &mut transfers {
-            // Otherwise another job does it when the node is back.
-            let order = FolderOrder::SetAside { moved: true };
-            let _ = transfer.from.folder::<Option<String>>(order).await;
+        let failure = match self.nodes.iter().find(|node| node.id == to) {
+            Some(node) if started.is_ok() => self.start_failure(&running, node).await,
+            _ => None,
+        };
+        if let Some(why) = &failure {
+            let moved_back = self.move_back(&mut transfers, &previous).await;
+            let failed = |error| {
+                refused(format!(
+                    "{why}. Moving the volume back failed: {}",
+                    Chain(&error)
+                ))
+            };
+            if moved_back.map_err(failed)? {
+                retire(transfers.iter_mut().map(|one| &mut one.to).collect()).await;
+                self.tell(format!("{what}, and back again"), why.clone())
+                    .await;
+                return Err(refused(format!(
+                    "{why}. Nothing was written there, so the volume was moved back"
+                )));
+            }
         }
+        retire(transfers.iter_mut().map(|one| &mut one.from).collect()).await;
         self.tell(what, format!("its services were stopped for {away}"))
             .await;
-        started
+        failure.map_or(started, |why| {
+            Err(refused(format!(
+                "{why}. The volume stays there, because it may have been written to or its previous node accepts no tasks. Fix the service, or move the volume again"
+            )))
+        })
     }
 
     pub(super) async fn restore(

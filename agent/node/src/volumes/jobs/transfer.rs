@@ -1,18 +1,28 @@
-//! The copier between two nodes.
+//! Runs the copier between two nodes.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use crate::volumes::copier::Pass;
 use crate::volumes::error::{Result, refused};
 use crate::volumes::link::Link;
-use crate::volumes::orders::CopierOrder;
-use swarmer_core::plan::volumes::{LONGEST_STOP, is_last_live_pass};
+use crate::volumes::orders::{ContainerOrder, CopierOrder};
+use swarmer_core::plan::volumes::{
+    LONGEST_STOP, WriteActivity, final_pass_refusal, is_last_live_pass,
+};
+use swarmer_runtime::pki::random;
+use swarmer_runtime::task::clock;
 
 pub(super) struct Transfer {
     pub(super) volume: String,
     pub(super) from: Link,
     pub(super) to: Link,
-    /// The volume's size in the last pass.
+    /// The volume's size in the most recent pass.
     pub(super) bytes: u64,
+    latest: Pass,
+    /// Whether the transfer builds on the mirror of an earlier backup.
+    reuses_mirror: bool,
+    /// When the pause for a backup's final pass runs out.
+    pause_ends: Option<Instant>,
 }
 
 impl Transfer {
@@ -25,38 +35,117 @@ impl Transfer {
             from,
             to,
             bytes: 0,
+            latest: Pass::default(),
+            reuses_mirror: keep,
+            pause_ends: None,
         })
     }
 
     pub(super) async fn pass(&mut self, live: bool) -> Result<Duration> {
+        // A pass without a pause could spoil the consistent state that the mirror already has.
+        if self.from.skips_pause {
+            return Ok(Duration::ZERO);
+        }
         let pass = self.from.pass_to(&mut self.to, live).await?;
         tracing::debug!(volume = self.volume, live, ?pass, "finished a copy pass");
-        self.bytes = pass.bytes;
+        (self.bytes, self.latest) = (pass.bytes, pass);
         if live {
             self.to.copier::<()>(CopierOrder::Sync).await?;
         }
+        if self.pause_ends.is_some_and(|end| clock::now() > end) {
+            self.seal().await?;
+            return Err(refused(format!(
+                "the backup did not finish within the {} s for which containers may be paused, so they were resumed",
+                LONGEST_STOP.as_secs()
+            )));
+        }
         Ok(pass.took)
+    }
+
+    /// Ends the transfer so that the next one can build on the mirror.
+    async fn seal(&mut self) -> Result {
+        let token = random::u64();
+        self.to.copier::<()>(CopierOrder::Seal(token)).await?;
+        self.from.copier(CopierOrder::Seal(token)).await
     }
 }
 
-/// Copies while the services run, until the next pass will be short. `urgent`: or no shorter.
+/// Prepares the final pass of a backup, which must follow at once. If no volume is changing, the mirrors are
+/// already consistent, and the pause and the final pass are skipped. `urgent` lifts the time limit.
 pub(super) async fn catch_up(transfers: &mut [Transfer], urgent: bool) -> Result {
-    let mut took = Vec::new();
-    while !is_last_live_pass(&took) {
-        let mut together = Duration::ZERO;
-        for transfer in &mut *transfers {
-            together = together.saturating_add(transfer.pass(true).await?);
+    let mut took = live_passes(transfers).await?;
+    if activity(transfers) == WriteActivity::Settled {
+        took.push(live_pass(transfers).await?);
+    }
+    // All volumes must be unchanged in the same round, so that their mirrors show the same moment.
+    if activity(transfers) == WriteActivity::Unchanged {
+        for transfer in transfers {
+            transfer.from.skips_pause = true;
         }
-        took.push(together);
+        return Ok(());
     }
-    match took.last().filter(|last| !urgent && **last > LONGEST_STOP) {
-        None => Ok(()),
-        Some(last) => Err(refused(format!(
-            "the volume changes faster than it can be copied: copy pass {} still took {} s, and services may be \
-             stopped for at most {} s. Scale them to 0 first, or wait for a quieter time",
-            took.len(),
-            last.as_secs(),
-            LONGEST_STOP.as_secs()
-        ))),
+    let is_limited = !urgent && is_in_use(transfers).await?;
+    if let Some(why) = final_pass_refusal(&took, files(transfers), is_limited) {
+        for transfer in transfers {
+            transfer.seal().await?;
+        }
+        return Err(refused(why));
     }
+    for transfer in transfers {
+        transfer.pause_ends = is_limited.then(|| clock::now() + LONGEST_STOP);
+    }
+    Ok(())
+}
+
+/// Prepares the final pass of a move. `urgent` lifts the time limit.
+pub(super) async fn catch_up_for_move(transfers: &mut [Transfer], urgent: bool) -> Result {
+    let took = live_passes(transfers).await?;
+    let is_limited = !urgent && is_in_use(transfers).await?;
+    let Some(why) = final_pass_refusal(&took, files(transfers), is_limited) else {
+        return Ok(());
+    };
+    // The owner remembers only one mirror. Sealing a new one would invalidate the mirror of the backups.
+    for transfer in transfers.iter_mut().filter(|one| one.reuses_mirror) {
+        transfer.seal().await?;
+    }
+    Err(refused(why))
+}
+
+/// Copies while the services run, until the passes are short or stop getting shorter. Returns their durations.
+async fn live_passes(transfers: &mut [Transfer]) -> Result<Vec<Duration>> {
+    let mut took = Vec::new();
+    loop {
+        took.push(live_pass(transfers).await?);
+        if is_last_live_pass(&took) || activity(transfers) == WriteActivity::Unchanged {
+            return Ok(took);
+        }
+    }
+}
+
+async fn live_pass(transfers: &mut [Transfer]) -> Result<Duration> {
+    let mut together = Duration::ZERO;
+    for transfer in transfers {
+        together = together.saturating_add(transfer.pass(true).await?);
+    }
+    Ok(together)
+}
+
+fn activity(transfers: &[Transfer]) -> WriteActivity {
+    let all = transfers.iter().map(|one| one.latest.activity);
+    all.min().unwrap_or_default()
+}
+
+fn files(transfers: &[Transfer]) -> u64 {
+    let all = transfers.iter().map(|one| one.latest.files);
+    all.fold(0, u64::saturating_add)
+}
+
+async fn is_in_use(transfers: &mut [Transfer]) -> Result<bool> {
+    for transfer in transfers {
+        let users: Vec<(String, String)> = transfer.from.containers(ContainerOrder::List).await?;
+        if !users.is_empty() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }

@@ -1,0 +1,85 @@
+//! Watches the health of containers after a pause, and stops those that hang so that Swarm replaces them.
+//! [`after_pause`] explains why Swarm does not notice them by itself.
+
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+use tokio::sync::Notify;
+
+use crate::docker::{EngineError, LocalEngine};
+use swarmer_core::plan::docker::json::string;
+use swarmer_core::plan::volumes::{AfterPause, after_pause};
+use swarmer_runtime::task::{Next, Round, clock};
+
+const POLL: Duration = Duration::from_secs(2);
+/// Docker's default, in seconds. Only managers can read a service's own stop grace period.
+const STOP_GRACE: u64 = 10;
+
+pub(super) struct HealthWatch {
+    engine: Arc<LocalEngine>,
+    /// The IDs of containers that may not have passed a health check since they were paused.
+    containers: Mutex<BTreeSet<String>>,
+    added: Notify,
+}
+
+impl HealthWatch {
+    pub(super) fn new(engine: Arc<LocalEngine>) -> Self {
+        Self {
+            engine,
+            containers: Mutex::default(),
+            added: Notify::new(),
+        }
+    }
+
+    pub(super) fn add(&self, container: String) {
+        self.containers.lock().insert(container);
+        self.added.notify_one();
+    }
+
+    /// Returns whether the container has to be checked again.
+    async fn check(&self, id: &str) -> Result<bool, EngineError> {
+        let container = self.engine.inspect_container(id).await?;
+        let started = OffsetDateTime::parse(string(&container["State"]["StartedAt"]), &Rfc3339);
+        let uptime = started
+            .ok()
+            .and_then(|started| clock::wall().duration_since(started.into()).ok());
+        let decision = after_pause(&container, uptime.unwrap_or_default());
+        if decision == AfterPause::Stop {
+            tracing::warn!(
+                container = string(&container["Name"]).trim_start_matches('/'),
+                "stopping a container that has failed its health checks since a backup paused it"
+            );
+            let grace = container["Config"]["StopTimeout"].as_u64();
+            self.engine
+                .stop_container(id, grace.unwrap_or(STOP_GRACE))
+                .await?;
+        }
+        Ok(decision == AfterPause::Watch)
+    }
+}
+
+impl Round for &HealthWatch {
+    type Error = Infallible;
+
+    async fn wake(&mut self) {
+        self.added.notified().await;
+    }
+
+    async fn round(&mut self) -> Result<Next, Infallible> {
+        let containers = std::mem::take(&mut *self.containers.lock());
+        let mut next = Next::OnTick;
+        for id in containers {
+            // An engine that does not answer is reported elsewhere.
+            if self.check(&id).await.unwrap_or(true) {
+                self.containers.lock().insert(id);
+                next = Next::After(POLL);
+            }
+        }
+        Ok(next)
+    }
+}

@@ -1,0 +1,168 @@
+//! Checks before a move that the services can run on the new node, and afterwards that they do. If they do not
+//! start and have written nothing, the volumes move back.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::Work;
+use super::transfer::Transfer;
+use crate::docker::EngineError;
+use crate::peers::inventory;
+use crate::volumes::error::{Result, refused};
+use crate::volumes::orders::{ContainerOrder, FolderOrder};
+use swarmer_core::plan::docker::json::string;
+use swarmer_core::plan::volumes::{
+    LONGEST_START, Node, TaskStart, Volume, must_be_pulled_in_advance, required_host_paths,
+    task_start,
+};
+use swarmer_runtime::task::clock;
+
+const POLL: Duration = Duration::from_millis(200);
+/// Swarm reports a task without a health check as running even if its process exits at once.
+const RUNS_FOR: Duration = Duration::from_secs(2);
+
+/// The services that were running before a move, each with the IDs of the tasks that it had then.
+pub(super) type RunningServices = BTreeMap<String, BTreeSet<String>>;
+
+impl Work {
+    /// Fails if the new node lacks an image or a host path. Nodes of version 0.2.0 cannot be asked, and pass.
+    pub(super) async fn check_new_node(&self, transfer: &Transfer) -> Result {
+        let (id, node) = (transfer.to.node, &transfer.to.name);
+        let services = || self.services.iter().filter(|one| one.replicas != Some(0));
+        let images = services().map(|service| service.image.clone());
+        let images: Vec<_> = images
+            .filter(|one| must_be_pulled_in_advance(one))
+            .collect();
+        if !images.is_empty()
+            && let Some(found) = inventory::collect(&self.context.store, &images)
+                .await
+                .get(&id)
+            && let Some((image, _)) = found.images.iter().find(|(_, is_there)| !**is_there)
+        {
+            return Err(refused(format!(
+                "node {node} does not have the image {image} and cannot pull it: push the image to a registry, or pull it on {node}"
+            )));
+        }
+        for name in services().map(|service| &service.name) {
+            let paths = required_host_paths(&self.context.engine.inspect_service_spec(name).await?);
+            if paths.is_empty() {
+                continue;
+            }
+            // A request that the node does not know ends the stream, so this one gets its own.
+            let mut link = self.link(id, &transfer.volume).await?;
+            let missing = link.containers::<Vec<String>>(ContainerOrder::MissingPaths(paths));
+            if let Some(path) = missing.await.unwrap_or_default().first() {
+                return Err(refused(format!(
+                    "service {name} mounts the host path {path}, which does not exist on node {node}: create it there first"
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// A service that is not running before the move does not have to run after it.
+    pub(super) async fn running_services(&self) -> Result<RunningServices> {
+        let mut running = RunningServices::new();
+        for service in self.services.iter().filter(|one| one.replicas.is_some()) {
+            let tasks = self.context.engine.inspect_tasks(&service.name).await?;
+            let mut wanted = tasks
+                .iter()
+                .filter(|task| task["DesiredState"] == "running");
+            if wanted.any(|task| task["Status"]["State"] == "running") {
+                let ids = tasks.iter().map(|task| string(&task["ID"]).to_owned());
+                running.insert(service.name.clone(), ids.collect());
+            }
+        }
+        Ok(running)
+    }
+
+    /// Waits until the services run on the node. Otherwise returns a sentence that says why one does not.
+    pub(super) async fn start_failure(
+        &self,
+        services: &RunningServices,
+        node: &Node,
+    ) -> Option<String> {
+        let (begun, mut running_since) = (clock::now(), None);
+        while !services.is_empty() {
+            let mut all_run = true;
+            for (name, earlier) in services {
+                let waited = begun.elapsed();
+                let start = match self.context.engine.inspect_tasks(name).await {
+                    Ok(tasks) => task_start(&tasks, earlier, string(&node.swarm["ID"]), waited),
+                    // A service that an operator has removed meanwhile is not waited for.
+                    Err(EngineError::Api { status: 404, .. }) => TaskStart::Running,
+                    Err(_) if waited < LONGEST_START => TaskStart::Waiting,
+                    Err(error) => TaskStart::Failed(error.to_string()),
+                };
+                if let TaskStart::Failed(why) = start {
+                    return Some(format!(
+                        "service {name} did not start on {}: {why}",
+                        node.name
+                    ));
+                }
+                all_run &= start == TaskStart::Running;
+            }
+            running_since = all_run.then(|| running_since.unwrap_or_else(clock::now));
+            if running_since.is_some_and(|since| since.elapsed() >= RUNS_FOR) {
+                break;
+            }
+            tokio::time::sleep(POLL).await;
+        }
+        None
+    }
+
+    /// Returns the volumes to their `previous` owner, which still has its directories. Returns false, and leaves
+    /// the volumes on the new node, unless it is certain that nothing was written there (V2).
+    pub(super) async fn move_back(
+        &mut self,
+        transfers: &mut [Transfer],
+        previous: &BTreeMap<String, Volume>,
+    ) -> Result<bool> {
+        for transfer in &mut *transfers {
+            let owner = self.nodes.iter().find(|node| node.id == transfer.from.node);
+            let home = previous
+                .get(&transfer.volume)
+                .and_then(|one| one.home.as_ref());
+            let Some(home) = home.filter(|_| owner.is_some_and(Node::takes_tasks)) else {
+                return Ok(false);
+            };
+            transfer
+                .from
+                .folder::<()>(FolderOrder::Check(home.mark))
+                .await?;
+        }
+        if transfers.len() != previous.len() || !self.is_unwritten().await {
+            return Ok(false);
+        }
+        self.stop_services(transfers.iter_mut().map(|one| &mut one.to).collect())
+            .await?;
+        // Only this second check is final, because no container can write any more.
+        let goes_back = self.is_unwritten().await;
+        if goes_back {
+            self.commit(|name, volume| {
+                if let Some(before) = previous.get(name) {
+                    volume.home.clone_from(&before.home);
+                }
+            })
+            .await?;
+        }
+        self.start_services().await?;
+        Ok(goes_back)
+    }
+
+    /// Whether the owner confirms that nothing was written to the volumes since it received them.
+    async fn is_unwritten(&self) -> bool {
+        for name in self.volumes.keys() {
+            let answer = async {
+                self.link_home(name)
+                    .await?
+                    .folder::<bool>(FolderOrder::IsUnwritten)
+                    .await
+            };
+            if !answer.await.unwrap_or(false) {
+                return false;
+            }
+        }
+        true
+    }
+}

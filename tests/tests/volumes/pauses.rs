@@ -1,0 +1,150 @@
+//! The pause for a backup does not hurt the service.
+
+use std::fs;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use harness::process::Process;
+use harness::story::Story;
+use harness::{Cluster, wait};
+
+use super::{SETTLES_WITHIN, about, docker, is_possible, is_refused, sh, start, swarmer, until};
+
+const DATA: &str = "/var/lib/docker/volumes/data/_data";
+
+/// Starts the service `db` on `w1`, with the pinned volume `data` and without scheduled backups.
+fn start_service(cluster: &Cluster, flags: &str) -> Result<()> {
+    docker(
+        cluster,
+        &format!(
+            "service create -d --name db --no-resolve-image --stop-signal KILL --restart-delay 1s --mount src=data,dst=/data \
+             --constraint node.labels.volume.data==here --constraint node.hostname==w1 {flags} busybox:test sleep 9999"
+        ),
+    )?;
+    until(cluster, "the service runs", || container(cluster))?;
+    swarmer(cluster, "volume backup data --every off").map(drop)
+}
+
+fn container(cluster: &Cluster) -> Result<String> {
+    let id = sh(
+        cluster,
+        "w1",
+        "docker ps -q -f volume=data -f status=running",
+    )?;
+    ensure!(!id.trim().is_empty(), "no container is running");
+    Ok(id.trim().to_owned())
+}
+
+/// Returns for how many milliseconds the containers were paused.
+fn back_up(cluster: &Cluster) -> Result<u64> {
+    swarmer(cluster, "volume backup data")?;
+    about(cluster, "data")?["newest"]["paused"]
+        .as_u64()
+        .context("there is no backup")
+}
+
+fn in_background(cluster: &Cluster, name: &str, script: &str) -> Result<Process> {
+    let mut command = cluster.node("w1").command("sh");
+    command.args(["-c", script]);
+    Process::spawn(name, command, &cluster.folder().join(format!("{name}.log")))
+}
+
+#[test]
+fn a_pause_happens_only_when_needed_and_does_no_harm() -> Result<()> {
+    if !is_possible("a_pause_happens_only_when_needed_and_does_no_harm", &[]) {
+        return Ok(());
+    }
+    let story = Story::of("an unchanged volume is backed up without a pause");
+    let cluster = start(1, 1)?;
+    // The check is one word, because flags are split at white space.
+    start_service(
+        &cluster,
+        "--health-cmd cd${IFS}/data/up --health-interval 500ms --health-retries 20",
+    )?;
+    sh(&cluster, "w1", &format!("mkdir {DATA}/up"))?;
+    let first = container(&cluster)?;
+    wait::a_while(
+        "timestamps are trusted after a second",
+        Duration::from_millis(1200),
+    );
+    back_up(&cluster)?;
+    let count =
+        format!("docker events --since 10m --until 0s -f container={first} -f event=pause | wc -l");
+    ensure!(sh(&cluster, "w1", &count)?.trim() == "0");
+
+    story.phase("the container hangs just before a pause, and is replaced");
+    let busy = format!("cd {DATA}; fallocate -l 128M big; while :; do touch big; sleep 0.05; done");
+    let _writer = in_background(&cluster, "writer", &busy)?;
+    sh(&cluster, "w1", &format!("rmdir {DATA}/up"))?;
+    back_up(&cluster)?;
+    ensure!(sh(&cluster, "w1", &count)?.trim() == "1");
+    until(&cluster, "the container is replaced", || {
+        ensure!(container(&cluster)? != first);
+        Ok(())
+    })?;
+    ensure!(
+        cluster
+            .node("w1")
+            .log()
+            .contains("since a backup paused it")
+    );
+    sh(&cluster, "w1", &format!("mkdir {DATA}/up"))?;
+
+    story.phase("the agent is stopped during a pause");
+    let agent = cluster.node("w1").pid()?;
+    let stop = format!("docker events --since 1s -f event=pause | (read one; kill {agent})");
+    let _stopper = in_background(&cluster, "stopper", &stop)?;
+    is_refused(&cluster, "volume backup data", "w1: ")?;
+    ensure!(cluster.node("w1").exit(SETTLES_WITHIN)?.success());
+    container(&cluster).map(drop)
+}
+
+fn peak_megabytes(cluster: &Cluster, node: &str) -> Result<u64> {
+    let status = fs::read_to_string(format!("/proc/{}/status", cluster.node(node).pid()?))?;
+    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
+    let kilobytes = line.context("no VmHWM")?.trim_end_matches("kB").trim();
+    Ok(kilobytes.parse::<u64>()? / 1000)
+}
+
+#[test]
+#[ignore = "takes minutes: make soak"]
+fn the_pause_for_many_files_is_about_as_long_as_find() -> Result<()> {
+    if !is_possible("the_pause_for_many_files_is_about_as_long_as_find", &[]) {
+        return Ok(());
+    }
+    let story = Story::of("a volume has up to 200,000 files, of which three keep changing");
+    let cluster = start(1, 1)?;
+    start_service(&cluster, "")?;
+    let busy =
+        format!("cd {DATA}; while :; do for f in a b c; do echo 1 >> $f; done; sleep 0.2; done");
+    let _writer = in_background(&cluster, "writer", &busy)?;
+    let mut ratio = f64::MAX;
+    for (first, last) in [(1, 100), (101, 1000)] {
+        let fill = format!(
+            "cd {DATA}; for d in $(seq {first} {last}); do mkdir $d; for f in $(seq 200); do : > $d/file-$f; done; done"
+        );
+        sh(&cluster, "w1", &fill)?;
+        let find = format!("find {DATA} -printf '%s %C@' > /dev/null");
+        let (mut pauses, mut finds) = (Vec::new(), Vec::new());
+        for _ in 0..3 {
+            pauses.push(Duration::from_millis(back_up(&cluster)?));
+            sh(&cluster, "w1", &find)?;
+            let (took, found) = wait::timed(|| sh(&cluster, "w1", &find));
+            finds.push(found.map(|_| took)?);
+        }
+        pauses.sort_unstable();
+        finds.sort_unstable();
+        ratio = pauses[1].div_duration_f64(finds[1]);
+        story.phase(&format!(
+            "{} files: pauses {pauses:.0?}, find {finds:.0?}, ratio of the medians {ratio:.2}; peak memory {} MB on the owner, {} MB on the server",
+            last * 200,
+            peak_megabytes(&cluster, "w1")?,
+            peak_megabytes(&cluster, "s1")?
+        ));
+    }
+    ensure!(
+        ratio <= 1.2,
+        "the pause is {ratio:.2} times as long as find"
+    );
+    Ok(())
+}
