@@ -5,6 +5,7 @@ mod cuts;
 mod moves;
 mod numbers;
 mod pauses;
+mod pins;
 mod postgres;
 pub(crate) mod shop;
 mod unpinned;

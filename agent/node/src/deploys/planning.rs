@@ -13,6 +13,7 @@ use swarmer_core::plan::deploys::rollout::Goal;
 use swarmer_core::plan::docker::json::string;
 use swarmer_core::plan::docker::rollback::lasting;
 use swarmer_core::plan::docker::stack_changes::{StackPlan, StackProblem};
+use swarmer_core::plan::volumes::{PINS, StackPins, VOLUMES};
 use swarmer_runtime::task::clock;
 
 impl Deploys {
@@ -20,8 +21,17 @@ impl Deploys {
     /// is verified to run already, so that no deploy is necessary.
     pub async fn plan(&self, content: &mut Content) -> Result<(StackPlan, bool), DeployError> {
         let Content { stack, options } = content;
-        let mut plan = Box::pin(self.engine.plan_stack(stack, options)).await?;
+        self.store.linearize().await?;
         let observation = self.observe(&stack.name).await?;
+        let (volumes, _) = VOLUMES.read_or_default(&self.store.state())?;
+        let (pins, _) = PINS.read_or_default(&self.store.state())?;
+        let pins = StackPins {
+            volumes: &volumes,
+            pins: &pins,
+            present: &observation,
+        };
+        pins.before_plan(stack, options.back.is_some());
+        let mut plan = Box::pin(self.engine.plan_stack(stack, options)).await?;
         let (goal, now) = (Goal::of(stack, &options.skipped), clock::unix_millis());
         options.earlier_tasks = observation.ended_tasks();
         options.retries = BTreeMap::new();
@@ -44,6 +54,7 @@ impl Deploys {
                 how.trim_start().clone_into(&mut service.how);
             }
         }
+        pins.after_plan(stack, &mut plan);
         let written = plan.services.iter().filter(|one| one.is_written());
         let written: Vec<&str> = written.map(|one| one.name.as_str()).collect();
         plan.lasting = lasting(stack, &written);

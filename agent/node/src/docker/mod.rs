@@ -17,6 +17,7 @@ mod possible;
 mod proxy;
 mod reach;
 mod read;
+mod real_mounts;
 mod sequence;
 mod service_log;
 pub mod services;

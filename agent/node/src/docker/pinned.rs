@@ -12,7 +12,7 @@ use super::error::EngineError;
 use super::local::LocalEngine;
 use super::stack_files::text;
 use super::volumes::SERVICE;
-use swarmer_core::plan::volumes::{HERE, Service, label};
+use swarmer_core::plan::volumes::{HERE, Service, Tasks, constraint, label, set_pin};
 use swarmer_runtime::http_client::{Request, escape, escape_path};
 
 const PULL: Duration = Duration::from_mins(5);
@@ -103,12 +103,61 @@ impl LocalEngine {
         self.get_all("node ls", "/nodes").await
     }
 
-    pub async fn services_with_volumes(&self) -> Result<Vec<Service>, EngineError> {
-        let all = self.get_all("service ls", "/services").await?.into_iter();
-        let all = all.map(|one| Service::of(&text(&one["Spec"]["Name"]), &one["Spec"]));
-        Ok(all
-            .filter(|one| !one.mounts.is_empty() || !one.pins.is_empty())
-            .collect())
+    /// Tasks are only read for the services that have a volume's constraint, or mount a volume of interest.
+    pub async fn services_with_volumes(
+        &self,
+        is_of_interest: impl Fn(&str) -> bool,
+    ) -> Result<Vec<Service>, EngineError> {
+        let listed = self.get_all("service ls", "/services").await?;
+        let all = listed
+            .iter()
+            .map(|one| (one, Service::of(&text(&one["Spec"]["Name"]), &one["Spec"])));
+        let all: Vec<_> = all
+            .filter(|(_, one)| !one.mounts.is_empty() || !one.pins.is_empty())
+            .collect();
+        let is_pinned = |name: &String| {
+            is_of_interest(name) || all.iter().any(|(_, one)| one.pins.contains(name))
+        };
+        let watched = all
+            .iter()
+            .filter(|(_, one)| one.pins.union(&one.mounts).any(is_pinned));
+        let ids: Vec<&Value> = watched.map(|(raw, _)| &raw["ID"]).collect();
+        let path = format!(
+            "/tasks?filters={}",
+            escape(&json!({ "service": ids }).to_string())
+        );
+        let tasks = match ids.is_empty() {
+            true => Vec::new(),
+            false => self.get_all("service ps", &path).await?,
+        };
+        let services = all.into_iter().map(|(raw, service)| Service {
+            version: raw["Version"]["Index"].as_u64().unwrap_or(0),
+            tasks: Tasks::of(raw, &tasks),
+            ..service
+        });
+        Ok(services.collect())
+    }
+
+    /// Adds or removes the constraints of these volumes. Docker refuses if the service has changed since it was
+    /// listed, because the decision may then be wrong.
+    pub async fn set_pins(
+        &self,
+        service: &Service,
+        volumes: &BTreeSet<String>,
+        pinned: bool,
+    ) -> Result<(), EngineError> {
+        let path = format!("/services/{}", escape_path(&service.name));
+        let mut found = self.get("service inspect", &path).await?;
+        found["Version"]["Index"] = json!(service.version);
+        let mut spec = found["Spec"].clone();
+        for volume in volumes {
+            set_pin(
+                &mut spec,
+                volume,
+                pinned.then(|| constraint(volume)).as_deref(),
+            );
+        }
+        self.update_spec(&found, &spec).await
     }
 
     /// Gives `node` the labels of these volumes, and takes those of the others away. It is as Docker has

@@ -40,6 +40,10 @@ impl LocalEngine {
     }
 }
 
+pub(super) fn is_anonymous(name: &str) -> bool {
+    name.len() == ANONYMOUS && name.bytes().all(|letter| letter.is_ascii_hexdigit())
+}
+
 fn local(listed: Vec<Volume>, running: &[ContainerSummary]) -> Vec<LocalVolume> {
     let mut users: HashMap<&str, String> = HashMap::new();
     for container in running {
@@ -55,9 +59,6 @@ fn local(listed: Vec<Volume>, running: &[ContainerSummary]) -> Vec<LocalVolume> 
     }
     // With options it is somebody else's storage, such as NFS.
     let is_local = |volume: &Volume| volume.driver == "local" && volume.options.is_empty();
-    let is_anonymous = |name: &str| {
-        name.len() == ANONYMOUS && name.bytes().all(|letter| letter.is_ascii_hexdigit())
-    };
     let named = listed
         .into_iter()
         .filter(|volume| is_local(volume) && !is_anonymous(&volume.name));

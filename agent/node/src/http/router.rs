@@ -11,7 +11,7 @@ use super::consul::{
 use super::endpoint::{Endpoint, api, here, open, operator, servers};
 use super::swarmer::{
     cluster_status, images, logins, members, metrics, metrics_json, openapi, proxy, snapshots,
-    stacks, swarm_services, swarm_tasks, this_agent, tokens, ui, upgrades, volumes,
+    stacks, swarm_services, swarm_tasks, this_agent, tokens, ui, upgrades, volume_pins, volumes,
 };
 
 /// The largest KV value, as in Consul.
@@ -295,10 +295,18 @@ fn pinned_volumes() -> Vec<Endpoint> {
             .on("GET", volumes::show).says("Returns a pinned volume and its backups")
             .on("DELETE", volumes::forget).says("Removes an unused or lost volume from the cluster's records, and deletes its backups that are stored in the cluster")
             .lists("Lists the pinned volumes"),
+        operator("/v1/swarmer/volumes-pin/{name}")
+            .on("GET", volume_pins::show).says("Returns whether a volume is pinned, or is being pinned or unpinned")
+            .on("PUT", volume_pins::pin).says("Starts pinning a volume to the node that has its data").query(&[
+                ("if_in_use", "Do nothing unless a task uses the volume and it is not pinned yet"),
+            ])
+            .on("DELETE", volume_pins::unpin).says("Starts unpinning a volume, which keeps its data and its backups"),
         operator("/v1/swarmer/volumes-move/{name}")
             .on("PUT", volumes::move_to).says("Starts moving a volume to another node").query(&[
                 ("to", "Destination node (default: any other node)"),
                 ("prefer", "Comma-separated IDs of preferred destination nodes"),
+                ("check", "Refuse if a service would leave data behind that cannot move (the default with `to`)"),
+                ("force", "Move even if a service leaves such data behind"),
             ]),
         operator("/v1/swarmer/volumes-copy/{name}")
             .on("PUT", volumes::copy).says("Starts a backup of a volume, and updates its backup schedule and destination")

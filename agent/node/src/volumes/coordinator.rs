@@ -1,5 +1,5 @@
-//! Runs on every server and reports the pinned volumes. While its engine leads the Swarm, it records new pins
-//! and starts the jobs that [`next`] decides on.
+//! Runs on every server and reports the pinned volumes. While its engine leads the Swarm, it records new pins,
+//! keeps their constraints in place, and starts the jobs that [`next`] decides on.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,15 +12,15 @@ use super::error::{Result, VolumeError};
 use super::jobs::{Context, Work};
 use super::link::Link;
 use super::orders::Order;
-use super::record;
 use super::waiting::Waiting;
+use super::{pinning, record};
 use crate::store::Watch;
 use crate::store::report::Report;
 use swarmer_core::model::{MemberStatus, NodeId, Role, Topic, facts};
 use swarmer_core::plan::swarm::{NODES, Nodes};
 use swarmer_core::plan::volumes::{
-    self as plan, Failure, Holdings, Job, Kind, Node, Service, Volume, Volumes, VolumesInput,
-    groups, misuse, next,
+    self as plan, Failure, Holdings, Job, Kind, Node, PINS, Pins, Service, StrayTask, Volume,
+    Volumes, VolumesInput, groups, misuse, next,
 };
 use swarmer_runtime::pki::random;
 use swarmer_runtime::task::{self, AbortOnDrop, Looper, Next, Round, Shutdown, clock};
@@ -42,6 +42,8 @@ pub(crate) struct Coordinator {
     /// By ticket.
     running: BTreeMap<u64, (Kind, AbortOnDrop)>,
     holdings: BTreeMap<NodeId, (Instant, Holdings)>,
+    /// By service: the tasks that had started in the last round.
+    started: BTreeMap<String, BTreeSet<String>>,
     waiting: Waiting,
 }
 
@@ -54,6 +56,7 @@ impl Coordinator {
             seen: 0,
             running: BTreeMap::new(),
             holdings: BTreeMap::new(),
+            started: BTreeMap::new(),
             waiting: Waiting::default(),
         };
         // A round may wait for an engine without a quorum, and is safe to end at any step.
@@ -63,14 +66,24 @@ impl Coordinator {
         }
     }
 
-    async fn lead(&mut self, members: &Nodes, recorded: &Volumes) -> Result {
+    async fn lead(&mut self, members: &Nodes, recorded: &Volumes, pins: &Pins) -> Result {
         let context = Arc::clone(&self.context);
-        let services = context.engine.services_with_volumes().await?;
-        if recorded.volumes.is_empty() && services.iter().all(|one| one.pins.is_empty()) {
+        let is_recorded = |name: &str| recorded.volumes.contains_key(name);
+        let services = context.engine.services_with_volumes(is_recorded).await?;
+        let is_unused = recorded.volumes.is_empty() && pins.unpinning.is_empty();
+        if is_unused && services.iter().all(|one| one.pins.is_empty()) {
             return Ok(());
         }
         let listed = context.engine.listed_nodes().await?;
-        let volumes = record::change(&context.store, |all| self.learn(all, &services)).await?;
+        let learn = |all: &mut Volumes| self.learn(all, &services, pins);
+        let volumes = record::change(&context.store, learn).await?;
+        // A volume that was recorded during this round needs the tasks of its services, which the next one reads.
+        let has_tasks =
+            |name: &String| is_recorded(name) || services.iter().any(|one| one.pins.contains(name));
+        if !volumes.volumes.keys().all(has_tasks) {
+            return Ok(());
+        }
+        self.expire_holdings(members, &services, pins);
         let is_idle = |volume: &Volume| volume.job.is_none();
         let mut idle = volumes.volumes.values().filter(|volume| is_idle(volume));
         if idle.any(|volume| volume.home.is_none() || volume.wish.is_some()) {
@@ -79,6 +92,7 @@ impl Coordinator {
         let nodes = self.survey(members, &listed).await;
         let view = VolumesInput {
             volumes: &volumes,
+            pins,
             services: &services,
             nodes: &nodes,
             now: clock::unix_millis(),
@@ -96,38 +110,61 @@ impl Coordinator {
             let stray: Vec<_> = stray.map(|(name, _)| (name.clone(), false)).collect();
             context.engine.label_volumes(node, &stray).await?;
         }
+        pinning::enforce(&context, &view).await?;
+        for name in &pins.unpinning {
+            pinning::continue_unpin(&context, &view, &listed, name).await?;
+        }
+        let is_unpinning = |name: &String| {
+            pins.unpinning.contains(name)
+                && volumes.volumes.get(name).is_some_and(|one| !one.stopped)
+        };
         let mut all = groups(volumes.volumes.keys(), &services);
         // Whose copy is the oldest comes first.
         let newest = |name: &String| Some(volumes.volumes.get(name)?.copies.last()?.time);
         all.sort_by_key(|group| group.first().and_then(newest));
         for group in all {
-            if group.iter().all(is_at_rest) {
+            if group.iter().all(is_at_rest) && !group.iter().any(is_unpinning) {
                 self.follow(&view, &group).await?;
             }
         }
         self.waiting.look(&context.engine, &view).await
     }
 
+    /// Forgets the holdings of the nodes on which a task has started, because Docker may have created an empty
+    /// directory for it, and of those on which a stray task is stopping.
+    fn expire_holdings(&mut self, members: &Nodes, services: &[Service], pins: &Pins) {
+        let (before, mut expired) = (std::mem::take(&mut self.started), BTreeSet::new());
+        for Service { name, tasks, .. } in services {
+            if before.get(name) != Some(&tasks.started) {
+                expired.extend(&tasks.nodes);
+            }
+            self.started.insert(name.clone(), tasks.started.clone());
+        }
+        let strays = pins.reviewed.values().flat_map(|state| &state.strays);
+        let now = clock::unix_millis();
+        let recent = strays.filter(|(_, stray)| now.abs_diff(stray.time) < StrayTask::WATCHED);
+        expired.extend(recent.map(|(node, _)| node));
+        self.holdings.retain(|id, _| {
+            let node = members.nodes.get(id);
+            node.is_none_or(|node| !expired.contains(&node.swarm))
+        });
+    }
+
     /// Records what the services say of volumes, and takes over the jobs of other servers.
-    fn learn(&self, all: &mut Volumes, services: &[Service]) -> Result {
+    fn learn(&self, all: &mut Volumes, services: &[Service], pins: &Pins) -> Result {
         for name in services
             .iter()
             .flat_map(|one| one.pins.intersection(&one.mounts))
         {
             if !all.volumes.contains_key(name) {
-                let new = Volume {
-                    since: clock::unix_millis(),
-                    key: record::new_password(&self.context.key)?,
-                    ..Volume::default()
-                };
+                let key = record::new_password(&self.context.key)?;
+                let new = pins.new_volume(name, key, clock::unix_millis());
                 all.volumes.insert(name.clone(), new);
             }
         }
         for (name, volume) in &mut all.volumes {
-            let pinned = services
-                .iter()
-                .filter(|service| service.pins.contains(name));
-            volume.services = pinned.map(|service| service.name.clone()).collect();
+            let users = services.iter().filter(|service| service.uses(name));
+            volume.services = users.map(|service| service.name.clone()).collect();
             volume.misuse = misuse(name, services);
             volume
                 .job
@@ -228,11 +265,18 @@ impl Coordinator {
             (Ok(_) | Err(VolumeError::Replaced), _) => return Ok(()),
             (Err(error), _) => return Err(error),
         };
+        let mut services: Vec<Service> = view.services_of(group).cloned().collect();
+        if job.kind() == Kind::Restore || after.values().any(|volume| volume.stopped) {
+            // A shutdown or an earlier job may have stopped a database, which then exits successfully too.
+            for service in &mut services {
+                service.tasks.have_completed &= service.is_job;
+            }
+        }
         let work = Work {
             context: Arc::clone(&self.context),
             ticket,
             volumes: after,
-            services: view.services_of(group).cloned().collect(),
+            services,
             nodes: view.nodes.to_vec(),
         };
         let kind = job.kind();
@@ -262,6 +306,11 @@ impl Round for Coordinator {
                 json!(recorded.summaries()).to_string(),
             );
         }
+        let (pins, pins_index) = PINS.read_or_default(&state)?;
+        if pins_index > 0 {
+            let findings = json!(pins.findings(&recorded)).to_string();
+            self.report.set(plan::PIN_FINDINGS, findings);
+        }
         let count = self.running.len();
         self.running.retain(|ticket, (_, job)| {
             let mut all = recorded.volumes.values();
@@ -276,7 +325,7 @@ impl Round for Coordinator {
             self.holdings.clear();
         }
         if leads {
-            self.lead(&members, &recorded).await?;
+            Box::pin(self.lead(&members, &recorded, &pins)).await?;
         }
         Ok(Next::OnTick)
     }

@@ -13,6 +13,7 @@ mod jobs;
 mod leaving;
 mod link;
 mod orders;
+pub(crate) mod pinning;
 pub(crate) mod record;
 mod waiting;
 

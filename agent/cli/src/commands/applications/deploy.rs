@@ -9,7 +9,7 @@ use base64::engine::general_purpose::STANDARD;
 use clap::Args;
 use serde_json::{Value, json};
 
-use super::deploy_pins;
+use super::{deploy_pins, volume_pins};
 use crate::client::connect::Connect;
 use crate::client::poll;
 use crate::client::stacks::{Options, StackClient};
@@ -70,15 +70,13 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         (None, Some(name)) => valid(&name, &arguments.file)?,
         (None, None) => name_of(&arguments.file)?,
     };
-    let (mut body, content) = read(&arguments.file, &text, &name)?;
+    let (mut body, mut content) = read(&arguments.file, &text, &name)?;
     let may_ask = !(arguments.dry_run || arguments.yes || connect.json());
-    if let Some(text) = deploy_pins::offer(&text, &content, arguments.pin, may_ask)? {
-        body = read(&arguments.file, &text, &name)?.0;
-        if !arguments.dry_run {
-            let saved = deploy_pins::save(&arguments.file, &text);
-            saved.map_err(|error| Failure::file("write", arguments.file.display(), error))?;
-        }
+    let edited = deploy_pins::offer(&text, &content, arguments.pin, may_ask)?;
+    if let Some(text) = &edited {
+        (body, content) = read(&arguments.file, text, &name)?;
     }
+    let pinned = deploy_pins::pinned_volumes(&content);
     let stack = StackClient::new(connect, content, options)?;
     let prune = if arguments.prune { "prune" } else { "" };
     let plan = stack.plan(prune, &mut body).await?;
@@ -95,6 +93,13 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     if !removed.is_empty() {
         let act = format!("Remove {}", removed.join(", "));
         consent::confirm(&act, &[], arguments.yes, connect.json())?;
+    }
+    if !pinned.is_empty() {
+        volume_pins::pin_in_use(&connect.operator()?, &pinned).await?;
+    }
+    if let Some(text) = &edited {
+        let saved = deploy_pins::save(&arguments.file, text);
+        saved.map_err(|error| Failure::file("write", arguments.file.display(), error))?;
     }
     let plan = stack.begin(prune, &body).await?;
     stack.finish(&plan, &format!("{name} is deployed")).await

@@ -54,6 +54,15 @@ pub(crate) fn offer(
     Ok((!lines.is_empty() && (wanted || agrees())).then_some(changed))
 }
 
+/// The volumes that the stack's services mount and are pinned to.
+pub(crate) fn pinned_volumes(stack: &Stack) -> Vec<String> {
+    let services = stack
+        .services
+        .iter()
+        .map(|(name, spec)| Service::of(name, spec));
+    services.flat_map(|one| &one.pins & &one.mounts).collect()
+}
+
 /// In the encoding that the file has.
 pub(crate) fn save(file: &Path, text: &str) -> io::Result<()> {
     let file = fs::canonicalize(file)?;

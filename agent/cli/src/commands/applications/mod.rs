@@ -9,3 +9,4 @@ pub(crate) mod ps;
 pub(crate) mod registry;
 pub(crate) mod stack;
 pub(crate) mod volume;
+mod volume_pins;

@@ -6,6 +6,7 @@ use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
 use super::registry::size;
+use super::volume_pins;
 use crate::client::connect::{self, Connect};
 use crate::client::poll::{self, Poll};
 use crate::client::volumes::path;
@@ -26,12 +27,28 @@ pub(crate) enum VolumeCommand {
         /// List the backups of this volume
         volume: Option<String>,
     },
+    /// Pin a volume to the node that has its data, without stopping its services. This also enables backups
+    Pin {
+        /// The name of the volume
+        volume: String,
+    },
+    /// Remove a volume's constraint from its services, and stop moving it and backing it up. Its data and backups are kept
+    Unpin {
+        /// The name of the volume
+        volume: String,
+        /// Do not ask for confirmation. Required when there is no terminal
+        #[arg(long)]
+        yes: bool,
+    },
     /// Move a volume and its services to another node. The services stop only for the final sync
     Move {
         /// The name of the volume
         volume: String,
         /// The target node. If omitted, the cluster chooses one, and moves the volume even if the downtime will be long
         node: Option<String>,
+        /// Move even if a service leaves data behind in an anonymous volume, or in a volume that is bound to a host path
+        #[arg(long)]
+        force: bool,
     },
     /// Back up a volume now. The options also apply to its scheduled backups
     #[command(alias = "copy")]
@@ -103,10 +120,18 @@ pub(crate) async fn run(command: &VolumeCommand, connect: &Connect<'_>) -> Resul
             };
         }
         VolumeCommand::Forget { volume, yes } => return forget(&client, volume, *yes, json).await,
-        VolumeCommand::Move { volume, node } => (
+        VolumeCommand::Pin { volume } => return volume_pins::pin(&client, volume, json).await,
+        VolumeCommand::Unpin { volume, yes } => {
+            return volume_pins::unpin(&client, volume, *yes, json).await;
+        }
+        VolumeCommand::Move {
+            volume,
+            node,
+            force,
+        } => (
             volume,
             Kind::Move,
-            path("-move", volume) + &to(node),
+            path("-move", volume) + &to(node) + if *force { "&force" } else { "&check" },
             String::new(),
         ),
         VolumeCommand::Backup(backup) => (

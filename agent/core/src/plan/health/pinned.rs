@@ -2,7 +2,7 @@
 
 use super::{is_silent, list, servers};
 use crate::model::{ClusterStatus, Finding};
-use crate::plan::volumes::{Kind, Summary, pinned};
+use crate::plan::volumes::{Kind, PIN_FINDINGS, Summary, pinned};
 
 const HOUR: u64 = 3_600_000;
 
@@ -30,7 +30,17 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
             findings.push(finding);
         }
     }
+    findings.extend(of_pins(status));
     findings
+}
+
+/// The findings of the leader's last review of the pins, as the cluster's leader reports them, or another server.
+fn of_pins(status: &ClusterStatus) -> Vec<Finding> {
+    let servers = status.members.iter().filter(|one| one.role == "server");
+    let reports = servers.filter_map(|one| Some((one, one.report.get(PIN_FINDINGS)?)));
+    let best = reports.max_by_key(|(server, _)| (server.leader, server.status == "alive"));
+    let read = best.and_then(|(_, text)| serde_json::from_str(text).ok());
+    read.unwrap_or_default()
 }
 
 fn unusable(status: &ClusterStatus, volume: &Summary, subject: &str) -> Option<Finding> {

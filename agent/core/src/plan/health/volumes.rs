@@ -3,7 +3,7 @@
 use super::list;
 use crate::model::{ClusterStatus, Finding, MemberSummary, facts};
 use crate::plan::services::volumes::{InUse, in_use, places};
-use crate::plan::volumes::{constraint, pinned};
+use crate::plan::volumes::pinned;
 
 pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
     let places = places(status);
@@ -58,8 +58,8 @@ fn on_one_machine(in_use: &[InUse<'_>]) -> Option<Finding> {
         finding
             .cost("A task that starts on another machine gets an empty volume.")
             .next(format!(
-                "Pin each service to its data: `swarmer deploy --pin FILE`, or `docker service update --constraint-add '{}' {}`.",
-                constraint(&first.here.volume.name), first.service
+                "Pin each service to its data: `swarmer deploy --pin FILE`, or `swarmer volume pin {}`.",
+                first.here.volume.name
             )),
     )
 }

@@ -1,6 +1,7 @@
 //! What a node says of the volumes on its disk.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
@@ -12,6 +13,32 @@ pub struct Holdings {
     /// It is about to leave the cluster, and takes no volumes.
     pub leaving: bool,
     pub volumes: BTreeMap<String, Holding>,
+    /// The volumes that have a driver or options. They cannot be pinned.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub with_options: BTreeSet<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub immovable: Vec<ImmovableMount>,
+}
+
+/// A volume with data that a task mounts, and that cannot move to another node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ImmovableMount {
+    pub service: String,
+    /// The path in the container.
+    pub target: String,
+    /// The host path or device that the volume is bound to. `None`: the volume is anonymous.
+    pub device: Option<String>,
+}
+
+impl fmt::Display for ImmovableMount {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} has data in {}, ", self.service, self.target)?;
+        match &self.device {
+            Some(device) => write!(f, "a volume that is bound to {device} on its node"),
+            None => f.write_str("an anonymous volume that Docker deletes with the task"),
+        }
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

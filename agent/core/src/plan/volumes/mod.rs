@@ -7,15 +7,20 @@ mod after_pause;
 mod backup_retention;
 mod backup_schedule;
 mod compose;
+mod enforcement;
 mod holdings;
 mod move_result;
 mod next;
 mod passes;
+mod pin_records;
 mod pins;
 mod records;
+mod stack_pins;
 mod summary;
 mod view;
 
+#[cfg(test)]
+mod pin_tests;
 #[cfg(test)]
 mod tests;
 
@@ -23,15 +28,20 @@ pub use after_pause::{AfterPause, after_pause};
 pub use backup_retention::kept;
 pub use backup_schedule::Schedule;
 pub use compose::{missing_pins, warnings, with_pins};
-pub use holdings::{Holding, Holdings};
+pub use enforcement::{Review, review};
+pub use holdings::{Holding, Holdings, ImmovableMount};
 pub use move_result::{
     LONGEST_START, TaskStart, must_be_pulled_in_advance, required_host_paths, task_start,
 };
 pub use next::{Job, Next, next};
 pub use passes::{LONGEST_STOP, WriteActivity, final_pass_refusal, is_last_live_pass};
-pub use pins::{HERE, Service, constraint, groups, is_name, label, misuse, pinned_by};
+pub use pin_records::{NOT_PINNABLE, PIN_FINDINGS, PINS, PinProgress, PinState, Pins, StrayTask};
+pub use pins::{
+    HERE, Service, Tasks, constraint, groups, is_name, label, misuse, pinned_by, set_pin,
+};
 pub use records::{
     Backup, Failure, Home, Kind, Repository, VOLUMES, Volume, VolumeRequest, Volumes,
 };
+pub use stack_pins::StackPins;
 pub use summary::{Summary, pinned};
 pub use view::{Node, VolumesInput};

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::backup_schedule::is_backup_due;
+use super::pin_records::NOT_PINNABLE;
 use super::pins::constraint;
 use super::records::{Kind, Volume, VolumeRequest};
 use super::view::{Node, VolumesInput};
@@ -100,10 +101,15 @@ impl Group<'_> {
         let (Some(home), Some((name, volume))) = (homes.first(), self.volumes.first()) else {
             return Next::Nothing;
         };
-        let is_used = self.view.services_of(self.names).next().is_some();
+        let is_used = |name: &str| {
+            let mut users = self.view.active_users(name);
+            users.any(|service| self.view.mistaken_pin(service, name).is_none())
+        };
         // Also before a wish is taken up: the services run while most of their data is copied.
         let mut all = self.volumes.iter().zip(&homes);
-        if all.any(|((name, volume), home)| volume.stopped || is_used && !home.has_label(name)) {
+        if all
+            .any(|((name, volume), home)| volume.stopped || is_used(name) && !home.has_label(name))
+        {
             return self.pin(Job::Label, wish);
         }
         let copy = || {
@@ -171,6 +177,25 @@ impl Group<'_> {
         let nodes = |test: &dyn Fn(&Node) -> bool| -> Vec<&Node> {
             self.view.nodes.iter().filter(|node| test(node)).collect()
         };
+        let has_options = |node: &Node| {
+            node.holdings
+                .as_ref()
+                .is_some_and(|all| all.with_options.contains(name))
+        };
+        if let Some(node) = nodes(&has_options).first() {
+            return Err(format!("the volume on {} {NOT_PINNABLE}", node.name));
+        }
+        // A running service that is about to get the constraint must keep the directory that it writes to.
+        let writers = || {
+            let all = self.view.services.iter();
+            all.filter(|one| one.writes.contains(name) && !one.pins.contains(name))
+        };
+        let written = nodes(&|node| writers().any(|one| one.tasks.nodes.contains(node.swarm_id())));
+        if let ([only], None) = (&written[..], wish)
+            && (only.holding(name).in_use || only.holdings.is_none())
+        {
+            return Ok(only.id);
+        }
         let with_data = nodes(&|node| node.holding(name).has_data);
         let silent = nodes(&|node| node.holdings.is_none());
         let ask = |what: &str, nodes: &[&Node]| {
@@ -193,7 +218,10 @@ impl Group<'_> {
             _ => match self.volumes.iter().find_map(|(_, one)| one.home.as_ref()) {
                 Some(beside) => Ok(beside.node),
                 None => self.view.best_home(self.names, None, |node| {
-                    node.holding(name).in_use || node.has_label(name)
+                    let mut users = self.view.services.iter().filter(|one| one.uses(name));
+                    node.holding(name).in_use
+                        || node.has_label(name)
+                        || users.any(|one| one.tasks.nodes.contains(node.swarm_id()))
                 }),
             },
         }
@@ -208,8 +236,23 @@ impl Group<'_> {
                 "{name} would start without its volume {other}: add the constraint `{pin}`"
             ))
         });
-        let to = left_behind.map_or(to, Err);
+        let to = left_behind.or_else(|| self.immovable(home)).map_or(to, Err);
         start(Kind::Move, to.map(|to| Job::Move { to, urgent }))
+    }
+
+    /// Why a move that an operator has asked for would lose data. This never stops an evacuation.
+    fn immovable(&self, home: &Node) -> Option<String> {
+        let is_checked = self.volumes.iter().any(|(name, volume)| {
+            volume.wish.is_some() && self.view.pins.checked_moves.contains(*name)
+        });
+        if !is_checked || !home.stays() || home.swarm["Spec"]["Availability"] == "drain" {
+            return None;
+        }
+        let mounts = self.view.immovable(self.names, home);
+        let mount = mounts.first()?;
+        Some(format!(
+            "{mount}: add --force to move the service without that data"
+        ))
     }
 
     fn restore(&self, time: u64, to: Option<NodeId>, lost: bool) -> Result<Job, String> {
@@ -231,11 +274,16 @@ impl Group<'_> {
         })
     }
 
-    /// A former home's folder, also on a node that has returned.
+    /// The directory of a former owner, or one that a stray task has written to.
     fn outdated(&self) -> Option<Job> {
         self.volumes.iter().find_map(|(name, volume)| {
             let mut others = self.view.nodes.iter().filter(|node| !volume.is_on(node.id));
-            let node = others.find(|node| node.holding(name).mark.is_some())?;
+            let state = self.view.pins.state(name, volume);
+            let node = others.find(|node| {
+                let holding = node.holding(name);
+                let is_stray = state.is_some_and(|one| one.strays.contains_key(node.swarm_id()));
+                holding.mark.is_some() || is_stray && holding.has_data && !holding.in_use
+            })?;
             Some(Job::SetAside((*name).to_owned(), node.id))
         })
     }

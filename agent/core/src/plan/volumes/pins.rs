@@ -2,9 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::plan::docker::json::{items, string};
+use crate::plan::docker::rollback::is_one_shot;
+use crate::plan::swarm::is_half_way;
 
 /// The value of a home's label.
 pub const HERE: &str = "here";
@@ -39,6 +41,68 @@ pub fn pinned_by(constraint: &str) -> Option<&str> {
     (is_pin && is_name(name)).then_some(name)
 }
 
+/// Replaces the constraints that pin a service's specification to the volume with `text`, or removes them.
+pub fn set_pin(spec: &mut Value, volume: &str, text: Option<&str>) {
+    let present = &spec["TaskTemplate"]["Placement"]["Constraints"];
+    let others = items(present).filter(|one| pinned_by(string(one)) != Some(volume));
+    let wanted: Vec<&str> = others.map(string).chain(text).collect();
+    if text.is_some() || wanted.len() < items(present).count() {
+        let wanted = json!(wanted);
+        spec["TaskTemplate"]["Placement"]["Constraints"] = wanted;
+    }
+}
+
+/// The state of a service's tasks.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Tasks {
+    /// The Swarm IDs of the nodes on which tasks run or are about to start.
+    pub nodes: BTreeSet<String>,
+    /// The IDs of the tasks whose containers have started.
+    pub started: BTreeSet<String>,
+    /// The newest task has exited successfully and is not restarted, so an update would run it again.
+    pub have_completed: bool,
+    /// Docker is updating the service or rolling it back.
+    pub are_updating: bool,
+}
+
+impl Tasks {
+    /// `service` and `tasks` are as Docker lists them. The tasks of other services are ignored.
+    #[must_use]
+    pub fn of(service: &Value, tasks: &[Value]) -> Self {
+        let own = || {
+            tasks
+                .iter()
+                .filter(|task| task["ServiceID"] == service["ID"])
+        };
+        let has_state =
+            |task: &Value, states: &[&str]| states.contains(&string(&task["Status"]["State"]));
+        let wanted = own().filter(|task| {
+            !["shutdown", "remove"].contains(&string(&task["DesiredState"]))
+                && !has_state(
+                    task,
+                    &["complete", "failed", "rejected", "shutdown", "orphaned"],
+                )
+        });
+        let wanted: Vec<&Value> = wanted.collect();
+        let nodes = wanted.iter().filter_map(|task| task["NodeID"].as_str());
+        let started = wanted
+            .iter()
+            .filter(|task| has_state(task, &["starting", "running"]));
+        let newest = own().max_by_key(|task| string(&task["CreatedAt"]));
+        let restart = &service["Spec"]["TaskTemplate"]["RestartPolicy"]["Condition"];
+        let update = string(&service["UpdateStatus"]["State"]);
+        Self {
+            nodes: nodes.map(str::to_owned).collect(),
+            started: started.map(|task| string(&task["ID"]).to_owned()).collect(),
+            have_completed: wanted.is_empty()
+                && ["none", "on-failure"].contains(&string(restart))
+                && newest.is_some_and(|task| has_state(task, &["complete"])),
+            are_updating: ["updating", "rollback_started"].contains(&update)
+                || is_half_way(service),
+        }
+    }
+}
+
 /// What matters of a service's specification.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Service {
@@ -59,6 +123,11 @@ pub struct Service {
     pub starts_first: bool,
     /// Seconds from the stop signal to the kill.
     pub grace: u64,
+    /// It is meant to run once, and any update would run it again.
+    pub is_job: bool,
+    /// The version of the service in the Swarm.
+    pub version: u64,
+    pub tasks: Tasks,
 }
 
 impl Service {
@@ -75,6 +144,10 @@ impl Service {
             replicas: replicated.map(|mode| mode["Replicas"].as_u64().unwrap_or(1)),
             starts_first: orders.iter().any(|order| *order == "start-first"),
             grace: grace.map_or(10, |nanos| nanos.div_ceil(1_000_000_000)),
+            is_job: is_one_shot(spec)
+                || ["ReplicatedJob", "GlobalJob"]
+                    .iter()
+                    .any(|mode| !spec["Mode"][mode].is_null()),
             ..Self::default()
         };
         for text in items(&task["Placement"]["Constraints"]).filter_map(Value::as_str) {
@@ -101,6 +174,17 @@ impl Service {
             }
         }
         service
+    }
+
+    /// Whether the service mounts the volume or has its constraint.
+    #[must_use]
+    pub fn uses(&self, volume: &str) -> bool {
+        self.mounts.contains(volume) || self.pins.contains(volume)
+    }
+
+    /// A volume that the service writes to without being pinned to it.
+    pub(super) fn unpinned_write(&self) -> Option<&String> {
+        self.writes.difference(&self.pins).next()
     }
 }
 

@@ -82,6 +82,7 @@ impl World {
         let volumes = [("db".to_owned(), self.volume.clone())].into();
         let view = VolumesInput {
             volumes: &Volumes { volumes },
+            pins: &Pins::default(),
             services: std::slice::from_ref(&self.service),
             nodes: &self.nodes,
             now: self.now,

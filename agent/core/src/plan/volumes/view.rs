@@ -5,10 +5,12 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use super::holdings::{Holding, Holdings};
+use super::holdings::{Holding, Holdings, ImmovableMount};
+use super::pin_records::Pins;
 use super::pins::{HERE, Service, label};
 use super::records::{Kind, Volume, Volumes};
 use crate::model::NodeId;
+use crate::plan::docker::json::string;
 use crate::plan::docker::placement::meets;
 
 /// A member whose engine is in the Swarm.
@@ -25,6 +27,7 @@ pub struct Node {
 
 pub struct VolumesInput<'a> {
     pub volumes: &'a Volumes,
+    pub pins: &'a Pins,
     pub services: &'a [Service],
     pub nodes: &'a [Node],
     /// Unix milliseconds.
@@ -32,6 +35,11 @@ pub struct VolumesInput<'a> {
 }
 
 impl Node {
+    #[must_use]
+    pub fn swarm_id(&self) -> &str {
+        string(&self.swarm["ID"])
+    }
+
     #[must_use]
     pub fn holding(&self, volume: &str) -> Holding {
         let all = self.holdings.as_ref();
@@ -55,7 +63,7 @@ impl Node {
         self.swarm["Status"]["State"] == "ready" && self.swarm["Spec"]["Availability"] == "active"
     }
 
-    fn stays(&self) -> bool {
+    pub(super) fn stays(&self) -> bool {
         self.holdings.as_ref().is_some_and(|all| !all.leaving)
     }
 
@@ -75,8 +83,34 @@ impl<'a> VolumesInput<'a> {
         all.filter(|service| !service.pins.is_disjoint(group))
     }
 
-    /// Whether a node of the Swarm may keep a volume's label while no job works on it. An unused volume has
-    /// none, so that its folder is looked at before a new service starts.
+    /// The services that use the volume and are not scaled to zero.
+    pub(super) fn active_users(&self, name: &str) -> impl Iterator<Item = &'a Service> {
+        let all = self.services.iter();
+        all.filter(move |one| one.uses(name) && one.replicas != Some(0))
+    }
+
+    /// The volume that a service writes to instead of the one that it is pinned to, and that nothing mounts.
+    /// That happens when a stack is deployed under another name.
+    pub(super) fn mistaken_pin<'s>(&self, service: &'s Service, name: &str) -> Option<&'s String> {
+        let is_mistaken = service.pins.contains(name)
+            && self.services.iter().all(|one| !one.mounts.contains(name));
+        service.unpinned_write().filter(|_| is_mistaken)
+    }
+
+    /// The data on this node that the services of these volumes would leave behind.
+    pub(super) fn immovable<'n>(
+        &self,
+        group: &BTreeSet<String>,
+        node: &'n Node,
+    ) -> Vec<&'n ImmovableMount> {
+        let mounts = node.holdings.iter().flat_map(|all| &all.immovable);
+        let is_used =
+            |mount: &&ImmovableMount| self.services_of(group).any(|one| one.name == mount.service);
+        mounts.filter(is_used).collect()
+    }
+
+    /// Whether a node of the Swarm may keep a volume's label while no job works on it. A volume whose services
+    /// are removed or scaled to zero has none, so that its directory is checked before the next task starts.
     #[must_use]
     pub fn may_have_label(&self, swarm: &Value, name: &str, volume: &Volume) -> bool {
         let Some(home) = &volume.home else {
@@ -85,7 +119,7 @@ impl<'a> VolumesInput<'a> {
         let home = self
             .node(home.node)
             .filter(|home| home.swarm["ID"] == swarm["ID"]);
-        !volume.services.is_empty()
+        self.active_users(name).next().is_some()
             && home.is_some_and(|home| home.holdings.is_none() || home.has(name, volume))
     }
 
@@ -98,7 +132,16 @@ impl<'a> VolumesInput<'a> {
         if !node.takes_tasks() {
             return Some(format!("{name} does not accept new tasks"));
         }
-        self.services_of(group).find_map(|service| {
+        let mut services: Vec<&Service> = self.services_of(group).collect();
+        if services.is_empty() {
+            // The services of a volume that is just being pinned do not have its constraint yet.
+            services.extend(
+                self.services
+                    .iter()
+                    .filter(|one| !one.mounts.is_disjoint(group)),
+            );
+        }
+        services.into_iter().find_map(|service| {
             let mut all = service.constraints.iter();
             let unmet = all.find(|one| !meets(&node.swarm, one))?;
             Some(format!(

@@ -6,8 +6,8 @@ use serde_json::json;
 
 use crate::http::base::{Api, Outcome, Problem, Reply, Request, parse_uint};
 use crate::http::responses::VolumeDetails;
-use crate::volumes::VolumeError;
 use crate::volumes::record::{self, Environment};
+use crate::volumes::{VolumeError, pinning};
 use swarmer_core::model::{MemberStatus, NodeId, Subject};
 use swarmer_core::plan::volumes::{Kind, Summary, Volume, VolumeRequest};
 use swarmer_runtime::task::{Chain, clock};
@@ -44,6 +44,20 @@ async fn named<'r>(api: &Api, request: &'r Request) -> Result<(&'r str, Volume),
     Ok((name, record::find(&mut all, name)?.clone()))
 }
 
+/// Like [`named`], but also finds an unpinned volume whose key and backups are kept.
+async fn named_or_unpinned<'r>(
+    api: &Api,
+    request: &'r Request,
+) -> Result<(&'r str, Volume), Problem> {
+    let missing = match named(api, request).await {
+        Err(missing @ Problem::Missing(_)) => missing,
+        found => return found,
+    };
+    let name = request.argument("Missing volume name")?;
+    let kept = pinning::read(api.store()).await?.unpinned.remove(name);
+    Ok((name, kept.ok_or(missing)?))
+}
+
 fn target(api: &Api, request: &Request) -> Result<Option<NodeId>, Problem> {
     let found = |name| super::members::member_named(api, name);
     request.query.some("to").map(found).transpose()
@@ -56,7 +70,7 @@ pub(crate) async fn show(api: Api, request: Request) -> Outcome {
         let all = record::read(api.store()).await?;
         return Ok(Reply::json(request.pretty(), &all.summaries()));
     }
-    let (name, volume) = named(&api, &request).await?;
+    let (name, volume) = named_or_unpinned(&api, &request).await?;
     let answer = VolumeDetails {
         summary: Summary::of(name, &volume),
         backups: volume.copies,
@@ -67,7 +81,7 @@ pub(crate) async fn show(api: Api, request: Request) -> Outcome {
 }
 
 pub(crate) async fn key(api: Api, request: Request) -> Outcome {
-    let (_, volume) = named(&api, &request).await?;
+    let (_, volume) = named_or_unpinned(&api, &request).await?;
     let key = record::password(&api.parts().authority()?.data_key(), &volume)?;
     Ok(Reply::json(request.pretty(), &json!({ "key": key })))
 }
@@ -77,6 +91,13 @@ pub(crate) async fn move_to(api: Api, request: Request) -> Outcome {
     let preferred = request.query.get("prefer").unwrap_or_default().split(',');
     let away = VolumeRequest::Evacuate(preferred.filter_map(|id| id.parse().ok()).collect());
     let wanted = target(&api, &request)?.map_or(away, VolumeRequest::Move);
+    let query = &request.query;
+    let is_checked = (query.some("to").is_some() || query.has("check")) && !query.has("force");
+    pinning::change(api.store(), |pins| {
+        pins.checked_moves.retain(|other| other != name);
+        pins.checked_moves.extend(is_checked.then(|| name.into()));
+    })
+    .await?;
     ask(&api, name, &wanted).await
 }
 
@@ -151,10 +172,10 @@ pub(crate) async fn copy(api: Api, request: Request) -> Outcome {
 }
 
 pub(crate) async fn forget(api: Api, request: Request) -> Outcome {
-    let (name, volume) = named(&api, &request).await?;
+    let (name, volume) = named_or_unpinned(&api, &request).await?;
     if volume.blocked.is_none() && (volume.stopped || !volume.services.is_empty()) {
         let why = format!(
-            "volume {name} is in use: first remove its services, or their placement constraint"
+            "volume {name} is in use: first remove its services, or run `swarmer volume unpin {name}`"
         );
         return Err(Problem::Bad(why));
     }
@@ -163,6 +184,7 @@ pub(crate) async fn forget(api: Api, request: Request) -> Outcome {
         Ok(())
     })
     .await?;
+    pinning::change(api.store(), |pins| drop(pins.unpinned.remove(name))).await?;
     tell(&api, &request, format!("volume {name} was forgotten")).await;
     if let Ok(images) = api.parts().images() {
         images.delete_repository_of(name).await?;

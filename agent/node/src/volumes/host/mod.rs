@@ -102,6 +102,7 @@ impl Host {
 
     pub(super) async fn look(&self) -> Result<Holdings> {
         let (volumes, root) = (self.engine.volumes().await?, self.root().await?);
+        let mounts = self.engine.real_mounts().await?;
         let leaving = self.leaving.load(Ordering::SeqCst);
         blocking(move || {
             let shelves = VolumeDir::all(&root).into_iter();
@@ -117,6 +118,8 @@ impl Host {
                 free: disk.f_bavail.saturating_mul(disk.f_frsize),
                 leaving,
                 volumes: found,
+                immovable: mounts.with_data(),
+                with_options: mounts.with_options,
             })
         })
         .await

@@ -7,7 +7,7 @@ use crate::docker::{ServiceChange, in_sequence};
 use crate::volumes::error::{Result, refused};
 use crate::volumes::link::Link;
 use crate::volumes::orders::{ContainerOrder, FolderOrder};
-use swarmer_core::plan::volumes::Node;
+use swarmer_core::plan::volumes::{Node, Service};
 use swarmer_runtime::task::clock;
 
 const POLL: Duration = Duration::from_millis(40);
@@ -102,7 +102,8 @@ impl Work {
         if self.volumes.values().any(|volume| volume.stopped) {
             // Saves the restart delay, and starts services that would not restart at all.
             let engine = &self.context.engine;
-            for service in self.services.iter().filter(|one| one.replicas.is_some()) {
+            let runs = |one: &&Service| one.replicas.is_some() && !one.tasks.have_completed;
+            for service in self.services.iter().filter(runs) {
                 engine
                     .change_service(&service.name, ServiceChange::Restart)
                     .await?;

@@ -1,0 +1,111 @@
+//! Finds the data of this node's tasks that is in no movable volume. Only the containers' real mounts show
+//! it: a service's specification lacks the `VOLUME`s of its image, and the options of an external volume.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::PathBuf;
+
+use serde_json::Value;
+
+use super::error::EngineError;
+use super::local::LocalEngine;
+use super::volumes::{SERVICE, is_anonymous};
+use swarmer_core::plan::docker::json::{items, string};
+use swarmer_core::plan::volumes::ImmovableMount;
+
+/// These file system types keep nothing on this node's disks.
+const NOT_ON_DISK: [&str; 7] = ["nfs", "nfs4", "cifs", "smb3", "ceph", "glusterfs", "tmpfs"];
+
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct RealMounts {
+    /// The volumes that have a driver or options.
+    pub with_options: BTreeSet<String>,
+    /// Each with the directory in which Docker provides it.
+    pub immovable: Vec<(ImmovableMount, PathBuf)>,
+}
+
+impl RealMounts {
+    /// The immovable mounts that are not empty, in a fixed order. This blocks.
+    #[must_use]
+    pub fn with_data(&self) -> Vec<ImmovableMount> {
+        let used = self.immovable.iter().filter(|(mount, directory)| {
+            // The agent's mount namespace may not show what Docker has mounted on a bound volume.
+            mount.device.is_some()
+                || !fs::read_dir(directory).is_ok_and(|mut entries| entries.next().is_none())
+        });
+        let used: BTreeSet<&ImmovableMount> = used.map(|(mount, _)| mount).collect();
+        used.into_iter().cloned().collect()
+    }
+}
+
+impl LocalEngine {
+    pub async fn real_mounts(&self) -> Result<RealMounts, EngineError> {
+        let (volumes, containers) = tokio::try_join!(
+            self.get("volume ls", "/volumes"),
+            self.get("container ls", "/containers/json"),
+        )?;
+        Ok(classify(&volumes["Volumes"], &containers))
+    }
+}
+
+fn classify(volumes: &Value, containers: &Value) -> RealMounts {
+    let mut found = RealMounts::default();
+    for volume in items(volumes) {
+        let (name, options) = (string(&volume["Name"]), &volume["Options"]);
+        let is_local = volume["Driver"] == "local";
+        let is_plain = is_local && options.as_object().is_none_or(|all| all.is_empty());
+        if !is_plain {
+            found.with_options.insert(name.to_owned());
+        }
+        let is_on_disk = is_local && !NOT_ON_DISK.contains(&string(&options["type"]));
+        let device = options["device"].as_str().filter(|_| is_on_disk);
+        if !(device.is_some() || is_plain && is_anonymous(name)) {
+            continue;
+        }
+        for container in items(containers) {
+            let Some(service) = container["Labels"][SERVICE].as_str() else {
+                continue;
+            };
+            let mounts = items(&container["Mounts"]).filter(|mount| mount["Name"] == name);
+            found.immovable.extend(mounts.map(|mount| {
+                let mount = ImmovableMount {
+                    service: service.to_owned(),
+                    target: string(&mount["Destination"]).to_owned(),
+                    device: device.map(str::to_owned),
+                };
+                (mount, string(&volume["Mountpoint"]).into())
+            }));
+        }
+    }
+    found
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn anonymous_and_bound_volumes_cannot_move_but_network_volumes_need_not() {
+        let anonymous = "a".repeat(64);
+        let volumes = json!([
+            { "Name": "db", "Driver": "local" },
+            { "Name": anonymous, "Driver": "local" },
+            { "Name": "disk", "Driver": "local", "Options": { "type": "none", "device": "/mnt/b" } },
+            { "Name": "share", "Driver": "local", "Options": { "type": "nfs", "device": ":/x" } },
+            { "Name": "cloud", "Driver": "rexray" },
+        ]);
+        let mount = |volume: &Value| json!({ "Name": volume["Name"], "Destination": "/d" });
+        let mounts: Vec<Value> = items(&volumes).map(mount).collect();
+        let containers =
+            json!([{ "Labels": { SERVICE: "db" }, "Mounts": mounts }, { "Mounts": mounts }]);
+        let found = classify(&volumes, &containers);
+        assert_eq!(
+            Vec::from_iter(found.with_options),
+            ["cloud", "disk", "share"]
+        );
+        let devices = found.immovable.iter().map(|(one, _)| one.device.as_deref());
+        assert_eq!(devices.collect::<Vec<_>>(), [None, Some("/mnt/b")]);
+    }
+}

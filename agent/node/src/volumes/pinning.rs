@@ -1,0 +1,232 @@
+//! Pins and unpins volumes, and adds the constraints that [`review`] finds missing.
+
+use std::collections::BTreeSet;
+
+use serde_json::Value;
+
+use super::error::{Result, VolumeError, refused};
+use super::jobs::Context;
+use super::record;
+use crate::docker::LocalEngine;
+use crate::store::Store;
+use swarmer_core::model::{NewEvent, Requester, Subject};
+use swarmer_core::plan::volumes::{
+    HERE, Kind, PINS, PinProgress, Pins, Review, Service, VolumesInput, label, review,
+};
+use swarmer_runtime::pki::DataKey;
+use swarmer_runtime::task::{Chain, clock};
+
+pub(crate) async fn read(store: &Store) -> Result<Pins> {
+    store.linearize().await?;
+    Ok(PINS.read_or_default(&store.state())?.0)
+}
+
+pub(crate) async fn change(store: &Store, mut edit: impl FnMut(&mut Pins)) -> Result<Pins> {
+    let edit = |pins: &mut Pins| -> Result {
+        edit(pins);
+        Ok(())
+    };
+    store.update(PINS, edit).await
+}
+
+/// Records the volume, so that the leader pins it. `only_new`: the request comes from a deploy, and concerns
+/// only a volume that is not pinned yet and that a task uses. Returns whether the volume was newly recorded.
+pub(crate) async fn pin(
+    store: &Store,
+    engine: &LocalEngine,
+    key: &DataKey,
+    name: &str,
+    only_new: bool,
+) -> Result<bool> {
+    let pins = read(store).await?;
+    if pins.unpinning.contains(name) {
+        return Err(refused(format!(
+            "volume {name} is being unpinned: try again when that has finished"
+        )));
+    }
+    if record::read(store).await?.volumes.contains_key(name) {
+        if !only_new {
+            change(store, |pins| acknowledge(pins, name)).await?;
+        }
+        return Ok(false);
+    }
+    let services = engine.services_with_volumes(|one| one == name).await?;
+    let mut users = services.iter().filter(|one| one.mounts.contains(name));
+    if !users.any(|one| !only_new || !one.tasks.started.is_empty()) {
+        return match only_new {
+            true => Ok(false),
+            false => Err(refused(format!(
+                "no service mounts a local volume named {name}: in a stack, volume names have the form STACK_VOLUME"
+            ))),
+        };
+    }
+    let new = pins.new_volume(name, record::new_password(key)?, clock::unix_millis());
+    record::change(store, |all| {
+        all.volumes.entry(name.to_owned()).or_insert(new.clone());
+        Ok(())
+    })
+    .await?;
+    Ok(true)
+}
+
+/// Ends the findings about stray tasks. A directory that is not set aside yet is reported again.
+fn acknowledge(pins: &mut Pins, name: &str) {
+    if let Some(state) = pins.reviewed.get_mut(name) {
+        for stray in state.strays.values_mut() {
+            stray.left_data = false;
+        }
+    }
+}
+
+/// Asks the leader to unpin the volume.
+pub(crate) async fn unpin(store: &Store, engine: &LocalEngine, name: &str) -> Result {
+    record::find(&mut record::read(store).await?, name)?;
+    let services = engine.services_with_volumes(|one| one == name).await?;
+    let mut constrained = services.iter().filter(|one| one.pins.contains(name));
+    if let Some(Service { name: job, .. }) = constrained.find(|one| would_run_again(one)) {
+        return Err(refused(format!(
+            "the job {job} has the volume's constraint, and removing it would run the job again: first run `docker service rm {job}`"
+        )));
+    }
+    let unpinning = |pins: &mut Pins| pins.unpinning.extend([name.to_owned()]);
+    change(store, unpinning).await.map(drop)
+}
+
+fn would_run_again(service: &Service) -> bool {
+    service.tasks.have_completed || service.is_job && service.replicas.is_none()
+}
+
+pub(crate) async fn progress(
+    store: &Store,
+    engine: &LocalEngine,
+    name: &str,
+) -> Result<PinProgress> {
+    let pins = read(store).await?;
+    if pins.unpinning.contains(name) {
+        return Ok(PinProgress::Unpinning);
+    }
+    let Some(volume) = record::read(store).await?.volumes.remove(name) else {
+        return Ok(PinProgress::Unpinned);
+    };
+    let failure = volume.failures.get(&Kind::Pin).map(|one| &one.why);
+    if let Some(reason) = volume.blocked.as_ref().or(failure).cloned() {
+        return Ok(PinProgress::Blocked { reason });
+    }
+    let (Some(home), Some(state)) = (&volume.home, pins.state(name, &volume)) else {
+        return Ok(PinProgress::Pinning);
+    };
+    let (nodes, services) = tokio::try_join!(
+        engine.listed_nodes(),
+        engine.services_with_volumes(|one| one == name)
+    )?;
+    let has_label = nodes
+        .iter()
+        .any(|node| node["Spec"]["Labels"][label(name)] == HERE);
+    let is_ready = |service: &Service| {
+        let is_exempt = service.is_job
+            || service.tasks.have_completed
+            || state.conflicts.contains_key(&service.name);
+        (has_label || service.replicas == Some(0)) && (is_exempt || service.pins.contains(name))
+    };
+    let mut users = services.iter().filter(|one| one.mounts.contains(name));
+    Ok(match users.all(is_ready) {
+        true => PinProgress::Pinned {
+            node: home.name.clone(),
+        },
+        false => PinProgress::Pinning,
+    })
+}
+
+/// Records the review, so that the next leader knows of stray tasks too, and then adds the constraints.
+pub(super) async fn enforce(context: &Context, view: &VolumesInput<'_>) -> Result {
+    let Review {
+        states,
+        constraints,
+    } = review(view);
+    let is_pinned =
+        |name: &String| states.contains_key(name) && !view.pins.unpinning.contains(name);
+    if states != view.pins.reviewed || view.pins.unpinned.keys().any(is_pinned) {
+        let recorded = change(&context.store, |pins| {
+            if pins.reviewed == view.pins.reviewed {
+                pins.reviewed.clone_from(&states);
+                pins.unpinned.retain(|name, _| !is_pinned(name));
+            }
+        });
+        if recorded.await?.reviewed != states {
+            return Ok(());
+        }
+    }
+    for service in view.services {
+        if let Some(volumes) = constraints.get(&service.name) {
+            set_pins(context, service, volumes, true).await;
+        }
+    }
+    Ok(())
+}
+
+/// A failure is tried again in the next round, and must not hold up other services.
+async fn set_pins(context: &Context, service: &Service, volumes: &BTreeSet<String>, pinned: bool) {
+    if let Err(error) = context.engine.set_pins(service, volumes, pinned).await {
+        let error = Chain(&error).to_string();
+        tracing::warn!(
+            service = service.name,
+            error,
+            "cannot change the service's volume constraints"
+        );
+        return;
+    }
+    let names = Vec::from_iter(volumes.iter().cloned()).join(", ");
+    let (action, reason) = match pinned {
+        true => ("added", "the service mounts the volume, which is pinned"),
+        false => ("removed", "an operator has unpinned the volume"),
+    };
+    let event = NewEvent {
+        subject: Subject::Service(service.name.clone()),
+        what: format!("the constraint of volume {names} was {action}"),
+        seen: reason.to_owned(),
+        cause: None,
+    };
+    context.store.add_event(Requester::Agent, event).await;
+}
+
+/// Takes the next step to unpin a volume. The constraints go before the labels, so that no task stops.
+/// `listed`: all nodes of the Swarm.
+pub(super) async fn continue_unpin(
+    context: &Context,
+    view: &VolumesInput<'_>,
+    listed: &[Value],
+    name: &str,
+) -> Result {
+    let group = BTreeSet::from([name.to_owned()]);
+    if let Some(volume) = view.volumes.volumes.get(name) {
+        // A move that broke off still holds the directory, which the next job releases.
+        if volume.job.is_some() || volume.stopped && volume.blocked.is_none() {
+            return Ok(());
+        }
+        for service in view.services_of(&group) {
+            set_pins(context, service, &group, false).await;
+        }
+        if view.services_of(&group).next().is_some() {
+            return Ok(());
+        }
+        for node in listed {
+            let labels = [(name.to_owned(), false)];
+            context.engine.label_volumes(node, &labels).await?;
+        }
+        if volume.home.is_some() {
+            change(&context.store, |pins| pins.keep_unpinned(name, volume)).await?;
+        }
+        record::change(&context.store, |all| match all.volumes.remove(name) {
+            Some(present) if present != *volume => Err(VolumeError::Replaced),
+            _ => Ok(()),
+        })
+        .await?;
+    }
+    change(&context.store, |pins| {
+        pins.unpinning.remove(name);
+        pins.reviewed.remove(name);
+        pins.checked_moves.remove(name);
+    })
+    .await
+    .map(drop)
+}

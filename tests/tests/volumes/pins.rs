@@ -1,0 +1,104 @@
+//! A pin belongs to the cluster, whatever a Compose file or a plain Docker command says.
+
+use std::fs;
+use std::time::Instant;
+
+use anyhow::{Result, ensure};
+use harness::Cluster;
+use harness::story::Story;
+
+use super::{docker, is_possible, is_refused, sh, start, status_says, swarmer, until};
+
+const PIN: &str = "node.labels.volume.app_db == here";
+const COMPOSE: &str = r#"
+services:
+  db:
+    image: busybox:test
+    command: [sh, -c, "echo start >> /data/rows; sleep 86400"]
+    stop_grace_period: 0s
+    volumes: [db:/data]
+    deploy:
+      endpoint_mode: dnsrr
+      update_config: { monitor: 1s }
+      placement:
+        constraints: [node.role == worker]
+volumes: { db: {} }
+"#;
+
+fn has_pin(cluster: &Cluster) -> Result<bool> {
+    let inspect = "service inspect app_db --format {{.Spec.TaskTemplate.Placement}}";
+    Ok(docker(cluster, inspect)?.contains(PIN))
+}
+
+/// Waits until the database runs on w1, and has started there so often.
+fn has_started(cluster: &Cluster, times: usize) -> Result<()> {
+    until(cluster, "the database runs on its data", || {
+        let rows = sh(
+            cluster,
+            "w1",
+            "docker exec $(docker ps -qf name=app_db) cat /data/rows",
+        )?;
+        ensure!(rows.lines().count() == times, "{rows}");
+        Ok(())
+    })
+}
+
+#[test]
+fn v1_a_pin_survives_files_and_commands_that_lack_it() -> Result<()> {
+    if !is_possible("v1_a_pin_survives_files_and_commands_that_lack_it", &[]) {
+        return Ok(());
+    }
+    let story = Story::of("a running database is pinned without a restart");
+    let cluster = start(1, 1)?;
+    let file = cluster.folder().join("app.yml");
+    fs::write(&file, COMPOSE)?;
+    let deploy = format!("deploy --detach {}", file.display());
+    swarmer(&cluster, &deploy)?;
+    has_started(&cluster, 1)?;
+    sh(
+        &cluster,
+        "s1",
+        "docker run --rm -v app_db:/data busybox:test sh -c 'echo old > /data/rows'",
+    )?;
+    is_refused(&cluster, "volume pin db", "no service mounts")?;
+    ensure!(swarmer(&cluster, "volume pin app_db")?.contains("pinned to w1"));
+    ensure!(has_pin(&cluster)?);
+    let key = swarmer(&cluster, "volume key app_db")?;
+    let plan = swarmer(&cluster, &format!("{deploy} --dry-run"))?;
+    ensure!(!plan.contains("constraints"), "{plan}");
+    has_started(&cluster, 1)?;
+
+    story.phase("plain Docker drops the constraint and sends the task to another node");
+    let update = |change: &str| {
+        sh(
+            &cluster,
+            "s1",
+            &format!("docker service update -d {change} app_db"),
+        )
+    };
+    update(&format!(
+        "--constraint-rm '{PIN}' --constraint-rm 'node.role == worker' --constraint-add node.role==manager"
+    ))?;
+    let dropped = Instant::now();
+    until(&cluster, "the constraint is back", || {
+        ensure!(has_pin(&cluster)?);
+        Ok(())
+    })?;
+    eprintln!("the constraint was back after {:?}", dropped.elapsed());
+    status_says(&cluster, "a task of app_db used another directory on s1")?;
+    let aside = "grep old /var/lib/docker/swarmer-volumes/app_db/aside-*/rows";
+    until(&cluster, "the other directory is set aside", || {
+        sh(&cluster, "s1", aside)
+    })?;
+    update("--constraint-rm node.role==manager")?;
+    has_started(&cluster, 2)?;
+    swarmer(&cluster, "volume pin app_db")?;
+    status_says(&cluster, "health healthy")?;
+
+    story.phase("it is unpinned and pinned again, and keeps its task and its key");
+    swarmer(&cluster, "volume unpin app_db --yes")?;
+    ensure!(!has_pin(&cluster)? && !docker(&cluster, "node inspect w1")?.contains("app_db"));
+    swarmer(&cluster, &format!("{deploy} --pin"))?;
+    ensure!(has_pin(&cluster)? && swarmer(&cluster, "volume key app_db")? == key);
+    has_started(&cluster, 2)
+}
