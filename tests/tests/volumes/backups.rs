@@ -3,7 +3,7 @@
 use std::fs;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use harness::needs::Need;
 use harness::process::{Process, output, run};
 use harness::story::Story;
@@ -256,4 +256,60 @@ fn v3_copies_that_fail_are_told_and_harm_nothing() -> Result<()> {
     );
     shop.is_whole_on("w1")?;
     swarmer(&cluster, "volume backup shop_db").map(drop)
+}
+
+/// Docker's directory is a file system of its own, and the agent's unit may write to it.
+const REPOSITORY: &str = "/var/lib/docker/backups";
+const FILES: &str = "/var/lib/docker/volumes/files/_data";
+
+#[test]
+fn v3_a_damaged_repository_is_repaired_and_the_backup_before_a_shrinkage_is_held() -> Result<()> {
+    let name = "v3_a_damaged_repository_is_repaired_and_the_backup_before_a_shrinkage_is_held";
+    if !is_possible(name, &[]) {
+        return Ok(());
+    }
+    let story = Story::of("a repository loses a pack, and a volume loses its content");
+    let cluster = start(1, 0)?;
+    let on_s1 = |script: &str| sh(&cluster, "s1", script);
+    let fill = format!(
+        "docker volume create files; cd {FILES}; head -c 3M /dev/urandom > table; sha256sum table"
+    );
+    let filled = on_s1(&fill)?;
+    docker(
+        &cluster,
+        "service create -d --no-resolve-image --name files --replicas 0 --mount source=files,target=/data --constraint node.labels.volume.files==here none",
+    )?;
+    until(&cluster, "the volume is pinned", || {
+        swarmer(&cluster, "volume backup files --every off")
+    })?;
+    swarmer(&cluster, &format!("volume backup files --to {REPOSITORY}"))?;
+    let wrong = "volume backup files --every 1h --to /mnt/share";
+    is_refused(&cluster, wrong, "The new backup settings were not saved")?;
+    ensure!(about(&cluster, "files")?["every"] == 0);
+
+    story.phase("a pack disappears, and the next backup stores its data again");
+    on_s1(&format!(
+        "find {REPOSITORY}/data -type f -size +400k -delete"
+    ))?;
+    swarmer(&cluster, "volume backup files")?;
+    status_says(&cluster, "was damaged and has been repaired")?;
+
+    story.phase("the volume is emptied, and the held backup restores it");
+    on_s1(&format!("rm {FILES}/table"))?;
+    swarmer(&cluster, "volume backup files")?;
+    status_says(&cluster, "It went from 3 MB in 1 file to 0 kB in 0 files")?;
+    let listed = swarmer(&cluster, "volume ls files")?;
+    let held = listed
+        .lines()
+        .map(words)
+        .find(|row| row.ends_with(&["3", "MB", "1", "held"]));
+    let held = held.context("no backup is held")?[0];
+    swarmer(
+        &cluster,
+        &format!("volume restore files --backup {held} --yes"),
+    )?;
+    ensure!(filled.ends_with(&on_s1(&format!("cd {FILES}; sha256sum table"))?));
+    swarmer(&cluster, "volume release files --yes")?;
+    ensure!(!swarmer(&cluster, "volume ls files")?.contains("held"));
+    Ok(())
 }

@@ -63,3 +63,5 @@ pub const SWARM_NODE: &str = "swarm_node";
 pub const VOLUMES: &str = "volumes";
 /// Of servers: the pinned volumes, as JSON of `plan::volumes::Summary`.
 pub const VOLUMES_PINNED: &str = "volumes_pinned";
+/// Of servers: the problems of backups, as a JSON object from volume names to `plan::volumes::BackupHealth`.
+pub const BACKUP_HEALTH: &str = "backup_health";

@@ -24,7 +24,7 @@ mod topic;
 mod txn;
 mod user_event;
 
-pub use amounts::{Amount, Amounts, Resource};
+pub use amounts::{Amount, Amounts, Resource, size};
 pub use catalog::{
     AGENT_SERVICE, CheckDefinition, CheckRow, CheckStatus, META_PAIRS, NODE_MAINTENANCE, NodeRow,
     REGISTRY_SERVICE, Registration, SERF_HEALTH, SERVICE_MAINTENANCE, ServiceAddress, ServiceRow,

@@ -11,6 +11,7 @@ use super::member::Joined;
 use crate::membership::leave::LeaveReason;
 use crate::services;
 use crate::swarm::BeforeRestore;
+use crate::volumes::backup_state::BackupReporter;
 use crate::volumes::{self, Context, Coordinator, Host};
 use swarmer_runtime::pki::tls;
 use swarmer_runtime::task::{Chain, clock};
@@ -51,6 +52,10 @@ pub(super) fn start(joined: &Joined<'_>) -> Result<Option<Arc<Host>>, AgentError
             key: authority.data_key(),
             images,
         };
+        tasks.spawn(
+            "backup health",
+            BackupReporter::run(Arc::clone(&agent.store), report(), shutdown()).boxed(),
+        );
         tasks.critical(
             "pinned volumes",
             Coordinator::run(context, report(), shutdown()).boxed(),

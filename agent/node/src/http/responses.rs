@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use swarmer_core::model::Role;
 use swarmer_core::plan::deploys::DeploySummary;
 use swarmer_core::plan::upgrade::rolling::RollingUpgrade;
-use swarmer_core::plan::volumes::{Backup, Summary};
+use swarmer_core::plan::volumes::{Backup, BackupSize, Summary};
 
 pub use crate::docker::services::{ServiceOverview, TaskOverview};
 pub use crate::docker::{SwarmNode, SwarmServiceStatus, TaskError};
@@ -32,6 +32,9 @@ pub struct VolumeDetails {
     pub backups: Vec<Backup>,
     pub repository: String,
     pub before: String,
+    /// Backups that were made by version 0.2.0 have no size.
+    #[serde(default)]
+    pub sizes: Vec<BackupSize>,
 }
 
 /// A token without its secret.

@@ -11,7 +11,8 @@ use super::consul::{
 use super::endpoint::{Endpoint, api, here, open, operator, servers};
 use super::swarmer::{
     cluster_status, images, logins, members, metrics, metrics_json, openapi, proxy, snapshots,
-    stacks, swarm_services, swarm_tasks, this_agent, tokens, ui, upgrades, volume_pins, volumes,
+    stacks, swarm_services, swarm_tasks, this_agent, tokens, ui, upgrades, volume_backups,
+    volume_pins, volumes,
 };
 
 /// The largest KV value, as in Consul.
@@ -309,13 +310,15 @@ fn pinned_volumes() -> Vec<Endpoint> {
                 ("force", "Move even if a service leaves such data behind"),
             ]),
         operator("/v1/swarmer/volumes-copy/{name}")
-            .on("PUT", volumes::copy).says("Starts a backup of a volume, and updates its backup schedule and destination")
+            .on("PUT", volume_backups::back_up).says("Starts a backup of a volume, and updates its backup schedule and destination")
             .body(r#"{"every": 900000, "before": "", "to": "cluster", "env": {}}"#),
         operator("/v1/swarmer/volumes-restore/{name}")
             .on("PUT", volumes::restore).says("Starts restoring a volume from a backup, which replaces its current data").query(&[
                 ("to", "Node to restore to (default: the volume's node, or any node if that one is unavailable)"),
                 ("time", "Time of the backup to restore, in Unix milliseconds (default: the newest backup)"),
             ]),
+        operator("/v1/swarmer/volumes-release/{name}")
+            .on("PUT", volume_backups::release).says("Lets a volume's held backups expire, and deletes its incomplete backups"),
         operator("/v1/swarmer/volumes-key/{name}")
             .on("GET", volumes::key).says("Returns the password that encrypts a volume's backups"),
     ]

@@ -60,6 +60,10 @@ impl Refusal {
         Self::no_such("BLOB_UNKNOWN", digest)
     }
 
+    pub(super) fn is_not_found(&self) -> bool {
+        self.status == StatusCode::NOT_FOUND
+    }
+
     pub(super) fn method() -> Self {
         let message = "this HTTP method is not supported for this path";
         Self::new(StatusCode::METHOD_NOT_ALLOWED, "UNSUPPORTED", message)

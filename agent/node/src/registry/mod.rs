@@ -23,6 +23,7 @@ mod peers;
 mod reading;
 mod rereading;
 mod restic;
+mod restic_repair;
 mod retention;
 mod row;
 mod saving;

@@ -5,6 +5,7 @@
 //! To keep: no folder with data is deleted or merged, only renamed; a job changes the record only while that
 //! has its ticket, and a node serves one ticket at a time (safety.md, V1 to V4).
 
+pub(crate) mod backup_state;
 mod coordinator;
 mod copier;
 mod error;

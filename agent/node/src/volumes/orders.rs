@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use super::record::Environment;
+use swarmer_core::plan::volumes::Slice;
 
 pub(super) const JSON: u8 = b'j';
 pub(super) const CHANGES: u8 = b'c';
@@ -96,6 +97,47 @@ pub(super) enum ResticOrder {
     },
     /// From then on this stream sends the snapshot, not the home's folder.
     Restore(String),
+    /// Removes the locks that interrupted jobs on these hosts have left. Answer: [`Unlocked`].
+    /// Version 0.2.0 does not know this request and the following ones.
+    Unlock(BTreeSet<String>),
+    /// Like `Backup`. With `full`, all files are read again. Answer: [`Stored`].
+    Store { time: u64, full: bool },
+    /// Checks the repository's structure, and reads this slice of its data. Answer: the [`Damage`], if any.
+    Check(Option<Slice>),
+    /// Removes damaged packs, and rebuilds the index.
+    Repair(Damage),
+    /// Answer: whether the repository has all data of this snapshot.
+    IsComplete(String),
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Unlocked {
+    /// The host name in the locks of this server.
+    pub(super) host: String,
+    /// No lock of the named hosts remains.
+    pub(super) unlocked: bool,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Stored {
+    pub(super) snapshot: String,
+    pub(super) files: Option<u64>,
+}
+
+/// What `restic check` has found.
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct Damage {
+    pub(super) reason: String,
+    /// The IDs of packs that have the wrong content.
+    pub(super) corrupt: BTreeSet<String>,
+    /// The IDs of packs that are missing, or that could not be downloaded.
+    pub(super) unreadable: BTreeSet<String>,
+}
+
+impl Damage {
+    pub(super) fn affects_packs(&self) -> bool {
+        !self.corrupt.is_empty() || !self.unreadable.is_empty()
+    }
 }
 
 pub(super) fn json(message: &impl Serialize) -> serde_json::Result<Vec<u8>> {

@@ -9,4 +9,5 @@ pub(crate) mod ps;
 pub(crate) mod registry;
 pub(crate) mod stack;
 pub(crate) mod volume;
+mod volume_backups;
 mod volume_pins;

@@ -12,6 +12,7 @@ use crate::terminal::consent::Yes;
 use crate::terminal::output;
 use crate::terminal::table::Table;
 use swarmer_core::model::duration;
+pub(crate) use swarmer_core::model::size;
 use swarmer_core::plan::registry::{ImageName, ImageSummary, Retention};
 use swarmer_runtime::http_client::{Request, escape, escape_path};
 use swarmer_runtime::task::clock;
@@ -333,15 +334,6 @@ fn show_policy(rules: &[Retention], connect: &Connect<'_>) -> Result<(), Failure
         ]);
     }
     output::raw(table.render().as_bytes())
-}
-
-/// As Docker writes it.
-pub(crate) fn size(bytes: u64) -> String {
-    match bytes {
-        0..1_000_000 => format!("{} kB", bytes.div_ceil(1000)),
-        1_000_000..1_000_000_000 => format!("{} MB", bytes / 1_000_000),
-        _ => format!("{}.{} GB", bytes / 1_000_000_000, bytes / 100_000_000 % 10),
-    }
 }
 
 /// `then` is in Unix seconds.

@@ -6,6 +6,7 @@ use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
 use super::registry::size;
+use super::volume_backups::{self, companions, names};
 use super::volume_pins;
 use crate::client::connect::{self, Connect};
 use crate::client::poll::{self, Poll};
@@ -66,6 +67,14 @@ pub(crate) enum VolumeCommand {
         #[arg(long)]
         yes: bool,
     },
+    /// Let the backups expire that are held because a volume shrank, and delete its incomplete backups
+    Release {
+        /// The name of the volume
+        volume: String,
+        /// Do not ask for confirmation. Required when there is no terminal
+        #[arg(long)]
+        yes: bool,
+    },
     /// Print the restic password of a volume's backups. Store it outside the cluster
     Key {
         /// The name of the volume
@@ -85,7 +94,7 @@ pub(crate) enum VolumeCommand {
 pub(crate) struct BackupArguments {
     /// The name of the volume
     volume: String,
-    /// The interval between backups, such as 1h (initially 15m). `off` disables scheduled backups, and no backup is made now
+    /// The interval between backups, such as 1h (initially 15m). It applies to all volumes that are backed up together. `off` disables scheduled backups, and no backup is made now
     #[arg(long, value_name = "INTERVAL", value_parser = interval)]
     every: Option<u64>,
     /// A restic repository for this volume alone: s3:HOST/BUCKET/NAME, sftp:USER@HOST:PATH, or a directory
@@ -95,7 +104,7 @@ pub(crate) struct BackupArguments {
     /// Pass this environment variable to restic, such as AWS_SECRET_ACCESS_KEY. Its value is stored encrypted
     #[arg(long, value_name = "NAME", requires = "to", value_delimiter = ',')]
     env: Vec<String>,
-    /// A shell command to run in the service's container before each backup, such as a database dump. '' removes it
+    /// A shell command to run in the container that writes to the volume before each backup, such as a database dump. '' removes it
     #[arg(long, value_name = "COMMAND")]
     before: Option<String>,
 }
@@ -118,6 +127,9 @@ pub(crate) async fn run(command: &VolumeCommand, connect: &Connect<'_>) -> Resul
                 true => output::json(&found),
                 false => output::line(found["key"].as_str().unwrap_or_default()),
             };
+        }
+        VolumeCommand::Release { volume, yes } => {
+            return volume_backups::release(&client, volume, *yes, json).await;
         }
         VolumeCommand::Forget { volume, yes } => return forget(&client, volume, *yes, json).await,
         VolumeCommand::Pin { volume } => return volume_pins::pin(&client, volume, json).await,
@@ -146,24 +158,92 @@ pub(crate) async fn run(command: &VolumeCommand, connect: &Connect<'_>) -> Resul
             backup,
             yes,
         } => {
-            let time = chosen(&client, volume, backup.as_deref()).await?;
-            let cost = format!(
-                "The backup was made at {} UTC, {}. Everything written since then is lost, in this volume and in the volumes that were backed up with it.",
-                clock::utc(time),
-                ago(time)
-            );
-            consent::confirm(&format!("Restore {volume}"), &[cost], *yes, json)?;
+            let time = confirm_restore(&client, volume, backup.as_deref(), *yes, json).await?;
             let path = format!("{}{}&time={time}", path("-restore", volume), to(node));
             (volume, Kind::Restore, path, String::new())
         }
     };
     connect::ask(&client, Request::put(&path, body)).await?;
     let done = end(&client, volume, kind).await?;
-    report(command, &done, json)
+    report(command, &done, json)?;
+    match json {
+        true => Ok(()),
+        // The operation has succeeded, even if the list cannot be read now.
+        false => report_group(
+            command,
+            &done,
+            &companions(&client, volume).await.unwrap_or_default(),
+        ),
+    }
+}
+
+/// Returns the time of the backup.
+async fn confirm_restore(
+    client: &AgentClient,
+    volume: &str,
+    id: Option<&str>,
+    yes: bool,
+    json: bool,
+) -> Result<u64, Failure> {
+    let time = chosen(client, volume, id).await?;
+    let mut costs = vec![format!(
+        "The backup was made at {} UTC, {}.",
+        clock::utc(time),
+        ago(time)
+    )];
+    costs.extend(volume_backups::restore_effects(client, volume, time).await?);
+    consent::confirm(&format!("Restore {volume}"), &costs, yes, json)?;
+    Ok(time)
+}
+
+/// Says what has happened to the `others` in the group of the volume that is `done`.
+fn report_group(
+    command: &VolumeCommand,
+    done: &Summary,
+    others: &[Summary],
+) -> Result<(), Failure> {
+    let backup = match command {
+        VolumeCommand::Backup(backup) => Some(backup),
+        _ => None,
+    };
+    for other in others {
+        let (name, volume) = (&other.name, &done.name);
+        output::line(&match backup.map(|backup| backup.every) {
+            None => format!("{name} is on {}", other.home),
+            // A server of version 0.2.0 only changes the interval of the named volume.
+            Some(Some(every)) if every != other.every => format!(
+                "The interval of {name} is unchanged, and {volume} is backed up with it. Repeat the command for {name}."
+            ),
+            Some(Some(0)) => format!("Scheduled backups of {name} are disabled."),
+            Some(_) => format!(
+                "{name} is backed up with it: {}",
+                size(other.bytes.unwrap_or(0))
+            ),
+        })?;
+    }
+    if backup.is_some_and(|backup| backup.to.is_some()) && !others.is_empty() {
+        let others = names(others.iter().map(|other| &other.name));
+        output::line(&format!(
+            "Each volume has its own repository, so --to does not apply to: {others}."
+        ))?;
+    }
+    Ok(())
 }
 
 fn report(command: &VolumeCommand, done: &Summary, json: bool) -> Result<(), Failure> {
     let volume = &done.name;
+    if let (VolumeCommand::Backup(backup), Some(damage)) = (command, &done.backup_health.damage)
+        && backup.every != Some(0)
+    {
+        let what = format!(
+            "the backup of {volume} may not restore, because its repository is damaged: {}",
+            damage.why
+        );
+        return Err(Failure::not(
+            what,
+            "Run `swarmer status` for the next step.",
+        ));
+    }
     match (command, &done.newest) {
         (
             VolumeCommand::Move {
@@ -257,10 +337,8 @@ async fn end(client: &AgentClient, volume: &str, kind: Kind) -> Result<Summary, 
 }
 
 async fn forget(client: &AgentClient, volume: &str, yes: bool, json: bool) -> Result<(), Failure> {
-    let found: Summary = connect::read(client, &path("", volume)).await?;
-    let mut costs = vec![format!(
-        "The backups of {volume} in the cluster and their password are deleted. The data on its node is kept."
-    )];
+    let details: VolumeDetails = connect::read(client, &path("", volume)).await?;
+    let (mut costs, found) = (volume_backups::forget_effects(&details), details.summary);
     let waiting = found.services.iter().filter(|_| found.blocked.is_some());
     costs.extend(waiting.map(|service| format!("{service} will start with an empty volume.")));
     consent::confirm(&format!("Forget {volume}"), &costs, yes, json)?;
@@ -279,24 +357,10 @@ async fn list(client: &AgentClient, volume: Option<&str>, json: bool) -> Result<
     let answer = connect::ask(client, Request::get(&path("", volume.unwrap_or_default()))).await?;
     let text = match volume {
         _ if json => output::pretty(&connect::parse::<Value>(&answer)?)?,
-        Some(_) => backups(&connect::parse(&answer)?),
+        Some(_) => volume_backups::table(&connect::parse(&answer)?),
         None => volumes(&connect::parse::<Vec<Summary>>(&answer)?),
     };
     output::raw(text.as_bytes())
-}
-
-fn backups(history: &VolumeDetails) -> String {
-    let place = Some(history.repository.as_str()).filter(|place| !place.is_empty());
-    let mut table = Table::new(&["BACKUP", "TIME (UTC)", "PAUSED", "REPOSITORY"]);
-    for backup in history.backups.iter().rev() {
-        table.row([
-            backup.snapshot.chars().take(8).collect(),
-            clock::utc(backup.time),
-            format!("{} ms", backup.paused),
-            place.unwrap_or("cluster").to_owned(),
-        ]);
-    }
-    table.render()
 }
 
 fn volumes(all: &[Summary]) -> String {
@@ -318,6 +382,15 @@ fn volumes(all: &[Summary]) -> String {
             (Some(kind), ..) => format!("being {}", kind.participle()),
             (_, Some(why), _) => why.clone(),
             (.., Some((kind, failure))) => format!("not {}: {}", kind.participle(), failure.why),
+            _ if volume.backup_health.damage.is_some() => "backups are damaged".to_owned(),
+            _ if volume
+                .backup_health
+                .held
+                .iter()
+                .any(|held| held.volume == volume.name) =>
+            {
+                "has shrunk".to_owned()
+            }
             _ => "ok".to_owned(),
         };
         table.row([

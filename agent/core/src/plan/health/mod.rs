@@ -1,6 +1,7 @@
 //! Whether the cluster is whole, and if not, what is wrong: the one verdict behind `swarmer status`,
 //! `--wait-healthy`, the console and `/metrics`.
 
+mod backups;
 mod causes;
 mod images;
 mod limits;
@@ -34,6 +35,7 @@ pub fn findings(status: &ClusterStatus) -> Vec<Finding> {
     symptoms.extend(proxy::failing_services(status));
     findings.extend(causes::group_symptoms(status, symptoms));
     findings.extend(pinned::findings(status));
+    findings.extend(backups::findings(status));
     findings.extend(volumes::findings(status));
     findings.extend(proxy::findings(status));
     findings.extend(limits::findings(status));

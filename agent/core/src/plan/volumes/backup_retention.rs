@@ -1,14 +1,68 @@
 //! Backup retention: decides which backups of a pinned volume are kept. The policy keeps hourly, daily, recent
-//! and manually requested backups, and keeps fewer of each when disk space is low.
+//! and manually requested backups, and keeps fewer of each when disk space is low. The last backup before a
+//! volume suddenly shrank is held until an operator releases it.
 
 use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
 
 use super::records::Backup;
 
 const HOUR: u64 = 3_600_000;
+/// A volume that shrinks regularly, such as a queue, must not fill the repository with held backups.
+const MOST_HELD: usize = 4;
 
-/// The last copy of each of the last 24 hours and 7 days (UTC) that have one, the last 4, and the last 4
-/// that were asked for within a day; if disks are `short` 2, 2, 1 and 1. `copies`: the oldest first.
+/// The size of the backup that was made at `time`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupSize {
+    pub time: u64,
+    pub bytes: u64,
+    /// Unknown if the backup server runs version 0.2.0.
+    pub files: Option<u64>,
+}
+
+/// A volume lost much of its content between two backups.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Shrinkage {
+    pub volume: String,
+    /// The time of the last backup with the content.
+    pub backup: u64,
+    pub before: BackupSize,
+    pub after: BackupSize,
+}
+
+/// Whether a volume became empty, or lost more than half of its bytes or files. Small amounts vary too much to count.
+pub(super) fn has_shrunk(before: BackupSize, after: BackupSize) -> bool {
+    let halved = |before: u64, after: u64, least: u64| before >= least && after < before / 2;
+    let files = before.files.zip(after.files);
+    (before.bytes > 0 && after.bytes == 0)
+        || halved(before.bytes, after.bytes, 100_000)
+        || files.is_some_and(|(before, after)| halved(before, after, 20))
+}
+
+/// Adds a held backup. At the limit it replaces the newest one, so the earliest ones always stay.
+pub(super) fn hold(held: &mut Vec<Shrinkage>, new: &Shrinkage) {
+    held.retain(|old| (old.backup, &old.volume) != (new.backup, &new.volume));
+    let others = held.iter().map(|old| old.backup);
+    let others: BTreeSet<u64> = others.filter(|time| *time != new.backup).collect();
+    if others.len() >= MOST_HELD {
+        held.retain(|old| Some(&old.backup) != others.last());
+    }
+    held.push(new.clone());
+}
+
+/// Returns the backups that are [`kept`] or `held`.
+#[must_use]
+pub fn kept_or_held(backups: &[Backup], short: bool, held: &[Shrinkage]) -> Vec<Backup> {
+    let usual = kept(backups, short);
+    let is_held = |backup: &Backup| held.iter().any(|one| one.backup == backup.time);
+    let stays = |backup: &&Backup| usual.contains(backup) || is_held(backup);
+    backups.iter().filter(stays).cloned().collect()
+}
+
+/// Returns the last backup of each of the last 24 hours and 7 days (UTC) that have one, the newest 4, and the
+/// last 4 that were requested within a day. If disk space is `short`, these numbers are 2, 2, 1 and 1.
+/// `copies` is sorted with the oldest first.
 #[must_use]
 pub fn kept(copies: &[Backup], short: bool) -> Vec<Backup> {
     let (hours, days, last) = if short { (2, 2, 1) } else { (24, 7, 4) };
@@ -24,4 +78,44 @@ pub fn kept(copies: &[Backup], short: bool) -> Vec<Backup> {
     }
     let stays = |copy: &&Backup| staying.contains(&copy.snapshot);
     copies.iter().filter(stays).cloned().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn size((bytes, files): (u64, u64)) -> BackupSize {
+        let (time, files) = (0, Some(files));
+        BackupSize { time, bytes, files }
+    }
+
+    #[test]
+    fn only_a_large_loss_of_bytes_or_files_is_a_shrinkage() {
+        for (before, after, expected) in [
+            ((6, 1), (0, 0), true),
+            ((0, 0), (0, 0), false),
+            ((900, 3), (100, 1), false),
+            ((900_000_000, 1300), (40_000_000, 1000), true),
+            ((900_000_000, 1300), (500_000_000, 1000), false),
+            ((900_000_000, 1300), (890_000_000, 2), true),
+        ] {
+            let found = has_shrunk(size(before), size(after));
+            assert_eq!(found, expected, "{before:?} to {after:?}");
+        }
+    }
+
+    #[test]
+    fn the_earliest_held_backups_and_the_newest_one_stay() {
+        let mut held = Vec::new();
+        for backup in [1, 1, 2, 3, 4, 5, 6, 6] {
+            let new = Shrinkage {
+                volume: "db".to_owned(),
+                backup,
+                before: size((1, 1)),
+                after: size((0, 0)),
+            };
+            hold(&mut held, &new);
+        }
+        assert!(held.iter().map(|one| one.backup).eq([1, 2, 3, 6]));
+    }
 }

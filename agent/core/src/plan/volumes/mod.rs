@@ -6,6 +6,8 @@
 mod after_pause;
 mod backup_retention;
 mod backup_schedule;
+mod backup_state;
+mod backup_verification;
 mod compose;
 mod enforcement;
 mod holdings;
@@ -25,8 +27,10 @@ mod pin_tests;
 mod tests;
 
 pub use after_pause::{AfterPause, after_pause};
-pub use backup_retention::kept;
+pub use backup_retention::{BackupSize, Shrinkage, kept, kept_or_held};
 pub use backup_schedule::Schedule;
+pub use backup_state::{BACKUP_STATES, BackupHealth, BackupState, BackupStates, Thinning};
+pub use backup_verification::{Slice, Verification};
 pub use compose::{missing_pins, warnings, with_pins};
 pub use enforcement::{Review, review};
 pub use holdings::{Holding, Holdings, ImmovableMount};
@@ -43,5 +47,5 @@ pub use records::{
     Backup, Failure, Home, Kind, Repository, VOLUMES, Volume, VolumeRequest, Volumes,
 };
 pub use stack_pins::StackPins;
-pub use summary::{Summary, pinned};
+pub use summary::{Summary, backup_group, backup_health, pinned};
 pub use view::{Node, VolumesInput};

@@ -2,8 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::backup_state::BackupHealth;
 use super::records::{Backup, Failure, Kind, Volume, VolumeRequest, Volumes};
 use crate::model::{ClusterStatus, NodeId, duration, facts};
 
@@ -25,6 +27,13 @@ pub struct Summary {
     pub failures: BTreeMap<Kind, Failure>,
     pub blocked: Option<String>,
     pub misuse: Vec<String>,
+    /// Only the API sets this. Status reports have it in a fact of its own: see [`backup_health`].
+    #[serde(skip_serializing_if = "is_healthy")]
+    pub backup_health: BackupHealth,
+}
+
+fn is_healthy(health: &BackupHealth) -> bool {
+    *health == BackupHealth::default()
 }
 
 impl Summary {
@@ -45,6 +54,7 @@ impl Summary {
             failures: volume.failures.clone(),
             blocked: volume.blocked.clone(),
             misuse: volume.misuse.clone(),
+            backup_health: BackupHealth::default(),
         }
     }
 
@@ -76,12 +86,62 @@ impl Volumes {
     }
 }
 
-/// The pinned volumes, as the cluster's leader reports them, or else another server.
+/// Returns `name` and the volumes that are backed up together with it, because they share services with it, directly
+/// or through other volumes.
+#[must_use]
+pub fn backup_group(name: &str, all: &[Summary]) -> BTreeSet<String> {
+    let mut group = BTreeSet::from([name.to_owned()]);
+    loop {
+        let members = all.iter().filter(|volume| group.contains(&volume.name));
+        let services: BTreeSet<&String> = members.flat_map(|volume| &volume.services).collect();
+        let mut others = all.iter().filter(|volume| !group.contains(&volume.name));
+        match others.find(|volume| volume.services.iter().any(|one| services.contains(one))) {
+            Some(linked) => group.insert(linked.name.clone()),
+            None => return group,
+        };
+    }
+}
+
+/// The pinned volumes.
 #[must_use]
 pub fn pinned(status: &ClusterStatus) -> Vec<Summary> {
+    reported(status, facts::VOLUMES_PINNED)
+}
+
+/// The problems of backups, by volume.
+#[must_use]
+pub fn backup_health(status: &ClusterStatus) -> BTreeMap<String, BackupHealth> {
+    reported(status, facts::BACKUP_HEALTH)
+}
+
+/// Reads a fact from the report of the cluster's leader, or else of another server.
+fn reported<T: DeserializeOwned + Default>(status: &ClusterStatus, fact: &str) -> T {
     let servers = status.members.iter().filter(|one| one.role == "server");
-    let reports = servers.filter_map(|one| Some((one, one.report.get(facts::VOLUMES_PINNED)?)));
+    let reports = servers.filter_map(|one| Some((one, one.report.get(fact)?)));
     let best = reports.max_by_key(|(server, _)| (server.leader, server.status == "alive"));
     let read = best.and_then(|(_, text)| serde_json::from_str(text).ok());
     read.unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn volumes_that_are_linked_through_services_form_one_group() {
+        let all = [
+            ("a", "db"),
+            ("b", "web"),
+            ("c", "db web"),
+            ("d", "other"),
+            ("e", ""),
+        ];
+        let all = all.map(|(name, services)| Summary {
+            name: name.to_owned(),
+            services: services.split_whitespace().map(str::to_owned).collect(),
+            ..Summary::default()
+        });
+        assert!(backup_group("a", &all).iter().eq(["a", "b", "c"]));
+        assert!(backup_group("e", &all).iter().eq(["e"]));
+    }
 }

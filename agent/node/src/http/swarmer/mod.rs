@@ -18,5 +18,6 @@ pub(crate) mod this_agent;
 pub(crate) mod tokens;
 pub(crate) mod ui;
 pub(crate) mod upgrades;
+pub(crate) mod volume_backups;
 pub(crate) mod volume_pins;
 pub(crate) mod volumes;

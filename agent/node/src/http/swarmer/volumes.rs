@@ -1,29 +1,15 @@
 //! `/v1/swarmer/volumes`, for `swarmer volume`. Acts are recorded as wishes and answered at once; `doing` and
 //! `failures` of the volume say how they go.
 
-use serde::Deserialize;
 use serde_json::json;
 
 use crate::http::base::{Api, Outcome, Problem, Reply, Request, parse_uint};
 use crate::http::responses::VolumeDetails;
-use crate::volumes::record::{self, Environment};
-use crate::volumes::{VolumeError, pinning};
+use crate::volumes::record;
+use crate::volumes::{VolumeError, backup_state, pinning};
 use swarmer_core::model::{MemberStatus, NodeId, Subject};
-use swarmer_core::plan::volumes::{Kind, Summary, Volume, VolumeRequest};
+use swarmer_core::plan::volumes::{Summary, Volume, VolumeRequest};
 use swarmer_runtime::task::{Chain, clock};
-
-/// Milliseconds: each copy pauses containers.
-const SHORTEST_INTERVAL: u64 = 10_000;
-
-/// What is left out stays as it is.
-#[derive(Default, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-struct ScheduleChange {
-    every: Option<u64>,
-    before: Option<String>,
-    to: Option<String>,
-    env: Environment,
-}
 
 impl From<VolumeError> for Problem {
     fn from(error: VolumeError) -> Self {
@@ -37,7 +23,10 @@ impl From<VolumeError> for Problem {
 }
 
 /// The volume that ends the path.
-async fn named<'r>(api: &Api, request: &'r Request) -> Result<(&'r str, Volume), Problem> {
+pub(super) async fn named<'r>(
+    api: &Api,
+    request: &'r Request,
+) -> Result<(&'r str, Volume), Problem> {
     api.parts().authority()?;
     let name = request.argument("Missing volume name")?;
     let mut all = record::read(api.store()).await?;
@@ -68,11 +57,24 @@ pub(crate) async fn show(api: Api, request: Request) -> Outcome {
     if request.tail().is_empty() {
         api.parts().authority()?;
         let all = record::read(api.store()).await?;
-        return Ok(Reply::json(request.pretty(), &all.summaries()));
+        let mut health = backup_state::read(api.store())?.report(&all);
+        let mut summaries = all.summaries();
+        for summary in &mut summaries {
+            summary.backup_health = health.remove(&summary.name).unwrap_or_default();
+        }
+        return Ok(Reply::json(request.pretty(), &summaries));
     }
     let (name, volume) = named_or_unpinned(&api, &request).await?;
+    let mut state = backup_state::read(api.store())?.of(name, &volume);
+    state
+        .sizes
+        .retain(|size| volume.copies.iter().any(|backup| backup.time == size.time));
     let answer = VolumeDetails {
-        summary: Summary::of(name, &volume),
+        summary: Summary {
+            backup_health: state.health,
+            ..Summary::of(name, &volume)
+        },
+        sizes: state.sizes,
         backups: volume.copies,
         repository: volume.repository.shown,
         before: volume.schedule.before,
@@ -128,49 +130,6 @@ async fn ask(api: &Api, name: &str, wish: &VolumeRequest) -> Outcome {
     Ok(Reply::empty())
 }
 
-pub(crate) async fn copy(api: Api, request: Request) -> Outcome {
-    let (name, before) = named(&api, &request).await?;
-    let change = match request.body.is_empty() {
-        true => ScheduleChange::default(),
-        false => serde_json::from_slice(&request.body)
-            .map_err(|error| Problem::Bad(format!("invalid backup schedule: {error}")))?,
-    };
-    if matches!(change.every, Some(1..SHORTEST_INTERVAL)) {
-        return Err(Problem::bad("the minimum interval is 10 s"));
-    }
-    let key = api.parts().authority()?.data_key();
-    // The same address alone keeps its login.
-    let is_new = |address: &String| *address != before.schedule.to.shown || !change.env.is_empty();
-    let to = change
-        .to
-        .filter(is_new)
-        .map(|address| record::repository(&key, &address, change.env));
-    let to = to.transpose()?;
-    record::change(api.store(), |all| {
-        let volume = record::find(all, name)?;
-        if Summary::of(name, volume).is_moving() {
-            return Err(VolumeError::Refused(format!(
-                "volume {name} is being moved or restored: try again when that has finished"
-            )));
-        }
-        let schedule = &mut volume.schedule;
-        schedule.every = change.every.unwrap_or(schedule.every);
-        schedule.before = change.before.as_ref().unwrap_or(&schedule.before).clone();
-        schedule.to = to.as_ref().unwrap_or(&schedule.to).clone();
-        // A new login is also for the copies that are there.
-        if schedule.to.shown == volume.repository.shown {
-            volume.repository = schedule.to.clone();
-        }
-        match change.every {
-            Some(0) => drop(volume.failures.remove(&Kind::Backup)),
-            _ => all.ask(name, &VolumeRequest::Backup, clock::unix_millis()),
-        }
-        Ok(())
-    })
-    .await?;
-    Ok(Reply::empty())
-}
-
 pub(crate) async fn forget(api: Api, request: Request) -> Outcome {
     let (name, volume) = named_or_unpinned(&api, &request).await?;
     if volume.blocked.is_none() && (volume.stopped || !volume.services.is_empty()) {
@@ -185,6 +144,7 @@ pub(crate) async fn forget(api: Api, request: Request) -> Outcome {
     })
     .await?;
     pinning::change(api.store(), |pins| drop(pins.unpinned.remove(name))).await?;
+    backup_state::remove(api.store(), name).await?;
     tell(&api, &request, format!("volume {name} was forgotten")).await;
     if let Ok(images) = api.parts().images() {
         images.delete_repository_of(name).await?;
@@ -192,6 +152,6 @@ pub(crate) async fn forget(api: Api, request: Request) -> Outcome {
     Ok(Reply::empty())
 }
 
-async fn tell(api: &Api, request: &Request, what: String) {
+pub(super) async fn tell(api: &Api, request: &Request, what: String) {
     super::swarm_services::tell(api, request, Subject::Cluster, what, String::new()).await;
 }

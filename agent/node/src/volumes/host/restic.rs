@@ -1,76 +1,75 @@
 //! Runs restic, 0.14 or later, on this server's mirror of a volume.
 
-use std::fs;
+mod locks;
+mod output;
+mod process;
+mod repair;
+mod restore;
+
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
-use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
-use tokio::process::Command;
 
-use super::volume_dir::{MIRROR, RESTORED, VolumeDir};
-use super::{Host, blocking};
+use super::Host;
+use super::volume_dir::{MIRROR, VolumeDir};
 use crate::membership::credentials;
 use crate::registry::Images;
-use crate::volumes::copier::{DATA, remove_all};
+use crate::volumes::copier::DATA;
 use crate::volumes::error::{Result, refused};
-use crate::volumes::orders::ResticOrder;
+use crate::volumes::orders::{ResticOrder, Stored, Unlocked};
 use crate::volumes::record::{ADDRESS, Environment};
+use process::{Finished, Weight};
 use swarmer_runtime::disk;
 use swarmer_runtime::task::clock;
 
-/// All snapshots have it, so that any server finds the one before.
+/// All snapshots have this host name, so that any server finds the parent snapshot.
 const HOST: &str = "--host=swarmer";
-/// restic itself tries a repository that does not answer for a quarter of an hour.
+/// restic itself retries a failing repository for a quarter of an hour.
 const OPENS_WITHIN: Duration = Duration::from_secs(45);
 const ENDS_WITHIN: Duration = Duration::from_hours(24);
 
 pub(super) struct Restic<'h> {
-    shelf: Arc<VolumeDir>,
+    directory: Arc<VolumeDir>,
     environment: Environment,
     flags: Vec<String>,
-    /// If the repository is the cluster's own.
+    /// The registry, if the repository is the cluster's own.
     own: Option<&'h Images>,
 }
 
-/// Interrupts restic, which then removes its lock from the repository.
-struct Interrupt(Option<Pid>);
-
-impl Drop for Interrupt {
-    fn drop(&mut self) {
-        if let Some(process) = self.0 {
-            let _ = kill_process(process, Signal::INT);
-        }
-    }
+/// Returns the reason to stop restic when `limit` has passed.
+async fn timeout(limit: Duration) -> String {
+    tokio::time::sleep(limit).await;
+    format!("did not finish within {} s", limit.as_secs())
 }
 
 impl<'h> Restic<'h> {
     pub(super) fn new(
         host: &'h Host,
-        shelf: Arc<VolumeDir>,
+        directory: Arc<VolumeDir>,
         mut environment: Environment,
     ) -> Result<Self> {
         let (mut flags, mut own) = (Vec::new(), None);
         if environment.contains_key(ADDRESS) {
-            flags.push(format!("--cache-dir={}", shelf.path("cache").display()));
+            flags.push(format!("--cache-dir={}", directory.path("cache").display()));
         } else {
             own = Some(host.images.as_ref().ok_or_else(|| {
                 refused("this server has no registry to store backups in: choose another repository with --to")
             })?);
             let node = &host.node;
             let port = SocketAddr::new(node.address, node.ports.registry);
-            let address = format!("rest:https://{port}/restic/{}/", shelf.volume);
+            let address = format!("rest:https://{port}/restic/{}/", directory.volume);
             environment.insert(ADDRESS.to_owned(), address);
             environment.insert("NO_PROXY".to_owned(), "*".to_owned());
             let known = credentials::load(&host.disk)?
                 .ok_or_else(|| refused("this node is not a member of a cluster"))?;
             let client = format!("{}\n{}", known.certificate, node.key.pem());
             for (flag, pem) in [("cacert", known.ca), ("tls-client-cert", client)] {
-                let path = shelf.path(&format!("{flag}.pem"));
+                let path = directory.path(&format!("{flag}.pem"));
                 if disk::read(&path)?.as_deref() != Some(pem.as_bytes()) {
                     disk::replace(&path, pem.as_bytes(), 0o600)?;
                 }
@@ -79,7 +78,7 @@ impl<'h> Restic<'h> {
             flags.push("--no-cache".to_owned());
         }
         Ok(Self {
-            shelf,
+            directory,
             environment,
             flags,
             own,
@@ -87,77 +86,110 @@ impl<'h> Restic<'h> {
     }
 
     pub(super) async fn obey(&self, order: ResticOrder) -> Result<Value> {
-        match order {
-            ResticOrder::Open { first } => return Ok(json!(self.open(first).await?)),
-            ResticOrder::Backup(time) => return self.backup(time).await,
+        Ok(match order {
+            ResticOrder::Open { first } => json!(self.open(first).await?),
+            ResticOrder::Backup(time) => json!(self.backup(time, false).await?.snapshot),
+            ResticOrder::Store { time, full } => json!(self.backup(time, full).await?),
             ResticOrder::Keep {
                 snapshots,
                 since,
                 prune,
-            } => self.keep(&snapshots, since, prune).await?,
-            ResticOrder::Restore(snapshot) => {
-                self.open_only().await?;
-                let shelf = Arc::clone(&self.shelf);
-                blocking(move || Ok(remove_all(&shelf.path(RESTORED))?)).await?;
-                let words = ["restore", "--no-lock", "--target", RESTORED, &snapshot];
-                self.run(&words, ENDS_WITHIN).await?;
-            }
-        }
-        Ok(Value::Null)
+            } => json!(self.keep(&snapshots, since, prune).await?),
+            ResticOrder::Restore(snapshot) => json!(self.restore(&snapshot).await?),
+            ResticOrder::Unlock(hosts) => json!(Unlocked {
+                host: locks::host_name(),
+                unlocked: hosts.is_empty() || self.remove_stale_locks(&hosts).await?,
+            }),
+            ResticOrder::Check(slice) => json!(self.check(slice).await?),
+            ResticOrder::Repair(damage) => json!(self.repair(&damage).await?),
+            ResticOrder::IsComplete(snapshot) => json!(self.is_complete(&snapshot).await?),
+        })
+    }
+
+    fn address(&self) -> &str {
+        self.environment.get(ADDRESS).map_or("", String::as_str)
+    }
+
+    /// The repository's directory, if it is on a mounted file system.
+    fn local_path(&self) -> Option<&Path> {
+        Some(Path::new(self.address())).filter(|path| path.is_absolute())
+    }
+
+    async fn is_at_least(&self, version: (u32, u32)) -> Result<bool> {
+        Ok(output::version(&self.ask(&["version"]).await?) >= Some(version))
     }
 
     async fn open_only(&self) -> Result {
-        self.run(&["cat", "config", "--no-lock"], OPENS_WITHIN)
-            .await
-            .map(drop)
+        self.ask(&["cat", "config", "--no-lock"]).await.map(drop)
     }
 
-    /// Only the `first` copy makes a repository: if it is missing later, somebody must hear of it.
+    /// Returns whether the repository's disk is nearly full. Only the `first` backup creates a repository: if it is
+    /// missing later, that is an error.
     async fn open(&self, first: bool) -> Result<bool> {
         let is_short = self.own.map(Images::is_short_of_room).transpose()?;
-        let folder = self
-            .environment
-            .get(ADDRESS)
-            .filter(|path| path.starts_with('/'));
-        let device = |path: &str| {
-            Path::new(path)
-                .ancestors()
+        let device = |path: &Path| {
+            path.ancestors()
                 .find_map(|one| Some(one.metadata().ok()?.dev()))
         };
-        if let Some(folder) = folder.filter(|folder| device(folder) == device("/")) {
+        let path = self.local_path();
+        if let Some(path) = path.filter(|path| device(path) == device(Path::new("/"))) {
             return Err(refused(format!(
-                "the backup repository {folder} must not be on the server's root file system: mount a network share there"
+                "the backup repository {} must not be on the server's root file system: mount a network share there",
+                path.display()
             )));
         }
         if first {
-            match self.run(&["init"], OPENS_WITHIN).await {
-                Err(error) if error.to_string().contains("already") => self.open_only().await?,
-                made => drop(made?),
-            }
+            self.init().await?;
         } else if self.own.is_none() {
             self.open_only().await?;
         }
-
-        let disk = folder.and_then(|folder| rustix::fs::statvfs(folder.as_str()).ok());
+        let disk = path.and_then(|path| rustix::fs::statvfs(path).ok());
         Ok(is_short.unwrap_or(disk.is_some_and(|disk| disk.f_bavail < disk.f_blocks / 5)))
     }
 
-    async fn backup(&self, time: u64) -> Result<Value> {
-        let time = clock::utc(time);
-        let words = ["backup", "--json", "--quiet", HOST, "--time", &time, DATA];
-        let printed = self.run_locking(&words).await?;
-        let mut lines = printed
-            .lines()
-            .filter_map(|line| serde_json::from_str::<Value>(line).ok());
-        let id = lines.find_map(|line| line.get("snapshot_id").cloned());
-        id.ok_or_else(|| refused("restic did not report a snapshot ID"))
+    async fn init(&self) -> Result {
+        self.undo_interrupted_init().await?;
+        let finished = self
+            .execute(&["init"], Weight::Agent, timeout(OPENS_WITHIN))
+            .await?;
+        if finished.stderr.contains("already contains") {
+            return Err(refused(
+                "the repository has keys or snapshots, but no `config` file. If its creation was interrupted and it \
+                 has no snapshots, delete its `keys` directory. Otherwise choose another address",
+            ));
+        }
+        match finished.code != Some(0) && finished.stderr.contains("already") {
+            true => self.open_only().await,
+            false => self.stdout("init", finished).map(drop),
+        }
     }
 
-    /// Also forgets the snapshots of copies that were cut short before they were recorded.
+    /// A `full` backup reads all files, including those that have not changed since the parent snapshot.
+    async fn backup(&self, time: u64, full: bool) -> Result<Stored> {
+        let time = clock::utc(time);
+        let mut words = vec!["backup", "--json", "--quiet", HOST, "--time", &time, DATA];
+        words.extend(full.then_some("--force"));
+        let printed = self.run_locking(&words).await?;
+        let summary = printed.lines().find_map(|line| {
+            let line: Value = serde_json::from_str(line).ok()?;
+            Some(Stored {
+                snapshot: line["snapshot_id"].as_str()?.to_owned(),
+                files: line["total_files_processed"].as_u64(),
+            })
+        });
+        summary.ok_or_else(|| refused("restic did not report a snapshot ID"))
+    }
+
+    /// Also forgets the snapshots of backups that were interrupted before they were recorded.
     async fn keep(&self, snapshots: &[String], since: u64, prune: bool) -> Result {
         let listed = self
-            .run(&["snapshots", "--json", "--no-lock", HOST], ENDS_WITHIN)
+            .execute(
+                &["snapshots", "--json", "--no-lock", HOST],
+                Weight::Agent,
+                timeout(ENDS_WITHIN),
+            )
             .await?;
+        let listed = self.stdout("snapshots", listed)?;
         let listed: Vec<Value> = serde_json::from_str(&listed)?;
         let since = clock::utc(since).replace(' ', "T");
         let newer = listed
@@ -175,82 +207,67 @@ impl<'h> Restic<'h> {
         Ok(())
     }
 
-    /// `unlock` removes the locks of dead processes on this host, and others after half an hour.
+    /// Runs a short command, and returns its output.
+    async fn ask(&self, words: &[&str]) -> Result<String> {
+        let finished = self
+            .execute(words, Weight::Agent, timeout(OPENS_WITHIN))
+            .await?;
+        self.stdout(words.first().unwrap_or(&""), finished)
+    }
+
+    /// Runs a long command that locks the repository, and returns its output.
     async fn run_locking(&self, words: &[&str]) -> Result<String> {
-        match self.run(words, ENDS_WITHIN).await {
-            Err(error) if error.to_string().contains("lock") => {
-                self.run(&["unlock"], OPENS_WITHIN).await?;
-                self.run(words, ENDS_WITHIN).await
-            }
-            ended => ended,
-        }
+        self.stdout(
+            words.first().unwrap_or(&""),
+            self.execute_locking(words).await?,
+        )
     }
 
-    async fn run(&self, words: &[&str], within: Duration) -> Result<String> {
-        let act = words.first().copied().unwrap_or_default();
-        let mut command = Command::new("nice");
-        command.arg("restic").args(&self.flags).args(words);
-        command.current_dir(self.shelf.path(if act == "backup" { MIRROR } else { "" }));
-        // The image's /tmp is memory.
-        command.env("TMPDIR", self.shelf.path("")).env("TZ", "UTC");
-        command.envs(&self.environment).stdin(Stdio::null());
-        let child = command
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .spawn()?;
-        let id = child.id().unwrap_or_default();
-        // It would inherit the agent's protection when memory is short.
-        let _ = fs::write(format!("/proc/{id}/oom_score_adj"), "500");
-        let mut ending = std::pin::pin!(child.wait_with_output());
-        let mut interrupt = Interrupt(Pid::from_raw(id.cast_signed()));
-        let Ok(output) = tokio::time::timeout(within, &mut ending).await else {
-            let seconds = within.as_secs();
-            return Err(refused(format!(
-                "the repository did not answer `restic {act}` within {seconds} s"
-            )));
+    async fn execute_locking(&self, words: &[&str]) -> Result<Finished> {
+        let attempt = || self.execute(words, Weight::Background, timeout(ENDS_WITHIN));
+        let finished = attempt().await?;
+        if finished.code == Some(0) || !finished.stderr.contains("unable to create lock") {
+            return Ok(finished);
+        }
+        self.remove_stale_locks(&BTreeSet::new()).await?;
+        attempt().await
+    }
+
+    async fn execute(
+        &self,
+        words: &[&str],
+        weight: Weight,
+        stop: impl Future<Output = String>,
+    ) -> Result<Finished> {
+        let is_backup = words.first() == Some(&"backup");
+        let mut command = process::command(weight).await;
+        command.args(&self.flags).args(words);
+        command.current_dir(self.directory.path(if is_backup { MIRROR } else { "" }));
+        // The image's /tmp is in memory.
+        command
+            .env("TMPDIR", self.directory.path(""))
+            .env("TZ", "UTC");
+        command.envs(&self.environment);
+        process::run(command, Arc::clone(&self.directory), stop).await
+    }
+
+    /// Returns the output of a command that has succeeded, or else restic's reason.
+    fn stdout(&self, command: &str, finished: Finished) -> Result<String> {
+        let reason = || output::reason(&finished.stderr, self.address());
+        let what = match (finished.code, &finished.stopped) {
+            (Some(0), None) => return Ok(finished.stdout),
+            (Some(127), _) => {
+                return Err(refused(
+                    "restic is not installed: run `apt install restic` on all servers",
+                ));
+            }
+            (_, Some(why)) => format!("restic {command} {why}"),
+            (None, None) => format!("restic {command} was killed, possibly for lack of memory"),
+            (Some(_), None) => format!("restic {command} failed"),
         };
-        interrupt.0 = None;
-        let output = output?;
-        match output.status.code() {
-            Some(0) => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
-            Some(127) => Err(refused(
-                "restic is not installed: run `apt install restic` on all servers",
-            )),
-            _ => {
-                let address = self.environment.get(ADDRESS).map_or("", String::as_str);
-                let why = reason(&String::from_utf8_lossy(&output.stderr), address);
-                Err(refused(format!("restic {act}: {why}")))
-            }
-        }
-    }
-}
-
-/// The line that says why restic gave up, without the login in the repository's address.
-fn reason(printed: &str, address: &str) -> String {
-    let fatal = printed.lines().find(|line| line.contains("Fatal: "));
-    let line = fatal.or(printed.lines().next()).unwrap_or("it was killed");
-    let line = line.replace("Fatal: ", "");
-    let login = address
-        .split_once("://")
-        .and_then(|(_, rest)| rest.rsplit_once('@'));
-    match login {
-        Some((login, _)) => line.replace(&format!("{login}@"), ""),
-        None => line,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_failure_is_told_without_the_password() {
-        let address = "rest:https://me:secret@host/db";
-        let printed =
-            format!("retrying\nFatal: create repository at {address} failed\nIs there one?");
-        assert_eq!(
-            reason(&printed, address),
-            "create repository at rest:https://host/db failed"
-        );
+        Err(refused(match reason() {
+            Some(reason) => format!("{what}: {reason}"),
+            None => what,
+        }))
     }
 }

@@ -1,42 +1,69 @@
-//! The volume backup job: copies the volumes, as of one moment, to a mirror on a server and from there into
-//! the restic repository. Only that counts as a backup, so an interrupted job harms no earlier one (V3).
+//! The volume backup job. It copies the volumes, as of one moment, to a mirror on a server, and from there into the
+//! restic repository. Only that counts as a backup, so an interrupted job harms no earlier one (V3).
 
-use std::collections::BTreeMap;
+mod maintenance;
+mod repository;
 
-use serde::de::DeserializeOwned;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::Work;
 use super::transfer::{Transfer, catch_up};
-use crate::volumes::error::Result;
-use crate::volumes::link::Link;
-use crate::volumes::orders::{ContainerOrder, CopierOrder, FolderOrder, Order, ResticOrder};
-use crate::volumes::record;
-use swarmer_core::model::{NodeId, duration};
-use swarmer_core::plan::volumes::{Backup, Volume, kept};
+use crate::volumes::backup_state;
+use crate::volumes::error::{Result, VolumeError, refused};
+use crate::volumes::orders::{ContainerOrder, CopierOrder, ResticOrder};
+use maintenance::Attempt;
+use swarmer_core::model::{NodeId, duration, size};
+use swarmer_core::plan::volumes::{
+    Backup, BackupSize, BackupState, Shrinkage, Volume, kept_or_held,
+};
 use swarmer_runtime::pki::random;
 use swarmer_runtime::task::{Chain, clock};
 
-/// Milliseconds: pruning reads all snapshots' folders.
-const PRUNE_EVERY: u64 = 3_600_000;
-/// The cluster's own repository goes when another has a history as long as this.
-const REPLACED_AFTER: u64 = 5 * 24 * 3_600_000;
+/// The new backup of each volume.
+type NewBackups = BTreeMap<String, (Backup, BackupSize)>;
 
 impl Work {
+    /// Backs up the volumes through the server `keeper`. If that fails with new settings, they are undone.
     pub(super) async fn copy(&mut self, keeper: NodeId) -> Result {
+        let Err(error) = Box::pin(self.back_up(keeper)).await else {
+            return Ok(());
+        };
+        let states = backup_state::read(&self.context.store)?;
+        let revert =
+            |name: &str, volume: &mut Volume| states.of(name, volume).revert_settings(volume);
+        let mut volumes = self.volumes.iter();
+        let has_new_settings = volumes.any(|(name, volume)| revert(name, &mut volume.clone()));
+        if has_new_settings
+            && self
+                .commit(|name, volume| _ = revert(name, volume))
+                .await
+                .is_ok()
+        {
+            let why = Chain(&error);
+            return Err(refused(format!(
+                "{why}. The new backup settings were not saved"
+            )));
+        }
+        Err(error)
+    }
+
+    async fn back_up(&mut self, server: NodeId) -> Result {
         let before = self.volumes.clone();
-        let asked = before.values().any(|volume| volume.wish.is_some());
-        let (mut transfers, mut short) = (Vec::new(), false);
+        let requested = before.values().any(|volume| volume.wish.is_some());
+        let attempt = |volume, time| Attempt {
+            volume,
+            server,
+            time,
+            requested,
+        };
+        let (mut transfers, mut short, mut host) = (Vec::new(), false, None);
         for (name, volume) in &before {
-            let (mut home, mut mirror) =
-                (self.link_home(name).await?, self.link(keeper, name).await?);
-            let first =
-                volume.copies.is_empty() || volume.repository.shown != volume.schedule.to.shown;
-            short |= self
-                .restic::<bool>(&mut mirror, volume, ResticOrder::Open { first })
-                .await?;
+            let (mut home, mirror) = (self.link_home(name).await?, self.link(server, name).await?);
+            let opened = self.open_repository(attempt(name, 0)).await?;
+            (short, host) = (short || opened.0, opened.1);
             if !volume.schedule.before.is_empty() {
                 let order =
-                    ContainerOrder::Run(volume.services.clone(), volume.schedule.before.clone());
+                    ContainerOrder::Run(self.writers(name, volume), volume.schedule.before.clone());
                 home.containers::<()>(order).await?;
             }
             transfers.push(Transfer::begin(name, home, mirror).await?);
@@ -44,104 +71,140 @@ impl Work {
         catch_up(&mut transfers, false).await?;
         let time = clock::unix_millis();
         let paused = last_pass(&mut transfers).await?;
-
-        let mut made = BTreeMap::new();
-        for (transfer, volume) in transfers.iter_mut().zip(before.values()) {
+        for transfer in &mut transfers {
             let token = random::u64();
             transfer.to.copier::<()>(CopierOrder::Seal(token)).await?;
             transfer.from.copier::<()>(CopierOrder::Seal(token)).await?;
-            let snapshot = self
-                .restic(&mut transfer.to, volume, ResticOrder::Backup(time))
-                .await?;
-            let copy = Backup {
+        }
+
+        let store = &self.context.store;
+        backup_state::change(store, &before, |_, _, state| {
+            state.interrupted.extend(host.clone())
+        })
+        .await?;
+        let mut new = NewBackups::new();
+        for (name, transfer) in before.keys().zip(&transfers) {
+            let stored = match self.store(attempt(name, time)).await {
+                Ok(stored) => stored,
+                Err(error) => {
+                    self.examine_failure(attempt(name, time), &error, host.as_deref())
+                        .await;
+                    return Err(error);
+                }
+            };
+            let (bytes, files, snapshot) = (transfer.bytes, stored.files, stored.snapshot);
+            let backup = Backup {
                 time,
                 snapshot,
                 paused,
-                asked,
+                asked: requested,
             };
-            made.insert(
-                transfer.volume.clone(),
-                (copy, transfer.bytes, &volume.schedule.to),
-            );
+            new.insert(name.clone(), (backup, BackupSize { time, bytes, files }));
         }
-        self.commit(|name, volume| {
-            if let Some((copy, bytes, repository)) = made.get(name) {
-                if volume.repository.shown != repository.shown {
-                    volume.copies.clear();
-                }
-                volume.repository = (*repository).clone();
-                volume.copies.push(copy.clone());
-                volume.copies = kept(&volume.copies, short);
-                volume.bytes = Some(*bytes);
-            }
-        })
-        .await?;
-        for (transfer, volume) in transfers.iter_mut().zip(before.values()) {
-            if let Err(error) = self.free_room(transfer, volume, time, short).await {
-                tracing::warn!(
-                    volume = transfer.volume,
-                    "cannot delete old backups: {}",
-                    Chain(&error)
-                );
+        self.record_backups(&new, short).await?;
+        for (name, volume) in &before {
+            let previous = volume.copies.last().map(|backup| backup.time);
+            if self.maintain(attempt(name, time), previous, short).await {
+                self.record_finished(name, host.as_deref()).await;
             }
         }
         Ok(())
     }
 
-    async fn restic<T: DeserializeOwned>(
-        &self,
-        keeper: &mut Link,
-        volume: &Volume,
-        order: ResticOrder,
-    ) -> Result<T> {
-        let environment = record::environment(&self.context.key, volume, &volume.schedule.to)?;
-        keeper.ask(Order::Restic(environment, order)).await
+    /// The services in whose container the pre-backup command may run: those that can write to the volume, if any.
+    fn writers(&self, name: &str, volume: &Volume) -> BTreeSet<String> {
+        let writers = self
+            .services
+            .iter()
+            .filter(|service| service.writes.contains(name));
+        let writers: BTreeSet<String> = writers.map(|service| service.name.clone()).collect();
+        match writers.is_empty() {
+            true => volume.services.clone(),
+            false => writers,
+        }
     }
 
-    /// `before`: the volume when this copy began.
-    async fn free_room(
-        &self,
-        transfer: &mut Transfer,
-        before: &Volume,
-        time: u64,
-        short: bool,
-    ) -> Result {
-        let is_due = |copy: &Backup| copy.time / PRUNE_EVERY != time / PRUNE_EVERY;
-        let prune = short || before.copies.last().is_some_and(is_due);
-        let oldest = before
-            .copies
-            .first()
-            .filter(|_| before.repository.shown == before.schedule.to.shown);
-        let since = oldest.map_or(time, |copy| copy.time);
-        let name = &transfer.volume;
-        let copies = self
-            .volumes
-            .get(name)
-            .into_iter()
-            .flat_map(|now| &now.copies);
-        let snapshots = copies.map(|copy| copy.snapshot.clone()).collect();
-        self.restic::<()>(
-            &mut transfer.to,
-            before,
-            ResticOrder::Keep {
-                snapshots,
-                since,
-                prune,
-            },
-        )
-        .await?;
-        let is_replaced =
-            !before.schedule.to.is_own() && time.saturating_sub(since) > REPLACED_AFTER;
-        if let (Some(images), true) = (&self.context.images, is_replaced) {
-            images.delete_repository_of(name).await?;
+    /// Records that this job has left no lock in the repository.
+    async fn record_finished(&self, name: &str, host: Option<&str>) {
+        let finished =
+            |state: &mut BackupState| state.interrupted.retain(|other| Some(&**other) != host);
+        // After a failure the next job merely looks for locks.
+        let _ = self.change_state(name, finished).await;
+    }
+
+    /// restic cannot store a backup if the previous snapshot is damaged, so a failure is a reason to verify.
+    async fn examine_failure(
+        &mut self,
+        attempt: Attempt<'_>,
+        error: &VolumeError,
+        host: Option<&str>,
+    ) {
+        if error.to_string().contains("already locked") {
+            return self.record_finished(attempt.volume, host).await;
         }
-        for node in &self.nodes {
-            if node.id != transfer.to.node && node.holding(name).mirror {
-                self.link(node.id, name)
-                    .await?
-                    .folder::<()>(FolderOrder::DropMirror)
-                    .await?;
+        let volume = self.volume(attempt.volume);
+        let has_backups =
+            volume.is_ok_and(|one| !one.copies.is_empty() && !one.changes_repository());
+        let open = ResticOrder::Open { first: false };
+        if has_backups && self.ask_restic::<bool>(attempt, open).await.is_ok() {
+            self.verify(attempt).await;
+        }
+    }
+
+    /// Adds the new backups to the cluster's records, and lets older ones expire.
+    async fn record_backups(&mut self, new: &NewBackups, short: bool) -> Result {
+        let mut shrunk: Vec<Shrinkage> = Vec::new();
+        for (name, (_, size)) in new {
+            shrunk.extend(self.state(name)?.shrinkage(name, self.volume(name)?, *size));
+        }
+        // The state comes first, so that a backup is held before it can expire.
+        self.check_ticket().await?;
+        let mut results = BTreeMap::new();
+        backup_state::change(&self.context.store, &self.volumes, |name, _, state| {
+            if let Some(((backup, size), volume)) = new.get(name).zip(self.volumes.get(name)) {
+                let thinned = state.add(volume, (backup, *size), &shrunk, short);
+                results.insert(name.to_owned(), (thinned, state.health.held.clone()));
             }
+        })
+        .await?;
+        // The settings may have changed since the job began.
+        let begun = self.volumes.clone();
+        self.commit(|name, volume| {
+            if let (Some((backup, size)), Some((_, held)), Some(begun)) =
+                (new.get(name), results.get(name), begun.get(name))
+            {
+                if volume.repository.shown != begun.schedule.to.shown {
+                    volume.copies.clear();
+                }
+                volume.repository = begun.schedule.to.clone();
+                volume.copies.push(backup.clone());
+                volume.copies = kept_or_held(&volume.copies, short, held);
+                volume.bytes = Some(size.bytes);
+            }
+        })
+        .await?;
+        for Shrinkage {
+            volume,
+            backup,
+            before,
+            after,
+        } in shrunk
+        {
+            let what = format!(
+                "volume {volume} shrank from {} to {}",
+                size(before.bytes),
+                size(after.bytes)
+            );
+            let seen = format!(
+                "the backup of {} UTC is held until it is released",
+                clock::utc(backup)
+            );
+            self.tell(what, seen).await;
+        }
+        for (name, (thinned, _)) in results.into_iter().filter(|(_, (thinned, _))| *thinned > 0) {
+            let what = format!("backups of volume {name} were deleted early: {thinned}");
+            self.tell(what, "the repository's disk is over 80% full".to_owned())
+                .await;
         }
         Ok(())
     }

@@ -1,0 +1,174 @@
+//! The parts of `swarmer volume` that describe backups: their list, and the questions and results that must name
+//! every affected volume.
+
+use std::collections::BTreeSet;
+
+use serde_json::json;
+
+use crate::client::connect;
+use crate::client::volumes::{VOLUMES, path};
+use crate::failure::Failure;
+use crate::terminal::table::Table;
+use crate::terminal::{consent, output};
+use swarmer_core::model::size;
+use swarmer_core::plan::volumes::{Backup, Summary, backup_group};
+use swarmer_node::http::responses::VolumeDetails;
+use swarmer_runtime::http_client::{AgentClient, Request};
+use swarmer_runtime::task::clock;
+
+/// The other volumes that are moved, backed up and restored together with `volume`.
+pub(super) async fn companions(
+    client: &AgentClient,
+    volume: &str,
+) -> Result<Vec<Summary>, Failure> {
+    let mut all: Vec<Summary> = connect::read(client, VOLUMES).await?;
+    let group = backup_group(volume, &all);
+    all.retain(|other| other.name != volume && group.contains(&other.name));
+    Ok(all)
+}
+
+pub(super) fn names<'a>(names: impl IntoIterator<Item = &'a String>) -> String {
+    let names: Vec<&str> = names.into_iter().map(String::as_str).collect();
+    names.join(", ")
+}
+
+/// Describes which volumes and services a restore of the backup that was made at `time` affects.
+pub(super) async fn restore_effects(
+    client: &AgentClient,
+    volume: &str,
+    time: u64,
+) -> Result<Vec<String>, Failure> {
+    let others = companions(client, volume)
+        .await?
+        .into_iter()
+        .map(|other| other.name);
+    let (mut restored, mut services, mut notes) = (Vec::new(), BTreeSet::new(), Vec::new());
+    for name in [volume.to_owned()].into_iter().chain(others) {
+        let details: VolumeDetails = connect::read(client, &path("", &name)).await?;
+        if details.summary.backup_health.incomplete.contains(&time) {
+            notes.push(format!("This backup of {name} is incomplete, so the restore will fail. Choose another one with --backup."));
+        }
+        services.extend(details.summary.services);
+        match details.backups.iter().any(|backup| backup.time == time) {
+            true => restored.push(name),
+            false => notes.push(format!(
+                "{name} has no backup from that time, and stays as it is."
+            )),
+        }
+    }
+    let mut lines = vec![format!(
+        "Everything written since then is lost in: {}.",
+        names(&restored)
+    )];
+    if !services.is_empty() {
+        lines.push(format!(
+            "These services are restarted: {}.",
+            names(&services)
+        ));
+    }
+    lines.extend(notes);
+    Ok(lines)
+}
+
+/// Describes what becomes of the key and the backups of a volume that is forgotten.
+pub(super) fn forget_effects(details: &VolumeDetails) -> Vec<String> {
+    let (name, repository) = (&details.summary.name, &details.repository);
+    let mut lines = vec![format!(
+        "The key of {name} and its backups in the cluster are deleted. The data on its node is kept."
+    )];
+    lines.push(match repository.is_empty() {
+        true => "Backups in repositories that it used earlier cannot be opened without the key."
+            .to_owned(),
+        false => {
+            format!("Its backups in {repository} stay, but nobody can open them without the key.")
+        }
+    });
+    lines.push(format!(
+        "To keep the key, first run `swarmer volume key {name}`."
+    ));
+    lines
+}
+
+pub(super) async fn release(
+    client: &AgentClient,
+    volume: &str,
+    yes: bool,
+    json: bool,
+) -> Result<(), Failure> {
+    let details: VolumeDetails = connect::read(client, &path("", volume)).await?;
+    let health = &details.summary.backup_health;
+    let others = companions(client, volume).await?;
+    let group = names(
+        [&details.summary]
+            .into_iter()
+            .chain(&others)
+            .map(|one| &one.name),
+    );
+    let held: BTreeSet<u64> = health.held.iter().map(|held| held.backup).collect();
+    let expiring = held.iter().map(|time| {
+        let time = clock::utc(*time);
+        format!("The held backup of {group} from {time} UTC expires like any other, possibly with the next backup.")
+    });
+    let deleted = health.incomplete.iter().map(|time| {
+        format!(
+            "The incomplete backup of {volume} from {} UTC is deleted.",
+            clock::utc(*time)
+        )
+    });
+    let effects: Vec<String> = expiring.chain(deleted).collect();
+    if !effects.is_empty() {
+        consent::confirm(
+            &format!("Release these backups of {volume}"),
+            &effects,
+            yes,
+            json,
+        )?;
+        connect::ask(
+            client,
+            Request::put(&path("-release", volume), String::new()),
+        )
+        .await?;
+    }
+    match json {
+        true => output::json(&json!({ "released": held, "deleted": health.incomplete })),
+        false => output::line(&format!("{volume} has no held or incomplete backups.")),
+    }
+}
+
+fn state(details: &VolumeDetails, backup: &Backup) -> &'static str {
+    let health = &details.summary.backup_health;
+    match health.held.iter().any(|held| held.backup == backup.time) {
+        _ if health.incomplete.contains(&backup.time) => "incomplete",
+        true => "held",
+        false if health.damage.is_some() => "may be damaged",
+        false => "ok",
+    }
+}
+
+pub(super) fn table(details: &VolumeDetails) -> String {
+    let place = Some(details.repository.as_str()).filter(|place| !place.is_empty());
+    let mut table = Table::new(&[
+        "BACKUP",
+        "TIME (UTC)",
+        "PAUSED",
+        "REPOSITORY",
+        "SIZE",
+        "FILES",
+        "STATE",
+    ]);
+    for backup in details.backups.iter().rev() {
+        let known = details.sizes.iter().find(|size| size.time == backup.time);
+        table.row([
+            backup.snapshot.chars().take(8).collect(),
+            clock::utc(backup.time),
+            format!("{} ms", backup.paused),
+            place.unwrap_or("cluster").to_owned(),
+            known.map_or("-".to_owned(), |known| size(known.bytes)),
+            known
+                .and_then(|known| known.files)
+                .map_or("-".to_owned(), |files| files.to_string()),
+            state(details, backup).to_owned(),
+        ]);
+    }
+    table.render()
+}

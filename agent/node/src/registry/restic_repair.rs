@@ -1,0 +1,54 @@
+//! Repairs the cluster's own restic repositories where restic cannot.
+
+use std::sync::Arc;
+
+use hyper::header::HeaderMap;
+
+use super::blobs::blocking;
+use super::images::Images;
+use super::index::RESTIC;
+use crate::store::StoreError;
+use swarmer_core::plan::registry::Digest;
+
+impl Images {
+    /// Deletes the keys of a repository that contains nothing else, as after an interrupted `restic init`.
+    pub(crate) async fn remove_unused_restic_keys(&self, volume: &str) -> Result<(), StoreError> {
+        let is_current = self.index.refresh().await;
+        let files = self.index.restic_files(&format!("{RESTIC}{volume}/"));
+        let keys = format!("{RESTIC}{volume}/keys/");
+        if is_current && files.iter().all(|(name, _)| name.starts_with(&keys)) {
+            for (name, _) in files {
+                self.index.write(name, None).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Deletes this server's replica of a pack if it is damaged. The pack itself is only removed from the repository
+    /// if all servers answer that they do not have it, and it is not in a bucket.
+    pub(crate) async fn remove_lost_restic_pack(
+        &self,
+        volume: &str,
+        id: &str,
+    ) -> Result<(), StoreError> {
+        let Some(digest) = Digest::parse(&format!("sha256:{id}")) else {
+            return Ok(());
+        };
+        let (blobs, checked) = (Arc::clone(&self.blobs), digest.clone());
+        if let Err(error) = blocking(move || blobs.check(&checked, |_| Ok(()))).await {
+            tracing::warn!(%digest, %error, "cannot read a pack of a backup repository");
+            return Ok(());
+        }
+        if self.in_bucket(&digest).is_some() {
+            return Ok(());
+        }
+        match self.blob(&digest, &HeaderMap::new()).await.err() {
+            Some(refusal) if refusal.is_not_found() => {
+                self.index
+                    .write(format!("{RESTIC}{volume}/data/{id}"), None)
+                    .await
+            }
+            _ => Ok(()),
+        }
+    }
+}

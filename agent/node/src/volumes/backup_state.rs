@@ -1,0 +1,96 @@
+//! Reads and changes the cluster's record of backup sizes and problems, and reports the problems to `swarmer status`.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde_json::json;
+
+use super::error::{Result, VolumeError};
+use crate::store::report::Report;
+use crate::store::{Store, Watch};
+use swarmer_core::model::{Topic, facts};
+use swarmer_core::plan::volumes::{BACKUP_STATES, BackupState, BackupStates, VOLUMES, Volume};
+use swarmer_core::state::State;
+use swarmer_runtime::task::{Looper, Next, Round, Shutdown};
+
+/// Reads this server's replica, which is at least as new as the last linearizable read or write.
+pub(crate) fn read(store: &Store) -> Result<BackupStates> {
+    Ok(BACKUP_STATES.read_or_default(&store.state())?.0)
+}
+
+/// Changes the states of several volumes at once. `edit` gets each volume as it is recorded now.
+pub(crate) async fn change(
+    store: &Store,
+    volumes: &BTreeMap<String, Volume>,
+    mut edit: impl FnMut(&str, &Volume, &mut BackupState),
+) -> Result {
+    let changed = store.update(BACKUP_STATES, |states| -> Result {
+        let all = VOLUMES.read_or_default(&store.state())?.0;
+        for name in volumes.keys() {
+            if let Some(volume) = all.volumes.get(name) {
+                states.edit(name, volume, |state| edit(name, volume, state));
+            }
+        }
+        Ok(())
+    });
+    changed.await.map(drop)
+}
+
+/// Deletes the state of a volume that was forgotten.
+pub(crate) async fn remove(store: &Store, name: &str) -> Result {
+    let changed = store.update(BACKUP_STATES, |states| -> Result {
+        states.remove(name);
+        Ok(())
+    });
+    changed.await.map(drop)
+}
+
+/// Keeps the problems of backups in this server's status report.
+pub(crate) struct BackupReporter {
+    store: Arc<Store>,
+    report: Arc<Report>,
+    watch: Watch,
+    /// The indexes of the two records in the last round.
+    seen: [u64; 2],
+}
+
+fn indexes(state: &State) -> [u64; 2] {
+    [VOLUMES.key(), BACKUP_STATES.key()]
+        .map(|key| state.internal(&key).map_or(0, |(_, index)| index))
+}
+
+impl BackupReporter {
+    pub(crate) async fn run(store: Arc<Store>, report: Arc<Report>, shutdown: Shutdown) {
+        let this = Self {
+            watch: store.watch(vec![Topic::Internal]),
+            store,
+            report,
+            seen: [0; 2],
+        };
+        Looper::new("backup health", Duration::from_mins(1), &shutdown)
+            .run(this)
+            .await;
+    }
+}
+
+impl Round for BackupReporter {
+    type Error = VolumeError;
+
+    async fn wake(&mut self) {
+        while indexes(&self.store.state()) == self.seen {
+            self.watch.changed().await;
+        }
+    }
+
+    async fn round(&mut self) -> Result<Next> {
+        let state = self.store.state();
+        self.seen = indexes(&state);
+        if let (Some(states), _) = BACKUP_STATES.read(&state)? {
+            let health = states.report(&VOLUMES.read_or_default(&state)?.0);
+            self.report
+                .set(facts::BACKUP_HEALTH, json!(health).to_string());
+        }
+        Ok(Next::OnTick)
+    }
+}

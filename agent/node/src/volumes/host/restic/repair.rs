@@ -1,0 +1,146 @@
+//! Checks a restic repository, and repairs what restic cannot work around by itself.
+
+use std::fs;
+use std::io::ErrorKind;
+use std::path::Path;
+
+use super::process::Weight;
+use super::{ENDS_WITHIN, Restic, output, timeout};
+use crate::volumes::error::Result;
+use crate::volumes::host::blocking;
+use crate::volumes::orders::Damage;
+use swarmer_core::plan::volumes::Slice;
+use swarmer_runtime::disk;
+
+/// Whether there is certainly no file in the directory or below it.
+fn has_no_files(directory: &Path) -> bool {
+    match fs::read_dir(directory) {
+        Ok(mut entries) => {
+            entries.all(|entry| entry.is_ok_and(|entry| has_no_files(&entry.path())))
+        }
+        Err(error) => error.kind() == ErrorKind::NotFound,
+    }
+}
+
+/// Deletes the keys of a repository that contains nothing else.
+fn remove_unused_keys(repository: &Path) -> Result {
+    let parts = ["config", "data", "index", "snapshots"];
+    if parts
+        .iter()
+        .all(|part| has_no_files(&repository.join(part)))
+    {
+        for key in fs::read_dir(repository.join("keys")).into_iter().flatten() {
+            fs::remove_file(key?.path())?;
+        }
+    }
+    Ok(())
+}
+
+/// Moves a pack to `damaged` in the repository, where restic ignores it and an expert can still salvage it.
+fn set_pack_aside(repository: &Path, id: &str) -> Result {
+    let (aside, group) = (repository.join("damaged"), id.get(..2).unwrap_or_default());
+    disk::make_folder(&aside)?;
+    Ok(fs::rename(
+        repository.join("data").join(group).join(id),
+        aside.join(id),
+    )?)
+}
+
+impl Restic<'_> {
+    /// An `init` that is interrupted leaves a key without a configuration, and restic 0.18 then refuses to start again.
+    pub(super) async fn undo_interrupted_init(&self) -> Result {
+        if let Some(images) = self.own {
+            images
+                .remove_unused_restic_keys(&self.directory.volume)
+                .await?;
+        } else if let Some(path) = self.local_path().map(Path::to_owned) {
+            blocking(move || remove_unused_keys(&path)).await?;
+        }
+        Ok(())
+    }
+
+    /// Checks the structure of the repository, and reads a `slice` of its data.
+    pub(super) async fn check(&self, slice: Option<Slice>) -> Result<Option<Damage>> {
+        let subset =
+            slice.map(|slice| format!("--read-data-subset={}/{}", slice.number, slice.count));
+        let words: Vec<&str> = ["check"].into_iter().chain(subset.as_deref()).collect();
+        let finished = self.execute_locking(&words).await?;
+        match output::damage(&finished.stderr, self.address()) {
+            Some(damage) if finished.code != Some(0) && finished.stopped.is_none() => {
+                Ok(Some(damage))
+            }
+            _ => self.stdout("check", finished).map(|_| None),
+        }
+    }
+
+    /// Removes damaged packs and rebuilds the index, so that the next backup stores their content again.
+    pub(super) async fn repair(&self, damage: &Damage) -> Result {
+        if let Some(images) = self.own {
+            // Another server may have an intact replica, which restic does not know.
+            for id in damage.corrupt.union(&damage.unreadable) {
+                images
+                    .remove_lost_restic_pack(&self.directory.volume, id)
+                    .await?;
+            }
+        } else if self.is_at_least((0, 17)).await? {
+            for id in &damage.corrupt {
+                // restic saves the pack in its working directory, and then salvages the intact blobs.
+                let saved = self.directory.path(&format!("pack-{id}"));
+                disk::remove(&saved)?;
+                self.run_locking(&["repair", "packs", id]).await?;
+                disk::remove(&saved)?;
+            }
+        } else if let Some(path) = self.local_path().map(Path::to_owned) {
+            let packs = damage.corrupt.clone();
+            blocking(move || packs.iter().try_for_each(|id| set_pack_aside(&path, id))).await?;
+        }
+        let words: &[&str] = match self.is_at_least((0, 16)).await? {
+            true => &["repair", "index"],
+            false => &["rebuild-index"],
+        };
+        self.run_locking(words).await.map(drop)
+    }
+
+    /// Whether the index has all data of the snapshot.
+    pub(super) async fn is_complete(&self, snapshot: &str) -> Result<bool> {
+        let words = ["stats", "--no-lock", "--mode=raw-data", snapshot];
+        let finished = self
+            .execute(&words, Weight::Background, timeout(ENDS_WITHIN))
+            .await?;
+        let signs = [
+            "> not found",
+            "not found in repository",
+            "no matching ID found",
+        ];
+        match signs.iter().any(|sign| finished.stderr.contains(sign)) {
+            true => Ok(false),
+            false => self.stdout("stats", finished).map(|_| true),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn v4_keys_are_only_deleted_from_a_repository_without_content() {
+        for other in [
+            None,
+            Some("config"),
+            Some("data/1f/1f00"),
+            Some("snapshots/2e"),
+        ] {
+            let repository = tempfile::tempdir().unwrap();
+            let path = |name: &str| repository.path().join(name);
+            for directory in ["keys", "data/1f", "snapshots"] {
+                fs::create_dir_all(path(directory)).unwrap();
+            }
+            for file in other.into_iter().chain(["keys/3d"]) {
+                fs::write(path(file), "content").unwrap();
+            }
+            remove_unused_keys(repository.path()).unwrap();
+            assert_eq!(path("keys/3d").exists(), other.is_some(), "{other:?}");
+        }
+    }
+}

@@ -1,0 +1,239 @@
+//! The work on a repository after a backup: verification, repair, and deleting expired backups. A failure here does
+//! not fail the backup. It is recorded, and `swarmer status` reports it.
+
+use std::collections::BTreeSet;
+
+use super::Work;
+use crate::volumes::error::{Result, refused};
+use crate::volumes::orders::{Damage, FolderOrder, ResticOrder, Stored};
+use swarmer_core::model::NodeId;
+use swarmer_core::plan::volumes::{Backup, Failure, Slice};
+use swarmer_runtime::task::{Chain, clock};
+
+/// Milliseconds between two prunes, which read the trees of all snapshots.
+const PRUNE_EVERY: u64 = 3_600_000;
+/// Milliseconds between two automatic repairs, which read the whole repository.
+const REPAIR_EVERY: u64 = 6 * 3_600_000;
+/// The cluster's own repository is deleted when another one has a history of this many milliseconds.
+const REPLACED_AFTER: u64 = 5 * 24 * 3_600_000;
+
+/// The backup of one volume that the job has just made, or has failed to store.
+#[derive(Clone, Copy)]
+pub(super) struct Attempt<'a> {
+    pub(super) volume: &'a str,
+    /// The server that has the mirror.
+    pub(super) server: NodeId,
+    pub(super) time: u64,
+    /// Somebody has asked for this backup.
+    pub(super) requested: bool,
+}
+
+/// A failure that goes on keeps its first time.
+fn failure(earlier: Option<&Failure>, why: String) -> Failure {
+    let time = earlier.map_or_else(clock::unix_millis, |earlier| earlier.time);
+    Failure { time, why }
+}
+
+impl Work {
+    /// Follows a backup that has been recorded. `previous` is the time of the backup before it. Returns whether all
+    /// restic commands have finished.
+    pub(super) async fn maintain(
+        &mut self,
+        attempt: Attempt<'_>,
+        previous: Option<u64>,
+        short: bool,
+    ) -> bool {
+        let is_new_period =
+            previous.is_some_and(|then| then / PRUNE_EVERY != attempt.time / PRUNE_EVERY);
+        // This comes first, so that the check does not find damage in snapshots that have expired.
+        let mut deleted = self.delete_expired(attempt, short || is_new_period).await;
+        let repair = |work: &Self| work.state(attempt.volume).ok()?.repair_attempt;
+        let last_repair = repair(self);
+        let verified = self.verify(attempt).await;
+        if repair(self) != last_repair {
+            deleted = self.delete_expired(attempt, false).await;
+        }
+        if let Err(error) = self.drop_other_mirrors(attempt).await {
+            tracing::warn!(
+                volume = attempt.volume,
+                "cannot delete an old mirror: {}",
+                Chain(&error)
+            );
+        }
+        deleted && verified
+    }
+
+    /// Checks the repository if a slice is due, if the backup was requested or has failed, or if there is a known
+    /// problem. Returns whether restic has finished.
+    pub(super) async fn verify(&mut self, attempt: Attempt<'_>) -> bool {
+        let checked = self.check_and_repair(attempt).await;
+        let why = checked.err().map(|error| Chain(&error).to_string());
+        let recorded = self.change_state(attempt.volume, |state| {
+            let earlier = state.health.check_failure.take();
+            state.health.check_failure = why.clone().map(|why| failure(earlier.as_ref(), why));
+        });
+        recorded.await.is_ok() && why.is_none()
+    }
+
+    async fn check_and_repair(&mut self, attempt: Attempt<'_>) -> Result {
+        let (name, now) = (attempt.volume, clock::unix_millis());
+        let (volume, state) = (self.volume(name)?, self.state(name)?);
+        let new = volume
+            .copies
+            .iter()
+            .find(|one| one.time == attempt.time)
+            .cloned();
+        let slice = state.verification.due(volume.schedule.every, now);
+        let slice = slice.filter(|_| new.is_some());
+        let health = &state.health;
+        let is_suspect = new.is_none() || health.damage.is_some() || health.check_failure.is_some();
+        if slice.is_none() && !attempt.requested && !is_suspect {
+            return Ok(());
+        }
+        let mut found: Option<Damage> = self.ask_restic(attempt, ResticOrder::Check(slice)).await?;
+        // The check fails for as long as incomplete snapshots exist.
+        if let Some(new) = new.filter(|_| !health.incomplete.is_empty())
+            && found.as_ref().is_some_and(|damage| !damage.affects_packs())
+            && self.is_complete(attempt, &new).await?
+        {
+            found = None;
+        }
+        self.change_state(name, |state| {
+            if let Some(slice) = slice {
+                state.verification.record(slice, now);
+            }
+            if let Some(damage) = &found {
+                let why = format!("restic check failed: {}", damage.reason);
+                state.health.damage = Some(failure(state.health.damage.as_ref(), why));
+            }
+        })
+        .await?;
+        if let (Some(damage), None) = (&found, &health.damage) {
+            let what = format!("the backup repository of volume {name} is damaged");
+            self.tell(what, damage.reason.clone()).await;
+        }
+        // Earlier damage may be in another slice, so only a repair clears it.
+        let is_damaged = found.is_some() || health.damage.is_some();
+        let may_repair = state
+            .repair_attempt
+            .is_none_or(|then| now.abs_diff(then) >= REPAIR_EVERY);
+        if is_damaged && (may_repair || attempt.requested) {
+            self.change_state(name, |state| state.repair_attempt = Some(now))
+                .await?;
+            self.repair(attempt, found).await?;
+        }
+        Ok(())
+    }
+
+    async fn is_complete(&self, attempt: Attempt<'_>, backup: &Backup) -> Result<bool> {
+        self.ask_restic(attempt, ResticOrder::IsComplete(backup.snapshot.clone()))
+            .await
+    }
+
+    /// Removes damaged packs and stores the mirror again, which also heals older backups that have the same data.
+    async fn repair(&mut self, attempt: Attempt<'_>, found: Option<Damage>) -> Result {
+        let (name, time) = (attempt.volume, attempt.time);
+        // Otherwise the next check would retry each missing pack for a long time.
+        if let Some(damage) = found.filter(Damage::affects_packs) {
+            self.ask_restic::<()>(attempt, ResticOrder::Repair(damage))
+                .await?;
+        }
+        // restic would not store data again that is in a damaged pack of another slice.
+        let check_all = || ResticOrder::Check(Some(Slice::ALL));
+        if let Some(damage) = self.ask_restic(attempt, check_all()).await? {
+            self.ask_restic::<()>(attempt, ResticOrder::Repair(damage))
+                .await?;
+        }
+        let full: Stored = self
+            .ask_restic(attempt, ResticOrder::Store { time, full: true })
+            .await?;
+        self.commit(|other, volume| {
+            let backups = volume.copies.iter_mut();
+            for backup in backups.filter(|backup| other == name && backup.time == time) {
+                backup.snapshot.clone_from(&full.snapshot);
+            }
+        })
+        .await?;
+
+        let mut incomplete = BTreeSet::new();
+        if let Some(left) = self
+            .ask_restic::<Option<Damage>>(attempt, check_all())
+            .await?
+        {
+            let order = ResticOrder::IsComplete(full.snapshot);
+            if left.affects_packs() || !self.ask_restic::<bool>(attempt, order).await? {
+                return Err(refused(format!(
+                    "the repair did not remove the damage: {}",
+                    left.reason
+                )));
+            }
+            for backup in &self.volume(name)?.copies {
+                if !self.is_complete(attempt, backup).await? {
+                    incomplete.insert(backup.time);
+                }
+            }
+        }
+        self.change_state(name, |state| {
+            let damage = state.health.damage.take();
+            state.health.repaired = damage.map(|damage| failure(None, damage.why));
+            state.health.incomplete.clone_from(&incomplete);
+        })
+        .await?;
+        let what = format!("the backup repository of volume {name} was repaired");
+        let seen = format!("backups that remain incomplete: {}", incomplete.len());
+        self.tell(what, seen).await;
+        Ok(())
+    }
+
+    /// Deletes the snapshots that are no longer recorded. Returns whether restic has finished.
+    async fn delete_expired(&self, attempt: Attempt<'_>, prune: bool) -> bool {
+        let deleted = self.forget_and_prune(attempt, prune).await;
+        let deleted = deleted.map_err(|error| Chain(&error).to_string());
+        let recorded = self.change_state(attempt.volume, |state| {
+            let earlier = state.health.cleanup_failure.take();
+            match &deleted {
+                Ok(oldest) => state.forget_since = Some(*oldest),
+                Err(why) => {
+                    state.health.cleanup_failure = Some(failure(earlier.as_ref(), why.clone()))
+                }
+            }
+        });
+        recorded.await.is_ok() && deleted.is_ok()
+    }
+
+    /// Returns the time of the oldest backup that remains.
+    async fn forget_and_prune(&self, attempt: Attempt<'_>, prune: bool) -> Result<u64> {
+        let (volume, state) = (self.volume(attempt.volume)?, self.state(attempt.volume)?);
+        let health = &state.health;
+        // restic refuses to prune a repository that lacks data.
+        let is_intact = health.damage.is_none() && health.incomplete.is_empty();
+        let order = ResticOrder::Keep {
+            snapshots: volume
+                .copies
+                .iter()
+                .map(|one| one.snapshot.clone())
+                .collect(),
+            since: state.forget_since.unwrap_or(attempt.time),
+            prune: is_intact && (prune || health.cleanup_failure.is_some()),
+        };
+        self.ask_restic::<()>(attempt, order).await?;
+        let oldest = volume.copies.first().map_or(attempt.time, |one| one.time);
+        let is_replaced =
+            !volume.repository.is_own() && attempt.time.saturating_sub(oldest) > REPLACED_AFTER;
+        if let (Some(images), true) = (&self.context.images, is_replaced && is_intact) {
+            images.delete_repository_of(attempt.volume).await?;
+        }
+        Ok(oldest)
+    }
+
+    /// Deletes the volume's mirrors on former backup servers.
+    async fn drop_other_mirrors(&self, attempt: Attempt<'_>) -> Result {
+        for node in &self.nodes {
+            if node.id != attempt.server && node.holding(attempt.volume).mirror {
+                let mut link = self.link(node.id, attempt.volume).await?;
+                link.folder::<()>(FolderOrder::DropMirror).await?;
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,105 @@
+//! A backup job's access to the restic repositories of its volumes, and to their recorded state.
+
+use serde::de::DeserializeOwned;
+
+use super::Work;
+use super::maintenance::Attempt;
+use crate::volumes::error::{Result, VolumeError, refused};
+use crate::volumes::orders::{Order, ResticOrder, Stored, Unlocked};
+use crate::volumes::{backup_state, record};
+use swarmer_core::plan::volumes::{BackupState, Volume};
+
+const OLD_SERVER: &str = "the backup server runs an older version of Swarmer: finish the upgrade";
+
+fn is_old_server(error: &VolumeError) -> bool {
+    error.to_string().ends_with(OLD_SERVER)
+}
+
+impl Work {
+    pub(super) fn volume(&self, name: &str) -> Result<&Volume> {
+        let found = self.volumes.get(name);
+        found.ok_or_else(|| VolumeError::Unknown(name.to_owned()))
+    }
+
+    pub(super) fn state(&self, name: &str) -> Result<BackupState> {
+        Ok(backup_state::read(&self.context.store)?.of(name, self.volume(name)?))
+    }
+
+    pub(super) async fn change_state(&self, name: &str, edit: impl Fn(&mut BackupState)) -> Result {
+        self.check_ticket().await?;
+        backup_state::change(&self.context.store, &self.volumes, |other, _, state| {
+            if other == name {
+                edit(state);
+            }
+        })
+        .await
+    }
+
+    /// Each order has a stream of its own, because an error ends its stream.
+    pub(super) async fn ask_restic<T: DeserializeOwned>(
+        &self,
+        attempt: Attempt<'_>,
+        order: ResticOrder,
+    ) -> Result<T> {
+        let volume = self.volume(attempt.volume)?;
+        // Once the backup is recorded, the schedule may already name the repository for the next one.
+        let is_recorded = volume
+            .copies
+            .iter()
+            .any(|backup| backup.time == attempt.time);
+        let repository = match is_recorded {
+            true => &volume.repository,
+            false => &volume.schedule.to,
+        };
+        let environment = record::environment(&self.context.key, volume, repository)?;
+        let mut link = self.link(attempt.server, attempt.volume).await?;
+        match link.ask(Order::Restic(environment, order)).await {
+            Err(error) if error.to_string().contains("unknown variant") => {
+                Err(refused(format!("{}: {OLD_SERVER}", link.name)))
+            }
+            answer => answer,
+        }
+    }
+
+    /// Creates or opens the repository, and removes the locks of interrupted jobs. Returns whether its disk is
+    /// nearly full, and the host name of the backup server unless that runs version 0.2.0.
+    pub(super) async fn open_repository(
+        &self,
+        attempt: Attempt<'_>,
+    ) -> Result<(bool, Option<String>)> {
+        let volume = self.volume(attempt.volume)?;
+        let first = volume.copies.is_empty() || volume.changes_repository();
+        let short = self
+            .ask_restic(attempt, ResticOrder::Open { first })
+            .await?;
+        let interrupted = self.state(attempt.volume)?.interrupted;
+        let had_any = !interrupted.is_empty();
+        let answer: Unlocked = match self
+            .ask_restic(attempt, ResticOrder::Unlock(interrupted))
+            .await
+        {
+            Err(error) if is_old_server(&error) => return Ok((short, None)),
+            answer => answer?,
+        };
+        if had_any && answer.unlocked {
+            self.change_state(attempt.volume, |state| state.interrupted.clear())
+                .await?;
+        }
+        Ok((short, Some(answer.host)))
+    }
+
+    /// Stores the mirror in the repository.
+    pub(super) async fn store(&self, attempt: Attempt<'_>) -> Result<Stored> {
+        let time = attempt.time;
+        match self
+            .ask_restic(attempt, ResticOrder::Store { time, full: false })
+            .await
+        {
+            Err(error) if is_old_server(&error) => Ok(Stored {
+                snapshot: self.ask_restic(attempt, ResticOrder::Backup(time)).await?,
+                files: None,
+            }),
+            stored => stored,
+        }
+    }
+}
