@@ -25,6 +25,7 @@ use swarmer_runtime::task::clock;
 /// A request is repeated for this long while Raft or the Swarm elects a leader, or an agent restarts.
 const RETRY_FOR: Duration = Duration::from_secs(45);
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
+const BROKEN_CONNECTIONS: u32 = 3;
 const OLD_SERVER: &str = "the server that planned this deploy runs Swarmer 0.2.0. It ignores depends_on, does not \
     run a failed job again, and may report a failed job as completed. --timeout and --rollback-on-failure work only \
     while this command runs";
@@ -75,11 +76,17 @@ impl StackClient {
         };
         let path = format!("{}?{query}{values}", self.path);
         let (mut client, begun) = (self.client.clone(), clock::now());
+        let mut broken = 0;
         let answer = loop {
             let answer = connect::ask(&client, Request::put(&path, body.to_string())).await;
             let may_pass = match &answer {
                 Err(Failure::Client(ClientError::Late { .. })) => true,
-                Err(Failure::Client(_)) => has_answered,
+                // The agent may have died during the request, or the port may be wrong.
+                Err(Failure::Client(ClientError::Broken { .. })) => {
+                    broken += 1;
+                    has_answered || broken <= BROKEN_CONNECTIONS
+                }
+                Err(Failure::Client(_)) => has_answered || broken > 0,
                 Err(Failure::Refused { status, text, .. }) => {
                     *status == 503 || *status == 500 && is_temporary(text)
                 }

@@ -164,7 +164,14 @@ impl LocalEngine {
         let found = Box::pin(self.find(stack)).await?;
         let differs = |name: &&String| {
             let present = found.service(name);
-            present.is_some_and(|present| found.changes(stack, name, present).replaces_tasks())
+            present.is_some_and(|present| {
+                let mut service = found.changes(stack, name, present);
+                // The leader adds the constraints of pinned volumes at any time.
+                let is_placement =
+                    |key: &[String]| key.get(1).is_some_and(|key| key == "placement");
+                service.changes.retain(|change| !is_placement(&change.key));
+                service.replaces_tasks()
+            })
         };
         Ok(stack.services.keys().filter(differs).cloned().collect())
     }

@@ -60,7 +60,8 @@ pub fn lasting(stack: &Stack, written: &[&str]) -> Vec<String> {
         .filter_map(|name| stack.services.get_key_value(*name));
     let (mut lasting, jobs) = (BTreeSet::new(), jobs(stack));
     for (name, spec) in written {
-        if jobs.contains(name) {
+        // Even a service that looks like a server may do its work only once.
+        if jobs.contains(name) || spec["TaskTemplate"]["RestartPolicy"]["Condition"] == "none" {
             lasting.insert(format!("the effects of job {name}"));
         }
         lasting.extend(volumes(spec).map(|volume| format!("the data in {volume}")));
