@@ -204,7 +204,7 @@ fn v3_copies_that_fail_are_told_and_harm_nothing() -> Result<()> {
     let script = format!("docker events --since 1s -f event=pause | (read one; kill -9 {agent})");
     killer.args(["-c", &script]);
     // Reading this in each pass takes a moment.
-    let busy = "cd /var/lib/docker/volumes/shop_db/_data; truncate -s 256M big; while :; do touch big; sleep 0.05; done";
+    let busy = "cd /var/lib/docker/volumes/shop_db/_data; fallocate -l 256M big; while :; do touch big; sleep 0.05; done";
     let mut toucher = cluster.node("w1").command("sh");
     toucher.args(["-c", busy]);
     let log = cluster.folder().join("others.log");
