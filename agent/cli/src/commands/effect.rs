@@ -6,7 +6,7 @@ use clap::ArgMatches;
 #[rustfmt::skip]
 const CHANGING: &[&str] = &[
     "deploy", "stack rollback", "stack rm",
-    "volume move", "volume backup", "volume restore", "volume forget",
+    "volume move", "volume backup", "volume restore", "volume forget", "volume pin", "volume unpin", "volume release",
     "registry rm", "registry prune", "registry policy set", "registry policy rm",
     "proxy on", "proxy off", "certificate put", "certificate remove",
     "members remove", "members expect", "leave", "limits set", "swarm adopt", "snapshot restore",
