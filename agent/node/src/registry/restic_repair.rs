@@ -25,7 +25,7 @@ impl Images {
     }
 
     /// Deletes this server's replica of a pack if it is damaged. The pack itself is only removed from the repository
-    /// if all servers answer that they do not have it, and it is not in a bucket.
+    /// if all servers answer that they do not have it, and the registry has no bucket.
     pub(crate) async fn remove_lost_restic_pack(
         &self,
         volume: &str,
@@ -39,7 +39,8 @@ impl Images {
             tracing::warn!(%digest, %error, "cannot read a pack of a backup repository");
             return Ok(());
         }
-        if self.in_bucket(&digest).is_some() {
+        // A server that is down may have an intact replica, and the bucket may not have been listed yet.
+        if self.bucket.is_some() || !self.peers.lapsed().is_empty() {
             return Ok(());
         }
         match self.blob(&digest, &HeaderMap::new()).await.err() {

@@ -143,13 +143,19 @@ pub(super) async fn enforce(context: &Context, view: &VolumesInput<'_>) -> Resul
         states,
         constraints,
     } = review(view);
-    let is_pinned =
-        |name: &String| states.contains_key(name) && !view.pins.unpinning.contains(name);
-    if states != view.pins.reviewed || view.pins.unpinned.keys().any(is_pinned) {
+    // A 0.2.0 leader pins a volume again with a new key. The old key is then still needed for the old backups.
+    let is_pinned = |name: &String, kept: &swarmer_core::plan::volumes::Volume| {
+        let pinned = view.volumes.volumes.get(name);
+        states.contains_key(name)
+            && !view.pins.unpinning.contains(name)
+            && pinned.is_some_and(|pinned| pinned.key == kept.key)
+    };
+    let mut unpinned = view.pins.unpinned.iter();
+    if states != view.pins.reviewed || unpinned.any(|(name, kept)| is_pinned(name, kept)) {
         let recorded = change(&context.store, |pins| {
             if pins.reviewed == view.pins.reviewed {
                 pins.reviewed.clone_from(&states);
-                pins.unpinned.retain(|name, _| !is_pinned(name));
+                pins.unpinned.retain(|name, kept| !is_pinned(name, kept));
             }
         });
         if recorded.await?.reviewed != states {

@@ -42,6 +42,7 @@ pub fn review(view: &VolumesInput<'_>) -> Review {
         let is_due = |one: &&Service| {
             !view.pins.unpinning.contains(name)
                 && !state.conflicts.contains_key(&one.name)
+                && !view.volumes.are_apart(&one.mounts)
                 && pin.may_constrain(one)
         };
         for service in pin.unconstrained().filter(is_due) {

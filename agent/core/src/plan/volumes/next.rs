@@ -191,7 +191,13 @@ impl Group<'_> {
             all.filter(|one| one.writes.contains(name) && !one.pins.contains(name))
         };
         let written = nodes(&|node| writers().any(|one| one.tasks.nodes.contains(node.swarm_id())));
-        if let ([only], None) = (&written[..], wish)
+        // If a service has the constraint already, its data may be on another node than that of these writers.
+        let is_constrained = self
+            .view
+            .services
+            .iter()
+            .any(|one| one.pins.contains(name) && one.mounts.contains(name));
+        if let ([only], None, false) = (&written[..], wish, is_constrained)
             && (only.holding(name).in_use || only.holdings.is_none())
         {
             return Ok(only.id);

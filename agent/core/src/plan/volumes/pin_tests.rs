@@ -316,3 +316,34 @@ fn data_outside_the_volume_blocks_a_move_but_no_evacuation() {
     world.nodes[0].swarm["Spec"]["Availability"] = json!("drain");
     assert!(moves(&world));
 }
+
+#[test]
+fn v1_a_sidecar_does_not_decide_where_a_constrained_service_has_its_data() {
+    let mut world = World::new();
+    world.volume().home = None;
+    world.data(0).mark = None;
+    world.run_on("w2");
+    let sidecar = world.holdings(1).volumes.entry("db".into()).or_default();
+    sidecar.in_use = true;
+    let services = [Service::of("db", &spec(&[PIN])), world.service.clone()];
+    let view = VolumesInput {
+        services: &services,
+        ..world.view()
+    };
+    let next = next(&view, &["db".to_owned()].into());
+    assert_eq!(next, Next::Start(Job::Adopt("db".into(), W1)));
+}
+
+#[test]
+fn a_service_with_volumes_on_two_nodes_gets_no_constraints() {
+    let mut world = World::reviewed();
+    let other = world.volumes.volumes.entry("other".into()).or_default();
+    other.home = Some(Home {
+        node: W2,
+        name: "w2".into(),
+        mark: 8,
+    });
+    world.service.mounts.insert("other".into());
+    world.run_on("");
+    assert!(!world.is_constrained());
+}

@@ -175,6 +175,15 @@ impl Volume {
 }
 
 impl Volumes {
+    /// Whether these volumes have different owners. No node could run a service with all their constraints.
+    #[must_use]
+    pub fn are_apart(&self, names: &BTreeSet<String>) -> bool {
+        let homes = names
+            .iter()
+            .filter_map(|name| self.volumes.get(name)?.home.as_ref());
+        homes.map(|home| home.node).collect::<BTreeSet<_>>().len() > 1
+    }
+
     /// Records a wish, and cancels the job that works on the volume, with its wish.
     pub fn ask(&mut self, name: &str, wish: &VolumeRequest, time: u64) {
         let running = self.volumes.get(name).and_then(Volume::ticket);

@@ -101,6 +101,9 @@ impl StackPins<'_> {
     /// The pinned volumes that a service mounts without their constraint.
     fn missing(&self, name: &str, spec: &Value, pinned: &BTreeSet<String>) -> Vec<String> {
         let service = Service::of(name, spec);
+        if self.volumes.are_apart(&service.mounts) {
+            return Vec::new();
+        }
         let missing = service.mounts.difference(&service.pins);
         let missing = missing.filter(|volume| pinned.contains(*volume));
         let may_move = |volume: &&String| {

@@ -106,7 +106,7 @@ pub(super) fn damage(stderr: &str, address: &str) -> Option<Damage> {
             continue;
         }
         let is_corrupt = mismatch.is_some()
-            || problem.starts_with(" contains ")
+            || problem.starts_with(" contains ") && !problem.contains("download error")
             || problem.starts_with(": unexpected file size");
         match is_corrupt {
             true => damage.corrupt.insert(id.to_owned()),
@@ -175,6 +175,10 @@ mod tests {
             ("Pack ID does not match, want ID, got 36bf", (1, 0)),
             ("pack ID contains 2 errors: [blob 00dd: ...]", (1, 0)),
             ("pack ID: unexpected file size: got 9, expected 10", (1, 0)),
+            (
+                "pack ID contains 1 errors: [partial download error: EOF]",
+                (0, 1),
+            ),
             ("pack ID: does not exist", (0, 1)),
             ("pack ID failed to download: connection refused", (0, 1)),
             ("pack ID: not referenced in any index", (0, 0)),

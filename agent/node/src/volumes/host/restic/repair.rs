@@ -84,11 +84,11 @@ impl Restic<'_> {
             }
         } else if self.is_at_least((0, 17)).await? {
             for id in &damage.corrupt {
-                // restic saves the pack in its working directory, and then salvages the intact blobs.
+                // restic saves the pack in its working directory, and then salvages the intact blobs. That copy
+                // stays, because restic skips the blobs that it fails to download.
                 let saved = self.directory.path(&format!("pack-{id}"));
                 disk::remove(&saved)?;
                 self.run_locking(&["repair", "packs", id]).await?;
-                disk::remove(&saved)?;
             }
         } else if let Some(path) = self.local_path().map(Path::to_owned) {
             let packs = damage.corrupt.clone();
