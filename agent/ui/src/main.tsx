@@ -15,7 +15,7 @@ import { Search, searching } from "./search";
 import { ServicePage, Services } from "./services";
 import { StackPage, Stacks } from "./stacks";
 import { Upgrade } from "./upgrade";
-import { Volumes } from "./volumes";
+import { VolumePage, Volumes } from "./volumes";
 import "./tokens.css";
 import "./page.css";
 
@@ -78,7 +78,7 @@ function Page() {
     images: () => <Images key={name} at={name} />,
     keys: () => <Keys at={name} />,
     entry: () => <ProxyPage />,
-    volumes: () => <Volumes />,
+    volumes: () => (name ? <VolumePage key={name} name={name} /> : <Volumes />),
     upgrade: () => <Upgrade />,
   }[page];
   return (

@@ -1,6 +1,7 @@
-import { ago, stale, status } from "./api";
+import { type State, ago, now, operator, stale, status, useAnswer } from "./api";
+import { PollFailure } from "./deploy-result";
 import { size } from "./images";
-import { Copy, Empty, Found, Rows } from "./parts";
+import { Copy, Empty, ForOperators, Found, Mark, Rows } from "./parts";
 
 /** Times are in milliseconds. */
 interface Volume {
@@ -11,6 +12,14 @@ interface Volume {
   every: number;
   newest: { time: number } | null;
   doing: string | null;
+}
+
+/** A backup is identified by its time. Backups of version 0.2.0 have no size. */
+interface VolumeDetails {
+  copies: { time: number; snapshot: string; paused: number }[];
+  sizes?: { time: number; bytes: number; files: number | null }[];
+  repository: string;
+  backup_health?: { held: { backup: number }[]; incomplete: number[]; damage: object | null };
 }
 
 const DOING: Record<string, string> = { move: "is being moved", copy: "is being backed up", restore: "is being restored" };
@@ -41,7 +50,7 @@ export function Volumes() {
             columns={6}
             row={({ name, home, services, bytes, every, newest, doing }) => (
               <tr key={name}>
-                <td>{name} <span class="dim">{DOING[doing ?? ""]}</span></td>
+                <td><a href={`#/volumes/${encodeURIComponent(name)}`}>{name}</a> <span class="dim">{DOING[doing ?? ""]}</span></td>
                 <td data-of="Node">{home ? <a href={`#/nodes/${encodeURIComponent(home)}`}>{home}</a> : "none yet"}</td>
                 <td data-of="Used by">{services.map((one) => <a key={one} class="tag" href={`#/services/${encodeURIComponent(one)}`}>{one}</a>)}</td>
                 <td class="num" data-of="Size">{bytes === null ? "" : size(bytes)}</td>
@@ -50,6 +59,64 @@ export function Volumes() {
               </tr>
             )}
           />
+        </table>
+      </section>
+    </>
+  );
+}
+
+/** The same states as in `swarmer volume ls VOLUME`. */
+function stateOf({ backup_health: health }: VolumeDetails, time: number): [State, string] {
+  if (health?.incomplete.includes(time)) return ["bad", "incomplete"];
+  if (health?.held.some(({ backup }) => backup === time)) return ["warn", "held"];
+  return health?.damage ? ["bad", "may be damaged"] : ["ok", "ok"];
+}
+
+/** The backups of one volume, newest first. */
+export function VolumePage({ name }: { name: string }) {
+  const { answer, refused } = useAnswer<VolumeDetails>(operator ? `swarmer/volumes/${encodeURIComponent(name)}` : "");
+  const details = answer.value;
+  if (!operator) return <ForOperators what="Backups" />;
+  if (refused.value && !details) return <Empty title={`Cannot load the backups of ${name}`}>{refused.value}</Empty>;
+  if (!details) return <p class="dim">Loading {name}…</p>;
+  const backups = [...details.copies].reverse();
+  if (!backups.length) return <Empty title={`${name} has no backups`}>Run <Copy text={`swarmer volume backup ${name}`} /> to back it up now.</Empty>;
+  const findings = status.value?.findings.filter(({ subject }) => subject.endsWith(`volume ${name}`)) ?? [];
+  return (
+    <>
+      <header>
+        <div>
+          <h1>{name}: {backups.length} {backups.length === 1 ? "backup" : "backups"}</h1>
+          <p class="dim">Repository: {details.repository || "cluster"}</p>
+          <PollFailure error={refused.value} />
+        </div>
+        <div class="acts"><Copy dim text={`swarmer volume ls ${name}`} /></div>
+      </header>
+      {findings.length > 0 && <ul class="findings">{findings.map((finding) => <Found key={finding.subject + finding.problem} finding={finding} />)}</ul>}
+      <section class={stale.value || refused.value ? "stale" : ""}>
+        <table class="folds">
+          <thead>
+            <tr>
+              {["Backup", "State"].map((title) => <th scope="col" key={title}>{title}</th>)}
+              {["Created", "Size", "Files", "Pause"].map((title) => <th scope="col" class="num" key={title}>{title}</th>)}
+            </tr>
+          </thead>
+          <tbody>
+            {backups.map(({ time, snapshot, paused }) => {
+              const known = details.sizes?.find((one) => one.time === time);
+              const [mark, state] = stateOf(details, time);
+              return (
+                <tr key={time}>
+                  <td><Copy text={snapshot.slice(0, 8)} /></td>
+                  <td data-of="State"><Mark state={mark} /> {state}</td>
+                  <td class="num" data-of="Created" title={new Date(time).toISOString()}>{ago(Math.max(0, now.value - time))} ago</td>
+                  <td class="num" data-of="Size">{known ? size(known.bytes) : "unknown"}</td>
+                  <td class="num" data-of="Files">{known?.files?.toLocaleString("en") ?? "unknown"}</td>
+                  <td class="num dim" data-of="Pause">{paused} ms</td>
+                </tr>
+              );
+            })}
+          </tbody>
         </table>
       </section>
     </>
