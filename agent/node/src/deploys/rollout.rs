@@ -43,6 +43,14 @@ impl Deploys {
         verdict: &Verdict,
         execution: Option<Execution>,
     ) -> Result<Option<Execution>, DeployError> {
+        // A 0.2.0 executor records its errors only in the history.
+        if let Progress::Failed(why) = &deploy.progress {
+            let failure = Failure::new(why.clone());
+            return self
+                .conclude(stack, deploy, Err(failure))
+                .await
+                .map(|()| None);
+        }
         let stepped = async {
             let mut execution = match execution.filter(|one| one.digest == deploy.content) {
                 Some(execution) => execution,
@@ -51,13 +59,9 @@ impl Deploys {
             self.step(deploy, &mut execution).await?;
             Ok::<_, DeployError>(execution)
         };
-        // A 0.2.0 executor records its errors only in the history.
-        let error = match &deploy.progress {
-            Progress::Failed(why) => EngineError::of_deploy(why.clone()).into(),
-            _ => match Box::pin(stepped).await {
-                Ok(execution) => return Ok(Some(execution)),
-                Err(error) => error,
-            },
+        let error = match Box::pin(stepped).await {
+            Ok(execution) => return Ok(Some(execution)),
+            Err(error) => error,
         };
         let is_late = clock::unix_millis() >= verdict.deadline;
         let failure = match error {
@@ -66,7 +70,7 @@ impl Deploys {
                 tokio::time::sleep(POLL).await;
                 return Ok(None);
             }
-            DeployError::Engine(error) if is_final(&error, deploy) => Failure::new(error.reason()),
+            DeployError::Engine(error) if is_final(&error) => Failure::new(error.reason()),
             DeployError::Store(error) => return Err(error.into()),
             error if is_late => Failure::timeout(&error.to_string()),
             error => return self.hand_over(stack, deploy, &error).await.map(|()| None),
@@ -234,9 +238,8 @@ impl Deploys {
 }
 
 /// Whether Docker has refused the deploy itself. A conflict means that a write which seemed lost has arrived.
-fn is_final(error: &EngineError, deploy: &Deploy) -> bool {
+fn is_final(error: &EngineError) -> bool {
     match error {
-        _ if matches!(deploy.progress, Progress::Failed(_)) => true,
         EngineError::Api { act, status, .. } => {
             let is_read = act.ends_with(" ls") || act.ends_with(" ps");
             !is_read && *status != 409 && !error.may_pass()

@@ -3,10 +3,8 @@
 use std::collections::BTreeSet;
 
 use serde_json::Value;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
-use crate::plan::docker::json::{items, string};
+use crate::plan::docker::json::{items, string, unix_millis};
 use crate::plan::docker::placement::meets;
 
 /// A change of one of these parts of a task's specification always replaces the task.
@@ -96,22 +94,12 @@ impl<'o> Task<'o> {
         self.node["Status"]["State"] == "ready"
     }
 
-    /// Whether the task belongs to the present version of a service, and to a job's present run.
     pub(super) fn is_current(self, service: &Value) -> bool {
-        let number = |value: &Value| value.as_u64().unwrap_or(0);
-        let (own, wanted) = (&self.json["Spec"], &service["Spec"]["TaskTemplate"]);
-        // Swarm keeps a task if only the placement has changed and its node still qualifies.
-        let is_placed = own["Placement"] == wanted["Placement"] || self.node_qualifies(service);
-        let run = number(&service["JobStatus"]["JobIteration"]["Index"]);
-        is_placed
-            && REPLACING.iter().all(|key| own[key] == wanted[key])
-            && number(&own["ForceUpdate"]) == number(&wanted["ForceUpdate"])
-            && number(&self.json["JobIteration"]["Index"]) == run
+        is_current(self.json, self.node, service)
     }
 
     pub(super) fn node_qualifies(self, service: &Value) -> bool {
-        let mut constraints = items(&service["Spec"]["TaskTemplate"]["Placement"]["Constraints"]);
-        !self.node.is_null() && constraints.all(|one| meets(self.node, string(one)))
+        qualifies(self.node, service)
     }
 
     /// `text`, followed by the name of the task's node if it has one.
@@ -137,9 +125,22 @@ impl<'o> Task<'o> {
     }
 }
 
-/// Returns 0 for a missing timestamp.
-pub(super) fn unix_millis(timestamp: &Value) -> u64 {
-    let parsed = OffsetDateTime::parse(string(timestamp), &Rfc3339);
-    let millis = parsed.map_or(0, |time| time.unix_timestamp_nanos() / 1_000_000);
-    u64::try_from(millis).unwrap_or(0)
+/// Whether a task belongs to the present version of its service, and to a job's present run. `node` is the
+/// task's node, or null.
+#[must_use]
+pub fn is_current(task: &Value, node: &Value, service: &Value) -> bool {
+    let number = |value: &Value| value.as_u64().unwrap_or(0);
+    let (own, wanted) = (&task["Spec"], &service["Spec"]["TaskTemplate"]);
+    // Swarm keeps a task if only the placement has changed and its node still qualifies.
+    let is_placed = own["Placement"] == wanted["Placement"] || qualifies(node, service);
+    let run = number(&service["JobStatus"]["JobIteration"]["Index"]);
+    is_placed
+        && REPLACING.iter().all(|key| own[key] == wanted[key])
+        && number(&own["ForceUpdate"]) == number(&wanted["ForceUpdate"])
+        && number(&task["JobIteration"]["Index"]) == run
+}
+
+fn qualifies(node: &Value, service: &Value) -> bool {
+    let mut constraints = items(&service["Spec"]["TaskTemplate"]["Placement"]["Constraints"]);
+    !node.is_null() && constraints.all(|one| meets(node, string(one)))
 }

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-use super::observation::{Observation, Task, unix_millis};
-use crate::plan::docker::json::string;
+use super::observation::{Observation, Task};
+use crate::plan::docker::json::{string, unix_millis};
 use crate::plan::docker::rollback::is_one_shot;
 
 /// How long a replica must run before it counts as stable, in milliseconds.

@@ -9,28 +9,17 @@ use bollard::models::{Node, NodeSpecAvailabilityEnum, NodeState as DockerNodeSta
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 use super::usage::Usage;
 use super::{SwarmServiceStatus, names, statuses};
+use crate::docker::failover::as_json;
 use crate::docker::{EngineError, LocalEngine};
 use swarmer_core::config::STACK_LABEL;
-use swarmer_core::plan::docker::json::{items, string};
+use swarmer_core::plan::deploys::observation::is_current;
+use swarmer_core::plan::docker::json::{items, string, unix_millis};
 use swarmer_core::plan::health::service_health::{Health, Mode, NodeState, Service, Task};
 use swarmer_runtime::http_client::{escape, escape_path};
 use swarmer_runtime::task::clock;
-
-/// The parts of a service's `TaskTemplate` that Docker copies into each task's `Spec`.
-const TASK_SETTINGS: [&str; 7] = [
-    "ContainerSpec",
-    "ForceUpdate",
-    "LogDriver",
-    "Networks",
-    "Placement",
-    "Resources",
-    "RestartPolicy",
-];
 
 /// Servers of version 0.2.0 and older send only `status`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -162,8 +151,8 @@ fn overviews(
     Ok(overviews.collect())
 }
 
-/// The name and state of each node, by its ID in the Swarm.
-type NodeStates<'n> = HashMap<&'n str, (&'n str, NodeState)>;
+/// The name, state and description of each node, by its ID in the Swarm.
+type NodeStates<'n> = HashMap<&'n str, (&'n str, NodeState, Value)>;
 
 fn node_states<'n>(nodes: &'n [Node], members: &'n ClusterNodes) -> NodeStates<'n> {
     let hostnames = names(nodes);
@@ -182,7 +171,7 @@ fn node_states<'n>(nodes: &'n [Node], members: &'n ClusterNodes) -> NodeStates<'
         };
         let name = member.map(|member| member.name.as_str());
         let name = name.or_else(|| hostnames.get(id).copied()).unwrap_or(id);
-        Some((id, (name, state)))
+        Some((id, (name, state, as_json(node))))
     });
     states.collect()
 }
@@ -201,17 +190,8 @@ fn service(found: &Value, tasks: &Value, nodes: &NodeStates<'_>) -> Service {
     } else {
         (Mode::Replicated, modes["Replicated"]["Replicas"].as_u64())
     };
-    let is_up_to_date = |task: &Value| {
-        let run = |job: &Value| job["JobIteration"]["Index"].as_u64().unwrap_or(0);
-        let template = &found["Spec"]["TaskTemplate"];
-        let is_same = |key: &&str| task["Spec"][key] == template[key];
-        match mode.is_job() {
-            true => run(task) == run(&found["JobStatus"]),
-            false => TASK_SETTINGS.iter().all(is_same),
-        }
-    };
     let own = items(tasks).filter(|task| task["ServiceID"] == found["ID"]);
-    let own = own.map(|found| task(found, is_up_to_date(found), nodes));
+    let own = own.map(|one| task(one, found, nodes));
     Service {
         mode,
         replicas: replicas.unwrap_or(1),
@@ -220,11 +200,13 @@ fn service(found: &Value, tasks: &Value, nodes: &NodeStates<'_>) -> Service {
     }
 }
 
-fn task(found: &Value, up_to_date: bool, nodes: &NodeStates<'_>) -> Task {
-    let (node, node_state) = match string(&found["NodeID"]) {
-        "" => ("", NodeState::Ready),
+fn task(found: &Value, service: &Value, nodes: &NodeStates<'_>) -> Task {
+    let id = string(&found["NodeID"]);
+    let (node, node_state, description) = match nodes.get(id) {
+        Some((name, state, description)) => (*name, *state, description),
+        None if id.is_empty() => ("", NodeState::Ready, &Value::Null),
         // A node that is not listed was removed from the Swarm.
-        id => (nodes.get(id).copied()).unwrap_or((id, NodeState::Unreachable)),
+        None => (id, NodeState::Unreachable, &Value::Null),
     };
     let status = &found["Status"];
     let error = status["Err"].as_str().filter(|error| !error.is_empty());
@@ -235,18 +217,12 @@ fn task(found: &Value, up_to_date: bool, nodes: &NodeStates<'_>) -> Task {
         node_state,
         state: string(&status["State"]).to_owned(),
         desired_state: string(&found["DesiredState"]).to_owned(),
-        up_to_date,
+        up_to_date: is_current(found, description, service),
         created: unix_millis(&found["CreatedAt"]),
         since: unix_millis(&status["Timestamp"]),
         image: string(&found["Spec"]["ContainerSpec"]["Image"]).to_owned(),
         error: error.map(str::to_owned),
     }
-}
-
-fn unix_millis(time: &Value) -> u64 {
-    let time = OffsetDateTime::parse(string(time), &Rfc3339);
-    let millis = time.map_or(0, |time| time.unix_timestamp_nanos() / 1_000_000);
-    u64::try_from(millis).unwrap_or(0)
 }
 
 fn task_overview(task: Task, current: bool) -> TaskOverview {
@@ -322,6 +298,23 @@ mod tests {
         let lost = overview(&service, &tasks("old"), true);
         assert_eq!(lost.reason.as_deref(), Some("node w1 is unreachable"));
         assert_eq!((lost.available, lost.nodes.len()), (Some(0), 0));
+    }
+
+    #[test]
+    fn a_task_that_survives_a_change_of_placement_keeps_its_restarts() {
+        let restarts = |constraint: &str| {
+            let service = json!({ "ID": "s", "Spec": {
+                "Name": "shop_db", "Mode": { "Replicated": { "Replicas": 1 } },
+                "TaskTemplate": { "Placement": { "Constraints": [constraint] } },
+            }});
+            let tasks = [
+                docker_task(50, "shutdown", "failed", &json!({})),
+                docker_task(59, "running", "running", &json!({})),
+            ];
+            overview(&service, &tasks, false).restarts
+        };
+        assert_eq!(restarts("node.hostname == ip-10-0-0-4"), Some(1));
+        assert_eq!(restarts("node.hostname == another"), Some(0));
     }
 
     #[test]
