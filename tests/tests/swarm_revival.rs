@@ -90,6 +90,12 @@ fn wait_revived(cluster: &Cluster, story: &Story, lost: Instant, container: &str
             lost.elapsed().as_secs_f64()
         ))
     };
+    // A leader that has lost its quorum goes on answering for some seconds.
+    cluster.wait("the Swarm is recovered", REVIVED_WITHIN, || {
+        let events = process::run(&mut cluster.swarmer("s3", &["why"])?)?;
+        ensure!(events.contains("the Swarm was recovered"), "{events}");
+        Ok(())
+    })?;
     cluster.wait("the Swarm has its service", REVIVED_WITHIN, || {
         let mut servers = cluster.servers();
         let services = servers.find_map(|server| swarm::services(server).ok());
@@ -125,6 +131,31 @@ fn s4_one_manager_revives_the_swarm_with_its_services() -> Result<()> {
 }
 
 #[test]
+#[ignore = "takes minutes: make soak"]
+fn s4_a_failed_recovery_starts_again_from_the_survivors_state() -> Result<()> {
+    let name = "s4_a_failed_recovery_starts_again_from_the_survivors_state";
+    if !needs::met(name, lab::ENGINE_NEEDS) {
+        return Ok(());
+    }
+    let story = Story::of("the last manager loses its state while it recovers the Swarm");
+    let lab = Arc::new(Lab::new()?);
+    let cluster = cluster(&lab)?;
+    let container = containers(&cluster, "w1")?;
+    story.phase("two managers lose their Swarm state, before a snapshot has the service");
+    let lost = Instant::now();
+    wipe(&cluster, &["s1", "s2"])?;
+    cluster.wait("s3 has stored its own state", REVIVED_WITHIN, || {
+        nft(&cluster, "s3", "list table inet swarmer-fence")?;
+        let age = Duration::from_millis(unix_millis()?.saturating_sub(snapshot_time(&cluster)?));
+        ensure!(age < Duration::from_secs(30), "the snapshot is {age:?} old");
+        Ok(())
+    })?;
+    story.phase("s3 loses its Swarm state, too");
+    wipe(&cluster, &["s3"])?;
+    wait_revived(&cluster, &story, lost, &container)
+}
+
+#[test]
 fn s4_a_swarm_without_any_manager_is_revived_from_a_copy() -> Result<()> {
     let name = "s4_a_swarm_without_any_manager_is_revived_from_a_copy";
     if !needs::met(name, lab::ENGINE_NEEDS) {
@@ -144,18 +175,24 @@ fn s4_a_swarm_without_any_manager_is_revived_from_a_copy() -> Result<()> {
 /// Waits until the newest copy of the Swarm's state has its service.
 pub(crate) fn wait_copied(cluster: &Cluster) -> Result<()> {
     // A copy follows the last change within seconds.
-    let status = ["status", "--json"];
-    let made = || -> Result<u64> {
-        let status = process::run(&mut cluster.swarmer("s3", &status)?)?;
-        let status: serde_json::Value = serde_json::from_str(&status)?;
-        let made = status["swarm"]["copy"][1].as_u64();
-        made.with_context(|| format!("no copy in {status}"))
-    };
-    let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH)?;
+    let now = unix_millis()?;
     cluster.wait("the Swarm's state is copied", JOINS_WITHIN, || {
-        ensure!(u128::from(made()?) > now.as_millis(), "the copy is older");
+        ensure!(snapshot_time(cluster)? > now, "the copy is older");
         Ok(())
     })
+}
+
+/// When the newest snapshot of the Swarm's state was taken, in Unix milliseconds.
+fn snapshot_time(cluster: &Cluster) -> Result<u64> {
+    let status = process::output(&mut cluster.swarmer("s3", &["status", "--json"])?)?;
+    let status: serde_json::Value = serde_json::from_slice(&status.stdout)?;
+    let time = status["swarm"]["copy"][1].as_u64();
+    time.with_context(|| format!("no snapshot in {status}"))
+}
+
+fn unix_millis() -> Result<u64> {
+    let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH)?;
+    Ok(u64::try_from(now.as_millis())?)
 }
 
 #[test]

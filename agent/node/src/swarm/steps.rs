@@ -1,14 +1,15 @@
 //! Carries out the steps of the Swarm's plan.
 
-use super::copies::restore;
+use super::copies::{restore, snapshot};
 use super::{MEMORY, MEMORY_VERSION, SwarmLoop, WorkError};
 use crate::docker::{EngineError, NodeChange};
 use swarmer_core::model::Op;
 use swarmer_core::plan::swarm::{
-    CHANGING, CLUSTER, FAILOVERS, INTENT, Indexed, Intent, LocalRecord, MANAGERS, NODES, PAUSED,
-    REVIVAL, Records, SERVICES, STOPPING, Source, Step, TOKENS,
+    CHANGING, CLUSTER, COPY, FAILOVERS, INTENT, Indexed, Intent, LocalRecord, MANAGERS, NODES,
+    PAUSED, REVIVAL, Records, SERVICES, STOPPING, Source, Step, TOKENS,
 };
 use swarmer_core::state::Record;
+use swarmer_runtime::task::Chain;
 
 /// Docker's error for a manager that its raft no longer has.
 const NOT_IN_RAFT: &str = "can't find manager in raft memberlist";
@@ -52,6 +53,7 @@ impl SwarmLoop {
             Step::EndStop(index) => return self.put(STOPPING.put(None, Some(index))?).await,
             Step::Shut => self.firewall.shut().await?,
             Step::Open => self.open_ports().await?,
+            Step::Snapshot(cluster) => self.snapshot(cluster).await?,
             Step::Restore(digest) => return self.restore(digest).await,
             Step::Revive(source, generation) => {
                 let force = source != Source::New;
@@ -81,6 +83,24 @@ impl SwarmLoop {
             Step::DeclineFailover(_) => {}
         }
         Ok(true)
+    }
+
+    /// A full disk does not prevent the recovery, which usually needs no snapshot.
+    async fn snapshot(&self, cluster: String) -> Result<(), WorkError> {
+        let Some(server) = &self.server else {
+            return Ok(());
+        };
+        let root = self.engine.info().await?.root;
+        let origin = (cluster, self.node, self.advertise.to_string());
+        match snapshot(&server.copies, &root, origin).await {
+            Ok(Some(record)) => _ = self.put(COPY.put(Some(&record), None)?).await?,
+            Ok(None) => {}
+            Err(error) => tracing::warn!(
+                "cannot store a snapshot of the Swarm's state before its recovery: {}",
+                Chain(&error)
+            ),
+        }
+        Ok(())
     }
 
     /// `false`: this node is not a server.

@@ -80,29 +80,39 @@ fn revive(view: &SwarmInput<'_>, at: &Indexed<Revival>) -> Plan {
     Plan::new(Status::Waiting(Waiting::Reviving), steps)
 }
 
+/// Whether this node may already have asked its engine to recover the Swarm.
+fn has_tried(view: &SwarmInput<'_>, revival: &Revival) -> bool {
+    (view.record).is_some_and(|record| record.generation == revival.generation)
+}
+
 /// Whether this node has had its engine made the only manager, and it is. The others' entries stay in the
 /// Swarm, but without an address.
 fn was_revived(view: &SwarmInput<'_>, revival: &Revival, swarm: &SwarmView) -> bool {
-    let tried = (view.record).is_some_and(|record| record.generation == revival.generation);
     let mut others = swarm
         .nodes
         .iter()
         .filter(|node| node.id != view.engine.node);
-    tried && revival.source != Source::Adopted && others.all(|node| node.manages_at.is_none())
+    has_tried(view, revival)
+        && revival.source != Source::Adopted
+        && others.all(|node| node.manages_at.is_none())
 }
 
 /// Whether the engine gave up in the middle of the call, as busy machines do: it is in a Swarm without any
 /// manager then, and refuses each further call.
 fn is_stuck(view: &SwarmInput<'_>, revival: &Revival) -> bool {
-    let tried = (view.record).is_some_and(|record| record.generation == revival.generation);
     let in_swarm = view.engine.local != EngineState::Inactive;
-    tried && in_swarm && !view.engine.manager && view.unchanged >= NO_ELECTION
+    has_tried(view, revival) && in_swarm && !view.engine.manager && view.unchanged >= NO_ELECTION
 }
 
 /// The Swarm's ports are shut.
 fn call(view: &SwarmInput<'_>, revival: &Revival) -> Vec<Step> {
+    let mut steps = Vec::new();
+    // An engine that gets stuck in the call falls back to the snapshot, which must not be older than its own state.
+    if revival.source == Source::Engine && !has_tried(view, revival) {
+        steps.extend(view.recorded().map(|id| Step::Snapshot(id.to_owned())));
+    }
     // On disk first: after a crash, the agent must know that it may have made the call.
-    let mut steps = vec![save(view, revival)];
+    steps.push(save(view, revival));
     let restore = revival.source == Source::Copy;
     match view.engine.local {
         EngineState::Inactive if restore => match view.copy {

@@ -85,6 +85,8 @@ pub enum Step {
     /// Shut the engine's Swarm ports in both directions.
     Shut,
     Open,
+    /// Make this engine's state the cluster's newest snapshot of the Swarm with this ID.
+    Snapshot(String),
     /// Give this engine, which is in no Swarm, the copy of the Swarm's state with this digest.
     Restore(String),
     /// Make this engine the Swarm's only manager, in this generation.

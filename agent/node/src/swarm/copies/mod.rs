@@ -73,6 +73,31 @@ pub(super) async fn restore(
     restored.await.unwrap_or(Ok(()))
 }
 
+/// Stores the state of the engine whose data directory is `root`, and returns the record for it. The last
+/// argument has the Swarm's ID, this node's ID and the address of its manager.
+pub(super) async fn snapshot(
+    stored: &StoredCopies,
+    root: &str,
+    (cluster, node, manager): (String, NodeId, String),
+) -> Result<Option<SwarmCopy>, CopyError> {
+    let (stored, swarm) = (stored.clone(), Path::new(root).join("swarm"));
+    let made = tokio::task::spawn_blocking(move || -> Result<_, CopyError> {
+        let packed = folder::pack(&swarm).map_err(CopyError::Folder)?;
+        let sealed = stored.seal(&packed)?;
+        Ok((stored.put(&sealed, None)?, sealed.len() as u64))
+    });
+    // The task is never aborted, and a panic ends the process.
+    let (digest, size) = made.await.unwrap_or(Ok((None, 0)))?;
+    Ok(digest.map(|digest| SwarmCopy {
+        cluster,
+        digest,
+        size,
+        time: clock::unix_millis(),
+        node,
+        manager,
+    }))
+}
+
 pub struct CopyLoop {
     node: NodeId,
     store: Arc<Store>,
@@ -184,23 +209,9 @@ impl CopyLoop {
             self.copied = changed;
             return Ok(());
         };
-        let stored = self.stored.clone();
-        let made = tokio::task::spawn_blocking(move || -> Result<_, CopyError> {
-            let packed = folder::pack(&swarm).map_err(CopyError::Folder)?;
-            let sealed = stored.seal(&packed)?;
-            Ok((stored.put(&sealed, None)?, sealed.len() as u64))
-        });
-        // The task is never aborted, and a panic ends the process.
-        let Ok((Some(digest), size)) = made.await.unwrap_or(Ok((None, 0))) else {
+        let origin = (view.cluster, self.node, manager);
+        let Some(record) = snapshot(&self.stored, &engine.root, origin).await? else {
             return Ok(());
-        };
-        let record = SwarmCopy {
-            cluster: view.cluster,
-            digest,
-            size,
-            time: clock::unix_millis(),
-            node: self.node,
-            manager,
         };
         let put = COPY.put(Some(&record), Some(index))?;
         if self.store.compare_and_set(put).await? {

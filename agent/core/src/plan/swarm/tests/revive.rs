@@ -191,8 +191,19 @@ fn s4_the_holder_of_the_lock_shuts_the_ports_revives_and_opens_them() {
     assert_eq!(scenario.steps(), [Step::Shut]);
     scenario.fenced = true;
     let save = scenario.record_of(1);
-    assert_eq!(scenario.steps(), [save, Step::Revive(Source::Engine, 1)]);
+    let cluster = scenario.records.cluster.clone().unwrap().value.cluster;
+    let call = [
+        Step::Snapshot(cluster),
+        save,
+        Step::Revive(Source::Engine, 1),
+    ];
+    assert_eq!(scenario.steps(), call);
     scenario.record.as_mut().unwrap().generation = 1;
+    assert_eq!(
+        scenario.steps(),
+        call[1..],
+        "the first call may have damaged the engine's state"
+    );
     let mut revived = scenario.answers(1);
     let revival = revived.records.revival.clone().unwrap();
     let done = Indexed {
