@@ -18,7 +18,7 @@ use swarmer_runtime::pki::PeerIdentity;
 use swarmer_runtime::rpc::{self, FrameStream};
 
 const DIAL: Duration = Duration::from_secs(3);
-/// Orders may take hours. A node that has said nothing for so long, and has no lease, is given up.
+/// Orders may take hours, so they have no timeout. Instead, the node's lease is checked at this interval.
 const SILENCE: Duration = Duration::from_secs(5);
 
 pub(super) struct Link {
@@ -63,6 +63,8 @@ impl Link {
     pub(super) async fn ask<T: DeserializeOwned>(&mut self, order: Order) -> Result<T> {
         self.send(orders::json(&order)?.into()).await?;
         let item = self.next().await?;
+        // A node that answers has read all the changes that were sent to it.
+        self.stream.sink.allow_slow_receiver(false);
         self.answer(&item)
     }
 
@@ -84,8 +86,10 @@ impl Link {
         self.ask(Order::Copier(order)).await
     }
 
-    /// Returns when this node has read all. Only changes are passed on: a worker must give no orders.
+    /// Relays one pass from this node to `mirror`, and returns when this node has read the whole volume. Only changes
+    /// are relayed, because a worker must not be able to give orders.
     pub(super) async fn pass_to(&mut self, mirror: &mut Self, live: bool) -> Result<Pass> {
+        mirror.stream.sink.allow_slow_receiver(true);
         let order = Order::Copier(CopierOrder::Pass { live });
         self.send(orders::json(&order)?.into()).await?;
         loop {
@@ -106,24 +110,39 @@ impl Link {
     fn answer<T: DeserializeOwned>(&self, item: &[u8]) -> Result<T> {
         let answer: std::result::Result<T, String> =
             serde_json::from_slice(item.get(1..).unwrap_or_default())?;
-        // It is recorded in the cluster's state.
-        answer.map_err(|why| on(&self.name, &why[..why.floor_char_boundary(600)]))
+        answer.map_err(|why| match why.contains("unknown variant") {
+            true => VolumeError::OldNode(self.name.clone()),
+            // The text is shortened, because it is recorded in the cluster's state.
+            false => on(&self.name, &why[..why.floor_char_boundary(600)]),
+        })
     }
 
     async fn send(&mut self, item: Bytes) -> Result {
-        let sent = self.stream.sink.send(item).await;
-        sent.map_err(|error| on(&self.name, error))
+        let sending = self.stream.sink.send(item);
+        while_reachable(&self.store, self.node, &self.name, sending).await
     }
 
     async fn next(&mut self) -> Result<Bytes> {
-        loop {
-            if let Ok(item) = tokio::time::timeout(SILENCE, self.stream.source.next()).await {
-                return item.map_err(|error| on(&self.name, error));
-            }
-            let status = self.store.state().member(self.node).map(|one| one.status);
-            if matches!(status, None | Some(MemberStatus::Failed)) {
-                return Err(on(&self.name, "the node is unreachable"));
-            }
+        let receiving = self.stream.source.next();
+        while_reachable(&self.store, self.node, &self.name, receiving).await
+    }
+}
+
+/// Waits for an operation on the stream to a node, for as long as the node has its lease.
+async fn while_reachable<T>(
+    store: &Store,
+    node: NodeId,
+    name: &str,
+    operation: impl Future<Output = std::result::Result<T, rpc::RpcError>>,
+) -> Result<T> {
+    let mut operation = std::pin::pin!(operation);
+    loop {
+        if let Ok(result) = tokio::time::timeout(SILENCE, &mut operation).await {
+            return result.map_err(|error| on(name, error));
+        }
+        let status = store.state().member(node).map(|one| one.status);
+        if matches!(status, None | Some(MemberStatus::Failed)) {
+            return Err(on(name, "the node is unreachable"));
         }
     }
 }

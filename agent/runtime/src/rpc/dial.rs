@@ -10,15 +10,17 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 use super::RpcError;
+use super::send_timeout::SendTimeout;
 use super::serve::{Socket, channel_binding, tune};
 
 pub struct Dialed {
     pub address: SocketAddr,
-    /// Its certificate, end entity first.
+    /// The server's certificate chain, end entity first.
     pub certificates: Vec<CertificateDer<'static>>,
     /// 32 bytes of `EXPORTER-Channel-Binding` (RFC 9266).
     pub exporter: [u8; 32],
     pub(super) socket: Socket,
+    pub(super) send_timeout: SendTimeout,
 }
 
 /// Connects to `address` within `deadline`.
@@ -38,13 +40,14 @@ pub async fn dial(
             .connect(name, tcp)
             .await
             .map_err(|error| failed(error.to_string()))?;
-        let (_, session) = tls.get_ref();
+        let (tcp, session) = tls.get_ref();
         let exporter = channel_binding(session).map_err(|error| failed(error.to_string()))?;
         let certificates = session.peer_certificates().unwrap_or_default().to_vec();
         Ok(Dialed {
             address,
             certificates,
             exporter,
+            send_timeout: SendTimeout::of(tcp),
             socket: Box::new(tls),
         })
     };

@@ -12,6 +12,7 @@ mod calls;
 mod dial;
 mod frame;
 mod peer_limits;
+mod send_timeout;
 mod serve;
 mod stream;
 

@@ -15,36 +15,36 @@ use tokio_rustls::LazyConfigAcceptor;
 use super::calls::answer_calls;
 use super::frame::{Frame, FrameReader, Kind};
 use super::peer_limits::PeerLimits;
+use super::send_timeout::{self, SendTimeout};
 use super::stream::{Duplex, FrameStream};
 use crate::task::{AcceptLoop, Place, Shutdown};
 
-/// Whoever holds all connections without a certificate keeps new nodes from joining.
+/// New nodes connect without a certificate, so one client must not be able to take all such connections.
 const ACCEPT_LOOP: AcceptLoop = AcceptLoop {
     service: "the RPC port",
     task: "rpc connection",
     authenticated: 4096,
     unauthenticated: (1024, 128),
 };
-/// For the TLS handshake and the first frame.
+/// The time limit for the TLS handshake and the first frame.
 const HANDSHAKE: Duration = Duration::from_secs(10);
 /// TCP keepalive: closes connections to hosts that are gone, even if no call waits.
 const PROBE_AFTER: Duration = Duration::from_secs(5);
 const PROBE_EVERY: Duration = Duration::from_secs(2);
 const PROBES: u32 = 3;
-const UNANSWERED: Duration = Duration::from_secs(10);
 
 pub(super) type Socket = Box<dyn Duplex>;
 
 /// Chooses the TLS config by the client's ALPN; `None` refuses the client.
 pub type PickConfig = Arc<dyn Fn(&ClientHello<'_>) -> Option<Arc<ServerConfig>> + Send + Sync>;
 
-/// The client, as TLS knows it.
+/// What the TLS handshake has established about the client.
 #[derive(Clone, Debug)]
 pub struct Peer {
     pub address: SocketAddr,
     /// The negotiated protocol.
     pub alpn: Vec<u8>,
-    /// Its certificate, end entity first; empty without one.
+    /// The client's certificate chain, end entity first. It is empty if the client has no certificate.
     pub certificates: Vec<CertificateDer<'static>>,
     /// 32 bytes of `EXPORTER-Channel-Binding` (RFC 9266).
     pub exporter: [u8; 32],
@@ -59,11 +59,12 @@ pub struct Incoming {
     first: Frame,
     reader: FrameReader<ReadHalf<Socket>>,
     writer: WriteHalf<Socket>,
+    send_timeout: SendTimeout,
     address: SocketAddr,
 }
 
 impl Incoming {
-    /// For a handler that authenticates the peer itself.
+    /// Returns the connection's limits, which a handler raises after it has authenticated the peer itself.
     #[must_use]
     pub fn limits(&self) -> PeerLimits {
         self.reader.limits().clone()
@@ -75,10 +76,10 @@ impl Incoming {
         (self.first.kind == Kind::Open).then_some(&self.first.payload[..])
     }
 
-    /// The stream, once [`Self::opening`] was understood.
+    /// Accepts the stream that [`Self::opening`] describes.
     #[must_use]
     pub fn into_stream(self) -> FrameStream {
-        FrameStream::new(self.reader, self.writer, self.address)
+        FrameStream::new(self.reader, self.writer, self.send_timeout, self.address)
     }
 
     /// Answers calls concurrently until the connection ends.
@@ -86,6 +87,7 @@ impl Incoming {
     where
         F: Fn(bytes::Bytes) -> BoxFuture<'static, Vec<u8>> + Send + Sync,
     {
+        drop(self.send_timeout);
         let ended = answer_calls(self.first, self.reader, self.writer, answer).await;
         if let Err(error) = ended {
             tracing::debug!(peer = %self.address, %error, "an RPC connection ended");
@@ -147,7 +149,7 @@ async fn secure(
     let start = LazyConfigAcceptor::new(rustls::server::Acceptor::default(), tcp).await?;
     let config = pick(&start.client_hello()).ok_or_else(|| refuse("no common protocol"))?;
     let tls = start.into_stream(config).await?;
-    let (_, session) = tls.get_ref();
+    let (tcp, session) = tls.get_ref();
     let exporter = channel_binding(session).map_err(|error| refuse(&error.to_string()))?;
     let peer = Peer {
         address,
@@ -155,10 +157,10 @@ async fn secure(
         certificates: session.peer_certificates().unwrap_or_default().to_vec(),
         exporter,
     };
-    let limits = if peer.certificates.is_empty() {
-        PeerLimits::unauthenticated()
+    let (limits, send_timeout) = if peer.certificates.is_empty() {
+        (PeerLimits::unauthenticated(), SendTimeout::default())
     } else {
-        PeerLimits::authenticated()
+        (PeerLimits::authenticated(), SendTimeout::of(tcp))
     };
     let (reader, writer) = tokio::io::split(Box::new(tls) as Socket);
     let mut reader = FrameReader::with_limits(reader, limits);
@@ -170,6 +172,7 @@ async fn secure(
         first,
         reader,
         writer,
+        send_timeout,
         address,
     };
     Ok((peer, incoming))
@@ -185,7 +188,7 @@ pub(super) fn tune(tcp: &TcpStream) {
     let tuned = tcp
         .set_nodelay(true)
         .and_then(|()| socket.set_tcp_keepalive(&probes))
-        .and_then(|()| socket.set_tcp_user_timeout(Some(UNANSWERED)));
+        .and_then(|()| socket.set_tcp_user_timeout(Some(send_timeout::USUAL)));
     if let Err(error) = tuned {
         tracing::debug!(%error, "cannot set the TCP options (no-delay, keepalive, user timeout) of an RPC connection");
     }

@@ -5,6 +5,7 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadHalf, WriteHalf};
 
 use super::RpcError;
 use super::frame::{Frame, FrameReader, Kind, MAX_PAYLOAD};
+use super::send_timeout::{self, SendTimeout};
 use super::serve::Socket;
 
 pub struct FrameStream {
@@ -20,6 +21,7 @@ pub struct FrameSource {
 
 pub struct FrameSink {
     writer: WriteHalf<Socket>,
+    pub(super) timeout: SendTimeout,
     buffer: BytesMut,
     address: std::net::SocketAddr,
 }
@@ -28,30 +30,37 @@ impl FrameStream {
     pub(super) fn new(
         reader: FrameReader<ReadHalf<Socket>>,
         writer: WriteHalf<Socket>,
+        timeout: SendTimeout,
         address: std::net::SocketAddr,
     ) -> Self {
         Self {
             source: FrameSource { reader, address },
             sink: FrameSink {
                 writer,
+                timeout,
                 buffer: BytesMut::new(),
                 address,
             },
         }
     }
 
-    /// Opens a stream on a new connection; the payload `open` says which.
+    /// Opens a stream on a new connection; the payload `open` identifies the kind of stream.
     pub async fn open(dialed: super::dial::Dialed, open: Vec<u8>) -> Result<Self, RpcError> {
         let address = dialed.address;
         let (reader, writer) = tokio::io::split(dialed.socket);
-        let mut stream = Self::new(FrameReader::new(reader), writer, address);
+        let mut stream = Self::new(
+            FrameReader::new(reader),
+            writer,
+            dialed.send_timeout,
+            address,
+        );
         stream.sink.push(Frame::new(Kind::Open, 0, open)).await?;
         Ok(stream)
     }
 }
 
 impl FrameSource {
-    /// The next item. The end of the stream is an error, too.
+    /// Returns the next item. The end of the stream is an error, too.
     pub async fn next(&mut self) -> Result<Bytes, RpcError> {
         let closed = |reason: String| RpcError::Closed {
             address: self.address,
@@ -73,6 +82,15 @@ impl FrameSink {
     /// Sends one item and flushes.
     pub async fn send(&mut self, item: impl Into<Bytes>) -> Result<(), RpcError> {
         self.push(Frame::new(Kind::Item, 0, item)).await
+    }
+
+    /// Sets whether the receiver may stop reading for two minutes, instead of 10 s, before the stream fails.
+    /// The loss of the receiver's host is then noticed equally late.
+    pub fn allow_slow_receiver(&self, is_allowed: bool) {
+        self.timeout.set(match is_allowed {
+            true => send_timeout::FOR_SLOW_RECEIVER,
+            false => send_timeout::USUAL,
+        });
     }
 
     pub async fn close(&mut self) {

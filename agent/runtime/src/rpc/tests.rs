@@ -43,6 +43,12 @@ impl Handler for Echo {
             if !self.wary {
                 incoming.limits().raise();
             }
+            if incoming.opening() == Some(b"slow") {
+                let mut stream = incoming.into_stream();
+                tokio::time::sleep(Duration::from_secs(3)).await;
+                while stream.source.next().await.is_ok() {}
+                return;
+            }
             if incoming.opening().is_some() {
                 let mut stream = incoming.into_stream();
                 while let Ok(item) = stream.source.next().await {
@@ -299,6 +305,7 @@ async fn a_stopped_process_fails_calls_long_before_their_deadline() {
         certificates: Vec::new(),
         exporter: [0; 32],
         socket: Box::new(ours),
+        send_timeout: send_timeout::SendTimeout::default(),
     });
     let begun = task::clock::now();
     let failed = calls.call(b"hello".to_vec(), SOON * 60).await;
@@ -319,4 +326,24 @@ async fn a_stream_carries_items_both_ways() {
     }
     let refused = stream.sink.send(vec![0; MAX_PAYLOAD + 1]).await;
     assert!(matches!(refused, Err(RpcError::TooLarge { .. })));
+}
+
+#[tokio::test]
+async fn a_receiver_that_stops_reading_fails_a_stream_unless_that_is_allowed() {
+    let port = Port::open().await;
+    let send = async |is_allowed: bool| {
+        let mut stream = FrameStream::open(port.dial().await, b"slow".to_vec()).await?;
+        // The usual timeout is shortened, so that the test does not take 10 s.
+        stream.sink.timeout.set(Duration::from_millis(500));
+        if is_allowed {
+            stream.sink.allow_slow_receiver(true);
+        }
+        for _ in 0..256 {
+            stream.sink.send(vec![0; 64 * 1024]).await?;
+        }
+        Ok::<_, RpcError>(())
+    };
+    let (usual, allowed) = tokio::join!(send(false), send(true));
+    assert!(matches!(usual, Err(RpcError::Closed { .. })), "{usual:?}");
+    allowed.unwrap();
 }

@@ -1,0 +1,30 @@
+//! How long sent data may remain unacknowledged before the kernel ends the connection (`TCP_USER_TIMEOUT`).
+//!
+//! Linux also applies this timeout while a reachable receiver keeps its window closed, such as one that waits for
+//! its disk. A bulk transfer therefore needs a longer timeout than other connections.
+
+use std::time::Duration;
+
+use socket2::{SockRef, Socket};
+use tokio::net::TcpStream;
+
+pub(super) const USUAL: Duration = Duration::from_secs(10);
+pub(super) const FOR_SLOW_RECEIVER: Duration = Duration::from_mins(2);
+
+/// A second descriptor of a connection's socket, because TLS owns the first one.
+#[derive(Default)]
+pub(super) struct SendTimeout(Option<Socket>);
+
+impl SendTimeout {
+    pub(super) fn of(tcp: &TcpStream) -> Self {
+        Self(SockRef::from(tcp).try_clone().ok())
+    }
+
+    pub(super) fn set(&self, timeout: Duration) {
+        if let Some(socket) = &self.0
+            && let Err(error) = socket.set_tcp_user_timeout(Some(timeout))
+        {
+            tracing::debug!(%error, "cannot change the TCP user timeout of an RPC stream");
+        }
+    }
+}
