@@ -89,6 +89,18 @@ fn v2_a_service_s_data_moves_with_it() -> Result<()> {
 }
 
 fn nothing_starts_after_a_prune(cluster: &Cluster, shop: &Shop<'_>) -> Result<()> {
+    docker(cluster, "service scale -d shop_db=0")?;
+    until(cluster, "the task has stopped", || {
+        ensure!(!sh(cluster, "w1", "docker ps")?.contains("shop_db"));
+        Ok(())
+    })?;
+    sh(cluster, "w1", "docker container prune -f")?;
+    until(cluster, "the placeholders are back", || {
+        let names = "swarmer-placeholder-shop_db swarmer-placeholder-shop_log";
+        sh(cluster, "w1", &format!("docker container inspect {names}"))
+    })?;
+    let prune = "docker volume prune -af; test -s /var/lib/docker/volumes/shop_db/_data/rows";
+    sh(cluster, "w1", prune)?;
     docker(cluster, "service rm shop_db")?;
     until(cluster, "the volume is removed", || {
         ensure!(labelled(cluster)?.is_empty());
@@ -123,8 +135,19 @@ fn v2_a_move_that_breaks_off_loses_nothing() -> Result<()> {
     let fill =
         "cd /var/lib/docker; fallocate -l $(($(df --output=avail . | tail -1) - 100000))K full";
     sh(&cluster, "w2", fill)?;
-    is_refused(&cluster, "volume move shop_db w2", "w2: the disk is full")?;
-    sh(&cluster, "w2", "rm /var/lib/docker/full")?;
+    is_refused(
+        &cluster,
+        "volume move shop_db w2",
+        "the disk of node w2 is too full",
+    )?;
+    swarmer(&cluster, "volume backup shop_db")?;
+    let drill = "volume restore shop_db w2 --as drill";
+    is_refused(&cluster, drill, "the disk of node w2 is too full")?;
+    sh(
+        &cluster,
+        "w2",
+        "cd /var/lib/docker; test ! -e volumes/drill; rm full",
+    )?;
 
     for (victim, end) in [("w2", "w1"), ("w1", "w1"), ("s1", "w2")] {
         story.phase(&format!("the agent of {victim} is killed"));

@@ -5,6 +5,7 @@ use std::time::Instant;
 
 use anyhow::{Result, ensure};
 use harness::Cluster;
+use harness::process::{output, printed};
 use harness::story::Story;
 
 use super::{docker, is_possible, is_refused, sh, start, status_says, swarmer, until};
@@ -41,6 +42,49 @@ fn has_started(cluster: &Cluster, times: usize) -> Result<()> {
         ensure!(rows.lines().count() == times, "{rows}");
         Ok(())
     })
+}
+
+/// Only w1 has the image. Of its three `VOLUME`s, one gets data, one stays empty, and the file replaces one.
+fn names_anonymous_volumes(cluster: &Cluster) -> Result<()> {
+    let commit = "docker commit -c 'VOLUME /rows /empty /data' $(docker create busybox:test true) declares:test";
+    sh(cluster, "w1", commit)?;
+    let compose = COMPOSE.replace("busybox:test", "declares:test");
+    let file = cluster.folder().join("loose.yml");
+    fs::write(&file, compose.replace("/data/rows", "/rows/first"))?;
+    let deploy = ["deploy", "--detach", &file.display().to_string()];
+    let plan = printed(&output(&mut cluster.node("s1").swarmer_as_root(&deploy)?)?);
+    ensure!(plan.contains("add `db-rows:/rows`"), "{plan}");
+    ensure!(!plan.contains("anonymous volume at /data"), "{plan}");
+    let status = status_says(cluster, "loose_db has data in /rows.")?;
+    ensure!(!status.contains("/empty"), "{status}");
+    Ok(())
+}
+
+fn wait_for_placeholder(cluster: &Cluster, exists: bool) -> Result<()> {
+    let names = "docker ps -a -f volume=app_db -f status=created --format {{.Names}}";
+    until(cluster, "the placeholder follows the pin", || {
+        let names = sh(cluster, "w1", names)?;
+        ensure!(names.contains("placeholder-app_db") == exists, "{names}");
+        Ok(())
+    })
+}
+
+fn stops_a_renamed_stack(cluster: &Cluster) -> Result<()> {
+    let file = cluster.folder().join("renamed.yml");
+    fs::write(&file, COMPOSE.replace("node.role == worker", PIN))?;
+    let deploy = format!(
+        "stack deploy --resolve-image never -c {} new",
+        file.display()
+    );
+    docker(cluster, &deploy)?;
+    let status = status_says(cluster, "swarmer-volumes/new_db/aside-")?;
+    ensure!(status.contains("is not mounted by new_db"), "{status}");
+    let running = sh(cluster, "w1", "docker ps --format {{.Names}}")?;
+    ensure!(
+        running.contains("app_db") && !running.contains("new_db"),
+        "{running}"
+    );
+    docker(cluster, "service rm new_db").map(drop)
 }
 
 #[test]
@@ -95,10 +139,18 @@ fn v1_a_pin_survives_files_and_commands_that_lack_it() -> Result<()> {
     swarmer(&cluster, "volume pin app_db")?;
     status_says(&cluster, "health healthy")?;
 
+    story.phase("plain Docker deploys the file under another name");
+    stops_a_renamed_stack(&cluster)?;
+
     story.phase("it is unpinned and pinned again, and keeps its task and its key");
+    wait_for_placeholder(&cluster, true)?;
     swarmer(&cluster, "volume unpin app_db --yes")?;
+    wait_for_placeholder(&cluster, false)?;
     ensure!(!has_pin(&cluster)? && !docker(&cluster, "node inspect w1")?.contains("app_db"));
     swarmer(&cluster, &format!("{deploy} --pin"))?;
     ensure!(has_pin(&cluster)? && swarmer(&cluster, "volume key app_db")? == key);
-    has_started(&cluster, 2)
+    has_started(&cluster, 2)?;
+
+    story.phase("the first deploy and status name data in an image's VOLUME");
+    names_anonymous_volumes(&cluster)
 }

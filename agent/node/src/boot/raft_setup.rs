@@ -209,6 +209,7 @@ pub(super) fn serve_members(joined: &Joined<'_>, server: &RaftServer) {
         sealed: vec![server.swarm_copies(agent), server.stored_deploys(agent)],
         certificates: joined.certificates(),
         store: Arc::clone(&agent.store),
+        engine: Arc::clone(&agent.engine),
         raft: RaftCalls {
             cluster,
             raft: server.raft.clone(),

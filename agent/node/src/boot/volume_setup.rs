@@ -43,6 +43,8 @@ pub(super) fn start(joined: &Joined<'_>) -> Result<Option<Arc<Host>>, AgentError
         .rpc_server
         .set_volumes(joined.certificates(), Arc::clone(&host));
     tasks.critical("folders of volumes", Arc::clone(&host).keep_up(shutdown()));
+    let guard = Arc::clone(&host).guard(Arc::clone(&agent.store), shutdown());
+    tasks.critical("volume guard", guard.boxed());
     if let (Some(authority), true) = (parts.authority.get(), agent.config.manages_swarm()) {
         let context = Context {
             node: agent.node.id,

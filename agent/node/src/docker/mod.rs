@@ -13,6 +13,7 @@ mod inspect;
 mod local;
 mod networks;
 mod pinned;
+mod placeholders;
 mod possible;
 mod proxy;
 mod reach;
@@ -28,6 +29,7 @@ mod stack_problems;
 mod stack_writes;
 mod stacks;
 mod surplus;
+mod task_volumes;
 #[cfg(test)]
 pub(crate) mod test_engine;
 pub mod trust;
@@ -43,6 +45,7 @@ pub use proxy::{Admit, EngineProxy};
 pub use sequence::{Outdated, in_sequence};
 pub use services::{NewService, ServiceChange, SwarmServiceStatus, TaskError};
 pub use stacks::{GoOn, RollbackOptions, StackOptions};
+pub use task_volumes::VolumeEvent;
 pub use volumes::LocalVolume;
 
 pub use swarmer_core::plan::swarm::Availability;

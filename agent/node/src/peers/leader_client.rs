@@ -294,7 +294,7 @@ impl LeaderClient {
             Question::SwarmServices => Answer::SwarmServices(Vec::new()),
             Question::WorkerToken(..) => Answer::WorkerToken(false),
             Question::Proxy(_) => Answer::Proxy(String::new()),
-            Question::Leaving(_) => Answer::Volumes(String::new()),
+            Question::Leaving(_) | Question::Directories(_) => Answer::Volumes(String::new()),
         };
         Ok(answer)
     }

@@ -43,6 +43,7 @@ pub type SwarmApi = Arc<dyn Fn(NodeId, Question) -> Answer + Send + Sync>;
 pub struct Services {
     pub certificates: Certificates,
     pub store: Arc<Store>,
+    pub engine: Arc<crate::docker::LocalEngine>,
     pub raft: RaftCalls,
     pub leases: Arc<LeaseKeeper>,
     pub leader: Arc<LeaderClient>,
@@ -331,6 +332,12 @@ impl Services {
                 Answer::WorkerToken(self.authority.is_worker_token(id, &mac))
             }
             Question::Proxy(ask) => Answer::Proxy(self.entry.answer(caller.node, &ask).await),
+            Question::Directories(request) => {
+                let (store, engine) = (&self.store, &self.engine);
+                let answer = volumes::answer_directories(store, engine, caller.node, &request);
+                let answer = Box::pin(answer).await;
+                answer.map_err(|error| CallError::Failed(error.to_string()))?
+            }
             Question::Leaving(begin) => {
                 let answer = volumes::answer_leaving(&self.store, caller.node, begin).await;
                 answer.map_err(|error| CallError::Failed(error.to_string()))?

@@ -49,6 +49,10 @@ pub enum Question {
     Proxy(String),
     /// Which volumes keep the calling node from leaving; `true`: they are to move. Any server answers.
     Leaving(bool),
+    /// Whether tasks may use volume directories on the calling node: a
+    /// [`DirectoryRequest`](swarmer_core::plan::volumes::DirectoryRequest) in JSON. Any server newer than 0.2.0
+    /// answers.
+    Directories(String),
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -67,6 +71,7 @@ pub enum Answer {
     #[serde(rename = "Entry")]
     Proxy(String),
     /// To [`Question::Leaving`]: each one's [`Summary`](swarmer_core::plan::volumes::Summary) in JSON.
+    /// To [`Question::Directories`]: the [`Verdict`](swarmer_core::plan::volumes::Verdict)s in JSON.
     Volumes(String),
 }
 

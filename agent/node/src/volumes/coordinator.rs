@@ -9,7 +9,7 @@ use futures_util::{StreamExt as _, stream};
 use serde_json::{Value, json};
 
 use super::error::{Result, VolumeError};
-use super::jobs::{Context, Work};
+use super::jobs::{Context, SeparateRestores, Work};
 use super::link::Link;
 use super::orders::Order;
 use super::waiting::Waiting;
@@ -27,10 +27,10 @@ use swarmer_runtime::task::{self, AbortOnDrop, Looper, Next, Round, Shutdown, cl
 
 /// The engine does not announce new services.
 const TICK: Duration = Duration::from_secs(2);
-/// For how long a node's holdings are believed while nothing is about to change.
+/// How long a node's holdings are cached while nothing is about to change.
 const BELIEVED: Duration = Duration::from_mins(1);
 const LOOK: Duration = Duration::from_secs(5);
-/// Copies share the network and the disks with services.
+/// Backups share the network and the disks with services.
 const BACKUPS_AT_ONCE: usize = 2;
 
 pub(crate) struct Coordinator {
@@ -39,12 +39,15 @@ pub(crate) struct Coordinator {
     watch: Watch,
     /// The index of the record that the last round saw.
     seen: u64,
-    /// By ticket.
+    /// The running jobs, by job ID.
     running: BTreeMap<u64, (Kind, AbortOnDrop)>,
     holdings: BTreeMap<NodeId, (Instant, Holdings)>,
     /// By service: the tasks that had started in the last round.
     started: BTreeMap<String, BTreeSet<String>>,
     waiting: Waiting,
+    /// By the job ID of a running backup: the task that labels the owner meanwhile.
+    labelling: BTreeMap<u64, AbortOnDrop>,
+    separate_restores: SeparateRestores,
 }
 
 impl Coordinator {
@@ -58,6 +61,8 @@ impl Coordinator {
             holdings: BTreeMap::new(),
             started: BTreeMap::new(),
             waiting: Waiting::default(),
+            labelling: BTreeMap::new(),
+            separate_restores: SeparateRestores::default(),
         };
         // A round may wait for an engine without a quorum, and is safe to end at any step.
         tokio::select! {
@@ -104,10 +109,8 @@ impl Coordinator {
                 .all(|all| all.volumes.get(name).is_none_or(is_idle))
         };
         for node in &listed {
-            let all = volumes.volumes.iter();
-            let stray =
-                all.filter(|(name, one)| is_at_rest(name) && !view.may_have_label(node, name, one));
-            let stray: Vec<_> = stray.map(|(name, _)| (name.clone(), false)).collect();
+            let stray = view.stray_labels(node, is_at_rest).into_iter();
+            let stray: Vec<_> = stray.map(|name| (name, false)).collect();
             context.engine.label_volumes(node, &stray).await?;
         }
         pinning::enforce(&context, &view).await?;
@@ -119,15 +122,42 @@ impl Coordinator {
                 && volumes.volumes.get(name).is_some_and(|one| !one.stopped)
         };
         let mut all = groups(volumes.volumes.keys(), &services);
-        // Whose copy is the oldest comes first.
+        // The group with the oldest backup comes first.
         let newest = |name: &String| Some(volumes.volumes.get(name)?.copies.last()?.time);
         all.sort_by_key(|group| group.first().and_then(newest));
         for group in all {
             if group.iter().all(is_at_rest) && !group.iter().any(is_unpinning) {
                 self.follow(&view, &group).await?;
+            } else if !group.iter().any(is_unpinning) {
+                self.label_during_backup(&view, &group);
             }
         }
+        self.separate_restores.start(&context, &view).await?;
         self.waiting.look(&context.engine, &view).await
+    }
+
+    /// Lets a service that is scaled up from 0 start while a backup, a check or a repair of its volumes runs.
+    fn label_during_backup(&mut self, view: &VolumesInput<'_>, group: &BTreeSet<String>) {
+        let Some(ticket) = plan::backup_that_delays_start(view, group) else {
+            return;
+        };
+        if !self.running.contains_key(&ticket) || self.labelling.contains_key(&ticket) {
+            return;
+        }
+        let mut volumes = view.volumes.volumes.clone();
+        volumes.retain(|name, volume| group.contains(name) && volume.ticket() == Some(ticket));
+        let work = Work {
+            context: Arc::clone(&self.context),
+            ticket,
+            volumes,
+            services: view.services_of(group).cloned().collect(),
+            nodes: view.nodes.to_vec(),
+        };
+        let task = task::spawn(
+            "label during a backup",
+            Box::pin(work.label_during_backup()),
+        );
+        self.labelling.insert(ticket, task.abort_on_drop());
     }
 
     /// Forgets the holdings of the nodes on which a task has started, because Docker may have created an empty
@@ -150,7 +180,7 @@ impl Coordinator {
         });
     }
 
-    /// Records what the services say of volumes, and takes over the jobs of other servers.
+    /// Records new pins and the services of each volume, and takes over the jobs of other servers.
     fn learn(&self, all: &mut Volumes, services: &[Service], pins: &Pins) -> Result {
         for name in services
             .iter()
@@ -316,6 +346,9 @@ impl Round for Coordinator {
             let mut all = recorded.volumes.values();
             !job.is_finished() && all.any(|volume| volume.ticket() == Some(*ticket))
         });
+        self.labelling
+            .retain(|ticket, task| !task.is_finished() && self.running.contains_key(ticket));
+        self.separate_restores.stop_replaced(&state)?;
         let (members, _) = NODES.read_or_default(&state)?;
         let leads = match members.nodes.get(&self.context.node) {
             Some(own) => self.context.engine.leads_swarm(&own.swarm).await,

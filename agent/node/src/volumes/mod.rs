@@ -16,6 +16,7 @@ mod link;
 mod orders;
 pub(crate) mod pinning;
 pub(crate) mod record;
+mod verdicts;
 mod waiting;
 
 #[cfg(test)]
@@ -27,3 +28,4 @@ pub use host::Host;
 pub(crate) use host::bar_others;
 pub(crate) use jobs::Context;
 pub(crate) use leaving::{answer_leaving, evacuate};
+pub(crate) use verdicts::answer_directories;

@@ -73,7 +73,7 @@ pub(crate) async fn pin(
 fn acknowledge(pins: &mut Pins, name: &str) {
     if let Some(state) = pins.reviewed.get_mut(name) {
         for stray in state.strays.values_mut() {
-            stray.left_data = false;
+            stray.is_reported = false;
         }
     }
 }
@@ -143,19 +143,13 @@ pub(super) async fn enforce(context: &Context, view: &VolumesInput<'_>) -> Resul
         states,
         constraints,
     } = review(view);
-    // A 0.2.0 leader pins a volume again with a new key. The old key is then still needed for the old backups.
-    let is_pinned = |name: &String, kept: &swarmer_core::plan::volumes::Volume| {
-        let pinned = view.volumes.volumes.get(name);
-        states.contains_key(name)
-            && !view.pins.unpinning.contains(name)
-            && pinned.is_some_and(|pinned| pinned.key == kept.key)
-    };
-    let mut unpinned = view.pins.unpinned.iter();
-    if states != view.pins.reviewed || unpinned.any(|(name, kept)| is_pinned(name, kept)) {
+    let mut pruned = view.pins.clone();
+    pruned.drop_reused_keys(view.volumes);
+    if states != view.pins.reviewed || pruned != *view.pins {
         let recorded = change(&context.store, |pins| {
             if pins.reviewed == view.pins.reviewed {
                 pins.reviewed.clone_from(&states);
-                pins.unpinned.retain(|name, kept| !is_pinned(name, kept));
+                pins.drop_reused_keys(view.volumes);
             }
         });
         if recorded.await?.reviewed != states {
@@ -232,6 +226,7 @@ pub(super) async fn continue_unpin(
         pins.unpinning.remove(name);
         pins.reviewed.remove(name);
         pins.checked_moves.remove(name);
+        pins.forced_moves.remove(name);
     })
     .await
     .map(drop)

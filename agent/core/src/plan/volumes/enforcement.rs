@@ -1,7 +1,7 @@
 //! Keeps every service that mounts a pinned volume on the volume's node, whatever its Compose file says.
 //!
-//! The leader adds a missing constraint. That leaves a task on the owner running, and stops a task elsewhere,
-//! whose directory is then set aside.
+//! The leader adds a missing constraint. That leaves a task on the owner running, and brings a task back from
+//! another node, which has usually stopped it already: see [`super::directory_check`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -38,6 +38,9 @@ pub fn review(view: &VolumesInput<'_>) -> Review {
         let known = view.pins.state(name, volume).cloned();
         let mut state = known.unwrap_or_else(|| pin.first_state());
         pin.track_strays(&mut state);
+        let constrained = view.services.iter().filter(|one| one.pins.contains(name));
+        let constrained: BTreeSet<&String> = constrained.map(|one| &one.name).collect();
+        state.tolerated.retain(|one| constrained.contains(one));
         state.findings = pin.findings(&state, &home.name);
         let is_due = |one: &&Service| {
             !view.pins.unpinning.contains(name)
@@ -79,10 +82,8 @@ impl Pin<'_> {
     /// The nodes on which the service's tasks do not see the pinned directory.
     fn wrong_nodes(&self, service: &Service) -> BTreeSet<String> {
         // Holdings lag behind a job, so the directory only counts as replaced once the volume is blocked.
-        let is_replaced = self.volume.blocked.is_some()
-            && self.owner.is_some_and(|owner| {
-                owner.holdings.is_some() && !owner.has(self.name, self.volume)
-            });
+        let is_replaced =
+            self.volume.blocked.is_some() && self.view.is_replaced(self.name, self.volume);
         let nodes = service.tasks.nodes.iter();
         let wrong = nodes.filter(|id| is_replaced || !self.is_owner(id));
         wrong.cloned().collect()
@@ -100,8 +101,17 @@ impl Pin<'_> {
             }
             (!nodes.is_empty()).then(|| (service.name.clone(), nodes))
         });
+        let tolerated = self.view.services.iter().filter(|service| {
+            let may_have_data = |own: &String| {
+                let owner = self.owner.filter(|owner| owner.holdings.is_some());
+                owner.is_none_or(|owner| owner.holding(own).has_data)
+            };
+            let own = self.view.mistaken_pin(service, self.name);
+            own.is_some_and(|own| !service.tasks.started.is_empty() || may_have_data(own))
+        });
         PinState {
             since: self.volume.since,
+            tolerated: tolerated.map(|service| service.name.clone()).collect(),
             conflicts: conflicts.collect(),
             ..PinState::default()
         }
@@ -149,12 +159,51 @@ impl Pin<'_> {
                 return false;
             };
             let has_data = node.holding(self.name).has_data;
-            stray.left_data |= has_data;
+            stray.is_reported |= has_data;
             let is_open = has_data || node.holdings.is_none();
             !self.is_owner(id)
                 && !contested.contains(id)
                 && (is_open || now.abs_diff(stray.time) < STRAY_REPORTED)
         });
+    }
+
+    /// The findings about tasks on the owner that use another directory than the pinned one.
+    fn owner_findings(&self, state: &PinState, owner: &str) -> Vec<Finding> {
+        let (name, subject) = (self.name, format!("volume {}", self.name));
+        let quarantine = |volume: &str| {
+            let path = self.owner?.holding(volume).quarantine?;
+            Some(format!(
+                "The task was stopped, and its directory was set aside as {path} on {owner}."
+            ))
+        };
+        let mut found = Vec::new();
+        if let Some(evidence) =
+            quarantine(name).filter(|_| self.view.is_replaced(name, self.volume))
+        {
+            found.push(Finding::fails(&subject, format!("was replaced on {owner}, and a task started on the new directory"))
+                .evidence(evidence)
+                .cost("No task can start, and what that task wrote is not in the volume.")
+                .next(format!("To restore the newest backup, run `swarmer volume restore {name}`. To use the directory that was set aside, run `swarmer volume move {name} {owner}`.")));
+        }
+        for service in self.view.services {
+            let Some(own) = self.view.mistaken_pin(service, name) else {
+                continue;
+            };
+            let problem = format!("is not mounted by {}, which is pinned to it", service.name);
+            let cost = match state.tolerated.contains(&service.name) {
+                true => {
+                    format!("The service uses the volume {own} instead, which is not backed up.")
+                }
+                false => {
+                    format!("The service mounts the volume {own} instead, so its tasks cannot run.")
+                }
+            };
+            found.push(Finding::fails(&subject, problem)
+                .evidence(quarantine(own).unwrap_or_default())
+                .cost(cost)
+                .next(format!("If the stack was renamed, give its volume `name: {name}` in the Compose file. To use {own} instead, correct the constraint.")));
+        }
+        found
     }
 
     fn findings(&self, state: &PinState, owner: &str) -> Vec<Finding> {
@@ -173,31 +222,26 @@ impl Pin<'_> {
                     "To keep the directory that {service} uses, run `swarmer volume unpin {name}`, then `swarmer volume pin {name}`. To use the pinned data instead, run `docker service update --constraint-add '{pin}' {service}`."
                 )));
         }
-        for (id, stray) in state.strays.iter().filter(|(_, one)| one.left_data) {
+        for (id, stray) in state.strays.iter().filter(|(_, one)| one.is_reported) {
             let (node, service) = (node_name(id), &stray.service);
             let problem =
                 format!("is on {owner}, but a task of {service} used another directory on {node}");
             found.push(Finding::fails(&subject, problem)
-                .evidence(format!(
-                    "When the task has stopped, that directory is set aside on {node}, as swarmer-volumes/{name}/aside-TIME in Docker's data directory."
-                ))
+                .evidence(match &stray.set_aside {
+                    Some(path) => format!("The task was stopped, and its directory was set aside as {path} on {node}."),
+                    None => format!(
+                        "If that directory has data when the task has stopped, it is set aside on {node}, as swarmer-volumes/{name}/aside-TIME in Docker's data directory."
+                    ),
+                })
                 .cost("What the task wrote there is not in the volume.")
                 .next(format!("Copy what you need, then run `swarmer volume pin {name}` to clear this finding.")));
         }
-        for service in self.view.services {
-            if let Some(own) = self.view.mistaken_pin(service, name) {
-                let problem = format!("is not mounted by {}, which is pinned to it", service.name);
-                found.push(Finding::fails(&subject, problem)
-                    .cost(format!("The service uses the volume {own} instead, which is not backed up."))
-                    .next(format!("If the stack was renamed, give its volume `name: {name}` in the Compose file. Otherwise correct the constraint.")));
-            }
-        }
+        found.extend(self.owner_findings(state, owner));
         let group = BTreeSet::from([name.to_owned()]);
-        for mount in self
-            .owner
-            .iter()
-            .flat_map(|node| self.view.immovable(&group, node))
-        {
+        let owners = self.owner.iter();
+        let mounts = owners.flat_map(|node| self.view.immovable(&group, node));
+        // Status names anonymous volumes from the nodes' own reports, also for services that are not pinned.
+        for mount in mounts.filter(|mount| mount.device.is_some()) {
             found.push(
                 Finding::warns(
                     &subject,

@@ -1,4 +1,4 @@
-//! What a node says of the volumes on its disk.
+//! What a node reports about the volumes on its disk.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -8,9 +8,9 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Holdings {
-    /// Bytes, on the disk of Docker's volumes.
+    /// The free bytes on the disk of Docker's volumes.
     pub free: u64,
-    /// It is about to leave the cluster, and takes no volumes.
+    /// The node is about to leave the cluster, and accepts no volumes.
     pub leaving: bool,
     pub volumes: BTreeMap<String, Holding>,
     /// The volumes that have a driver or options. They cannot be pinned.
@@ -44,11 +44,15 @@ impl fmt::Display for ImmovableMount {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Holding {
-    /// Its folder is there, and not empty.
+    /// The volume's directory exists and is not empty.
     pub has_data: bool,
     pub in_use: bool,
-    /// Its folder is there, and is or was the home with this [mark](super::Home::mark).
+    /// The directory exists, and is or was the owner's directory with this [mark](super::Home::mark).
     pub mark: Option<u64>,
-    /// The node has a mirror of it, so that it needs only what has changed since.
+    /// The node has a mirror of the volume, so a transfer only needs to send changes.
     pub mirror: bool,
+    /// The path to which the node has renamed the directory after it stopped a task on it. No task can start on a
+    /// quarantined directory, but it counts as the node's directory until a job or an operator decides about it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub quarantine: Option<String>,
 }

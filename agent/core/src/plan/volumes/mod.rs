@@ -4,40 +4,52 @@
 //! makes Swarm run the volume's services there (safety.md, V1 to V4).
 
 mod after_pause;
+mod anonymous;
 mod backup_retention;
 mod backup_schedule;
 mod backup_state;
 mod backup_verification;
 mod compose;
+mod directory_check;
 mod enforcement;
 mod holdings;
+mod left_behind;
+mod lost_packs;
 mod move_result;
 mod next;
 mod passes;
 mod pin_records;
 mod pins;
 mod records;
+mod restores;
+mod separate_restore;
 mod stack_pins;
 mod summary;
 mod view;
 
 #[cfg(test)]
+mod directory_tests;
+#[cfg(test)]
 mod pin_tests;
+#[cfg(test)]
+mod restore_tests;
 #[cfg(test)]
 mod tests;
 
 pub use after_pause::{AfterPause, after_pause};
+pub use anonymous::{ImageVolumes, anonymous_volume_warnings, declared_volumes, images_to_inspect};
 pub use backup_retention::{BackupSize, Shrinkage, kept, kept_or_held};
 pub use backup_schedule::Schedule;
 pub use backup_state::{BACKUP_STATES, BackupHealth, BackupState, BackupStates, Thinning};
 pub use backup_verification::{Slice, Verification};
 pub use compose::{missing_pins, warnings, with_pins};
+pub use directory_check::{Directory, DirectoryCheck, DirectoryRequest, StoppedTask, Verdict};
 pub use enforcement::{Review, review};
 pub use holdings::{Holding, Holdings, ImmovableMount};
-pub use move_result::{
-    LONGEST_START, TaskStart, must_be_pulled_in_advance, required_host_paths, task_start,
-};
-pub use next::{Job, Next, next};
+pub use left_behind::{LeftBehind, left_behind};
+pub use lost_packs::PackSearch;
+pub use move_result::{LONGEST_START, TaskStart, prevents_start, required_host_paths, task_start};
+pub use next::{Job, Next, backup_that_delays_start, next};
 pub use passes::{LONGEST_STOP, WriteActivity, final_pass_refusal, is_last_live_pass};
 pub use pin_records::{NOT_PINNABLE, PIN_FINDINGS, PINS, PinProgress, PinState, Pins, StrayTask};
 pub use pins::{
@@ -46,6 +58,8 @@ pub use pins::{
 pub use records::{
     Backup, Failure, Home, Kind, Repository, VOLUMES, Volume, VolumeRequest, Volumes,
 };
+pub use restores::{RESTORES, Restores, UndoPoint, UndoState};
+pub use separate_restore::{RestorePlan, RestoreProgress, SeparateRestore, check_separate_name};
 pub use stack_pins::StackPins;
 pub use summary::{Summary, backup_group, backup_health, pinned};
 pub use view::{Node, VolumesInput};

@@ -1,24 +1,25 @@
-//! What is to be done next for volumes that have one home, when no job works on them.
+//! Decides the next job for a group of volumes that share an owner, while no job works on them.
 
 use std::collections::BTreeSet;
 
 use super::backup_schedule::is_backup_due;
+use super::left_behind::{LeftBehind, left_behind};
 use super::pin_records::NOT_PINNABLE;
-use super::pins::constraint;
 use super::records::{Kind, Volume, VolumeRequest};
+use super::restores::undone_by;
 use super::view::{Node, VolumesInput};
 use crate::model::NodeId;
 use crate::plan::health::list;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Job {
-    /// The volume's folder on this node, or a new one, becomes its home.
+    /// This node becomes the volume's owner, with the directory that it has or with a new one.
     Adopt(String, NodeId),
-    /// The homes get their labels.
+    /// Gives the owners their labels.
     Label,
     Move {
         to: NodeId,
-        /// However long the services are away for it.
+        /// The move goes ahead however long it stops the services.
         urgent: bool,
     },
     Backup {
@@ -30,7 +31,9 @@ pub enum Job {
         time: u64,
         lost: bool,
     },
-    /// The volume's folder on this node is outdated.
+    /// Undoes the restore that was made at this time.
+    Undo(u64),
+    /// Sets aside the volume's outdated directory on this node.
     SetAside(String, NodeId),
 }
 
@@ -41,7 +44,7 @@ impl Job {
             Self::Adopt(..) | Self::Label => Kind::Pin,
             Self::Move { .. } => Kind::Move,
             Self::Backup { .. } => Kind::Backup,
-            Self::Restore { .. } => Kind::Restore,
+            Self::Restore { .. } | Self::Undo(_) => Kind::Restore,
             Self::SetAside(..) => Kind::Cleanup,
         }
     }
@@ -51,9 +54,9 @@ impl Job {
 pub enum Next {
     Nothing,
     Start(Job),
-    /// What was asked for, or is due, can't be done.
+    /// The job that was requested or is due cannot be done, for this reason.
     Refuse(Kind, String),
-    /// The services can't run until somebody acts.
+    /// The services cannot run until an operator acts, for this reason.
     Blocked(String),
 }
 
@@ -74,6 +77,20 @@ pub fn next(view: &VolumesInput<'_>, names: &BTreeSet<String>) -> Next {
         volumes,
     };
     group.next()
+}
+
+/// The ID of the backup job that has all volumes of the group, if their services only wait for the owner's label.
+#[must_use]
+pub fn backup_that_delays_start(view: &VolumesInput<'_>, names: &BTreeSet<String>) -> Option<u64> {
+    let volumes = || {
+        names
+            .iter()
+            .filter_map(|name| view.volumes.volumes.get(name))
+    };
+    let job @ (kind, id) = volumes().next()?.job?;
+    let is_backup =
+        kind == Kind::Backup && volumes().all(|one| one.job == Some(job) && !one.stopped);
+    (is_backup && next(view, names) == Next::Start(Job::Label)).then_some(id)
 }
 
 fn start(kind: Kind, job: Result<Job, String>) -> Next {
@@ -101,15 +118,11 @@ impl Group<'_> {
         let (Some(home), Some((name, volume))) = (homes.first(), self.volumes.first()) else {
             return Next::Nothing;
         };
-        let is_used = |name: &str| {
-            let mut users = self.view.active_users(name);
-            users.any(|service| self.view.mistaken_pin(service, name).is_none())
-        };
-        // Also before a wish is taken up: the services run while most of their data is copied.
+        // Labels come before requests, so that the services run while most of their data is copied.
         let mut all = self.volumes.iter().zip(&homes);
-        if all
-            .any(|((name, volume), home)| volume.stopped || is_used(name) && !home.has_label(name))
-        {
+        if all.any(|((name, volume), home)| {
+            volume.stopped || self.is_used(name, volume) && !home.has_label(name)
+        }) {
             return self.pin(Job::Label, wish);
         }
         let copy = || {
@@ -143,7 +156,16 @@ impl Group<'_> {
         }
     }
 
-    /// The node that has the volume's data, or is to have it.
+    /// Whether a service needs the volume's label. One that would start on another volume does not get it.
+    fn is_used(&self, name: &str, volume: &Volume) -> bool {
+        let state = self.view.pins.state(name, volume);
+        self.view.active_users(name).any(|service| {
+            self.view.mistaken_pin(service, name).is_none()
+                || state.is_some_and(|state| state.tolerated.contains(&service.name))
+        })
+    }
+
+    /// Returns the node that has the volume's data, or that is to become its first owner.
     fn home(
         &self,
         name: &str,
@@ -172,7 +194,7 @@ impl Group<'_> {
         }
     }
 
-    /// Where its data is. A new folder is made only if no node can have any (V1).
+    /// Chooses the node that has the data. A new directory is created only if no node can have any (V1).
     fn first_home(&self, name: &str, wish: Option<&VolumeRequest>) -> Result<NodeId, String> {
         let nodes = |test: &dyn Fn(&Node) -> bool| -> Vec<&Node> {
             self.view.nodes.iter().filter(|node| test(node)).collect()
@@ -234,34 +256,35 @@ impl Group<'_> {
     }
 
     fn move_to(&self, home: &Node, to: Result<NodeId, String>, urgent: bool) -> Next {
-        let left_behind = self.view.services_of(self.names).find_map(|service| {
-            let mut others = service.mounts.difference(self.names);
-            let other = others.find(|other| home.holding(other).has_data)?;
-            let (name, pin) = (&service.name, constraint(other));
-            Some(format!(
-                "{name} would start without its volume {other}: add the constraint `{pin}`"
-            ))
-        });
-        let to = left_behind.or_else(|| self.immovable(home)).map_or(to, Err);
+        let to = self.data_loss(home).map_or(to, Err);
         start(Kind::Move, to.map(|to| Job::Move { to, urgent }))
     }
 
-    /// Why a move that an operator has asked for would lose data. This never stops an evacuation.
-    fn immovable(&self, home: &Node) -> Option<String> {
-        let is_checked = self.volumes.iter().any(|(name, volume)| {
-            volume.wish.is_some() && self.view.pins.checked_moves.contains(*name)
-        });
-        if !is_checked || !home.stays() || home.swarm["Spec"]["Availability"] == "drain" {
+    /// Why a move would leave data behind. This never stops the evacuation of a drained or leaving node.
+    fn data_loss(&self, home: &Node) -> Option<String> {
+        let is_requested = |moves: &BTreeSet<String>| {
+            let mut all = self.volumes.iter();
+            all.any(|(name, volume)| volume.wish.is_some() && moves.contains(*name))
+        };
+        let is_evacuated = !home.stays() || home.swarm["Spec"]["Availability"] == "drain";
+        if is_evacuated || is_requested(&self.view.pins.forced_moves) {
             return None;
         }
-        let mounts = self.view.immovable(self.names, home);
-        let mount = mounts.first()?;
-        Some(format!(
-            "{mount}: add --force to move the service without that data"
-        ))
+        let services = self.view.services_of(self.names);
+        let found = left_behind(services, |volume| self.names.contains(volume), home);
+        found.iter().find_map(|data| match data {
+            LeftBehind::Unpinned { service, volume } => Some(format!(
+                "{service} would start without its volume {volume}: run `swarmer volume pin {volume}` first, or add --force to move the service without that data"
+            )),
+            LeftBehind::Immovable(mount) => is_requested(&self.view.pins.checked_moves)
+                .then(|| format!("{mount}: add --force to move the service without that data")),
+        })
     }
 
     fn restore(&self, time: u64, to: Option<NodeId>, lost: bool) -> Result<Job, String> {
+        if let Some(restore) = undone_by(time) {
+            return Ok(Job::Undo(restore));
+        }
         let has_backup = |volume: &Volume| volume.copies.iter().any(|copy| copy.time == time);
         let all = || self.volumes.iter();
         let (name, volume) = all()
@@ -288,7 +311,8 @@ impl Group<'_> {
             let node = others.find(|node| {
                 let holding = node.holding(name);
                 let is_stray = state.is_some_and(|one| one.strays.contains_key(node.swarm_id()));
-                holding.mark.is_some() || is_stray && holding.has_data && !holding.in_use
+                let is_left = holding.quarantine.is_some() || is_stray && holding.has_data;
+                holding.mark.is_some() || is_left && !holding.in_use
             })?;
             Some(Job::SetAside((*name).to_owned(), node.id))
         })
@@ -299,7 +323,7 @@ impl Group<'_> {
         all.any(|(_, volume)| is_backup_due(volume, self.view.now))
     }
 
-    /// Nobody is kept waiting behind a job that fails again and again.
+    /// Starts a job that pins or labels. While such a job keeps failing, requests are refused instead of waiting.
     fn pin(&self, job: Job, wish: Option<&VolumeRequest>) -> Next {
         let mut all = self.volumes.iter();
         match wish.zip(all.find_map(|(_, one)| one.failures.get(&Kind::Pin))) {

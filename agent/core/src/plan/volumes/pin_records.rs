@@ -26,6 +26,9 @@ pub struct Pins {
     pub unpinned: BTreeMap<String, Volume>,
     /// The volumes whose latest move request is refused if it would leave other data behind.
     pub checked_moves: BTreeSet<String>,
+    /// The volumes whose latest move request may even leave a named volume behind. A request of a rolling upgrade,
+    /// or one that a server of version 0.2.0 has accepted, is neither checked nor forced.
+    pub forced_moves: BTreeSet<String>,
 }
 
 /// Nodes are identified by their Swarm IDs.
@@ -37,6 +40,9 @@ pub struct PinState {
     /// The services that already used another directory at the first review, with the nodes of those
     /// directories. Their data may be the newest, so only an operator gives them the constraint.
     pub conflicts: BTreeMap<String, BTreeSet<String>>,
+    /// The services that had this volume's constraint and data in another volume at the first review. Their tasks
+    /// are not stopped.
+    pub tolerated: BTreeSet<String>,
     /// The nodes other than the owner on which a task was placed.
     pub strays: BTreeMap<String, StrayTask>,
     pub findings: Vec<Finding>,
@@ -48,8 +54,10 @@ pub struct StrayTask {
     pub service: String,
     /// When the task was last seen, in Unix milliseconds.
     pub time: u64,
-    /// The volume's directory on that node was not empty afterwards.
-    pub left_data: bool,
+    /// Status fails, because the task has run or has left data, and no operator has acknowledged that.
+    pub is_reported: bool,
+    /// The path to which that node has renamed the task's directory.
+    pub set_aside: Option<String>,
 }
 
 /// The answer of `GET /v1/swarmer/volumes-pin/NAME`.
@@ -88,6 +96,17 @@ impl Pins {
             since: now,
             ..earlier
         }
+    }
+
+    /// Drops the kept records of the volumes that are pinned again with the same key. A 0.2.0 leader pins a volume
+    /// again with a new key, and the old key is then still needed for the old backups.
+    pub fn drop_reused_keys(&mut self, volumes: &Volumes) {
+        self.unpinned.retain(|name, kept| {
+            let pinned = volumes.volumes.get(name);
+            !self.reviewed.contains_key(name)
+                || self.unpinning.contains(name)
+                || pinned.is_none_or(|pinned| pinned.key != kept.key)
+        });
     }
 
     /// Keeps what is needed to open the volume's backups.

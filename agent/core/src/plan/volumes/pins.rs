@@ -1,14 +1,15 @@
-//! The constraint that pins a service to a volume, and which volumes belong together.
+//! The constraint that pins a service to a volume, and the groups of volumes that services link.
 
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
+use crate::config::STACK_LABEL;
 use crate::plan::docker::json::{items, string};
 use crate::plan::docker::rollback::is_one_shot;
 use crate::plan::swarm::is_half_way;
 
-/// The value of a home's label.
+/// The value of the label on a volume's owner.
 pub const HERE: &str = "here";
 
 #[must_use]
@@ -21,7 +22,7 @@ pub fn constraint(volume: &str) -> String {
     format!("node.labels.{} == {HERE}", label(volume))
 }
 
-/// Docker's rule for local volumes. Such a name is safe as a folder's and in an address.
+/// Whether Docker accepts this name for a local volume. Such a name is safe in a path and in a URL.
 #[must_use]
 pub fn is_name(name: &str) -> bool {
     let fits = |c: char| c.is_ascii_alphanumeric() || "_.-".contains(c);
@@ -103,27 +104,29 @@ impl Tasks {
     }
 }
 
-/// What matters of a service's specification.
+/// The parts of a service's specification that concern volumes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Service {
     pub name: String,
+    /// `None` if the service belongs to no stack.
+    pub stack: Option<String>,
     pub image: String,
     pub pins: BTreeSet<String>,
-    /// Its other constraints.
+    /// The constraints that are not pins.
     pub constraints: Vec<String>,
-    /// The named volumes that it mounts, but for those with another driver or with options, such as NFS.
+    /// The named volumes that the service mounts, except those with a driver or options, such as NFS.
     pub mounts: BTreeSet<String>,
-    /// Those of them that it may write to.
+    /// The volumes in `mounts` that are not read-only.
     pub writes: BTreeSet<String>,
-    /// Folders of its host that it may write to.
+    /// The host paths that the service may write to.
     pub binds: Vec<String>,
-    /// `None`: it is global, or a job.
+    /// `None` for a global service and for a job.
     pub replicas: Option<u64>,
     /// An update or a rollback starts the new task beside the old one.
     pub starts_first: bool,
     /// Seconds from the stop signal to the kill.
     pub grace: u64,
-    /// It is meant to run once, and any update would run it again.
+    /// The service is meant to run once, and any update would run it again.
     pub is_job: bool,
     /// The version of the service in the Swarm.
     pub version: u64,
@@ -140,6 +143,7 @@ impl Service {
         let grace = container["StopGracePeriod"].as_u64();
         let mut service = Self {
             name: name.to_owned(),
+            stack: spec["Labels"][STACK_LABEL].as_str().map(str::to_owned),
             image: string(&container["Image"]).to_owned(),
             replicas: replicated.map(|mode| mode["Replicas"].as_u64().unwrap_or(1)),
             starts_first: orders.iter().any(|order| *order == "start-first"),
@@ -188,7 +192,7 @@ impl Service {
     }
 }
 
-/// Volumes that must have one home, since services are pinned to several of them.
+/// Groups the volumes that must have the same owner, because a service is pinned to several of them.
 pub fn groups<'a>(
     volumes: impl Iterator<Item = &'a String>,
     services: &[Service],
@@ -202,7 +206,7 @@ pub fn groups<'a>(
     groups
 }
 
-/// How these services endanger a pinned volume's data.
+/// Describes in sentences how these services endanger a pinned volume's data.
 #[must_use]
 pub fn misuse(volume: &str, services: &[Service]) -> Vec<String> {
     let (mut found, mut writers) = (Vec::new(), Vec::new());

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
+use super::directory_check::mistaken_mounts;
 use super::holdings::{Holding, Holdings, ImmovableMount};
 use super::pin_records::Pins;
 use super::pins::{HERE, Service, label};
@@ -19,9 +20,9 @@ pub struct Node {
     pub id: NodeId,
     pub name: String,
     pub server: bool,
-    /// As Docker lists it.
+    /// The node as Docker lists it.
     pub swarm: Value,
-    /// `None`: its agent or its engine does not answer.
+    /// `None` if the node's agent or engine does not answer.
     pub holdings: Option<Holdings>,
 }
 
@@ -47,7 +48,7 @@ impl Node {
         found.cloned().unwrap_or_default()
     }
 
-    /// Whether the volume's present folder is on its disk.
+    /// Whether the volume's current directory is on this node's disk.
     pub(super) fn has(&self, name: &str, volume: &Volume) -> bool {
         let home = volume.home.as_ref();
         home.is_some_and(|home| self.holding(name).mark == Some(home.mark))
@@ -89,12 +90,17 @@ impl<'a> VolumesInput<'a> {
         all.filter(move |one| one.uses(name) && one.replicas != Some(0))
     }
 
-    /// The volume that a service writes to instead of the one that it is pinned to, and that nothing mounts.
-    /// That happens when a stack is deployed under another name.
+    /// The volume that a service mounts instead of the volume `name`, which its constraint names.
     pub(super) fn mistaken_pin<'s>(&self, service: &'s Service, name: &str) -> Option<&'s String> {
-        let is_mistaken = service.pins.contains(name)
-            && self.services.iter().all(|one| !one.mounts.contains(name));
-        service.unpinned_write().filter(|_| is_mistaken)
+        let holdings = || self.nodes.iter().flat_map(|node| &node.holdings);
+        let mut mounts = mistaken_mounts(self.volumes, self.services, service, name).into_iter();
+        mounts.find(|own| !holdings().any(|all| all.with_options.contains(*own)))
+    }
+
+    /// Whether the owner reports that the volume's directory is missing, or is not the pinned one.
+    pub(super) fn is_replaced(&self, name: &str, volume: &Volume) -> bool {
+        let owner = volume.home.as_ref().and_then(|home| self.node(home.node));
+        owner.is_some_and(|owner| owner.holdings.is_some() && !owner.has(name, volume))
     }
 
     /// The data on this node that the services of these volumes would leave behind.
@@ -107,6 +113,17 @@ impl<'a> VolumesInput<'a> {
         let is_used =
             |mount: &&ImmovableMount| self.services_of(group).any(|one| one.name == mount.service);
         mounts.filter(is_used).collect()
+    }
+
+    /// The volumes whose labels a node of the Swarm must not have. Jobs look after their own labels, but a backup
+    /// may take so long that the tasks on a replaced directory cannot wait for its end.
+    pub fn stray_labels(&self, swarm: &Value, is_at_rest: impl Fn(&String) -> bool) -> Vec<String> {
+        let stray = self.volumes.volumes.iter().filter(|(name, volume)| {
+            let is_in_backup = volume.job.is_some_and(|(kind, _)| kind == Kind::Backup);
+            is_at_rest(name) && !self.may_have_label(swarm, name, volume)
+                || is_in_backup && self.is_replaced(name, volume)
+        });
+        stray.map(|(name, _)| name.clone()).collect()
     }
 
     /// Whether a node of the Swarm may keep a volume's label while no job works on it. A volume whose services
@@ -151,7 +168,7 @@ impl<'a> VolumesInput<'a> {
         })
     }
 
-    /// The node that was asked for, if it can be the home.
+    /// Returns the requested node if it can own the volumes, and otherwise the reason why not.
     pub(super) fn checked(&self, group: &BTreeSet<String>, id: NodeId) -> Result<NodeId, String> {
         let node = self
             .node(id)
@@ -159,7 +176,7 @@ impl<'a> VolumesInput<'a> {
         self.objection(group, node).map_or(Ok(id), Err)
     }
 
-    /// The best home but `not`: one that is preferred, with few volumes, and with much room.
+    /// Chooses an owner other than `not`: first by preference, then by the fewest volumes, then by free space.
     pub(super) fn best_home(
         &self,
         group: &BTreeSet<String>,
@@ -182,7 +199,7 @@ impl<'a> VolumesInput<'a> {
         })
     }
 
-    /// The server that has the mirror and runs restic: not the home, if there is another.
+    /// Chooses the backup server, which has the mirror and runs restic. The owner is the last choice.
     pub(super) fn keeper(&self, name: &str, volume: &Volume) -> Result<NodeId, String> {
         let servers = self.nodes.iter().filter(|node| node.server && node.stays());
         let best = servers.max_by_key(|node| {

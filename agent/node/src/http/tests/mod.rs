@@ -148,7 +148,7 @@ impl Leader for MemoryLeader {
                 Question::SwarmJoin => Answer::SwarmJoin(None),
                 Question::SwarmServices => Answer::SwarmServices(Vec::new()),
                 Question::Proxy(_) => Answer::Proxy(String::new()),
-                Question::Leaving(_) => Answer::Volumes(String::new()),
+                Question::Leaving(_) | Question::Directories(_) => Answer::Volumes(String::new()),
                 Question::WorkerToken(..) => Answer::WorkerToken(false),
                 Question::Status => Answer::Status(StatusReport {
                     leader: Some(NODE),

@@ -1,10 +1,14 @@
 //! The part of pinned volumes that runs on every node. It reports which volumes are on the node's disk, and
 //! executes the requests of jobs.
 
+mod disk_space;
 mod health_watch;
+mod new_volume;
 mod pause;
+mod protection;
 mod restic;
 mod session;
+mod task_guard;
 mod volume_dir;
 
 use std::collections::BTreeMap;
@@ -16,12 +20,16 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use pause::Pauses;
+use protection::Protection;
+use task_guard::TaskGuard;
+use tokio::sync::Notify;
 use volume_dir::VolumeDir;
 
 use super::error::{Result, refused};
 use crate::docker::{Engine as _, LocalEngine};
 use crate::local_node::LocalNode;
 use crate::registry::Images;
+use crate::store::Store;
 use swarmer_core::model::NodeId;
 use swarmer_core::plan::volumes::{Holdings, Home, VOLUMES, is_name};
 use swarmer_core::state::State;
@@ -39,13 +47,15 @@ pub struct Host {
     disk: DataDir,
     engine: Arc<LocalEngine>,
     pauses: Arc<Pauses>,
-    /// On servers with a registry.
+    /// Only servers with a registry have this.
     images: Option<Images>,
-    /// A manager without a quorum does not say it.
+    /// Docker's data directory. It is cached, because a manager without a quorum does not report it.
     root: Mutex<Option<PathBuf>>,
     leaving: AtomicBool,
-    /// A volume is locked for a ticket while anything has its shelf.
+    /// A directory is locked for the job with this ID for as long as a reference to it exists.
     locks: Mutex<BTreeMap<String, (u64, Weak<VolumeDir>)>>,
+    /// Wakes [`Protection`].
+    directories_changed: Notify,
 }
 
 async fn blocking<T: Send + 'static>(
@@ -70,6 +80,7 @@ impl Host {
             root: Mutex::default(),
             leaving: AtomicBool::new(false),
             locks: Mutex::default(),
+            directories_changed: Notify::new(),
         })
     }
 
@@ -90,11 +101,23 @@ impl Host {
         self.pauses.end_all().await;
     }
 
+    /// Stops tasks that start on the wrong directory, and protects the right directories from pruning.
+    pub(crate) async fn guard(self: Arc<Self>, store: Arc<Store>, shutdown: Shutdown) {
+        let tasks = Looper::new("directories of tasks", UPKEEP, &shutdown);
+        let protection = Looper::new("protection of volumes", UPKEEP, &shutdown);
+        // A round may wait for a cluster without a quorum.
+        tokio::select! {
+            () = tasks.run(TaskGuard::new(&self, &store)) => {}
+            () = protection.run(Protection::new(&self, &store)) => {}
+            () = shutdown.begun() => {}
+        }
+    }
+
     pub(super) fn set_leaving(&self, leaving: bool) {
         self.leaving.store(leaving, Ordering::SeqCst);
     }
 
-    /// Whether any job has ever been here. It needs no engine that answers.
+    /// Whether any job has ever run on this node. This works while the engine is unreachable.
     pub(super) fn may_have_volumes(&self) -> bool {
         let root = self.root.lock();
         !VolumeDir::all(root.as_deref().unwrap_or(Path::new("/var/lib/docker"))).is_empty()
@@ -105,7 +128,9 @@ impl Host {
         let mounts = self.engine.real_mounts().await?;
         let leaving = self.leaving.load(Ordering::SeqCst);
         blocking(move || {
-            let shelves = VolumeDir::all(&root).into_iter();
+            let shelves = VolumeDir::all(&root)
+                .into_iter()
+                .filter(|one| !one.is_scratch());
             let shelves = shelves.map(|shelf| (shelf.volume.clone(), shelf.holding()));
             let mut found: BTreeMap<_, _> = shelves.collect();
             for volume in volumes {
@@ -136,7 +161,8 @@ impl Host {
 
     fn try_lock(&self, shelf: &VolumeDir, ticket: u64) -> Option<Arc<VolumeDir>> {
         let mut locks = self.locks.lock();
-        let (holder, held) = locks.entry(shelf.volume.clone()).or_default();
+        locks.retain(|_, (_, held)| held.strong_count() > 0);
+        let (holder, held) = locks.entry(shelf.key()).or_default();
         if let Some(held) = held.upgrade() {
             return (*holder == ticket).then_some(held);
         }
@@ -145,11 +171,16 @@ impl Host {
         Some(new)
     }
 
-    async fn lock(&self, volume: &str, ticket: u64) -> Result<Arc<VolumeDir>> {
+    /// Locks the volume's directory for a job, or a `scratch` directory instead.
+    async fn lock(&self, volume: &str, ticket: u64, scratch: bool) -> Result<Arc<VolumeDir>> {
         if !is_name(volume) {
             return Err(refused(format!("{volume:?} is not a valid volume name")));
         }
-        let (shelf, begun) = (VolumeDir::new(&self.root().await?, volume), clock::now());
+        let (root, begun) = (self.root().await?, clock::now());
+        let shelf = match scratch {
+            true => VolumeDir::scratch(&root, volume, ticket),
+            false => VolumeDir::new(&root, volume),
+        };
         while begun.elapsed() < LOCKED_WITHIN {
             if let Some(shelf) = self.try_lock(&shelf, ticket) {
                 return blocking(|| shelf.make().map(|()| shelf)).await;
@@ -164,11 +195,15 @@ impl Host {
         let Some(locked) = self.try_lock(shelf, random::u64()) else {
             return true;
         };
+        self.directories_changed.notify_one();
         let resumed = self.pauses.resume(&locked).await;
         let is_resumed = resumed.is_ok();
         let cleared = blocking(move || {
             locked.clear()?;
-            Ok(locked.expire(clock::unix_millis())?)
+            match locked.is_scratch() {
+                true => Ok(()),
+                false => Ok(locked.expire(clock::unix_millis())?),
+            }
         });
         if let Err(error) = resumed.and(cleared.await) {
             tracing::warn!(volume = shelf.volume, "cleanup failed: {}", Chain(&error));
@@ -217,8 +252,8 @@ impl Round for Upkeep {
     }
 }
 
-/// Before an engine revives the Swarm from a copy. It becomes the node that was copied, with its labels and
-/// tasks, and these must not start on empty volumes before the labels are corrected (V1).
+/// Runs before this engine recovers the Swarm from a snapshot. The engine takes over the labels and tasks of the
+/// snapshot's node, and those tasks must not start on empty volumes before the labels are corrected (V1).
 pub(crate) async fn bar_others(engine: &LocalEngine, state: &State, me: NodeId) -> Result {
     let root = engine.info().await?.root;
     for (name, volume) in VOLUMES.read_or_default(state)?.0.volumes {

@@ -13,18 +13,26 @@ use swarmer_core::plan::volumes::Holding;
 use swarmer_runtime::disk;
 use swarmer_runtime::task::clock;
 
-/// Below `volumes` Docker would take it for a volume.
+/// This directory is not below `volumes`, where Docker would take it for a volume.
 const SHELVES: &str = "swarmer-volumes";
 const MARK: &str = "home";
-/// `_data`, while its services are stopped.
+/// The name of `_data` while the volume's services are stopped.
 const HELD: &str = "held";
+/// A symbolic link to the quarantined directory: see [`Holding::quarantine`].
+const QUARANTINE: &str = "quarantine";
 const MOVED: &str = "moved-";
 const ASIDE: &str = "aside-";
+/// A directory that was set aside without content. An undo needs its owner and its mode.
+const EMPTY: &str = "empty-";
+/// With a mark appended, a file that names the directory which had that mark before it was set aside.
+const FORMER: &str = "former-";
+/// The prefix of scratch directories. No volume's name begins with a dot.
+const SCRATCH: &str = ".scratch-";
 pub(super) const MIRROR: &str = "mirror";
 /// What the sender knows of the mirror on another node.
 pub(super) const SENT: &str = "sent";
 pub(super) const RESTORED: &str = "restored";
-/// Ids of the containers that a copy has paused.
+/// The IDs of the containers that a backup has paused.
 pub(super) const PAUSED: &str = "paused";
 const KEPT: Duration = Duration::from_hours(7 * 24);
 
@@ -35,14 +43,23 @@ pub(super) struct VolumeDir {
     folder: PathBuf,
 }
 
-fn has_content(folder: &Path) -> bool {
+/// The directory that a container finds when it mounts the volume.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Mounted {
+    pub(super) exists: bool,
+    /// A job has taken a directory of this volume away from containers.
+    pub(super) is_held: bool,
+    pub(super) mark: Option<u64>,
+}
+
+pub(super) fn has_content(folder: &Path) -> bool {
     match fs::read_dir(folder) {
         Ok(mut entries) => entries.next().is_some(),
         Err(error) => error.kind() != io::ErrorKind::NotFound,
     }
 }
 
-fn rename(from: &Path, to: &Path) -> Result {
+pub(super) fn rename(from: &Path, to: &Path) -> Result {
     fs::rename(from, to).map_err(|error| {
         refused(format!(
             "cannot rename {} to {}: {error}",
@@ -57,13 +74,31 @@ fn rename(from: &Path, to: &Path) -> Result {
 }
 
 impl VolumeDir {
-    /// `root`: the engine's data folder.
+    /// `root` is Docker's data directory.
     pub(super) fn new(root: &Path, volume: &str) -> Self {
         Self {
             volume: volume.to_owned(),
             live: root.join("volumes").join(volume).join("_data"),
             folder: root.join(SHELVES).join(volume),
         }
+    }
+
+    /// A directory in which the job with this ID works on a backup of `volume`. It never refers to the volume's data.
+    pub(super) fn scratch(root: &Path, volume: &str, job: u64) -> Self {
+        Self {
+            volume: volume.to_owned(),
+            ..Self::new(root, &format!("{SCRATCH}{job}"))
+        }
+    }
+
+    /// The name under which the directory is locked.
+    pub(super) fn key(&self) -> String {
+        let name = self.folder.file_name().unwrap_or_default();
+        name.to_string_lossy().into_owned()
+    }
+
+    pub(super) fn is_scratch(&self) -> bool {
+        self.key().starts_with(SCRATCH)
     }
 
     pub(super) fn all(root: &Path) -> Vec<Self> {
@@ -101,13 +136,56 @@ impl VolumeDir {
         if held.exists() {
             held
         } else {
-            self.live.clone()
+            self.quarantined().unwrap_or_else(|| self.live.clone())
         }
     }
 
-    /// Tells the folder from one that Docker has made in its place after a `docker volume rm`.
-    fn identity(&self) -> io::Result<String> {
-        let about = fs::metadata(self.data())?;
+    /// A quarantine is over when Docker has removed the volume or has created its directory again.
+    fn quarantined(&self) -> Option<PathBuf> {
+        let place = self.folder.join(fs::read_link(self.path(QUARANTINE)).ok()?);
+        (place.exists() && !self.live.exists() && self.live.parent()?.exists()).then_some(place)
+    }
+
+    /// Renames the directory so that no container can start on it. Returns its new path, unless it is empty.
+    pub(super) fn quarantine(&self) -> Result<Option<PathBuf>> {
+        self.make()?;
+        let name = format!("{ASIDE}{}", clock::unix_millis());
+        disk::remove(&self.path(QUARANTINE))?;
+        std::os::unix::fs::symlink(&name, self.path(QUARANTINE))?;
+        let place = self.path(&name);
+        rename(&self.live, &place)?;
+        Ok(has_content(&place).then_some(place))
+    }
+
+    /// Returns a quarantined directory to its volume. Returns false if there is none.
+    pub(super) fn end_quarantine(&self) -> Result<bool> {
+        let Some(place) = self.quarantined().filter(|place| *place == self.data()) else {
+            return Ok(false);
+        };
+        rename(&place, &self.live)?;
+        disk::remove(&self.path(QUARANTINE))?;
+        Ok(true)
+    }
+
+    /// Unlike [`Self::holding`], this fails if the mark cannot be read, because no task may be stopped for that.
+    pub(super) fn mounted(&self) -> io::Result<Mounted> {
+        let (exists, is_held) = (fs::exists(&self.live)?, fs::exists(self.path(HELD))?);
+        let mut mark = None;
+        if exists && !is_held && fs::exists(self.path(MARK))? {
+            let text = fs::read_to_string(self.path(MARK))?;
+            let number = text.strip_suffix(&Self::identity(&self.live)?);
+            mark = number.and_then(|number| number.parse().ok());
+        }
+        Ok(Mounted {
+            exists,
+            is_held,
+            mark,
+        })
+    }
+
+    /// Distinguishes the directory from one that Docker has created in its place after a `docker volume rm`.
+    fn identity(directory: &Path) -> io::Result<String> {
+        let about = fs::metadata(directory)?;
         let made = about
             .created()
             .unwrap_or(UNIX_EPOCH)
@@ -121,12 +199,17 @@ impl VolumeDir {
 
     pub(super) fn holding(&self) -> Holding {
         let mark = fs::read_to_string(self.path(MARK)).ok();
-        let mark = mark.and_then(|text| text.strip_suffix(&self.identity().ok()?)?.parse().ok());
+        let mark = mark.and_then(|text| {
+            text.strip_suffix(&Self::identity(&self.data()).ok()?)?
+                .parse()
+                .ok()
+        });
         Holding {
             has_data: has_content(&self.data()),
             in_use: false,
             mark,
             mirror: Mirror::token(&self.path(MIRROR)).is_some(),
+            quarantine: self.quarantined().map(|path| path.display().to_string()),
         }
     }
 
@@ -135,7 +218,11 @@ impl VolumeDir {
             disk::make_folder(&self.live)?;
             fs::set_permissions(&self.live, fs::Permissions::from_mode(0o755))?;
         }
-        let text = format!("{mark}{}", self.identity()?);
+        self.write_mark(mark, &self.data())
+    }
+
+    fn write_mark(&self, mark: u64, directory: &Path) -> Result {
+        let text = format!("{mark}{}", Self::identity(directory)?);
         Ok(disk::replace(&self.path(MARK), text.as_bytes(), 0o600)?)
     }
 
@@ -153,7 +240,8 @@ impl VolumeDir {
         rename(&self.data(), &self.live)
     }
 
-    /// It is held until it is released. Returns where the data is that was here before.
+    /// Makes the mirror the volume's directory, which is held until it is released. Returns where the previous
+    /// data was set aside.
     pub(super) fn install(&self, mirror: Mirror, mark: u64) -> Result<Option<PathBuf>> {
         let data = mirror.into_data()?;
         let before = self.set_aside(false)?;
@@ -162,31 +250,96 @@ impl VolumeDir {
         Ok(before)
     }
 
-    /// `moved`: it is deleted after a week. Anything else may have writes that are nowhere else, and stays.
+    /// Returns the new path of the data, if there was any. A directory that has `moved` to another node is deleted
+    /// after a week. Any other may have writes that exist nowhere else, so it stays and can be reinstated.
     pub(super) fn set_aside(&self, moved: bool) -> Result<Option<PathBuf>> {
-        let mut place = None;
-        for (folder, moved) in [(self.live.clone(), false), (self.path(HELD), moved)] {
-            if has_content(&folder) {
-                let kind = if moved { MOVED } else { ASIDE };
-                let to = self.path(&format!("{kind}{}", clock::unix_millis()));
-                rename(&folder, place.insert(to))?;
-            } else if folder.exists() {
-                fs::remove_dir(folder)?;
+        let (mut place, marked, mark) = (None, self.data(), self.holding().mark);
+        if let Some(quarantined) = self.quarantined() {
+            // The directory already has its final name, which the user has been shown.
+            if let Some(mark) = mark.filter(|_| quarantined == marked) {
+                let name = quarantined.file_name().unwrap_or_default();
+                let former = self.path(&format!("{FORMER}{mark}"));
+                disk::replace(&former, name.as_encoded_bytes(), 0o600)?;
+            } else if !has_content(&quarantined) {
+                fs::remove_dir(&quarantined)?;
             }
+            place = has_content(&quarantined).then_some(quarantined);
+        }
+        disk::remove(&self.path(QUARANTINE))?;
+        for (folder, moved) in [(self.live.clone(), false), (self.path(HELD), moved)] {
+            let (mark, has_data) = (
+                mark.filter(|_| folder == marked && !moved),
+                has_content(&folder),
+            );
+            let kind = match (has_data, moved) {
+                (true, true) => MOVED,
+                (true, false) => ASIDE,
+                (false, _) if mark.is_some() => EMPTY,
+                (false, _) if folder.exists() => {
+                    fs::remove_dir(folder)?;
+                    continue;
+                }
+                (false, _) => continue,
+            };
+            let name = format!("{kind}{}", clock::unix_millis());
+            if let Some(mark) = mark {
+                disk::replace(
+                    &self.path(&format!("{FORMER}{mark}")),
+                    name.as_bytes(),
+                    0o600,
+                )?;
+            }
+            rename(&folder, &self.path(&name))?;
+            place = has_data.then(|| self.path(&name)).or(place);
         }
         disk::remove(&self.path(MARK))?;
         Ok(place)
     }
 
+    /// The directory that had this mark before it was set aside, unless it was deleted.
+    fn former(&self, mark: u64) -> Option<PathBuf> {
+        let name = fs::read_to_string(self.path(&format!("{FORMER}{mark}"))).ok()?;
+        Some(self.path(&name)).filter(|path| path.is_dir())
+    }
+
+    /// Whether the directory with this mark exists, in use or set aside.
+    pub(super) fn has(&self, mark: u64) -> bool {
+        self.holding().mark == Some(mark) || self.former(mark).is_some()
+    }
+
+    /// Makes the directory with this mark the volume's directory again, which is held until it is released.
+    /// Returns where the present data was set aside.
+    pub(super) fn reinstate(&self, mark: u64) -> Result<Option<PathBuf>> {
+        if self.holding().mark == Some(mark) {
+            return self.hold().map(|()| None);
+        }
+        let gone = || {
+            refused(format!(
+                "the previous directory of {} was deleted",
+                self.volume
+            ))
+        };
+        let former = self.former(mark).ok_or_else(gone)?;
+        let replaced = self.set_aside(false)?;
+        // The mark comes first, so that the directory is found after a crash at any step.
+        self.write_mark(mark, &former)?;
+        rename(&former, &self.path(HELD))?;
+        disk::remove(&self.path(&format!("{FORMER}{mark}")))?;
+        Ok(replaced)
+    }
+
     /// Deletes what a job has left unfinished.
     pub(super) fn clear(&self) -> io::Result<()> {
+        if self.is_scratch() {
+            return remove_all(&self.folder);
+        }
         if Mirror::token(&self.path(MIRROR)).is_none() {
             Mirror::remove(&self.path(MIRROR))?;
         }
         remove_all(&self.path(RESTORED))
     }
 
-    /// Deletes folders that moved away a week before `now` (Unix milliseconds), and a mirror as old.
+    /// Deletes the directories of moves, and a mirror, that are a week old at `now` (Unix milliseconds).
     pub(super) fn expire(&self, now: u64) -> io::Result<()> {
         let is_old = |then: Duration| Duration::from_millis(now).saturating_sub(then) > KEPT;
         for entry in fs::read_dir(&self.folder)?.flatten() {
@@ -229,6 +382,62 @@ mod tests {
             write(&directory.data()).unwrap();
             assert!(!directory.is_unwritten().unwrap());
         }
+    }
+
+    #[test]
+    fn v4_a_directory_that_was_set_aside_is_reinstated_and_nothing_is_deleted() {
+        let root = tempfile::tempdir().unwrap();
+        let directory = VolumeDir::new(root.path(), "db");
+        directory.make().unwrap();
+        let rows = |place: PathBuf| fs::read_to_string(place.join("rows")).ok();
+        for (mark, content) in [(1, None), (2, Some("two")), (3, Some("three"))] {
+            directory.set_aside(false).unwrap();
+            directory.adopt(mark).unwrap();
+            content.inspect(|text| fs::write(directory.data().join("rows"), text).unwrap());
+            // Directories that are set aside are named after the millisecond.
+            std::thread::sleep(Duration::from_millis(2));
+        }
+        assert!(!directory.has(4) && directory.reinstate(4).is_err());
+        assert_eq!(directory.holding().mark, Some(3));
+        for (mark, replaced, content) in [
+            (2, Some("three"), Some("two")),
+            (2, None, Some("two")),
+            (1, Some("two"), None),
+            (3, None, Some("three")),
+        ] {
+            assert!(directory.has(mark));
+            assert_eq!(
+                directory.reinstate(mark).unwrap().and_then(rows).as_deref(),
+                replaced
+            );
+            assert_eq!(rows(directory.data()).as_deref(), content);
+            assert_eq!(directory.holding().mark, Some(mark));
+            std::thread::sleep(Duration::from_millis(2));
+        }
+    }
+
+    #[test]
+    fn v4_a_quarantined_directory_is_kept_until_it_is_chosen_or_set_aside() {
+        let root = tempfile::tempdir().unwrap();
+        let directory = VolumeDir::new(root.path(), "db");
+        directory.make().unwrap();
+        directory.adopt(7).unwrap();
+        assert_eq!(directory.mounted().unwrap().mark, Some(7));
+        fs::rename(&directory.live, root.path().join("pruned")).unwrap();
+        fs::create_dir(&directory.live).unwrap();
+        fs::write(directory.live.join("rows"), "1").unwrap();
+        assert_eq!(directory.mounted().unwrap().mark, None);
+
+        directory.quarantine().unwrap().unwrap();
+        assert!(!directory.mounted().unwrap().exists && directory.holding().has_data);
+        directory.adopt(7).unwrap();
+        assert!(directory.end_quarantine().unwrap() && directory.live.join("rows").exists());
+        assert_eq!(directory.mounted().unwrap().mark, Some(7));
+
+        let place = directory.quarantine().unwrap();
+        assert_eq!(directory.set_aside(true).unwrap(), place);
+        assert!(!directory.end_quarantine().unwrap() && place.unwrap().join("rows").exists());
+        assert_eq!(directory.holding(), Holding::default());
     }
 
     #[test]

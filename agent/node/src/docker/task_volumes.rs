@@ -1,0 +1,92 @@
+//! The volumes that this node's tasks really mount, and the container events that concern them.
+
+use std::collections::HashMap;
+use std::time::{Duration, UNIX_EPOCH};
+
+use bollard::models::EventMessage;
+use bollard::query_parameters::EventsOptionsBuilder;
+use futures_util::StreamExt as _;
+use futures_util::stream::BoxStream;
+
+use super::error::EngineError;
+use super::local::LocalEngine;
+use super::placeholders::LABEL;
+use super::volumes::{SERVICE, is_anonymous};
+use swarmer_core::plan::docker::json::items;
+use swarmer_core::plan::volumes::is_name;
+use swarmer_runtime::http_client::{Request, escape_path};
+use swarmer_runtime::task::clock;
+
+/// Events are requested from a little earlier, so that none is missed before the stream is first polled.
+const OVERLAP: Duration = Duration::from_secs(1);
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum VolumeEvent {
+    /// The container with this ID, which belongs to a Swarm task, has started.
+    TaskStarted(String),
+    PlaceholderRemoved,
+}
+
+fn volume_event(event: EventMessage) -> Option<VolumeEvent> {
+    let actor = event.actor?;
+    let labels = actor.attributes?;
+    match event.action?.as_str() {
+        "start" if labels.contains_key(SERVICE) => actor.id.map(VolumeEvent::TaskStarted),
+        "destroy" if labels.contains_key(LABEL) => Some(VolumeEvent::PlaceholderRemoved),
+        _ => None,
+    }
+}
+
+impl LocalEngine {
+    /// The stream ends when the connection to the engine fails.
+    pub async fn volume_events(&self) -> Result<BoxStream<'static, VolumeEvent>, EngineError> {
+        let now = clock::wall().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let since = now.saturating_sub(OVERLAP).as_secs().to_string();
+        let filters = HashMap::from([
+            ("type", vec!["container"]),
+            ("event", vec!["start", "destroy"]),
+        ]);
+        let options = EventsOptionsBuilder::new().since(&since).filters(&filters);
+        let events = self.client().await?.events(Some(options.build()));
+        let events = events.take_while(|event| std::future::ready(event.is_ok()));
+        let events =
+            events.filter_map(|event| std::future::ready(event.ok().and_then(volume_event)));
+        Ok(events.boxed())
+    }
+
+    /// Kills the container. Returns false if it was not running.
+    pub async fn kill_container(&self, id: &str) -> Result<bool, EngineError> {
+        let path = format!("/containers/{}/kill", escape_path(id));
+        let request = Request::new("POST", &path, bytes::Bytes::new());
+        match self.ask("kill", request).await {
+            Err(EngineError::Api {
+                status: 404 | 409, ..
+            }) => Ok(false),
+            other => other.map(|_| true),
+        }
+    }
+
+    /// The service of a task's container, and the named volumes that the container really mounts.
+    pub async fn task_volumes(&self, id: &str) -> Result<Vec<(String, String)>, EngineError> {
+        let container = self.inspect_container(id).await?;
+        let Some(service) = container["Config"]["Labels"][SERVICE].as_str() else {
+            return Ok(Vec::new());
+        };
+        let names = items(&container["Mounts"]).filter_map(|mount| mount["Name"].as_str());
+        let names = names.filter(|name| is_name(name) && !is_anonymous(name));
+        Ok(names
+            .map(|name| (service.to_owned(), name.to_owned()))
+            .collect())
+    }
+
+    /// Whether the volume has a driver or options.
+    pub async fn has_options(&self, volume: &str) -> Result<bool, EngineError> {
+        let path = format!("/volumes/{}", escape_path(volume));
+        let found = match self.get("volume inspect", &path).await {
+            Err(EngineError::Api { status: 404, .. }) => return Ok(false),
+            other => other?,
+        };
+        let options = found["Options"].as_object();
+        Ok(found["Driver"] != "local" || options.is_some_and(|all| !all.is_empty()))
+    }
+}

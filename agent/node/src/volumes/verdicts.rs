@@ -1,0 +1,100 @@
+//! Asks the cluster whether this node's directories are the right ones, and answers that question on servers.
+
+use super::error::{Result, refused};
+use super::pinning;
+use crate::docker::LocalEngine;
+use crate::store::{Answer, Question, Store};
+use swarmer_core::model::{NewEvent, NodeId, Requester, Role, Subject};
+use swarmer_core::plan::swarm::NODES;
+use swarmer_core::plan::volumes::{
+    DirectoryCheck, DirectoryRequest, PINS, StoppedTask, VOLUMES, Verdict,
+};
+use swarmer_runtime::task::clock;
+
+/// Whether any server knows the question. A worker would otherwise try one server after another in vain.
+pub(super) fn are_available(store: &Store) -> bool {
+    let is_old = |version: &str| ["0.1.", "0.2."].iter().any(|old| version.starts_with(old));
+    let state = store.state();
+    let mut servers = state.members().filter(|one| one.role == Role::Server);
+    store.is_replica() || servers.any(|one| !is_old(&one.version))
+}
+
+/// The verdicts reflect every change that the cluster had recorded before this call.
+pub(super) async fn ask(
+    store: &Store,
+    engine: &LocalEngine,
+    node: NodeId,
+    request: &DirectoryRequest,
+) -> Result<Vec<Verdict>> {
+    if store.is_replica() {
+        return decide(store, engine, node, request).await;
+    }
+    let question = Question::Directories(serde_json::to_string(request)?);
+    match store.leader()?.ask(question).await? {
+        Answer::Volumes(text) => Ok(serde_json::from_str(&text)?),
+        _ => Err(refused("unexpected response type")),
+    }
+}
+
+/// Answers [`Question::Directories`].
+pub(crate) async fn answer_directories(
+    store: &Store,
+    engine: &LocalEngine,
+    node: NodeId,
+    request: &str,
+) -> Result<Answer> {
+    let verdicts = decide(store, engine, node, &serde_json::from_str(request)?).await?;
+    Ok(Answer::Volumes(serde_json::to_string(&verdicts)?))
+}
+
+async fn decide(
+    store: &Store,
+    engine: &LocalEngine,
+    node: NodeId,
+    request: &DirectoryRequest,
+) -> Result<Vec<Verdict>> {
+    store.linearize().await?;
+    let state = store.state();
+    let (volumes, _) = VOLUMES.read_or_default(&state)?;
+    let (pins, _) = PINS.read_or_default(&state)?;
+    let (members, _) = NODES.read_or_default(&state)?;
+    let check = DirectoryCheck {
+        volumes: &volumes,
+        pins: &pins,
+        node,
+        swarm_id: members.nodes.get(&node).map_or("", |entry| &entry.swarm),
+    };
+    match request {
+        DirectoryRequest::Check(directories) => {
+            let services = match directories.iter().any(|one| check.needs_services(one)) {
+                true => engine.services_with_volumes(|_| false).await?,
+                false => Vec::new(),
+            };
+            let all = directories.iter();
+            Ok(all.map(|one| check.verdict(one, &services)).collect())
+        }
+        DirectoryRequest::Stopped(task) => {
+            let now = clock::unix_millis();
+            pinning::change(store, |pins| check.record(pins, task, now)).await?;
+            let event = stop_event(task, &state.name_of(node));
+            store.add_event(Requester::Agent, event).await;
+            Ok(Vec::new())
+        }
+    }
+}
+
+fn stop_event(task: &StoppedTask, node: &str) -> NewEvent {
+    let mut seen = format!(
+        "the directory of volume {} on {node} is not the pinned one",
+        task.volume
+    );
+    if let Some(path) = &task.set_aside {
+        seen = format!("{seen}, and was set aside as {path}");
+    }
+    NewEvent {
+        subject: Subject::Service(task.service.clone()),
+        what: format!("a task on {node} was stopped because it ran on the wrong data"),
+        seen,
+        cause: None,
+    }
+}
