@@ -255,7 +255,31 @@ fn v3_copies_that_fail_are_told_and_harm_nothing() -> Result<()> {
         restore.log_end(5)
     );
     shop.is_whole_on("w1")?;
-    swarmer(&cluster, "volume backup shop_db").map(drop)
+    story.phase("the service is scaled up from 0 while a backup hangs");
+    starts_during_a_backup(&cluster, &shop, &s3)
+}
+
+fn starts_during_a_backup(cluster: &Cluster, shop: &Shop<'_>, s3: &Process) -> Result<()> {
+    docker(cluster, "service scale -d shop_db=0")?;
+    until(cluster, "the owner has lost its label", || {
+        ensure!(!docker(cluster, "node inspect w1")?.contains("volume.shop_db"));
+        Ok(())
+    })?;
+    s3.signal(Signal::STOP)?;
+    let mut backup = begin(cluster, "volume backup shop_db")?;
+    until(cluster, "the backup is waiting for the repository", || {
+        sh(cluster, "s1", "ss -Htn dst 10.77.0.1:7070 | grep ESTAB")
+    })?;
+    docker(cluster, "service scale -d shop_db=1")?;
+    shop.is_whole_on("w1")?;
+    s3.signal(Signal::CONT)?;
+    // A service that had waited would have started only after the backup's timeout.
+    ensure!(
+        backup.exit(SETTLES_WITHIN)?.success(),
+        "{}",
+        backup.log_end(5)
+    );
+    Ok(())
 }
 
 /// Docker's directory is a file system of its own, and the agent's unit may write to it.
@@ -304,12 +328,45 @@ fn v3_a_damaged_repository_is_repaired_and_the_backup_before_a_shrinkage_is_held
         .map(words)
         .find(|row| row.ends_with(&["3", "MB", "1", "held"]));
     let held = held.context("no backup is held")?[0];
-    swarmer(
-        &cluster,
-        &format!("volume restore files --backup {held} --yes"),
-    )?;
-    ensure!(filled.ends_with(&on_s1(&format!("cd {FILES}; sha256sum table"))?));
+    restore_separately_and_in_place(&cluster, held, &filled)?;
     swarmer(&cluster, "volume release files --yes")?;
     ensure!(!swarmer(&cluster, "volume ls files")?.contains("held"));
     Ok(())
+}
+
+/// The volume `files` is empty. `checksum` ends with the checksum of the table in its `backup`.
+fn restore_separately_and_in_place(cluster: &Cluster, backup: &str, checksum: &str) -> Result<()> {
+    let on_s1 = |script: &str| sh(cluster, "s1", script);
+    let has_table = |directory: &str| {
+        ensure!(checksum.ends_with(&on_s1(&format!("cd {directory}; sha256sum table"))?));
+        Ok(())
+    };
+    let is_unchanged = || on_s1(&format!("cd {FILES}; test -s later; test ! -e table"));
+    on_s1(&format!("echo not backed up > {FILES}/later"))?;
+    let restore = format!("volume restore files --backup {backup}");
+    is_refused(
+        cluster,
+        &format!("{restore} --as files"),
+        "is a pinned volume",
+    )?;
+    ensure!(swarmer(cluster, &format!("{restore} --as drill"))?.contains("drill is on s1"));
+    has_table("/var/lib/docker/volumes/drill/_data")?;
+    is_refused(cluster, "volume restore files --as drill", "already exists")?;
+    is_unchanged()?;
+
+    let undo = "volume restore files --undo --yes";
+    is_refused(cluster, undo, "has no restore to undo")?;
+    ensure!(swarmer(cluster, &format!("{restore} --yes"))?.contains("files --undo"));
+    has_table(FILES)?;
+    let printed = swarmer(cluster, undo)?;
+    is_unchanged()?;
+    let set_aside = words(&printed)
+        .into_iter()
+        .find_map(|word| word.strip_prefix("s1:"));
+    has_table(set_aside.context("the replaced data is not named")?)?;
+    is_refused(
+        cluster,
+        undo,
+        "already has the data from before the restore",
+    )
 }

@@ -1,10 +1,43 @@
 //! Requests about pinned volumes.
 
-use swarmer_runtime::http_client::escape_path;
+use super::connect;
+use super::poll::{self, Poll};
+use crate::failure::Failure;
+use swarmer_core::model::size;
+use swarmer_core::plan::volumes::{Kind, Summary};
+use swarmer_runtime::http_client::{AgentClient, escape_path};
 
 pub(crate) const VOLUMES: &str = "/v1/swarmer/volumes/";
 
-/// `act`: `-move` and so on, or nothing.
+/// The route for a volume. `act` is a suffix such as `-move`, or empty.
 pub(crate) fn path(act: &str, volume: &str) -> String {
     format!("/v1/swarmer/volumes{act}/{}", escape_path(volume))
+}
+
+/// Waits until the volume's job has ended. The cluster continues the job if this command is interrupted.
+pub(crate) async fn wait_for_job(
+    client: &AgentClient,
+    volume: &str,
+    kind: Kind,
+) -> Result<Summary, Failure> {
+    let poll = async || {
+        let found: Summary = connect::read(client, &path("", volume)).await?;
+        if found.doing == Some(kind) {
+            let bytes = found.bytes.map(|bytes| format!(" (about {})", size(bytes)));
+            let (bytes, action) = (bytes.unwrap_or_default(), kind.participle());
+            return Ok(Poll::Waiting(format!("{volume} is being {action}{bytes}")));
+        }
+        match found.failures.get(&kind) {
+            None => Ok(Poll::Done(found)),
+            Some(failure) => Err(Failure::not(
+                format!("{volume} was not {}: {}", kind.participle(), failure.why),
+                "Run `swarmer volume ls` to see its node and its latest backup.",
+            )),
+        }
+    };
+    let lost = |why| {
+        let next = "The cluster continues the operation in the background. Run `swarmer volume ls` to see the result.";
+        Failure::not(format!("lost contact with the cluster: {why}"), next)
+    };
+    poll::until(None, poll, lost).await
 }

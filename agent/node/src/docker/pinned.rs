@@ -43,6 +43,35 @@ impl LocalEngine {
         Ok(is_local.then(|| text(&found["Mountpoint"]).into()))
     }
 
+    pub async fn inspect_volume(&self, name: &str) -> Result<Option<Value>, EngineError> {
+        let path = format!("/volumes/{}", escape_path(name));
+        match self.get("volume inspect", &path).await {
+            Err(EngineError::Api { status: 404, .. }) => Ok(None),
+            found => found.map(Some),
+        }
+    }
+
+    /// Creates a local volume with these labels, and returns it. An existing volume is returned unchanged.
+    pub async fn create_volume(&self, name: &str, labels: &Value) -> Result<Value, EngineError> {
+        let wanted = json!({ "Name": name, "Labels": labels });
+        self.post("volume create", "/volumes/create", &wanted).await
+    }
+
+    /// Waits for the containers with this volume that are being started. Docker lists such a container as running
+    /// only some time after it has mounted the volume, but it delays an inspection until the start has ended.
+    pub async fn wait_for_starts(&self, volume: &str) -> Result<(), EngineError> {
+        let filter = escape(&json!({ "volume": [volume], "status": ["created"] }).to_string());
+        let path = format!("/containers/json?all=1&filters={filter}");
+        for container in self.get_all("container ls", &path).await? {
+            let path = format!("/containers/{}/json", escape_path(&text(&container["Id"])));
+            match self.get("container inspect", &path).await {
+                Ok(_) | Err(EngineError::Api { status: 404, .. }) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
     pub async fn users_of(&self, volume: &str) -> Result<Vec<VolumeUser>, EngineError> {
         let filter = escape(&json!({ "volume": [volume] }).to_string());
         let path = format!("/containers/json?filters={filter}");

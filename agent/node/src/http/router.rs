@@ -12,7 +12,7 @@ use super::endpoint::{Endpoint, api, here, open, operator, servers};
 use super::swarmer::{
     cluster_status, images, logins, members, metrics, metrics_json, openapi, proxy, snapshots,
     stacks, swarm_services, swarm_tasks, this_agent, tokens, ui, upgrades, volume_backups,
-    volume_pins, volumes,
+    volume_pins, volume_restores, volumes,
 };
 
 /// The largest KV value, as in Consul.
@@ -313,9 +313,23 @@ fn pinned_volumes() -> Vec<Endpoint> {
             .on("PUT", volume_backups::back_up).says("Starts a backup of a volume, and updates its backup schedule and destination")
             .body(r#"{"every": 900000, "before": "", "to": "cluster", "env": {}}"#),
         operator("/v1/swarmer/volumes-restore/{name}")
-            .on("PUT", volumes::restore).says("Starts restoring a volume from a backup, which replaces its current data").query(&[
+            .on("PUT", volume_restores::in_place).says("Starts restoring a volume from a backup, which replaces its current data").query(&[
                 ("to", "Node to restore to (default: the volume's node, or any node if that one is unavailable)"),
                 ("time", "Time of the backup to restore, in Unix milliseconds (default: the newest backup)"),
+            ]),
+        operator("/v1/swarmer/volumes-restore-as/{name}")
+            .on("GET", volume_restores::show_separate).says("Returns the progress of a restore into a separate volume").query(&[
+                ("as", "Name of the new volume"),
+            ])
+            .on("PUT", volume_restores::separate).says("Starts restoring a backup into a separate Docker volume, without changing the pinned volume").query(&[
+                ("as", "Name of the new volume"),
+                ("to", "Node of the new volume (default: the pinned volume's node, or a server if that one is unavailable)"),
+                ("time", "Time of the backup to restore, in Unix milliseconds (default: the newest backup)"),
+            ]),
+        operator("/v1/swarmer/volumes-undo/{name}")
+            .on("GET", volume_restores::show_undo).says("Returns the restore of a volume that can be undone")
+            .on("PUT", volume_restores::undo).says("Starts undoing the latest restore of a volume, and sets its current data aside").query(&[
+                ("time", "Refuse unless the latest restore was made at this time, in Unix milliseconds"),
             ]),
         operator("/v1/swarmer/volumes-release/{name}")
             .on("PUT", volume_backups::release).says("Lets a volume's held backups expire, and deletes its incomplete backups"),

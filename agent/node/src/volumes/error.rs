@@ -33,6 +33,10 @@ pub enum VolumeError {
     Unknown(String),
     #[error("this operation was cancelled because another one has started on the volume")]
     Replaced,
+    #[error(
+        "node {0} runs an older version of Swarmer, which cannot do this: upgrade the node first"
+    )]
+    OldNode(String),
     /// A sentence without its full stop.
     #[error("{0}")]
     Refused(String),

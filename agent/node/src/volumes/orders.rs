@@ -1,5 +1,6 @@
-//! The items of a stream from a job to a node. Their first byte says what they are: an [`Order`] or its answer
-//! (a `Result` with a text as its error) in JSON, or the copier's changes. After an error the stream is over.
+//! The messages of a stream from a job to a node. The first byte of a message gives its type: an [`Order`] or its
+//! answer in JSON, or the copier's changes. An answer is a `Result` with a text as its error, and an error ends the
+//! stream. A node answers an order that its version does not know with an error.
 
 use std::collections::BTreeSet;
 
@@ -13,53 +14,77 @@ pub(super) const CHANGES: u8 = b'c';
 
 #[derive(Serialize, Deserialize)]
 pub(super) enum Order {
-    /// The only one of its stream. Answer: the node's `Holdings`.
+    /// The only order of its stream. Answer: the node's `Holdings`.
     Look,
-    /// The first of any other: the rest is about this volume, for the job with this ticket.
+    /// Begins a stream about this volume, and locks the volume for the job with this ID.
     Lock(String, u64),
     Folder(FolderOrder),
     Containers(ContainerOrder),
     Copier(CopierOrder),
     Restic(Environment, ResticOrder),
+    /// Like `Lock`, but the job works in a scratch directory that is deleted afterwards, and the volume is not
+    /// locked. Version 0.2.0 does not know this request and the following ones.
+    Scratch(String, u64),
+    /// Fails if the name is taken. Answer: the volume's directory, if this request has already filled it.
+    CheckNew(NewVolume),
+    /// Creates the volume from the mirror that this stream has filled. Answer: its directory.
+    CreateNew(NewVolume),
 }
 
-/// Numbers are marks of homes.
+/// A separate Docker volume for a restored backup.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct NewVolume {
+    pub(super) name: String,
+    /// Describes the backup.
+    pub(super) origin: String,
+    /// Identifies the request, which several jobs may work on in turn.
+    pub(super) request: String,
+}
+
+/// The numbers are marks, which identify a directory that is or was the volume's data.
 #[derive(Serialize, Deserialize)]
 pub(super) enum FolderOrder {
-    /// The folder, or a new one, is the home.
+    /// Gives this mark to the existing directory, or to a new one.
     Adopt(u64),
-    /// Fails unless the folder is this home.
+    /// Fails unless the directory has this mark.
     Check(u64),
-    /// Takes it from where containers find it.
+    /// Moves the directory to where containers cannot mount it.
     Hold,
-    /// Puts it back.
+    /// Moves the directory back.
     Release,
-    /// The mirror that this stream has filled becomes the home. Answer: as to `SetAside`.
+    /// The mirror that this stream has filled becomes the directory. Answer: as for `SetAside`.
     Install(u64),
-    /// `moved`: another node has all of it. Answer: where it is now, if it had data.
+    /// `moved` means that another node has all the data. Answer: the directory's new path, if it had data.
     SetAside {
         moved: bool,
     },
     DropMirror,
-    /// Answer: whether nothing was written since `Install`. Version 0.2.0 does not know this request.
+    /// Answer: whether nothing was written since `Install`.
+    /// Version 0.2.0 does not know this request and the following ones.
     IsUnwritten,
+    /// Answer: whether the directory with this mark exists, in use or set aside.
+    Has(u64),
+    /// The directory with this mark replaces the present one, and is held. Answer: as for `SetAside`.
+    Reinstate(u64),
 }
 
 #[derive(Serialize, Deserialize)]
 pub(super) enum ContainerOrder {
     /// Answer: name and service of each container that uses the volume.
     List,
-    /// Runs a command in one that belongs to these services.
+    /// Runs a command in a container of one of these services.
     Run(BTreeSet<String>, String),
     /// Until `Resume`, the stream's end, or for `LONGEST_STOP` if a container uses the volume.
     Pause,
     /// Fails unless nothing ran since `Pause`.
     Resume,
-    /// With so many seconds until they are killed.
+    /// Stops the containers, with this grace period in seconds.
     Stop(u64),
     Pull(String),
     /// Answer: those of these host paths that do not exist. Version 0.2.0 does not know this request.
     MissingPaths(Vec<String>),
+    /// Like `Pull`. Answer: the error, if there was one. Version 0.2.0 does not know this request.
+    TryPull(String),
 }
 
 /// Numbers are the tokens with which mirrors are sealed.
@@ -80,9 +105,14 @@ pub(super) enum CopierOrder {
     Sync,
     /// To both sides, after the last pass.
     Seal(u64),
+    /// Answer: the disk space that the data of the sending side takes, in bytes.
+    /// Version 0.2.0 does not know this request and the following one.
+    Size,
+    /// Answer: the usable bytes on the disk, and the bytes of the existing mirror, which a transfer reuses or deletes.
+    Space,
 }
 
-/// To servers.
+/// Only servers run restic.
 #[derive(Serialize, Deserialize)]
 pub(super) enum ResticOrder {
     /// Fails if the repository can't be used. `first`: it may not exist yet. Answer: whether room is short.
@@ -95,7 +125,7 @@ pub(super) enum ResticOrder {
         since: u64,
         prune: bool,
     },
-    /// From then on this stream sends the snapshot, not the home's folder.
+    /// From then on this stream sends the snapshot, not the volume's directory.
     Restore(String),
     /// Removes the locks that interrupted jobs on these hosts have left. Answer: [`Unlocked`].
     /// Version 0.2.0 does not know this request and the following ones.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::error::{Result, VolumeError, refused};
 use crate::store::Store;
-use swarmer_core::plan::volumes::{Repository, VOLUMES, Volume, Volumes};
+use swarmer_core::plan::volumes::{RESTORES, Repository, Restores, VOLUMES, Volume, Volumes};
 use swarmer_runtime::pki::{self, DataKey, random};
 
 const SEALED: &str = "a volume's secret";
@@ -25,6 +25,20 @@ pub(crate) async fn change(
     edit: impl FnMut(&mut Volumes) -> Result,
 ) -> Result<Volumes> {
     store.update(VOLUMES, edit).await
+}
+
+/// Reads the record of restores linearizably.
+pub(crate) async fn restores(store: &Store) -> Result<Restores> {
+    store.linearize().await?;
+    Ok(RESTORES.read_or_default(&store.state())?.0)
+}
+
+pub(crate) async fn change_restores(store: &Store, mut edit: impl FnMut(&mut Restores)) -> Result {
+    let edit = |restores: &mut Restores| -> Result {
+        edit(restores);
+        Ok(())
+    };
+    store.update(RESTORES, edit).await.map(drop)
 }
 
 pub(crate) fn find<'v>(all: &'v mut Volumes, name: &str) -> Result<&'v mut Volume> {

@@ -11,3 +11,4 @@ pub(crate) mod stack;
 pub(crate) mod volume;
 mod volume_backups;
 mod volume_pins;
+mod volume_restore;

@@ -8,9 +8,9 @@ use serde_json::{Value, json};
 use super::registry::size;
 use super::volume_backups::{self, companions, names};
 use super::volume_pins;
+use super::volume_restore::{self, RestoreArguments};
 use crate::client::connect::{self, Connect};
-use crate::client::poll::{self, Poll};
-use crate::client::volumes::path;
+use crate::client::volumes::{path, wait_for_job};
 use crate::failure::Failure;
 use crate::terminal::consent;
 use crate::terminal::output;
@@ -47,26 +47,15 @@ pub(crate) enum VolumeCommand {
         volume: String,
         /// The target node. If omitted, the cluster chooses one, and moves the volume even if the downtime will be long
         node: Option<String>,
-        /// Move even if a service leaves data behind in an anonymous volume, or in a volume that is bound to a host path
+        /// Move even if a service leaves data behind in a volume that is anonymous, not pinned, or bound to a host path
         #[arg(long)]
         force: bool,
     },
     /// Back up a volume now. The options also apply to its scheduled backups
     #[command(alias = "copy")]
     Backup(BackupArguments),
-    /// Restore a volume from a backup. Everything written since that backup is lost
-    Restore {
-        /// The name of the volume
-        volume: String,
-        /// The node to restore to. Default: the volume's current node, or any node if that one is lost
-        node: Option<String>,
-        /// Restore this backup instead of the latest. `swarmer volume ls VOLUME` lists the IDs
-        #[arg(long, alias = "copy", value_name = "ID")]
-        backup: Option<String>,
-        /// Do not ask for confirmation. Required when there is no terminal
-        #[arg(long)]
-        yes: bool,
-    },
+    /// Restore a volume from a backup, in place or into a separate volume, or undo a restore
+    Restore(RestoreArguments),
     /// Let the backups expire that are held because a volume shrank, and delete its incomplete backups
     Release {
         /// The name of the volume
@@ -152,19 +141,12 @@ pub(crate) async fn run(command: &VolumeCommand, connect: &Connect<'_>) -> Resul
             path("-copy", &backup.volume),
             schedule(backup)?,
         ),
-        VolumeCommand::Restore {
-            volume,
-            node,
-            backup,
-            yes,
-        } => {
-            let time = confirm_restore(&client, volume, backup.as_deref(), *yes, json).await?;
-            let path = format!("{}{}&time={time}", path("-restore", volume), to(node));
-            (volume, Kind::Restore, path, String::new())
+        VolumeCommand::Restore(restore) => {
+            return volume_restore::run(&client, restore, json).await;
         }
     };
     connect::ask(&client, Request::put(&path, body)).await?;
-    let done = end(&client, volume, kind).await?;
+    let done = wait_for_job(&client, volume, kind).await?;
     report(command, &done, json)?;
     match json {
         true => Ok(()),
@@ -175,25 +157,6 @@ pub(crate) async fn run(command: &VolumeCommand, connect: &Connect<'_>) -> Resul
             &companions(&client, volume).await.unwrap_or_default(),
         ),
     }
-}
-
-/// Returns the time of the backup.
-async fn confirm_restore(
-    client: &AgentClient,
-    volume: &str,
-    id: Option<&str>,
-    yes: bool,
-    json: bool,
-) -> Result<u64, Failure> {
-    let time = chosen(client, volume, id).await?;
-    let mut costs = vec![format!(
-        "The backup was made at {} UTC, {}.",
-        clock::utc(time),
-        ago(time)
-    )];
-    costs.extend(volume_backups::restore_effects(client, volume, time).await?);
-    consent::confirm(&format!("Restore {volume}"), &costs, yes, json)?;
-    Ok(time)
 }
 
 /// Says what has happened to the `others` in the group of the volume that is `done`.
@@ -292,48 +255,6 @@ fn schedule(arguments: &BackupArguments) -> Result<String, Failure> {
         every, to, before, ..
     } = arguments;
     Ok(json!({ "every": every, "to": to, "before": before, "env": env }).to_string())
-}
-
-/// The time of the copy with this id, or of the newest.
-async fn chosen(client: &AgentClient, volume: &str, id: Option<&str>) -> Result<u64, Failure> {
-    let history: VolumeDetails = connect::read(client, &path("", volume)).await?;
-    let id = id.unwrap_or_default();
-    let found = history
-        .backups
-        .iter()
-        .rfind(|backup| backup.snapshot.starts_with(id));
-    let none = || {
-        let found = format!("{volume} has no backup {id}");
-        Failure::not(
-            found.trim_end(),
-            format!("Run `swarmer volume ls {volume}` to list its backups."),
-        )
-    };
-    found.map(|backup| backup.time).ok_or_else(none)
-}
-
-/// Waits for the job. The cluster goes on with it if this command ends.
-async fn end(client: &AgentClient, volume: &str, kind: Kind) -> Result<Summary, Failure> {
-    let poll = async || {
-        let found: Summary = connect::read(client, &path("", volume)).await?;
-        if found.doing == Some(kind) {
-            let bytes = found.bytes.map(|bytes| format!(" (about {})", size(bytes)));
-            let (bytes, action) = (bytes.unwrap_or_default(), kind.participle());
-            return Ok(Poll::Waiting(format!("{volume} is being {action}{bytes}")));
-        }
-        match found.failures.get(&kind) {
-            None => Ok(Poll::Done(found)),
-            Some(failure) => Err(Failure::not(
-                format!("{volume} was not {}: {}", kind.participle(), failure.why),
-                "Run `swarmer volume ls` to see its node and its latest backup.",
-            )),
-        }
-    };
-    let lost = |why| {
-        let next = "The cluster continues the operation in the background. Run `swarmer volume ls` to see the result.";
-        Failure::not(format!("lost contact with the cluster: {why}"), next)
-    };
-    poll::until(None, poll, lost).await
 }
 
 async fn forget(client: &AgentClient, volume: &str, yes: bool, json: bool) -> Result<(), Failure> {

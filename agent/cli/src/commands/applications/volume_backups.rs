@@ -57,7 +57,7 @@ pub(super) async fn restore_effects(
         }
     }
     let mut lines = vec![format!(
-        "Everything written since then is lost in: {}.",
+        "Everything written since then is set aside, and is no longer in: {}.",
         names(&restored)
     )];
     if !services.is_empty() {

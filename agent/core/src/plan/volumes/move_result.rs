@@ -16,6 +16,15 @@ const LONGEST_IDLE: Duration = Duration::from_secs(20);
 const MOST_FAILURES: usize = 3;
 /// The agent's systemd unit has its own instances of these directories.
 const PRIVATE: [&str; 3] = ["/tmp", "/var/tmp", "/dev"];
+/// Parts of the errors with which registries ask for a login.
+const NEEDS_LOGIN: [&str; 6] = [
+    "unauthorized",
+    "denied",
+    "forbidden",
+    "no basic auth",
+    "authentication",
+    "authorization",
+];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TaskStart {
@@ -25,13 +34,12 @@ pub enum TaskStart {
     Failed(String),
 }
 
-/// Whether a node that has failed to pull this image in advance cannot run it either. An image with a digest
-/// was found in a registry, so the task may pull it with a login that only the Swarm has. An image without a
-/// tag is not pulled in advance.
+/// Whether a node cannot run an image that its agent has failed to pull with this `error`. An image with a digest
+/// was found in a registry. If that registry only asks for a login, the task may have one from the Swarm.
 #[must_use]
-pub fn must_be_pulled_in_advance(image: &str) -> bool {
-    let name = image.rsplit('/').next().unwrap_or_default();
-    name.contains(':') && !name.contains('@')
+pub fn prevents_start(image: &str, error: &str) -> bool {
+    let error = error.to_lowercase();
+    !image.contains('@') || !NEEDS_LOGIN.iter().any(|words| error.contains(words))
 }
 
 /// The sources of a service's bind mounts that must exist on its node, as far as an agent can check them.
@@ -141,9 +149,15 @@ mod tests {
 
     #[test]
     fn only_what_an_agent_can_know_is_checked_in_advance() {
-        assert!(must_be_pulled_in_advance("registry:5000/db:1"));
-        assert!(!must_be_pulled_in_advance("registry:5000/db"));
-        assert!(!must_be_pulled_in_advance("db:1@sha256:00"));
+        for (image, error, expected) in [
+            ("db:1", "pull access denied for db", true),
+            ("db:1@sha256:00", "pull access denied for db", false),
+            ("r:5000/db@sha256:00", "no basic auth credentials", false),
+            ("r:5000/db@sha256:00", "manifest unknown", true),
+            ("r:5000/db:1@sha256:00", "connection refused", true),
+        ] {
+            assert_eq!(prevents_start(image, error), expected, "{image}: {error}");
+        }
         let spec = json!({ "TaskTemplate": { "ContainerSpec": { "Mounts": [
             { "Type": "bind", "Source": "/tmpl", "ReadOnly": true },
             { "Type": "bind", "Source": "/tmp/a" },

@@ -20,4 +20,5 @@ pub(crate) mod ui;
 pub(crate) mod upgrades;
 pub(crate) mod volume_backups;
 pub(crate) mod volume_pins;
+pub(crate) mod volume_restores;
 pub(crate) mod volumes;

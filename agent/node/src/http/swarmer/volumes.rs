@@ -1,13 +1,13 @@
-//! `/v1/swarmer/volumes`, for `swarmer volume`. Acts are recorded as wishes and answered at once; `doing` and
-//! `failures` of the volume say how they go.
+//! `/v1/swarmer/volumes`, for `swarmer volume`. Requests are recorded and answered at once. The volume's fields
+//! `doing` and `failures` report their progress.
 
 use serde_json::json;
 
-use crate::http::base::{Api, Outcome, Problem, Reply, Request, parse_uint};
+use crate::http::base::{Api, Outcome, Problem, Reply, Request};
 use crate::http::responses::VolumeDetails;
 use crate::volumes::record;
 use crate::volumes::{VolumeError, backup_state, pinning};
-use swarmer_core::model::{MemberStatus, NodeId, Subject};
+use swarmer_core::model::{NodeId, Subject};
 use swarmer_core::plan::volumes::{Summary, Volume, VolumeRequest};
 use swarmer_runtime::task::{Chain, clock};
 
@@ -47,7 +47,7 @@ async fn named_or_unpinned<'r>(
     Ok((name, kept.ok_or(missing)?))
 }
 
-fn target(api: &Api, request: &Request) -> Result<Option<NodeId>, Problem> {
+pub(super) fn target(api: &Api, request: &Request) -> Result<Option<NodeId>, Problem> {
     let found = |name| super::members::member_named(api, name);
     request.query.some("to").map(found).transpose()
 }
@@ -94,34 +94,19 @@ pub(crate) async fn move_to(api: Api, request: Request) -> Outcome {
     let away = VolumeRequest::Evacuate(preferred.filter_map(|id| id.parse().ok()).collect());
     let wanted = target(&api, &request)?.map_or(away, VolumeRequest::Move);
     let query = &request.query;
-    let is_checked = (query.some("to").is_some() || query.has("check")) && !query.has("force");
+    let is_forced = query.has("force");
+    let is_checked = (query.some("to").is_some() || query.has("check")) && !is_forced;
     pinning::change(api.store(), |pins| {
         pins.checked_moves.retain(|other| other != name);
         pins.checked_moves.extend(is_checked.then(|| name.into()));
+        pins.forced_moves.retain(|other| other != name);
+        pins.forced_moves.extend(is_forced.then(|| name.into()));
     })
     .await?;
     ask(&api, name, &wanted).await
 }
 
-pub(crate) async fn restore(api: Api, request: Request) -> Outcome {
-    let (name, volume) = named(&api, &request).await?;
-    let wanted: Option<u64> = request.query.some("time").map(parse_uint).transpose()?;
-    let mut times = volume.copies.iter().map(|copy| copy.time);
-    let time = times.rfind(|time| wanted.is_none_or(|wanted| wanted == *time));
-    let time = time.ok_or_else(|| {
-        Problem::Missing(format!(
-            "volume {name} has no such backup: list its backups with `swarmer volume ls {name}`"
-        ))
-    })?;
-    let state = api.store().state();
-    let home = volume.home.and_then(|home| state.member(home.node));
-    let lost = home.is_none_or(|home| home.status != MemberStatus::Alive);
-    let to = target(&api, &request)?;
-    tell(&api, &request, format!("restoring volume {name}")).await;
-    ask(&api, name, &VolumeRequest::Restore { time, to, lost }).await
-}
-
-async fn ask(api: &Api, name: &str, wish: &VolumeRequest) -> Outcome {
+pub(super) async fn ask(api: &Api, name: &str, wish: &VolumeRequest) -> Outcome {
     record::change(api.store(), |all| {
         all.ask(name, wish, clock::unix_millis());
         Ok(())

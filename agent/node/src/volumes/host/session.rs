@@ -1,7 +1,8 @@
-//! One stream of orders.
+//! Executes the orders of one stream from a job.
 
 use std::fs;
 use std::io;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -13,7 +14,7 @@ use tokio::sync::mpsc;
 use super::pause::Pause;
 use super::restic::Restic;
 use super::volume_dir::{MIRROR, RESTORED, SENT, VolumeDir};
-use super::{Host, blocking};
+use super::{Host, blocking, disk_space};
 use crate::docker::Containers as _;
 use crate::volumes::copier::{Change, DATA, Mirror, Pass, Sender};
 use crate::volumes::error::{Result, VolumeError, refused};
@@ -24,7 +25,7 @@ use swarmer_runtime::disk;
 use swarmer_runtime::rpc::{FrameSink, FrameStream};
 use swarmer_runtime::task::Chain;
 
-/// For the command before a copy.
+/// The time limit of the command that runs before a backup.
 const COMMAND_TAKES: Duration = Duration::from_hours(1);
 
 struct Session<'h> {
@@ -38,6 +39,14 @@ struct Session<'h> {
 
 fn out_of_turn() -> VolumeError {
     refused("received a volume request in the wrong order")
+}
+
+/// The directory that a stream sends: a `restored` backup, or the volume's data.
+fn source(directory: &VolumeDir, restored: bool) -> PathBuf {
+    match restored {
+        true => directory.path(RESTORED).join(DATA),
+        false => directory.data(),
+    }
 }
 
 impl Host {
@@ -75,6 +84,9 @@ impl Session<'_> {
                 continue;
             }
             let order = serde_json::from_slice(item.get(1..).unwrap_or_default())?;
+            // Services wait for a final pass, so there a lost server must be noticed soon.
+            let is_bulk = matches!(order, Order::Copier(CopierOrder::Pass { live }) if live || self.sends_restored);
+            stream.sink.allow_slow_receiver(is_bulk);
             let answer = tokio::select! {
                 answer = self.obey(order, &mut stream.sink) => answer?,
                 // The job has ended.
@@ -105,8 +117,17 @@ impl Session<'_> {
         match order {
             Order::Look => Ok(json!(self.host.look().await?)),
             Order::Lock(volume, ticket) => {
-                self.shelf = Some(self.host.lock(&volume, ticket).await?);
+                self.shelf = Some(self.host.lock(&volume, ticket, false).await?);
                 Ok(Value::Null)
+            }
+            Order::Scratch(volume, job) => {
+                self.shelf = Some(self.host.lock(&volume, job, true).await?);
+                Ok(Value::Null)
+            }
+            Order::CheckNew(new) => Ok(json!(self.host.check_new(&new).await?)),
+            Order::CreateNew(new) => {
+                let mirror = self.mirror.take().ok_or_else(out_of_turn)?;
+                Ok(json!(self.host.create_new(&new, mirror).await?))
             }
             Order::Folder(order) => self.folder(order).await,
             Order::Containers(order) => self.containers(order).await,
@@ -121,19 +142,21 @@ impl Session<'_> {
     }
 
     async fn folder(&mut self, order: FolderOrder) -> Result<Value> {
-        use FolderOrder::{Adopt, Check, DropMirror, Hold, Install, Release, SetAside};
+        use FolderOrder::{Adopt, Check, DropMirror, Hold, Install, Reinstate, Release, SetAside};
         let (engine, volume) = (&self.host.engine, self.shelf()?.volume.clone());
-        if matches!(order, Adopt(_) | Install(_)) && self.host.leaving.load(Ordering::SeqCst) {
+        if matches!(order, Adopt(_) | Install(_) | Reinstate(_))
+            && self.host.leaving.load(Ordering::SeqCst)
+        {
             return Err(refused("the node is leaving the cluster"));
         }
-        if matches!(order, Adopt(_) | Install(_) | Release)
+        if matches!(order, Adopt(_) | Install(_) | Reinstate(_) | Release)
             && engine.local_volume(&volume).await?.is_none()
         {
             return Err(refused(format!(
                 "volume {volume} is not stored on the node's local disk"
             )));
         }
-        if matches!(order, Hold | Install(_) | SetAside { .. })
+        if matches!(order, Hold | Install(_) | Reinstate(_) | SetAside { .. })
             && let Some(user) = engine.users_of(&volume).await?.first()
         {
             return Err(refused(format!(
@@ -156,6 +179,8 @@ impl Session<'_> {
                 }
                 SetAside { moved } => return Ok(json!(shelf.set_aside(moved)?)),
                 FolderOrder::IsUnwritten => return Ok(json!(shelf.is_unwritten()?)),
+                FolderOrder::Has(mark) => return Ok(json!(shelf.has(mark))),
+                Reinstate(mark) => return Ok(json!(shelf.reinstate(mark)?)),
                 DropMirror => Mirror::remove(&shelf.path(MIRROR))?,
             }
             Ok(Value::Null)
@@ -167,6 +192,7 @@ impl Session<'_> {
         let (engine, shelf) = (&self.host.engine, self.shelf()?);
         match order {
             ContainerOrder::List => {
+                engine.wait_for_starts(&shelf.volume).await?;
                 let users = engine.users_of(&shelf.volume).await?.into_iter();
                 return Ok(users.map(|user| json!([user.name, user.service])).collect());
             }
@@ -198,6 +224,10 @@ impl Session<'_> {
                     engine.stop_container(&user.id, grace).await?;
                 }
             }
+            ContainerOrder::TryPull(image) => {
+                let error = engine.pull(&image).await.err();
+                return Ok(json!(error.map(|error| Chain(&error).to_string())));
+            }
             ContainerOrder::Pull(image) => {
                 // The task pulls it itself, with the login that only the Swarm has.
                 if let Err(error) = engine.pull(&image).await {
@@ -227,6 +257,19 @@ impl Session<'_> {
                 self.mirror = Some(opened.await?);
             }
             CopierOrder::Pass { live } => return Ok(json!(self.pass(live, sink).await?)),
+            CopierOrder::Size => {
+                let restored = self.sends_restored;
+                let used =
+                    move |shelf: &VolumeDir| Ok(json!(disk_space::used(&source(shelf, restored))));
+                return self.on_disk(used).await;
+            }
+            CopierOrder::Space => {
+                let space = |shelf: &VolumeDir| {
+                    let mirror = disk_space::used(&shelf.path(MIRROR));
+                    Ok(json!((disk_space::usable(&shelf.path(""))?, mirror)))
+                };
+                return self.on_disk(space).await;
+            }
             CopierOrder::Sync => self.on_mirror(Mirror::sync).await?,
             CopierOrder::Seal(token) => {
                 let sides = (self.sender.take(), self.mirror.take());
@@ -248,11 +291,7 @@ impl Session<'_> {
         let mut sender = self.sender.take().ok_or_else(out_of_turn)?;
         let ((queue, mut items), restored) = (mpsc::channel(4), self.sends_restored);
         let reading = self.on_disk(move |shelf| {
-            let folder = match restored {
-                true => shelf.path(RESTORED).join(DATA),
-                false => shelf.data(),
-            };
-            let pass = sender.pass(&folder, live, &mut |changes| {
+            let pass = sender.pass(&source(shelf, restored), live, &mut |changes| {
                 let item = postcard::to_io(&changes, vec![CHANGES]).map_err(io::Error::other)?;
                 queue.blocking_send(item).map_err(io::Error::other)
             })?;

@@ -11,7 +11,7 @@ use swarmer_core::plan::volumes::{Node, Service};
 use swarmer_runtime::task::clock;
 
 const POLL: Duration = Duration::from_millis(40);
-/// Beyond a service's grace period: an engine syncs its disk when a container ends.
+/// The wait in addition to a service's grace period. An engine syncs its disk when a container ends.
 const ENDS_WITHIN: Duration = Duration::from_secs(60);
 
 impl Work {
@@ -40,7 +40,7 @@ impl Work {
         self.services.iter().any(|one| one.name == service)
     }
 
-    /// Nothing but the label's loss stops containers.
+    /// Fails if a container uses the volume that removing the label would not stop.
     pub(super) async fn check_users(&self, home: &mut Link) -> Result {
         let users: Vec<(String, String)> = home.containers(ContainerOrder::List).await?;
         match users.iter().find(|(_, service)| !self.is_pinned(service)) {
@@ -53,7 +53,7 @@ impl Work {
         }
     }
 
-    /// Afterwards no container runs on these homes' folders, and none can start (V2).
+    /// Afterwards no container runs on the directories of these owners, and none can start (V2).
     pub(super) async fn stop_services(&mut self, homes: Vec<&mut Link>) -> Result {
         self.commit(|_, volume| volume.stopped = true).await?;
         in_sequence(|| self.label(false)).await?;
@@ -65,6 +65,8 @@ impl Work {
             }
             self.wait_for_tasks(home).await?;
             home.folder::<()>(FolderOrder::Hold).await?;
+            // A container may have mounted the directory just before it was taken away.
+            self.wait_for_tasks(home).await?;
         }
         Ok(())
     }
@@ -112,10 +114,10 @@ impl Work {
         self.commit(|_, volume| volume.stopped = false).await
     }
 
-    /// No node but the home has a volume's label afterwards.
+    /// Removes the volumes' labels from all nodes, except from their owners if `homes` is set.
     async fn label(&self, homes: bool) -> Result {
         let engine = &self.context.engine;
-        // Read first: what a later job does to a node then makes this one's change fail.
+        // The nodes are read first, so that this update fails if a later job has changed them.
         let listed = engine.listed_nodes().await?;
         self.check_ticket().await?;
         let mut changes = Vec::new();

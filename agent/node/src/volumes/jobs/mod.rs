@@ -1,11 +1,15 @@
-//! What takes several steps with the volumes of a service. A job may end at any of them: the record then still
-//! names a home that has all data, and the next job labels it.
+//! The jobs that work on the volumes of a service in several steps. A job may end at any step: the record then
+//! still names an owner that has all data, and the next job gives that node its label.
 
 mod backup;
 mod labels;
 mod move_result;
 mod moving;
+mod restore;
+mod separate_restore;
 mod transfer;
+
+pub(super) use separate_restore::SeparateRestores;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,24 +28,24 @@ use swarmer_core::plan::volumes::{Failure, Home, Job, Node, Service, Volume};
 use swarmer_runtime::pki::{DataKey, random};
 use swarmer_runtime::task::{Chain, clock};
 
-/// What jobs use of this server.
+/// The parts of this server that jobs use.
 pub(crate) struct Context {
     pub(crate) node: NodeId,
     pub(crate) store: Arc<Store>,
     pub(crate) engine: Arc<LocalEngine>,
-    /// To any member's RPC port.
+    /// The client configuration for the RPC port of any member.
     pub(crate) tls: Arc<ClientConfig>,
     pub(crate) key: DataKey,
     pub(crate) images: Option<Images>,
 }
 
-/// A job that the record has given its volumes.
+/// A running job. The record reserves its volumes for it.
 pub(super) struct Work {
     pub(super) context: Arc<Context>,
     pub(super) ticket: u64,
-    /// As of the job's last change.
+    /// The job's volumes, as of its last change to them.
     pub(super) volumes: BTreeMap<String, Volume>,
-    /// Those that are pinned to them.
+    /// The services that are pinned to these volumes.
     pub(super) services: Vec<Service>,
     pub(super) nodes: Vec<Node>,
 }
@@ -60,6 +64,7 @@ impl Work {
                 time,
                 lost,
             } => self.restore(keeper, to, time, lost).await,
+            Job::Undo(time) => self.undo(time).await,
             Job::SetAside(name, node) => self.set_aside(&name, node).await,
         };
         let failure = done.err().map(|error| Failure {
@@ -77,11 +82,19 @@ impl Work {
         }
     }
 
+    /// Gives the owners their labels while another job backs the volumes up. A backup never takes a directory away,
+    /// so this shares its job ID and its locks. After a failure the coordinator tries again.
+    pub(super) async fn label_during_backup(mut self) {
+        if let Err(error) = self.start_services().await {
+            tracing::debug!(volumes = self.names(), %error, "cannot label the owner during a backup");
+        }
+    }
+
     fn names(&self) -> String {
         self.volumes.keys().cloned().collect::<Vec<_>>().join(", ")
     }
 
-    /// Changes all its volumes at once, if they are still this job's.
+    /// Changes all volumes of the job at once, unless another job has taken them over.
     async fn commit(&mut self, edit: impl Fn(&str, &mut Volume)) -> Result {
         let all = record::change(&self.context.store, |all| {
             for name in self.volumes.keys() {
@@ -109,7 +122,7 @@ impl Work {
             .ok_or(VolumeError::Replaced)
     }
 
-    /// While the link is open, no later job does anything with the volume on that node.
+    /// Opens a stream to the node. While it is open, no later job can work on the volume there.
     async fn link(&self, node: NodeId, volume: &str) -> Result<Link> {
         let mut link = Link::open(&self.context.store, &self.context.tls, node).await?;
         link.ask::<()>(Order::Lock(volume.to_owned(), self.ticket))
@@ -118,7 +131,7 @@ impl Work {
         Ok(link)
     }
 
-    /// Fails unless the home has its folder.
+    /// Opens a stream to the volume's owner. Fails unless the owner has the directory.
     async fn link_home(&self, name: &str) -> Result<Link> {
         let home = self
             .volumes
@@ -131,7 +144,7 @@ impl Work {
         Ok(link)
     }
 
-    /// For `swarmer why`.
+    /// Records an event for `swarmer why`.
     async fn tell(&self, what: String, seen: String) {
         tracing::info!("{what}");
         let service = self.services.first().map(|service| service.name.clone());

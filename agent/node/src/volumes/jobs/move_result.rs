@@ -5,14 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::Work;
-use super::transfer::Transfer;
+use super::transfer::{Transfer, check_space};
 use crate::docker::EngineError;
-use crate::peers::inventory;
-use crate::volumes::error::{Result, refused};
+use crate::volumes::error::{Result, VolumeError, refused};
+use crate::volumes::link::Link;
 use crate::volumes::orders::{ContainerOrder, FolderOrder};
+use swarmer_core::model::NodeId;
 use swarmer_core::plan::docker::json::string;
 use swarmer_core::plan::volumes::{
-    LONGEST_START, Node, TaskStart, Volume, must_be_pulled_in_advance, required_host_paths,
+    LONGEST_START, Node, Service, TaskStart, Volume, prevents_start, required_host_paths,
     task_start,
 };
 use swarmer_runtime::task::clock;
@@ -24,40 +25,55 @@ const RUNS_FOR: Duration = Duration::from_secs(2);
 /// The services that were running before a move, each with the IDs of the tasks that it had then.
 pub(super) type RunningServices = BTreeMap<String, BTreeSet<String>>;
 
+fn unless_old(checked: Result) -> Result {
+    match checked {
+        Err(VolumeError::OldNode(_)) => Ok(()),
+        other => other,
+    }
+}
+
 impl Work {
-    /// Fails if the new node lacks an image or a host path. Nodes of version 0.2.0 cannot be asked, and pass.
-    pub(super) async fn check_new_node(&self, transfer: &Transfer) -> Result {
-        let (id, node) = (transfer.to.node, &transfer.to.name);
-        let services = || self.services.iter().filter(|one| one.replicas != Some(0));
-        let images = services().map(|service| service.image.clone());
-        let images: Vec<_> = images
-            .filter(|one| must_be_pulled_in_advance(one))
-            .collect();
-        if !images.is_empty()
-            && let Some(found) = inventory::collect(&self.context.store, &images)
-                .await
-                .get(&id)
-            && let Some((image, _)) = found.images.iter().find(|(_, is_there)| !**is_there)
-        {
-            return Err(refused(format!(
-                "node {node} does not have the image {image} and cannot pull it: push the image to a registry, or pull it on {node}"
-            )));
+    /// Fails if the new node lacks disk space, an image or a host path. Nodes of version 0.2.0 cannot be asked, and
+    /// pass. Each check has its own streams, because a request that a node does not know ends the stream.
+    pub(super) async fn check_new_node(&self, to: NodeId) -> Result {
+        let moving = self.volumes.iter().filter(|(_, volume)| !volume.is_on(to));
+        let moving: Vec<&str> = moving.map(|(name, _)| name.as_str()).collect();
+        let Some(volume) = moving.first() else {
+            return Ok(());
+        };
+        let (mut sources, mut targets) = (Vec::new(), Vec::new());
+        for name in &moving {
+            sources.push(self.link_home(name).await?);
+            targets.push(self.link(to, name).await?);
         }
-        for name in services().map(|service| &service.name) {
-            let paths = required_host_paths(&self.context.engine.inspect_service_spec(name).await?);
-            if paths.is_empty() {
-                continue;
-            }
-            // A request that the node does not know ends the stream, so this one gets its own.
-            let mut link = self.link(id, &transfer.volume).await?;
-            let missing = link.containers::<Vec<String>>(ContainerOrder::MissingPaths(paths));
-            if let Some(path) = missing.await.unwrap_or_default().first() {
-                return Err(refused(format!(
-                    "service {name} mounts the host path {path}, which does not exist on node {node}: create it there first"
-                )));
-            }
+        unless_old(check_space(&moving.join(", "), &mut sources, &mut targets).await)?;
+        for service in self.services.iter().filter(|one| one.replicas != Some(0)) {
+            unless_old(
+                self.check_service(service, self.link(to, volume).await?)
+                    .await,
+            )?;
         }
         Ok(())
+    }
+
+    async fn check_service(&self, service: &Service, mut link: Link) -> Result {
+        let (Service { name, image, .. }, node) = (service, link.name.clone());
+        let error: Option<String> = link
+            .containers(ContainerOrder::TryPull(image.clone()))
+            .await?;
+        if let Some(error) = error.filter(|error| prevents_start(image, error)) {
+            let error = &error[..error.floor_char_boundary(400)];
+            return Err(refused(format!(
+                "node {node} does not have the image {image} and cannot pull it ({error}): push the image to a registry, or pull it on {node}"
+            )));
+        }
+        let paths = required_host_paths(&self.context.engine.inspect_service_spec(name).await?);
+        let missing: Vec<String> = link.containers(ContainerOrder::MissingPaths(paths)).await?;
+        missing.first().map_or(Ok(()), |path| {
+            Err(refused(format!(
+                "service {name} mounts the host path {path}, which does not exist on node {node}: create it there first"
+            )))
+        })
     }
 
     /// A service that is not running before the move does not have to run after it.

@@ -1,14 +1,15 @@
-//! Moves and restores volumes. Both give them a new owner, with the data of the previous owner or of a backup.
+//! Moves volumes to a new owner.
+
+use std::collections::BTreeMap;
 
 use super::Work;
 use super::move_result::RunningServices;
 use super::transfer::{Transfer, catch_up_for_move};
 use crate::volumes::error::{Result, refused};
 use crate::volumes::link::Link;
-use crate::volumes::orders::{ContainerOrder, FolderOrder, Order, ResticOrder};
-use crate::volumes::record;
-use swarmer_core::model::{MemberStatus, NodeId, duration};
-use swarmer_core::plan::volumes::{Home, Kind};
+use crate::volumes::orders::{ContainerOrder, FolderOrder};
+use swarmer_core::model::{NodeId, duration};
+use swarmer_core::plan::volumes::{Home, Kind, Node, Volume, left_behind};
 use swarmer_runtime::pki::random;
 use swarmer_runtime::task::{Chain, clock};
 
@@ -23,6 +24,9 @@ async fn retire(owners: Vec<&mut Link>) {
 impl Work {
     /// An `urgent` move evacuates a node. It is not checked, and never moves back.
     pub(super) async fn move_to(&mut self, to: NodeId, urgent: bool) -> Result {
+        if !urgent {
+            self.check_new_node(to).await?;
+        }
         let mut transfers = Vec::new();
         for (name, volume) in &self.volumes {
             if !volume.is_on(to) {
@@ -41,10 +45,8 @@ impl Work {
             first.to.name
         );
         self.pull_images(first).await?;
-        if !urgent {
-            self.check_new_node(first).await?;
-        }
         catch_up_for_move(&mut transfers, urgent).await?;
+        self.before_change(None).await?;
         let previous = self.volumes.clone();
         let running = match urgent {
             true => RunningServices::new(),
@@ -56,7 +58,7 @@ impl Work {
             .await?;
         for transfer in &mut transfers {
             transfer.pass(false).await?;
-            // Fails if a container was just starting when the folder was taken away.
+            // Fails if a container was just starting when the directory was taken away.
             transfer.from.folder::<()>(FolderOrder::Hold).await?;
         }
         self.install(&mut transfers).await?;
@@ -86,6 +88,7 @@ impl Work {
         retire(transfers.iter_mut().map(|one| &mut one.from).collect()).await;
         self.tell(what, format!("its services were stopped for {away}"))
             .await;
+        self.report_left_behind(&previous).await;
         failure.map_or(started, |why| {
             Err(refused(format!(
                 "{why}. The volume stays there, because it may have been written to or its previous node accepts no tasks. Fix the service, or move the volume again"
@@ -93,67 +96,23 @@ impl Work {
         })
     }
 
-    pub(super) async fn restore(
-        &mut self,
-        keeper: NodeId,
-        to: NodeId,
-        time: u64,
-        lost: bool,
-    ) -> Result {
-        // One that the service got later stays as it is.
-        self.volumes
-            .retain(|_, volume| volume.copies.iter().any(|copy| copy.time == time));
-        let mut transfers = Vec::new();
-        for (name, volume) in &self.volumes {
-            let copy = volume.copies.iter().find(|copy| copy.time == time);
-            let snapshot = copy
-                .ok_or_else(|| refused("the backup no longer exists"))?
-                .snapshot
-                .clone();
-            let environment = record::environment(&self.context.key, volume, &volume.repository)?;
-            let mut from = self.link(keeper, name).await?;
-            from.ask::<()>(Order::Restic(environment, ResticOrder::Restore(snapshot)))
-                .await?;
-            let mut transfer = Transfer::begin(name, from, self.link(to, name).await?).await?;
-            transfer.pass(false).await?;
-            self.pull_images(&mut transfer).await?;
-            transfers.push(transfer);
-        }
-        let (state, mut homes) = (self.context.store.state(), Vec::new());
-        for (name, volume) in &self.volumes {
-            let home = volume
-                .home
-                .as_ref()
-                .and_then(|home| state.member(home.node));
-            if home.is_some_and(|home| home.status == MemberStatus::Alive) {
-                homes.extend(self.link_home(name).await.ok());
+    /// Records an event for the data that a forced move or an evacuation has left on the previous owner.
+    async fn report_left_behind(&self, previous: &BTreeMap<String, Volume>) {
+        let was_owner = |node: &&Node| previous.values().any(|volume| volume.is_on(node.id));
+        let is_owner = |node: &&Node| self.volumes.values().any(|volume| volume.is_on(node.id));
+        let moves = |volume: &str| previous.contains_key(volume);
+        for node in &self.nodes {
+            let data = left_behind(self.services.iter(), moves, node);
+            let data: Vec<String> = data.iter().map(ToString::to_string).collect();
+            if was_owner(&node) && !is_owner(&node) && !data.is_empty() {
+                let (names, node) = (self.names(), &node.name);
+                let what = format!("the move of volume {names} left other data on {node}");
+                self.tell(what, data.join("; ")).await;
             }
         }
-        if let Some(home) = homes
-            .first()
-            .filter(|_| lost && homes.len() == transfers.len())
-        {
-            let name = &home.name;
-            return Err(refused(format!(
-                "the restore was cancelled: node {name} is reachable again, and its data stays in use"
-            )));
-        }
-        for home in &mut homes {
-            self.check_users(home).await?;
-        }
-        self.stop_services(homes.iter_mut().collect()).await?;
-        self.install(&mut transfers).await?;
-        let what = format!(
-            "volume {} was restored on {}",
-            self.names(),
-            state.name_of(to)
-        );
-        self.tell(what, format!("from the backup of {} UTC", clock::utc(time)))
-            .await;
-        self.start_services().await
     }
 
-    async fn pull_images(&self, transfer: &mut Transfer) -> Result {
+    pub(super) async fn pull_images(&self, transfer: &mut Transfer) -> Result {
         for service in &self.services {
             let order = ContainerOrder::Pull(service.image.clone());
             transfer.to.containers::<()>(order).await?;
@@ -161,8 +120,8 @@ impl Work {
         Ok(())
     }
 
-    /// The home changes when the new one has all on its disk (V2).
-    async fn install(&mut self, transfers: &mut [Transfer]) -> Result {
+    /// Changes the owner, after the new owner has all data on its disk (V2).
+    pub(super) async fn install(&mut self, transfers: &mut [Transfer]) -> Result {
         let mark = random::u64();
         for transfer in &mut *transfers {
             let before = transfer.to.folder(FolderOrder::Install(mark)).await?;

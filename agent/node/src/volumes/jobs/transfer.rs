@@ -6,6 +6,7 @@ use crate::volumes::copier::Pass;
 use crate::volumes::error::{Result, refused};
 use crate::volumes::link::Link;
 use crate::volumes::orders::{ContainerOrder, CopierOrder};
+use swarmer_core::model::size;
 use swarmer_core::plan::volumes::{
     LONGEST_STOP, WriteActivity, final_pass_refusal, is_last_live_pass,
 };
@@ -67,6 +68,24 @@ impl Transfer {
         let token = random::u64();
         self.to.copier::<()>(CopierOrder::Seal(token)).await?;
         self.from.copier(CopierOrder::Seal(token)).await
+    }
+}
+
+/// Fails unless the data of all `sources` fits on one node, to which `targets` has a link for each volume.
+pub(super) async fn check_space(names: &str, sources: &mut [Link], targets: &mut [Link]) -> Result {
+    let (mut needed, mut usable) = (0_u64, 0);
+    for (source, target) in sources.iter_mut().zip(&mut *targets) {
+        let (free, mirror): (u64, u64) = target.copier(CopierOrder::Space).await?;
+        let bytes: u64 = source.copier(CopierOrder::Size).await?;
+        (needed, usable) = (needed.saturating_add(bytes.saturating_sub(mirror)), free);
+    }
+    match targets.first().filter(|_| needed > usable) {
+        None => Ok(()),
+        Some(Link { name: node, .. }) => Err(refused(format!(
+            "the disk of node {node} is too full: the data of {names} needs {}, but only {} can be used there. Free some space, or choose another node",
+            size(needed),
+            size(usable)
+        ))),
     }
 }
 

@@ -8,12 +8,10 @@ use super::process::Weight;
 use super::{ENDS_WITHIN, Restic, timeout};
 use crate::volumes::copier::remove_all;
 use crate::volumes::error::{Result, refused};
-use crate::volumes::host::blocking;
 use crate::volumes::host::volume_dir::RESTORED;
+use crate::volumes::host::{blocking, disk_space};
 use swarmer_core::model::size;
 
-/// A tenth of the disk stays free for the node's services and state, but at most this many bytes.
-const RESERVED: u64 = 2 * 1024 * 1024 * 1024;
 const SPACE_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Restic<'_> {
@@ -64,9 +62,7 @@ impl Restic<'_> {
     }
 
     fn usable_space(&self) -> Result<u64> {
-        let disk = rustix::fs::statvfs(self.directory.path("")).map_err(std::io::Error::from)?;
-        let bytes = |blocks: u64| blocks.saturating_mul(disk.f_frsize);
-        Ok(bytes(disk.f_bavail).saturating_sub(RESERVED.min(bytes(disk.f_blocks) / 10)))
+        Ok(disk_space::usable(&self.directory.path(""))?)
     }
 
     async fn disk_is_full(&self) -> String {

@@ -54,9 +54,7 @@ impl Work {
         let environment = record::environment(&self.context.key, volume, repository)?;
         let mut link = self.link(attempt.server, attempt.volume).await?;
         match link.ask(Order::Restic(environment, order)).await {
-            Err(error) if error.to_string().contains("unknown variant") => {
-                Err(refused(format!("{}: {OLD_SERVER}", link.name)))
-            }
+            Err(VolumeError::OldNode(_)) => Err(refused(format!("{}: {OLD_SERVER}", link.name))),
             answer => answer,
         }
     }

@@ -1,0 +1,60 @@
+//! Measures how much disk space a directory takes, and how much a disk has left. All functions block.
+
+use std::collections::HashSet;
+use std::fs;
+use std::io;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
+
+/// A tenth of the disk stays free for the node's services and state, but at most this many bytes.
+const RESERVED: u64 = 2 * 1024 * 1024 * 1024;
+
+/// The bytes that volumes may still use on the disk of `path`.
+pub(super) fn usable(path: &Path) -> io::Result<u64> {
+    let disk = rustix::fs::statvfs(path)?;
+    let bytes = |blocks: u64| blocks.saturating_mul(disk.f_frsize);
+    Ok(bytes(disk.f_bavail).saturating_sub(RESERVED.min(bytes(disk.f_blocks) / 10)))
+}
+
+/// The bytes that the content of `directory` takes, like `du`: holes do not count, and hard links count once.
+/// The directory may be in use, so whatever cannot be read is left out.
+pub(super) fn used(directory: &Path) -> u64 {
+    let (mut pending, mut linked, mut bytes) = (vec![directory.to_owned()], HashSet::new(), 0_u64);
+    while let Some(directory) = pending.pop() {
+        for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
+            let Ok(about) = entry.metadata() else {
+                continue;
+            };
+            if about.is_dir() {
+                pending.push(entry.path());
+            }
+            if about.is_dir() || about.nlink() == 1 || linked.insert(about.ino()) {
+                // Blocks that are preallocated beyond the end of a file are not copied.
+                let allocated = about.blocks().saturating_mul(512);
+                bytes = bytes.saturating_add(allocated.min(about.len().next_multiple_of(4096)));
+            }
+        }
+    }
+    bytes
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn holes_and_further_links_take_no_space() {
+        let root = tempfile::tempdir().unwrap();
+        let path = |name: &str| root.path().join(name);
+        fs::create_dir(path("a")).unwrap();
+        fs::write(path("a/rows"), vec![1; 1_000_000]).unwrap();
+        fs::hard_link(path("a/rows"), path("again")).unwrap();
+        std::os::unix::fs::symlink("a", path("link")).unwrap();
+        fs::File::create(path("sparse"))
+            .unwrap()
+            .set_len(1 << 30)
+            .unwrap();
+        assert!((1_000_000..1_100_000).contains(&used(root.path())));
+        assert_eq!(used(&path("missing")), 0);
+    }
+}

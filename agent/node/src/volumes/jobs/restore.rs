@@ -1,0 +1,224 @@
+//! Restores volumes in place, and undoes that. The directories that a restore replaces are set aside on their
+//! node, and an undo puts them back into use.
+
+use std::collections::BTreeMap;
+
+use super::Work;
+use super::transfer::Transfer;
+use crate::volumes::error::{Result, VolumeError, refused};
+use crate::volumes::link::Link;
+use crate::volumes::orders::{FolderOrder, Order, ResticOrder};
+use crate::volumes::record;
+use swarmer_core::model::{MemberStatus, NodeId};
+use swarmer_core::plan::volumes::{Home, Kind, Pins, RESTORES, UndoPoint, Volumes, VolumesInput};
+use swarmer_runtime::task::clock;
+
+impl Work {
+    /// Restores the backup of this `time` on the node `to`. `server` runs restic. `lost` means that the owner was
+    /// unreachable when the restore was requested.
+    pub(super) async fn restore(
+        &mut self,
+        server: NodeId,
+        to: NodeId,
+        time: u64,
+        lost: bool,
+    ) -> Result {
+        // A volume that the service got after this backup stays as it is.
+        self.volumes
+            .retain(|_, volume| volume.copies.iter().any(|copy| copy.time == time));
+        let mut transfers = Vec::new();
+        for (name, volume) in &self.volumes {
+            let backup = volume.copies.iter().find(|backup| backup.time == time);
+            let backup = backup.ok_or_else(|| refused("the backup no longer exists"))?;
+            let environment = record::environment(&self.context.key, volume, &volume.repository)?;
+            let mut from = self.link(server, name).await?;
+            let order = ResticOrder::Restore(backup.snapshot.clone());
+            from.ask::<()>(Order::Restic(environment, order)).await?;
+            let mut transfer = Transfer::begin(name, from, self.link(to, name).await?).await?;
+            transfer.pass(false).await?;
+            self.pull_images(&mut transfer).await?;
+            transfers.push(transfer);
+        }
+        let mut owners = self.reachable_owners().await?;
+        if let Some(owner) = owners
+            .values()
+            .next()
+            .filter(|_| lost && owners.len() == transfers.len())
+        {
+            let name = &owner.name;
+            return Err(refused(format!(
+                "the restore was cancelled: node {name} is reachable again, and its data stays in use"
+            )));
+        }
+        self.before_change(Some(&self.undo_point(time).await?))
+            .await?;
+        self.stop_services(owners.values_mut().collect()).await?;
+        self.install(&mut transfers).await?;
+        let node = self.context.store.state().name_of(to);
+        let what = format!("volume {} was restored on {node}", self.names());
+        self.tell(what, format!("from the backup of {} UTC", clock::utc(time)))
+            .await;
+        self.start_services().await
+    }
+
+    fn is_alive(&self, node: NodeId) -> bool {
+        let status = self
+            .context
+            .store
+            .state()
+            .member(node)
+            .map(|one| one.status);
+        status == Some(MemberStatus::Alive)
+    }
+
+    /// Links to the owners that are reachable and have their directories, by volume. Fails if a container that
+    /// the job cannot stop uses one of them.
+    async fn reachable_owners(&self) -> Result<BTreeMap<String, Link>> {
+        let mut owners = BTreeMap::new();
+        for (name, volume) in &self.volumes {
+            if volume
+                .home
+                .as_ref()
+                .is_some_and(|home| self.is_alive(home.node))
+                && let Ok(mut owner) = self.link_home(name).await
+            {
+                self.check_users(&mut owner).await?;
+                owners.insert(name.clone(), owner);
+            }
+        }
+        Ok(owners)
+    }
+
+    /// Whether the node has the directory with the owner's mark, in use or set aside.
+    async fn has_directory(&self, name: &str, owner: &Home) -> Result<bool> {
+        let mut link = self.link(owner.node, name).await?;
+        link.folder(FolderOrder::Has(owner.mark)).await
+    }
+
+    /// Describes the directories that a restore is about to replace. An unreachable owner sets its directory aside
+    /// when it returns. An owner of version 0.2.0 would not find the directory again.
+    async fn undo_point(&self, backup: u64) -> Result<UndoPoint> {
+        let mut point = UndoPoint {
+            time: clock::unix_millis(),
+            backup,
+            ..UndoPoint::default()
+        };
+        for (name, volume) in &self.volumes {
+            let Some(owner) = &volume.home else { continue };
+            let is_kept = !self.is_alive(owner.node)
+                || match self.has_directory(name, owner).await {
+                    Err(VolumeError::OldNode(_)) => false,
+                    answer => answer.unwrap_or(true),
+                };
+            point
+                .previous
+                .extend(is_kept.then(|| (name.clone(), owner.clone())));
+        }
+        Ok(point)
+    }
+
+    /// Every job calls this before it gives the volumes other directories.
+    pub(super) async fn before_change(&self, new: Option<&UndoPoint>) -> Result {
+        self.check_ticket().await?;
+        let store = &self.context.store;
+        record::change_restores(store, |all| all.before_change(&self.volumes, new)).await
+    }
+
+    /// Returns the owners that the volumes have after the undo of the restore at `time`.
+    async fn previous_owners(&self, time: u64) -> Result<BTreeMap<String, Home>> {
+        let (restores, _) = RESTORES.read_or_default(&self.context.store.state())?;
+        let point = restores.undo_points.iter().find(|point| point.time == time);
+        let point = point.ok_or_else(|| refused("the restore is no longer recorded"))?;
+        let view = VolumesInput {
+            volumes: &Volumes {
+                volumes: self.volumes.clone(),
+            },
+            pins: &Pins::default(),
+            services: &self.services,
+            nodes: &self.nodes,
+            now: clock::unix_millis(),
+        };
+        let owners = point.owners(&view).map_err(refused)?;
+        for (name, owner) in &owners {
+            if !self.has_directory(name, owner).await? {
+                return Err(refused(format!(
+                    "node {} does not find the directory that volume {name} had before the restore. It was deleted, or was set aside by version 0.2.0: look for swarmer-volumes/{name}/aside-* in Docker's data directory, or restore a backup",
+                    owner.name
+                )));
+            }
+        }
+        Ok(owners)
+    }
+
+    /// Undoes the restore that was made at `time`. The data that is in use now is set aside (V4).
+    pub(super) async fn undo(&mut self, time: u64) -> Result {
+        let previous = self.previous_owners(time).await?;
+        let mut links = Vec::new();
+        for (name, owner) in &previous {
+            let mut link = self.link(owner.node, name).await?;
+            self.check_users(&mut link).await?;
+            links.push(link);
+        }
+        let mut present = self.reachable_owners().await?;
+        self.before_change(None).await?;
+        self.stop_services(present.values_mut().collect()).await?;
+        let mut replaced: Vec<(String, String, Option<String>)> = Vec::new();
+        for ((name, owner), link) in previous.iter().zip(&mut links) {
+            self.wait_for_tasks(link).await?;
+            let place = link.folder(FolderOrder::Reinstate(owner.mark)).await?;
+            replaced.push((name.clone(), link.name.clone(), place));
+        }
+        self.commit(|name, volume| {
+            // A job that takes over from this one must not undo the restore again.
+            volume.wish.take_if(|wish| wish.kind() == Kind::Restore);
+            if let Some(owner) = previous.get(name) {
+                volume.home = Some(owner.clone());
+            }
+        })
+        .await?;
+        let started = self.start_services().await;
+        for (name, mut link) in present {
+            if previous
+                .get(&name)
+                .is_some_and(|owner| owner.node != link.node)
+            {
+                // After a failure, a cleanup job sets the directory aside.
+                let place = link.folder(FolderOrder::SetAside { moved: false }).await;
+                replaced.push((name, link.name, place.unwrap_or_default()));
+            }
+        }
+        self.report_undo(time, &previous, replaced).await?;
+        started
+    }
+
+    /// `replaced` has the volume, the node and the path of each directory that was set aside.
+    async fn report_undo(
+        &self,
+        time: u64,
+        restored: &BTreeMap<String, Home>,
+        replaced: Vec<(String, String, Option<String>)>,
+    ) -> Result {
+        let mut places = Vec::new();
+        for (name, node, place) in replaced {
+            places.extend(place.as_ref().map(|place| format!("{node}:{place}")));
+            self.tell_aside(&name, &node, place).await;
+        }
+        let names = Vec::from_iter(restored.keys().cloned()).join(", ");
+        let seen = format!(
+            "the data from before {} UTC is in use again",
+            clock::utc(time)
+        );
+        self.tell(format!("the restore of volume {names} was undone"), seen)
+            .await;
+        record::change_restores(&self.context.store, |all| {
+            for point in all
+                .undo_points
+                .iter_mut()
+                .filter(|point| point.time == time)
+            {
+                point.set_aside.clone_from(&places);
+            }
+        })
+        .await
+    }
+}
