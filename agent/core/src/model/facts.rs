@@ -61,6 +61,8 @@ pub const SWARM_GENERATION: &str = "swarm_generation";
 pub const SWARM_NODE: &str = "swarm_node";
 /// The local volumes that have data or are in use, as `plan::services::volumes` writes them.
 pub const VOLUMES: &str = "volumes";
+/// The anonymous volumes in which this node's tasks have data, as a JSON list of `plan::volumes::ImmovableMount`.
+pub const VOLUMES_ANONYMOUS: &str = "volumes_anonymous";
 /// Of servers: the pinned volumes, as JSON of `plan::volumes::Summary`.
 pub const VOLUMES_PINNED: &str = "volumes_pinned";
 /// Of servers: the problems of backups, as a JSON object from volume names to `plan::volumes::BackupHealth`.

@@ -3,7 +3,8 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::PathBuf;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
 
 use serde_json::Value;
 
@@ -15,23 +16,69 @@ use swarmer_core::plan::volumes::ImmovableMount;
 
 /// These file system types keep nothing on this node's disks.
 const NOT_ON_DISK: [&str; 7] = ["nfs", "nfs4", "cifs", "smb3", "ceph", "glusterfs", "tmpfs"];
+/// The search for data in a volume ends after this many directory entries.
+const MAX_VISITED: usize = 1000;
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct RealMounts {
     /// The volumes that have a driver or options.
     pub with_options: BTreeSet<String>,
-    /// Each with the directory in which Docker provides it.
-    pub immovable: Vec<(ImmovableMount, PathBuf)>,
+    pub immovable: Vec<(ImmovableMount, Directory)>,
+}
+
+/// The directory in which Docker provides a volume.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Directory {
+    path: PathBuf,
+    /// The empty files and directories that Docker has created in it for the container's other mounts.
+    mount_points: Vec<PathBuf>,
+}
+
+impl Directory {
+    fn of(volume: &Value, target: &str, container: &Value) -> Self {
+        let path = PathBuf::from(string(&volume["Mountpoint"]));
+        let nested = items(&container["Mounts"]).filter_map(|mount| {
+            let below = Path::new(string(&mount["Destination"])).strip_prefix(target);
+            Some(path.join(below.ok()?))
+        });
+        Self {
+            mount_points: nested.collect(),
+            path,
+        }
+    }
+
+    /// Whether it contains a file. Empty directories and sockets are not data. A tree that cannot be read, or
+    /// that is too large to search, counts as data.
+    fn has_data(&self) -> bool {
+        let (mut pending, mut visited) = (vec![self.path.clone()], 0);
+        while let Some(directory) = pending.pop() {
+            let entries = match fs::read_dir(directory) {
+                Ok(entries) => entries,
+                Err(error) if error.kind() == ErrorKind::NotFound => continue,
+                Err(_) => return true,
+            };
+            for entry in entries.flatten() {
+                visited += 1;
+                match entry.file_type() {
+                    _ if visited > MAX_VISITED => return true,
+                    _ if self.mount_points.contains(&entry.path()) => {}
+                    Ok(kind) if kind.is_dir() => pending.push(entry.path()),
+                    Ok(kind) if kind.is_file() => return true,
+                    _ => {}
+                }
+            }
+        }
+        false
+    }
 }
 
 impl RealMounts {
-    /// The immovable mounts that are not empty, in a fixed order. This blocks.
+    /// The immovable mounts that have data, in a fixed order. This blocks.
     #[must_use]
     pub fn with_data(&self) -> Vec<ImmovableMount> {
         let used = self.immovable.iter().filter(|(mount, directory)| {
             // The agent's mount namespace may not show what Docker has mounted on a bound volume.
-            mount.device.is_some()
-                || !fs::read_dir(directory).is_ok_and(|mut entries| entries.next().is_none())
+            mount.device.is_some() || directory.has_data()
         });
         let used: BTreeSet<&ImmovableMount> = used.map(|(mount, _)| mount).collect();
         used.into_iter().cloned().collect()
@@ -73,7 +120,8 @@ fn classify(volumes: &Value, containers: &Value) -> RealMounts {
                     target: string(&mount["Destination"]).to_owned(),
                     device: device.map(str::to_owned),
                 };
-                (mount, string(&volume["Mountpoint"]).into())
+                let directory = Directory::of(volume, &mount.target, container);
+                (mount, directory)
             }));
         }
     }
@@ -85,6 +133,19 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn mount_points_and_empty_directories_are_not_data() {
+        let disk = tempfile::tempdir().unwrap();
+        let mounts = ["/srv", "/srv/db/data", "/srv/db/settings"];
+        let container = json!({ "Mounts": mounts.map(|path| json!({ "Destination": path })) });
+        let directory = Directory::of(&json!({ "Mountpoint": disk.path() }), "/srv", &container);
+        fs::create_dir_all(disk.path().join("db/data")).unwrap();
+        fs::write(disk.path().join("db/settings"), "").unwrap();
+        assert!(!directory.has_data());
+        fs::write(disk.path().join("db/orders"), "").unwrap();
+        assert!(directory.has_data());
+    }
 
     #[test]
     fn anonymous_and_bound_volumes_cannot_move_but_network_volumes_need_not() {

@@ -2,7 +2,7 @@
 
 pub mod missing;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join_all;
 use serde_json::Value;
@@ -15,10 +15,11 @@ use super::stacks::{Found, StackOptions};
 use swarmer_core::config::{IMAGE_LABEL, Stack};
 use swarmer_core::plan::docker::json::{container_spec, string};
 use swarmer_core::plan::docker::stack_changes::{StackPlan, StackProblem};
+use swarmer_core::plan::volumes::declared_volumes;
 use swarmer_runtime::http_client::escape_path;
 
 impl LocalEngine {
-    /// Gives each image its digest.
+    /// Resolves the image of each changed service to a digest.
     pub(super) async fn pin_images(
         &self,
         stack: &mut Stack,
@@ -29,7 +30,7 @@ impl LocalEngine {
         let is_asked = |(name, spec): &(&String, &mut Value)| {
             let stays = found.service(name).is_some_and(|one| one["Spec"] == **spec);
             let image = &container_spec(spec)["Image"];
-            // Whoever carries a deploy out has what its plan has found.
+            // The executor of a deploy keeps the digest that the plan has resolved.
             let is_known = options.go_on.is_some() && text(image).contains('@');
             !stays && !is_known
         };
@@ -50,7 +51,7 @@ impl LocalEngine {
                 plan.want_login.insert(host.to_owned());
             }
             let problem = failure.problem(name, spec, options);
-            // Several services may have one image.
+            // Several services may use the same image.
             if !plan.problems.contains(&problem) {
                 plan.problems.push(problem);
             }
@@ -79,14 +80,18 @@ impl LocalEngine {
         })
     }
 
-    /// Whether this engine has each image. An image is left out if the engine does not answer.
-    pub async fn local_images(&self, images: Vec<String>) -> BTreeMap<String, bool> {
+    /// The `VOLUME` paths of each image, or `None` if this engine lacks the image. An image is left out if the
+    /// engine does not answer.
+    pub async fn local_images(
+        &self,
+        images: Vec<String>,
+    ) -> BTreeMap<String, Option<BTreeSet<String>>> {
         let mut answers = BTreeMap::new();
         for image in images {
             let path = format!("/images/{}/json", escape_path(&image));
             match self.get("image inspect", &path).await {
-                Ok(_) => answers.insert(image, true),
-                Err(EngineError::Api { status: 404, .. }) => answers.insert(image, false),
+                Ok(found) => answers.insert(image, Some(declared_volumes(&found["Config"]))),
+                Err(EngineError::Api { status: 404, .. }) => answers.insert(image, None),
                 Err(_) => continue,
             };
         }
@@ -148,7 +153,7 @@ impl Failure {
     }
 }
 
-/// Whether a registry wants to know who asks.
+/// Whether a registry has refused the request for lack of a valid login.
 fn is_refused(why: &str) -> bool {
     let why = why.to_lowercase();
     let words = [
@@ -183,7 +188,7 @@ fn is_missing(image: &str, why: &str, has_login: bool) -> bool {
     }
 }
 
-/// What the registry can't tell now, the running service may know.
+/// Keeps the digest and platforms of the running service, if its image name has not changed.
 fn keep_digest(spec: &mut Value, present: Option<&Value>) {
     let Some(present) = present else { return };
     if present["Labels"][IMAGE_LABEL] == spec["Labels"][IMAGE_LABEL] {

@@ -1,6 +1,6 @@
 //! Asks members which images their Docker Engines have, before a deploy changes anything.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,13 +22,23 @@ const TIMEOUT: Duration = Duration::from_secs(4);
 pub struct Inventory {
     /// The engine's node ID in the Swarm. It is empty if the engine did not answer.
     pub swarm_node: String,
-    /// Whether the engine has each of the requested images. An image is missing if the engine did not say.
-    pub images: BTreeMap<String, bool>,
+    /// The `VOLUME` paths of each requested image, or `None` if the engine lacks the image. An image is left out
+    /// if the engine did not answer.
+    pub images: BTreeMap<String, Option<BTreeSet<String>>>,
     pub is_registry_enabled: bool,
 }
 
 /// Asks all members that have an engine. Unreachable members and those of version 0.2.0 do not answer.
 pub async fn collect(store: &Store, images: &[String]) -> BTreeMap<NodeId, Inventory> {
+    collect_within(store, images, TIMEOUT).await
+}
+
+/// Like [`collect`], but leaves out the members that have not answered within `timeout`.
+pub async fn collect_within(
+    store: &Store,
+    images: &[String],
+    timeout: Duration,
+) -> BTreeMap<NodeId, Inventory> {
     let Some(tls) = store.member_tls() else {
         return BTreeMap::new();
     };
@@ -36,7 +46,8 @@ pub async fn collect(store: &Store, images: &[String]) -> BTreeMap<NodeId, Inven
     let members = state
         .members()
         .filter(|member| member.ports.docker != 0 && member.status != MemberStatus::Failed);
-    let requests: Vec<_> = members.map(|member| ask(member, tls, images)).collect();
+    let requests = members.map(|member| ask(member, tls, images, timeout));
+    let requests: Vec<_> = requests.collect();
     join_all(requests).await.into_iter().flatten().collect()
 }
 
@@ -44,9 +55,10 @@ async fn ask(
     member: &Member,
     tls: &Arc<ClientConfig>,
     images: &[String],
+    timeout: Duration,
 ) -> Option<(NodeId, Inventory)> {
     let request = Box::pin(request(member, Arc::clone(tls), images));
-    let answer = tokio::time::timeout(TIMEOUT, request).await;
+    let answer = tokio::time::timeout(timeout, request).await;
     match answer.unwrap_or_else(|elapsed| Err(elapsed.into())) {
         Ok(inventory) => Some((member.id, inventory)),
         Err(error) => {

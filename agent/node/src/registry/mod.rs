@@ -15,6 +15,7 @@ mod bucket_loop;
 mod copies;
 mod forward;
 mod front;
+mod image_config;
 mod images;
 mod index;
 mod manifests;

@@ -6,15 +6,17 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use serde_json::json;
+
 use crate::docker::{LocalEngine, LocalVolume};
 use crate::store::report::Report;
 use swarmer_core::model::facts;
 use swarmer_core::plan::services::volumes::{self, Volume};
 use swarmer_runtime::task::Shutdown;
 
-/// The calls take an engine a few milliseconds.
+/// One round costs the engine a few milliseconds.
 const INTERVAL: Duration = Duration::from_secs(5);
-/// The others are not reported.
+/// The largest number of entries in each fact.
 const MOST: usize = 100;
 
 pub(crate) async fn run(engine: Arc<LocalEngine>, report: Arc<Report>, shutdown: Shutdown) {
@@ -24,6 +26,13 @@ pub(crate) async fn run(engine: Arc<LocalEngine>, report: Arc<Report>, shutdown:
             let found = tokio::task::spawn_blocking(|| with_data(found)).await;
             // The task is never aborted, and a panic ends the process.
             report.set(facts::VOLUMES, volumes::report(&found.unwrap_or_default()));
+        }
+        if let Ok(mounts) = engine.real_mounts().await {
+            let found = tokio::task::spawn_blocking(move || mounts.with_data()).await;
+            let found = found.unwrap_or_default().into_iter();
+            let anonymous = found.filter(|mount| mount.device.is_none()).take(MOST);
+            let anonymous: Vec<_> = anonymous.collect();
+            report.set(facts::VOLUMES_ANONYMOUS, json!(anonymous).to_string());
         }
         if let Ok(services) = engine.local_services().await {
             let services: Vec<String> = services.into_iter().take(MOST).collect();
@@ -36,7 +45,7 @@ pub(crate) async fn run(engine: Arc<LocalEngine>, report: Arc<Report>, shutdown:
     }
 }
 
-/// Those that are in use or have data, in a fixed order.
+/// Returns the volumes that are in use or have data, in a fixed order.
 fn with_data(found: Vec<LocalVolume>) -> Vec<Volume> {
     let volumes = found.into_iter().filter_map(|volume| {
         let made = made(&volume.folder)?;
@@ -56,7 +65,8 @@ fn with_data(found: Vec<LocalVolume>) -> Vec<Volume> {
     volumes
 }
 
-/// When Docker made the volume, in Unix seconds. Docker 20.10 itself says when the data's folder changed last.
+/// When Docker created the volume, in Unix seconds. The API of Docker 20.10 reports the data directory's last
+/// change instead.
 fn made(folder: &Path) -> Option<u64> {
     let around = fs::metadata(folder.parent()?).ok()?;
     let since = around
@@ -66,7 +76,7 @@ fn made(folder: &Path) -> Option<u64> {
     Some(since.ok()?.as_secs())
 }
 
-/// A folder that this agent may not read belongs to a program that has changed its rights.
+/// A directory that the agent may not read counts as having data, because a program has changed its permissions.
 fn is_empty(folder: &Path) -> bool {
     match fs::read_dir(folder) {
         Ok(mut entries) => entries.next().is_none(),

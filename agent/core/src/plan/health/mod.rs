@@ -12,6 +12,7 @@ mod servers;
 pub mod service_health;
 mod services;
 mod swarm;
+mod volume_versions;
 mod volumes;
 
 use crate::model::{ClusterStatus, Finding, MemberSummary, Severity};
@@ -37,6 +38,7 @@ pub fn findings(status: &ClusterStatus) -> Vec<Finding> {
     findings.extend(pinned::findings(status));
     findings.extend(backups::findings(status));
     findings.extend(volumes::findings(status));
+    findings.extend(volume_versions::finding(status));
     findings.extend(proxy::findings(status));
     findings.extend(limits::findings(status));
     findings.sort_by_key(|finding| finding.severity);

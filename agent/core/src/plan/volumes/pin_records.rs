@@ -109,6 +109,14 @@ impl Pins {
         });
     }
 
+    /// Records where the directory of a stray task on this node was set aside, so that status can print the path.
+    pub fn name_stray_data(&mut self, volume: &str, swarm_id: &str, path: &str) {
+        let state = self.reviewed.get_mut(volume);
+        if let Some(stray) = state.and_then(|state| state.strays.get_mut(swarm_id)) {
+            stray.set_aside = Some(path.to_owned());
+        }
+    }
+
     /// Keeps what is needed to open the volume's backups.
     pub fn keep_unpinned(&mut self, name: &str, volume: &Volume) {
         let kept = Volume {

@@ -301,7 +301,7 @@ fn data_outside_the_volume_blocks_a_move_but_no_evacuation() {
     world.holdings(0).immovable.push(ImmovableMount {
         service: "shop".into(),
         target: "/srv/data".into(),
-        device: None,
+        device: Some("/mnt/disk".into()),
     });
     world.is_constrained();
     assert_eq!(world.problems(), "does not contain /srv/data of shop");
@@ -315,6 +315,37 @@ fn data_outside_the_volume_blocks_a_move_but_no_evacuation() {
     world.holdings(0).leaving = false;
     world.nodes[0].swarm["Spec"]["Availability"] = json!("drain");
     assert!(moves(&world));
+}
+
+#[test]
+fn an_unpinned_volume_blocks_a_move_unless_it_is_forced_or_evacuates_the_node() {
+    let with = |change: fn(&mut World)| {
+        let mut world = World::reviewed();
+        world.service.pins.insert("db".into());
+        world.service.mounts.insert("logs".into());
+        let logs = world.holdings(0).volumes.entry("logs".into()).or_default();
+        logs.has_data = true;
+        world.volume().wish = Some(VolumeRequest::Evacuate(Vec::new()));
+        change(&mut world);
+        let services = [&world.service].into_iter();
+        let left = left_behind(services, |volume| volume == "db", &world.nodes[0]);
+        let left: Vec<String> = left.iter().map(ToString::to_string).collect();
+        assert_eq!(left, ["shop has data in logs, a volume that is not pinned"]);
+        world.next()
+    };
+    let moves = Next::Start(Job::Move {
+        to: W2,
+        urgent: true,
+    });
+    assert!(matches!(with(|_| {}), Next::Refuse(_, why) if why.contains("volume pin logs")));
+    assert_eq!(with(|world| world.holdings(0).leaving = true), moves);
+    let forced = with(|world| world.pins.forced_moves = ["db".to_owned()].into());
+    assert_eq!(forced, moves);
+    let drained = with(|world| {
+        world.volume().wish = None;
+        world.nodes[0].swarm["Spec"]["Availability"] = json!("drain");
+    });
+    assert_eq!(drained, moves);
 }
 
 #[test]
@@ -346,4 +377,34 @@ fn a_service_with_volumes_on_two_nodes_gets_no_constraints() {
     world.service.mounts.insert("other".into());
     world.run_on("");
     assert!(!world.is_constrained());
+
+    let mut file = spec(&[]);
+    file["TaskTemplate"]["ContainerSpec"]["Mounts"] =
+        json!(["db", "other"].map(|name| json!({ "Type": "volume", "Source": name })));
+    for (owner, expected) in [(W2, false), (W1, true)] {
+        let other = world.volumes.volumes.get_mut("other").unwrap();
+        other.home.as_mut().unwrap().node = owner;
+        for is_rollback in [false, true] {
+            assert_eq!(world.deploy(None, file.clone(), is_rollback).1, expected);
+        }
+    }
+}
+
+#[test]
+fn the_key_of_an_unpinned_volume_is_kept_until_a_new_pin_uses_it() {
+    let is_kept = |change: fn(&mut World)| {
+        let mut world = World::reviewed();
+        let volume = world.volume().clone();
+        world.pins.keep_unpinned("db", &volume);
+        change(&mut world);
+        world.pins.drop_reused_keys(&world.volumes);
+        world.pins.unpinned.contains_key("db")
+    };
+    assert!(!is_kept(|_| {}));
+    assert!(is_kept(|world| world.volume().key = "from 0.2.0".into()));
+    assert!(is_kept(|world| world.volumes.volumes.clear()));
+    assert!(is_kept(|world| world.pins.reviewed.clear()));
+    assert!(is_kept(
+        |world| world.pins.unpinning = ["db".to_owned()].into()
+    ));
 }

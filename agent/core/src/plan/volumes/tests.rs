@@ -181,9 +181,6 @@ fn a_volume_moves_only_where_its_service_starts_with_all_its_data() {
     });
     world.nodes[2].holdings.as_mut().unwrap().leaving = true;
     world.says("no node can take the volume");
-    world.service.mounts.insert("logs".into());
-    world.data(1, "logs");
-    world.says("would start without its volume logs");
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! Protects the user of a deploy plan: refuses what cannot work in this cluster, and masks secret values.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use serde_json::Value;
 
@@ -14,6 +15,12 @@ use swarmer_core::model::{NodeId, Ports};
 use swarmer_core::plan::docker::agent_ports::UsedPorts;
 use swarmer_core::plan::docker::masking;
 use swarmer_core::plan::docker::stack_changes::{StackPlan, StackProblem};
+use swarmer_core::plan::volumes::{
+    ImageVolumes, anonymous_volume_warnings, declared_volumes, images_to_inspect,
+};
+
+/// An image's `VOLUME` only leads to a warning, so a deploy waits no longer than this for each lookup.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Adds the problems that only the cluster's state reveals.
 pub(super) async fn check(
@@ -25,11 +32,14 @@ pub(super) async fn check(
     let outlook = proxy::outlook(&api.store().state(), &stack.services, api.node())?;
     plan.addresses = outlook.addresses;
     plan.problems.extend(outlook.problems);
+    let declared = Box::pin(image_volumes(api, stack)).await;
+    plan.problems
+        .extend(anonymous_volume_warnings(stack, &declared));
 
     let (nodes, swarm) = Box::pin(api.parts().manager()?.nodes_and_swarm()).await?;
     let images = missing::images(plan, stack);
     let conflicts = |inventories: &_| port_conflicts(api, stack, plan, &nodes, &swarm, inventories);
-    // The nodes are asked only if something is wrong, so an ordinary deploy does not wait for them.
+    // A deploy waits for slow nodes only if something is wrong.
     if images.is_empty() && conflicts(&BTreeMap::new()).is_empty() {
         return Ok(());
     }
@@ -38,9 +48,29 @@ pub(super) async fn check(
     plan.problems.extend(conflicts);
     missing::refuse_unavailable(plan, stack, &nodes, |node, image| {
         let inventory = inventories.values().find(|one| one.swarm_node == node)?;
-        inventory.images.get(image).copied()
+        inventory.images.get(image).map(Option::is_some)
     });
     Ok(())
+}
+
+/// Looks up the `VOLUME` paths of the stack's images: in the cluster's registry, or else on the nodes.
+async fn image_volumes(api: &Api, stack: &Stack) -> ImageVolumes {
+    let (mut found, mut unknown) = (ImageVolumes::new(), Vec::new());
+    for image in images_to_inspect(stack) {
+        let stored = async { api.parts().images().ok()?.config(&image).await };
+        match tokio::time::timeout(LOOKUP_TIMEOUT, stored).await {
+            Ok(Some(config)) => drop(found.insert(image, declared_volumes(&config["config"]))),
+            _ => unknown.push(image),
+        }
+    }
+    if !unknown.is_empty() {
+        let inventories = inventory::collect_within(api.store(), &unknown, LOOKUP_TIMEOUT).await;
+        for (image, paths) in inventories.into_values().flat_map(|one| one.images) {
+            let known = found.entry(image).or_default();
+            known.extend(paths.into_iter().flatten());
+        }
+    }
+    found
 }
 
 fn port_conflicts(
