@@ -16,17 +16,17 @@ pub use compose_file::compose_file;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StackPlan {
     pub services: Vec<ServiceChanges>,
-    /// Networks, configs and secrets that are made.
+    /// The networks, configs and secrets that the deploy creates.
     pub made: Vec<String>,
-    /// What would go wrong, or might.
+    /// The refusals and warnings.
     pub problems: Vec<StackProblem>,
-    /// What going back would not undo.
+    /// The effects that a rollback would not undo.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lasting: Vec<String>,
     /// The deploy's number, once the cluster has taken it over.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub number: Option<u64>,
-    /// The number of the deploy that it goes back to.
+    /// For a rollback: the number of the deploy that it restores.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub back_to: Option<u64>,
     /// Registries that get the deployer's login.
@@ -35,7 +35,7 @@ pub struct StackPlan {
     /// Where its services can be reached from outside.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub addresses: Vec<String>,
-    /// Registries that did not answer without one.
+    /// Registries that require a login.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub want_login: BTreeSet<String>,
     /// The server decides the deploy's result, enforces its timeout and rolls it back. Version 0.2.0 does not.
@@ -53,13 +53,13 @@ impl StackPlan {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StackProblem {
-    /// Docker would refuse it.
+    /// The deploy is refused. Otherwise the problem is a warning.
     pub fails: bool,
     pub what: String,
     /// Which service it is about, by its name in Docker.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub service: Option<String>,
-    /// Where in the Compose file that is.
+    /// The service's line in the Compose file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub line: Option<usize>,
 }
@@ -92,7 +92,7 @@ pub enum Act {
     /// Nothing changes.
     Keep,
     Remove,
-    /// The file does not have it any more, and it goes on.
+    /// The service is no longer in the file, but keeps running.
     Leave,
 }
 
@@ -102,12 +102,12 @@ pub struct ServiceChanges {
     pub name: String,
     pub act: Act,
     pub changes: Vec<Change>,
-    /// What happens to its instances, as a sentence.
+    /// What happens to its replicas, as a sentence.
     pub how: String,
 }
 
 impl ServiceChanges {
-    /// Whether Docker gets another specification of it.
+    /// Whether the deploy sends Docker a new specification of the service.
     #[must_use]
     pub fn is_written(&self) -> bool {
         matches!(self.act, Act::Create | Act::Update)
@@ -161,7 +161,7 @@ const DEFAULTS: [(&str, &str); 11] = [
     ("deploy.rollback_config.order", "stop-first"),
 ];
 
-/// A change of these replaces no instance.
+/// A change of these keys of `deploy` replaces no task.
 const HARMLESS: [&str; 4] = ["replicas", "labels", "update_config", "rollback_config"];
 
 /// What the stack's Compose file calls the service, network or volume that Docker calls `full`.
@@ -222,7 +222,7 @@ fn compare(
     gone.chain(come).collect()
 }
 
-/// Without digests, as people know them. A tag that means another image now is a change.
+/// Returns the image names without their digests. A tag that now has another digest counts as a change.
 fn images(old: &BTreeSet<String>, new: &BTreeSet<String>) -> (BTreeSet<String>, BTreeSet<String>) {
     let split = |text: &str| match text.split_once('@') {
         Some((name, digest)) => (name.to_owned(), Some(digest.to_owned())),
@@ -239,7 +239,7 @@ fn images(old: &BTreeSet<String>, new: &BTreeSet<String>) -> (BTreeSet<String>, 
     (BTreeSet::from([old_name]), BTreeSet::from([new_name]))
 }
 
-/// Of a service that ends by itself; `None`: it is to run for ever.
+/// Describes how often a job runs. Returns `None` for a service that is not a job.
 fn how_a_job_runs(act: Act, wanted: &Value) -> Option<String> {
     let (job, on_each) = (
         &wanted["Mode"]["ReplicatedJob"],
@@ -259,13 +259,19 @@ fn how_a_job_runs(act: Act, wanted: &Value) -> Option<String> {
     })
 }
 
+/// Whether the change is below one of these keys of `deploy`.
+fn is_below(change: &Change, keys: &[&str]) -> bool {
+    matches!(change.key.as_slice(), [first, second, ..] if first == "deploy" && keys.contains(&second.as_str()))
+}
+
 fn replaces_tasks(changes: &[Change]) -> bool {
-    changes.iter().any(|change| {
-        let [first, second, ..] = change.key.as_slice() else {
-            return true;
-        };
-        first != "deploy" || !HARMLESS.contains(&second.as_str())
-    })
+    changes.iter().any(|change| !is_below(change, &HARMLESS))
+}
+
+/// If only the placement changes, Swarm keeps each task whose node meets the new constraints.
+fn changes_only_placement(changes: &[Change]) -> bool {
+    let mut relevant = changes.iter().filter(|change| !is_below(change, &HARMLESS));
+    relevant.all(|change| is_below(change, &["placement"]))
 }
 
 fn how(act: Act, changes: &[Change], present: Option<&Value>, wanted: &Value) -> String {
@@ -299,6 +305,10 @@ fn how(act: Act, changes: &[Change], present: Option<&Value>, wanted: &Value) ->
             _ => "the old one stops first",
         };
         parts.push(match stays {
+            _ if changes_only_placement(changes) => {
+                "Each replica keeps running, unless its node does not meet the constraints."
+                    .to_owned()
+            }
             Some(1) => format!("The replica is replaced; {order}."),
             Some(stays) => format!("{stays} replicas are replaced, {pace}; {order}."),
             None => format!("The task on each node is replaced, {pace}."),

@@ -68,6 +68,21 @@ fn changes_have_the_keys_of_compose_files() {
 }
 
 #[test]
+fn a_new_constraint_alone_replaces_no_replica_that_meets_it() {
+    let constrain = |spec: &mut Value| {
+        spec["TaskTemplate"]["Placement"] = json!({ "Constraints": ["node.role == worker"] });
+        spec["Labels"]["team"] = json!("shop");
+    };
+    let (_, how) = changed(constrain);
+    assert!(how.starts_with("Each replica keeps running"), "{how}");
+    let (_, how) = changed(|spec| {
+        constrain(spec);
+        spec["TaskTemplate"]["ContainerSpec"]["Env"] = json!([]);
+    });
+    assert!(how.starts_with("3 replicas are replaced"), "{how}");
+}
+
+#[test]
 fn more_instances_replace_none() {
     let (changes, how) = changed(|spec| spec["Mode"]["Replicated"]["Replicas"] = json!(5));
     assert_eq!(changes, ["deploy.replicas 3 > 5"]);
