@@ -10,16 +10,16 @@ use super::error::EngineError;
 use super::local::LocalEngine;
 
 pub(super) const SERVICE: &str = "com.docker.swarm.service.name";
-/// The length of the names that Docker gives to volumes that have none.
+/// The length of the name that Docker generates for an anonymous volume.
 const ANONYMOUS: usize = 64;
 
 /// A volume that only this machine has.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LocalVolume {
     pub name: String,
-    /// What containers see. Its parent belongs to Docker.
+    /// The directory that containers mount. Its parent belongs to Docker.
     pub folder: PathBuf,
-    /// The Swarm service whose task uses it; empty: another container does. `None`: nothing does.
+    /// The Swarm service that uses the volume. It is empty for a plain container, and `None` if the volume is unused.
     pub used_by: Option<String>,
 }
 
@@ -57,7 +57,7 @@ fn local(listed: Vec<Volume>, running: &[ContainerSummary]) -> Vec<LocalVolume> 
             }
         }
     }
-    // With options it is somebody else's storage, such as NFS.
+    // A volume with options stores its data elsewhere, for example on NFS.
     let is_local = |volume: &Volume| volume.driver == "local" && volume.options.is_empty();
     let named = listed
         .into_iter()
@@ -93,8 +93,8 @@ pub(super) fn single(service: &Service, nodes: &[Node]) -> Option<(String, usize
     Some((spec.name.clone()?, fit.count()))
 }
 
-/// Whether a node meets a constraint such as `node.labels.disk == fast`, as far as it is about what
-/// tells a cluster's nodes apart.
+/// Whether a node meets a constraint such as `node.labels.disk == fast`, considering only the ID, host
+/// name, role and labels. Other constraints count as met.
 fn meets(node: &Node, constraint: &str) -> bool {
     let (equal, parts) = match constraint.split_once("==") {
         Some(parts) => (true, Some(parts)),

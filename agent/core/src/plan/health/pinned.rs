@@ -1,4 +1,4 @@
-//! Pinned volumes: lost homes, copies that fail, services that endanger the data.
+//! Findings about pinned volumes: lost owners, failed backups, and services that endanger the data.
 
 use super::{is_silent, list, servers};
 use crate::model::{ClusterStatus, Finding};
@@ -14,7 +14,7 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
             Some(finding) => findings.push(finding),
             None => findings.extend(uncopied(status, &volume, &subject)),
         }
-        // Nobody tries again what a person has asked for, so its failure is told for an hour.
+        // An operator's request is not retried, so its failure is reported for an hour.
         let failures = volume.failures.iter().filter(|(kind, failure)| {
             **kind != Kind::Backup && status.time.saturating_sub(failure.time) < HOUR
         });

@@ -1,5 +1,5 @@
-//! Where services keep their data. Docker's local volumes belong to one machine: a task that starts on
-//! another one gets a new, empty volume of the same name, without a word.
+//! Finds the nodes on which services keep their data. A local Docker volume belongs to one node: a task that
+//! starts on another node silently gets a new, empty volume of the same name.
 
 use std::fmt;
 use std::str::FromStr;
@@ -13,9 +13,9 @@ use crate::plan::volumes::pinned;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Volume {
     pub name: String,
-    /// When it was made, in Unix seconds.
+    /// When the volume was created, in Unix seconds.
     pub made: u64,
-    /// The Swarm service whose task uses it; empty: another container does. `None`: nothing does.
+    /// The Swarm service that uses the volume. It is empty for a plain container, and `None` if the volume is unused.
     pub used_by: Option<String>,
 }
 
@@ -72,7 +72,7 @@ pub(crate) struct InUse<'a> {
     pub(crate) left: Vec<&'a Place<'a>>,
 }
 
-/// The volumes of all members. What a silent one used is not in use any more.
+/// The volumes of all members. Those of an unreachable member count as unused.
 pub(crate) fn places(status: &ClusterStatus) -> Vec<Place<'_>> {
     let members = status.members.iter();
     let reported = members.flat_map(|node| {

@@ -1,4 +1,4 @@
-//! The pins that a Compose file lacks. Adding them leaves its comments and layout as they are.
+//! Finds the pins that a Compose file lacks, and adds them without changing the file's comments and layout.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -9,7 +9,7 @@ use super::pins::{Service, constraint, misuse};
 
 const PATH: [&str; 3] = ["deploy", "placement", "constraints"];
 
-/// The constraints that a service of one task lacks to stay with its data.
+/// The constraints that a service with one replica needs to stay with its data.
 #[must_use]
 pub fn missing_pins(service: &Service) -> Vec<String> {
     let applies = service.replicas == Some(1) && !service.writes.is_empty();
@@ -18,7 +18,7 @@ pub fn missing_pins(service: &Service) -> Vec<String> {
     missing.map(|volume| constraint(volume)).collect()
 }
 
-/// What a deploy warns of.
+/// The warnings of a deploy plan about the stack's named volumes and bind mounts.
 #[must_use]
 pub fn warnings(services: &[Service]) -> Vec<String> {
     let pinned: BTreeSet<&String> = services.iter().flat_map(|one| &one.pins).collect();
@@ -48,14 +48,14 @@ pub fn warnings(services: &[Service]) -> Vec<String> {
     found
 }
 
-/// With such a constraint a service would not start where its volume has moved to.
+/// Whether a constraint names one node. The service could then not follow its volume to another node.
 fn names_a_host(constraint: &str) -> bool {
     let key = constraint.split_once("==").map(|(key, _)| key.trim());
     matches!(key, Some("node.hostname" | "node.id"))
 }
 
-/// The file with these constraints, in place of those that name a host. `None`: it is written in a way that
-/// only a person can change safely, as with anchors or braces.
+/// Returns the file with these constraints in place of those that name a node. Returns `None` if the file cannot
+/// be edited safely, for example because it uses anchors or flow mappings.
 #[must_use]
 pub fn with_pins(text: &str, service: &str, pins: &[String]) -> Option<String> {
     let mut wanted = meaning(text)?;
@@ -82,7 +82,7 @@ fn meaning(text: &str) -> Option<Value> {
     Some(value)
 }
 
-/// `all`: the constraints that it is to have; `pins`: the new ones of them.
+/// Edits the text so that the service has the constraints `all`, of which `pins` are new.
 fn edited(text: &str, service: &str, all: &[String], pins: &[String]) -> Option<String> {
     let end = if text.contains("\r\n") { "\r\n" } else { "\n" };
     let mut lines: Vec<String> = text.lines().map(str::to_owned).collect();
@@ -116,13 +116,13 @@ fn edited(text: &str, service: &str, all: &[String], pins: &[String]) -> Option<
     Some(lines.join(end) + end)
 }
 
-/// `None`: an empty line, or a comment.
+/// The line's indentation, or `None` for an empty line or a comment.
 fn indent(line: &str) -> Option<usize> {
     let rest = line.trim_start();
     (!rest.is_empty() && !rest.starts_with('#')).then(|| line.len() - rest.len())
 }
 
-/// The lines of the value of the key in line `at`. A list may be indented no more than its key.
+/// The lines of the value of the key in line `at`. A list may have the same indentation as its key.
 fn block(lines: &[String], at: usize) -> Range<usize> {
     let (own, mut end) = (indent(&lines[at]), at + 1);
     for (number, line) in lines.iter().enumerate().skip(at + 1) {

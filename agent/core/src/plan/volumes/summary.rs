@@ -1,4 +1,4 @@
-//! What everybody may know of a pinned volume: the JSON of `/v1/swarmer/volumes/` and of the leader's report.
+//! The public description of a pinned volume: the JSON of `/v1/swarmer/volumes/` and of the leader's report.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,12 +9,12 @@ use super::backup_state::BackupHealth;
 use super::records::{Backup, Failure, Kind, Volume, VolumeRequest, Volumes};
 use crate::model::{ClusterStatus, NodeId, duration, facts};
 
-/// Fields are as in [`Volume`].
+/// The fields mean the same as in [`Volume`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Summary {
     pub name: String,
-    /// The home's name; empty until there is one.
+    /// The owner's name. It is empty until the volume has an owner.
     pub home: String,
     pub node: Option<NodeId>,
     pub since: u64,
@@ -22,7 +22,7 @@ pub struct Summary {
     pub bytes: Option<u64>,
     pub every: u64,
     pub newest: Option<Backup>,
-    /// What was asked for, or else what runs.
+    /// The requested job, or else the running one.
     pub doing: Option<Kind>,
     pub failures: BTreeMap<Kind, Failure>,
     pub blocked: Option<String>,
@@ -58,13 +58,13 @@ impl Summary {
         }
     }
 
-    /// Whether it is getting another home.
+    /// Whether the volume is getting a new owner.
     #[must_use]
     pub fn is_moving(&self) -> bool {
         matches!(self.doing, Some(Kind::Move | Kind::Restore))
     }
 
-    /// What the loss of its home costs, as a sentence.
+    /// Describes in a sentence what is lost if the volume's owner does not return.
     #[must_use]
     pub fn loss(&self, now: u64) -> String {
         let name = &self.name;

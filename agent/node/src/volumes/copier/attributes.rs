@@ -1,4 +1,4 @@
-//! Owner, mode, time and extended attributes, which include ACLs and capabilities.
+//! A file's owner, mode, modification time and extended attributes. The latter include ACLs and capabilities.
 
 use std::fs::{File, Metadata};
 use std::io;
@@ -8,7 +8,7 @@ use rustix::fs::{self, AtFlags, Gid, Mode, Timespec, Timestamps, Uid, XattrFlags
 use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
 
-/// Linux allows no longer list of names, and no longer value.
+/// Linux's size limit for the list of extended attribute names, and for each value.
 const LONGEST: usize = 64 * 1024;
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -20,7 +20,7 @@ pub(crate) struct Attributes {
 }
 
 impl Attributes {
-    /// Without extended ones.
+    /// Returns the attributes without the extended attributes.
     pub(super) fn basic(about: &Metadata) -> Self {
         Self {
             owner: (about.uid(), about.gid()),
@@ -47,7 +47,7 @@ impl Attributes {
         self.extended.iter().map(|(_, value)| value.len()).sum()
     }
 
-    /// The owner first: changing it clears setuid bits and capabilities.
+    /// Sets the owner first, because changing the owner clears setuid bits and capabilities.
     pub(super) fn apply(&self, file: &File) -> io::Result<()> {
         fchown(file, Some(self.owner.0), Some(self.owner.1))?;
         for name in extended_names(file)? {
@@ -61,7 +61,7 @@ impl Attributes {
     }
 
     pub(super) fn apply_to_symlink(&self, folder: &File, name: &[u8]) -> io::Result<()> {
-        // -1 means "as it is".
+        // For chown, the ID -1 means "unchanged".
         let [user, group] = <[u32; 2]>::from(self.owner).map(|id| (id != u32::MAX).then_some(id));
         let (user, group) = (user.map(Uid::from_raw), group.map(Gid::from_raw));
         let itself = AtFlags::SYMLINK_NOFOLLOW;
@@ -78,7 +78,7 @@ impl Attributes {
     }
 }
 
-/// But for those that belong to the host, such as SELinux's.
+/// Lists the extended attributes, except those that belong to the host, such as SELinux labels.
 fn extended_names(file: &File) -> io::Result<Vec<Vec<u8>>> {
     if let Ok(0) | Err(Errno::NOTSUP) = fs::flistxattr(file, &mut [0_u8; 1][..]) {
         return Ok(Vec::new());

@@ -1,4 +1,5 @@
-//! What the sender tells the mirror. It is postcard: another layout needs another [`VERSION`].
+//! The messages from the sender to the mirror. They are encoded with postcard, so a change of their layout
+//! needs a new [`VERSION`].
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -7,12 +8,12 @@ use super::attributes::Attributes;
 
 pub(super) const VERSION: u32 = 1;
 
-/// Device and inode on the sender. By it a file is followed when it is renamed, or has several names.
+/// The device and inode numbers on the sender. They identify a file across renames and hard links.
 pub(super) type FileId = (u64, u64);
-/// Begins with `.`, the folder itself. Names need not be UTF-8.
+/// A path that begins with `.`, the root directory. It need not be UTF-8.
 pub(super) type RawPath = Vec<u8>;
 
-/// What has a name in a folder.
+/// The type of a directory entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum FileKind {
     Folder,
@@ -23,16 +24,16 @@ pub(crate) enum FileKind {
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Change {
-    /// The first of each pass.
+    /// The first message of each pass.
     Version(u32),
-    /// Bytes at an offset.
+    /// A block of a file's content, with its offset.
     Block(FileId, u64, Bytes),
-    /// Its length; after its blocks.
+    /// A file's length and attributes. This message follows the file's blocks.
     File(FileId, u64, Attributes),
     Forget(FileId),
-    /// A folder is empty by then.
+    /// Removes a path. A directory's content is removed before the directory.
     Remove(RawPath),
     Add(RawPath, FileKind),
-    /// Of what is no file.
+    /// The attributes of an entry that is not a regular file.
     Attributes(RawPath, Attributes),
 }

@@ -1,5 +1,6 @@
-//! The side that writes. Each file is in `files` under its id, and its names in `data` are hard links to that.
-//! A mirror is whole only while it has its `token`.
+//! The writing side of the copier. Each file is stored in `files` under its ID, and its paths in `data` are hard
+//! links to that file.
+//! A mirror is complete only while its `token` file exists.
 
 use std::fs::{self, File};
 use std::io;
@@ -17,7 +18,7 @@ use swarmer_runtime::disk;
 pub(crate) const DATA: &str = "data";
 const FILES: &str = "files";
 const TOKEN: &str = "token";
-/// The disk's last part is for the node's services and state: a tenth, or this.
+/// The free space that is left for the node's services and state: this many bytes, or a tenth of a small disk.
 const RESERVED: u64 = 2 * 1024 * 1024 * 1024;
 
 pub(crate) struct Mirror {
@@ -31,12 +32,12 @@ fn name_of((device, inode): FileId) -> String {
 }
 
 impl Mirror {
-    /// With which the mirror in this folder was sealed.
+    /// Returns the token with which the mirror in this directory was sealed.
     pub(crate) fn token(folder: &Path) -> Option<u64> {
         fs::read_to_string(folder.join(TOKEN)).ok()?.parse().ok()
     }
 
-    /// `keep`: the sender knows what is in it.
+    /// Opens the mirror. Its content is deleted unless `keep` says that the sender knows that content.
     pub(crate) fn open(folder: &Path, keep: bool) -> io::Result<Self> {
         if !keep {
             Self::remove(folder)?;
@@ -84,13 +85,13 @@ impl Mirror {
         Ok(raw::syncfs(&self.data)?)
     }
 
-    /// The next copy may build on it.
+    /// Marks the mirror as complete, so that the next transfer only needs to send changes.
     pub(crate) fn seal(self, token: u64) -> io::Result<()> {
         self.sync()?;
         fs::write(self.folder.join(TOKEN), token.to_string())
     }
 
-    /// The folder as the sender has it, on the disk.
+    /// Syncs the mirror to disk, and returns the directory that equals the sender's.
     pub(crate) fn into_data(self) -> io::Result<PathBuf> {
         remove_all(&self.folder.join(FILES))?;
         self.sync()?;

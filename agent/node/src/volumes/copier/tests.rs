@@ -38,7 +38,7 @@ impl Pair {
         self.disk.path().join("from").join(name)
     }
 
-    /// Returns how many bytes it sent, after which both sides must be equal.
+    /// Runs a pass, asserts that both sides are equal, and returns how many bytes were sent.
     fn pass(&mut self, live: bool) -> u64 {
         self.checked_pass(live).sent
     }
@@ -67,7 +67,7 @@ fn settle() {
     std::thread::sleep(Duration::from_millis(1100));
 }
 
-/// All that a program can see. Of a file with several names, the first.
+/// Describes everything that a program can observe. A hard link is described by the first path of its file.
 fn listing(root: &Path) -> BTreeMap<PathBuf, String> {
     let (mut found, mut inodes, mut open) =
         (BTreeMap::new(), BTreeMap::new(), vec![PathBuf::new()]);
@@ -119,7 +119,7 @@ fn all_kinds_of_files_arrive_as_they_are() {
         .unwrap()
         .write_all_at(b"z", 4 << 20)
         .unwrap();
-    // As far as this user and this disk allow it.
+    // These steps may fail, depending on the user and the file system.
     for name in ["", "tool", "outside"] {
         let _ = lchown(pair.path(name), Some(70), Some(71));
     }
@@ -326,7 +326,7 @@ proptest! {
         for (kind, one, other, number) in steps {
             match kind {
                 8.. => drop(pair.pass(false)),
-                // Many are not possible just then.
+                // Many random changes are impossible in the current tree, so errors are ignored.
                 _ => drop(change(kind, &paths[one], &paths[other], number)),
             }
         }

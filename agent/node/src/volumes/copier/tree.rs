@@ -1,4 +1,4 @@
-//! Paths in a folder whose content is not trusted.
+//! Resolves paths safely in a directory whose content is not trusted.
 
 use std::fs::{self, File, Metadata};
 use std::io;
@@ -7,7 +7,7 @@ use std::path::Path;
 
 use rustix::fs::{Dir, Mode, OFlags, ResolveFlags, openat2};
 
-/// A pipe does not block this.
+/// Opens a path below `root` without following symbolic links. A named pipe does not block the call.
 pub(super) fn open_in(root: &File, path: &[u8], flags: OFlags) -> io::Result<File> {
     let flags = match flags.contains(OFlags::PATH) {
         true => flags,
@@ -18,7 +18,7 @@ pub(super) fn open_in(root: &File, path: &[u8], flags: OFlags) -> io::Result<Fil
     Ok(openat2(root, path, flags, Mode::empty(), inside)?.into())
 }
 
-/// The folder that a path's last name is in, and that name.
+/// Opens a path's parent directory, and returns it with the path's last component.
 pub(super) fn parent_in<'p>(root: &File, path: &'p [u8]) -> io::Result<(File, &'p [u8])> {
     let mut parts = path.rsplitn(2, |byte| *byte == b'/');
     match (parts.next(), parts.next()) {
@@ -75,7 +75,7 @@ pub(super) fn naming(path: &[u8], error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), format!("{path:?}: {error}"))
 }
 
-/// A file or folder that need not be there.
+/// Removes a file or a directory tree. A missing path is not an error.
 pub(crate) fn remove_all(path: &Path) -> io::Result<()> {
     match fs::symlink_metadata(path) {
         Ok(about) if about.is_dir() => fs::remove_dir_all(path),
