@@ -22,6 +22,9 @@ interface VolumeDetails {
   backup_health?: { held: { backup: number }[]; incomplete: number[]; damage: object | null };
 }
 
+/** Rounds up like the CLI, so that only an empty volume shows 0 kB. */
+const volumeSize = (bytes: number) => size(Math.ceil(bytes / 1000) * 1000);
+
 const DOING: Record<string, string> = { move: "is being moved", copy: "is being backed up", restore: "is being restored" };
 
 export function Volumes() {
@@ -53,7 +56,7 @@ export function Volumes() {
                 <td><a href={`#/volumes/${encodeURIComponent(name)}`}>{name}</a> <span class="dim">{DOING[doing ?? ""]}</span></td>
                 <td data-of="Node">{home ? <a href={`#/nodes/${encodeURIComponent(home)}`}>{home}</a> : "none yet"}</td>
                 <td data-of="Used by">{services.map((one) => <a key={one} class="tag" href={`#/services/${encodeURIComponent(one)}`}>{one}</a>)}</td>
-                <td class="num" data-of="Size">{bytes === null ? "" : size(bytes)}</td>
+                <td class="num" data-of="Size">{bytes === null ? "" : volumeSize(bytes)}</td>
                 <td class="num" data-of="Latest backup">{newest ? `${ago(Math.max(0, seen.time - newest.time))} ago` : "none"}</td>
                 <td class="num dim" data-of="Backup interval">{every ? ago(every) : "off"}</td>
               </tr>
@@ -110,7 +113,7 @@ export function VolumePage({ name }: { name: string }) {
                   <td><Copy text={snapshot.slice(0, 8)} /></td>
                   <td data-of="State"><Mark state={mark} /> {state}</td>
                   <td class="num" data-of="Created" title={new Date(time).toISOString()}>{ago(Math.max(0, now.value - time))} ago</td>
-                  <td class="num" data-of="Size">{known ? size(known.bytes) : "unknown"}</td>
+                  <td class="num" data-of="Size">{known ? volumeSize(known.bytes) : "unknown"}</td>
                   <td class="num" data-of="Files">{known?.files?.toLocaleString("en") ?? "unknown"}</td>
                   <td class="num dim" data-of="Pause">{paused} ms</td>
                 </tr>
