@@ -237,6 +237,8 @@ all | packages)
     have dnsmasq dnsmasq-base
     have update-ca-certificates ca-certificates
     have ssh-keygen openssh-client
+    # Backups over SFTP are tested against a real server.
+    have sshd openssh-server
     have python3 python3
     python3 -c 'import ensurepip' >/dev/null 2>&1 || want python3-venv
     have haproxy haproxy

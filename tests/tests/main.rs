@@ -33,6 +33,7 @@ mod odd_requests;
 mod old_data;
 mod orderly_stops;
 mod package;
+mod package_backups;
 mod page_for_all;
 mod proxy;
 mod questions;

@@ -5,9 +5,12 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use harness::cluster::new_token;
+use harness::needs::Need;
 use harness::story::Story;
 use harness::systemd::{self, BootedMachine};
 use harness::{needs, wait};
+
+use crate::package_backups;
 
 const BOOTS_WITHIN: Duration = Duration::from_secs(90);
 
@@ -91,63 +94,6 @@ fn a_volume_is_copied_and_restored(machine: &BootedMachine, story: &Story) -> Re
     Ok(())
 }
 
-/// Stands in for restic: `backup` only waits, as for a large volume.
-const SLOW_RESTIC: &str = r#"#!/bin/sh
-case " $* " in *" backup "*) echo $$ > /var/lib/docker/restic.pid; exec sleep 600 ;; esac
-exec /usr/bin/restic "$@"
-"#;
-
-fn restic_has_a_low_weight_and_ends_with_the_agent(
-    machine: &BootedMachine,
-    story: &Story,
-) -> Result<()> {
-    story.phase("restic runs in a scope with a low weight, and its death ends only the backup");
-    let eventually = |fact: &str, line: &str| {
-        wait::for_fact(fact, BOOTS_WITHIN, || {
-            wait::briefly(Duration::from_millis(200));
-            machine.run(line)
-        })
-    };
-    let start_backup = || {
-        machine.run(
-            "rm -f /var/lib/docker/restic.pid; swarmer volume backup data >/run/backup.log 2>&1 &",
-        )?;
-        let process = eventually("restic runs", "grep . /var/lib/docker/restic.pid")?;
-        anyhow::Ok(process.trim().to_owned())
-    };
-    let slow = "/usr/local/bin/restic";
-    machine.run(&format!(
-        "printf %s '{SLOW_RESTIC}' > {slow} && chmod 755 {slow}"
-    ))?;
-    let show_agent = "systemctl show -p MainPID -p OOMPolicy swarmer";
-    let (agent, restic) = (machine.run(show_agent)?, start_backup()?);
-    let weights = machine.run(&format!(
-        "systemctl show -p CPUWeight -p IOWeight $(sed -n 's|^0::.*/||p' /proc/{restic}/cgroup)"
-    ))?;
-    ensure!(
-        weights.lines().eq(["CPUWeight=10", "IOWeight=10"]),
-        "{weights}"
-    );
-    machine.run(&format!(
-        "grep -x 500 /proc/{restic}/oom_score_adj && kill -9 {restic}"
-    ))?;
-    eventually(
-        "the backup has failed",
-        "grep 'restic backup was killed' /run/backup.log",
-    )?;
-    ensure!(agent.contains("OOMPolicy=continue") && machine.run(show_agent)? == agent);
-
-    let restic = start_backup()?;
-    machine.run(&format!(
-        "rm {slow} && systemctl kill --kill-who=main -s KILL swarmer"
-    ))?;
-    eventually(
-        "restic has ended with the agent",
-        &format!("! test -e /proc/{restic}"),
-    )?;
-    wait_healthy(machine)
-}
-
 fn traefik_has_its_certificates(machine: &BootedMachine, story: &Story) -> Result<()> {
     story.phase("the ports are for Traefik: its file is there, also while the agent is restarted");
     let label = "traefik.http.routers.shop.rule=Host(`shop.example.com`)";
@@ -177,7 +123,7 @@ fn traefik_has_its_certificates(machine: &BootedMachine, story: &Story) -> Resul
 fn the_package_keeps_engine_and_agent_in_order() -> Result<()> {
     if !needs::met(
         "the_package_keeps_engine_and_agent_in_order",
-        systemd::NEEDS,
+        &[systemd::NEEDS, &["restic", "sshd"].map(Need::Program)].concat(),
     ) {
         return Ok(());
     }
@@ -203,7 +149,9 @@ fn the_package_keeps_engine_and_agent_in_order() -> Result<()> {
     the_web_s_ports_stay_open(&machine, &story)?;
     traefik_has_its_certificates(&machine, &story)?;
     a_volume_is_copied_and_restored(&machine, &story)?;
-    restic_has_a_low_weight_and_ends_with_the_agent(&machine, &story)?;
+    package_backups::sftp_works_as_documented(&machine, &story)?;
+    package_backups::restic_has_a_low_weight_and_ends_with_the_agent(&machine, &story)?;
+    wait_healthy(&machine)?;
 
     story.phase("it is shut down");
     let (took, off) = wait::timed(|| machine.power_off());

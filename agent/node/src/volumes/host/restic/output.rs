@@ -23,6 +23,10 @@ const NOISE: [&str; 13] = [
     "storage ID",
 ];
 
+/// ssh cannot ask whether to trust a host, and the agent's unit does not let it store the answer.
+const UNKNOWN_HOST_KEY: &str =
+    "add the SFTP host's current key to /root/.ssh/known_hosts on every server";
+
 /// With `--json`, restic prints errors as JSON objects.
 fn plain(line: &str) -> String {
     let Ok(Value::Object(object)) = serde_json::from_str(line) else {
@@ -80,6 +84,9 @@ pub(super) fn reason(stderr: &str, address: &str) -> Option<String> {
     let lines = [verdict, first, last].into_iter().flatten();
     let mut lines: Vec<String> = lines.map(|line| shorten(&line)).collect();
     lines.dedup();
+    if stderr.contains("Host key verification failed") {
+        lines.push(UNKNOWN_HOST_KEY.to_owned());
+    }
     (!lines.is_empty()).then(|| lines.join("; "))
 }
 
@@ -154,7 +161,8 @@ mod tests {
             ),
             (
                 "subprocess ssh: Host key verification failed.\nFatal: unable to start the sftp session",
-                "unable to start the sftp session; subprocess ssh: Host key verification failed",
+                "unable to start the sftp session; subprocess ssh: Host key verification failed; \
+                 add the SFTP host's current key to /root/.ssh/known_hosts on every server",
             ),
             (
                 "no space left on device\nmain.runBackup\n\t/restic/cmd_backup.go:7\nruntime.goexit",
