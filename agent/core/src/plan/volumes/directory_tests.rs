@@ -221,6 +221,22 @@ fn v4_status_names_the_directory_of_a_stopped_task() {
 }
 
 #[test]
+fn v4_status_names_a_directory_that_the_leader_set_aside_before_the_node_did() {
+    let mut world = World::new();
+    let task = StoppedTask {
+        service: "old_db".into(),
+        volume: "old_db".into(),
+        set_aside: None,
+    };
+    let mut pins = world.pins.clone();
+    world.check(1).record(&mut pins, &task, 1);
+    pins.name_stray_data("old_db", "w2", "/aside-2");
+    world.check(1).record(&mut pins, &task, 1);
+    world.pins = pins;
+    assert!(world.review().contains("/aside-2 on w2"));
+}
+
+#[test]
 fn v1_a_replaced_directory_loses_its_label_during_a_backup_but_not_during_a_move() {
     for (kind, mark, expected) in [
         (Kind::Backup, Some(7), 0),

@@ -19,7 +19,7 @@ use rustls::ClientConfig;
 use super::error::{Result, VolumeError, refused};
 use super::link::Link;
 use super::orders::{FolderOrder, Order};
-use super::record;
+use super::{pinning, record};
 use crate::docker::LocalEngine;
 use crate::registry::Images;
 use crate::store::Store;
@@ -191,8 +191,15 @@ impl Work {
     async fn set_aside(&self, name: &str, node: NodeId) -> Result {
         let mut link = self.link(node, name).await?;
         self.wait_for_tasks(&mut link).await?;
-        let place = link.folder(FolderOrder::SetAside { moved: false }).await?;
-        self.tell_aside(name, &link.name, place).await;
+        let place: Option<String> = link.folder(FolderOrder::SetAside { moved: false }).await?;
+        self.tell_aside(name, &link.name, place.clone()).await;
+        if let Some((node, place)) = self.nodes.iter().find(|one| one.id == node).zip(place) {
+            let id = node.swarm_id();
+            pinning::change(&self.context.store, |pins| {
+                pins.name_stray_data(name, id, &place)
+            })
+            .await?;
+        }
         Ok(())
     }
 
