@@ -4,9 +4,11 @@ mod backups;
 mod cuts;
 mod moves;
 mod numbers;
+mod operator;
 mod pauses;
 mod pins;
 mod postgres;
+mod rows;
 pub(crate) mod shop;
 mod unpinned;
 

@@ -22,8 +22,9 @@ const SERVICE: &str = "service create -d --no-resolve-image --name db --stop-gra
      --mount type=bind,source=/usr/lib64,target=/lib64,readonly \
      --mount type=bind,source=/etc/passwd,target=/etc/passwd,readonly \
      --mount type=volume,source=data,target=/data busybox:test sh -c";
-/// PostgreSQL is the container's first process, and takes another's lock file for its own.
-const DATABASE: &str = "
+/// Starts PostgreSQL, after `initdb` if the directory is empty. It runs as PID 1, so it ignores the lock file of an
+/// earlier container.
+pub(super) const DATABASE: &str = "
 set -e
 export PATH=/usr/lib/postgresql/15/bin:/usr/bin:/bin LC_ALL=C
 as='/usr/bin/setpriv --reuid=postgres --regid=65534 --clear-groups'
@@ -34,7 +35,7 @@ if [ ! -e /data/PG_VERSION ]; then
 fi
 exec $as postgres -D /data -k '' -h '*' -c shared_buffers=64MB -c max_wal_size=128MB
 ";
-/// 50 writes a second to whichever host answers. Each that is acknowledged is a line with its time.
+/// Writes 50 rows a second to whichever host answers, and logs the time of each acknowledged row.
 const APP: &str = r"
 while :; do
     echo 'insert into rows default values returning at \watch 0.02' |
@@ -42,7 +43,7 @@ while :; do
     sleep 0.1
 done
 ";
-/// Starts the copy in the folder `$0` without a network, checks it, and counts its rows.
+/// Starts the restored backup in the directory `$0` without a network, checks it, and counts its rows.
 const CHECK: &str = "
 chmod 755 $0; cd $0/data; rm postmaster.pid
 echo \"select (select count(*) from rows), (select count(*) from pgbench_accounts), \
@@ -53,12 +54,12 @@ echo \"select (select count(*) from rows), (select count(*) from pgbench_account
 
 pub(super) struct Postgres<'c> {
     cluster: &'c Cluster,
-    /// Rows of pgbench's.
+    /// The number of rows that pgbench has created.
     accounts: usize,
 }
 
 impl<'c> Postgres<'c> {
-    /// It has 15 MB times `scale`.
+    /// Starts a database of 15 MB times `scale`.
     pub(super) fn start(cluster: &'c Cluster, scale: usize) -> Result<Self> {
         let create = [words(SERVICE), vec![DATABASE]].concat();
         cluster.engine(server(cluster)?.name()).docker(&create)?;
@@ -73,7 +74,7 @@ impl<'c> Postgres<'c> {
         Ok(this)
     }
 
-    /// Also tells the app which machines there are.
+    /// Returns the addresses of the running nodes, and writes them to the app's host list.
     fn hosts(&self) -> Result<String> {
         let running = self.cluster.nodes().iter().filter(|node| node.is_running());
         let hosts = running
@@ -84,7 +85,7 @@ impl<'c> Postgres<'c> {
         Ok(hosts)
     }
 
-    /// Waits until it answers.
+    /// Runs a statement, and repeats it until the database answers.
     fn sql(&self, text: &str) -> Result<String> {
         until(self.cluster, "the database answers", || {
             let mut psql = self.cluster.net().command("psql");
@@ -92,7 +93,7 @@ impl<'c> Postgres<'c> {
         })
     }
 
-    /// `shell`: on the machine where the app runs.
+    /// Starts the app. `shell` is a command on the machine where the app is to run.
     pub(super) fn app(&self, mut shell: std::process::Command) -> Result<Process> {
         shell
             .args(["-c", APP])
@@ -124,7 +125,7 @@ impl<'c> Postgres<'c> {
             ensure!(now > before + 50);
             Ok(now)
         })?;
-        // By their times, since the app goes on.
+        // The rows are selected by their time, because the app keeps writing.
         let older = format!(
             "select count(*) from rows where at <= {}",
             self.acknowledged()[promised - 1] + 0.001
@@ -134,7 +135,7 @@ impl<'c> Postgres<'c> {
         Ok(promised)
     }
 
-    /// Fails unless the restored copy in `folder` starts, is undamaged, and has at least so many of the app's rows.
+    /// Fails unless the restored backup in `folder` starts, is undamaged, and has at least `rows` of the app's rows.
     pub(super) fn check_copy(&self, folder: &Path, rows: usize) -> Result<()> {
         let counts = run(self
             .cluster
