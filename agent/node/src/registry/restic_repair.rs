@@ -9,6 +9,7 @@ use super::images::Images;
 use super::index::RESTIC;
 use crate::store::StoreError;
 use swarmer_core::plan::registry::Digest;
+use swarmer_core::plan::volumes::PackSearch;
 
 impl Images {
     /// Deletes the keys of a repository that contains nothing else, as after an interrupted `restic init`.
@@ -39,17 +40,18 @@ impl Images {
             tracing::warn!(%digest, %error, "cannot read a pack of a backup repository");
             return Ok(());
         }
-        // A server that is down may have an intact replica, and the bucket may not have been listed yet.
-        if self.bucket.is_some() || !self.peers.lapsed().is_empty() {
-            return Ok(());
+        let unreachable_servers = self.peers.lapsed().len();
+        let refusal = self.blob(&digest, &HeaderMap::new()).await.err();
+        let search = PackSearch {
+            is_not_found: refusal.is_some_and(|refusal| refusal.is_not_found()),
+            // A server may lose or regain its lease during the search.
+            unreachable_servers: unreachable_servers.max(self.peers.lapsed().len()),
+            has_bucket: self.bucket.is_some(),
+        };
+        if search.is_lost() {
+            let name = format!("{RESTIC}{volume}/data/{id}");
+            self.index.write(name, None).await?;
         }
-        match self.blob(&digest, &HeaderMap::new()).await.err() {
-            Some(refusal) if refusal.is_not_found() => {
-                self.index
-                    .write(format!("{RESTIC}{volume}/data/{id}"), None)
-                    .await
-            }
-            _ => Ok(()),
-        }
+        Ok(())
     }
 }
