@@ -12,6 +12,7 @@ use super::error::EngineError;
 use super::local::LocalEngine;
 use super::stack_files::text;
 use super::volumes::SERVICE;
+use swarmer_core::plan::docker::json::unix_millis;
 use swarmer_core::plan::volumes::{HERE, Service, Tasks, constraint, label, set_pin};
 use swarmer_runtime::http_client::{Request, escape, escape_path};
 
@@ -161,6 +162,7 @@ impl LocalEngine {
         };
         let services = all.into_iter().map(|(raw, service)| Service {
             version: raw["Version"]["Index"].as_u64().unwrap_or(0),
+            created: unix_millis(&raw["CreatedAt"]),
             tasks: Tasks::of(raw, &tasks),
             ..service
         });

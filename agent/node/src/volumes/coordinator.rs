@@ -196,10 +196,9 @@ impl Coordinator {
             let users = services.iter().filter(|service| service.uses(name));
             volume.services = users.map(|service| service.name.clone()).collect();
             volume.misuse = misuse(name, services);
-            volume
-                .job
-                .take_if(|(_, ticket)| !self.running.contains_key(ticket));
         }
+        all.drop_jobs(|id| !self.running.contains_key(&id), clock::unix_millis());
+        all.clear_interruptions(services);
         all.volumes
             .retain(|_, one| one.home.is_some() || !one.services.is_empty());
         Ok(())
@@ -247,17 +246,18 @@ impl Coordinator {
 
     /// Records the decision, unless its volumes have changed since, and starts its job.
     async fn follow(&mut self, view: &VolumesInput<'_>, group: &BTreeSet<String>) -> Result {
-        let copies = self
-            .running
-            .values()
-            .filter(|(kind, _)| *kind == Kind::Backup)
-            .count();
+        let kinds = self.running.values().map(|(kind, _)| *kind);
+        let backups = kinds.filter(|kind| *kind == Kind::Backup).count();
         let decision = match next(view, group) {
-            plan::Next::Start(Job::Backup { .. }) if copies >= BACKUPS_AT_ONCE => {
+            plan::Next::Start(Job::Backup { .. }) if backups >= BACKUPS_AT_ONCE => {
                 plan::Next::Nothing
             }
             other => other,
         };
+        if matches!(decision, plan::Next::Refuse(Kind::Move, _)) {
+            let forced = group.intersection(&view.pins.forced_moves).cloned();
+            pinning::end_forced_moves(&self.context.store, forced.collect()).await?;
+        }
         let (mut before, ticket) = (view.volumes.volumes.clone(), random::u64());
         before.retain(|name, _| group.contains(name));
         let mut after = before.clone();

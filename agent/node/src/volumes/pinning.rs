@@ -29,6 +29,17 @@ pub(crate) async fn change(store: &Store, mut edit: impl FnMut(&mut Pins)) -> Re
     store.update(PINS, edit).await
 }
 
+/// Forgets that the moves of these volumes were forced. A server of version 0.2.0 does not do that when it accepts
+/// the next move, which would then count as forced too.
+pub(crate) async fn end_forced_moves(store: &Store, names: BTreeSet<String>) -> Result {
+    let (pins, _) = PINS.read_or_default(&store.state())?;
+    if !pins.forced_moves.is_disjoint(&names) {
+        let edit = |pins: &mut Pins| pins.forced_moves.retain(|name| !names.contains(name));
+        change(store, edit).await?;
+    }
+    Ok(())
+}
+
 /// Records the volume, so that the leader pins it. `only_new`: the request comes from a deploy, and concerns
 /// only a volume that is not pinned yet and that a task uses. Returns whether the volume was newly recorded.
 pub(crate) async fn pin(

@@ -63,6 +63,7 @@ async fn decide(
         pins: &pins,
         node,
         swarm_id: members.nodes.get(&node).map_or("", |entry| &entry.swarm),
+        now: clock::unix_millis(),
     };
     match request {
         DirectoryRequest::Check(directories) => {
@@ -74,8 +75,7 @@ async fn decide(
             Ok(all.map(|one| check.verdict(one, &services)).collect())
         }
         DirectoryRequest::Stopped(task) => {
-            let now = clock::unix_millis();
-            pinning::change(store, |pins| check.record(pins, task, now)).await?;
+            pinning::change(store, |pins| check.record(pins, task, check.now)).await?;
             let event = stop_event(task, &state.name_of(node));
             store.add_event(Requester::Agent, event).await;
             Ok(Vec::new())

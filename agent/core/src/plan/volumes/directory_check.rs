@@ -8,6 +8,11 @@ use super::pins::Service;
 use super::records::{Volume, VolumeRequest, Volumes};
 use crate::model::NodeId;
 
+/// An unpinned directory that is older than this many milliseconds may have data that its service needs.
+const NEW: u64 = 300_000;
+/// The difference between the clocks of two servers that is allowed for, in milliseconds.
+const CLOCK_SKEW: u64 = 2_000;
+
 /// A volume's directory on the node that asks.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -21,6 +26,9 @@ pub struct Directory {
     pub has_options: bool,
     /// See [`super::Holding::quarantine`].
     pub is_quarantined: bool,
+    /// Milliseconds since the directory was created, if its file system records that.
+    pub age: Option<u64>,
+    pub is_empty: bool,
 }
 
 /// A task that its node has stopped because of a verdict.
@@ -64,9 +72,11 @@ pub struct DirectoryCheck<'a> {
     /// The node that asks.
     pub node: NodeId,
     pub swarm_id: &'a str,
+    /// Unix milliseconds.
+    pub now: u64,
 }
 
-/// Returns the unpinned volumes that `service` mounts instead of the volume `pin`, which its constraint names.
+/// Returns the unpinned volumes that `service` writes to instead of the volume `pin`, which its constraint names.
 /// That happens when a stack or a volume is renamed. A service may follow a volume of its own stack, though.
 pub(super) fn mistaken_mounts<'s>(
     volumes: &Volumes,
@@ -81,7 +91,7 @@ pub(super) fn mistaken_mounts<'s>(
     if !service.pins.contains(pin) || siblings.any(|one| one.mounts.contains(pin)) {
         return Vec::new();
     }
-    let unpinned = service.mounts.difference(&service.pins);
+    let unpinned = service.writes.difference(&service.pins);
     unpinned
         .filter(|name| !volumes.volumes.contains_key(*name))
         .collect()
@@ -112,7 +122,7 @@ impl DirectoryCheck<'_> {
         let Some(home) = &volume.home else {
             return Verdict::Allowed;
         };
-        if self.pins.unpinning.contains(name) {
+        if self.pins.unpinning.contains(name) || directory.has_options {
             return Verdict::Allowed;
         }
         if directory.mark == Some(home.mark) {
@@ -131,7 +141,7 @@ impl DirectoryCheck<'_> {
         let mut contested = state.conflicts.values().flatten();
         if is_chosen || service.is_some_and(|one| state.conflicts.contains_key(one)) {
             Verdict::Allowed
-        } else if directory.has_options || contested.any(|id| id == self.swarm_id) {
+        } else if contested.any(|id| id == self.swarm_id) {
             Verdict::Contested
         } else {
             Verdict::Wrong
@@ -148,21 +158,31 @@ impl DirectoryCheck<'_> {
                         .contains(&&directory.volume)
             })
         };
-        let users = services.iter().filter(|one| {
-            one.mounts.contains(&directory.volume)
-                && directory
-                    .service
-                    .as_ref()
-                    .is_none_or(|own| *own == one.name)
-        });
-        let users: Vec<&Service> = users.collect();
-        if users.is_empty() {
-            Verdict::Undecided
-        } else if users.into_iter().any(|one| is_mistaken(&one)) {
-            Verdict::Wrong
-        } else {
-            Verdict::Allowed
+        let users = services
+            .iter()
+            .filter(|one| one.mounts.contains(&directory.volume));
+        let (mistaken, others): (Vec<&Service>, Vec<&Service>) = users.partition(is_mistaken);
+        let Some(name) = &directory.service else {
+            return match (mistaken.is_empty(), others.is_empty()) {
+                (_, false) => Verdict::Allowed,
+                (true, true) => Verdict::Undecided,
+                (false, true) => Verdict::Wrong,
+            };
+        };
+        let is_stopped = |one: &&Service| one.name == *name && self.is_new(directory, one);
+        match (mistaken.iter().any(is_stopped), others.is_empty()) {
+            (false, _) => Verdict::Allowed,
+            (true, false) => Verdict::Contested,
+            (true, true) => Verdict::Wrong,
         }
+    }
+
+    /// Whether the service is only just starting on this directory. A service that has worked with its directory
+    /// may look mistaken later, for example when its sibling is removed. Status reports it, but it keeps running.
+    fn is_new(&self, directory: &Directory, service: &Service) -> bool {
+        let service_age = self.now.saturating_sub(service.created);
+        let oldest = NEW.min(service_age.saturating_add(CLOCK_SKEW));
+        directory.age.is_some_and(|age| age <= oldest) || directory.is_empty && service_age <= NEW
     }
 
     /// Records the task as a stray, which also makes the leader look at the node in its next round. On an owner

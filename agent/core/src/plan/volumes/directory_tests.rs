@@ -7,6 +7,8 @@ use Verdict::{Allowed, Contested, Pinned, Undecided, Wrong};
 
 const W1: NodeId = NodeId::from_u128(1);
 const W2: NodeId = NodeId::from_u128(2);
+const HOUR: u64 = 3_600_000;
+const NOW: u64 = 100 * HOUR;
 
 /// A service of this stack that mounts this volume, and has the constraint of `old_db`.
 fn service(stack: &str, name: &str, volume: &str) -> Service {
@@ -101,6 +103,7 @@ impl World {
             pins: &self.pins,
             node: self.nodes[node].id,
             swarm_id: self.nodes[node].swarm_id(),
+            now: NOW,
         }
     }
 
@@ -109,6 +112,7 @@ impl World {
             volume: volume.into(),
             service: Some(service.into()),
             mark,
+            age: Some(500),
             ..Directory::default()
         };
         self.check(node).verdict(&directory, &self.services)
@@ -181,6 +185,56 @@ fn v1_a_renamed_stack_is_stopped_while_the_old_one_runs_but_a_sidecar_is_not() {
     assert_eq!(world.quarantined("new_db"), Allowed);
     world.services.pop();
     assert_eq!(world.quarantined("new_db"), Undecided);
+}
+
+#[test]
+fn a_service_is_not_stopped_on_an_unpinned_directory_that_it_has_worked_with() {
+    for (what, service_age, age, is_empty, expected) in [
+        ("a renamed stack", 900, Some(500), false, Wrong),
+        ("a renamed volume", HOUR, Some(500), false, Wrong),
+        ("no birth time", 900, None, true, Wrong),
+        ("no birth time, with data", 900, None, false, Allowed),
+        ("a removed sibling", HOUR, Some(HOUR - 500), false, Allowed),
+        ("an unused cache", HOUR, Some(HOUR - 500), true, Allowed),
+        ("a stack deployed again", 900, Some(60_000), false, Allowed),
+    ] {
+        let mut world = World::new();
+        world.services[2].created = NOW - service_age;
+        let directory = Directory {
+            volume: "new_db".into(),
+            service: Some("new_db".into()),
+            age,
+            is_empty,
+            ..Directory::default()
+        };
+        let verdict = world.check(0).verdict(&directory, &world.services);
+        assert_eq!(verdict, expected, "{what}");
+        assert!(world.review().contains("not mounted by new_db"), "{what}");
+    }
+}
+
+#[test]
+fn a_directory_that_another_service_may_use_is_never_quarantined() {
+    let mut world = World::new();
+    let mut writer = service("other", "writer", "new_db");
+    writer.pins.clear();
+    world.services.push(writer);
+    assert_eq!(world.task(0, "writer", "new_db", None), Allowed);
+    assert_eq!(world.task(0, "new_db", "new_db", None), Contested);
+    assert_eq!(world.quarantined("new_db"), Allowed);
+    world.services[2].writes.clear();
+    assert_eq!(world.task(0, "new_db", "new_db", None), Allowed);
+}
+
+#[test]
+fn a_pinned_volume_that_was_recreated_with_a_driver_is_allowed() {
+    let directory = Directory {
+        volume: "old_db".into(),
+        service: Some("old_db".into()),
+        has_options: true,
+        ..Directory::default()
+    };
+    assert_eq!(World::new().check(1).verdict(&directory, &[]), Allowed);
 }
 
 #[test]

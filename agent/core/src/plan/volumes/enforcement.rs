@@ -190,7 +190,8 @@ impl Pin<'_> {
                 continue;
             };
             let problem = format!("is not mounted by {}, which is pinned to it", service.name);
-            let cost = match state.tolerated.contains(&service.name) {
+            let runs = !service.tasks.started.is_empty() && quarantine(own).is_none();
+            let cost = match runs || state.tolerated.contains(&service.name) {
                 true => {
                     format!("The service uses the volume {own} instead, which is not backed up.")
                 }

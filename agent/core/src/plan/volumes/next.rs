@@ -183,6 +183,10 @@ impl Group<'_> {
             Some(node) if node.has(name, volume) => Ok(node),
             Some(node) if node.holdings.is_some() => match wish {
                 Some(VolumeRequest::Move(to)) if *to == node.id => Ok(node),
+                _ if volume.stopped => Err(format!(
+                    "the volume's directory on {0} is missing or was replaced, and a move or restore has not finished: after a restore, run `swarmer volume restore {name} --undo` to bring back the previous data. To use what is there now, which may be the backup's data or empty, run `swarmer volume move {name} {0}`",
+                    home.name
+                )),
                 _ => Err(format!(
                     "the volume's directory on {0} is missing or was replaced: run `swarmer volume move {name} {0}` to use what is there now, even if it is empty",
                     home.name

@@ -130,6 +130,8 @@ pub struct Service {
     pub is_job: bool,
     /// The version of the service in the Swarm.
     pub version: u64,
+    /// When the service was created, in Unix milliseconds.
+    pub created: u64,
     pub tasks: Tasks,
 }
 

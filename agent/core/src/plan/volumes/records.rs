@@ -1,15 +1,18 @@
-//! What the cluster records of its pinned volumes. It is one internal entry, so that the volumes of a service
-//! change their home together.
+//! What the cluster records about its pinned volumes. It is one internal entry, so that the volumes of a service
+//! change their owner together.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
 use super::backup_schedule::Schedule;
+use super::pins::Service;
 use crate::model::NodeId;
 use crate::state::Record;
 
 pub const VOLUMES: Record<Volumes> = Record::new("volumes");
+/// The failure of a move or a restore that was dropped after it had fulfilled its request.
+const INTERRUPTED: &str = "the job was interrupted before its services were seen running: check them with `swarmer status`";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Volumes {
@@ -184,19 +187,56 @@ impl Volumes {
         homes.map(|home| home.node).collect::<BTreeSet<_>>().len() > 1
     }
 
-    /// Records a wish, and cancels the job that works on the volume, with its wish.
+    /// Drops the jobs with these IDs. The next job repeats a request that is left. Without one, a move or a
+    /// restore fails, because nothing else would tell the operator if its services never start.
+    pub fn drop_jobs(&mut self, is_dropped: impl Fn(u64) -> bool, time: u64) {
+        let requested = self.volumes.values().filter_map(|volume| {
+            let request = volume.wish.as_ref()?;
+            volume.job.filter(|(kind, _)| *kind == request.kind())
+        });
+        let requested: BTreeSet<(Kind, u64)> = requested.collect();
+        for volume in self.volumes.values_mut() {
+            let Some(job @ (kind, _)) = volume.job.take_if(|(_, id)| is_dropped(*id)) else {
+                continue;
+            };
+            // A restore is complete when it has released the services, whereas a move also waits for their tasks.
+            let is_unfinished = kind == Kind::Move || kind == Kind::Restore && volume.stopped;
+            if is_unfinished && !requested.contains(&job) {
+                let why = INTERRUPTED.to_owned();
+                volume.failures.insert(kind, Failure { time, why });
+            }
+        }
+    }
+
+    /// Removes the failures that [`Self::drop_jobs`] has recorded, for the volumes whose services run.
+    pub fn clear_interruptions(&mut self, services: &[Service]) {
+        let is_settled = |one: &Service| {
+            let has_started = !one.tasks.started.is_empty() || one.tasks.have_completed;
+            has_started || one.is_job || one.replicas == Some(0)
+        };
+        for (name, volume) in &mut self.volumes {
+            let mut users = services.iter().filter(|one| one.pins.contains(name));
+            if !volume.stopped && users.all(is_settled) {
+                volume.failures.retain(|_, one| one.why != INTERRUPTED);
+            }
+        }
+    }
+
+    /// Records a request, and cancels the job that works on the volume, together with that job's request.
     pub fn ask(&mut self, name: &str, wish: &VolumeRequest, time: u64) {
         let running = self.volumes.get(name).and_then(Volume::ticket);
+        let cancelled = self.volumes.iter().filter(|(other, volume)| {
+            *other == name || running.is_some() && volume.ticket() == running
+        });
+        let cancelled: BTreeSet<String> = cancelled.map(|(other, _)| other.clone()).collect();
+        self.drop_jobs(|id| Some(id) == running, time);
         for (other, volume) in &mut self.volumes {
-            if other == name || running.is_some() && volume.ticket() == running {
-                volume.job = None;
-                if let Some(before) = volume.wish.take() {
-                    let why = format!(
-                        "cancelled because a newer request asked for volume {name} to be {}",
-                        wish.kind().participle()
-                    );
-                    volume.failures.insert(before.kind(), Failure { time, why });
-                }
+            if let Some(before) = volume.wish.take_if(|_| cancelled.contains(other)) {
+                let why = format!(
+                    "cancelled because a newer request asked for volume {name} to be {}",
+                    wish.kind().participle()
+                );
+                volume.failures.insert(before.kind(), Failure { time, why });
             }
             if other == name {
                 volume.failures.remove(&wish.kind());

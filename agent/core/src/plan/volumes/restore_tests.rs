@@ -107,6 +107,67 @@ fn v4_restores_are_undone_from_the_newest_to_the_oldest_and_only_once() {
 }
 
 #[test]
+fn v4_a_restore_that_failed_after_replacing_the_directory_can_be_undone() {
+    let restores = Restores {
+        undo_points: vec![point(10, 1), point(20, 2)],
+        ..Restores::default()
+    };
+    let mut volumes = db(on_w1(2));
+    volumes.get_mut("db").unwrap().stopped = true;
+    let mut volume = volumes["db"].clone();
+    let decision = with_view(volumes, &nodes(), |view| {
+        next(view, &["db".to_owned()].into())
+    });
+    assert!(matches!(decision, Next::Blocked(why) if why.contains("restore db --undo")));
+    for (stopped, is_blocked, request, expected) in [
+        (true, true, None, 20),
+        (true, false, Some(point(20, 2).request()), 20),
+        (true, false, None, 10),
+        (false, true, None, 10),
+    ] {
+        (volume.stopped, volume.wish) = (stopped, request);
+        volume.blocked = is_blocked.then(String::new);
+        let next = restores.undo_state("db", &volume).next;
+        assert_eq!(next.unwrap().time, expected, "{stopped} {is_blocked}");
+    }
+}
+
+#[test]
+fn a_dropped_job_without_a_request_fails_until_its_services_run() {
+    for (kind, stopped, request, fails) in [
+        (Kind::Move, false, None, true),
+        (Kind::Move, true, Some(VolumeRequest::Move(W2)), false),
+        (Kind::Restore, true, None, true),
+        (Kind::Restore, false, None, false),
+        (Kind::Backup, false, None, false),
+    ] {
+        let mut volume = db(on_w1(1))["db"].clone();
+        (volume.job, volume.stopped) = (Some((kind, 8)), stopped);
+        let mut log = volume.clone();
+        log.wish = request;
+        let volumes = [("db".to_owned(), volume), ("log".to_owned(), log)].into();
+        let mut all = Volumes { volumes };
+        let has_failed = |all: &Volumes| all.volumes["db"].failures.contains_key(&kind);
+        let mut cancelled = all.clone();
+        cancelled.ask("db", &VolumeRequest::Backup, 1);
+        all.drop_jobs(|id| id == 8, 1);
+        assert_eq!((has_failed(&all), has_failed(&cancelled)), (fails, fails));
+        assert!(all.volumes.values().all(|one| one.job.is_none()));
+
+        all.volumes.get_mut("db").unwrap().stopped = false;
+        let mut services = [Service {
+            pins: ["db".to_owned()].into(),
+            ..Service::default()
+        }];
+        all.clear_interruptions(&services);
+        assert_eq!(has_failed(&all), fails, "{kind:?}");
+        services[0].tasks.started.insert("task".to_owned());
+        all.clear_interruptions(&services);
+        assert!(!has_failed(&all), "{kind:?}");
+    }
+}
+
+#[test]
 fn v4_an_undo_is_never_taken_for_the_restore_of_a_backup() {
     // The restore has the same time as the backup.
     let request = point(5, 1).request();

@@ -122,9 +122,17 @@ impl Restores {
             });
             found.cloned()
         };
-        UndoState {
-            next: newest(false),
-            undone: newest(true),
+        let (next, undone) = (newest(false), newest(true));
+        // A restore that fails after it has replaced the directory leaves the previous mark in the record.
+        let is_unfinished = undone.as_ref().is_some_and(|point| {
+            volume.stopped && (volume.blocked.is_some() || volume.wish == Some(point.request()))
+        });
+        match is_unfinished {
+            true => UndoState {
+                next: undone,
+                undone: None,
+            },
+            false => UndoState { next, undone },
         }
     }
 

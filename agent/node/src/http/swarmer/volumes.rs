@@ -8,7 +8,7 @@ use crate::http::responses::VolumeDetails;
 use crate::volumes::record;
 use crate::volumes::{VolumeError, backup_state, pinning};
 use swarmer_core::model::{NodeId, Subject};
-use swarmer_core::plan::volumes::{Summary, Volume, VolumeRequest};
+use swarmer_core::plan::volumes::{Kind, Summary, Volume, VolumeRequest};
 use swarmer_runtime::task::{Chain, clock};
 
 impl From<VolumeError> for Problem {
@@ -107,6 +107,9 @@ pub(crate) async fn move_to(api: Api, request: Request) -> Outcome {
 }
 
 pub(super) async fn ask(api: &Api, name: &str, wish: &VolumeRequest) -> Outcome {
+    if wish.kind() != Kind::Move {
+        pinning::end_forced_moves(api.store(), [name.to_owned()].into()).await?;
+    }
     record::change(api.store(), |all| {
         all.ask(name, wish, clock::unix_millis());
         Ok(())

@@ -40,6 +40,8 @@ pub(super) struct TaskGuard<'a> {
     events: Option<BoxStream<'static, VolumeEvent>>,
     /// The IDs of the containers that have not been inspected yet.
     started: BTreeSet<String>,
+    /// The containers in `started` whose failed inspection has been logged.
+    failing: BTreeSet<String>,
     unchecked: Vec<Mount>,
 }
 
@@ -50,6 +52,7 @@ impl<'a> TaskGuard<'a> {
             store,
             events: None,
             started: BTreeSet::new(),
+            failing: BTreeSet::new(),
             unchecked: Vec::new(),
         }
     }
@@ -63,8 +66,20 @@ impl<'a> TaskGuard<'a> {
             self.events = Some(events);
             self.host.directories_changed.notify_one();
         }
-        while let Some(container) = self.started.first().cloned() {
-            let volumes = engine.task_volumes(&container).await?.into_iter();
+        for container in self.started.clone() {
+            let volumes = match engine.task_volumes(&container).await {
+                Ok(volumes) => volumes.into_iter(),
+                Err(error) => {
+                    if self.failing.insert(container.clone()) {
+                        tracing::warn!(
+                            container,
+                            error = Chain(&error).to_string(),
+                            "cannot inspect a container, so its volumes are not checked until a retry succeeds"
+                        );
+                    }
+                    continue;
+                }
+            };
             self.unchecked
                 .extend(volumes.map(|(service, volume)| Mount {
                     container: container.clone(),
@@ -74,6 +89,7 @@ impl<'a> TaskGuard<'a> {
                     unreported: None,
                 }));
             self.started.remove(&container);
+            self.failing.remove(&container);
         }
         Ok(())
     }
@@ -120,12 +136,16 @@ impl Mount {
             // A move or a restore has taken the directory away, and is stopping its containers.
             return Ok(true);
         }
+        let measured = directory.clone();
+        let (age, is_empty) = blocking(move || Ok(measured.age_and_emptiness())).await?;
         let request = DirectoryRequest::Check(vec![Directory {
             volume: volume.clone(),
             service: Some(self.service.clone()),
             mark: mounted.mark,
             has_options: engine.has_options(volume).await?,
             is_quarantined: false,
+            age,
+            is_empty,
         }]);
         let verdicts = verdicts::ask(store, engine, host.node.id, &request).await?;
         let [verdict @ (Verdict::Wrong | Verdict::Contested)] = verdicts[..] else {
@@ -202,9 +222,10 @@ impl Round for TaskGuard<'_> {
         }
         let repeated: Vec<Mount> = join_all(checks).await.into_iter().flatten().collect();
         self.unchecked.splice(..0, repeated);
-        Ok(match self.unchecked.is_empty() {
-            true => Next::OnTick,
-            false => Next::After(RETRY),
+        Ok(match (self.unchecked.is_empty(), self.started.is_empty()) {
+            (true, true) => Next::OnTick,
+            (true, false) => Next::After(UNAVAILABLE_RETRY),
+            (false, _) => Next::After(RETRY),
         })
     }
 }

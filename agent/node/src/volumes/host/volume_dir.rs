@@ -9,6 +9,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use crate::volumes::copier::{Mirror, has_changed_since, remove_all};
 use crate::volumes::error::{Result, refused};
+use swarmer_core::model::duration;
 use swarmer_core::plan::volumes::Holding;
 use swarmer_runtime::disk;
 use swarmer_runtime::task::clock;
@@ -181,6 +182,16 @@ impl VolumeDir {
             is_held,
             mark,
         })
+    }
+
+    /// Returns the age in milliseconds of the directory that containers mount, and whether it is empty.
+    pub(super) fn age_and_emptiness(&self) -> (Option<u64>, bool) {
+        let created = fs::metadata(&self.live).and_then(|about| about.created());
+        let created = created
+            .ok()
+            .and_then(|time| time.duration_since(UNIX_EPOCH).ok());
+        let age = created.and_then(|time| clock::unix_millis().checked_sub(duration::millis(time)));
+        (age, !has_content(&self.live))
     }
 
     /// Distinguishes the directory from one that Docker has created in its place after a `docker volume rm`.

@@ -24,7 +24,7 @@ use crate::docker::LocalEngine;
 use crate::registry::Images;
 use crate::store::Store;
 use swarmer_core::model::{NewEvent, NodeId, Requester, Subject};
-use swarmer_core::plan::volumes::{Failure, Home, Job, Node, Service, Volume};
+use swarmer_core::plan::volumes::{Failure, Home, Job, Kind, Node, Service, Volume};
 use swarmer_runtime::pki::{DataKey, random};
 use swarmer_runtime::task::{Chain, clock};
 
@@ -73,6 +73,9 @@ impl Work {
         });
         if let Some(Failure { why, .. }) = &failure {
             tracing::warn!(volumes = self.names(), "not {}: {why}", kind.participle());
+        }
+        if kind == Kind::Move {
+            self.end_forced_move().await;
         }
         if let Err(error) = self
             .commit(|_, volume| volume.end(kind, failure.clone()))

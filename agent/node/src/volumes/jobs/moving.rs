@@ -8,6 +8,7 @@ use super::transfer::{Transfer, catch_up_for_move};
 use crate::volumes::error::{Result, refused};
 use crate::volumes::link::Link;
 use crate::volumes::orders::{ContainerOrder, FolderOrder};
+use crate::volumes::pinning;
 use swarmer_core::model::{NodeId, duration};
 use swarmer_core::plan::volumes::{Home, Kind, Node, Volume, left_behind};
 use swarmer_runtime::pki::random;
@@ -38,12 +39,8 @@ impl Work {
         let Some(first) = transfers.first_mut() else {
             return Ok(());
         };
-        let what = format!(
-            "volume {} moved from {} to {}",
-            self.names(),
-            first.from.name,
-            first.to.name
-        );
+        let (old, new) = (&first.from.name, &first.to.name);
+        let what = format!("volume {} moved from {old} to {new}", self.names());
         self.pull_images(first).await?;
         catch_up_for_move(&mut transfers, urgent).await?;
         self.before_change(None).await?;
@@ -64,6 +61,8 @@ impl Work {
         self.install(&mut transfers).await?;
         let started = self.start_services().await;
         let away = duration::age(duration::millis(stopped.elapsed()));
+        // The wait for the tasks is long, and no other job takes over from this one if it is interrupted there.
+        self.end_forced_move().await;
         let failure = match self.nodes.iter().find(|node| node.id == to) {
             Some(node) if started.is_ok() => self.start_failure(&running, node).await,
             _ => None,
@@ -94,6 +93,16 @@ impl Work {
                 "{why}. The volume stays there, because it may have been written to or its previous node accepts no tasks. Fix the service, or move the volume again"
             )))
         })
+    }
+
+    /// Does nothing if a newer request has replaced this job, because that request may be forced too.
+    pub(super) async fn end_forced_move(&self) {
+        let names = self.volumes.keys().cloned().collect();
+        if self.check_ticket().await.is_ok()
+            && let Err(error) = pinning::end_forced_moves(&self.context.store, names).await
+        {
+            tracing::debug!(%error, "cannot record that a forced move has ended");
+        }
     }
 
     /// Records an event for the data that a forced move or an evacuation has left on the previous owner.

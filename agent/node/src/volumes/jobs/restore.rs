@@ -160,7 +160,14 @@ impl Work {
             links.push(link);
         }
         let mut present = self.reachable_owners().await?;
-        self.before_change(None).await?;
+        let changes_mark = self.volumes.iter().any(|(name, volume)| {
+            let owners = previous.get(name).zip(volume.home.as_ref());
+            owners.is_some_and(|(previous, present)| previous.mark != present.mark)
+        });
+        // The point of an unfinished restore must stay, so that this undo can be repeated if it fails.
+        if changes_mark {
+            self.before_change(None).await?;
+        }
         self.stop_services(present.values_mut().collect()).await?;
         let mut replaced: Vec<(String, String, Option<String>)> = Vec::new();
         for ((name, owner), link) in previous.iter().zip(&mut links) {
