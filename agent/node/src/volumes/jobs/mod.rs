@@ -150,7 +150,7 @@ impl Work {
     /// Records an event for `swarmer why`.
     async fn tell(&self, what: String, seen: String) {
         tracing::info!("{what}");
-        let service = self.services.first().map(|service| service.name.clone());
+        let service = self.event_service().await;
         let event = NewEvent {
             subject: service.map_or(Subject::Cluster, Subject::Service),
             what,
@@ -158,6 +158,17 @@ impl Work {
             cause: None,
         };
         self.context.store.add_event(Requester::Agent, event).await;
+    }
+
+    /// The service in whose history the job's events appear. A job that sets aside the directory of a stray task
+    /// can start before the service has its constraint back, and then has no pinned service.
+    async fn event_service(&self) -> Option<String> {
+        if let Some(service) = self.services.first() {
+            return Some(service.name.clone());
+        }
+        let all = self.context.engine.services_with_volumes(|_| false).await;
+        let is_user = |one: &Service| self.volumes.keys().any(|name| one.mounts.contains(name));
+        all.ok()?.into_iter().find(is_user).map(|one| one.name)
     }
 
     async fn adopt(&mut self, name: &str, node: NodeId) -> Result {
