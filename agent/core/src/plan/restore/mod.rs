@@ -1,0 +1,16 @@
+//! Decisions of `swarmer restore`, which makes a fresh machine the first server of a cluster that has lost all of
+//! its machines: the state that the cluster continues with, the services that must stay stopped, and the server's
+//! configuration.
+
+mod backups;
+mod configuration;
+mod services;
+mod state;
+
+#[cfg(test)]
+mod tests;
+
+pub use backups::{choose_backup, common_times, recorded_groups};
+pub use configuration::NewConfiguration;
+pub use services::{StoppedService, is_at_rest, prepare_service};
+pub use state::{NewCluster, StateError};

@@ -1,0 +1,117 @@
+//! Reads and verifies everything that a restore needs, before anything is changed.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use super::OnStep;
+use super::error::{Result, refused};
+use super::machine::{Machine, WorkDirectory};
+use super::volumes::VolumeBackups;
+use crate::membership::new_cluster::JOIN_KEY;
+use crate::offsite::{Contents, Repository};
+use swarmer_core::model::{Role, size};
+use swarmer_core::plan::offsite::{Manifest, OffsiteBackup};
+use swarmer_core::plan::registry::Digest;
+use swarmer_core::plan::restore::choose_backup;
+use swarmer_core::plan::swarm::{COPY, SwarmCopy};
+use swarmer_core::state::{ClusterInfo, State};
+use swarmer_runtime::pki::{DataKey, JoinKey, Token, open};
+
+/// Where the backup is. It contains secrets.
+pub struct Source {
+    pub address: String,
+    /// The credentials that restic needs for the address.
+    pub environment: BTreeMap<String, String>,
+    pub key: String,
+    /// The beginning of a backup's ID. `None` means the newest backup.
+    pub backup: Option<String>,
+    /// A volume whose backup cannot be read does not prevent the restore.
+    pub skips_volume_check: bool,
+}
+
+pub struct Download {
+    pub backup: OffsiteBackup,
+    pub cluster: ClusterInfo,
+    /// New tokens for a server, a worker and an operator.
+    pub tokens: [Token; 3],
+    pub(super) source: Source,
+    pub(super) repository: Repository,
+    pub(super) contents: Contents,
+    pub(super) swarm: Option<SwarmCopy>,
+    pub(super) volumes: VolumeBackups,
+    pub(super) images: Vec<(Digest, PathBuf)>,
+    pub(super) work: WorkDirectory,
+}
+
+impl Download {
+    /// Downloads the cluster's state, which is small, and chooses the backups of the volumes.
+    pub async fn begin(source: Source, work: WorkDirectory, on_step: OnStep<'_>) -> Result<Self> {
+        on_step("Opening the repository");
+        let (environment, cache) = (source.environment.clone(), work.join("restic"));
+        let repository =
+            Repository::open(&source.address, environment, &source.key, &cache).await?;
+        let backups = repository.backups().await?;
+        let backup = choose_backup(&backups, source.backup.as_deref()).map_err(refused)?;
+        on_step("Downloading the cluster's state");
+        let contents = repository.download(backup, &work.join("state")).await?;
+        let cluster = contents.state.cluster().cloned();
+        let cluster = cluster.ok_or_else(|| refused("the backup's state belongs to no cluster"))?;
+        let (swarm, _) = COPY.read(&contents.state)?;
+        let swarm = swarm.filter(|swarm| Some(&swarm.digest) == contents.manifest.swarm.as_ref());
+        if swarm.is_none() && contents.manifest.swarm.is_some() {
+            return Err(refused(
+                "the backup is inconsistent, because its state does not name its Swarm snapshot: choose another backup with --backup ID",
+            ));
+        }
+        let key = DataKey::from_bytes(contents.secrets.data_key);
+        let seed = open(&key, JOIN_KEY, &contents.secrets.authority.sealed_join_key)?;
+        let fingerprint = JoinKey::from_seed(&seed)?.fingerprint();
+        let roles = [Role::Server, Role::Worker, Role::Operator];
+        Ok(Self {
+            backup: backup.clone(),
+            cluster,
+            tokens: roles.map(|role| Token::mint(role, &fingerprint)),
+            volumes: VolumeBackups::choose(&contents, &work, source.skips_volume_check).await?,
+            source,
+            repository,
+            contents,
+            swarm,
+            images: Vec::new(),
+            work,
+        })
+    }
+
+    /// Downloads the images, and reads the volumes' backups without storing them.
+    pub async fn finish(&mut self, machine: &Machine, on_step: OnStep<'_>) -> Result {
+        let images = self.contents.manifest.images.as_ref();
+        machine.check_space(images.map_or(0, |images| images.bytes))?;
+        if let Some(images) = images {
+            on_step(&format!("Downloading {} of images", size(images.bytes)));
+            let directory = self.work.join("images");
+            self.images = self.repository.download_images(images, &directory).await?;
+        }
+        if !self.source.skips_volume_check {
+            self.volumes
+                .verify(&self.repository, &self.work, on_step)
+                .await?;
+        }
+        Ok(())
+    }
+
+    #[must_use]
+    pub fn manifest(&self) -> &Manifest {
+        &self.contents.manifest
+    }
+
+    /// The state in the backup, with the former members.
+    #[must_use]
+    pub fn state(&self) -> &State {
+        &self.contents.state
+    }
+
+    /// Sentences about what the restored cluster will lack.
+    #[must_use]
+    pub fn warnings(&self) -> Vec<String> {
+        [&self.contents.manifest.omitted[..], &self.volumes.warnings].concat()
+    }
+}

@@ -1,0 +1,246 @@
+//! Writes a verified backup to this machine. Every step can be repeated after an interruption.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::Path;
+
+use super::OnStep;
+use super::download::Download;
+use super::error::{RestoreError, Result, cannot};
+use super::installed::{AwaitedVolume, Installed};
+use super::machine::Machine;
+use super::swarm::SwarmRecovery;
+use crate::boot::load_node;
+use crate::local_node::LocalNode;
+use crate::membership::credentials::{self, NodeCredentials, RESTORING};
+use crate::membership::{authority, new_cluster};
+use crate::offsite::record_after_restore;
+use crate::raft::snapshot;
+use crate::registry::import_blobs;
+use crate::swarm::copies::{DEPLOY_FILES, SWARM_FILES, StoredCopies};
+use crate::swarm::{MEMORY, MEMORY_VERSION};
+use swarmer_core::plan::offsite::{OFFSITE, Owner};
+use swarmer_core::plan::recovery::{Recovery, epoch_of};
+use swarmer_core::plan::restore::{NewCluster, StoppedService};
+use swarmer_core::plan::swarm::{Progress, Records, Revival, Source};
+use swarmer_core::plan::volumes::{AwaitedRestore, VOLUMES, Volumes};
+use swarmer_runtime::disk::DataDir;
+use swarmer_runtime::pki::{DataKey, random};
+use swarmer_runtime::task::clock;
+
+const PRIVATE: u32 = 0o600;
+
+struct Installer<'a> {
+    download: &'a Download,
+    machine: &'a Machine,
+    disk: DataDir,
+    node: LocalNode,
+    key: DataKey,
+}
+
+/// The Swarm after its recovery. All fields are empty if the backup has no Swarm.
+#[derive(Default)]
+struct RecoveredSwarm {
+    revival: Option<Revival>,
+    node: Option<String>,
+    stopped: Vec<StoppedService>,
+}
+
+/// Makes this machine the cluster's only server. `configuration` is the text that the command writes afterwards, if
+/// the machine has no configuration file.
+pub async fn install(
+    download: &Download,
+    machine: &Machine,
+    configuration: Option<String>,
+    on_step: OnStep<'_>,
+) -> Result<Installed> {
+    let disk = DataDir::open(&machine.config.data_dir)?;
+    let node = load_node(&machine.config, &disk, machine.address);
+    let installer = Installer {
+        node: node.map_err(|error| RestoreError::Node(Box::new(error)))?,
+        key: DataKey::from_bytes(download.contents.secrets.data_key),
+        download,
+        machine,
+        disk,
+    };
+    let (disk, node, key) = (&installer.disk, &installer.node, &installer.key);
+    let (volumes, _) = VOLUMES.read_or_default(download.state())?;
+    let awaited = download
+        .volumes
+        .awaited(&volumes, &download.repository, key)?;
+    disk.write_atomic(RESTORING, b"", PRIVATE)?;
+
+    on_step("Taking over the repository");
+    let recovery = installer.take_over().await?;
+    let images = machine.config.images();
+    import_blobs(&images, &download.images).map_err(cannot("store images in", &images))?;
+    installer.copy_files(SWARM_FILES.directory)?;
+    let swarm = installer.recover_swarm(&awaited, on_step).await?;
+    on_step("Writing the cluster's state");
+    let installed = Installed {
+        cluster: format!("{}:{}", node.stack, node.dc),
+        backup_time: download.backup.time,
+        node: node.name.to_string(),
+        rpc: node.rpc(),
+        configuration,
+        tokens: download
+            .tokens
+            .iter()
+            .map(|token| (token.role(), token.expose()))
+            .collect(),
+        swarm_node: swarm.node.clone(),
+        former_manager: download
+            .swarm
+            .as_ref()
+            .and_then(|swarm| swarm.manager.parse().ok()),
+        stopped: swarm.stopped.clone(),
+        volumes: awaited_volumes(&volumes, &awaited),
+        warnings: download.warnings(),
+    };
+    installer.write_state(&recovery, swarm, awaited)?;
+    installed.save(disk.root())?;
+    installer.write_credentials()?;
+    disk.remove(RESTORING)?;
+    Ok(installed)
+}
+
+fn awaited_volumes(
+    volumes: &Volumes,
+    awaited: &BTreeMap<String, AwaitedRestore>,
+) -> BTreeMap<String, AwaitedVolume> {
+    let all = volumes.volumes.iter().filter_map(|(name, volume)| {
+        let volume = AwaitedVolume {
+            lost_node: volume.home.as_ref()?.node,
+            backup_time: awaited.get(name)?.time,
+        };
+        Some((name.clone(), volume))
+    });
+    all.collect()
+}
+
+impl Installer<'_> {
+    /// The new epoch is newer than that of any earlier recovery or restore that has used the repository.
+    async fn take_over(&self) -> Result<Recovery> {
+        let (download, cluster) = (self.download, self.download.cluster.cluster);
+        let owner = download.repository.owner().await?;
+        let known = owner
+            .filter(|owner| owner.cluster == cluster)
+            .map(|owner| owner.epoch);
+        let newest = epoch_of(download.state()).max(known.unwrap_or_default());
+        let (member, now) = (self.node.member(), clock::unix_millis());
+        let recovery = Recovery::of_restore(download.state(), newest, &member, now, random::u64());
+        let owner = Owner {
+            cluster,
+            epoch: recovery.epoch,
+        };
+        download.repository.take_over(owner).await?;
+        download.volumes.take_over(owner).await?;
+        Ok(recovery)
+    }
+
+    /// Copies one directory of the backup into the data directory, and returns the names of its files.
+    fn copy_files(&self, directory: &str) -> Result<BTreeSet<String>> {
+        let mut names = BTreeSet::new();
+        let source = self.download.contents.directory.join(directory);
+        if !source.exists() {
+            return Ok(names);
+        }
+        for entry in fs::read_dir(&source).map_err(cannot("read", &source))? {
+            let entry = entry.map_err(cannot("read", &source))?;
+            let bytes = fs::read(entry.path()).map_err(cannot("read", &entry.path()))?;
+            let name = entry.file_name().to_string_lossy().into_owned();
+            self.disk
+                .write_atomic(&format!("{directory}/{name}"), &bytes, PRIVATE)?;
+            names.insert(name);
+        }
+        Ok(names)
+    }
+
+    async fn recover_swarm(
+        &self,
+        awaited: &BTreeMap<String, AwaitedRestore>,
+        on_step: OnStep<'_>,
+    ) -> Result<RecoveredSwarm> {
+        let Some(snapshot) = &self.download.swarm else {
+            return Ok(RecoveredSwarm::default());
+        };
+        on_step("Recovering the Swarm");
+        let state = self.download.state();
+        let next =
+            Records::read(state)?.next_revival(&self.node.member(), Source::Copy, state.time());
+        let recovery = SwarmRecovery {
+            machine: self.machine,
+            stored: StoredCopies::new(self.disk.clone(), self.key.clone()),
+            snapshot,
+            generation: next.value.generation,
+            volumes: awaited.keys().cloned().collect(),
+        };
+        let (record, stopped) = recovery.run().await?;
+        self.disk.write_versioned(MEMORY, MEMORY_VERSION, &record)?;
+        Ok(RecoveredSwarm {
+            revival: Some(next.value.with(Progress::Done)),
+            node: Some(record.node),
+            stopped,
+        })
+    }
+
+    fn write_state(
+        &self,
+        recovery: &Recovery,
+        swarm: RecoveredSwarm,
+        volumes: BTreeMap<String, AwaitedRestore>,
+    ) -> Result {
+        let (mut state, source) = (self.download.state().clone(), &self.download.source);
+        let environment = source.environment.clone();
+        let offsite = record_after_restore(&state, &self.key, &source.address, environment)?;
+        let mut tokens = Vec::new();
+        for token in &self.download.tokens {
+            let description = "created by swarmer restore";
+            tokens.push(new_cluster::token_row(
+                token,
+                &self.key,
+                description,
+                state.time(),
+            )?);
+        }
+        let server = self.node.member();
+        let cluster = NewCluster {
+            recovery,
+            server: &server,
+            tokens,
+            swarm: swarm.revival,
+            stopped: &swarm.stopped,
+            volumes,
+            deploy_contents: self.copy_files(DEPLOY_FILES.directory)?,
+            records: vec![OFFSITE.put(Some(&offsite), None)?],
+            now: clock::unix_millis(),
+        };
+        cluster.apply_to(&mut state)?;
+        // An interrupted run may have left a snapshot, on which no agent has started.
+        remove_directory(&credentials::start_raft(&self.disk)?)?;
+        Ok(snapshot::write_first(
+            &credentials::start_raft(&self.disk)?,
+            &server,
+            &state,
+        )?)
+    }
+
+    fn write_credentials(&self) -> Result {
+        let (node, cluster) = (&self.node, self.download.cluster.cluster);
+        let secrets = self.download.contents.secrets.clone();
+        let credentials = NodeCredentials {
+            node: node.id,
+            cluster,
+            place: (node.stack.clone(), node.dc.clone()),
+            certificate: authority::sign_own(node, cluster, &secrets, clock::wall())?,
+            ca: secrets.authority.cert_pem.clone(),
+            servers: [(node.id, node.rpc())].into(),
+            server: Some(secrets),
+        };
+        Ok(credentials::save(&self.disk, &credentials)?)
+    }
+}
+
+fn remove_directory(path: &Path) -> Result {
+    fs::remove_dir_all(path).map_err(cannot("delete", path))
+}

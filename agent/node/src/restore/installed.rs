@@ -1,0 +1,90 @@
+//! The file from which a restore continues once this machine is the cluster's server.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::path::Path;
+
+use serde::{Deserialize, Serialize};
+
+use super::error::{Result, cannot};
+use crate::docker::{Availability, LocalEngine};
+use crate::membership::credentials::{CREDENTIALS, RESTORING};
+use swarmer_core::config::Config;
+use swarmer_core::model::{NodeId, Role};
+use swarmer_core::plan::restore::StoppedService;
+use swarmer_core::state::Record;
+use swarmer_runtime::disk;
+
+const FILE: &str = "restore.json";
+/// The file is encoded like a record of the state, with its format version.
+const FORMAT: Record<Installed> = Record::new(FILE);
+
+/// What remains to be done and to be reported. It contains the new tokens. Times are Unix milliseconds.
+#[derive(Serialize, Deserialize)]
+pub struct Installed {
+    /// `STACK:DC`.
+    pub cluster: String,
+    pub backup_time: u64,
+    /// This node's name.
+    pub node: String,
+    pub rpc: SocketAddr,
+    /// The configuration file to write, if the machine had none. Writing it may start the agent.
+    pub configuration: Option<String>,
+    pub tokens: Vec<(Role, String)>,
+    /// This node's ID in the recovered Swarm.
+    pub swarm_node: Option<String>,
+    /// The address under which the Swarm still lists this node as a manager.
+    pub former_manager: Option<SocketAddr>,
+    pub stopped: Vec<StoppedService>,
+    pub volumes: BTreeMap<String, AwaitedVolume>,
+    pub warnings: Vec<String>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub struct AwaitedVolume {
+    pub lost_node: NodeId,
+    pub backup_time: u64,
+}
+
+impl Installed {
+    /// Returns `None` unless an interrupted restore has already made this machine a member.
+    pub fn load(data_dir: &Path) -> Result<Option<Self>> {
+        let bytes = disk::read(&data_dir.join(FILE))?;
+        let bytes = bytes.filter(|_| data_dir.join(CREDENTIALS).exists());
+        Ok(bytes.map(|bytes| FORMAT.decode(&bytes)).transpose()?)
+    }
+
+    pub(super) fn save(&self, data_dir: &Path) -> Result {
+        Ok(disk::replace(
+            &data_dir.join(FILE),
+            &FORMAT.encode(self)?,
+            0o600,
+        )?)
+    }
+
+    /// Writes the configuration file, unless there is one.
+    pub fn write_configuration(&self, path: &Path) -> Result {
+        let Some(text) = self.configuration.as_ref().filter(|_| !path.exists()) else {
+            return Ok(());
+        };
+        if let Some(directory) = path.parent() {
+            std::fs::create_dir_all(directory).map_err(cannot("create", directory))?;
+        }
+        Ok(disk::replace(path, text.as_bytes(), 0o600)?)
+    }
+
+    /// Lets this node take tasks. The agent must be running, because tasks need its registry and its DNS.
+    pub async fn activate(&self, config: &Config) -> Result {
+        if let Some(node) = &self.swarm_node {
+            let engine = LocalEngine::new(&config.docker.socket);
+            engine.set_availability(node, Availability::Active).await?;
+        }
+        Ok(())
+    }
+
+    /// Ends the restore. Another run is then refused, because this machine is a member.
+    pub fn finish(data_dir: &Path) -> Result {
+        disk::remove(&data_dir.join(RESTORING))?;
+        Ok(disk::remove(&data_dir.join(FILE))?)
+    }
+}

@@ -1,0 +1,153 @@
+//! Recovers the Swarm from its snapshot on this machine's engine, without letting any task start.
+//!
+//! The engine takes over the identity, the labels and the tasks of the manager in the snapshot, and Docker has no
+//! option to hold those tasks back. But it cannot create a container while its `containers` directory is missing.
+//! That directory is therefore renamed until the node is drained and the services without data are stopped.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::io::ErrorKind;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::time::Duration;
+
+use super::error::{Result, cannot, refused};
+use super::machine::Machine;
+use crate::docker::{Engine as _, LocalEngine, NodeChange};
+use crate::swarm::copies::{self, StoredCopies};
+use crate::swarm::{SWARM_PORT, networks};
+use swarmer_core::plan::docker::json::string;
+use swarmer_core::plan::restore::{StoppedService, is_at_rest, prepare_service};
+use swarmer_core::plan::swarm::{EngineState, LocalRecord, Origin, SwarmCopy};
+use swarmer_runtime::task::clock;
+
+const CONTAINERS: &str = "containers";
+const RENAMED: &str = "containers-during-swarmer-restore";
+/// A busy engine may give up in the middle of a recovery.
+const ATTEMPTS: usize = 3;
+const POLL: Duration = Duration::from_millis(100);
+const TASKS_END_WITHIN: Duration = Duration::from_mins(2);
+
+pub(super) struct SwarmRecovery<'a> {
+    pub(super) machine: &'a Machine,
+    pub(super) stored: StoredCopies,
+    pub(super) snapshot: &'a SwarmCopy,
+    pub(super) generation: u64,
+    /// The pinned volumes that have a backup.
+    pub(super) volumes: BTreeSet<String>,
+}
+
+impl SwarmRecovery<'_> {
+    /// Leaves this node drained, as the Swarm's only node. After an error, containers stay blocked.
+    pub(super) async fn run(&self) -> Result<(LocalRecord, Vec<StoppedService>)> {
+        let engine = LocalEngine::new(&self.machine.config.docker.socket);
+        let root = engine.info().await?.root;
+        let mut started = self.start(&engine, &root).await;
+        for _ in 1..ATTEMPTS {
+            if started.is_err() {
+                started = self.start(&engine, &root).await;
+            }
+        }
+        let own = started?;
+        let (stopped, ids) = self.stop_services(&engine).await?;
+        for node in engine.listed_nodes().await? {
+            if node["ID"] != own {
+                engine
+                    .change(string(&node["ID"]), NodeChange::Remove)
+                    .await?;
+            }
+        }
+        let deadline = clock::now() + TASKS_END_WITHIN;
+        while !is_at_rest(&engine.listed_tasks().await?, &own, &ids) {
+            if clock::now() > deadline {
+                return Err(refused(
+                    "the Swarm did not end the tasks of the former nodes in time: check Docker's log with `journalctl -u docker`",
+                ));
+            }
+            tokio::time::sleep(POLL).await;
+        }
+        allow_containers(Path::new(&root))?;
+        let record = LocalRecord {
+            generation: self.generation,
+            root,
+            ..LocalRecord::new(Origin::Joined, &self.snapshot.cluster, &own)
+        };
+        Ok((record, stopped))
+    }
+
+    /// Replaces the Swarm of an earlier attempt, and returns this node's ID in the recovered Swarm.
+    async fn start(&self, engine: &LocalEngine, root: &str) -> Result<String> {
+        // This call also waits for a recovery that an interrupted command has left running.
+        let left = engine.leave(true).await;
+        if engine.info().await?.local != EngineState::Inactive {
+            left?;
+        }
+        block_containers(Path::new(root))?;
+        copies::restore(&self.stored, self.snapshot.digest.clone(), root).await?;
+        let config = &self.machine.config;
+        let networks = networks(&config.docker, &config.admin_network);
+        let advertise = SocketAddr::new(self.machine.address, SWARM_PORT);
+        engine
+            .init(advertise, self.generation, true, networks)
+            .await?;
+        let own = engine.info().await?.node;
+        engine.drain_and_unlabel(&own).await?;
+        let swarm = engine.swarm().await?;
+        if swarm.cluster != self.snapshot.cluster {
+            return Err(refused(
+                "Docker created an empty Swarm instead of recovering the one in the backup: check its log with `journalctl -u docker`",
+            ));
+        }
+        if swarm.generation != self.generation {
+            engine.label(self.generation).await?;
+        }
+        Ok(own)
+    }
+
+    /// Returns the stopped services, and their IDs.
+    async fn stop_services(
+        &self,
+        engine: &LocalEngine,
+    ) -> Result<(Vec<StoppedService>, BTreeSet<String>)> {
+        let (mut stopped, mut ids) = (Vec::new(), BTreeSet::new());
+        for service in engine.listed_services().await? {
+            let mut spec = service["Spec"].clone();
+            if let Some(reasons) = prepare_service(&mut spec, &self.volumes) {
+                stopped.push(reasons);
+                ids.insert(string(&service["ID"]).to_owned());
+            }
+            if spec != service["Spec"] {
+                engine.replace_spec(&service, &spec).await?;
+            }
+        }
+        stopped.sort_by(|a, b| a.name.cmp(&b.name));
+        Ok((stopped, ids))
+    }
+}
+
+/// `root` is Docker's data directory.
+pub(super) fn has_containers(root: &Path) -> bool {
+    fs::read_dir(root.join(CONTAINERS)).is_ok_and(|mut all| all.next().is_some())
+}
+
+fn block_containers(root: &Path) -> Result {
+    if has_containers(root) {
+        return Err(refused(
+            "this machine's Docker Engine has containers: remove all containers that `docker ps -a` lists",
+        ));
+    }
+    let directory = root.join(CONTAINERS);
+    match fs::rename(&directory, root.join(RENAMED)) {
+        Err(error) if error.kind() == ErrorKind::NotFound && root.join(RENAMED).exists() => Ok(()),
+        renamed => renamed.map_err(cannot("rename", &directory)),
+    }
+}
+
+/// An engine that was restarted meanwhile has created the directory again.
+fn allow_containers(root: &Path) -> Result {
+    let (directory, renamed) = (root.join(CONTAINERS), root.join(RENAMED));
+    match directory.exists() {
+        true => fs::remove_dir(&renamed).map_err(cannot("delete", &renamed)),
+        false => fs::rename(&renamed, &directory).map_err(cannot("rename", &renamed)),
+    }
+}
