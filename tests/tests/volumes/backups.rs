@@ -11,6 +11,7 @@ use harness::{Cluster, binary, wait};
 use rustix::process::Signal;
 use serde_json::Value;
 
+use super::offsite::stops_after_a_takeover;
 use super::shop::Shop;
 use super::{
     SETTLES_WITHIN, about, docker, is_possible, is_refused, plain_restic, sh, start, status_says,
@@ -331,7 +332,13 @@ fn v3_a_damaged_repository_is_repaired_and_the_backup_before_a_shrinkage_is_held
     restore_separately_and_in_place(&cluster, held, &filled)?;
     swarmer(&cluster, "volume release files --yes")?;
     ensure!(!swarmer(&cluster, "volume ls files")?.contains("held"));
-    Ok(())
+
+    story.phase("another cluster takes the repository over");
+    let key = swarmer(&cluster, "volume key files")?;
+    stops_after_a_takeover(&cluster, REPOSITORY, &key, "volume backup files")?;
+
+    story.phase("a volume with another key adopts the repository");
+    super::adoption::adopt_and_restore(&cluster, REPOSITORY, &key)
 }
 
 /// The volume `files` is empty. `checksum` ends with the checksum of the table in its `backup`.

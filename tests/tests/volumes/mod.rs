@@ -1,13 +1,15 @@
 //! The data of services: pinned, moved, copied, lost and restored.
 
+mod adoption;
 mod backups;
 mod cuts;
 mod moves;
 mod numbers;
+mod offsite;
 mod operator;
 mod pauses;
 mod pins;
-mod postgres;
+pub(crate) mod postgres;
 mod rows;
 pub(crate) mod shop;
 mod unpinned;
@@ -60,7 +62,11 @@ fn wait_whole(cluster: &Cluster) -> Result<()> {
     })
 }
 
-fn until<T>(cluster: &Cluster, fact: &str, mut look: impl FnMut() -> Result<T>) -> Result<T> {
+pub(crate) fn until<T>(
+    cluster: &Cluster,
+    fact: &str,
+    mut look: impl FnMut() -> Result<T>,
+) -> Result<T> {
     cluster.wait(fact, SETTLES_WITHIN, || {
         look().inspect_err(|_| wait::briefly(Duration::from_millis(300)))
     })

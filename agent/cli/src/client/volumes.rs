@@ -1,5 +1,7 @@
 //! Requests about pinned volumes.
 
+use std::collections::BTreeMap;
+
 use super::connect;
 use super::poll::{self, Poll};
 use crate::failure::Failure;
@@ -12,6 +14,21 @@ pub(crate) const VOLUMES: &str = "/v1/swarmer/volumes/";
 /// The route for a volume. `act` is a suffix such as `-move`, or empty.
 pub(crate) fn path(act: &str, volume: &str) -> String {
     format!("/v1/swarmer/volumes{act}/{}", escape_path(volume))
+}
+
+/// Reads the variables that `--env` names, which are passed on to restic.
+pub(crate) fn environment(names: &[String]) -> Result<BTreeMap<String, String>, Failure> {
+    let read = |name: &String| {
+        let shown = name.split('=').next().unwrap_or_default();
+        let unset = |_| {
+            Failure::usage(
+                format!("the environment variable {shown} is not set"),
+                "Export the variable, and pass only its name to --env.",
+            )
+        };
+        Ok((name.clone(), std::env::var(name).map_err(unset)?))
+    };
+    names.iter().map(read).collect()
 }
 
 /// Waits until the volume's job has ended. The cluster continues the job if this command is interrupted.

@@ -6,10 +6,11 @@ use clap::ArgMatches;
 #[rustfmt::skip]
 const CHANGING: &[&str] = &[
     "deploy", "stack rollback", "stack rm",
-    "volume move", "volume backup", "volume restore", "volume forget", "volume pin", "volume unpin", "volume release",
+    "volume move", "volume backup", "volume restore", "volume forget", "volume pin", "volume unpin", "volume release", "volume adopt",
+    "backup to", "backup now", "backup off",
     "registry rm", "registry prune", "registry policy set", "registry policy rm",
     "proxy on", "proxy off", "certificate put", "certificate remove",
-    "members remove", "members expect", "leave", "limits set", "swarm adopt", "snapshot restore",
+    "members remove", "members expect", "leave", "recover", "limits set", "swarm adopt", "snapshot restore",
     "upgrade", "upgrade pause", "upgrade resume", "upgrade undo", "upgrade abort", "upgrade finish",
     "token create", "token rotate", "token revoke", "services register", "services deregister",
     "kv put", "kv delete", "kv import", "lock", "event",
@@ -61,7 +62,7 @@ mod tests {
         registry tags,registry inspect,registry policy,proxy,proxy serve,certificate list,ui,docker,discover,dns serve,\
         dns snippet,dns explain,token new,token derive,token list,login,use,upgrade status,cloud-init,config check,\
         config schema,snapshot save,snapshot save-swarm,snapshot inspect,ca show,trust,log-level,console,version,\
-        completions,engine-starting,engine-stopping,agent-whole";
+        restore,backup ls,backup verify,backup key,completions,engine-starting,engine-stopping,agent-whole";
 
     fn runnable(command: &clap::Command, path: &str, found: &mut Vec<String>) {
         for below in command.get_subcommands() {

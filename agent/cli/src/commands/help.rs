@@ -12,7 +12,7 @@ const GROUPS: [(&str, &str); 4] = [
     ),
     (
         "Cluster",
-        "status why ui login use members upgrade leave token snapshot ca limits swarm cloud-init demo",
+        "status why ui login use members upgrade leave backup recover restore token snapshot ca limits swarm cloud-init demo",
     ),
     (
         "Service discovery and keys",
@@ -51,6 +51,15 @@ const EXAMPLES: &[(&str, &[(&str, &str)])] = &[
         ("Back up a volume now, and then every hour", "volume backup shop_db --every 1h"),
         ("Restore its latest backup", "volume restore shop_db"),
         ("Move the volume to another node", "volume move shop_db worker-2"),
+    ]),
+    ("backup", &[
+        ("Back up the cluster to S3 every hour", "backup to s3:HOST/BUCKET/prod --env AWS_ACCESS_KEY_ID,AWS_SECRET_ACCESS_KEY"),
+        ("Make a backup before a risky change", "backup now"),
+        ("Check that the newest backup can be restored", "backup verify"),
+    ]),
+    ("restore", &[
+        ("Restore the newest backup, and enter the recovery key at a prompt", "restore s3:HOST/BUCKET/prod"),
+        ("Restore from a script", "restore s3:HOST/BUCKET/prod --key-file recovery.key --admin-network 10.0.0.0/24 --yes"),
     ]),
     ("registry", &[
         ("List the tags of an image", "registry tags shop/web"),

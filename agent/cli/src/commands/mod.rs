@@ -21,7 +21,8 @@ use clap::{Parser, Subcommand};
 
 use applications::{certificate, deploy, docker, proxy, ps, registry, stack, volume};
 use cluster::{
-    ca, cloud_init, leave, limits, login, members, snapshot, status, swarm, token, use_cluster, why,
+    backup, ca, cloud_init, leave, limits, login, members, recover, restore, snapshot, status, swarm,
+    token, use_cluster, why,
 };
 use discovery::{catalog, dns, event, kv, lock, services, watch};
 use effect::Effect;
@@ -130,6 +131,10 @@ enum Command {
     Upgrade(Box<upgrade::Arguments>),
     /// Remove a running node from the cluster permanently
     Leave(leave::Arguments),
+    /// Recover a cluster whose other servers are lost for good
+    Recover(recover::Arguments),
+    /// Restore a cluster from its off-site backup, on a fresh machine
+    Restore(restore::Arguments),
     /// Generate cloud-init user data or a seed ISO for a new node
     CloudInit(cloud_init::Arguments),
     /// Check configuration files, or print their JSON Schemas
@@ -138,6 +143,9 @@ enum Command {
     /// Save, restore and inspect snapshots of the key-value store
     #[command(subcommand)]
     Snapshot(snapshot::SnapshotCommand),
+    /// Back up the whole cluster to a repository outside it
+    #[command(subcommand)]
+    Backup(backup::BackupCommand),
     /// Show the cluster's CA certificate
     #[command(subcommand)]
     Ca(ca::CaCommand),
@@ -236,9 +244,12 @@ async fn run(command: Command, connect: &Connect<'_>) -> Result<(), Failure> {
         Command::Swarm(command) => swarm::run(&command, connect).await,
         Command::Upgrade(arguments) => upgrade::run(&arguments, connect).await,
         Command::Leave(arguments) => leave::run(&arguments, connect).await,
+        Command::Recover(arguments) => recover::run(&arguments, connect).await,
+        Command::Restore(arguments) => restore::run(&arguments, connect).await,
         Command::CloudInit(arguments) => cloud_init::run(&arguments, connect),
         Command::Config(command) => config::run(&command, connect),
         Command::Snapshot(command) => snapshot::run(&command, connect).await,
+        Command::Backup(command) => backup::run(&command, connect).await,
         Command::Ca(command) => ca::run(&command, connect).await,
         Command::Trust(arguments) => trust::run(&arguments, connect),
         Command::LogLevel(arguments) => log_level::run(&arguments, connect).await,

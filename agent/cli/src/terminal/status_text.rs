@@ -27,6 +27,9 @@ pub(crate) fn render(status: &ClusterStatus, answering: Option<&[bool]>) -> Stri
         let (dc, stack, port) = (&status.dc, &status.stack, server.ports.registry);
         let _ = writeln!(text, "registry  registry.service.{dc}.{stack}:{port}");
     }
+    if let Some(backups) = health::backups_line(status) {
+        let _ = writeln!(text, "backups   {backups}");
+    }
     let colour = match status.findings.iter().map(|one| one.severity).min() {
         Some(Severity::Fails) => BAD,
         Some(Severity::Warns) => WARNING,

@@ -14,6 +14,10 @@ pub const DISK_SIZE: &str = "disk_size";
 pub const ENGINE_NAME: &str = "engine_name";
 /// An `EngineRole`.
 pub const ENGINE_ROLE: &str = "engine_role";
+/// Of the leader of a recovered cluster: the removed servers that still run their old state, as `s2,s3`.
+pub const FORMER_SERVERS: &str = "former_servers";
+/// The server on which the cluster was recovered without this server, which still has a quorum.
+pub const RECOVERED_ELSEWHERE: &str = "recovered_elsewhere";
 /// What this node's entry can't do, as JSON of `plan::proxy::Trouble`.
 pub const ENTRY_TROUBLES: &str = "entry_troubles";
 /// Of the cluster's leader: what is wrong with names and certificates, as JSON of subjects and problems.
@@ -25,6 +29,10 @@ pub const IMAGES_MISSING: &str = "images_missing";
 pub const IMAGES_MISSING_BYTES: &str = "images_missing_bytes";
 /// Since when (Unix milliseconds) the server has lacked some. Empty: it lacks none.
 pub const IMAGES_MISSING_SINCE: &str = "images_missing_since";
+/// After a recovery: the images whose content is on no server, as a list for people. Empty if there are none.
+pub const IMAGES_LOST: &str = "images_lost";
+/// `true` after a recovery, until a second server has joined.
+pub const SINGLE_REPLICA: &str = "single_replica";
 /// Of the cluster's leader: why the bucket can't get all images. Empty: it has them.
 pub const IMAGES_BUCKET: &str = "images_bucket";
 /// Of the cluster's leader: since when services fail, and after the loss of which node, as JSON of
@@ -67,3 +75,5 @@ pub const VOLUMES_ANONYMOUS: &str = "volumes_anonymous";
 pub const VOLUMES_PINNED: &str = "volumes_pinned";
 /// Of servers: the problems of backups, as a JSON object from volume names to `plan::volumes::BackupHealth`.
 pub const BACKUP_HEALTH: &str = "backup_health";
+/// Of servers: the off-site backup, as JSON of `plan::offsite::Summary`.
+pub const OFFSITE_BACKUP: &str = "offsite_backup";

@@ -11,7 +11,9 @@ use super::agent::Agent;
 use super::docker_setup;
 use super::error::AgentError;
 use super::listeners::MemberListeners;
+use super::offsite_setup;
 use super::raft_setup::{self, RaftServer};
+use super::recovery_setup;
 use super::run::{self, End};
 use super::termination::{self, TerminationWatcher};
 use super::volume_setup;
@@ -58,26 +60,60 @@ pub(super) async fn run(
         .replace(&credentials.certificate, &node.key)?;
 
     let mut joined = raft_setup::connect(agent, credentials).await?;
+    let recoveries = recovery_setup::start(&joined).await?;
+    let swarm = match recoveries.rejoin.is_begun() {
+        true => None,
+        false => start_parts(&mut joined, listeners)?,
+    };
+
+    let raft = joined.server.as_ref().map(|server| &server.raft);
+    let result = tokio::select! {
+        () = tasks.shutdown().begun() => Ok(End::Stopped),
+        () = recoveries.rejoin.begun() => Ok(End::Rejoin),
+        failure = tasks.first_failure() => Err(failure.into()),
+        left = leave(&joined, swarm, termination) => left.map(|()| End::Left),
+    };
+    if let Some(raft) = raft {
+        raft.step_down().await;
+    }
+    // Raft stops last: other tasks still release their lease through it.
+    run::stop(tasks).await;
+    if let Some(raft) = raft {
+        raft.stop().await;
+    }
+    if matches!(result, Ok(End::Rejoin)) {
+        recovery_setup::prepare_rejoin(&joined)?;
+    }
+    result
+}
+
+/// Starts everything that a member runs, and returns the status of its engine in the Swarm.
+fn start_parts(
+    joined: &mut Joined<'_>,
+    listeners: MemberListeners,
+) -> Result<Option<watch::Receiver<SwarmStatus>>, AgentError> {
+    let agent = joined.agent;
+    let (node, tasks) = (&agent.node, &agent.tasks);
     match &joined.server {
         Some(server) => {
-            raft_setup::serve_members(&joined, server);
-            raft_setup::run_leader_tasks(&joined, server);
-            docker_setup::deploys(&joined, server);
+            raft_setup::serve_members(joined, server);
+            raft_setup::run_leader_tasks(joined, server);
+            docker_setup::deploys(joined, server);
         }
-        None => raft_setup::follow(&joined),
+        None => raft_setup::follow(joined),
     }
-    raft_setup::keep_lease(&joined);
-    raft_setup::renew_certificate(&joined);
-    raft_setup::announce_address(&joined);
+    raft_setup::keep_lease(joined);
+    raft_setup::renew_certificate(joined);
+    raft_setup::announce_address(joined);
     if let Some(listener) = listeners.registry {
-        docker_setup::registry(&joined, listener)?;
+        docker_setup::registry(joined, listener)?;
     }
-    docker_setup::inventory(&joined)?;
-    let swarm = docker_setup::swarm(&joined);
+    docker_setup::inventory(joined)?;
+    let swarm = docker_setup::swarm(joined);
     if let Some(listener) = listeners.docker {
-        docker_setup::engine_proxy(&joined, listener)?;
+        docker_setup::engine_proxy(joined, listener)?;
     }
-    serve_https(&joined, listeners.https)?;
+    serve_https(joined, listeners.https)?;
     let (services, shutdown) = (&agent.services, tasks.shutdown());
     let sync = sync::run(
         Arc::clone(&agent.store),
@@ -85,8 +121,10 @@ pub(super) async fn run(
         shutdown.clone(),
     );
     tasks.critical("services", sync);
-    docker_setup::checks_and_registrator(&joined);
-    joined.volumes = volume_setup::start(&joined)?;
+    docker_setup::checks_and_registrator(joined);
+    joined.volumes = volume_setup::start(joined)?;
+    volume_setup::check_losses(joined);
+    offsite_setup::start(joined);
     let (sources, services) = (agent.sources.clone(), Arc::clone(services));
     let machine = cloud_machine::learn(sources, services, node.boot, shutdown.clone());
     tasks.spawn("machine", machine);
@@ -99,22 +137,7 @@ pub(super) async fn run(
     );
     tasks.spawn("machine facts", facts);
     tracing::info!(cluster = %joined.credentials.cluster, "this node is a member of the cluster");
-
-    let raft = joined.server.as_ref().map(|server| &server.raft);
-    let result = tokio::select! {
-        () = shutdown.begun() => Ok(End::Stopped),
-        failure = tasks.first_failure() => Err(failure.into()),
-        left = leave(&joined, swarm, termination) => left.map(|()| End::Left),
-    };
-    if let Some(raft) = raft {
-        raft.step_down().await;
-    }
-    // Raft stops last: other tasks still release their lease through it.
-    run::stop(tasks).await;
-    if let Some(server) = joined.server {
-        server.raft.stop().await;
-    }
-    result
+    Ok(swarm)
 }
 
 /// Returns once this node has left, on an operator's request or after a termination notice.

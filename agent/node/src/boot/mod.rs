@@ -14,10 +14,15 @@ mod join_token;
 mod listeners;
 mod local_node;
 mod member;
+mod offsite_setup;
 mod raft_setup;
+mod recovery_setup;
 mod run;
 mod termination;
 mod volume_setup;
 
+pub(crate) use address::host_addresses;
+pub(crate) use agent::SOCKET;
 pub use error::AgentError;
+pub(crate) use local_node::load as load_node;
 pub use run::{End, run};

@@ -8,11 +8,12 @@ use futures_util::FutureExt as _;
 use super::agent::Agent;
 use super::error::AgentError;
 use super::member::Joined;
+use crate::losses::LossesLoop;
 use crate::membership::leave::LeaveReason;
 use crate::services;
 use crate::swarm::BeforeRestore;
 use crate::volumes::backup_state::BackupReporter;
-use crate::volumes::{self, Context, Coordinator, Host};
+use crate::volumes::{self, Context, Coordinator, Host, LocalRestic};
 use swarmer_runtime::pki::tls;
 use swarmer_runtime::task::{Chain, clock};
 
@@ -35,6 +36,7 @@ pub(super) fn start(joined: &Joined<'_>) -> Result<Option<Arc<Host>>, AgentError
     let images = parts.images.get().cloned();
     let host = Host::new(
         Arc::clone(&agent.node),
+        Arc::clone(&agent.store),
         agent.disk.clone(),
         engine(),
         images.clone(),
@@ -43,7 +45,7 @@ pub(super) fn start(joined: &Joined<'_>) -> Result<Option<Arc<Host>>, AgentError
         .rpc_server
         .set_volumes(joined.certificates(), Arc::clone(&host));
     tasks.critical("folders of volumes", Arc::clone(&host).keep_up(shutdown()));
-    let guard = Arc::clone(&host).guard(Arc::clone(&agent.store), shutdown());
+    let guard = Arc::clone(&host).guard(shutdown());
     tasks.critical("volume guard", guard.boxed());
     if let (Some(authority), true) = (parts.authority.get(), agent.config.manages_swarm()) {
         let context = Context {
@@ -64,6 +66,22 @@ pub(super) fn start(joined: &Joined<'_>) -> Result<Option<Arc<Host>>, AgentError
         );
     }
     Ok(Some(host))
+}
+
+/// On a server, checks the backups after a recovery. Call this after [`start`].
+pub(super) fn check_losses(joined: &Joined<'_>) {
+    let (agent, parts) = (joined.agent, joined.agent.api.parts());
+    let Some(authority) = parts.authority.get() else {
+        return;
+    };
+    let restic = LocalRestic {
+        node: agent.node.id,
+        store: Arc::clone(&agent.store),
+        key: authority.data_key(),
+    };
+    let (images, report) = (parts.images.get().cloned(), Arc::clone(&joined.report));
+    let work = LossesLoop::run(restic, images, report, agent.tasks.shutdown().clone());
+    agent.tasks.spawn("losses", work.boxed());
 }
 
 pub(super) fn bar_others(agent: &Agent) -> BeforeRestore {

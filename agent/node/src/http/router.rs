@@ -10,9 +10,9 @@ use super::consul::{
 };
 use super::endpoint::{Endpoint, api, here, open, operator, servers};
 use super::swarmer::{
-    cluster_status, images, logins, members, metrics, metrics_json, openapi, proxy, snapshots,
-    stacks, swarm_services, swarm_tasks, this_agent, tokens, ui, upgrades, volume_backups,
-    volume_pins, volume_restores, volumes,
+    cluster_status, images, logins, losses, members, metrics, metrics_json, offsite, openapi,
+    proxy, recover, snapshots, stacks, swarm_services, swarm_tasks, this_agent, tokens, ui,
+    upgrades, volume_backups, volume_pins, volume_restores, volumes,
 };
 
 /// The largest KV value, as in Consul.
@@ -25,6 +25,10 @@ const STACK_LIMIT: usize = 16 * 1024 * 1024;
 const SNAPSHOT_LIMIT: usize = 1024 * 1024 * 1024;
 
 const ALL: &str = "GET,PUT,POST,DELETE";
+const STALE: &[(&str, &str)] = &[(
+    "stale",
+    "Answer from this server's own state, which works without a leader but may be outdated",
+)];
 const FORCE: &[(&str, &str)] = &[(
     "force",
     "Name of a loss that you accept, such as `quorum`, so that the request is not refused because of it; a GET request to the same path reports what would be lost",
@@ -170,6 +174,11 @@ fn members_and_machines() -> Vec<Endpoint> {
         operator("/v1/swarmer/leave")
             .on("GET", members::leave).says("Reports what the cluster would lose, such as its quorum, if this node left")
             .on("PUT", members::leave).says("Makes this node leave the cluster permanently").query(FORCE),
+        operator("/v1/swarmer/recover")
+            .on("GET", recover::recover).says("Reports how a cluster without a quorum would be recovered, and which servers would be removed")
+            .on("PUT", recover::recover).says("Recovers a cluster without a quorum; the body confirms the IDs of the lost servers").body(r#"["ID", "ID"]"#),
+        operator("/v1/swarmer/recovery/newest")
+            .on("GET", recover::newest).says("Returns the cluster's newest recovery, or null"),
         operator("/v1/swarmer/upgrade/finish")
             .on("PUT", upgrades::finish).says("Finishes an upgrade; afterwards no node can be downgraded"),
         operator("/v1/swarmer/upgrade/roll")
@@ -196,7 +205,7 @@ fn members_and_machines() -> Vec<Endpoint> {
             .on("GET", this_agent::log_level).says("Returns this agent's log level")
             .on("PUT", this_agent::log_level).says("Sets this agent's log level").body(r#"{"Level": "debug"}"#),
         operator("/v1/swarmer/snapshot").up_to(SNAPSHOT_LIMIT)
-            .on("GET", snapshots::save).says("Downloads a snapshot of the cluster state as an archive")
+            .on("GET", snapshots::save).says("Downloads a snapshot of the cluster state as an archive").query(STALE)
             .on("PUT", snapshots::restore).says("Replaces the entire cluster state with a snapshot").body("a snapshot archive"),
     ]
 }
@@ -293,7 +302,7 @@ fn tasks() -> Vec<Endpoint> {
 fn pinned_volumes() -> Vec<Endpoint> {
     vec![
         operator("/v1/swarmer/volumes/{name}")
-            .on("GET", volumes::show).says("Returns a pinned volume and its backups")
+            .on("GET", volumes::show).says("Returns a pinned volume and its backups").query(STALE)
             .on("DELETE", volumes::forget).says("Removes an unused or lost volume from the cluster's records, and deletes its backups that are stored in the cluster")
             .lists("Lists the pinned volumes"),
         operator("/v1/swarmer/volumes-pin/{name}")
@@ -315,7 +324,7 @@ fn pinned_volumes() -> Vec<Endpoint> {
         operator("/v1/swarmer/volumes-restore/{name}")
             .on("PUT", volume_restores::in_place).says("Starts restoring a volume from a backup, which replaces its current data").query(&[
                 ("to", "Node to restore to (default: the volume's node, or any node if that one is unavailable)"),
-                ("time", "Time of the backup to restore, in Unix milliseconds (default: the newest backup)"),
+                ("time", "Time of the backup to restore, in Unix milliseconds (default: the newest complete backup)"),
             ]),
         operator("/v1/swarmer/volumes-restore-as/{name}")
             .on("GET", volume_restores::show_separate).says("Returns the progress of a restore into a separate volume").query(&[
@@ -324,7 +333,7 @@ fn pinned_volumes() -> Vec<Endpoint> {
             .on("PUT", volume_restores::separate).says("Starts restoring a backup into a separate Docker volume, without changing the pinned volume").query(&[
                 ("as", "Name of the new volume"),
                 ("to", "Node of the new volume (default: the pinned volume's node, or a server if that one is unavailable)"),
-                ("time", "Time of the backup to restore, in Unix milliseconds (default: the newest backup)"),
+                ("time", "Time of the backup to restore, in Unix milliseconds (default: the newest complete backup)"),
             ]),
         operator("/v1/swarmer/volumes-undo/{name}")
             .on("GET", volume_restores::show_undo).says("Returns the restore of a volume that can be undone")
@@ -333,8 +342,30 @@ fn pinned_volumes() -> Vec<Endpoint> {
             ]),
         operator("/v1/swarmer/volumes-release/{name}")
             .on("PUT", volume_backups::release).says("Lets a volume's held backups expire, and deletes its incomplete backups"),
+        operator("/v1/swarmer/volumes-adopt/{name}")
+            .on("PUT", volume_backups::adopt).says("Takes over the restic repository that a volume had in another cluster, and lists its snapshots as the volume's backups")
+            .body(r#"{"to": "s3:HOST/BUCKET/NAME", "env": {}, "key": "the repository's password"}"#),
         operator("/v1/swarmer/volumes-key/{name}")
-            .on("GET", volumes::key).says("Returns the password that encrypts a volume's backups"),
+            .on("GET", volumes::key).says("Returns the password that encrypts a volume's backups").query(STALE),
+        operator("/v1/swarmer/recovery/losses")
+            .on("GET", losses::list).says("Lists the volumes whose node is gone, and the images and deploys that no server has"),
+    ]
+}
+
+#[rustfmt::skip]
+fn offsite_backup() -> Vec<Endpoint> {
+    vec![
+        operator("/v1/swarmer/backup")
+            .on("GET", offsite::show).says("Returns the off-site backups, their problems, and the answers to recent requests")
+            .on("PUT", offsite::configure).says("Requests a new setting for the off-site backup, which is stored if the cluster can write to the repository")
+            .body(r#"{"to": "s3:HOST/BUCKET/prod", "every": 3600000, "env": {}}"#)
+            .on("DELETE", offsite::turn_off).says("Turns the off-site backup off, and keeps its repository and its key"),
+        operator("/v1/swarmer/backup-now")
+            .on("PUT", offsite::back_up).says("Requests backups of the pinned volumes, followed by an off-site backup"),
+        operator("/v1/swarmer/backup-verify")
+            .on("PUT", offsite::verify).says("Requests a verification of all data in the off-site repository"),
+        operator("/v1/swarmer/backup-key")
+            .on("GET", offsite::key).says("Returns the recovery key, which encrypts the off-site backup"),
     ]
 }
 
@@ -349,6 +380,7 @@ pub(crate) fn table() -> Vec<Endpoint> {
         swarm_and_images(),
         tasks(),
         pinned_volumes(),
+        offsite_backup(),
     ];
     all.into_iter().flatten().collect()
 }

@@ -92,7 +92,7 @@ impl Blobs {
         })
     }
 
-    fn path(&self, digest: &Digest) -> PathBuf {
+    pub(super) fn path(&self, digest: &Digest) -> PathBuf {
         let (algorithm, hex) = (digest.algorithm().as_str(), digest.hex());
         let folder = self.root.join(BLOBS).join(algorithm);
         folder.join(&hex[..2]).join(hex)

@@ -37,6 +37,10 @@ pub enum VolumeError {
         "node {0} runs an older version of Swarmer, which cannot do this: upgrade the node first"
     )]
     OldNode(String),
+    #[error(
+        "the repository belongs to {0}, so this cluster does not write to it: choose another address"
+    )]
+    TakenOver(String),
     /// A sentence without its full stop.
     #[error("{0}")]
     Refused(String),
@@ -48,6 +52,6 @@ impl Outdated for VolumeError {
     }
 }
 
-pub(super) fn refused(why: impl ToString) -> VolumeError {
+pub(crate) fn refused(why: impl ToString) -> VolumeError {
     VolumeError::Refused(why.to_string())
 }

@@ -8,11 +8,12 @@
 pub(crate) mod backup_state;
 mod coordinator;
 mod copier;
-mod error;
+pub(crate) mod error;
 mod host;
 mod jobs;
 mod leaving;
 mod link;
+mod local_restic;
 mod orders;
 pub(crate) mod pinning;
 pub(crate) mod record;
@@ -23,9 +24,11 @@ mod waiting;
 mod test_format_2;
 
 pub(crate) use coordinator::Coordinator;
+pub(crate) use copier::remove_all;
 pub use error::VolumeError;
 pub use host::Host;
-pub(crate) use host::bar_others;
+pub(crate) use host::{Restic, bar_others, blocking, host_name};
 pub(crate) use jobs::Context;
 pub(crate) use leaving::{answer_leaving, evacuate};
+pub(crate) use local_restic::LocalRestic;
 pub(crate) use verdicts::answer_directories;

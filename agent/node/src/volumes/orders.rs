@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use super::record::Environment;
-use swarmer_core::plan::volumes::Slice;
+use swarmer_core::plan::volumes::{Backup, Slice};
 
 pub(super) const JSON: u8 = b'j';
 pub(super) const CHANGES: u8 = b'c';
@@ -138,6 +138,20 @@ pub(super) enum ResticOrder {
     Repair(Damage),
     /// Answer: whether the repository has all data of this snapshot.
     IsComplete(String),
+    /// Makes this cluster the owner of a repository outside the cluster, whoever owns it now.
+    TakeOver,
+    /// Answer: the [`Listing`]. Fails unless the repository contains the backups of one volume.
+    List,
+    /// Adds this password to the repository's keys.
+    AddKey(String),
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Listing {
+    /// Oldest first.
+    pub(super) backups: Vec<Backup>,
+    /// The size of the newest backup.
+    pub(super) bytes: Option<u64>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -156,8 +170,8 @@ pub(super) struct Stored {
 
 /// What `restic check` has found.
 #[derive(Default, Serialize, Deserialize)]
-pub(super) struct Damage {
-    pub(super) reason: String,
+pub(crate) struct Damage {
+    pub(crate) reason: String,
     /// The IDs of packs that have the wrong content.
     pub(super) corrupt: BTreeSet<String>,
     /// The IDs of packs that are missing, or that could not be downloaded.

@@ -8,7 +8,8 @@ use swarmer_core::plan::volumes::{RESTORES, Repository, Restores, VOLUMES, Volum
 use swarmer_runtime::pki::{self, DataKey, random};
 
 const SEALED: &str = "a volume's secret";
-pub(super) const ADDRESS: &str = "RESTIC_REPOSITORY";
+pub(crate) const ADDRESS: &str = "RESTIC_REPOSITORY";
+pub(crate) const PASSWORD: &str = "RESTIC_PASSWORD";
 
 /// restic's.
 pub(crate) type Environment = BTreeMap<String, String>;
@@ -59,12 +60,25 @@ fn open(key: &DataKey, sealed: &str) -> Result<Vec<u8>> {
 }
 
 /// For [`Volume::key`].
-pub(super) fn new_password(key: &DataKey) -> Result<String> {
+pub(crate) fn new_password(key: &DataKey) -> Result<String> {
     seal(key, &random::bytes::<32>())
 }
 
 pub(crate) fn password(key: &DataKey, volume: &Volume) -> Result<String> {
-    open(key, &volume.key).map(hex::encode)
+    open_password(key, &volume.key)
+}
+
+/// Decrypts the result of [`new_password`].
+pub(crate) fn open_password(key: &DataKey, sealed: &str) -> Result<String> {
+    open(key, sealed).map(hex::encode)
+}
+
+/// Whether `address` names a repository outside the cluster in a form that restic accepts.
+pub(crate) fn is_external(address: &str) -> bool {
+    let kinds = [
+        "/", "s3:", "sftp:", "rest:", "b2:", "azure:", "gs:", "swift:",
+    ];
+    kinds.iter().any(|kind| address.starts_with(kind))
 }
 
 /// `address`: as restic takes it, or `cluster`.
@@ -76,10 +90,7 @@ pub(crate) fn repository(
     if address == "cluster" {
         return Ok(Repository::default());
     }
-    let kinds = [
-        "/", "s3:", "sftp:", "rest:", "b2:", "azure:", "gs:", "swift:",
-    ];
-    if !kinds.iter().any(|kind| address.starts_with(kind)) {
+    if !is_external(address) {
         return Err(refused(
             "the repository must be `cluster`, an absolute path, or a restic address such as \
              s3:HOST/BUCKET/NAME or sftp:USER@HOST:PATH",
@@ -95,11 +106,24 @@ pub(crate) fn repository(
 }
 
 /// Without an [`ADDRESS`] for the cluster's own repository.
-pub(super) fn environment(key: &DataKey, volume: &Volume, of: &Repository) -> Result<Environment> {
+pub(crate) fn environment(key: &DataKey, volume: &Volume, of: &Repository) -> Result<Environment> {
+    environment_with(key, of, password(key, volume)?)
+}
+
+/// The environment of a repository that was encrypted together with its password.
+pub(crate) fn stored_environment(key: &DataKey, of: &Repository) -> Result<Environment> {
+    Ok(serde_json::from_slice(&open(key, &of.sealed)?)?)
+}
+
+pub(crate) fn environment_with(
+    key: &DataKey,
+    of: &Repository,
+    password: String,
+) -> Result<Environment> {
     let mut all = match of.is_own() {
         true => Environment::new(),
-        false => serde_json::from_slice(&open(key, &of.sealed)?)?,
+        false => stored_environment(key, of)?,
     };
-    all.insert("RESTIC_PASSWORD".to_owned(), password(key, volume)?);
+    all.insert(PASSWORD.to_owned(), password);
     Ok(all)
 }

@@ -1,16 +1,15 @@
 //! `swarmer volume`.
 
-use std::collections::BTreeMap;
-
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
 use super::registry::size;
+use super::volume_adopt::{self, AdoptArguments};
 use super::volume_backups::{self, companions, names};
 use super::volume_pins;
 use super::volume_restore::{self, RestoreArguments};
 use crate::client::connect::{self, Connect};
-use crate::client::volumes::{path, wait_for_job};
+use crate::client::volumes::{environment, path, wait_for_job};
 use crate::failure::Failure;
 use crate::terminal::consent;
 use crate::terminal::output;
@@ -56,6 +55,8 @@ pub(crate) enum VolumeCommand {
     Backup(BackupArguments),
     /// Restore a volume from a backup, in place or into a separate volume, or undo a restore
     Restore(RestoreArguments),
+    /// Take over the backup repository that a volume had in another cluster, so that its backups can be restored
+    Adopt(AdoptArguments),
     /// Let the backups expire that are held because a volume shrank, and delete its incomplete backups
     Release {
         /// The name of the volume
@@ -111,7 +112,8 @@ pub(crate) async fn run(command: &VolumeCommand, connect: &Connect<'_>) -> Resul
     let (volume, kind, path, body) = match command {
         VolumeCommand::Ls { volume } => return list(&client, volume.as_deref(), json).await,
         VolumeCommand::Key { volume } => {
-            let found: Value = connect::read(&client, &path("-key", volume)).await?;
+            let found: Value =
+                connect::parse(&connect::ask_anyway(&client, &path("-key", volume)).await?)?;
             return match json {
                 true => output::json(&found),
                 false => output::line(found["key"].as_str().unwrap_or_default()),
@@ -121,6 +123,7 @@ pub(crate) async fn run(command: &VolumeCommand, connect: &Connect<'_>) -> Resul
             return volume_backups::release(&client, volume, *yes, json).await;
         }
         VolumeCommand::Forget { volume, yes } => return forget(&client, volume, *yes, json).await,
+        VolumeCommand::Adopt(arguments) => return volume_adopt::run(client, arguments, json).await,
         VolumeCommand::Pin { volume } => return volume_pins::pin(&client, volume, json).await,
         VolumeCommand::Unpin { volume, yes } => {
             return volume_pins::unpin(&client, volume, *yes, json).await;
@@ -240,17 +243,7 @@ fn report(command: &VolumeCommand, done: &Summary, json: bool) -> Result<(), Fai
 }
 
 fn schedule(arguments: &BackupArguments) -> Result<String, Failure> {
-    let mut env = BTreeMap::new();
-    for name in &arguments.env {
-        let shown = name.split('=').next().unwrap_or_default();
-        let unset = |_| {
-            Failure::usage(
-                format!("the environment variable {shown} is not set"),
-                "Export the variable, and pass only its name to --env.",
-            )
-        };
-        env.insert(name, std::env::var(name).map_err(unset)?);
-    }
+    let env = environment(&arguments.env)?;
     let BackupArguments {
         every, to, before, ..
     } = arguments;
@@ -275,7 +268,7 @@ fn ago(time: u64) -> String {
 }
 
 async fn list(client: &AgentClient, volume: Option<&str>, json: bool) -> Result<(), Failure> {
-    let answer = connect::ask(client, Request::get(&path("", volume.unwrap_or_default()))).await?;
+    let answer = connect::ask_anyway(client, &path("", volume.unwrap_or_default())).await?;
     let text = match volume {
         _ if json => output::pretty(&connect::parse::<Value>(&answer)?)?,
         Some(_) => volume_backups::table(&connect::parse(&answer)?),

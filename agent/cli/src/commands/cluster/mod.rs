@@ -1,5 +1,6 @@
 //! Commands that inspect and operate the cluster.
 
+pub(crate) mod backup;
 pub(crate) mod ca;
 pub(crate) mod cloud_init;
 mod cluster_token;
@@ -7,6 +8,9 @@ pub(crate) mod leave;
 pub(crate) mod limits;
 pub(crate) mod login;
 pub(crate) mod members;
+pub(crate) mod recover;
+pub(crate) mod recovery_losses;
+pub(crate) mod restore;
 pub(crate) mod snapshot;
 pub(crate) mod status;
 pub(crate) mod swarm;

@@ -3,9 +3,11 @@
 
 mod backups;
 mod causes;
+mod epochs;
 mod images;
 mod limits;
 mod machines;
+mod offsite;
 mod pinned;
 mod proxy;
 mod servers;
@@ -18,6 +20,7 @@ mod volumes;
 use crate::model::{ClusterStatus, Finding, MemberSummary, Severity};
 
 pub use causes::by_cause;
+pub use offsite::backups_line;
 
 /// All findings, the worst first; none if the cluster is healthy. A finding that is only a consequence of
 /// another one names it as its `cause`.
@@ -27,7 +30,8 @@ pub fn findings(status: &ClusterStatus) -> Vec<Finding> {
         // What the leader knows is missing, so nothing else can be said.
         return vec![finding];
     }
-    let mut findings = servers::findings(status);
+    let mut findings = epochs::findings(status);
+    findings.extend(servers::findings(status));
     findings.extend(machines::findings(status));
     findings.extend(swarm::findings(status));
     findings.extend(images::findings(status));
@@ -37,6 +41,7 @@ pub fn findings(status: &ClusterStatus) -> Vec<Finding> {
     findings.extend(causes::group_symptoms(status, symptoms));
     findings.extend(pinned::findings(status));
     findings.extend(backups::findings(status));
+    findings.extend(offsite::findings(status));
     findings.extend(volumes::findings(status));
     findings.extend(volume_versions::finding(status));
     findings.extend(proxy::findings(status));
@@ -104,7 +109,8 @@ fn is_silent(member: &MemberSummary) -> bool {
 }
 
 /// `a`, `a and b`, `a, b and c`; after ten, the rest is counted.
-pub(super) fn list(names: &[&str]) -> String {
+#[must_use]
+pub fn list(names: &[&str]) -> String {
     const SHOWN: usize = 10;
     match names {
         [] => String::new(),

@@ -9,6 +9,8 @@ use serde::{Deserialize, Serialize};
 use super::records::Backup;
 
 const HOUR: u64 = 3_600_000;
+/// Milliseconds between two prunes, which read the trees of all snapshots.
+pub const PRUNE_EVERY: u64 = HOUR;
 /// A volume that shrinks regularly, such as a queue, must not fill the repository with held backups.
 const MOST_HELD: usize = 4;
 

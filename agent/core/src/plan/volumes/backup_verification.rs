@@ -4,6 +4,8 @@
 use serde::{Deserialize, Serialize};
 
 const HOUR: u64 = 3_600_000;
+/// Milliseconds between two automatic repairs, which read the whole repository.
+pub const REPAIR_EVERY: u64 = 6 * HOUR;
 /// The time for all slices. It leaves one day of the week for delays.
 const CYCLE: u64 = 6 * 24 * HOUR;
 

@@ -3,8 +3,10 @@
 //! The data of a pinned volume is on exactly one node. A node label marks that node, and a placement constraint
 //! makes Swarm run the volume's services there (safety.md, V1 to V4).
 
+mod adoption;
 mod after_pause;
 mod anonymous;
+mod awaited;
 mod backup_retention;
 mod backup_schedule;
 mod backup_state;
@@ -36,12 +38,14 @@ mod restore_tests;
 #[cfg(test)]
 mod tests;
 
+pub use adoption::{adopt, adoption_refusal};
 pub use after_pause::{AfterPause, after_pause};
 pub use anonymous::{ImageVolumes, anonymous_volume_warnings, declared_volumes, images_to_inspect};
-pub use backup_retention::{BackupSize, Shrinkage, kept, kept_or_held};
+pub use awaited::{AWAITS_RESTORE, AwaitedRestore};
+pub use backup_retention::{BackupSize, PRUNE_EVERY, Shrinkage, kept, kept_or_held};
 pub use backup_schedule::Schedule;
 pub use backup_state::{BACKUP_STATES, BackupHealth, BackupState, BackupStates, Thinning};
-pub use backup_verification::{Slice, Verification};
+pub use backup_verification::{REPAIR_EVERY, Slice, Verification};
 pub use compose::{missing_pins, warnings, with_pins};
 pub use directory_check::{Directory, DirectoryCheck, DirectoryRequest, StoppedTask, Verdict};
 pub use enforcement::{Review, review};
@@ -61,5 +65,6 @@ pub use records::{
 pub use restores::{RESTORES, Restores, UndoPoint, UndoState};
 pub use separate_restore::{RestorePlan, RestoreProgress, SeparateRestore, check_separate_name};
 pub use stack_pins::StackPins;
+pub(crate) use summary::reported;
 pub use summary::{Summary, backup_group, backup_health, pinned};
 pub use view::{Node, VolumesInput};

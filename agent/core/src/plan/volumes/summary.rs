@@ -115,7 +115,7 @@ pub fn backup_health(status: &ClusterStatus) -> BTreeMap<String, BackupHealth> {
 }
 
 /// Reads a fact from the report of the cluster's leader, or else of another server.
-fn reported<T: DeserializeOwned + Default>(status: &ClusterStatus, fact: &str) -> T {
+pub(crate) fn reported<T: DeserializeOwned + Default>(status: &ClusterStatus, fact: &str) -> T {
     let servers = status.members.iter().filter(|one| one.role == "server");
     let reports = servers.filter_map(|one| Some((one, one.report.get(fact)?)));
     let best = reports.max_by_key(|(server, _)| (server.leader, server.status == "alive"));

@@ -16,6 +16,7 @@ use std::time::{Duration, SystemTime};
 use futures_util::future::BoxFuture;
 
 pub use stored::StoredCopies;
+pub(crate) use stored::{DEPLOY_FILES, SWARM_FILES};
 
 use crate::docker::{Engine, EngineError};
 use crate::local_node::LocalNode;
@@ -58,7 +59,7 @@ pub enum CopyError {
 }
 
 /// Puts a copy into the Swarm folder of this node's engine, which is in no Swarm.
-pub(super) async fn restore(
+pub(crate) async fn restore(
     stored: &StoredCopies,
     digest: String,
     root: &str,
@@ -96,6 +97,11 @@ pub(super) async fn snapshot(
         node,
         manager,
     }))
+}
+
+/// When the Swarm's state last changed on the engine whose data directory is `root`, if that engine is a manager.
+pub(crate) fn last_change(root: &str) -> Option<SystemTime> {
+    folder::changed(&Path::new(root).join("swarm")).ok()?
 }
 
 pub struct CopyLoop {

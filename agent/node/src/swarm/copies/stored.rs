@@ -1,5 +1,5 @@
-//! What servers keep on their disks, encrypted with the data key that only they have, and named by its digest:
-//! copies of the Swarm's state, with its CA and all secrets, and the content of deploys.
+//! Stores Swarm snapshots and stack definitions on a server's disk. They contain secrets, so each file is encrypted
+//! with the data key, which only servers have. A file's name is its digest.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -12,17 +12,31 @@ use super::CopyError;
 use swarmer_runtime::disk::{DataDir, DiskError};
 use swarmer_runtime::pki::{DataKey, PkiError, open, seal};
 
-/// The older copies are for a Swarm that was damaged before it was copied.
+/// The older snapshots help if the Swarm was already damaged when the newest one was made.
 const COPIES: usize = 3;
+
+/// Where one kind of content is in the data directory, and the context for which it is encrypted.
+#[derive(Clone, Copy)]
+pub(crate) struct FileKind {
+    pub(crate) directory: &'static str,
+    pub(crate) context: &'static str,
+}
+
+pub(crate) const SWARM_FILES: FileKind = FileKind {
+    directory: "swarm-copies",
+    context: "swarm copy",
+};
+pub(crate) const DEPLOY_FILES: FileKind = FileKind {
+    directory: "deploys",
+    context: "deploy",
+};
 
 #[derive(Clone)]
 pub struct StoredCopies {
     disk: DataDir,
     key: DataKey,
-    folder: &'static str,
-    /// What a content was encrypted for.
-    context: &'static str,
-    /// All others are removed, the oldest first.
+    kind: FileKind,
+    /// The number of files that are kept. The oldest ones are removed first.
     most: usize,
 }
 
@@ -32,32 +46,30 @@ impl StoredCopies {
         Self {
             disk,
             key,
-            folder: "swarm-copies",
-            context: "swarm copy",
+            kind: SWARM_FILES,
             most: COPIES,
         }
     }
 
-    /// The same for deploys, which [`Self::keep_only`] removes.
+    /// The store for stack definitions. Only [`Self::keep_only`] removes them.
     #[must_use]
     pub fn of_deploys(disk: DataDir, key: DataKey) -> Self {
         Self {
-            folder: "deploys",
-            context: "deploy",
+            kind: DEPLOY_FILES,
             most: usize::MAX,
             ..Self::new(disk, key)
         }
     }
 
     pub fn seal(&self, packed: &[u8]) -> Result<Vec<u8>, PkiError> {
-        seal(&self.key, self.context, packed)
+        seal(&self.key, self.kind.context, packed)
     }
 
     pub fn open(&self, sealed: &[u8]) -> Result<Vec<u8>, PkiError> {
-        open(&self.key, self.context, sealed)
+        open(&self.key, self.kind.context, sealed)
     }
 
-    /// The copy itself: a gzipped tar. `None`: this server does not have it.
+    /// Returns the decrypted content, or `None` if this server does not have it.
     pub fn read(&self, digest: &str) -> Result<Option<Vec<u8>>, CopyError> {
         let sealed = self.get(digest)?;
         let opened = sealed.map(|sealed| self.open(&sealed));
@@ -70,13 +82,13 @@ impl StoredCopies {
             .is_some_and(|name| self.disk.path(&name).exists())
     }
 
-    /// An encrypted copy; `None`: this server does not have it.
+    /// Returns the encrypted content, or `None` if this server does not have it.
     pub fn get(&self, digest: &str) -> Result<Option<Vec<u8>>, DiskError> {
         self.name(digest)
             .map_or(Ok(None), |name| self.disk.read(&name))
     }
 
-    /// Stores an encrypted copy and returns its digest; `None`: it is not the `expected` one.
+    /// Stores encrypted content. Returns its digest, or `None` if that is not the `expected` one.
     pub fn put(&self, sealed: &[u8], expected: Option<&str>) -> Result<Option<String>, DiskError> {
         let found = hex::encode(digest(&SHA256, sealed));
         let fits = expected.is_none_or(|expected| expected == found);
@@ -88,9 +100,9 @@ impl StoredCopies {
         Ok(Some(found))
     }
 
-    /// When each was written, and its file; the newest first.
+    /// Returns the modification time and the path of each file, the newest first.
     fn files(&self) -> Vec<(SystemTime, PathBuf)> {
-        let entries = fs::read_dir(self.disk.path(self.folder));
+        let entries = fs::read_dir(self.disk.path(self.kind.directory));
         let entries = entries.into_iter().flatten().flatten();
         let mut files: Vec<_> = entries
             .filter_map(|entry| Some((entry.metadata().ok()?.modified().ok()?, entry.path())))
@@ -100,14 +112,14 @@ impl StoredCopies {
         files
     }
 
-    /// Errors leave an old copy until the next time.
+    /// A file that cannot be removed is tried again the next time.
     fn remove_old(&self) {
         for (_, old) in self.files().into_iter().skip(self.most) {
             let _ = fs::remove_file(old);
         }
     }
 
-    /// Removes what has none of these digests and was written before `before`.
+    /// Removes each file that has none of these digests and was written before `before`.
     pub fn keep_only(&self, digests: &BTreeSet<String>, before: SystemTime) {
         for (written, file) in self.files() {
             let name = file.file_name().unwrap_or_default().to_string_lossy();
@@ -117,10 +129,10 @@ impl StoredCopies {
         }
     }
 
-    /// Its file; `None`: that is no digest.
+    /// Returns the path in the data directory, or `None` if `digest` is malformed.
     fn name(&self, digest: &str) -> Option<String> {
         let fine = digest.len() == 64 && digest.bytes().all(|byte| byte.is_ascii_hexdigit());
-        fine.then(|| format!("{}/{digest}", self.folder))
+        fine.then(|| format!("{}/{digest}", self.kind.directory))
     }
 }
 

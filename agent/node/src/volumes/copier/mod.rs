@@ -19,4 +19,5 @@ mod tests;
 pub(super) use change::Change;
 pub(super) use mirror::{DATA, Mirror};
 pub(super) use sender::{Pass, Sender};
-pub(super) use tree::{has_changed_since, remove_all};
+pub(super) use tree::has_changed_since;
+pub(crate) use tree::remove_all;

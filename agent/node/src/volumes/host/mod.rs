@@ -21,6 +21,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use pause::Pauses;
 use protection::Protection;
+pub(crate) use restic::{Restic, host_name};
 use task_guard::TaskGuard;
 use tokio::sync::Notify;
 use volume_dir::VolumeDir;
@@ -44,6 +45,7 @@ const UPKEEP_RETRY: Duration = Duration::from_secs(2);
 
 pub struct Host {
     node: Arc<LocalNode>,
+    store: Arc<Store>,
     disk: DataDir,
     engine: Arc<LocalEngine>,
     pauses: Arc<Pauses>,
@@ -58,7 +60,7 @@ pub struct Host {
     directories_changed: Notify,
 }
 
-async fn blocking<T: Send + 'static>(
+pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T> + Send + 'static,
 ) -> Result<T> {
     tokio::task::spawn_blocking(work).await.map_err(refused)?
@@ -67,12 +69,14 @@ async fn blocking<T: Send + 'static>(
 impl Host {
     pub(crate) fn new(
         node: Arc<LocalNode>,
+        store: Arc<Store>,
         disk: DataDir,
         engine: Arc<LocalEngine>,
         images: Option<Images>,
     ) -> Arc<Self> {
         Arc::new(Self {
             node,
+            store,
             disk,
             pauses: Pauses::new(Arc::clone(&engine)),
             engine,
@@ -102,7 +106,8 @@ impl Host {
     }
 
     /// Stops tasks that start on the wrong directory, and protects the right directories from pruning.
-    pub(crate) async fn guard(self: Arc<Self>, store: Arc<Store>, shutdown: Shutdown) {
+    pub(crate) async fn guard(self: Arc<Self>, shutdown: Shutdown) {
+        let store = Arc::clone(&self.store);
         let tasks = Looper::new("directories of tasks", UPKEEP, &shutdown);
         let protection = Looper::new("protection of volumes", UPKEEP, &shutdown);
         // A round may wait for a cluster without a quorum.

@@ -1,44 +1,52 @@
-//! Runs restic, 0.14 or later, on this server's mirror of a volume.
+//! Runs restic, 0.14 or later, for the backups of a volume and for the off-site backup.
 
+mod adoption;
 mod locks;
 mod output;
+mod ownership;
 mod process;
 mod repair;
 mod restore;
+mod snapshots;
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::os::unix::fs::MetadataExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::{Value, json};
 
 use super::Host;
-use super::volume_dir::{MIRROR, VolumeDir};
+use super::volume_dir::{MIRROR, RESTORED, VolumeDir};
 use crate::membership::credentials;
 use crate::registry::Images;
 use crate::volumes::copier::DATA;
 use crate::volumes::error::{Result, refused};
 use crate::volumes::orders::{ResticOrder, Stored, Unlocked};
 use crate::volumes::record::{ADDRESS, Environment};
+pub(crate) use locks::host_name;
 use process::{Finished, Weight};
+use swarmer_core::plan::offsite::{Owner, VOLUME_HOST};
 use swarmer_runtime::disk;
 use swarmer_runtime::task::clock;
 
-/// All snapshots have this host name, so that any server finds the parent snapshot.
-const HOST: &str = "--host=swarmer";
 /// restic itself retries a failing repository for a quarter of an hour.
 const OPENS_WITHIN: Duration = Duration::from_secs(45);
 const ENDS_WITHIN: Duration = Duration::from_hours(24);
 
-pub(super) struct Restic<'h> {
+#[derive(Clone)]
+pub(crate) struct Restic<'h> {
     directory: Arc<VolumeDir>,
+    /// The directory in which `restic backup` runs.
+    source: PathBuf,
     environment: Environment,
     flags: Vec<String>,
     /// The registry, if the repository is the cluster's own.
     own: Option<&'h Images>,
+    /// This cluster, if the repository belongs to a volume and is outside the cluster.
+    cluster: Option<Owner>,
 }
 
 /// Returns the reason to stop restic when `limit` has passed.
@@ -53,9 +61,11 @@ impl<'h> Restic<'h> {
         directory: Arc<VolumeDir>,
         mut environment: Environment,
     ) -> Result<Self> {
-        let (mut flags, mut own) = (Vec::new(), None);
+        let (mut flags, mut own, mut cluster) = (Vec::new(), None, None);
         if environment.contains_key(ADDRESS) {
             flags.push(format!("--cache-dir={}", directory.path("cache").display()));
+            let me = Owner::of(&host.store.state());
+            cluster = Some(me.ok_or_else(|| refused("this node is not a member of a cluster"))?);
         } else {
             own = Some(host.images.as_ref().ok_or_else(|| {
                 refused("this server has no registry to store backups in: choose another repository with --to")
@@ -78,16 +88,36 @@ impl<'h> Restic<'h> {
             flags.push("--no-cache".to_owned());
         }
         Ok(Self {
+            source: directory.path(MIRROR),
             directory,
             environment,
             flags,
             own,
+            cluster,
+        })
+    }
+
+    /// For the repository whose address is in `environment`. restic keeps its cache and temporary files in `work`.
+    pub(crate) fn external(work: &Path, environment: Environment) -> Result<Self> {
+        let work = std::path::absolute(work)?;
+        disk::make_folder(&work)?;
+        Ok(Self {
+            directory: Arc::new(VolumeDir::at(&work)),
+            flags: vec![format!("--cache-dir={}", work.join("cache").display())],
+            source: work,
+            environment,
+            own: None,
+            cluster: None,
         })
     }
 
     pub(super) async fn obey(&self, order: ResticOrder) -> Result<Value> {
         Ok(match order {
-            ResticOrder::Open { first } => json!(self.open(first).await?),
+            ResticOrder::Open { first } => {
+                let short = self.open(first).await?;
+                self.require_ownership().await?;
+                json!(short)
+            }
             ResticOrder::Backup(time) => json!(self.backup(time, false).await?.snapshot),
             ResticOrder::Store { time, full } => json!(self.backup(time, full).await?),
             ResticOrder::Keep {
@@ -95,14 +125,25 @@ impl<'h> Restic<'h> {
                 since,
                 prune,
             } => json!(self.keep(&snapshots, since, prune).await?),
-            ResticOrder::Restore(snapshot) => json!(self.restore(&snapshot).await?),
+            ResticOrder::Restore(snapshot) => {
+                json!(
+                    self.restore(&snapshot, self.directory.path(RESTORED))
+                        .await?
+                )
+            }
             ResticOrder::Unlock(hosts) => json!(Unlocked {
-                host: locks::host_name(),
+                host: host_name(),
                 unlocked: hosts.is_empty() || self.remove_stale_locks(&hosts).await?,
             }),
+            ResticOrder::List => json!(self.list().await?),
+            ResticOrder::AddKey(password) => json!(self.add_key(&password).await?),
             ResticOrder::Check(slice) => json!(self.check(slice).await?),
-            ResticOrder::Repair(damage) => json!(self.repair(&damage).await?),
+            ResticOrder::Repair(damage) => {
+                self.require_ownership().await?;
+                json!(self.repair(&damage).await?)
+            }
             ResticOrder::IsComplete(snapshot) => json!(self.is_complete(&snapshot).await?),
+            ResticOrder::TakeOver => json!(self.take_over_for_volume().await?),
         })
     }
 
@@ -119,13 +160,13 @@ impl<'h> Restic<'h> {
         Ok(output::version(&self.ask(&["version"]).await?) >= Some(version))
     }
 
-    async fn open_only(&self) -> Result {
+    pub(crate) async fn open_only(&self) -> Result {
         self.ask(&["cat", "config", "--no-lock"]).await.map(drop)
     }
 
     /// Returns whether the repository's disk is nearly full. Only the `first` backup creates a repository: if it is
     /// missing later, that is an error.
-    async fn open(&self, first: bool) -> Result<bool> {
+    pub(crate) async fn open(&self, first: bool) -> Result<bool> {
         let is_short = self.own.map(Images::is_short_of_room).transpose()?;
         let device = |path: &Path| {
             path.ancestors()
@@ -158,51 +199,46 @@ impl<'h> Restic<'h> {
                  has no snapshots, delete its `keys` directory. Otherwise choose another address",
             ));
         }
+        let is_of_volume = !self.directory.volume.is_empty();
         match finished.code != Some(0) && finished.stderr.contains("already") {
-            true => self.open_only().await,
+            true => match self.open_only().await {
+                Err(error) if is_of_volume && error.to_string().contains("wrong password") => {
+                    Err(refused(format!(
+                        "the repository already exists, and the key of this volume does not open it. If it belongs to a \
+                     former cluster, take it over with `swarmer volume adopt {} URL`. Otherwise choose another address",
+                        self.directory.volume
+                    )))
+                }
+                opened => opened,
+            },
             false => self.stdout("init", finished).map(drop),
         }
     }
 
     /// A `full` backup reads all files, including those that have not changed since the parent snapshot.
     async fn backup(&self, time: u64, full: bool) -> Result<Stored> {
+        self.claim_for_volume().await?;
         let time = clock::utc(time);
-        let mut words = vec!["backup", "--json", "--quiet", HOST, "--time", &time, DATA];
+        // All servers use one host name, so that each finds the parent snapshot.
+        let mut words = vec!["backup", "--json", "--quiet", "--host", VOLUME_HOST];
+        words.extend(["--time", time.as_str(), DATA]);
         words.extend(full.then_some("--force"));
-        let printed = self.run_locking(&words).await?;
-        let summary = printed.lines().find_map(|line| {
-            let line: Value = serde_json::from_str(line).ok()?;
-            Some(Stored {
-                snapshot: line["snapshot_id"].as_str()?.to_owned(),
-                files: line["total_files_processed"].as_u64(),
-            })
-        });
-        summary.ok_or_else(|| refused("restic did not report a snapshot ID"))
+        snapshots::stored(&self.run_locking(&words).await?)
     }
 
     /// Also forgets the snapshots of backups that were interrupted before they were recorded.
     async fn keep(&self, snapshots: &[String], since: u64, prune: bool) -> Result {
-        let listed = self
-            .execute(
-                &["snapshots", "--json", "--no-lock", HOST],
-                Weight::Agent,
-                timeout(ENDS_WITHIN),
-            )
-            .await?;
-        let listed = self.stdout("snapshots", listed)?;
-        let listed: Vec<Value> = serde_json::from_str(&listed)?;
         let since = clock::utc(since).replace(' ', "T");
-        let newer = listed
-            .iter()
-            .filter(|one| one["time"].as_str() >= Some(&since));
-        let ids = newer.filter_map(|one| one["id"].as_str());
-        let others = ids.filter(|id| !snapshots.iter().any(|kept| id.starts_with(kept)));
-        let words: Vec<&str> = ["forget"].into_iter().chain(others).collect();
-        if words.len() > 1 {
-            self.run_locking(&words).await?;
-        }
+        let mut others = self.check_volume_owner().await?;
+        others.retain(|one| one.hostname == VOLUME_HOST && one.time >= since);
+        others.retain(|one| !snapshots.iter().any(|kept| one.id.starts_with(kept)));
+        let ids: Vec<String> = others.into_iter().map(|one| one.id).collect();
+        self.forget(&ids).await?;
         if prune {
-            self.run_locking(&["prune", "--quiet"]).await?;
+            if !ids.is_empty() {
+                self.require_ownership().await?;
+            }
+            self.prune().await?;
         }
         Ok(())
     }
@@ -242,7 +278,10 @@ impl<'h> Restic<'h> {
         let is_backup = words.first() == Some(&"backup");
         let mut command = process::command(weight).await;
         command.args(&self.flags).args(words);
-        command.current_dir(self.directory.path(if is_backup { MIRROR } else { "" }));
+        match is_backup {
+            true => command.current_dir(&self.source),
+            false => command.current_dir(self.directory.path("")),
+        };
         // The image's /tmp is in memory.
         command
             .env("TMPDIR", self.directory.path(""))

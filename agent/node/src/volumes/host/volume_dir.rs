@@ -92,6 +92,15 @@ impl VolumeDir {
         }
     }
 
+    /// A working directory for restic that belongs to no volume.
+    pub(super) fn at(path: &Path) -> Self {
+        Self {
+            volume: String::new(),
+            live: path.to_owned(),
+            folder: path.to_owned(),
+        }
+    }
+
     /// The name under which the directory is locked.
     pub(super) fn key(&self) -> String {
         let name = self.folder.file_name().unwrap_or_default();

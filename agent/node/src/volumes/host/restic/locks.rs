@@ -35,7 +35,7 @@ enum Holder {
     Unknown,
 }
 
-pub(super) fn host_name() -> String {
+pub(crate) fn host_name() -> String {
     let system = rustix::system::uname();
     system.nodename().to_string_lossy().into_owned()
 }
@@ -75,7 +75,7 @@ impl Restic<'_> {
 
     /// Removes the locks of ended processes on this host, of jobs on the `interrupted` servers, and those that are
     /// older than 30 minutes. Returns whether the repository is certainly unlocked now.
-    pub(super) async fn remove_stale_locks(&self, interrupted: &BTreeSet<String>) -> Result<bool> {
+    pub(crate) async fn remove_stale_locks(&self, interrupted: &BTreeSet<String>) -> Result<bool> {
         let mut locks = self.locks(interrupted).await?;
         if locks.values().any(|holder| *holder == Holder::Interrupted) {
             tokio::time::sleep(OTHERS_STOP_WITHIN).await;

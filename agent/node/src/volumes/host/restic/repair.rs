@@ -60,7 +60,7 @@ impl Restic<'_> {
     }
 
     /// Checks the structure of the repository, and reads a `slice` of its data.
-    pub(super) async fn check(&self, slice: Option<Slice>) -> Result<Option<Damage>> {
+    pub(crate) async fn check(&self, slice: Option<Slice>) -> Result<Option<Damage>> {
         let subset =
             slice.map(|slice| format!("--read-data-subset={}/{}", slice.number, slice.count));
         let words: Vec<&str> = ["check"].into_iter().chain(subset.as_deref()).collect();
@@ -74,7 +74,7 @@ impl Restic<'_> {
     }
 
     /// Removes damaged packs and rebuilds the index, so that the next backup stores their content again.
-    pub(super) async fn repair(&self, damage: &Damage) -> Result {
+    pub(crate) async fn repair(&self, damage: &Damage) -> Result {
         if let Some(images) = self.own {
             // Another server may have an intact replica, which restic does not know.
             for id in damage.corrupt.union(&damage.unreadable) {
@@ -98,11 +98,15 @@ impl Restic<'_> {
             true => &["repair", "index"],
             false => &["rebuild-index"],
         };
-        self.run_locking(words).await.map(drop)
+        self.run_locking(words).await?;
+        if self.own.is_none() {
+            self.replace_damaged_claims().await?;
+        }
+        Ok(())
     }
 
     /// Whether the index has all data of the snapshot.
-    pub(super) async fn is_complete(&self, snapshot: &str) -> Result<bool> {
+    pub(crate) async fn is_complete(&self, snapshot: &str) -> Result<bool> {
         let words = ["stats", "--no-lock", "--mode=raw-data", snapshot];
         let finished = self
             .execute(&words, Weight::Background, timeout(ENDS_WITHIN))

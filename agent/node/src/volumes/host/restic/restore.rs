@@ -1,5 +1,6 @@
 //! Restores a snapshot into a directory on this server, without filling the disk.
 
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use serde_json::Value;
@@ -8,36 +9,39 @@ use super::process::Weight;
 use super::{ENDS_WITHIN, Restic, timeout};
 use crate::volumes::copier::remove_all;
 use crate::volumes::error::{Result, refused};
-use crate::volumes::host::volume_dir::RESTORED;
 use crate::volumes::host::{blocking, disk_space};
 use swarmer_core::model::size;
+use swarmer_runtime::disk;
 
 const SPACE_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Restic<'_> {
-    pub(super) async fn restore(&self, snapshot: &str) -> Result {
+    /// Replaces the directory `target`, which must be an absolute path.
+    pub(crate) async fn restore(&self, snapshot: &str, target: PathBuf) -> Result {
         self.open_only().await?;
-        let target = self.directory.path(RESTORED);
-        blocking(move || Ok(remove_all(&target)?)).await?;
+        let (place, old) = (target.parent().unwrap_or(&target), target.clone());
+        disk::make_folder(place)?;
+        blocking(move || Ok(remove_all(&old)?)).await?;
         let sparse = self.is_at_least((0, 15)).await?;
         let (needed, usable) = (
             self.least_size(snapshot, sparse).await,
-            self.usable_space()?,
+            disk_space::usable(place)?,
         );
         if needed > usable {
             return Err(refused(format!(
                 "the restore needs at least {} in {}, but only {} can be used there: free some space",
                 size(needed),
-                self.directory.path("").display(),
+                place.display(),
                 size(usable)
             )));
         }
-        let mut words = vec!["restore", "--no-lock", "--target", RESTORED, snapshot];
+        let target = target.to_string_lossy();
+        let mut words = vec!["restore", "--no-lock", "--target", &*target, snapshot];
         words.extend(sparse.then_some("--sparse"));
         let stop = async {
             tokio::select! {
                 why = timeout(ENDS_WITHIN) => why,
-                why = self.disk_is_full() => why,
+                why = disk_is_full(place) => why,
             }
         };
         let finished = self.execute(&words, Weight::Container, stop).await?;
@@ -60,19 +64,14 @@ impl Restic<'_> {
             .and_then(|stats| stats["total_size"].as_u64())
             .unwrap_or(0)
     }
+}
 
-    fn usable_space(&self) -> Result<u64> {
-        Ok(disk_space::usable(&self.directory.path(""))?)
+async fn disk_is_full(place: &Path) -> String {
+    while !matches!(disk_space::usable(place), Ok(0)) {
+        tokio::time::sleep(SPACE_CHECK_INTERVAL).await;
     }
-
-    async fn disk_is_full(&self) -> String {
-        while !matches!(self.usable_space(), Ok(0)) {
-            tokio::time::sleep(SPACE_CHECK_INTERVAL).await;
-        }
-        let place = self.directory.path("");
-        format!(
-            "was stopped because the disk of {} is nearly full",
-            place.display()
-        )
-    }
+    format!(
+        "was stopped because the disk of {} is nearly full",
+        place.display()
+    )
 }

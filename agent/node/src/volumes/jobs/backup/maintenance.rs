@@ -7,13 +7,9 @@ use super::Work;
 use crate::volumes::error::{Result, refused};
 use crate::volumes::orders::{Damage, FolderOrder, ResticOrder, Stored};
 use swarmer_core::model::NodeId;
-use swarmer_core::plan::volumes::{Backup, Failure, Slice};
+use swarmer_core::plan::volumes::{Backup, Failure, PRUNE_EVERY, REPAIR_EVERY, Slice};
 use swarmer_runtime::task::{Chain, clock};
 
-/// Milliseconds between two prunes, which read the trees of all snapshots.
-const PRUNE_EVERY: u64 = 3_600_000;
-/// Milliseconds between two automatic repairs, which read the whole repository.
-const REPAIR_EVERY: u64 = 6 * 3_600_000;
 /// The cluster's own repository is deleted when another one has a history of this many milliseconds.
 const REPLACED_AFTER: u64 = 5 * 24 * 3_600_000;
 

@@ -1,0 +1,127 @@
+//! `/v1/swarmer/backup`, for `swarmer backup`. A request is recorded, and its ID is returned at once. The leader
+//! executes it, and its answer appears in the details.
+
+use serde::Deserialize;
+use serde_json::json;
+
+use super::volumes::tell;
+use crate::http::base::{Api, Outcome, Problem, Reply, Request};
+use crate::offsite::setting::{NOT_SET_UP, destination, recovery_key};
+use crate::volumes::VolumeError;
+use crate::volumes::error::refused;
+use crate::volumes::record::{self, Environment};
+use swarmer_core::plan::offsite::{self, OFFSITE, Offsite, Setting, Task, can_run_job};
+use swarmer_runtime::pki::random;
+
+/// In milliseconds.
+const SHORTEST_INTERVAL: u64 = 60_000;
+const MOST_REQUESTS: usize = 4;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct NewSetting {
+    to: String,
+    /// The interval stays as it is if this is left out.
+    every: Option<u64>,
+    #[serde(default)]
+    env: Environment,
+}
+
+/// With `?stale`, this server's own state is read, which needs no leader.
+async fn read(api: &Api, request: &Request) -> Result<Offsite, Problem> {
+    api.parts().authority()?;
+    if !request.query.has("stale") {
+        api.store().linearize().await?;
+    }
+    let read = OFFSITE.read_or_default(&api.store().state());
+    Ok(read.map_err(VolumeError::from)?.0)
+}
+
+pub(crate) async fn show(api: Api, request: Request) -> Outcome {
+    let details = read(&api, &request).await?.details();
+    Ok(Reply::json(request.pretty(), &details))
+}
+
+pub(crate) async fn key(api: Api, request: Request) -> Outcome {
+    let offsite = read(&api, &request).await?;
+    let key = recovery_key(&api.parts().authority()?.data_key(), &offsite)?;
+    Ok(Reply::json(request.pretty(), &json!({ "key": key })))
+}
+
+pub(crate) async fn configure(api: Api, request: Request) -> Outcome {
+    let current = read(&api, &request).await?.setting;
+    let new: NewSetting = serde_json::from_slice(&request.body).map_err(|error| {
+        Problem::Bad(format!("invalid setting of the off-site backup: {error}"))
+    })?;
+    let every = new.every.or(current.as_ref().map(|setting| setting.every));
+    let every = every.unwrap_or(Setting::DEFAULT_INTERVAL);
+    if every < SHORTEST_INTERVAL {
+        return Err(Problem::bad(
+            "the minimum interval is 1m; `swarmer backup off` ends the backups",
+        ));
+    }
+    // The same address alone keeps its credentials.
+    let to = match current.filter(|old| old.to.shown == new.to && new.env.is_empty()) {
+        Some(old) => old.to,
+        None => destination(&api.parts().authority()?.data_key(), &new.to, new.env)?,
+    };
+    enqueue(&api, &request, Task::Configure(Setting { to, every })).await
+}
+
+pub(crate) async fn back_up(api: Api, request: Request) -> Outcome {
+    enqueue(&api, &request, Task::Backup).await
+}
+
+pub(crate) async fn verify(api: Api, request: Request) -> Outcome {
+    enqueue(&api, &request, Task::Verify).await
+}
+
+async fn enqueue(api: &Api, request: &Request, task: Task) -> Outcome {
+    let (key, store) = (api.parts().authority()?.data_key(), api.store());
+    let state = store.state();
+    let leader = store.contact().leader.and_then(|id| state.member(id));
+    if let Some(leader) = leader.filter(|leader| !can_run_job(&leader.version)) {
+        return Err(Problem::Bad(format!(
+            "the leader {} runs version {}, which makes no off-site backups: finish the upgrade of the servers first",
+            leader.name, leader.version
+        )));
+    }
+    // JavaScript and jq read integers of up to 53 bits exactly.
+    let id = random::u64() >> 11;
+    let add = |record: &mut Offsite| -> Result<(), VolumeError> {
+        if record.setting.is_none() && !matches!(task, Task::Configure(_)) {
+            return Err(refused(NOT_SET_UP));
+        }
+        if record.requests.len() >= MOST_REQUESTS {
+            return Err(refused(
+                "several requests for the off-site backup are already waiting: try again when they have finished",
+            ));
+        }
+        if record.key.is_empty() {
+            record.key = record::new_password(&key)?;
+        }
+        let task = task.clone();
+        record.requests.push(offsite::Request { id, task });
+        Ok(())
+    };
+    store.update(OFFSITE, add).await?;
+    Ok(Reply::json(request.pretty(), &json!({ "id": id })))
+}
+
+pub(crate) async fn turn_off(api: Api, request: Request) -> Outcome {
+    let was_on = read(&api, &request).await?.setting.is_some();
+    let turn_off = |record: &mut Offsite| -> Result<(), VolumeError> {
+        record.turn_off();
+        Ok(())
+    };
+    api.store().update(OFFSITE, turn_off).await?;
+    if was_on {
+        tell(
+            &api,
+            &request,
+            "the off-site backup was turned off".to_owned(),
+        )
+        .await;
+    }
+    Ok(Reply::empty())
+}

@@ -1,0 +1,142 @@
+//! Reads the off-site repository. This needs no agent, so `swarmer restore` uses it on a fresh machine.
+
+use std::path::{Path, PathBuf};
+
+use super::cluster_files::{self, Contents, DIRECTORY, MANIFEST};
+use crate::registry::checked_blobs;
+use crate::volumes::error::{Result, refused};
+use crate::volumes::record::{ADDRESS, Environment, PASSWORD};
+use crate::volumes::{Restic, blocking};
+use swarmer_core::plan::offsite::{
+    Claim, FORMAT, ImagesPart, Manifest, OffsiteBackup, Owner, Snapshot, VOLUME_HOST, backups,
+};
+use swarmer_core::plan::registry::Digest;
+
+/// The only directory of a snapshot of the images.
+pub(super) const IMAGES: &str = "images";
+/// How restic reports a key that does not open the repository.
+pub(super) const WRONG_KEY: &str = "wrong password or no key found";
+
+/// A restic repository outside the cluster. Only [`Self::take_over`] writes to it.
+pub struct Repository {
+    pub(super) restic: Restic<'static>,
+    environment: Environment,
+}
+
+impl Repository {
+    pub(super) fn new(environment: Environment, work: &Path) -> Result<Self> {
+        Ok(Self {
+            restic: Restic::external(work, environment.clone())?,
+            environment,
+        })
+    }
+
+    /// Opens an existing off-site repository. `work` is a private directory for restic's cache and temporary files.
+    pub async fn open(
+        address: &str,
+        mut environment: Environment,
+        key: &str,
+        work: &Path,
+    ) -> Result<Self> {
+        environment.insert(ADDRESS.to_owned(), address.to_owned());
+        environment.insert(PASSWORD.to_owned(), key.trim().to_owned());
+        match Self::open_external(environment, work).await {
+            Err(error) if error.to_string().contains(WRONG_KEY) => Err(refused(
+                "the recovery key does not open this repository: use the key that `swarmer backup to` printed",
+            )),
+            opened => opened,
+        }
+    }
+
+    /// Opens a repository whose address and password are in `environment`.
+    pub async fn open_external(environment: Environment, work: &Path) -> Result<Self> {
+        let repository = Self::new(environment, work)?;
+        repository.restic.open_only().await?;
+        Ok(repository)
+    }
+
+    /// restic's environment, with the address and the password.
+    #[must_use]
+    pub fn environment(&self) -> &Environment {
+        &self.environment
+    }
+
+    /// Returns the backups of the cluster, the oldest first.
+    pub async fn backups(&self) -> Result<Vec<OffsiteBackup>> {
+        Ok(backups(&self.restic.snapshots().await?))
+    }
+
+    /// Returns the snapshots of volumes, the oldest first.
+    pub async fn volume_snapshots(&self) -> Result<Vec<Snapshot>> {
+        let mut snapshots = self.restic.snapshots().await?;
+        snapshots.retain(|snapshot| snapshot.hostname == VOLUME_HOST);
+        snapshots.sort_by(|one, other| one.time.cmp(&other.time));
+        Ok(snapshots)
+    }
+
+    pub async fn owner(&self) -> Result<Option<Owner>> {
+        let snapshots = self.restic.snapshots().await?;
+        Ok(Claim::newest(&snapshots).map(|claim| claim.owner))
+    }
+
+    /// Makes `owner` the repository's owner, so that the former owner stops writing to it.
+    pub async fn take_over(&self, owner: Owner) -> Result {
+        self.restic.take_over(owner).await
+    }
+
+    /// Whether the repository's index has all data of the snapshot.
+    pub async fn is_complete(&self, snapshot: &str) -> Result<bool> {
+        self.restic.is_complete(snapshot).await
+    }
+
+    /// Replaces the directory `into` with the content of a snapshot. Fails before the disk is full.
+    pub async fn extract(&self, snapshot: &str, into: &Path) -> Result {
+        self.restic
+            .restore(snapshot, std::path::absolute(into)?)
+            .await
+    }
+
+    /// Reads a manifest without validating its backup.
+    pub(super) async fn manifest(&self, backup: &OffsiteBackup) -> Result<Manifest> {
+        let path = format!("/{DIRECTORY}/{MANIFEST}");
+        let text = self.restic.dump(&backup.snapshot, &path).await?;
+        Ok(serde_json::from_str(&text)?)
+    }
+
+    /// Downloads the cluster snapshot of a backup into `into`, and validates it.
+    pub async fn download(&self, backup: &OffsiteBackup, into: &Path) -> Result<Contents> {
+        if backup.format > FORMAT {
+            return Err(refused(format!(
+                "the backup has format {}, and this version of Swarmer reads format {FORMAT}: install a newer version",
+                backup.format
+            )));
+        }
+        if !backup.complete {
+            return Err(refused(
+                "the backup is incomplete: a snapshot of its images or volumes is missing from the repository",
+            ));
+        }
+        self.extract(&backup.snapshot, into).await?;
+        let directory = into.join(DIRECTORY);
+        blocking(move || cluster_files::validate(directory)).await
+    }
+
+    /// Downloads the images into `into`, and returns their blobs, each of which matches its digest.
+    pub async fn download_images(
+        &self,
+        images: &ImagesPart,
+        into: &Path,
+    ) -> Result<Vec<(Digest, PathBuf)>> {
+        self.extract(&images.snapshot, into).await?;
+        let layout = into.join(IMAGES);
+        let blobs = blocking(move || Ok(checked_blobs(&layout)?)).await?;
+        if blobs.len() as u64 != images.blobs {
+            return Err(refused(format!(
+                "the backup is incomplete: it has {} of {} image blobs",
+                blobs.len(),
+                images.blobs
+            )));
+        }
+        Ok(blobs)
+    }
+}

@@ -1,0 +1,224 @@
+//! The volumes' part of an off-site backup. Existing backups are copied, so no container is paused again.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use super::backup::Draft;
+use super::job::Job;
+use crate::volumes::error::{Result, refused};
+use crate::volumes::record;
+use swarmer_core::model::duration;
+use swarmer_core::plan::offsite::{
+    FORMAT, Snapshot, VolumePart, backups, copy_of, newest_backups, refresh,
+};
+use swarmer_core::plan::volumes::{AwaitedRestore, BACKUP_STATES, PINS, VOLUMES, VolumeRequest};
+use swarmer_core::state::State;
+use swarmer_runtime::task::{Chain, clock};
+
+const POLL: Duration = Duration::from_millis(250);
+/// A requested backup is given up when no volume job has run for this long.
+const STARTS_WITHIN: Duration = Duration::from_secs(60);
+
+/// Where a volume's newest backup is. The part has the snapshot's ID in the repository that it came from.
+pub(super) enum Source {
+    NoBackup,
+    /// In the volume's own repository outside the cluster.
+    External(VolumePart),
+    /// Already in the off-site repository.
+    Copied(VolumePart),
+    /// In the cluster's own repository, which was exported to this directory and has this password.
+    Exported(VolumePart, PathBuf, String),
+    Unreadable(String),
+}
+
+impl Job<'_> {
+    /// Backs up all volumes, and waits for the results. Returns a sentence for each failure.
+    pub(super) async fn refresh_volumes(&self) -> Result<Vec<String>> {
+        let (store, since) = (&self.context.store, clock::unix_millis());
+        let (mut active, mut requests) = (clock::now(), 0);
+        loop {
+            let all = record::read(store).await?;
+            let pins = PINS.read_or_default(&store.state())?.0;
+            let mut found = refresh(&all, &pins, since);
+            if all.volumes.values().any(|volume| volume.job.is_some()) {
+                active = clock::now();
+            }
+            // With clocks that differ, a new backup may seem older than the request.
+            let is_stuck = active.elapsed() > STARTS_WITHIN || requests > 2 * all.volumes.len();
+            if is_stuck || found.request.is_empty() && found.waiting.is_empty() {
+                for name in found.request.into_iter().chain(found.waiting) {
+                    found
+                        .failed
+                        .insert(name, "its backup did not start".to_owned());
+                }
+                let failed = found.failed.into_iter();
+                let sentence = |(name, why)| format!("Volume {name} has no fresh backup: {why}.");
+                return Ok(failed.map(sentence).collect());
+            }
+            if !found.request.is_empty() {
+                requests += 1;
+                record::change(store, |all| {
+                    for name in refresh(all, &pins, since).request {
+                        record::find(all, &name)?.wish = Some(VolumeRequest::Backup);
+                    }
+                    Ok(())
+                })
+                .await?;
+            }
+            tokio::time::sleep(POLL).await;
+        }
+    }
+
+    pub(super) async fn stage_volumes(
+        &self,
+        state: &State,
+        snapshots: &[Snapshot],
+    ) -> Result<BTreeMap<String, Source>> {
+        let (all, key) = (VOLUMES.read_or_default(state)?.0, &self.context.key);
+        let states = BACKUP_STATES.read_or_default(state)?.0;
+        let (mut chosen, mut sources) = (newest_backups(&all, &states), BTreeMap::new());
+        let pins = PINS.read_or_default(state)?.0;
+        for (name, volume) in &all.volumes {
+            if let Some(awaited) = pins.awaited(name, volume) {
+                sources.insert(name.clone(), self.awaited_source(awaited, snapshots)?);
+                continue;
+            }
+            let Some(backup) = chosen.remove(name) else {
+                sources.insert(name.clone(), Source::NoBackup);
+                continue;
+            };
+            let sizes = states.of(name, volume).sizes;
+            let size = sizes.iter().find(|size| size.time == backup.time);
+            let mut part = VolumePart {
+                time: backup.time,
+                snapshot: backup.snapshot,
+                bytes: size.map(|size| size.bytes).or(volume.bytes).unwrap_or(0),
+                external: None,
+            };
+            let source = if !volume.repository.is_own() {
+                part.external = Some(record::environment(key, volume, &volume.repository)?);
+                Source::External(part)
+            } else if copy_of(snapshots, &part.snapshot).is_some() {
+                Source::Copied(part)
+            } else if let Some(images) = &self.context.images {
+                let directory = images.export_directory().join("volumes").join(name);
+                // A missing file only matters if the snapshot needs it, which `restic copy` finds out.
+                match images.export_repository(state, name, &directory).await {
+                    Ok(_) => Source::Exported(part, directory, record::password(key, volume)?),
+                    Err(error) => Source::Unreadable(error.to_string()),
+                }
+            } else {
+                Source::Unreadable("the leader has no registry".to_owned())
+            };
+            sources.insert(name.clone(), source);
+        }
+        Ok(sources)
+    }
+
+    /// A restored volume that still waits for a node exists only as this snapshot, which therefore must not expire.
+    fn awaited_source(&self, awaited: &AwaitedRestore, snapshots: &[Snapshot]) -> Result<Source> {
+        let mut part = VolumePart {
+            time: awaited.time,
+            snapshot: awaited.snapshot.clone(),
+            bytes: awaited.bytes,
+            external: None,
+        };
+        if snapshots.iter().any(|one| one.has_id(&part.snapshot)) {
+            return Ok(Source::Copied(part));
+        }
+        let environment = record::stored_environment(&self.context.key, &awaited.repository)?;
+        part.external = Some(environment);
+        Ok(Source::External(part))
+    }
+
+    /// Copies the volumes' snapshots. One volume that fails does not prevent the backup of everything else.
+    pub(super) async fn store_volumes(
+        &self,
+        sources: BTreeMap<String, Source>,
+        mut snapshots: Vec<Snapshot>,
+        draft: &mut Draft,
+    ) -> Result {
+        let (mut parts, mut absent) = (BTreeMap::new(), BTreeMap::new());
+        let mut is_listed = true;
+        for (name, source) in sources {
+            let part = match source {
+                Source::NoBackup => Err(None),
+                Source::Unreadable(why) => Err(Some(why)),
+                Source::External(part) | Source::Copied(part) => Ok(part),
+                Source::Exported(part, directory, password) => {
+                    is_listed = false;
+                    let restic = &self.repository.restic;
+                    match restic.copy_from(&directory, password, &part.snapshot).await {
+                        Ok(()) => Ok(part),
+                        Err(error) => Err(Some(Chain(&error).to_string())),
+                    }
+                }
+            };
+            match part {
+                Ok(part) => drop(parts.insert(name, part)),
+                Err(why) => drop(absent.insert(name, why)),
+            }
+        }
+        if !is_listed {
+            snapshots = self.repository.restic.snapshots().await?;
+        }
+        for (name, mut part) in parts {
+            if part.external.is_none() {
+                let same = snapshots.iter().find(|one| one.has_id(&part.snapshot));
+                let Some(copy) = same.or(copy_of(&snapshots, &part.snapshot)) else {
+                    absent.insert(name, Some("restic did not find its snapshot".to_owned()));
+                    continue;
+                };
+                part.snapshot.clone_from(&copy.id);
+            }
+            draft.manifest.volumes.insert(name, part);
+        }
+        self.carry_over(absent, &snapshots, draft).await
+    }
+
+    /// Keeps the previous off-site snapshot of the `absent` volumes, each of which has the cause of its failure or
+    /// has no backup in the cluster. A volume that has just been restored has none yet.
+    async fn carry_over(
+        &self,
+        absent: BTreeMap<String, Option<String>>,
+        snapshots: &[Snapshot],
+        draft: &mut Draft,
+    ) -> Result {
+        let mut previous = BTreeMap::new();
+        let newest = backups(snapshots)
+            .into_iter()
+            .rfind(|one| one.format <= FORMAT);
+        if let Some(newest) = newest.filter(|_| !absent.is_empty()) {
+            let manifest = self.repository.manifest(&newest).await.map_err(|error| {
+                let why = Chain(&error);
+                refused(format!(
+                    "cannot read the previous backup, which `swarmer backup verify` checks: {why}"
+                ))
+            });
+            previous = manifest?.volumes;
+        }
+        for (name, failure) in absent {
+            let exists = |part: &VolumePart| {
+                part.external.is_some() || snapshots.iter().any(|one| one.has_id(&part.snapshot))
+            };
+            let part = previous.remove(&name).filter(exists);
+            let what = match &part {
+                Some(part) => {
+                    let age = duration::age(draft.manifest.time.saturating_sub(part.time));
+                    format!("Volume {name} is included as it was {age} earlier")
+                }
+                None => format!("Volume {name} is not included"),
+            };
+            match failure {
+                Some(why) => draft.gaps.push(format!("{what}: {why}.")),
+                None => {
+                    let sentence = format!("{what}, because it has no backup in the cluster.");
+                    draft.manifest.omitted.push(sentence);
+                }
+            }
+            draft.manifest.volumes.extend(part.map(|part| (name, part)));
+        }
+        Ok(())
+    }
+}
