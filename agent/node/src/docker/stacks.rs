@@ -201,6 +201,27 @@ impl LocalEngine {
         Ok(compose_file(&service["Spec"], &networks.collect()))
     }
 
+    /// Adds the names of the networks `host` and `bridge`, whose IDs in the Swarm Docker does not list.
+    async fn with_predefined(
+        &self,
+        mut names: BTreeMap<String, String>,
+        services: &[Value],
+    ) -> BTreeMap<String, String> {
+        let attached = services
+            .iter()
+            .flat_map(|one| items(&one["Spec"]["TaskTemplate"]["Networks"]));
+        let ids: BTreeSet<String> = attached.map(|network| text(&network["Target"])).collect();
+        for id in ids {
+            let path = format!("/networks/{}?scope=swarm", escape_path(&id));
+            if !names.contains_key(&id)
+                && let Ok(network) = self.get("network inspect", &path).await
+            {
+                names.insert(id, text(&network["Name"]));
+            }
+        }
+        names
+    }
+
     pub(super) async fn find(&self, stack: &Stack) -> Result<Found, EngineError> {
         let (services, networks, nodes, configs, secrets) = tokio::try_join!(
             self.get("service ls", "/services"),
@@ -209,15 +230,16 @@ impl LocalEngine {
             self.find_files(FileKind::Config, &stack.configs),
             self.find_files(FileKind::Secret, &stack.secrets),
         )?;
-        let networks = names(&networks);
+        let listed = names(&networks);
         let mut services = services.as_array().cloned().unwrap_or_default();
+        let networks = self.with_predefined(listed.clone(), &services).await;
         for service in &mut services {
             service["Spec"] = lasting_spec(service);
             name_networks(&mut service["Spec"], &networks);
         }
         Ok(Found {
             services,
-            networks: networks.values().cloned().collect(),
+            networks: listed.into_values().collect(),
             network_names: networks,
             files: [configs, secrets],
             nodes,

@@ -1,5 +1,3 @@
-use std::collections::BTreeSet;
-
 use serde_json::{Value, json};
 
 use super::*;
@@ -117,7 +115,10 @@ impl World {
                 .collect(),
             tasks: self.service.tasks.nodes.iter().map(task).collect(),
             nodes: self.nodes.iter().map(|node| node.swarm.clone()).collect(),
-            suspect_nodes: BTreeSet::new(),
+            suspect_nodes: (self.nodes.iter().map(|node| &node.swarm))
+                .filter(|node| node["Spec"]["Availability"] == "pause")
+                .filter_map(|node| Some(node["ID"].as_str()?.to_owned()))
+                .collect(),
         };
         let pins = StackPins {
             volumes: &self.volumes,
@@ -250,6 +251,26 @@ fn deploys_and_rollbacks_add_the_constraint_but_run_no_job_for_it() {
     assert!(!world.deploy(None, spec(&[PIN]), true).1);
     assert!(world.deploy(None, spec(&[PIN]), false).1);
     assert_eq!(world.pins.new_volume("db", "new".into(), 5).key, volume.key);
+}
+
+#[test]
+fn a_service_is_not_stopped_for_an_update_while_its_node_cannot_start_the_next_task() {
+    let mut changed = spec(&[PIN]);
+    changed["TaskTemplate"]["ContainerSpec"]["Env"] = json!(["NEW=1"]);
+    let mut world = World::reviewed();
+    let is_refused = |world: &World, file: &Value| {
+        let (plan, _) = world.deploy(Some(spec(&[PIN])), file.clone(), false);
+        plan.problems
+            .iter()
+            .any(|one| one.fails && one.what.contains("agent is unreachable"))
+    };
+    assert!(!is_refused(&world, &changed));
+    world.nodes[0].swarm["Spec"]["Availability"] = json!("pause");
+    world.nodes[0].swarm["Status"]["State"] = json!("ready");
+    assert!(is_refused(&world, &changed));
+    assert!(!is_refused(&world, &spec(&[PIN])));
+    world.nodes[0].swarm["Status"]["State"] = json!("down");
+    assert!(!is_refused(&world, &changed));
 }
 
 #[test]

@@ -69,6 +69,11 @@ impl StackPins<'_> {
         }
         let services = services(stack);
         plan.problems.extend(self.renamed(&services));
+        let replaced = plan.services.iter().filter(|one| one.replaces_tasks());
+        let stranded: Vec<_> = replaced
+            .filter_map(|one| self.on_unreachable_node(&one.name))
+            .collect();
+        plan.problems.extend(stranded);
         for (name, volume) in &self.volumes.volumes {
             let is_mounted = services.iter().any(|one| one.mounts.contains(name));
             let state = self.pins.state(name, volume).filter(|_| is_mounted);
@@ -128,6 +133,27 @@ impl StackPins<'_> {
                 used.contains(string(&node["ID"]))
                     && node["Spec"]["Labels"][label(volume)].is_null()
             })
+        })
+    }
+
+    /// A pinned service may still run on a node whose agent is unreachable. Swarm would stop its task for an
+    /// update, and could not start the next one, because that node is paused.
+    fn on_unreachable_node(&self, name: &str) -> Option<StackProblem> {
+        let present = self.service(name)?;
+        let volume = Service::of(name, &present["Spec"]).pins.pop_first()?;
+        let used = Tasks::of(present, &self.present.tasks).nodes;
+        let node = self.present.nodes.iter().find(|node| {
+            let id = string(&node["ID"]);
+            let is_paused =
+                node["Spec"]["Availability"] == "pause" && node["Status"]["State"] == "ready";
+            is_paused && used.contains(id) && self.present.suspect_nodes.contains(id)
+        })?;
+        let node = string(&node["Description"]["Hostname"]);
+        Some(StackProblem {
+            service: Some(name.to_owned()),
+            ..StackProblem::failure(format!(
+                "service {name} cannot be updated now, because its volume {volume} is on {node}, whose agent is unreachable: the running task would stop, and no new one could start. Start the agent on {node}, then deploy again"
+            ))
         })
     }
 
