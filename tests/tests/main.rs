@@ -37,6 +37,7 @@ mod package_backups;
 mod page_for_all;
 mod proxy;
 mod questions;
+mod recovery;
 mod registrator;
 mod registry_names;
 mod release_0_2_0;
@@ -64,10 +65,13 @@ use anyhow::{Context as _, Result, ensure};
 use harness::schedule::Cost;
 
 /// Measured on two cores; Docker Engines work outside of the story's own processes.
-const COSTS: [Cost; 26] = [
+const COSTS: [Cost; 29] = [
+    cost("recovery::lost_quorum", 160, 50),
+    cost("recovery::epochs", 30, 40),
     cost("upgrade::", 120, 80),
     cost("images::engines", 100, 100),
     cost("swarm_revival::s4_a_swarm", 95, 80),
+    cost("recovery::all_lost", 85, 80),
     cost("new_address::managers", 85, 80),
     cost("ui::an_operator_sees", 100, 90),
     cost("consul_contract::containers", 75, 50),

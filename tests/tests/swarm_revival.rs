@@ -115,6 +115,7 @@ fn wait_revived(cluster: &Cluster, story: &Story, lost: Instant, container: &str
 }
 
 #[test]
+#[ignore = "takes minutes: make soak"]
 fn s4_one_manager_revives_the_swarm_with_its_services() -> Result<()> {
     let name = "s4_one_manager_revives_the_swarm_with_its_services";
     if !needs::met(name, lab::ENGINE_NEEDS) {

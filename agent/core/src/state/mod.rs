@@ -23,6 +23,7 @@ mod membership;
 mod normalize;
 mod queries;
 mod record;
+mod recovery;
 mod registrations;
 mod requests;
 mod restore;

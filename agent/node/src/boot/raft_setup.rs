@@ -79,6 +79,7 @@ pub(super) async fn connect(
     let (node, store) = (&agent.node, &agent.store);
     let client = tls::rpc_client_config(Arc::clone(&agent.certificates))?;
     let peers = Peers::new(credentials.cluster, Arc::new(move || Arc::clone(&client)));
+    peers.use_epoch_of(Arc::clone(store));
     let memory = Arc::new(LeaderMemory::default());
     let raft = match &credentials.server {
         Some(secrets) => Some(start_raft(agent, &credentials, secrets, &peers).await?),
@@ -146,6 +147,9 @@ async fn start_raft(
         let _ = task::spawn("first election", elect_proposer(raft.clone()));
     } else if raft.is_new() {
         let _ = task::spawn("first election", wait_for_proposer(raft.clone()));
+    } else {
+        // Until `recovery_setup` has asked the other members for their epoch.
+        raft.allow_elections(false);
     }
     Ok(raft)
 }

@@ -23,6 +23,8 @@ pub enum End {
     Stopped,
     /// It left its cluster; if it is started again, it joins as a new node.
     Left,
+    /// It gave up its membership after a recovery, and must start again to join the cluster.
+    Rejoin,
 }
 
 /// Runs the agent until a signal, a leave, or the failure of a critical task.

@@ -1,5 +1,7 @@
 //! JSON responses under `/v1/swarmer/` that the agent writes and the CLI reads.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 
 use swarmer_core::model::Role;
@@ -15,6 +17,18 @@ pub use crate::machine::package::Installed;
 #[serde(rename_all = "PascalCase")]
 pub struct Ca {
     pub certificate: String,
+}
+
+/// The newest recovery or restore of the cluster.
+#[derive(Serialize, Deserialize)]
+pub struct Recovered {
+    pub by: String,
+    /// In Unix milliseconds.
+    pub time: u64,
+    /// Counts the cluster's recoveries from 1.
+    pub number: u64,
+    /// Whether a quorum has confirmed the leader, and the answering server has the recovered state.
+    pub writable: bool,
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -35,6 +49,27 @@ pub struct VolumeDetails {
     /// Backups that were made by version 0.2.0 have no size.
     #[serde(default)]
     pub sizes: Vec<BackupSize>,
+    /// The times of the backups that are incomplete for this volume, or for one that is restored with it.
+    #[serde(default)]
+    pub incomplete_in_group: BTreeSet<u64>,
+    /// The cluster was recovered, and has not found out yet which backups are complete.
+    #[serde(default)]
+    pub is_unchecked: bool,
+}
+
+impl VolumeDetails {
+    /// The backup that a restore uses unless another one is named, or the reason why there is none.
+    pub fn default_backup(&self) -> Result<&Backup, String> {
+        let name = &self.summary.name;
+        let mut backups = self.backups.iter();
+        match backups.rfind(|backup| !self.incomplete_in_group.contains(&backup.time)) {
+            _ if self.backups.is_empty() => Err(format!("{name} has no backup")),
+            _ if self.is_unchecked => Err(format!(
+                "the backups of {name} have not been checked since the cluster was recovered: try again later, or name a backup with --backup"
+            )),
+            found => found.ok_or_else(|| format!("{name} has no complete backup")),
+        }
+    }
 }
 
 /// A token without its secret.

@@ -92,7 +92,11 @@ impl LeaseClient {
             let over = match self.next_server(attempts.number, &[]) {
                 Target::ThisServer(keeper) => self.local(&keeper, &mut attempts, &shutdown).await,
                 Target::Server(node, address) => {
-                    self.remote((node, address), &mut attempts, &shutdown).await
+                    let epoch_ended = self.leader.epoch_ended();
+                    tokio::select! {
+                        ended = self.remote((node, address), &mut attempts, &shutdown) => ended,
+                        () = epoch_ended => Ended::TryNext,
+                    }
                 }
                 Target::None => Ended::TryNext,
             };
@@ -113,7 +117,9 @@ impl LeaseClient {
 
     /// Where to renew now, besides the servers that were `tried`.
     fn next_server(&self, number: u64, tried: &[NodeId]) -> Target {
-        if let Some(keeper) = &self.keeper {
+        // A survivor's old voters need not include the server that has recovered the cluster.
+        let keeper = self.keeper.as_ref();
+        if let Some(keeper) = keeper.filter(|keeper| !keeper.store.is_before_epoch()) {
             let view = keeper.raft.view();
             // Before a new cluster has started no founder can grant a lease, and every TLS
             // handshake delays the first election.

@@ -23,6 +23,12 @@ impl Certificates {
     /// Who shows `certificate`, or why it is not accepted.
     pub fn identify(&self, certificate: &CertificateDer<'_>) -> Result<PeerIdentity, String> {
         let identity = PeerIdentity::from_der(certificate).map_err(|error| error.to_string())?;
+        if self.store.is_former(identity.node) {
+            let node = identity.node;
+            return Err(format!(
+                "node {node} was removed when the cluster was recovered"
+            ));
+        }
         check(&identity, self.cluster, &self.store.state())?;
         Ok(identity)
     }

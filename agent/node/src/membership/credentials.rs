@@ -16,6 +16,8 @@ use swarmer_runtime::disk::{DataDir, DiskError};
 pub const NODE_KEY: &str = "node.key";
 const RAFT: &str = "raft";
 pub const CREDENTIALS: &str = "credentials.json";
+/// An empty file that exists while `swarmer restore` writes the data directory.
+pub const RESTORING: &str = "restoring";
 const BOOTSTRAP: &str = "bootstrap.json";
 const FORMER: &str = "former-nodes.json";
 const FOUNDER: &str = "founder.json";
@@ -87,6 +89,13 @@ pub fn load(disk: &DataDir) -> Result<Option<NodeCredentials>, DiskError> {
     Ok(credentials.filter(|credentials| credentials.node == disk.node_id()))
 }
 
+/// Whether `swarmer restore` has begun and has not written the credentials yet. An agent must not start then,
+/// because it could create a new cluster beside the restored Swarm.
+#[must_use]
+pub fn is_being_restored(disk: &DataDir) -> bool {
+    disk.path(RESTORING).exists() && !disk.path(CREDENTIALS).exists()
+}
+
 /// Durable when it returns, like all `save` functions here.
 pub fn save(disk: &DataDir, credentials: &NodeCredentials) -> Result<(), DiskError> {
     disk.write_versioned(CREDENTIALS, VERSION, credentials)
@@ -147,4 +156,12 @@ pub fn forget(disk: &DataDir) -> Result<(), DiskError> {
     former.insert(disk.node_id());
     disk.write_versioned(FORMER, VERSION, &former)?;
     disk.forget_node(&[CREDENTIALS, BOOTSTRAP, FOUNDER, STARTED, RAFT, NODE_KEY])
+}
+
+/// Like [`forget`], but keeps the Raft directory under another name, which it returns.
+pub fn set_aside(disk: &DataDir) -> Result<PathBuf, DiskError> {
+    let aside = format!("raft-before-recovery-{}", disk.node_id());
+    disk.rename(RAFT, &aside)?;
+    forget(disk)?;
+    Ok(disk.path(&aside))
 }

@@ -3,14 +3,16 @@
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use rustls::ClientConfig;
 use tokio::sync::oneshot;
 
+use super::epoch;
 use super::messages::{Call, CallError, CallReply, Open};
+use crate::store::Store;
 use swarmer_core::model::{ClusterId, NodeId, Role};
 use swarmer_runtime::pki::PeerIdentity;
 use swarmer_runtime::rpc::{self, Calls, Dialed, FrameStream, RpcError};
@@ -35,6 +37,8 @@ pub enum PeersError {
         found: String,
         expected: String,
     },
+    #[error("the server at {0} was removed when the cluster was recovered")]
+    Former(SocketAddr),
     #[error("cannot read or write a message: {0}")]
     Codec(#[from] postcard::Error),
 }
@@ -56,6 +60,8 @@ pub type ClientTls = Arc<dyn Fn() -> Arc<ClientConfig> + Send + Sync>;
 pub struct Peers {
     cluster: ClusterId,
     tls: ClientTls,
+    /// Has this node's epoch.
+    store: OnceLock<Arc<Store>>,
     calls: Mutex<HashMap<SocketAddr, (NodeId, Calls)>>,
     /// Concurrent calls to an address share one handshake.
     dialing: Mutex<HashMap<SocketAddr, Arc<tokio::sync::Mutex<()>>>>,
@@ -67,9 +73,15 @@ impl Peers {
         Arc::new(Self {
             cluster,
             tls,
+            store: OnceLock::new(),
             calls: Mutex::default(),
             dialing: Mutex::default(),
         })
+    }
+
+    /// From now on, connections state the store's epoch, and none goes to a server that a recovery has removed.
+    pub fn use_epoch_of(&self, store: Arc<Store>) {
+        let _ = self.store.set(store);
     }
 
     /// Calls `node` at `address`.
@@ -165,7 +177,14 @@ impl Peers {
         address: SocketAddr,
         deadline: Duration,
     ) -> Result<Dialed, PeersError> {
-        let dialed = rpc::dial(address, (self.tls)(), deadline).await?;
+        let mut tls = (self.tls)();
+        if let Some(store) = self.store.get() {
+            if store.is_former(node) {
+                return Err(PeersError::Former(address));
+            }
+            tls = epoch::stating(&tls, store);
+        }
+        let dialed = rpc::dial(address, tls, deadline).await?;
         let identity = dialed.certificates.first().map(PeerIdentity::from_der);
         let wrong = |found: String| PeersError::WrongNode {
             address,

@@ -42,7 +42,7 @@ pub async fn collect_within(
     let Some(tls) = store.member_tls() else {
         return BTreeMap::new();
     };
-    let state = store.state();
+    let (state, tls) = (store.state(), &super::epoch::stating(tls, store));
     let members = state
         .members()
         .filter(|member| member.ports.docker != 0 && member.status != MemberStatus::Failed);

@@ -124,6 +124,11 @@ impl LeaderClient {
         confirmed.is_some_and(|at| at.elapsed() < LOST / 2)
     }
 
+    /// See [`Store::epoch_ended`].
+    pub fn epoch_ended(&self) -> impl Future<Output = ()> + use<> {
+        self.store.epoch_ended()
+    }
+
     /// The servers, in the order in which this node tries them.
     #[must_use]
     pub fn candidates(&self) -> Vec<(NodeId, SocketAddr)> {

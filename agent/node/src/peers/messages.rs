@@ -182,6 +182,8 @@ pub enum Open {
     /// Asks any member which of these images its engine has. Servers only. One item back: an
     /// [`Inventory`](super::inventory::Inventory). Version 0.2.0 closes the stream instead.
     Inventory(Vec<String>),
+    /// Compares epochs, between any two nodes. Items: see `recovery/exchange.rs`. Version 0.2.0 closes the stream.
+    Recovery,
 }
 
 pub type AppendAnswer = Result<AppendReply, String>;

@@ -1,4 +1,5 @@
 pub mod connections;
+pub mod epoch;
 pub mod follow;
 pub mod inventory;
 pub mod leader_client;

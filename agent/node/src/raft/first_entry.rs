@@ -7,17 +7,15 @@
 use std::collections::BTreeMap;
 use std::io;
 
+use openraft::Membership;
 use openraft::entry::RaftEntry as _;
 use openraft::storage::{IOFlushed, RaftLogReader as _, RaftLogStorage as _};
 use openraft::type_config::TypeConfigExt as _;
 use openraft::vote::RaftLeaderId as _;
-use openraft::{Membership, RaftTypeConfig};
 
 use super::log::LogStore;
-use super::types::{Entry, LogId, Peer, TypeConfig};
+use super::types::{Entry, LeaderId, LogId, Peer, TypeConfig};
 use swarmer_core::model::NodeId;
-
-type LeaderId = <TypeConfig as RaftTypeConfig>::LeaderId;
 
 /// Writes it if the log has neither entries nor a vote, and returns whether it did. On disk when it
 /// returns.

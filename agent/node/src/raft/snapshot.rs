@@ -3,15 +3,18 @@
 //! Layout: magic, version (2 bytes), length of the meta data (4), meta data (postcard), state
 //! (postcard), SHA-256 of all before it (32).
 
+use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use openraft::vote::RaftLeaderId as _;
 use parking_lot::Mutex;
 use ring::digest::{SHA256, digest};
 
 use super::format::SnapshotHeader;
-use super::types::SnapshotMeta;
+use super::types::{LeaderId, LogId, Membership, Peer, SnapshotMeta, StoredMembership};
+use swarmer_core::model::Member;
 use swarmer_core::state::State;
 use swarmer_runtime::disk::{self, DiskError};
 use swarmer_runtime::task::Chain;
@@ -62,6 +65,22 @@ pub fn encode(meta: &SnapshotMeta, state: &State) -> Result<Vec<u8>, SnapshotErr
     let sum = digest(&SHA256, &bytes);
     bytes.extend_from_slice(sum.as_ref());
     Ok(bytes)
+}
+
+/// The description of a snapshot with which a new history begins. `me` is its only voter.
+pub(super) fn of_single_voter(me: &Member, term: u64, state: &State) -> SnapshotMeta {
+    let last = LogId::new(LeaderId::new(term, me.id).to_committed(), state.index());
+    let voters = Membership::from(BTreeMap::from([(me.id, Peer::from(me))]));
+    SnapshotMeta {
+        last_log_id: Some(last),
+        last_membership: StoredMembership::new(Some(last), voters),
+    }
+}
+
+/// Writes the first snapshot into an empty Raft directory. An agent that starts on it elects itself.
+pub fn write_first(raft_directory: &Path, me: &Member, state: &State) -> Result<(), SnapshotError> {
+    let bytes = encode(&of_single_voter(me, 0, state), state)?;
+    Snapshots::open(&raft_directory.join("snapshot"))?.write(&bytes, state.index())
 }
 
 /// Reads a snapshot's bytes; `what` names them in errors.

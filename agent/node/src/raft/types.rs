@@ -19,6 +19,7 @@ openraft::declare_raft_types!(
 );
 
 pub type Entry = <TypeConfig as RaftTypeConfig>::Entry;
+pub type LeaderId = <TypeConfig as RaftTypeConfig>::LeaderId;
 pub type LogId =
     openraft::LogId<<<TypeConfig as RaftTypeConfig>::LeaderId as RaftLeaderId>::Committed>;
 /// Whom this node voted for, and in which term.

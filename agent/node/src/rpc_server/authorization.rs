@@ -37,7 +37,9 @@ pub fn call(role: Role, node: NodeId, call: &Call) -> Result<(), CallError> {
 
 pub fn stream(role: Role, open: &Open) -> Result<(), CallError> {
     match (role, open) {
-        (Role::Server, _) | (Role::Worker, Open::Lease(..) | Open::Follow) => Ok(()),
+        (Role::Server, _) | (Role::Worker, Open::Lease(..) | Open::Follow | Open::Recovery) => {
+            Ok(())
+        }
         (Role::Worker, Open::Append(_) | Open::Snapshot(..)) => {
             Err(denied(role, "send Raft messages"))
         }

@@ -2,6 +2,7 @@
 //! that answers it.
 
 pub mod authorization;
+mod epoch_check;
 pub mod inventory;
 pub mod raft_calls;
 
@@ -25,6 +26,7 @@ use raft_calls::RaftCalls;
 use super::membership::worker_join_server;
 use crate::peers::messages::server_addresses;
 use crate::proxy::ProxyConfigServer;
+use crate::recovery::Recoveries;
 use crate::store::{Answer, HOLD, HttpCall, HttpReply, Leader as _, Question, Store};
 use crate::swarm::copies::{StoredCopies, transfer};
 use crate::volumes;
@@ -64,6 +66,7 @@ pub struct RpcServer {
     worker: OnceLock<Token>,
     volumes: OnceLock<(Certificates, Arc<volumes::Host>)>,
     inventory: OnceLock<InventoryServer>,
+    recoveries: OnceLock<(Arc<Store>, Arc<Recoveries>)>,
     services: RwLock<Option<Arc<Services>>>,
     /// Limits the lines about clients that are refused.
     refusals: Arc<PeerLog>,
@@ -128,6 +131,9 @@ impl Handler for RpcServer {
     fn serve(self: Arc<Self>, peer: Peer, incoming: Incoming) -> BoxFuture<'static, ()> {
         async move {
             if peer.alpn == ALPN_JOIN {
+                if self.is_superseded() {
+                    return;
+                }
                 let host = self.host.read().clone();
                 match (host, self.worker.get()) {
                     (Some(host), _) => {
@@ -141,43 +147,49 @@ impl Handler for RpcServer {
                 }
                 return;
             }
-            if let Some(Ok(Open::Inventory(images))) = incoming.opening().map(postcard::from_bytes) {
-                self.serve_inventory(&peer, images, incoming).await;
-                return;
-            }
-            if let Some(Ok(Open::Volume)) = incoming.opening().map(postcard::from_bytes) {
-                if let Err(why) = self.serve_volumes(&peer, incoming).await
-                    && self.refusals.is_due(peer.address.ip())
-                {
-                    tracing::warn!(peer = %peer.address, why, "refused a peer's RPC stream for operations on pinned volumes");
-                }
-                return;
-            }
-            let Some(services) = self.services.read().clone() else {
-                return;
-            };
-            match identify(&services.certificates, &peer) {
-                Ok(identity) => {
-                    let caller = Caller {
-                        node: identity.node,
-                        role: identity.role,
-                    };
-                    let ended = services.certificates.ended(identity);
-                    // Its calls and streams end with its rights.
-                    tokio::select! {
-                        () = services.serve(caller, incoming) => {}
-                        why = ended => {
-                            tracing::info!(id = %caller.node, why, "closing a node's connection");
-                        }
-                    }
-                }
-                Err(why) if self.refusals.is_due(peer.address.ip()) => {
-                    tracing::warn!(peer = %peer.address, why, "refused a connection")
-                }
-                Err(_) => {}
-            }
+            self.serve_in_epoch(peer, incoming).await;
         }
         .boxed()
+    }
+}
+
+impl RpcServer {
+    async fn serve_member(&self, peer: Peer, incoming: Incoming) {
+        if let Some(Ok(Open::Inventory(images))) = incoming.opening().map(postcard::from_bytes) {
+            self.serve_inventory(&peer, images, incoming).await;
+            return;
+        }
+        if let Some(Ok(Open::Volume)) = incoming.opening().map(postcard::from_bytes) {
+            if let Err(why) = self.serve_volumes(&peer, incoming).await
+                && self.refusals.is_due(peer.address.ip())
+            {
+                tracing::warn!(peer = %peer.address, why, "refused a peer's RPC stream for operations on pinned volumes");
+            }
+            return;
+        }
+        let Some(services) = self.services.read().clone() else {
+            return;
+        };
+        match identify(&services.certificates, &peer) {
+            Ok(identity) => {
+                let caller = Caller {
+                    node: identity.node,
+                    role: identity.role,
+                };
+                let ended = services.certificates.ended(identity);
+                // Its calls and streams end with its rights.
+                tokio::select! {
+                    () = services.serve(caller, incoming) => {}
+                    why = ended => {
+                        tracing::info!(id = %caller.node, why, "closing a node's connection");
+                    }
+                }
+            }
+            Err(why) if self.refusals.is_due(peer.address.ip()) => {
+                tracing::warn!(peer = %peer.address, why, "refused a connection")
+            }
+            Err(_) => {}
+        }
     }
 }
 
@@ -235,8 +247,8 @@ impl Services {
                 self.leases.serve(renewer, stream).await;
                 return;
             }
-            // See `serve_volumes` and `serve_inventory`.
-            Open::Volume | Open::Inventory(_) => return,
+            // See `serve_in_epoch`, `serve_volumes` and `serve_inventory`.
+            Open::Volume | Open::Recovery | Open::Inventory(_) => return,
             Open::Follow => follow::serve(&self.store, stream).await,
             Open::SwarmCopy(digest) => transfer::serve(&self.sealed, &digest, stream).await,
         };

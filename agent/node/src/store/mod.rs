@@ -29,7 +29,8 @@ pub use leader::{
 
 pub use watch::{Watch, Watches};
 
-use swarmer_core::model::{NewEvent, Op, Reply, Requester, Topic, TxnOp};
+use swarmer_core::model::{NewEvent, NodeId, Op, Reply, Requester, Topic, TxnOp};
+use swarmer_core::plan::recovery::{Epoch, Recovery};
 use swarmer_core::state::{Record, RecordError, State};
 
 /// How long reads and writes wait for a leader (Consul's `rpc_hold_timeout`).
@@ -42,6 +43,8 @@ pub struct Store {
     leader: OnceLock<Arc<dyn Leader>>,
     member_tls: OnceLock<Arc<rustls::ClientConfig>>,
     replica: bool,
+    /// The newest recovery that this node has followed.
+    recovery: signal::Sender<Option<Arc<Recovery>>>,
 }
 
 impl Store {
@@ -55,6 +58,7 @@ impl Store {
             leader: OnceLock::new(),
             member_tls: OnceLock::new(),
             replica,
+            recovery: signal::Sender::new(None),
         })
     }
 
@@ -72,6 +76,44 @@ impl Store {
     #[must_use]
     pub fn member_tls(&self) -> Option<&Arc<rustls::ClientConfig>> {
         self.member_tls.get()
+    }
+
+    /// The newest recovery that this node has followed. The state may still be that of an earlier epoch.
+    #[must_use]
+    pub fn recovery(&self) -> Option<Arc<Recovery>> {
+        self.recovery.borrow().clone()
+    }
+
+    #[must_use]
+    pub fn epoch(&self) -> Epoch {
+        self.recovery().map(|one| one.epoch).unwrap_or_default()
+    }
+
+    /// Whether this node has followed a recovery, and has not received the recovered state yet.
+    #[must_use]
+    pub fn is_before_epoch(&self) -> bool {
+        self.state().index() < self.epoch().first_index()
+    }
+
+    /// Whether a recovery has removed this server.
+    #[must_use]
+    pub fn is_former(&self, node: NodeId) -> bool {
+        self.recovery()
+            .is_some_and(|one| one.former.contains_key(&node))
+    }
+
+    pub(crate) fn enter_epoch(&self, recovery: Recovery) {
+        self.recovery.send_replace(Some(Arc::new(recovery)));
+    }
+
+    /// Returns when this node has entered a later epoch than the one at the time of the call.
+    pub fn epoch_ended(&self) -> impl Future<Output = ()> + use<> {
+        let mut changes = self.recovery.subscribe();
+        async move {
+            if changes.changed().await.is_err() {
+                std::future::pending().await
+            }
+        }
     }
 
     /// Whether this is a server's copy, with all of the state.

@@ -44,7 +44,7 @@ impl Link {
         let address = store.state().member(node).map(|member| member.rpc());
         let address =
             address.ok_or_else(|| on(&name, "the node is not a member of the cluster"))?;
-        let dialed = rpc::dial(address, Arc::clone(tls), DIAL).await;
+        let dialed = rpc::dial(address, crate::peers::epoch::stating(tls, store), DIAL).await;
         let dialed = dialed.map_err(|error| on(&name, error))?;
         let found = dialed.certificates.first().map(PeerIdentity::from_der);
         if !matches!(found, Some(Ok(found)) if found.node == node) {

@@ -41,6 +41,11 @@ pub fn remove(path: &Path) -> Result<(), DiskError> {
     }
 }
 
+pub(super) fn rename(from: &Path, to: &Path) -> Result<(), DiskError> {
+    fs::rename(from, to).map_err(DiskError::io("rename", from))?;
+    sync_parent(to)
+}
+
 /// Removes `path` with all that is in it.
 pub(super) fn remove_all(path: &Path) -> Result<(), DiskError> {
     if !path.is_dir() {

@@ -117,6 +117,11 @@ impl DataDir {
         atomic::replace(&path, bytes, mode)
     }
 
+    /// Renames a file or directory, durably.
+    pub fn rename(&self, from: &str, to: &str) -> Result<(), DiskError> {
+        atomic::rename(&self.path(from), &self.path(to))
+    }
+
     /// Removes a file, durably; it is fine if there is none.
     pub fn remove(&self, name: &str) -> Result<(), DiskError> {
         atomic::remove(&self.path(name))

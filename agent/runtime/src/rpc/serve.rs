@@ -44,6 +44,8 @@ pub struct Peer {
     pub address: SocketAddr,
     /// The negotiated protocol.
     pub alpn: Vec<u8>,
+    /// All ALPN names that the client has offered.
+    pub offered: Vec<Vec<u8>>,
     /// The client's certificate chain, end entity first. It is empty if the client has no certificate.
     pub certificates: Vec<CertificateDer<'static>>,
     /// 32 bytes of `EXPORTER-Channel-Binding` (RFC 9266).
@@ -147,13 +149,17 @@ async fn secure(
     let refuse = |why: &str| std::io::Error::new(std::io::ErrorKind::InvalidData, why.to_owned());
     tune(&tcp);
     let start = LazyConfigAcceptor::new(rustls::server::Acceptor::default(), tcp).await?;
-    let config = pick(&start.client_hello()).ok_or_else(|| refuse("no common protocol"))?;
+    let hello = start.client_hello();
+    let offered = hello.alpn().into_iter().flatten();
+    let offered = offered.map(<[u8]>::to_vec).collect();
+    let config = pick(&hello).ok_or_else(|| refuse("no common protocol"))?;
     let tls = start.into_stream(config).await?;
     let (tcp, session) = tls.get_ref();
     let exporter = channel_binding(session).map_err(|error| refuse(&error.to_string()))?;
     let peer = Peer {
         address,
         alpn: session.alpn_protocol().unwrap_or_default().to_vec(),
+        offered,
         certificates: session.peer_certificates().unwrap_or_default().to_vec(),
         exporter,
     };

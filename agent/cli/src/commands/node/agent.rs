@@ -1,7 +1,8 @@
 //! `swarmer agent`: reads the configuration, runs the agent, returns the exit code.
 
+use std::os::unix::process::CommandExt as _;
 use std::path::Path;
-use std::process::ExitCode;
+use std::process::{Command, ExitCode};
 
 use crate::text_file;
 use swarmer_core::config::{Config, EX_CONFIG};
@@ -19,6 +20,18 @@ pub(crate) fn exit_codes() -> String {
          the node left the cluster permanently; a restart would join it as a new node\n  {EX_CONFIG}  \
          invalid configuration; a restart does not help"
     )
+}
+
+/// Replaces this process with a new agent, which works with and without systemd.
+fn start_again() -> ExitCode {
+    let error = match std::env::current_exe() {
+        Ok(program) => Command::new(program)
+            .args(std::env::args_os().skip(1))
+            .exec(),
+        Err(error) => error,
+    };
+    tracing::error!(%error, "cannot restart the agent: start it again");
+    ExitCode::FAILURE
 }
 
 pub(crate) fn main(path: &Path) -> ExitCode {
@@ -56,6 +69,7 @@ pub(crate) fn main(path: &Path) -> ExitCode {
     match result {
         Ok(End::Stopped) => ExitCode::SUCCESS,
         Ok(End::Left) => ExitCode::from(EX_LEFT),
+        Ok(End::Rejoin) => start_again(),
         Err(error) => {
             tracing::error!("{}", Chain(&error));
             if error.is_configuration() {

@@ -9,6 +9,7 @@ use crate::machine::package::Package;
 use crate::machine::stop::MachineStop;
 use crate::membership::authority::Authority;
 use crate::membership::leave::LeaveRequest;
+use crate::recovery::Recoveries;
 use crate::registry::Images;
 use crate::store::{Answer, Question, Store};
 use crate::swarm::EngineUnit;
@@ -38,6 +39,8 @@ pub struct Parts {
     pub(crate) package: OnceLock<Package>,
     /// Set when a node with a Docker Engine has become a member.
     pub(crate) usage: OnceLock<UsageReader>,
+    /// Set when this node has become a member.
+    pub(crate) recoveries: OnceLock<Arc<Recoveries>>,
 }
 
 impl Parts {
@@ -59,6 +62,7 @@ impl Parts {
             images: OnceLock::new(),
             package: OnceLock::new(),
             usage: OnceLock::new(),
+            recoveries: OnceLock::new(),
         }
     }
 

@@ -8,6 +8,7 @@ use super::reply::{Outcome, Problem, Reply};
 use super::request::{Request, parse_uint};
 use swarmer_core::model::Topic;
 use swarmer_core::model::duration;
+use swarmer_core::plan::recovery::first_index;
 use swarmer_core::state::State;
 
 /// How long a blocking query waits when the client does not say.
@@ -124,6 +125,8 @@ pub(crate) async fn read(
 ) -> Outcome {
     api.check_dc(request)?;
     let options = ReadOptions::parse(request, api.store().contact().age)?;
+    // After a recovery, no index from the lost history may look current.
+    let index = move |state: &State| index(state).max(first_index(state.index()));
     let is_list = !matches!(topics[..], [Topic::Key(_)]);
     if options.index > 0 {
         wait_for_change(api, &options, topics, &index).await?;
@@ -155,6 +158,13 @@ pub(crate) async fn linearize(api: &Api, mode: Mode) -> Result<(), Problem> {
         Mode::Stale => Ok(()),
         Mode::Default | Mode::Consistent => Ok(api.store().linearize().await?),
     }
+}
+
+/// Prepares a read of this server's state that does not block. It is linearizable unless the request has `?stale`.
+pub(crate) async fn prepare_read(api: &Api, request: &Request) -> Result<Mode, Problem> {
+    let mode = parse_mode(request, api.store().contact().age)?;
+    linearize(api, mode).await?;
+    Ok(mode)
 }
 
 async fn wait_for_change(

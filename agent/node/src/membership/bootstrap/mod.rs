@@ -360,7 +360,8 @@ impl Bootstrap {
             }
             Step::Rejoin(cluster) => return Err(BootstrapError::LeftBehind(cluster)),
             Step::Join(cluster, address) => {
-                let Some(channel) = channels.get(&address) else {
+                // A channel that was opened while that server was still blank refuses every join.
+                let Some(channel) = channels.remove(&address) else {
                     return Ok(Outcome::Waiting);
                 };
                 match channel.join(self.node.member()).await {

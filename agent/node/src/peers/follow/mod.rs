@@ -85,6 +85,7 @@ impl Follower {
         let mut backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
         while !shutdown.is_begun() {
             if let Some((node, address)) = self.leader.candidates().first().copied() {
+                let epoch_ended = self.store.epoch_ended();
                 let followed = async {
                     let stream = self.peers.stream_at(node, address, &Open::Follow).await;
                     let stream = stream.map_err(|error| error.to_string())?;
@@ -92,6 +93,7 @@ impl Follower {
                 };
                 tokio::select! {
                     () = shutdown.begun() => return,
+                    () = epoch_ended => continue,
                     ended = followed => if let Err(error) = ended {
                         tracing::debug!(server = %address, error, "the stream of state updates from a server ended");
                     },

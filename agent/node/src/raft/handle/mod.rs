@@ -1,6 +1,7 @@
 //! Raft for the rest of the agent: commit commands, confirm reads, change the membership.
 
 mod heartbeats;
+mod recovery;
 mod writes;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,0 +1,156 @@
+//! `swarmer recover`.
+
+use std::time::Duration;
+
+use clap::Args;
+use serde_json::json;
+
+use super::recovery_losses;
+use crate::client::connect::{self, Connect};
+use crate::client::poll::{self, Poll};
+use crate::failure::Failure;
+use crate::terminal::consent::confirm;
+use crate::terminal::output;
+use crate::terminal::table::Table;
+use swarmer_core::model::ClusterStatus;
+use swarmer_core::plan::recovery::Plan;
+use swarmer_node::http::responses::Recovered;
+use swarmer_runtime::http_client::{AgentClient, Request};
+use swarmer_runtime::task::clock;
+
+const PATH: &str = "/v1/swarmer/recover";
+const NEWEST: &str = "/v1/swarmer/recovery/newest";
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+#[derive(Args)]
+pub(crate) struct Arguments {
+    /// Confirm that the unreachable servers are gone for good. Required when there is no terminal
+    #[arg(long)]
+    yes: bool,
+    /// Show what each server has and which servers would be removed, and change nothing
+    #[arg(long, conflicts_with = "yes")]
+    dry_run: bool,
+}
+
+pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Failure> {
+    let (client, json) = (connect.operator()?.with_timeout(TIMEOUT), connect.json());
+    let plan = match connect::read::<Plan>(&client, PATH).await {
+        Ok(plan) => plan,
+        Err(failure) if arguments.dry_run => return Err(failure),
+        // The command may have been interrupted after the agent had begun.
+        Err(failure) => match recent_recovery(&client).await {
+            Some(recovered) => return finish(&client, &recovered, None, json).await,
+            None => return Err(failure),
+        },
+    };
+    if arguments.dry_run {
+        return match json {
+            true => output::json(&plan),
+            false => output::line(&describe(&plan).join("\n")),
+        };
+    }
+    let names: Vec<&str> = plan.lost.iter().map(|one| one.name.as_str()).collect();
+    let question = match names[..] {
+        [] => "Recover the cluster".to_owned(),
+        _ => format!(
+            "Give up {} for good, and recover the cluster",
+            names.join(", ")
+        ),
+    };
+    confirm(&question, &describe(&plan), arguments.yes, json)?;
+    let lost: Vec<_> = plan.lost.iter().map(|server| server.node).collect();
+    connect::ask(&client, Request::put(PATH, json!(lost).to_string())).await?;
+    let is_new = |one: &Recovered| one.writable && one.number > plan.newest.number;
+    let poll = async || {
+        let newest: Option<Recovered> = connect::read(&client, NEWEST).await?;
+        let waiting = || Poll::Waiting("Waiting for the recovered cluster's leader".to_owned());
+        Ok(newest.filter(is_new).map_or_else(waiting, Poll::Done))
+    };
+    let recovered = poll::until(Some(TIMEOUT), poll, |_| {
+        Failure::not(
+            "the recovery has begun, but the cluster does not accept writes yet",
+            format!(
+                "Run `journalctl -u swarmer` on {}, then `swarmer recover` again.",
+                plan.source.name
+            ),
+        )
+    });
+    finish(&client, &recovered.await?, Some(&plan), json).await
+}
+
+/// The last recovery, if the cluster works and still lacks the servers that it removed.
+async fn recent_recovery(client: &AgentClient) -> Option<Recovered> {
+    let newest: Option<Recovered> = connect::read(client, NEWEST).await.ok()?;
+    let newest = newest.filter(|newest| newest.writable)?;
+    let status: ClusterStatus = connect::read(client, "/v1/swarmer/status").await.ok()?;
+    (status.voters.len() < usize::try_from(status.expect?).ok()?).then_some(newest)
+}
+
+fn describe(plan: &Plan) -> Vec<String> {
+    let mut table = Table::new(&["SERVER", "ADDRESS", "LOG INDEX", "KEYS", "PLAN"]);
+    let followers = plan.followers.iter().map(|one| (one, "follows"));
+    for (one, part) in [(&plan.source, "has the most complete log")]
+        .into_iter()
+        .chain(followers)
+    {
+        let (index, keys) = (one.log.last.1.to_string(), one.log.keys.to_string());
+        table.row([
+            one.name.clone(),
+            one.address.ip().to_string(),
+            index,
+            keys,
+            part.to_owned(),
+        ]);
+    }
+    for one in &plan.lost {
+        let (address, part) = (
+            one.address.ip().to_string(),
+            "unreachable, will be removed".to_owned(),
+        );
+        table.row([
+            one.name.clone(),
+            address,
+            String::new(),
+            String::new(),
+            part,
+        ]);
+    }
+    let mut lines = vec![table.render()];
+    if !plan.unasked_workers.is_empty() {
+        let names = plan.unasked_workers.join(", ");
+        lines.push(format!(
+            "These workers could not be asked whether they see a leader: {names}."
+        ));
+    }
+    lines.extend([
+        "If an unreachable server can be started with its disk, start it instead: that loses nothing.".to_owned(),
+        "A recovery can lose the last acknowledged writes, including token revocations. All sessions end.".to_owned(),
+    ]);
+    lines
+}
+
+/// `plan` is `None` if an earlier run has made the recovery.
+async fn finish(
+    client: &AgentClient,
+    recovered: &Recovered,
+    plan: Option<&Plan>,
+    json: bool,
+) -> Result<(), Failure> {
+    if !json {
+        let (by, time) = (&recovered.by, clock::utc(recovered.time));
+        output::line(&match plan {
+            Some(_) => format!("The cluster was recovered on {by}, and accepts writes again."),
+            None => format!(
+                "The cluster was already recovered on {by} at {time} UTC, and accepts writes."
+            ),
+        })?;
+        output::line(
+            "Start new servers, which join as usual. A Swarm that has lost its managers recovers by itself; `swarmer status` shows the progress.",
+        )?;
+    }
+    let losses = recovery_losses::print(client, json).await?;
+    match json {
+        true => output::json(&json!({ "recovery": recovered, "plan": plan, "losses": losses })),
+        false => Ok(()),
+    }
+}

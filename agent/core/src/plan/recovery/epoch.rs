@@ -1,0 +1,169 @@
+//! The record of the newest recovery, and the epoch that it began.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::net::SocketAddr;
+use std::str::FromStr;
+
+use serde::{Deserialize, Serialize};
+
+use crate::model::{Member, NewEvent, NodeId, Op, Role, Subject};
+use crate::state::{Record, RecordError, State};
+
+pub const RECOVERY: Record<Recovery> = Record::new("recovery");
+
+/// Each epoch has 2^40 Raft indexes. Those of the first 8,191 recoveries are exact as JSON numbers.
+const INDEX_BITS: u32 = 40;
+
+/// Identifies a history of the cluster; the greater one is newer. The default is that of a cluster that was never
+/// recovered.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Epoch {
+    pub number: u64,
+    /// In Unix milliseconds. It orders two recoveries that did not know of each other.
+    pub time: u64,
+    /// A random number.
+    pub id: u64,
+}
+
+impl Epoch {
+    /// The Raft index at which this epoch begins.
+    #[must_use]
+    pub fn first_index(self) -> u64 {
+        self.number << INDEX_BITS
+    }
+}
+
+/// The first index of the epoch that `index` belongs to.
+#[must_use]
+pub fn first_index(index: u64) -> u64 {
+    index >> INDEX_BITS << INDEX_BITS
+}
+
+/// The epoch of the history that a server's state belongs to.
+#[must_use]
+pub fn epoch_of(state: &State) -> Epoch {
+    let recovery = RECOVERY.read(state).ok().and_then(|(found, _)| found);
+    recovery.map(|recovery| recovery.epoch).unwrap_or_default()
+}
+
+impl fmt::Display for Epoch {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}-{}-{}", self.number, self.time, self.id)
+    }
+}
+
+impl FromStr for Epoch {
+    type Err = ();
+
+    fn from_str(text: &str) -> Result<Self, ()> {
+        let numbers: Result<Vec<u64>, _> = text.split('-').map(str::parse).collect();
+        match numbers.as_deref() {
+            Ok(&[number, time, id]) => Ok(Self { number, time, id }),
+            _ => Err(()),
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Recovery {
+    pub epoch: Epoch,
+    /// The name of the server whose log the epoch continues.
+    pub by: String,
+    /// The ID of that server.
+    pub node: NodeId,
+    /// The servers that stay members, with their RPC addresses.
+    pub kept: BTreeMap<NodeId, SocketAddr>,
+    /// The servers that this recovery and earlier ones have removed.
+    pub former: BTreeMap<NodeId, FormerServer>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FormerServer {
+    pub name: String,
+    /// Where the leader looks for the server. A restored cluster has none, so that a restore drill never disturbs
+    /// the original cluster.
+    pub address: Option<SocketAddr>,
+}
+
+impl Recovery {
+    /// The recovery by `me` that follows the epoch `newest`. It removes the servers of `state` that are not `kept`.
+    #[must_use]
+    pub fn after(
+        state: &State,
+        newest: Epoch,
+        me: &Member,
+        kept: BTreeMap<NodeId, SocketAddr>,
+        (time, id): (u64, u64),
+    ) -> Self {
+        let earlier = RECOVERY.read(state).ok().and_then(|(found, _)| found);
+        let mut former = earlier.map(|one| one.former).unwrap_or_default();
+        let is_lost = |one: &Member| one.role == Role::Server && !kept.contains_key(&one.id);
+        for lost in state.members().filter(|one| is_lost(one)) {
+            let (name, address) = (lost.name.to_string(), Some(lost.rpc()));
+            former.insert(lost.id, FormerServer { name, address });
+        }
+        let number = newest.max(epoch_of(state)).number + 1;
+        Self {
+            epoch: Epoch { number, time, id },
+            by: me.name.to_string(),
+            node: me.id,
+            kept,
+            former,
+        }
+    }
+
+    /// The recovery with which a cluster that is restored from a backup begins. `me` is its only server.
+    #[must_use]
+    pub fn of_restore(state: &State, newest: Epoch, me: &Member, time: u64, random: u64) -> Self {
+        let kept = BTreeMap::from([(me.id, me.rpc())]);
+        let mut recovery = Self::after(state, newest, me, kept, (time, random));
+        for server in recovery.former.values_mut() {
+            server.address = None;
+        }
+        recovery
+    }
+}
+
+impl State {
+    /// Makes this the first state of the recovery's epoch.
+    pub fn recover(&mut self, recovery: &Recovery) -> Result<(), RecordError> {
+        let Recovery {
+            epoch, by, kept, ..
+        } = recovery;
+        let event = NewEvent {
+            subject: Subject::Cluster,
+            what: format!("the cluster was recovered on {by}"),
+            seen: format!("writes after Raft index {} are lost", self.index()),
+            cause: None,
+        };
+        let records = vec![RECOVERY.put(Some(recovery), None)?, Op::Event(event.into())];
+        let is_kept = |server| kept.contains_key(&server);
+        self.begin_epoch(epoch.first_index(), epoch.time, is_kept, records);
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn epochs_are_ordered_by_number_then_time_and_survive_as_text() {
+        let epoch = |number, time, id| Epoch { number, time, id };
+        let ordered = [
+            Epoch::default(),
+            epoch(1, 5, 9),
+            epoch(1, 6, 0),
+            epoch(2, 1, 1),
+        ];
+        assert!(ordered.is_sorted());
+        for one in ordered {
+            assert_eq!(one.to_string().parse(), Ok(one));
+            assert_eq!(first_index(one.first_index() + 77), one.first_index());
+        }
+        for wrong in ["", "1-2", "1-2-3-4", "1-2-x", "-1-2-3"] {
+            assert_eq!(wrong.parse::<Epoch>(), Err(()), "{wrong}");
+        }
+    }
+}

@@ -1,0 +1,51 @@
+//! Connects a member to the cluster's epoch, before it takes part in anything else.
+
+use std::sync::Arc;
+
+use super::error::AgentError;
+use super::member::Joined;
+use crate::membership::credentials;
+use crate::recovery::{Parts, Recoveries};
+use swarmer_runtime::pki::{DataKey, tls};
+
+/// Returns once a server has asked the other members for their epoch (safety.md, E3).
+pub(super) async fn start(joined: &Joined<'_>) -> Result<Arc<Recoveries>, AgentError> {
+    let agent = joined.agent;
+    let raft = joined.server.as_ref().map(|server| server.raft.clone());
+    let secrets = joined.credentials.server.as_ref();
+    let recoveries = Recoveries::open(Parts {
+        node: Arc::clone(&agent.node),
+        cluster: joined.credentials.cluster,
+        store: Arc::clone(&agent.store),
+        disk: agent.disk.clone(),
+        leader: Arc::clone(&joined.leader),
+        peers: Arc::clone(&joined.peers),
+        report: Arc::clone(&joined.report),
+        server: raft.zip(secrets.map(|secrets| DataKey::from_bytes(secrets.data_key))),
+        tls: (
+            tls::rpc_client_config(Arc::clone(&agent.certificates))?,
+            tls::rpc_node_client_config(Arc::clone(&agent.certificates))?,
+        ),
+    })?;
+    let rpc = &agent.rpc_server;
+    rpc.set_recoveries(Arc::clone(&agent.store), Arc::clone(&recoveries));
+    let _ = agent.api.parts().recoveries.set(Arc::clone(&recoveries));
+    recoveries.ask_before_voting().await;
+    let watch = Arc::clone(&recoveries).watch(agent.tasks.shutdown().clone());
+    agent.tasks.critical("epoch", Box::pin(watch));
+    Ok(recoveries)
+}
+
+/// Gives up this node's membership after Raft has stopped, so that the next start joins the cluster.
+pub(super) fn prepare_rejoin(joined: &Joined<'_>) -> Result<(), AgentError> {
+    let disk = &joined.agent.disk;
+    if joined.server.is_none() {
+        return Ok(disk.remove(credentials::CREDENTIALS)?);
+    }
+    let directory = credentials::set_aside(disk)?;
+    tracing::warn!(
+        directory = %directory.display(),
+        "this server's Raft state from before the recovery was set aside; delete it when you no longer need it"
+    );
+    Ok(())
+}

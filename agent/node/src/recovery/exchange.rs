@@ -1,0 +1,184 @@
+//! The RPC stream on which members compare their epochs. It is the only one that works between epochs, and it
+//! carries one request and one response in JSON.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use super::{Announcement, NO_ELECTION, Recoveries};
+use crate::peers::messages::Open;
+use swarmer_core::model::{Member, NodeId, Role};
+use swarmer_core::plan::recovery::{Contact, Epoch, Log, Standing, epoch_of};
+use swarmer_runtime::pki::PeerIdentity;
+use swarmer_runtime::rpc::{self, FrameStream};
+use swarmer_runtime::task::Chain;
+
+/// A caller that has not sent its request within this time is disconnected.
+const REQUEST: Duration = Duration::from_secs(10);
+/// How many servers a node remembers that its own state does not list.
+const MOST_HEARD_OF: usize = 32;
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Request {
+    /// The response is a [`Comparison`].
+    Compare(Box<Knowledge>),
+    /// Passes `swarmer recover` on to the server with the most complete log. It has the lost servers that the
+    /// operator has confirmed, or none to ask for the plan. The response is the plan, or why it was refused.
+    Recover(Option<BTreeSet<NodeId>>),
+}
+
+#[derive(Serialize, Deserialize)]
+struct Comparison {
+    standing: Standing,
+    knowledge: Knowledge,
+}
+
+/// What two nodes tell each other.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Knowledge {
+    newest: Option<Announcement>,
+    servers: Vec<Member>,
+}
+
+/// A node to ask.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Target {
+    pub(super) node: NodeId,
+    pub(super) role: Role,
+    pub(super) address: SocketAddr,
+}
+
+impl Recoveries {
+    /// Answers one request of a node that has a certificate of this cluster, even if it was removed.
+    pub async fn serve(&self, caller: &PeerIdentity, mut stream: FrameStream) {
+        let request = tokio::time::timeout(REQUEST, stream.source.next()).await;
+        let request = request.ok().and_then(Result::ok).unwrap_or_default();
+        let is_member_server = caller.role == Role::Server && !self.has_removed(caller.node);
+        let response = match serde_json::from_slice(&request) {
+            _ if caller.cluster != self.parts.cluster => return,
+            Ok(Request::Compare(theirs)) => {
+                self.learn(*theirs, caller.role);
+                let (standing, knowledge) = (self.standing(caller.node).await, self.knowledge());
+                serde_json::to_vec(&Comparison {
+                    standing,
+                    knowledge,
+                })
+            }
+            Ok(Request::Recover(lost)) if is_member_server => {
+                let plan = Box::pin(self.recover_here(lost.as_ref())).await;
+                serde_json::to_vec(&plan.map_err(|error| Chain(&error).to_string()))
+            }
+            Ok(Request::Recover(_)) | Err(_) => return,
+        };
+        // A caller that has gone needs no response.
+        let _ = stream.sink.send(response.unwrap_or_default()).await;
+    }
+
+    pub(super) async fn standing(&self, caller: NodeId) -> Standing {
+        let (store, has_removed_caller) = (&self.parts.store, self.has_removed(caller));
+        // A server that has just started still names the leader that it last voted for.
+        let (state, contact) = (store.state(), store.contact());
+        let leader = contact.leader.filter(|_| contact.age < NO_ELECTION);
+        let log = match self.raft() {
+            Some(raft) => Some(Log {
+                epoch: epoch_of(&state),
+                last: raft.last_entry().await.unwrap_or_default(),
+                term: raft.view_term(),
+                voters: raft.voter_sets(),
+                keys: state.kv().len(),
+            }),
+            None => None,
+        };
+        let leads = leader == Some(self.parts.node.id) && self.parts.leader.is_led();
+        Standing {
+            epoch: store.epoch(),
+            sees_leader: leader.is_some(),
+            has_removed_caller,
+            lacks_caller: leads && state.member(caller).is_none() && !has_removed_caller,
+            log,
+        }
+    }
+
+    fn knowledge(&self) -> Knowledge {
+        let state = self.parts.store.state();
+        let servers = state.members().filter(|member| member.role == Role::Server);
+        Knowledge {
+            newest: self.known.lock().clone(),
+            servers: servers.map(|server| Member::clone(server)).collect(),
+        }
+    }
+
+    /// Returns the epoch that the other node has proved.
+    fn learn(&self, theirs: Knowledge, from: Role) -> Epoch {
+        let state = self.parts.store.state();
+        let mut heard_of = self.heard_of.lock();
+        for server in theirs.servers {
+            let is_new = state.member(server.id).is_none() && !self.has_removed(server.id);
+            if is_new && heard_of.len() < MOST_HEARD_OF {
+                heard_of.insert(server.id, server);
+            }
+        }
+        drop(heard_of);
+        let Some(newest) = theirs.newest.filter(|newest| self.is_genuine(newest, from)) else {
+            return Epoch::default();
+        };
+        let epoch = newest.recovery.epoch;
+        self.hear(newest);
+        epoch
+    }
+
+    /// Tells a node this node's epoch, and reacts to that node's.
+    pub(super) async fn compare(&self, target: Target, timeout: Duration) -> Contact {
+        let request = Request::Compare(Box::new(self.knowledge()));
+        let Comparison {
+            mut standing,
+            knowledge,
+        } = match self.send(target, &request, timeout).await {
+            Ok(comparison) => comparison,
+            Err(contact) => return *contact,
+        };
+        standing.epoch = self.learn(knowledge, target.role);
+        let is_recovered = standing.epoch != Epoch::default();
+        let is_authority =
+            target.role == Role::Server && standing.epoch == self.parts.store.epoch();
+        if is_recovered && is_authority && standing.lacks_caller {
+            self.begin_rejoin("the record of this node's membership was lost in a recovery");
+        }
+        Contact::Answered(standing)
+    }
+
+    pub(super) async fn send<T: DeserializeOwned>(
+        &self,
+        target: Target,
+        request: &Request,
+        timeout: Duration,
+    ) -> Result<T, Box<Contact>> {
+        let tls = match target.role {
+            Role::Server => &self.parts.tls.0,
+            _ => &self.parts.tls.1,
+        };
+        let mut failure = Contact::Unreachable;
+        let exchange = async {
+            let dialed = rpc::dial(target.address, tls.clone(), timeout).await.ok()?;
+            let identity = PeerIdentity::from_der(dialed.certificates.first()?).ok()?;
+            if (identity.cluster, identity.node) != (self.parts.cluster, target.node) {
+                return None;
+            }
+            failure = Contact::OldVersion;
+            let open = postcard::to_stdvec(&Open::Recovery).ok()?;
+            let mut stream = FrameStream::open(dialed, open).await.ok()?;
+            stream
+                .sink
+                .send(serde_json::to_vec(request).ok()?)
+                .await
+                .ok()?;
+            serde_json::from_slice(&stream.source.next().await.ok()?).ok()
+        };
+        let response = tokio::time::timeout(timeout, Box::pin(exchange)).await;
+        response.ok().flatten().ok_or_else(|| Box::new(failure))
+    }
+}

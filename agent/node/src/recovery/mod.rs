@@ -1,0 +1,243 @@
+//! Recovers a cluster that has lost its quorum, and keeps this node in the newest epoch.
+//! [`swarmer_core::plan::recovery`] decides.
+
+mod exchange;
+mod recover;
+mod watch;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use rustls::ClientConfig;
+use serde::{Deserialize, Serialize};
+
+use crate::local_node::LocalNode;
+use crate::peers::connections::Peers;
+use crate::peers::leader_client::LeaderClient;
+use crate::raft::handle::Raft;
+use crate::store::Store;
+use crate::store::report::Report;
+use swarmer_core::model::{ClusterId, JsonVersion, Member, NodeId, Role, facts};
+use swarmer_core::plan::recovery::{Position, RECOVERY, Reaction, Recovery, epoch_of, react};
+use swarmer_runtime::disk::{DataDir, DiskError};
+use swarmer_runtime::pki::{DataKey, PkiError, open, seal};
+use swarmer_runtime::task::{Chain, Shutdown, clock};
+
+const FILE: &str = "epoch.json";
+const VERSION: JsonVersion = JsonVersion::FIRST;
+/// What a recovery's proof is encrypted for.
+const PROOF: &str = "recovery";
+/// A server that has seen no leader for this long is not just waiting for an election.
+const NO_ELECTION: Duration = Duration::from_secs(10);
+
+#[derive(Debug, thiserror::Error)]
+pub enum RecoveryError {
+    #[error("{0}")]
+    Refused(String),
+    #[error("cannot store the epoch")]
+    Disk(#[from] DiskError),
+    #[error(transparent)]
+    Pki(#[from] PkiError),
+    #[error(transparent)]
+    Record(#[from] swarmer_core::state::RecordError),
+    #[error("cannot read or replace the Raft log")]
+    Raft(#[from] std::io::Error),
+}
+
+/// A recovery as nodes store it and pass it on.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Announcement {
+    cluster: ClusterId,
+    recovery: Recovery,
+    /// The recovery, encrypted with the data key. Servers trust only this, so a worker cannot invent an epoch.
+    proof: String,
+}
+
+/// The parts of a member that a recovery involves.
+pub struct Parts {
+    pub node: Arc<LocalNode>,
+    pub cluster: ClusterId,
+    pub store: Arc<Store>,
+    pub disk: DataDir,
+    pub leader: Arc<LeaderClient>,
+    pub peers: Arc<Peers>,
+    pub report: Arc<Report>,
+    /// Only servers have these.
+    pub server: Option<(Raft, DataKey)>,
+    /// The TLS configurations for RPC to a server, and to a worker.
+    pub tls: (Arc<ClientConfig>, Arc<ClientConfig>),
+}
+
+pub struct Recoveries {
+    parts: Parts,
+    /// The newest recovery that this node has followed.
+    known: Mutex<Option<Announcement>>,
+    last_leader: Mutex<Option<Instant>>,
+    /// Servers that other nodes have named. This node's state may be too old to list them.
+    heard_of: Mutex<BTreeMap<NodeId, Member>>,
+    /// Set when this server goes on with its old quorum after a recovery elsewhere. It then admits no new node.
+    pub is_superseded: AtomicBool,
+    /// Held during `swarmer recover`.
+    recovering: tokio::sync::Mutex<()>,
+    /// Begins when this node must give up its membership and join again.
+    pub rejoin: Shutdown,
+}
+
+impl Recoveries {
+    /// Reads this node's epoch from its disk.
+    pub fn open(parts: Parts) -> Result<Arc<Self>, DiskError> {
+        let known: Option<Announcement> = parts.disk.read_versioned(FILE, VERSION)?;
+        let known = known.filter(|known| known.cluster == parts.cluster);
+        if let Some(known) = &known {
+            parts.store.enter_epoch(known.recovery.clone());
+        }
+        let this = Self {
+            parts,
+            known: Mutex::new(known),
+            last_leader: Mutex::default(),
+            heard_of: Mutex::default(),
+            is_superseded: AtomicBool::new(false),
+            recovering: tokio::sync::Mutex::default(),
+            rejoin: Shutdown::new(),
+        };
+        if this.parts.store.is_former(this.parts.node.id) {
+            this.begin_rejoin("the cluster was recovered without this server");
+        }
+        this.follow_own_state();
+        Ok(Arc::new(this))
+    }
+
+    fn raft(&self) -> Option<&Raft> {
+        self.parts.server.as_ref().map(|(raft, _)| raft)
+    }
+
+    /// A restored server, and one that has joined with an older version, has the recovery only in its state.
+    fn follow_own_state(&self) {
+        let store = &self.parts.store;
+        if let Ok((Some(recovery), _)) = RECOVERY.read(&store.state())
+            && recovery.epoch > store.epoch()
+            && let Err(error) = self.announce(recovery).and_then(|own| self.follow(own))
+        {
+            tracing::error!("cannot follow the cluster's recovery: {}", Chain(&error));
+        }
+    }
+
+    fn announce(&self, recovery: Recovery) -> Result<Announcement, RecoveryError> {
+        let server = self.parts.server.as_ref();
+        let (_, key) = server.ok_or_else(|| refused("only a server can announce a recovery"))?;
+        let proof = hex::encode(seal(key, PROOF, &RECOVERY.encode(&recovery)?)?);
+        Ok(Announcement {
+            cluster: self.parts.cluster,
+            recovery,
+            proof,
+        })
+    }
+
+    fn is_genuine(&self, announcement: &Announcement, from: Role) -> bool {
+        if announcement.cluster != self.parts.cluster {
+            return false;
+        }
+        let Some((_, key)) = &self.parts.server else {
+            return from == Role::Server;
+        };
+        let sealed = hex::decode(&announcement.proof).unwrap_or_default();
+        let proved = open(key, PROOF, &sealed).ok();
+        let proved = proved.and_then(|bytes| RECOVERY.decode(&bytes).ok());
+        proved.as_ref() == Some(&announcement.recovery)
+    }
+
+    /// Reacts to the recovery that another node knows.
+    fn hear(&self, announcement: Announcement) {
+        let (Parts { node, store, .. }, recovery) = (&self.parts, &announcement.recovery);
+
+        let last_leader = *self.last_leader.lock();
+        // In the recovery's own history, its server may have left since.
+        let is_earlier = store.state().index() < recovery.epoch.first_index();
+        let position = Position {
+            node: node.id,
+            role: node.role,
+            epoch: store.epoch(),
+            has_log: self.raft().is_some_and(Raft::has_voters),
+            is_working: last_leader.is_some_and(|at| clock::now() - at < NO_ELECTION),
+            has_removed_author: store.is_former(recovery.node)
+                || is_earlier && self.has_removed(recovery.node),
+        };
+        let by = recovery.by.clone();
+        match react(position, recovery) {
+            Reaction::Ignore => {}
+            Reaction::Report => {
+                self.is_superseded.store(true, Ordering::Relaxed);
+                self.parts.report.set(facts::RECOVERED_ELSEWHERE, by);
+            }
+            Reaction::SetAside => {
+                if let Err(error) = (self.parts.disk).write_versioned(FILE, VERSION, &announcement)
+                {
+                    tracing::warn!("cannot store the epoch: {}", Chain(&error));
+                }
+                self.begin_rejoin(&format!(
+                    "the cluster was recovered on {by} without this server"
+                ));
+            }
+            Reaction::Follow => {
+                if let Err(error) = self.follow(announcement) {
+                    tracing::error!("cannot follow the recovery on {by}: {}", Chain(&error));
+                }
+            }
+        }
+    }
+
+    fn has_removed(&self, node: NodeId) -> bool {
+        let store = &self.parts.store;
+        store.state().is_fenced(node) || store.is_former(node)
+    }
+
+    fn begin_rejoin(&self, why: &str) {
+        if !self.rejoin.is_begun() {
+            tracing::warn!("{why}, so this node joins the cluster again");
+            self.rejoin.begin();
+        }
+    }
+
+    /// Enters the recovery's epoch, which closes all connections of the earlier one.
+    fn follow(&self, announcement: Announcement) -> Result<(), RecoveryError> {
+        let Parts { store, leader, .. } = &self.parts;
+        let (mut known, recovery) = (self.known.lock(), announcement.recovery.clone());
+        if recovery.epoch <= store.epoch() {
+            return Ok(());
+        }
+        (self.parts.disk).write_versioned(FILE, VERSION, &announcement)?;
+        *known = Some(announcement);
+        tracing::warn!(by = recovery.by, epoch = %recovery.epoch, "following the cluster's recovery");
+        if let Some(raft) = self.raft() {
+            raft.allow_elections(false);
+        } else if recovery.epoch.number == store.epoch().number {
+            // Two recoveries that did not know of each other use the same indexes.
+            store.replace(store.state().as_ref().clone(), 0);
+        }
+        let servers = recovery.kept.clone().into_iter().chain(leader.candidates());
+        leader.learn(
+            servers
+                .filter(|(id, _)| !recovery.former.contains_key(id))
+                .collect(),
+        );
+        store.enter_epoch(recovery);
+        self.parts.peers.forget_all();
+        self.allow_elections();
+        Ok(())
+    }
+
+    /// A server whose log is still that of an earlier epoch must never lead.
+    fn allow_elections(&self) {
+        if let Some(raft) = self.raft() {
+            let store = &self.parts.store;
+            raft.allow_elections(epoch_of(&store.state()) == store.epoch());
+        }
+    }
+}
+
+fn refused(why: impl ToString) -> RecoveryError {
+    RecoveryError::Refused(why.to_string())
+}

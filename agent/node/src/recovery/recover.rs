@@ -1,0 +1,155 @@
+//! The agent's part of `swarmer recover`: asks all members, and begins a new epoch.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+
+use super::exchange::{Request, Target};
+use super::{Recoveries, RecoveryError, refused};
+use crate::raft::handle::Raft;
+use swarmer_core::model::{Member, NodeId, Role};
+use swarmer_core::plan::recovery::{Contact, Plan, Recovery, Refusal, Surveyed, plan_recovery};
+use swarmer_core::state::State;
+use swarmer_runtime::pki::random;
+use swarmer_runtime::task::clock;
+
+/// A member that has not answered within this time counts as unreachable.
+const SURVEY: Duration = Duration::from_secs(3);
+/// For a recovery on another server, which asks all members itself.
+const PASSED_ON: Duration = Duration::from_secs(30);
+/// The new epoch's terms begin this far above the survivors', which may rise until those have followed.
+const TERM_GAP: u64 = 1_000_000;
+
+impl Recoveries {
+    /// Returns the plan. With `confirmed`, it also recovers the cluster if exactly those servers are lost.
+    pub async fn recover(
+        &self,
+        confirmed: Option<&BTreeSet<NodeId>>,
+    ) -> Result<Plan, RecoveryError> {
+        let _alone = self.recovering.lock().await;
+        let (plan, state) = self.survey().await?;
+        if plan.source.node == self.parts.node.id {
+            return self.execute(plan, state, confirmed).await;
+        }
+        let target = Target {
+            node: plan.source.node,
+            role: Role::Server,
+            address: plan.source.address,
+        };
+        let request = Request::Recover(confirmed.cloned());
+        let name = &plan.source.name;
+        match self
+            .send::<Result<Plan, String>>(target, &request, PASSED_ON)
+            .await
+        {
+            Ok(result) => result.map_err(|why| refused(format!("on {name}: {why}"))),
+            Err(_) => Err(refused(format!(
+                "{name} has the most complete log, but has stopped answering. Run `swarmer recover` again"
+            ))),
+        }
+    }
+
+    /// Like [`Self::recover`], for a request that another server has passed on.
+    pub(super) async fn recover_here(
+        &self,
+        confirmed: Option<&BTreeSet<NodeId>>,
+    ) -> Result<Plan, RecoveryError> {
+        let _alone = self.recovering.lock().await;
+        let (plan, state) = self.survey().await?;
+        if plan.source.node != self.parts.node.id {
+            let name = &plan.source.name;
+            return Err(refused(format!(
+                "{name} has a more complete log. Run `swarmer recover` on {name}"
+            )));
+        }
+        self.execute(plan, state, confirmed).await
+    }
+
+    fn server(&self) -> Result<&Raft, RecoveryError> {
+        self.raft().ok_or_else(|| refused(Refusal::Worker))
+    }
+
+    /// Returns the plan, and the state after this server's whole log.
+    async fn survey(&self) -> Result<(Plan, State), RecoveryError> {
+        let (state, me) = (
+            self.server()?.state_of_whole_log().await?,
+            self.parts.node.member(),
+        );
+        if state.is_fenced(me.id) {
+            return Err(refused(Refusal::Removed("its own Raft log".to_owned())));
+        }
+        let others = state.members().filter(|member| member.id != me.id);
+        let members = others.map(|member| &**member).chain([&me]);
+        let mut surveyed = self.ask_all(members.collect()).await;
+        let mut unlisted: Vec<Member> = self.heard_of.lock().values().cloned().collect();
+        unlisted.retain(|one| {
+            one.id != me.id && state.member(one.id).is_none() && !self.has_removed(one.id)
+        });
+        surveyed.extend(self.ask_all(unlisted.iter().collect()).await);
+        let plan = plan_recovery(me.id, &surveyed).map_err(refused)?;
+        Ok((plan, state))
+    }
+
+    async fn ask_all(&self, members: Vec<&Member>) -> Vec<Surveyed> {
+        let asked: Vec<_> = members.into_iter().map(|member| self.ask(member)).collect();
+        join_all(asked).await
+    }
+
+    async fn ask(&self, member: &Member) -> Surveyed {
+        let (node, role, address) = (member.id, member.role, member.rpc());
+        let contact = match node == self.parts.node.id {
+            true => Contact::Answered(self.standing(node).await),
+            false => {
+                self.compare(
+                    Target {
+                        node,
+                        role,
+                        address,
+                    },
+                    SURVEY,
+                )
+                .await
+            }
+        };
+        Surveyed {
+            node,
+            name: member.name.to_string(),
+            role,
+            address,
+            contact,
+        }
+    }
+
+    async fn execute(
+        &self,
+        plan: Plan,
+        mut state: State,
+        confirmed: Option<&BTreeSet<NodeId>>,
+    ) -> Result<Plan, RecoveryError> {
+        let Some(confirmed) = confirmed else {
+            return Ok(plan);
+        };
+        let (raft, me) = (self.server()?, self.parts.node.member());
+        let lost: BTreeSet<NodeId> = plan.lost.iter().map(|server| server.node).collect();
+        if lost != *confirmed || self.rejoin.is_begun() {
+            return Err(refused(
+                "the set of unreachable servers has changed since you confirmed it. Run `swarmer recover` again",
+            ));
+        }
+        let survivors = || plan.followers.iter().chain([&plan.source]);
+        let kept = survivors().map(|one| (one.node, one.address)).collect();
+        let term = survivors().map(|one| one.log.term).max().unwrap_or(0) + TERM_GAP;
+        let newest = plan.newest.max(self.parts.store.epoch());
+        let stamp = (clock::unix_millis(), random::u64());
+        let recovery = Recovery::after(&state, newest, &me, kept, stamp);
+        state.recover(&recovery)?;
+        // The epoch is stored first, so that no server of the old history can reach the new log. After a crash in
+        // between, this server has its old log and starts no election until the command is repeated.
+        self.follow(self.announce(recovery)?)?;
+        raft.begin_alone(&me, term, &state).await?;
+        self.allow_elections();
+        raft.start_election().await;
+        Ok(plan)
+    }
+}

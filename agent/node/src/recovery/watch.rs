@@ -1,0 +1,161 @@
+//! When a node compares its epoch with other nodes: at its start, while it has no leader, and as the leader of a
+//! recovered cluster.
+
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures_util::future::join_all;
+
+use super::Recoveries;
+use super::exchange::Target;
+use swarmer_core::model::{Member, MemberStatus, Role, facts};
+use swarmer_core::plan::recovery::{Contact, Recovery, first_index};
+use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
+
+const TICK: Duration = Duration::from_secs(2);
+/// Also the longest delay of a server's start.
+const TIMEOUT: Duration = Duration::from_millis(1500);
+/// A starting server asks all servers, and this many workers.
+const WORKERS: usize = 16;
+/// A server of an old version logs every question, so it is asked less often.
+const OLD_VERSION_PAUSE: Duration = Duration::from_secs(30);
+/// How often the leader looks for nodes that have not followed the recovery.
+const SEARCH_EVERY: Duration = Duration::from_secs(10);
+/// After this many milliseconds, the former servers' addresses probably belong to other machines.
+const SEARCH_FOR: u64 = 30 * 24 * 3600 * 1000;
+
+impl Recoveries {
+    /// Asks the members that this server can reach for a newer epoch. Until then, it must not vote.
+    pub async fn ask_before_voting(&self) {
+        if self.raft().is_some_and(|raft| !raft.is_new()) {
+            let state = self.parts.store.state();
+            let workers = state.members().filter(|member| member.role == Role::Worker);
+            let workers = workers.filter(|worker| worker.status == MemberStatus::Alive);
+            let mut targets = self.servers();
+            targets.extend(workers.take(WORKERS).map(|member| target(member)));
+            self.compare_all(&targets).await;
+            if !self.rejoin.is_begun() {
+                self.allow_elections();
+            }
+        }
+    }
+
+    pub async fn watch(self: Arc<Self>, shutdown: Shutdown) {
+        let watcher = Watcher {
+            recoveries: self,
+            searched: None,
+            met_old_version: None,
+        };
+        Looper::new("epoch", TICK, &shutdown).run(watcher).await;
+    }
+
+    /// The other servers, according to the state and to this node's credentials.
+    fn servers(&self) -> BTreeSet<Target> {
+        let (state, role) = (self.parts.store.state(), Role::Server);
+        let known = self.parts.leader.candidates().into_iter();
+        let known = known.map(|(node, address)| Target {
+            node,
+            role,
+            address,
+        });
+        let listed = state.members().filter(|member| member.role == role);
+        let all = known.chain(listed.map(|member| target(member)));
+        all.filter(|server| server.node != self.parts.node.id)
+            .collect()
+    }
+
+    async fn compare_all(&self, targets: &BTreeSet<Target>) -> Vec<Contact> {
+        let comparisons = targets.iter().map(|target| self.compare(*target, TIMEOUT));
+        join_all(comparisons.collect::<Vec<_>>()).await
+    }
+
+    /// Tells the former servers and the members without a lease, or `everybody`, of the recovery. Reports the
+    /// former servers that still answer.
+    async fn search(&self, recovery: &Recovery, everybody: bool) {
+        let state = self.parts.store.state();
+        let others = state
+            .members()
+            .filter(|member| member.id != self.parts.node.id);
+        let missing = others.filter(|member| everybody || member.status != MemberStatus::Alive);
+        let mut targets: BTreeSet<Target> = missing.map(|member| target(member)).collect();
+        if clock::unix_millis() < recovery.epoch.time.saturating_add(SEARCH_FOR) {
+            targets.extend(recovery.former.iter().filter_map(|(node, server)| {
+                let (node, role, address) = (*node, Role::Server, server.address?);
+                Some(Target {
+                    node,
+                    role,
+                    address,
+                })
+            }));
+        }
+        let contacts = self.compare_all(&targets).await;
+        let answering = targets.iter().zip(contacts);
+        let answering = answering.filter(|(_, contact)| *contact != Contact::Unreachable);
+        let former = answering.filter_map(|(target, _)| recovery.former.get(&target.node));
+        let names: Vec<&str> = former.map(|server| server.name.as_str()).collect();
+        self.parts
+            .report
+            .set(facts::FORMER_SERVERS, names.join(","));
+    }
+}
+
+fn target(member: &Member) -> Target {
+    Target {
+        node: member.id,
+        role: member.role,
+        address: member.rpc(),
+    }
+}
+
+struct Watcher {
+    recoveries: Arc<Recoveries>,
+    /// When this server last searched, if it has led since.
+    searched: Option<Instant>,
+    met_old_version: Option<Instant>,
+}
+
+impl Round for Watcher {
+    type Error = Infallible;
+
+    async fn wake(&mut self) {
+        std::future::pending().await
+    }
+
+    async fn round(&mut self) -> Result<Next, Infallible> {
+        let (this, store) = (&self.recoveries, &self.recoveries.parts.store);
+        this.follow_own_state();
+        let (leader, recovery) = (store.contact().leader, store.recovery());
+        if recovery.is_some() {
+            this.allow_elections();
+        }
+        if this.parts.leader.is_led() {
+            *this.last_leader.lock() = Some(clock::now());
+        }
+        let state = store.state();
+        let is_behind = first_index(state.index()) > store.epoch().first_index();
+        let has_started =
+            state.cluster().is_some() || this.raft().is_none_or(|raft| !raft.is_new());
+        let is_due = self
+            .met_old_version
+            .is_none_or(|at| clock::now() - at >= OLD_VERSION_PAUSE);
+        if is_due && (leader.is_none() && has_started || is_behind) {
+            let contacts = this.compare_all(&this.servers()).await;
+            self.met_old_version = contacts.contains(&Contact::OldVersion).then(clock::now);
+        }
+        match recovery.filter(|_| leader == Some(this.parts.node.id)) {
+            Some(recovery)
+                if self
+                    .searched
+                    .is_none_or(|at| clock::now() - at >= SEARCH_EVERY) =>
+            {
+                this.search(&recovery, self.searched.is_none()).await;
+                self.searched = Some(clock::now());
+            }
+            Some(_) => {}
+            None => self.searched = None,
+        }
+        Ok(Next::OnTick)
+    }
+}

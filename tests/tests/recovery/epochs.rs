@@ -1,0 +1,275 @@
+//! `swarmer recover` without Docker: refusals, the choice of the log, and servers that return.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, ensure};
+use harness::faults::{Faults, rounds};
+use harness::lab::{self, Lab};
+use harness::needs::{self, Need};
+use harness::story::Story;
+use harness::{Cluster, Node, binary, process, wait};
+use serde_json::Value;
+
+const WITHIN: Duration = Duration::from_secs(60);
+const SET_ASIDE: &str = "was set aside";
+
+fn recover(node: &Node, option: &str) -> Result<String> {
+    process::run(&mut node.swarmer_as_root(&["recover", option])?)
+}
+
+fn is_refused(node: &Node, arguments: &[&str], why: &str) -> Result<()> {
+    let output = process::output(&mut node.swarmer_as_root(arguments)?)?;
+    let printed = process::printed(&output);
+    ensure!(
+        !output.status.success() && printed.contains(why),
+        "{printed}"
+    );
+    Ok(())
+}
+
+fn json(node: &Node, path: &str) -> Result<Value> {
+    Ok(serde_json::from_slice(&node.http_get(path)?.body)?)
+}
+
+fn status(node: &Node) -> Result<String> {
+    let output = process::output(&mut node.swarmer_as_root(&["status", "--json"])?)?;
+    Ok(process::printed(&output))
+}
+
+fn wait_for_plan(cluster: &Cluster, node: &Node) -> Result<String> {
+    cluster.wait("nobody sees a leader", WITHIN, || {
+        recover(node, "--dry-run")
+    })
+}
+
+fn wait_voters(cluster: &Cluster, node: &Node, count: usize) -> Result<()> {
+    cluster.wait(&format!("{count} servers vote"), WITHIN, || {
+        let voters = node.voters()?;
+        ensure!(voters == count, "{voters} vote");
+        Ok(())
+    })
+}
+
+#[test]
+fn e1_five_servers_continue_from_the_most_complete_of_two_logs() -> Result<()> {
+    let story =
+        Story::of("three of five servers are lost, and the command runs on the one that is behind");
+    let cluster = Cluster::of(5).workers(1).start()?;
+    let [s1, s2, w1] = ["s1", "s2", "w1"].map(|name| cluster.node(name));
+    is_refused(s1, &["recover", "--yes"], "sees a leader")?;
+    is_refused(w1, &["recover", "--yes"], "is a worker")?;
+    cluster.make_leader("s3")?;
+    let session = s2.http_put("/v1/session/create", r#"{"LockDelay": "0s"}"#)?;
+    let session: Value = serde_json::from_slice(&session.body)?;
+    let session = session["ID"].as_str().context("no session")?;
+    s2.http_put(&format!("/v1/kv/lock?acquire={session}"), "held")?;
+    s1.kill()?;
+    s2.kv_put("late", "only on s2")?;
+
+    story.phase("the worker's copy gets ahead of both survivors");
+    s2.kill()?;
+    w1.http_put(
+        "/v1/catalog/register",
+        r#"{"Node": "lost", "Address": "192.0.2.1"}"#,
+    )?;
+    let ahead = json(w1, "/v1/catalog/node/lost?stale")?["Node"]["ModifyIndex"].as_u64();
+    let ahead = ahead.context("the worker does not have the node")?;
+    for name in ["s3", "s4", "s5"] {
+        cluster.node(name).kill()?;
+    }
+    s1.start()?;
+    s2.start()?;
+    cluster.wait("s2 has the most complete log", WITHIN, || {
+        let plan = recover(s1, "--dry-run")?;
+        let is_source = |line: &str| line.starts_with("s2") && line.contains("most complete");
+        ensure!(
+            plan.lines().any(is_source) && plan.matches("will be removed").count() == 3,
+            "{plan}"
+        );
+        Ok(())
+    })?;
+    is_refused(s1, &["recover"], "--yes")?;
+
+    story.phase("swarmer recover");
+    let output = recover(s1, "--yes")?;
+    ensure!(output.contains("recovered on s2"), "{output}");
+    wait_voters(&cluster, s2, 2)?;
+    cluster.wait("the worker follows", WITHIN, || {
+        ensure!(json(w1, "/v1/catalog/node/lost?stale")?.is_null());
+        Ok(())
+    })?;
+    ensure!(s1.kv_get("late")?.as_deref() == Some(&b"only on s2"[..]));
+    let lock = &json(w1, "/v1/kv/lock")?[0];
+    ensure!(
+        lock["Session"].is_null() && lock["ModifyIndex"].as_u64() > Some(ahead),
+        "{lock}"
+    );
+    // It would wait for five minutes if the index had not jumped.
+    w1.http_get(&format!("/v1/catalog/nodes?stale&index={ahead}"))?;
+    ensure!(recover(s2, "--yes")?.contains("already recovered"));
+    ensure!(!s1.log().contains(SET_ASIDE));
+
+    story.phase("a lost server returns with its disk");
+    cluster.node("s3").start()?;
+    wait_voters(&cluster, s2, 3)?;
+    ensure!(cluster.node("s3").log().contains(SET_ASIDE));
+    Ok(())
+}
+
+#[test]
+fn e2_old_servers_with_a_quorum_do_not_change_the_recovered_cluster() -> Result<()> {
+    let name = "e2_old_servers_with_a_quorum_do_not_change_the_recovered_cluster";
+    if !needs::met(name, lab::NEEDS) {
+        return Ok(());
+    }
+    let story = Story::of("the operator recovers a server that was only cut off from the others");
+    let lab = Arc::new(Lab::new()?);
+    let cluster = Cluster::of(3).workers(1).in_lab(&lab).start()?;
+    let [s1, s2, s3, w1] = ["s1", "s2", "s3", "w1"].map(|name| cluster.node(name));
+    lab.isolate("s1")?;
+    cluster.wait("the others write", WITHIN, || s2.kv_put("side", "old"))?;
+    wait_for_plan(&cluster, s1)?;
+    recover(s1, "--yes")?;
+    s1.kv_put("side", "new")?;
+
+    story.phase("the network heals, and the worker changes sides");
+    lab.heal_all()?;
+    cluster.wait("both sides report the other", WITHIN, || {
+        ensure!(w1.kv_get("side")?.as_deref() == Some(&b"new"[..]));
+        let (new, old) = (status(s1)?, status(s2)?);
+        let has_both = new.contains("without s2 and s3") || new.contains("without s3 and s2");
+        ensure!(
+            has_both && old.contains("was recovered on s1"),
+            "{new}{old}"
+        );
+        Ok(())
+    })?;
+
+    story.phase("a worker that restarts and reaches only the old servers does not follow them");
+    lab.cut("s1", "w1")?;
+    w1.kill()?;
+    w1.start()?;
+    wait::a_while("the worker looks for a server", Duration::from_secs(3));
+    ensure!(
+        !w1.kv_get("side")
+            .is_ok_and(|value| value.as_deref() == Some(&b"old"[..]))
+    );
+    ensure!(s2.kv_get("side")?.as_deref() == Some(&b"old"[..]));
+    lab.heal_all()?;
+
+    story.phase("the old servers restart");
+    s2.kill()?;
+    s3.kill()?;
+    s2.start()?;
+    s3.start()?;
+    wait_voters(&cluster, s1, 3)?;
+    cluster.wait("all nodes have the new history", WITHIN, || {
+        for node in cluster.nodes() {
+            ensure!(
+                node.kv_get("side")?.as_deref() == Some(&b"new"[..]),
+                "{}",
+                node.name()
+            );
+        }
+        Ok(())
+    })
+}
+
+#[test]
+fn a_cluster_of_two_versions_is_recovered_on_its_newer_server() -> Result<()> {
+    let name = "a_cluster_of_two_versions_is_recovered_on_its_newer_server";
+    if !needs::met(name, &[Need::Program("xz")]) {
+        return Ok(());
+    }
+    let story = Story::of("the lost servers and the worker run an old release");
+    let cluster = Cluster::of(3).workers(1).prepare()?;
+    let [s1, s2, s3, w1] = ["s1", "s2", "s3", "w1"].map(|name| cluster.node(name));
+    cluster.run_with(Some(&binary::old_release()?));
+    s1.run_with(None);
+    cluster.start_all()?;
+    cluster.wait_serving()?;
+    s2.kill()?;
+    s3.kill()?;
+    let plan = wait_for_plan(&cluster, s1)?;
+    ensure!(plan.contains("whether they see a leader: w1"), "{plan}");
+    recover(s1, "--yes")?;
+    cluster.wait("the worker writes", WITHIN, || w1.kv_put("after", "it"))?;
+
+    story.phase("an old server returns, and is named");
+    s2.start()?;
+    cluster.wait("status names s2", WITHIN, || {
+        let status = status(s1)?;
+        ensure!(status.contains("recovered without s2,"), "{status}");
+        Ok(())
+    })?;
+    ensure!(s1.voters()? == 1);
+
+    story.phase("it joins as a blank server, and is upgraded");
+    s2.wipe()?;
+    s2.start()?;
+    wait_voters(&cluster, s1, 2)?;
+    for key in ["old", "new"] {
+        cluster.wait("s2 writes", WITHIN, || s2.kv_put(key, "release"))?;
+        s2.run_with(None);
+        s2.restart()?;
+    }
+    ensure!(!s2.log().contains(SET_ASIDE));
+    Ok(())
+}
+
+#[test]
+#[ignore = "takes minutes: make soak"]
+fn e3_recoveries_with_seeded_kills_and_returning_servers() -> Result<()> {
+    let story = Story::of("the same cluster is recovered again and again");
+    let (cluster, mut faults) = (
+        Cluster::of(3).workers(1).start()?,
+        Faults::from_environment(),
+    );
+    for round in 0..rounds(20).min(20) {
+        let servers = faults.shuffled(cluster.servers().collect::<Vec<_>>());
+        let (survivor, lost) = (servers[0], &servers[1..]);
+        cluster.wait("a write", WITHIN, || {
+            survivor.kv_put(&format!("round/{round}"), "kept")
+        })?;
+        lost.iter().try_for_each(|node| node.kill())?;
+        wait_for_plan(&cluster, survivor)?;
+        let kill_after = faults
+            .chance(60)
+            .then(|| Duration::from_millis(faults.below(150)));
+        if let Some(delay) = kill_after {
+            let mut command = survivor.swarmer_as_root(&["recover", "--yes"])?.spawn()?;
+            wait::briefly(delay);
+            survivor.kill()?;
+            command.kill()?;
+            command.wait()?;
+            survivor.start()?;
+        }
+        let begun = Instant::now();
+        let output = cluster.wait("the command succeeds", WITHIN, || {
+            recover(survivor, "--yes")
+        })?;
+        survivor.kv_put("newest", round.to_string())?;
+        let (took, was_done) = (begun.elapsed(), output.contains("already"));
+        story.phase(&format!(
+            "{round}: killed after {kill_after:?}, done before: {was_done}, writes after {took:.1?}"
+        ));
+        for node in lost {
+            wait::briefly(Duration::from_millis(faults.below(500)));
+            node.start()?;
+        }
+        wait_voters(&cluster, survivor, 3)?;
+        cluster.wait("every node has every write", WITHIN, || {
+            for node in cluster.nodes() {
+                ensure!(node.kv_get("newest")? == Some(round.to_string().into_bytes()));
+                let keys = json(node, "/v1/kv/round/?keys")?;
+                ensure!(
+                    keys.as_array().map(Vec::len) == Some(round as usize + 1),
+                    "{keys}"
+                );
+            }
+            Ok(())
+        })?;
+    }
+    Ok(())
+}

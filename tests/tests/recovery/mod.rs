@@ -1,0 +1,6 @@
+//! A cluster comes back after it has lost its quorum, or all its machines.
+
+mod all_lost;
+mod epochs;
+mod lost_quorum;
+mod survivor;
