@@ -26,7 +26,7 @@ pub(super) const HTTPS_PORT: u16 = 8501;
 /// The agent's socket in its data folder. Root is an operator there.
 const SOCKET: &str = "swarmer.sock";
 pub(crate) const NODE_CONFIG: &str = "/etc/swarmer/swarmer.yaml";
-const DATA_FOLDER: &str = "/var/lib/swarmer";
+pub(crate) const DATA_FOLDER: &str = "/var/lib/swarmer";
 /// A token for HTTPS without a certificate, and for `login`.
 pub(crate) const TOKEN: &str = "SWARMER_TOKEN";
 
@@ -298,12 +298,14 @@ pub(crate) async fn ask(client: &AgentClient, request: Request<'_>) -> Result<An
     Err(refused(&answer))
 }
 
-/// Like [`ask`] for a read, but without a leader the node answers with what it knows itself, and how old
-/// that is is said. People want to read what happened just then.
+/// Like [`ask`] for a read. Without a leader, the node answers from its own state, and a note on standard error says so.
 pub(crate) async fn ask_anyway(client: &AgentClient, path: &str) -> Result<Answer, Failure> {
-    match ask(client, Request::get(path)).await {
-        Err(Failure::Refused { text, .. }) if text == StoreError::NoLeader.to_string() => {}
-        answer => return answer,
+    // A linearizable read would first wait several seconds for an election.
+    if !lacks_leader(client).await? {
+        match ask(client, Request::get(path)).await {
+            Err(Failure::Refused { text, .. }) if text == StoreError::NoLeader.to_string() => {}
+            answer => return answer,
+        }
     }
     let more = if path.contains('?') { '&' } else { '?' };
     let answer = ask(client, Request::get(&format!("{path}{more}stale"))).await?;
@@ -313,6 +315,22 @@ pub(crate) async fn ask_anyway(client: &AgentClient, path: &str) -> Result<Answe
         answer.from
     ));
     Ok(answer)
+}
+
+async fn lacks_leader(client: &AgentClient) -> Result<bool, Failure> {
+    let answer = client.send(Request::get("/v1/status/leader")).await?;
+    Ok(answer
+        .json::<String>()
+        .is_ok_and(|address| address.is_empty()))
+}
+
+/// Says on standard error that an answer to `--stale` may lack the newest writes.
+pub(crate) fn note_stale(answer: &Answer) {
+    output::note(&format!(
+        "This data is from the local state of {}, and may be outdated. Last contact with a leader: {}.",
+        answer.from,
+        ago(answer.contact.unwrap_or(NEVER))
+    ));
 }
 
 pub(crate) fn refused(answer: &Answer) -> Failure {

@@ -1,4 +1,4 @@
-//! What the cluster's state says of repositories, tags and manifests.
+//! Reads and writes the registry's records in the cluster's state: repositories, tags, manifests and restic's files.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,15 +17,17 @@ use swarmer_core::plan::registry::{
 };
 use swarmer_runtime::task::clock;
 
-/// So long a read waits for the newest state. Without a leader, older state is better than none.
+/// How long a read waits for the newest state before it uses this server's own.
 pub(super) const FRESH_WITHIN: Duration = Duration::from_secs(1);
-/// Docker never repeats the push of a manifest, so that waits for a leader.
+/// The same while no leader is known. restic sends many requests, so each must be answered at once.
+const FRESH_WITHIN_WITHOUT_LEADER: Duration = Duration::from_millis(20);
+/// Docker never repeats the push of a manifest, so a write waits this long for a leader.
 const WRITTEN_WITHIN: Duration = Duration::from_secs(60);
 const AGAIN_AFTER: Duration = Duration::from_millis(250);
-/// Every server has the whole state in its memory.
+/// The size limit of all image records, because every server keeps the whole state in memory.
 const MOST_BYTES: usize = 64 * 1024 * 1024;
 
-/// Begins the keys of [`ResticFile`]s, which are their paths.
+/// The prefix of the keys of [`ResticFile`]s. Each key is the file's URL path.
 pub(super) const RESTIC: &str = "restic/";
 
 #[derive(Serialize, Deserialize)]
@@ -48,9 +50,13 @@ impl Index {
         self.store.watch(vec![Topic::Internal, Topic::Members])
     }
 
-    /// Waits until this server knows what was acknowledged before. Returns whether it does.
+    /// Waits briefly until this server's state has every acknowledged write, and returns whether it has.
     pub(super) async fn refresh(&self) -> bool {
-        let read = tokio::time::timeout(FRESH_WITHIN, self.store.linearize()).await;
+        let limit = match self.store.contact().leader {
+            Some(_) => FRESH_WITHIN,
+            None => FRESH_WITHIN_WITHOUT_LEADER,
+        };
+        let read = tokio::time::timeout(limit, self.store.linearize()).await;
         matches!(read, Ok(Ok(())))
     }
 
@@ -124,7 +130,7 @@ impl Index {
         files.collect()
     }
 
-    /// All content that images need, their manifests included, and the copies of volumes.
+    /// The digests of all layers, manifests and backup files that the records name.
     pub(super) fn needed(&self) -> BTreeSet<Digest> {
         let repositories = self.repositories().into_values();
         let manifests = repositories.flat_map(|repository| repository.manifests);
@@ -137,7 +143,7 @@ impl Index {
         needed.chain(copies.map(|(_, file)| file.digest)).collect()
     }
 
-    /// Commits a manifest, and then the tags that mean it from now on.
+    /// Commits a manifest, and then the tags that point to it.
     pub(super) async fn put(
         &self,
         repository: &str,
@@ -176,7 +182,7 @@ impl Index {
         self.delete(repository, |name| tag_key(name, tag)).await
     }
 
-    /// With the tags that mean it: they go first.
+    /// Deletes the tags that point to the manifest, and then the manifest.
     pub(super) async fn delete_manifest(
         &self,
         repository: &str,
@@ -191,7 +197,7 @@ impl Index {
             .await
     }
 
-    /// An entry without content stays where a short name would answer instead ([`super::short_names`]).
+    /// Leaves an empty record if a lookup would otherwise fall back to a short name ([`super::short_names`]).
     async fn delete(
         &self,
         repository: &str,

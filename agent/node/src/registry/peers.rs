@@ -1,4 +1,4 @@
-//! What a node asks of the servers ([`super::peer_api`] answers).
+//! The client for the registries of other servers. [`super::peer_api`] is its counterpart.
 
 use std::collections::{BTreeMap, HashMap};
 use std::io;
@@ -27,6 +27,7 @@ use super::answer::{Body, BoxError, full};
 use super::blobs::Piece;
 use crate::store::Store;
 use swarmer_core::model::{Member, MemberStatus, NodeId, REGISTRY_SERVICE, Role, Topic};
+use swarmer_core::plan::losses::AfterRecovery;
 use swarmer_core::plan::registry::Digest;
 use swarmer_core::state::State;
 use swarmer_runtime::http_client;
@@ -34,9 +35,9 @@ use swarmer_runtime::http_client;
 const CONNECT: Duration = Duration::from_secs(2);
 /// A connection to a machine that is gone fails after this, also in the middle of a body.
 const SILENCE: Duration = Duration::from_secs(3);
-/// For short questions.
+/// The timeout of requests that transfer no content.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(5);
-/// Connections to one server that wait for their next request.
+/// The maximum number of idle connections to one server.
 const IDLE: usize = 8;
 
 /// Clones share everything.
@@ -92,7 +93,7 @@ impl Peers {
         &self.store
     }
 
-    /// The other servers that store images, as far as they are alive.
+    /// The other servers that store images and hold their lease.
     pub(super) fn others(&self) -> Vec<Peer> {
         self.that(|status| status == MemberStatus::Alive)
     }
@@ -121,18 +122,27 @@ impl Peers {
         found.ok_or_else(|| io::Error::other("the server is unavailable"))
     }
 
-    /// A cluster of one server can't do better than one.
+    /// How many servers must have content before it is acknowledged (I1). One suffices in a cluster of one server, and
+    /// after a recovery until a second server has joined.
     pub(super) fn copies(&self) -> usize {
         let state = self.store.state();
         let alone = state.cluster().is_some_and(|cluster| cluster.expect == 1);
-        if alone { 1 } else { self.copies }
+        let is_only_survivor = || {
+            self.others().is_empty()
+                && AfterRecovery::of(&state).is_some_and(|progress| !progress.has_second_server)
+        };
+        if alone || is_only_survivor() {
+            1
+        } else {
+            self.copies
+        }
     }
 
     fn is_alive(&self, peer: &Peer) -> bool {
         self.others().iter().any(|other| other.id == peer.id)
     }
 
-    /// Returns when the others know that the server is down.
+    /// Returns when the server has lost its lease.
     async fn gone(&self, peer: &Peer) {
         let changes = self.store.watch(vec![Topic::Members]);
         while self.is_alive(peer) {
@@ -148,7 +158,7 @@ impl Peers {
         Some(idle.swap_remove(ready))
     }
 
-    /// It is used again when its answer was read.
+    /// Returns a connection to the pool. It is reused after its response has been read.
     fn keep(&self, peer: &Peer, connection: SendRequest<Body>) {
         let mut idle = self.idle.lock();
         let idle = idle.entry(peer.id).or_default();
@@ -217,7 +227,7 @@ impl Peers {
         Err(io::Error::new(kind, said(&text)))
     }
 
-    /// The answer to a short question.
+    /// Sends a request with a timeout, and returns the body of its response.
     async fn ask_soon(
         &self,
         peer: &Peer,
@@ -234,7 +244,7 @@ impl Peers {
         answer.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))?
     }
 
-    /// Sends on what comes, while it comes. Returns the upload's length there.
+    /// Streams `body` to an upload on the server, and returns the upload's new length.
     pub(super) async fn append(
         &self,
         peer: &Peer,
@@ -271,13 +281,13 @@ impl Peers {
         self.ask(peer, request).await.map(drop)
     }
 
-    /// Has the server get a copy from another one.
+    /// Makes the server fetch a replica from another server.
     pub(super) async fn fetch(&self, peer: &Peer, digest: &Digest) -> io::Result<()> {
         let request = request(Method::POST, &format!("/peer/blobs/{digest}"), full(""))?;
         self.ask(peer, request).await.map(drop)
     }
 
-    /// Has all others hide content that nothing needs. Returns whether one had it.
+    /// Makes all other servers hide an unused blob. Returns whether any of them had it.
     pub(super) async fn hide(&self, digest: &Digest) -> bool {
         let path = format!("/peer/blobs/{digest}");
         let others = self.others();
@@ -287,8 +297,8 @@ impl Peers {
         join_all(asked).await.iter().any(Result::is_ok)
     }
 
-    /// Which of these each of the servers has, with their lengths; whoever answers first comes first.
-    /// They are not deleted soon.
+    /// Asks each server which of these blobs it has, and yields their lengths in the order of the answers. The
+    /// request also protects those blobs from garbage collection for a while.
     pub(super) fn have<'a>(
         &'a self,
         servers: Vec<Peer>,

@@ -1,4 +1,4 @@
-//! Looks after this server's copies: gets what it lacks from the others, and frees what nothing needs.
+//! Maintains this server's replicas: fetches missing content from other servers, and deletes unused content.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -14,6 +14,8 @@ use crate::local_node::LocalNode;
 use crate::store::Watch;
 use crate::store::report::Report;
 use swarmer_core::model::facts;
+use swarmer_core::plan::health::list;
+use swarmer_core::plan::losses::{AfterRecovery, lost_images};
 use swarmer_core::plan::registry::Digest;
 use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
 
@@ -21,12 +23,12 @@ const TICK: Duration = Duration::from_secs(30);
 /// The pause after a change, so that a push finds the network and the disks free.
 const AFTER_CHANGE: Duration = Duration::from_secs(1);
 const UNTIL_ALIVE: Duration = Duration::from_millis(100);
-/// After a failure, and until a long copy is reported.
+/// The pause after a failure, and the time after which a running replication is reported.
 const SOON: Duration = Duration::from_secs(5);
 const CLEAN_EVERY: Duration = Duration::from_mins(10);
-/// What nobody has written, asked for or named for so long is no part of a push.
+/// Content that was not written, requested or referenced for this long does not belong to a running push.
 const GRACE: Duration = Duration::from_hours(1);
-/// Bytes a second: raft and the services share the network and the disks.
+/// The replication rate in bytes per second. Raft and the services use the same network and disks.
 const RATE: u64 = 64 * 1024 * 1024;
 /// How long a stopping agent tries to leave the catalog.
 const LEAVE_WITHIN: Duration = Duration::from_secs(2);
@@ -42,7 +44,7 @@ pub struct UpkeepLoop {
     missing_since: Option<u64>,
 }
 
-/// What this server still has to copy.
+/// The content that this server still has to replicate.
 struct Missing {
     count: usize,
     /// The length of each, if another server has it.
@@ -57,7 +59,7 @@ impl UpkeepLoop {
         report: Arc<Report>,
         shutdown: &Shutdown,
     ) -> BoxFuture<'static, ()> {
-        // Until it has compared its copies, a new server is not whole.
+        // A new server is not healthy until it has checked which replicas it lacks.
         report.set(facts::IMAGES_MISSING, "?");
         let store = Arc::clone(images.peers.store());
         let this = Self {
@@ -79,13 +81,25 @@ impl UpkeepLoop {
         })
     }
 
-    /// Returns how much is still missing.
+    /// Reports the images that a recovery has lost, and returns their content. No server can replicate that content.
+    async fn report_lost(&self, needed: &BTreeSet<Digest>) -> BTreeSet<Digest> {
+        if AfterRecovery::of(&self.images.peers.store().state()).is_none() {
+            return BTreeSet::new();
+        }
+        let lost = self.images.lost(needed.clone()).await.unwrap_or_default();
+        let names = lost_images(&self.images.index.repositories(), &lost);
+        let names: Vec<&str> = names.iter().map(String::as_str).collect();
+        self.report.set(facts::IMAGES_LOST, list(&names));
+        lost
+    }
+
+    /// Replicates the content that this server lacks. Returns the number of blobs that are still missing.
     async fn fetch(&mut self, needed: &BTreeSet<Digest>) -> usize {
         let images = self.images.clone();
         let is_here =
             |digest: &Digest| images.blobs.has(digest) || images.in_bucket(digest).is_some();
         let missing = needed.iter().filter(|digest| !is_here(digest));
-        // What was deleted just when a push referred to it is still here.
+        // A blob that was deleted just when a push referred to it is only hidden.
         let missing: Vec<Digest> = missing
             .filter(|digest| !images.blobs.reveal(digest))
             .cloned()
@@ -109,7 +123,7 @@ impl UpkeepLoop {
                     tracing::debug!(%digest, %error, "cannot replicate an image blob to this server")
                 }
             }
-            // A push that has just ended is no news.
+            // The short replication after each push is not reported.
             if clock::now() - begun > SOON {
                 self.tell(&left);
             }
@@ -131,7 +145,7 @@ impl UpkeepLoop {
 
     async fn clean(&self, needed: BTreeSet<Digest>) {
         let (blobs, images) = (Arc::clone(&self.images.blobs), self.images.clone());
-        // What the bucket has needs no place here.
+        // When disk space is low, content that is in the bucket is deleted here.
         let is_low = blobs.is_low();
         let is_needed = move |digest: &Digest| {
             needed.contains(digest) && !(is_low && images.in_bucket(digest).is_some())
@@ -168,11 +182,12 @@ impl Round for UpkeepLoop {
             tracing::warn!(%error, "cannot import the images of the previous registry (CNCF Distribution)");
         }
         if !self.images.index.refresh().await {
-            // What this server has not heard of yet may need what it would free now.
+            // A record that this server has not received yet may need content that looks unused.
             return Ok(Next::After(AFTER_CHANGE));
         }
         let needed = self.images.index.needed();
-        let left = self.fetch(&needed).await;
+        let lost = self.report_lost(&needed).await;
+        let left = self.fetch(&(&needed - &lost)).await;
         if clock::now() - self.cleaned >= CLEAN_EVERY {
             self.cleaned = clock::now();
             self.clean(needed).await;

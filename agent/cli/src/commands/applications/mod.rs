@@ -9,6 +9,7 @@ pub(crate) mod ps;
 pub(crate) mod registry;
 pub(crate) mod stack;
 pub(crate) mod volume;
+mod volume_adopt;
 mod volume_backups;
 mod volume_pins;
 mod volume_restore;

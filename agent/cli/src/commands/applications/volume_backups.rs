@@ -139,6 +139,7 @@ fn state(details: &VolumeDetails, backup: &Backup) -> &'static str {
     let health = &details.summary.backup_health;
     match health.held.iter().any(|held| held.backup == backup.time) {
         _ if health.incomplete.contains(&backup.time) => "incomplete",
+        _ if details.is_unchecked => "not checked yet",
         true => "held",
         false if health.damage.is_some() => "may be damaged",
         false => "ok",

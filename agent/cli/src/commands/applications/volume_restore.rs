@@ -29,7 +29,7 @@ pub(crate) struct RestoreArguments {
     volume: String,
     /// The node to restore to. Default: the volume's current node, or any node if that one is lost
     node: Option<String>,
-    /// Restore this backup instead of the latest. `swarmer volume ls VOLUME` lists the IDs
+    /// Restore this backup instead of the newest complete one. `swarmer volume ls VOLUME` lists the IDs
     #[arg(long, alias = "copy", value_name = "ID")]
     backup: Option<String>,
     /// Restore into a new Docker volume with this name. The pinned volume and its services are not touched
@@ -89,19 +89,19 @@ fn when(time: u64) -> String {
     format!("{} UTC, {ago}", clock::utc(time))
 }
 
-/// The time of the backup with this ID, or of the newest.
+/// The time of the backup with this ID, or of the newest complete one.
 fn backup_time(details: &VolumeDetails, id: Option<&str>) -> Result<u64, Failure> {
-    let (volume, id) = (&details.summary.name, id.unwrap_or_default());
-    let found = details
-        .backups
-        .iter()
-        .rfind(|backup| backup.snapshot.starts_with(id));
-    found.map(|backup| backup.time).ok_or_else(|| {
-        Failure::not(
-            format!("{volume} has no backup {id}").trim_end(),
-            format!("Run `swarmer volume ls {volume}` to list its backups."),
-        )
-    })
+    let (volume, mut backups) = (&details.summary.name, details.backups.iter());
+    let found = match id {
+        None => details.default_backup(),
+        Some(id) => backups
+            .rfind(|backup| backup.snapshot.starts_with(id))
+            .ok_or_else(|| format!("{volume} has no backup {id}")),
+    };
+    let next = format!("Run `swarmer volume ls {volume}` to list its backups.");
+    found
+        .map(|backup| backup.time)
+        .map_err(|why| Failure::not(why, next))
 }
 
 async fn print_nodes(client: &AgentClient, done: &Summary) -> Result<(), Failure> {

@@ -32,6 +32,9 @@ pub(crate) enum SnapshotCommand {
     Save {
         /// File to write the snapshot to; it must not exist yet
         file: PathBuf,
+        /// Save the server's local state, which may be out of date but works without a leader
+        #[arg(long)]
+        stale: bool,
     },
     /// Save the latest snapshot of the Docker Swarm's state to a file.
     ///
@@ -58,7 +61,7 @@ pub(crate) enum SnapshotCommand {
 
 pub(crate) async fn run(command: &SnapshotCommand, connect: &Connect<'_>) -> Result<(), Failure> {
     match command {
-        SnapshotCommand::Save { file } => save(file, connect).await,
+        SnapshotCommand::Save { file, stale } => save(file, *stale, connect).await,
         SnapshotCommand::SaveSwarm { file } => save_swarm(file, connect).await,
         SnapshotCommand::Restore { file, yes } => restore(file, yes, connect).await,
         SnapshotCommand::Inspect { file } => {
@@ -95,11 +98,15 @@ fn must_be_new(file: &Path) -> Result<(), Failure> {
     ))
 }
 
-async fn save(file: &Path, connect: &Connect<'_>) -> Result<(), Failure> {
+async fn save(file: &Path, stale: bool, connect: &Connect<'_>) -> Result<(), Failure> {
     must_be_new(file)?;
     let client = connect.operator()?.with_timeout(TIMEOUT);
     let client = progress::transfer("Downloading the snapshot", None, client);
-    let answer = connect::ask(&client, Request::get(PATH)).await?;
+    let path = format!("{PATH}{}", if stale { "?stale" } else { "" });
+    let answer = connect::ask(&client, Request::get(&path)).await?;
+    if stale {
+        connect::note_stale(&answer);
+    }
     let mut name = file.as_os_str().to_owned();
     name.push(".unverified");
     let beside = PathBuf::from(name);
@@ -143,7 +150,7 @@ fn read(file: &Path) -> Result<Vec<u8>, Failure> {
     fs::read(file).map_err(|error| Failure::file("read", file.display(), error))
 }
 
-/// For its owner only: values may be secrets.
+/// Only the owner may read the file, because values may be secrets.
 fn write(file: &Path, bytes: &[u8]) -> Result<(), Failure> {
     fs::OpenOptions::new()
         .write(true)

@@ -41,6 +41,9 @@ pub(crate) enum KvCommand {
         /// Key prefix to export. If omitted, all keys are exported
         #[arg(default_value = "")]
         prefix: String,
+        /// Read from a server's local state, which may be out of date but works without a leader
+        #[arg(long)]
+        stale: bool,
     },
     /// Import keys and values from the output of `swarmer kv export` or `consul kv export`.
     Import {
@@ -125,9 +128,9 @@ pub(crate) async fn run(command: KvCommand, connect: &Connect<'_>) -> Result<(),
         KvCommand::List { prefix, separator } => {
             list(&client, &prefix, separator.as_deref(), json).await
         }
-        KvCommand::Export { prefix } => {
-            let prefix = stored(&client, prefix).await?;
-            kv_export::export(&client, &prefix).await
+        KvCommand::Export { prefix, stale } => {
+            let prefix = stored(&client, prefix, stale).await?;
+            kv_export::export(&client, &prefix, stale).await
         }
         KvCommand::Import {
             file,
@@ -150,7 +153,7 @@ impl Get {
             let listed = list(client, &self.key, separator.as_deref(), json).await;
             return none_is_fine(listed, as_consul);
         }
-        let key = stored(client, self.key).await?;
+        let key = stored(client, self.key, self.stale).await?;
         let stale = if self.stale { "&stale" } else { "" };
         let recurse = if self.recurse { "recurse" } else { "" };
         let path = format!("{}?{recurse}{stale}", path(&key));
@@ -186,7 +189,7 @@ impl Put {
 
 impl Delete {
     async fn run(self, client: &AgentClient, json: bool) -> Result<(), Failure> {
-        let key = stored(client, self.key).await?;
+        let key = stored(client, self.key, false).await?;
         if self.recurse && key.is_empty() {
             confirm_all(client, self.yes, json).await?;
         }
@@ -208,12 +211,13 @@ impl Delete {
 }
 
 /// The key or prefix as it is stored. Consul's command drops a first `/`, and keys may begin with one.
-async fn stored(client: &AgentClient, key: String) -> Result<String, Failure> {
+async fn stored(client: &AgentClient, key: String, stale: bool) -> Result<String, Failure> {
     let Some(bare) = key.strip_prefix('/') else {
         return Ok(key);
     };
+    let stale = if stale { "&stale" } else { "" };
     let answer = client
-        .send(Request::get(&format!("{}?keys", path(&key))))
+        .send(Request::get(&format!("{}?keys{stale}", path(&key))))
         .await?;
     Ok(match answer.status {
         404 => bare.to_owned(),
@@ -246,7 +250,7 @@ async fn list(
     separator: Option<&str>,
     json: bool,
 ) -> Result<(), Failure> {
-    let prefix = &stored(client, prefix.to_owned()).await?;
+    let prefix = &stored(client, prefix.to_owned(), false).await?;
     let cut = separator.map(|text| format!("&separator={}", escape_path(text)));
     let path = format!("{}?keys{}", path(prefix), cut.unwrap_or_default());
     let answer = found(client, &path, prefix).await?;

@@ -11,7 +11,7 @@ use crate::client::connect;
 use crate::client::kv::{self, KeyValue};
 use crate::failure::Failure;
 use crate::terminal::output;
-use swarmer_runtime::http_client::AgentClient;
+use swarmer_runtime::http_client::{AgentClient, Request};
 
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -29,14 +29,21 @@ struct Exported {
     _partition: IgnoredAny,
 }
 
-pub(crate) async fn export(client: &AgentClient, prefix: &str) -> Result<(), Failure> {
-    let path = format!("{}?recurse", kv::path(prefix));
-    let answer = match kv::found(client, &path, prefix).await {
-        // No keys: an empty export.
-        Err(Failure::Not { .. }) => return output::json(&json!([])),
-        other => other?,
+pub(crate) async fn export(client: &AgentClient, prefix: &str, stale: bool) -> Result<(), Failure> {
+    let path = format!(
+        "{}?recurse{}",
+        kv::path(prefix),
+        if stale { "&stale" } else { "" }
+    );
+    let answer = client.send(Request::get(&path)).await?;
+    let entries: Vec<KeyValue> = match answer.status {
+        200 => connect::parse(&answer)?,
+        404 => Vec::new(),
+        _ => return Err(connect::refused(&answer)),
     };
-    let entries: Vec<KeyValue> = connect::parse(&answer)?;
+    if stale {
+        connect::note_stale(&answer);
+    }
     let exported = entries.into_iter().map(|entry| Exported {
         key: entry.key,
         flags: entry.flags,

@@ -1,4 +1,4 @@
-//! Servers that lack copies of the registry's images, and a bucket that does.
+//! Findings about the replicas of images: servers or a bucket that lack some, and what a recovery has lost.
 
 use super::is_alive;
 use crate::model::{ClusterStatus, Finding, MemberSummary, facts};
@@ -21,6 +21,36 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
         })
         .collect();
     findings.extend(bucket(status));
+    findings.extend(after_recovery(status));
+    findings
+}
+
+/// These are warnings, because waiting does not bring lost images back, and nodes must be able to join meanwhile.
+fn after_recovery(status: &ClusterStatus) -> Vec<Finding> {
+    let Some(leader) = status.members.iter().find(|member| member.leader) else {
+        return Vec::new();
+    };
+    let mut findings = Vec::new();
+    if leader.reported(facts::SINGLE_REPLICA) == "true" && status.expect != Some(1) {
+        findings.push(
+            Finding::warns(
+                "the cluster",
+                "stores images, backups and deploys on only one server",
+            )
+            .evidence("No second server has joined since the cluster was recovered.")
+            .cost(format!("They are lost if {} is lost.", leader.name))
+            .next("Start another server."),
+        );
+    }
+    let lost = leader.reported(facts::IMAGES_LOST);
+    if !lost.is_empty() {
+        findings.push(
+            Finding::warns("the registry", "has lost images")
+                .evidence(format!("No server has all layers of {lost}."))
+                .cost("Nodes cannot pull these images.")
+                .next("Push them again, or remove them with `swarmer registry rm`."),
+        );
+    }
     findings
 }
 
@@ -47,4 +77,24 @@ fn bucket(status: &ClusterStatus) -> Option<Finding> {
             .evidence(why)
             .cost("These images are stored only on the servers' disks.")
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::{report, whole};
+    use super::super::{findings, in_the_way};
+    use super::*;
+
+    #[test]
+    fn lost_images_and_a_single_replica_are_only_warnings() {
+        let mut status = whole();
+        status.members[0].leader = true;
+        report(&mut status.members[0], facts::SINGLE_REPLICA, "true");
+        report(&mut status.members[0], facts::IMAGES_LOST, "shop:2");
+        status.findings = findings(&status);
+        assert_eq!((status.findings.len(), in_the_way(&status).len()), (2, 0));
+        assert!(status.findings[1].evidence.contains("shop:2"));
+        status.expect = Some(1);
+        assert_eq!(after_recovery(&status).len(), 1);
+    }
 }

@@ -2,7 +2,7 @@
 
 use super::{is_silent, list, servers};
 use crate::model::{ClusterStatus, Finding};
-use crate::plan::volumes::{Kind, PIN_FINDINGS, Summary, pinned};
+use crate::plan::volumes::{AWAITS_RESTORE, Kind, PIN_FINDINGS, Summary, backup_health, pinned};
 
 const HOUR: u64 = 3_600_000;
 
@@ -47,6 +47,13 @@ fn unusable(status: &ClusterStatus, volume: &Summary, subject: &str) -> Option<F
     let (name, home) = (&volume.name, &volume.home);
     let mut members = status.members.iter();
     let member = members.find(|member| Some(member.id) == volume.node);
+    let waits = volume.blocked.as_ref();
+    let waits = waits.filter(|why| why.starts_with(AWAITS_RESTORE));
+    if member.is_none() && (waits.is_some() || volume.doing == Some(Kind::Restore)) {
+        let why = waits.map(|why| format!("{why}.")).unwrap_or_default();
+        let finding = Finding::fails(subject, "has not been restored yet").evidence(why);
+        return Some(finding.cost("Its services start when the volume has its data."));
+    }
     let finding = match (member, &volume.blocked) {
         (Some(member), _) if is_silent(member) => Finding::fails(
             subject,
@@ -69,7 +76,13 @@ fn unusable(status: &ClusterStatus, volume: &Summary, subject: &str) -> Option<F
             list(&services)
         )),
     };
-    let loss = volume.loss(status.time);
+    let health = backup_health(status).remove(name).unwrap_or_default();
+    let loss = match &volume.newest {
+        Some(newest) if health.incomplete.contains(&newest.time) => format!(
+            "The newest backup of {name} is incomplete. `swarmer volume restore {name}` restores the newest complete one, if there is one."
+        ),
+        _ => volume.loss(status.time),
+    };
     Some(match (volume.node, &volume.newest) {
         (None, _) => finding.set_apart(true),
         (_, Some(_)) => finding.next(format!("If possible, start node {home} again with its original disk. {loss}")),

@@ -1,4 +1,4 @@
-//! The leader, the voters, and nodes that do not answer.
+//! Findings about the leader, the voters, and unreachable nodes.
 
 use super::{is_alive, is_heard, is_silent, list, spare_servers};
 use crate::model::{
@@ -7,10 +7,10 @@ use crate::model::{
     facts,
 };
 
-/// More silent workers than these are one finding: they have one cause, most likely.
+/// If more workers than this are unreachable, they probably share a cause and get one finding.
 const SEVERAL: usize = 3;
 
-/// Without a leader nothing else is known.
+/// The only finding while there is no leader, because all other findings need the leader's report.
 pub(super) fn no_leader(status: &ClusterStatus) -> Option<Finding> {
     if status.cluster.is_none() {
         let waiting = status.waiting.clone().unwrap_or_default();
@@ -35,7 +35,8 @@ pub(super) fn no_leader(status: &ClusterStatus) -> Option<Finding> {
             .evidence(status.problem.clone().unwrap_or_default())
             .cost("Nothing can be written. Each node still answers DNS queries and `?stale` reads from its last known state.")
             .next(format!(
-                "Start the servers that are down, or restore the network between them. Electing a leader needs a quorum of {needed}."
+                "Start the servers that are down, or restore the network between them. Electing a leader needs a quorum of {needed}. \
+                 As a last resort, if most servers are lost for good, run `swarmer recover` as root on a surviving server. Do not empty its data directory."
             )),
     )
 }
@@ -104,8 +105,7 @@ fn silent_workers(status: &ClusterStatus) -> Vec<Finding> {
     ]
 }
 
-/// For a moment after an election: one of them may have died with the old leader. Whether it has, its
-/// lease tells soon.
+/// Names the members that a new leader has not heard from yet. One of them may have died with the old leader.
 pub(super) fn unheard(status: &ClusterStatus) -> Option<Finding> {
     let members = status.members.iter();
     let unheard: Vec<&str> = members
@@ -118,7 +118,7 @@ pub(super) fn unheard(status: &ClusterStatus) -> Option<Finding> {
     })
 }
 
-/// Too few servers vote. A silent voter is a finding of its own.
+/// Reports that too few servers vote. An unreachable voter has a finding of its own.
 fn missing_voters(status: &ClusterStatus) -> Option<Finding> {
     let expect = usize::try_from(status.expect?).ok()?;
     let voters = status.voters.len();

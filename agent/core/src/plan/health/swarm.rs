@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 
 use super::{is_alive, is_heard, list};
 use crate::model::{ClusterStatus, Finding, MemberSummary, facts};
-use crate::plan::swarm::{EngineRole, host};
+use crate::plan::swarm::{EngineRole, Waiting, host};
 
-/// Until all servers have a new copy, in milliseconds.
+/// The milliseconds that the servers get to replicate a new snapshot of the Swarm's state.
 const COPY_TAKES: u64 = 60_000;
-/// For how long a server may fail to copy the Swarm's state until somebody should know, in milliseconds.
+/// The milliseconds for which a server may fail to take a snapshot before that is reported.
 const COPY_FAILS: u64 = 300_000;
 
 pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
@@ -17,7 +17,7 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
         .filter(|member| role_of(member) == EngineRole::Manager)
         .collect();
     let cut_off: Vec<&str> = alive()
-        .filter(|member| role_of(member) == EngineRole::NoQuorum)
+        .filter(|member| role_of(member) == EngineRole::NoQuorum && !has_unknown_swarm(member))
         .map(|member| member.name.as_str())
         .collect();
     let not_revived = alive().map(|member| (member, member.reported(facts::NOT_REVIVED)));
@@ -57,7 +57,7 @@ fn services(manager: &MemberSummary) -> Vec<Finding> {
         .collect()
 }
 
-/// Every server should have the newest copy of the Swarm's state. Two are enough.
+/// Warns unless two servers have the newest snapshot of the Swarm's state.
 fn copies(status: &ClusterStatus) -> Option<Finding> {
     let servers = status.members.iter();
     let servers = servers.filter(|member| member.role == "server" && is_alive(member));
@@ -80,7 +80,7 @@ fn copies(status: &ClusterStatus) -> Option<Finding> {
     )
 }
 
-/// Every server may have the newest copy, and the Swarm have changed since.
+/// Warns if the Swarm has changed since its newest snapshot, and no new snapshot can be taken.
 fn not_copied(status: &ClusterStatus) -> Option<Finding> {
     let newest = status
         .swarm
@@ -149,7 +149,7 @@ fn hides(managers: &[&MemberSummary]) -> Option<Finding> {
     })
 }
 
-/// A node that was silent, and is back.
+/// Warns about a node that is still paused after it was unreachable.
 fn paused(managers: &[&MemberSummary], member: &MemberSummary) -> Option<Finding> {
     let node = member.reported(facts::SWARM_NODE);
     let is_paused = |manager: &&MemberSummary| {
@@ -163,12 +163,25 @@ fn paused(managers: &[&MemberSummary], member: &MemberSummary) -> Option<Finding
     })
 }
 
-/// What a node reports. Before it has, it is starting.
+fn has_unknown_swarm(member: &MemberSummary) -> bool {
+    member.reported(facts::SWARM) == Waiting::UnknownSwarm.to_string()
+}
+
+fn unknown_swarm(name: &str) -> Finding {
+    Finding::fails(name, "has an engine that waits for the quorum of an earlier Swarm")
+        .evidence("The engine is a manager of a Swarm that this agent did not create or join, and too few of that Swarm's managers are running.")
+        .next(format!(
+            "Start that Swarm's other managers. If they are lost and you need its services and secrets, run `docker swarm init --force-new-cluster` on {name}, \
+             and then `swarmer swarm adopt {name}` if the cluster has another Swarm. To delete them instead, run `docker swarm leave --force` on {name}."
+        ))
+}
+
+/// The role that a node reports. A node that has not reported one yet is starting.
 fn role_of(member: &MemberSummary) -> EngineRole {
     EngineRole::reported(&member.report).unwrap_or(EngineRole::Starting)
 }
 
-/// `not_revived`: servers that could go on without the lost managers, each with what keeps it from that.
+/// `not_revived` has the servers that could recover the Swarm, each with the reason why it does not.
 fn no_leader(managers: &[&str], not_revived: &[(&MemberSummary, String)]) -> Finding {
     let evidence = match managers {
         [] => "None of the Swarm managers responds.".to_owned(),
@@ -198,6 +211,9 @@ fn engine(member: &MemberSummary) -> Option<Finding> {
                 .cost("No container can be started on this node.")
                 .next("Run `systemctl status docker` on the node to see why.")
         }
+        (EngineRole::NoQuorum, _) if has_unknown_swarm(member) => {
+            return Some(unknown_swarm(&member.name));
+        }
         (EngineRole::Blocked, _) => {
             Finding::fails(&member.name, "has an engine that is not in the Swarm")
         }
@@ -205,4 +221,24 @@ fn engine(member: &MemberSummary) -> Option<Finding> {
         _ => Finding::fails(&member.name, "is not in the Swarm yet"),
     };
     Some(finding.evidence(said))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::{report, whole};
+    use super::*;
+
+    #[test]
+    fn an_engine_that_waits_for_an_earlier_swarm_gets_the_next_step() {
+        for servers in [1, 3] {
+            let mut status = whole();
+            for server in &mut status.members[..servers] {
+                report(server, facts::ENGINE_ROLE, "no-quorum");
+                report(server, facts::SWARM, &Waiting::UnknownSwarm.to_string());
+            }
+            let found = findings(&status);
+            assert_eq!(found.len(), servers);
+            assert!(found[0].next.contains("swarmer swarm adopt s1"));
+        }
+    }
 }

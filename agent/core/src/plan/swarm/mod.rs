@@ -78,9 +78,17 @@ fn membership_plan(view: &SwarmInput<'_>) -> Plan {
             Membership::Ours => stay(view),
             Membership::Unrecorded => adopt(view),
             Membership::Foreign => foreign(view),
-            Membership::Unknown => Plan::waiting(Waiting::Quorum(view.engine.error.clone())),
+            Membership::Unknown => without_quorum(view),
         },
     }
+}
+
+/// The engine is a manager that cannot reach enough others, so it cannot report which Swarm it is in.
+fn without_quorum(view: &SwarmInput<'_>) -> Plan {
+    Plan::waiting(match view.record.is_none() && !view.is_listed() {
+        true => Waiting::UnknownSwarm,
+        false => Waiting::Quorum(view.engine.error.clone()),
+    })
 }
 
 /// The engine is in no Swarm.
@@ -346,7 +354,7 @@ fn foreign(view: &SwarmInput<'_>) -> Plan {
 fn pending(view: &SwarmInput<'_>) -> Plan {
     if view.engine.manager {
         // Its engine was started without enough other managers.
-        return Plan::waiting(Waiting::Quorum(view.engine.error.clone()));
+        return without_quorum(view);
     }
     let joining = view
         .record

@@ -88,6 +88,8 @@ pub enum Waiting {
     Engine(String),
     /// The Swarm's managers have no quorum. With Docker's message, if any.
     Quorum(String),
+    /// Like `Quorum`, but this agent has no record of the Swarm. It may be left over from an earlier cluster.
+    UnknownSwarm,
     /// The node is leaving, and its containers are stopping.
     Drain,
     /// The node is leaving, and its engine must be demoted first.
@@ -134,7 +136,9 @@ impl Status {
         match self {
             Self::Manager => EngineRole::Manager,
             Self::Worker => EngineRole::Worker,
-            Self::Waiting(Waiting::Quorum(_) | Waiting::Reviving) => EngineRole::NoQuorum,
+            Self::Waiting(Waiting::Quorum(_) | Waiting::UnknownSwarm | Waiting::Reviving) => {
+                EngineRole::NoQuorum
+            }
             Self::Waiting(_) => EngineRole::Starting,
             Self::Blocked(_) => EngineRole::Blocked,
             Self::Left => EngineRole::Left,
@@ -175,6 +179,9 @@ impl fmt::Display for Waiting {
                 f,
                 "waiting for the Swarm's managers to have a quorum",
                 message,
+            ),
+            Self::UnknownSwarm => f.write_str(
+                "waiting for the quorum of a Swarm that this agent did not create or join",
             ),
             Self::Drain => f.write_str("leaving: waiting for containers to stop"),
             Self::Demotion => f.write_str("leaving: waiting to be demoted"),

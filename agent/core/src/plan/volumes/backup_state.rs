@@ -11,6 +11,7 @@ use super::backup_retention::{BackupSize, Shrinkage, has_shrunk, hold, kept, kep
 use super::backup_schedule::Schedule;
 use super::backup_verification::Verification;
 use super::records::{Backup, Failure, Repository, Volume, Volumes};
+use super::summary::backup_group;
 use crate::state::Record;
 
 pub const BACKUP_STATES: Record<BackupStates> = Record::new("backups-of-volumes");
@@ -100,6 +101,19 @@ impl BackupStates {
 
     pub fn remove(&mut self, name: &str) {
         self.volumes.remove(name);
+    }
+
+    /// The times of the backups that are incomplete for any volume that is restored together with `name`.
+    #[must_use]
+    pub fn incomplete_in_group(&self, name: &str, all: &Volumes) -> BTreeSet<u64> {
+        let group = backup_group(name, &all.summaries());
+        let volumes = all
+            .volumes
+            .iter()
+            .filter(|(other, _)| group.contains(*other));
+        volumes
+            .flat_map(|(other, volume)| self.of(other, volume).health.incomplete)
+            .collect()
     }
 
     /// Returns the health of each volume that has something to report.

@@ -116,6 +116,10 @@ impl Api {
         &self.0.store
     }
 
+    pub(crate) fn shared_store(&self) -> Arc<Store> {
+        Arc::clone(&self.0.store)
+    }
+
     pub(crate) fn local(&self) -> &LocalServices {
         &self.0.local
     }

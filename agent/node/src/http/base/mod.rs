@@ -17,6 +17,6 @@ mod turns;
 pub(crate) use api::Api;
 pub(crate) use caller::{Access, Caller, Via};
 pub(crate) use input::Object;
-pub(crate) use read::{ReadOptions, linearize, read, stamp_contact};
+pub(crate) use read::{ReadOptions, linearize, prepare_read, read, stamp_contact};
 pub(crate) use reply::{Outcome, Problem, Reply, done};
 pub(crate) use request::{Request, parse_bool, parse_uint};

@@ -1,27 +1,30 @@
-//! The cluster's whole state as an archive that Consul's tools can read, and the newest copy of the Swarm's.
+//! Snapshots of the cluster's state, in an archive that Consul's tools can read, and of the Swarm's state.
 
-use crate::http::base::{Api, Outcome, Problem, Reply, Request};
+use crate::http::base::read::Mode;
+use crate::http::base::{Api, Outcome, Problem, Reply, Request, prepare_read, stamp_contact};
 use crate::store::archive;
 use crate::swarm;
 use swarmer_core::model::Op;
 
 const ARCHIVE: &str = "application/x-gzip";
 
-/// The state without its hidden entries, with every acknowledged write.
+/// Saves the state without its internal entries. Without `?stale`, the snapshot has every acknowledged write.
 pub(crate) async fn save(api: Api, request: Request) -> Outcome {
     api.check_dc(&request)?;
-    api.store().linearize().await?;
+    let mode = prepare_read(&api, &request).await?;
+    if mode == Mode::Stale {
+        // A worker, or a server that has not read its log yet, would save an empty snapshot.
+        api.parts().authority()?;
+    }
     let (state, index) = api.store().state_at();
     let archive = archive::pack(&state.saved(), index, 0);
     let reply = Reply {
         body: archive.map_err(Problem::failed)?.into(),
         ..Reply::empty()
     };
-    Ok(reply
+    Ok(stamp_contact(&api, mode, reply)
         .with("content-type", ARCHIVE)
-        .with("x-consul-index", index.max(1).to_string())
-        .with("x-consul-knownleader", "true")
-        .with("x-consul-lastcontact", "0"))
+        .with("x-consul-index", index.max(1).to_string()))
 }
 
 pub(crate) async fn restore(api: Api, request: Request) -> Outcome {

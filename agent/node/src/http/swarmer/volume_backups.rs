@@ -1,13 +1,13 @@
-//! `/v1/swarmer/volumes-copy` and `/v1/swarmer/volumes-release`: backup settings, and held backups.
+//! `/v1/swarmer/volumes-copy`, `volumes-adopt` and `volumes-release`: backup settings, repositories and held backups.
 
 use std::collections::BTreeMap;
 
 use serde::Deserialize;
 
-use super::volumes::{named, tell};
+use super::volumes::{details, named, tell};
 use crate::http::base::{Api, Outcome, Problem, Reply, Request};
 use crate::volumes::record::{self, Environment};
-use crate::volumes::{VolumeError, backup_state};
+use crate::volumes::{LocalRestic, VolumeError, backup_state};
 use swarmer_core::plan::volumes::{Kind, Summary, Volume, VolumeRequest, backup_group};
 use swarmer_runtime::task::clock;
 
@@ -102,6 +102,36 @@ pub(crate) async fn back_up(api: Api, request: Request) -> Outcome {
     })
     .await?;
     Ok(Reply::empty())
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Adoption {
+    to: String,
+    #[serde(default)]
+    env: Environment,
+    key: String,
+}
+
+/// Answers with the volume and its adopted backups.
+pub(crate) async fn adopt(api: Api, request: Request) -> Outcome {
+    let (name, _) = named(&api, &request).await?;
+    let adoption: Adoption = serde_json::from_slice(&request.body)
+        .map_err(|error| Problem::Bad(format!("invalid request to adopt a repository: {error}")))?;
+    let restic = LocalRestic {
+        node: api.node().id,
+        store: api.shared_store(),
+        key: api.parts().authority()?.data_key(),
+    };
+    let repository = record::repository(&restic.key, &adoption.to, adoption.env)?;
+    Box::pin(restic.adopt(name, &repository, &adoption.key)).await?;
+    let adopted = details(&api.store().state(), name)?;
+    let what = format!(
+        "volume {name} adopted the backup repository {}",
+        repository.shown
+    );
+    tell(&api, &request, what).await;
+    Ok(Reply::json(request.pretty(), &adopted))
 }
 
 /// Lets the held backups of the volume's group expire, and deletes the volume's incomplete backups.

@@ -1,7 +1,7 @@
 //! The routes of `swarmer volume restore`: in place, into a separate volume, and the undo. They are separate
 //! routes, so that a server of version 0.2.0 refuses the newer two instead of restoring in place.
 
-use super::volumes::{ask, named, target, tell};
+use super::volumes::{ask, details, named, target, tell};
 use crate::http::base::{Api, Outcome, Problem, Reply, Request, parse_uint};
 use crate::volumes::record;
 use swarmer_core::model::MemberStatus;
@@ -14,11 +14,15 @@ fn requested_time(request: &Request) -> Result<Option<u64>, Problem> {
     request.query.some("time").map(parse_uint).transpose()
 }
 
-/// The time of the requested backup, or of the newest.
-fn backup_time(request: &Request, name: &str, volume: &Volume) -> Result<u64, Problem> {
+/// The time of the requested backup, or of the newest complete one.
+fn backup_time(api: &Api, request: &Request, name: &str, volume: &Volume) -> Result<u64, Problem> {
     let wanted = requested_time(request)?;
+    if wanted.is_none() && !volume.copies.is_empty() {
+        let details = details(&api.store().state(), name)?;
+        return Ok(details.default_backup().map_err(Problem::Bad)?.time);
+    }
     let mut times = volume.copies.iter().map(|backup| backup.time);
-    let time = times.rfind(|time| wanted.is_none_or(|wanted| wanted == *time));
+    let time = times.find(|time| wanted == Some(*time));
     time.ok_or_else(|| {
         Problem::Missing(format!(
             "volume {name} has no such backup: list its backups with `swarmer volume ls {name}`"
@@ -28,7 +32,7 @@ fn backup_time(request: &Request, name: &str, volume: &Volume) -> Result<u64, Pr
 
 pub(crate) async fn in_place(api: Api, request: Request) -> Outcome {
     let (name, volume) = named(&api, &request).await?;
-    let time = backup_time(&request, name, &volume)?;
+    let time = backup_time(&api, &request, name, &volume)?;
     let state = api.store().state();
     let home = volume.home.and_then(|home| state.member(home.node));
     let lost = home.is_none_or(|home| home.status != MemberStatus::Alive);
@@ -93,7 +97,7 @@ pub(crate) async fn separate(api: Api, request: Request) -> Outcome {
     check_separate_name(new, &record::read(api.store()).await?).map_err(Problem::Bad)?;
     let wanted = SeparateRestore {
         volume: name.to_owned(),
-        backup: backup_time(&request, name, &volume)?,
+        backup: backup_time(&api, &request, name, &volume)?,
         to: target(&api, &request)?,
         requested: clock::unix_millis(),
         progress: RestoreProgress::Requested,

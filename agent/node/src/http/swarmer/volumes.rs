@@ -3,12 +3,16 @@
 
 use serde_json::json;
 
-use crate::http::base::{Api, Outcome, Problem, Reply, Request};
+use crate::http::base::{Api, Outcome, Problem, Reply, Request, prepare_read, stamp_contact};
 use crate::http::responses::VolumeDetails;
 use crate::volumes::record;
 use crate::volumes::{VolumeError, backup_state, pinning};
 use swarmer_core::model::{NodeId, Subject};
-use swarmer_core::plan::volumes::{Kind, Summary, Volume, VolumeRequest};
+use swarmer_core::plan::losses::AfterRecovery;
+use swarmer_core::plan::volumes::{
+    BACKUP_STATES, Kind, PINS, Summary, VOLUMES, Volume, VolumeRequest,
+};
+use swarmer_core::state::State;
 use swarmer_runtime::task::{Chain, clock};
 
 impl From<VolumeError> for Problem {
@@ -33,18 +37,47 @@ pub(super) async fn named<'r>(
     Ok((name, record::find(&mut all, name)?.clone()))
 }
 
-/// Like [`named`], but also finds an unpinned volume whose key and backups are kept.
-async fn named_or_unpinned<'r>(
-    api: &Api,
-    request: &'r Request,
-) -> Result<(&'r str, Volume), Problem> {
-    let missing = match named(api, request).await {
-        Err(missing @ Problem::Missing(_)) => missing,
-        found => return found,
+/// Finds a pinned volume, or an unpinned one whose key and backups are kept.
+fn pinned_or_unpinned(state: &State, name: &str) -> Result<Volume, VolumeError> {
+    let found = match VOLUMES.read_or_default(state)?.0.volumes.remove(name) {
+        None => PINS.read_or_default(state)?.0.unpinned.remove(name),
+        pinned => pinned,
     };
-    let name = request.argument("Missing volume name")?;
-    let kept = pinning::read(api.store()).await?.unpinned.remove(name);
-    Ok((name, kept.ok_or(missing)?))
+    found.ok_or_else(|| VolumeError::Unknown(name.to_owned()))
+}
+
+pub(super) fn details(state: &State, name: &str) -> Result<VolumeDetails, VolumeError> {
+    let volume = pinned_or_unpinned(state, name)?;
+    let (all, states) = (
+        VOLUMES.read_or_default(state)?.0,
+        BACKUP_STATES.read_or_default(state)?.0,
+    );
+    let mut own = states.of(name, &volume);
+    own.sizes
+        .retain(|size| volume.copies.iter().any(|backup| backup.time == size.time));
+    Ok(VolumeDetails {
+        summary: Summary {
+            backup_health: own.health,
+            ..Summary::of(name, &volume)
+        },
+        sizes: own.sizes,
+        incomplete_in_group: states.incomplete_in_group(name, &all),
+        is_unchecked: AfterRecovery::of(state)
+            .is_some_and(|progress| !progress.has_checked(name, &all)),
+        backups: volume.copies,
+        repository: volume.repository.shown,
+        before: volume.schedule.before,
+    })
+}
+
+fn summaries(state: &State) -> Result<Vec<Summary>, VolumeError> {
+    let all = VOLUMES.read_or_default(state)?.0;
+    let mut health = BACKUP_STATES.read_or_default(state)?.0.report(&all);
+    let mut summaries = all.summaries();
+    for summary in &mut summaries {
+        summary.backup_health = health.remove(&summary.name).unwrap_or_default();
+    }
+    Ok(summaries)
 }
 
 pub(super) fn target(api: &Api, request: &Request) -> Result<Option<NodeId>, Problem> {
@@ -52,40 +85,25 @@ pub(super) fn target(api: &Api, request: &Request) -> Result<Option<NodeId>, Pro
     request.query.some("to").map(found).transpose()
 }
 
-/// Without a name, lists all.
+/// Lists all pinned volumes if the path has no name.
 pub(crate) async fn show(api: Api, request: Request) -> Outcome {
-    if request.tail().is_empty() {
-        api.parts().authority()?;
-        let all = record::read(api.store()).await?;
-        let mut health = backup_state::read(api.store())?.report(&all);
-        let mut summaries = all.summaries();
-        for summary in &mut summaries {
-            summary.backup_health = health.remove(&summary.name).unwrap_or_default();
-        }
-        return Ok(Reply::json(request.pretty(), &summaries));
-    }
-    let (name, volume) = named_or_unpinned(&api, &request).await?;
-    let mut state = backup_state::read(api.store())?.of(name, &volume);
-    state
-        .sizes
-        .retain(|size| volume.copies.iter().any(|backup| backup.time == size.time));
-    let answer = VolumeDetails {
-        summary: Summary {
-            backup_health: state.health,
-            ..Summary::of(name, &volume)
-        },
-        sizes: state.sizes,
-        backups: volume.copies,
-        repository: volume.repository.shown,
-        before: volume.schedule.before,
+    api.parts().authority()?;
+    let mode = prepare_read(&api, &request).await?;
+    let state = api.store().state();
+    let reply = match request.tail() {
+        "" => Reply::json(request.pretty(), &summaries(&state)?),
+        name => Reply::json(request.pretty(), &details(&state, name)?),
     };
-    Ok(Reply::json(request.pretty(), &answer))
+    Ok(stamp_contact(&api, mode, reply))
 }
 
 pub(crate) async fn key(api: Api, request: Request) -> Outcome {
-    let (_, volume) = named_or_unpinned(&api, &request).await?;
-    let key = record::password(&api.parts().authority()?.data_key(), &volume)?;
-    Ok(Reply::json(request.pretty(), &json!({ "key": key })))
+    let data_key = api.parts().authority()?.data_key();
+    let name = request.argument("Missing volume name")?;
+    let mode = prepare_read(&api, &request).await?;
+    let key = record::password(&data_key, &pinned_or_unpinned(&api.store().state(), name)?)?;
+    let reply = Reply::json(request.pretty(), &json!({ "key": key }));
+    Ok(stamp_contact(&api, mode, reply))
 }
 
 pub(crate) async fn move_to(api: Api, request: Request) -> Outcome {
@@ -119,7 +137,10 @@ pub(super) async fn ask(api: &Api, name: &str, wish: &VolumeRequest) -> Outcome 
 }
 
 pub(crate) async fn forget(api: Api, request: Request) -> Outcome {
-    let (name, volume) = named_or_unpinned(&api, &request).await?;
+    api.parts().authority()?;
+    let name = request.argument("Missing volume name")?;
+    api.store().linearize().await?;
+    let volume = pinned_or_unpinned(&api.store().state(), name)?;
     if volume.blocked.is_none() && (volume.stopped || !volume.services.is_empty()) {
         let why = format!(
             "volume {name} is in use: first remove its services, or run `swarmer volume unpin {name}`"

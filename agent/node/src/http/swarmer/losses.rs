@@ -1,0 +1,10 @@
+//! `/v1/swarmer/recovery/losses`: what needs an operator's decision after a recovery.
+
+use crate::http::base::{Api, Outcome, Reply, Request};
+use crate::losses;
+
+pub(crate) async fn list(api: Api, request: Request) -> Outcome {
+    api.parts().authority()?;
+    let found = losses::list(api.store(), api.parts().images.get()).await?;
+    Ok(Reply::json(request.pretty(), &found))
+}
