@@ -28,6 +28,12 @@ const STOP_TIMEOUT: u64 = 10;
 pub(super) fn info(answer: SystemInfo) -> EngineInfo {
     let swarm = answer.swarm.unwrap_or_default();
     let managers = swarm.remote_managers.unwrap_or_default();
+    // An engine that had to reconnect while its role changed keeps the state `error`, without a message. Only a
+    // working manager reports the Swarm's ID.
+    let cluster = swarm.cluster.and_then(|cluster| cluster.id);
+    let cluster = cluster.filter(|id| !id.is_empty());
+    let error = swarm.error.unwrap_or_default();
+    let manages = cluster.is_some() && error.is_empty();
     EngineInfo {
         id: answer.id.unwrap_or_default(),
         name: answer.name.unwrap_or_default(),
@@ -35,16 +41,14 @@ pub(super) fn info(answer: SystemInfo) -> EngineInfo {
             None | Some(LocalNodeState::EMPTY | LocalNodeState::INACTIVE) => EngineState::Inactive,
             Some(LocalNodeState::PENDING) => EngineState::Pending,
             Some(LocalNodeState::ACTIVE) => EngineState::Active,
+            Some(LocalNodeState::ERROR) if manages => EngineState::Active,
             Some(LocalNodeState::ERROR) => EngineState::Error,
             Some(LocalNodeState::LOCKED) => EngineState::Locked,
         },
         node: swarm.node_id.unwrap_or_default(),
-        cluster: swarm
-            .cluster
-            .and_then(|cluster| cluster.id)
-            .filter(|id| !id.is_empty()),
+        cluster,
         manager: swarm.control_available.unwrap_or(false),
-        error: swarm.error.unwrap_or_default(),
+        error,
         root: answer.docker_root_dir.unwrap_or_default(),
         running: answer
             .containers_running
@@ -384,6 +388,21 @@ mod tests {
             (health.status, health.output.as_str()),
             (HealthStatus::Healthy, "last")
         );
+    }
+
+    #[test]
+    fn a_manager_that_answers_is_active_although_its_engine_reports_an_error_state() {
+        for (id, message, expected) in [
+            ("swarm", "", EngineState::Active),
+            ("swarm", "certificate expired", EngineState::Error),
+            ("", "", EngineState::Error),
+        ] {
+            let answer = serde_json::json!({
+                "Swarm": { "LocalNodeState": "error", "Error": message, "Cluster": { "ID": id } },
+            });
+            let found = info(serde_json::from_value(answer).unwrap());
+            assert_eq!(found.local, expected, "{id:?}, {message:?}");
+        }
     }
 
     #[test]
