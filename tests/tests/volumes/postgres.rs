@@ -10,7 +10,7 @@ use harness::process::{Process, run};
 
 use super::{server, until, words};
 
-pub(super) const NEEDS: &[Need] = &[
+pub(crate) const NEEDS: &[Need] = &[
     Need::File("/usr/lib/postgresql/15/bin/postgres"),
     Need::Program("psql"),
 ];
@@ -52,7 +52,7 @@ echo \"select (select count(*) from rows), (select count(*) from pgbench_account
     sed -n 's/.*count = \"\\([0-9]*\\)\".*/\\1/p'
 ";
 
-pub(super) struct Postgres<'c> {
+pub(crate) struct Postgres<'c> {
     cluster: &'c Cluster,
     /// The number of rows that pgbench has created.
     accounts: usize,
@@ -60,7 +60,7 @@ pub(super) struct Postgres<'c> {
 
 impl<'c> Postgres<'c> {
     /// Starts a database of 15 MB times `scale`.
-    pub(super) fn start(cluster: &'c Cluster, scale: usize) -> Result<Self> {
+    pub(crate) fn start(cluster: &'c Cluster, scale: usize) -> Result<Self> {
         let create = [words(SERVICE), vec![DATABASE]].concat();
         cluster.engine(server(cluster)?.name()).docker(&create)?;
         let this = Self {
@@ -86,7 +86,7 @@ impl<'c> Postgres<'c> {
     }
 
     /// Runs a statement, and repeats it until the database answers.
-    fn sql(&self, text: &str) -> Result<String> {
+    pub(crate) fn sql(&self, text: &str) -> Result<String> {
         until(self.cluster, "the database answers", || {
             let mut psql = self.cluster.net().command("psql");
             run(psql.args(["-h", &self.hosts()?, "-U", "postgres", "-Atc", text]))
@@ -112,7 +112,7 @@ impl<'c> Postgres<'c> {
             .collect()
     }
 
-    pub(super) fn rows(&self) -> Result<usize> {
+    pub(crate) fn rows(&self) -> Result<usize> {
         Ok(self.sql("select count(*) from rows")?.trim().parse()?)
     }
 

@@ -46,7 +46,7 @@ pub(super) async fn wait_for(network: &AdminNetwork) -> Result<IpAddr, AgentErro
     }
 }
 
-fn host_addresses() -> Vec<(String, IpAddr)> {
+pub(crate) fn host_addresses() -> Vec<(String, IpAddr)> {
     let interfaces = if_addrs::get_if_addrs().unwrap_or_default();
     interfaces
         .into_iter()

@@ -33,7 +33,7 @@ use swarmer_runtime::rpc::{self, PickConfig};
 use swarmer_runtime::task::{Shutdown, Tasks};
 
 /// On this socket root is an operator.
-const SOCKET: &str = "swarmer.sock";
+pub(crate) const SOCKET: &str = "swarmer.sock";
 
 /// The parts that exist before the node has joined, and that everything later is built from.
 pub(super) struct Agent {

@@ -66,6 +66,10 @@ pub enum AgentError {
         folder: PathBuf,
         cause: std::io::Error,
     },
+    #[error(
+        "a `swarmer restore` on this machine has not finished: run it again, or empty the data directory to give it up"
+    )]
+    Restoring,
     #[error(transparent)]
     Dns(#[from] DnsError),
     #[error(transparent)]
@@ -103,6 +107,7 @@ impl AgentError {
                 | Self::TokenRole { .. }
                 | Self::Secret(SecretError::Empty(_))
                 | Self::Name(_)
+                | Self::Restoring
                 | Self::OtherCluster { .. }
                 | Self::Provider(ProviderError::Argument { .. })
         )

@@ -39,6 +39,9 @@ pub(super) async fn join(agent: &Agent) -> Result<Option<NodeCredentials>, Agent
     if let Some(credentials) = credentials::load(disk)? {
         return rejoin(agent, credentials).await;
     }
+    if credentials::is_being_restored(disk) {
+        return Err(AgentError::Restoring);
+    }
     let Some(token) = agent.token.get(shutdown).await else {
         return Ok(None);
     };

@@ -13,7 +13,7 @@ use swarmer_runtime::pki::{NodeKey, random};
 
 const PRIVATE: u32 = 0o600;
 
-pub(super) fn load(
+pub(crate) fn load(
     config: &Config,
     disk: &DataDir,
     address: IpAddr,

@@ -19,6 +19,7 @@ mod proxy;
 mod reach;
 mod read;
 mod real_mounts;
+mod restored_swarm;
 mod sequence;
 mod service_log;
 pub mod services;

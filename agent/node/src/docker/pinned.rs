@@ -29,7 +29,11 @@ pub struct VolumeUser {
 }
 
 impl LocalEngine {
-    async fn get_all(&self, act: &'static str, path: &str) -> Result<Vec<Value>, EngineError> {
+    pub(super) async fn get_all(
+        &self,
+        act: &'static str,
+        path: &str,
+    ) -> Result<Vec<Value>, EngineError> {
         Ok(serde_json::from_value(self.get(act, path).await?).unwrap_or_default())
     }
 

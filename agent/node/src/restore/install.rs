@@ -192,7 +192,9 @@ impl Installer<'_> {
     ) -> Result {
         let (mut state, source) = (self.download.state().clone(), &self.download.source);
         let environment = source.environment.clone();
-        let offsite = record_after_restore(&state, &self.key, &source.address, environment)?;
+        let mut offsite = record_after_restore(&state, &self.key, &source.address, environment)?;
+        // Status shows this backup until the next one has listed the repository.
+        offsite.progress.backups = vec![self.download.backup.clone()];
         let mut tokens = Vec::new();
         for token in &self.download.tokens {
             let description = "created by swarmer restore";
@@ -211,6 +213,7 @@ impl Installer<'_> {
             swarm: swarm.revival,
             stopped: &swarm.stopped,
             volumes,
+            listings: self.download.volumes.listings.clone(),
             deploy_contents: self.copy_files(DEPLOY_FILES.directory)?,
             records: vec![OFFSITE.put(Some(&offsite), None)?],
             now: clock::unix_millis(),

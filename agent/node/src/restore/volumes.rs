@@ -16,10 +16,10 @@ use crate::volumes::record::{self, ADDRESS};
 use swarmer_core::model::size;
 use swarmer_core::plan::docker::json::unix_millis;
 use swarmer_core::plan::offsite::{Owner, VolumePart};
-use swarmer_core::plan::restore::{common_times, recorded_groups};
+use swarmer_core::plan::restore::{common_times, nearest_first, recorded_groups};
 use swarmer_core::plan::volumes::{AwaitedRestore, VOLUMES, Volumes};
 use swarmer_runtime::pki::DataKey;
-use swarmer_runtime::task::Chain;
+use swarmer_runtime::task::{Chain, clock};
 
 /// The IDs of a volume's snapshots by their times in Unix seconds, which is restic's precision.
 type Snapshots = BTreeMap<u64, String>;
@@ -29,6 +29,8 @@ pub(super) struct VolumeBackups {
     parts: BTreeMap<String, VolumePart>,
     /// The repositories of the volumes that have their own.
     external: BTreeMap<String, Repository>,
+    /// The snapshots in those repositories.
+    pub(super) listings: BTreeMap<String, Snapshots>,
     pub(super) warnings: Vec<String>,
 }
 
@@ -91,7 +93,7 @@ impl VolumeBackups {
                 let cache = work.join(&format!("restic-{number}"));
                 let opened = async {
                     let repository = Repository::open_external(environment, &cache).await?;
-                    Ok::<_, VolumeError>((repository.volume_snapshots().await?, repository))
+                    Ok::<_, VolumeError>((repository.volume_snapshots(part).await?, repository))
                 };
                 match opened.await {
                     Ok((all, repository)) => {
@@ -99,6 +101,7 @@ impl VolumeBackups {
                         snapshots = all
                             .map(|one| (unix_millis(&json!(one.time)) / 1000, one.id))
                             .collect();
+                        this.listings.insert(name.clone(), snapshots.clone());
                         this.external.insert(name.clone(), repository);
                     }
                     Err(error) if is_lenient => this.warnings.push(unreadable(name, &error)),
@@ -117,7 +120,7 @@ impl VolumeBackups {
         Ok(this)
     }
 
-    /// Without a complete backup of the whole group, the volumes keep the manifest's snapshots.
+    /// Chooses the newest complete backup of the whole group, if there is one.
     async fn choose_for_group(&mut self, group: &BTreeMap<String, Snapshots>) -> Result {
         let times = group.values().map(|all| all.keys().copied().collect());
         for time in common_times(&times.collect::<Vec<BTreeSet<u64>>>()) {
@@ -136,8 +139,39 @@ impl VolumeBackups {
                         (part.time, part.snapshot) = (time * 1000, snapshot.clone());
                     }
                 }
-                break;
+                return Ok(());
             }
+        }
+        self.choose_nearest(group).await
+    }
+
+    /// A volume's own repository may have expired the snapshot that matches the rest of its group.
+    async fn choose_nearest(&mut self, group: &BTreeMap<String, Snapshots>) -> Result {
+        for (name, snapshots) in group {
+            let (Some(repository), Some(part)) =
+                (self.external.get(name), self.parts.get_mut(name))
+            else {
+                continue;
+            };
+            for (time, snapshot) in nearest_first(snapshots, part.time / 1000) {
+                if repository.is_complete(&snapshot).await? {
+                    (part.time, part.snapshot) = (time * 1000, snapshot);
+                    break;
+                }
+            }
+        }
+        let parts = self
+            .parts
+            .iter()
+            .filter(|(name, _)| group.contains_key(*name));
+        let times: BTreeSet<u64> = parts.clone().map(|(_, part)| part.time / 1000).collect();
+        if times.len() > 1 {
+            let each =
+                parts.map(|(name, part)| format!("{name} from {} UTC", clock::utc(part.time)));
+            self.warnings.push(format!(
+                "These volumes belong together, but have no complete backup from the same time, so their data may not match: {}.",
+                Vec::from_iter(each).join(", ")
+            ));
         }
         Ok(())
     }

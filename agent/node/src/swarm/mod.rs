@@ -55,8 +55,8 @@ use swarmer_runtime::disk::DataDir;
 use swarmer_runtime::task::{Backoff, Looper, Next, Round, Shutdown, clock};
 
 /// In this file the node remembers how its engine got into its Swarm.
-const MEMORY: &str = "swarm.json";
-const MEMORY_VERSION: JsonVersion = JsonVersion::FIRST;
+pub(crate) const MEMORY: &str = "swarm.json";
+pub(crate) const MEMORY_VERSION: JsonVersion = JsonVersion::FIRST;
 /// The engine is polled, since it does not announce changes of the Swarm: this often while there is
 /// something to do, and otherwise.
 const UNSETTLED: Duration = Duration::from_secs(1);
@@ -66,7 +66,7 @@ const SETTLED_LEADER: Duration = Duration::from_secs(2);
 /// One change often allows the next.
 const AFTER_A_CHANGE: Duration = Duration::from_millis(200);
 /// Docker's own port for Swarm management.
-const SWARM_PORT: u16 = 2377;
+pub(crate) const SWARM_PORT: u16 = 2377;
 
 pub struct SwarmLoop {
     node: NodeId,

@@ -60,3 +60,11 @@ pub fn common_times(times: &[BTreeSet<u64>]) -> Vec<u64> {
     let common = first.filter(|time| times.iter().all(|volume| volume.contains(time)));
     common.collect()
 }
+
+/// Orders snapshots, which are given by their times, by their distance from the time `wanted`.
+#[must_use]
+pub fn nearest_first(snapshots: &BTreeMap<u64, String>, wanted: u64) -> Vec<(u64, String)> {
+    let mut all = Vec::from_iter(snapshots.clone());
+    all.sort_by_key(|(time, _)| time.abs_diff(wanted));
+    all
+}

@@ -10,7 +10,7 @@ mod state;
 #[cfg(test)]
 mod tests;
 
-pub use backups::{choose_backup, common_times, recorded_groups};
+pub use backups::{choose_backup, common_times, nearest_first, recorded_groups};
 pub use configuration::NewConfiguration;
 pub use services::{StoppedService, is_at_rest, prepare_service};
 pub use state::{NewCluster, StateError};

@@ -42,6 +42,8 @@ pub struct NewCluster<'a> {
     pub swarm: Option<Revival>,
     pub stopped: &'a [StoppedService],
     pub volumes: BTreeMap<String, AwaitedRestore>,
+    /// The IDs of the snapshots in each volume's own repository, by their times in Unix seconds.
+    pub listings: BTreeMap<String, BTreeMap<u64, String>>,
     /// The digests of the deploy contents on the server.
     pub deploy_contents: BTreeSet<String>,
     /// Further changes.
@@ -95,13 +97,23 @@ impl NewCluster<'_> {
         }
         let (mut pins, _) = PINS.read_or_default(state)?;
         let (mut backups, _) = BACKUP_STATES.read_or_default(state)?;
-        for (name, volume) in volumes.volumes.iter_mut().chain(&mut pins.unpinned) {
+        for (name, volume) in &mut pins.unpinned {
             cancel_jobs(volume);
             if volume.repository.is_own() {
                 volume.copies.clear();
                 backups.remove(name);
-            } else if let Some(awaited) = self.volumes.get(name) {
-                record_backup(volume, awaited);
+            }
+        }
+        for (name, volume) in &mut volumes.volumes {
+            cancel_jobs(volume);
+            let source = self.volumes.get(name).map(|one| &one.repository.shown);
+            let is_there = source == Some(&volume.repository.shown);
+            if let Some(listing) = self.listings.get(name).filter(|_| is_there) {
+                record_backups(volume, listing);
+            } else {
+                // Without a recorded backup, no cleanup deletes a snapshot from before the restore.
+                volume.copies.clear();
+                backups.remove(name);
             }
         }
         for review in pins.reviewed.values_mut() {
@@ -161,19 +173,19 @@ fn cancel_jobs(volume: &mut Volume) {
     volume.failures.clear();
 }
 
-/// A volume's own repository may have a newer backup than the state. The next cleanup would delete an unknown one.
-fn record_backup(volume: &mut Volume, awaited: &AwaitedRestore) {
-    let is_known = |backup: &Backup| awaited.snapshot.starts_with(&backup.snapshot);
-    let is_there = awaited.repository.shown == volume.repository.shown;
-    if is_there && !volume.copies.iter().any(is_known) {
-        volume.copies.push(Backup {
-            time: awaited.time,
-            snapshot: awaited.snapshot.clone(),
+/// A volume's own repository may have newer backups than the state. The next cleanup would delete unknown ones.
+pub(super) fn record_backups(volume: &mut Volume, listing: &BTreeMap<u64, String>) {
+    let backups = listing.iter().map(|(seconds, id)| {
+        let mut recorded = volume.copies.iter();
+        let known = recorded.find(|backup| id.starts_with(&backup.snapshot));
+        known.cloned().unwrap_or_else(|| Backup {
+            time: seconds.saturating_mul(1000),
+            snapshot: id.clone(),
             paused: 0,
             asked: false,
-        });
-        volume.copies.sort_by_key(|backup| backup.time);
-    }
+        })
+    });
+    volume.copies = backups.collect();
 }
 
 fn put<T: Serialize>(record: &Record<T>, value: &T) -> Result<Op, RecordError> {

@@ -156,6 +156,30 @@ fn a_group_is_restored_to_a_time_that_all_its_volumes_have() {
     assert!(common_times(&[[1].into(), [2].into()]).is_empty());
 }
 
+#[test]
+fn without_a_common_time_the_nearest_snapshot_is_tried_first() {
+    let snapshots = [10, 50, 70].map(|time| (time, String::new())).into();
+    let times = nearest_first(&snapshots, 45).into_iter().map(|one| one.0);
+    assert!(times.eq([50, 70, 10]));
+}
+
+#[test]
+fn all_snapshots_in_the_repository_of_a_volume_are_recorded() {
+    let mut volume = Volume::default();
+    for (time, snapshot) in [(1500, "a"), (2500, "b")] {
+        volume.copies.push(Backup {
+            time,
+            snapshot: snapshot.into(),
+            paused: 0,
+            asked: false,
+        });
+    }
+    let listing = [(2, "b2"), (3, "c3"), (4, "d4")].map(|(time, id)| (time, id.to_owned()));
+    state::record_backups(&mut volume, &listing.into());
+    let times = volume.copies.iter().map(|backup| backup.time);
+    assert!(times.eq([2500, 3000, 4000]));
+}
+
 fn member(number: u8, name: &str, role: Role) -> Member {
     Member {
         id: NodeId::from_u128(number.into()),
@@ -256,6 +280,7 @@ fn the_restored_state_has_one_member_and_no_unfinished_work() {
         swarm: None,
         stopped: &[],
         volumes: BTreeMap::new(),
+        listings: BTreeMap::new(),
         deploy_contents: ["digest".to_owned()].into(),
         records: Vec::new(),
         now: 5,

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use super::awaited;
 use super::backup_schedule::is_backup_due;
 use super::left_behind::{LeftBehind, left_behind};
 use super::pin_records::NOT_PINNABLE;
@@ -103,6 +104,9 @@ impl Group<'_> {
         let wish = all.find_map(|(_, volume)| volume.wish.as_ref());
         if let Some(&VolumeRequest::Restore { time, to, lost }) = wish {
             return start(Kind::Restore, self.restore(time, to, lost));
+        }
+        if let (None, Some(next)) = (wish, awaited::next(self.view, self.names)) {
+            return next;
         }
         let mut homes = Vec::new();
         for (name, volume) in &self.volumes {

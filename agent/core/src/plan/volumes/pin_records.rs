@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use super::awaited::AwaitedRestore;
 use super::records::{Volume, Volumes};
 use crate::model::Finding;
 use crate::state::Record;
@@ -29,6 +30,8 @@ pub struct Pins {
     /// The volumes whose latest move request may even leave a named volume behind. A request of a rolling upgrade,
     /// or one that a server of version 0.2.0 has accepted, is neither checked nor forced.
     pub forced_moves: BTreeSet<String>,
+    /// By volume: the backups that `swarmer restore` has chosen, until they are restored.
+    pub awaited: BTreeMap<String, AwaitedRestore>,
 }
 
 /// Nodes are identified by their Swarm IDs.

@@ -8,9 +8,12 @@ use super::transfer::Transfer;
 use crate::volumes::error::{Result, VolumeError, refused};
 use crate::volumes::link::Link;
 use crate::volumes::orders::{FolderOrder, Order, ResticOrder};
-use crate::volumes::record;
+use crate::volumes::pinning;
+use crate::volumes::record::{self, Environment};
 use swarmer_core::model::{MemberStatus, NodeId};
-use swarmer_core::plan::volumes::{Home, Kind, Pins, RESTORES, UndoPoint, Volumes, VolumesInput};
+use swarmer_core::plan::volumes::{
+    Home, Kind, PINS, Pins, RESTORES, UndoPoint, Volumes, VolumesInput,
+};
 use swarmer_runtime::task::clock;
 
 impl Work {
@@ -23,16 +26,14 @@ impl Work {
         time: u64,
         lost: bool,
     ) -> Result {
+        let sources = self.sources(time)?;
         // A volume that the service got after this backup stays as it is.
-        self.volumes
-            .retain(|_, volume| volume.copies.iter().any(|copy| copy.time == time));
+        self.volumes.retain(|name, _| sources.contains_key(name));
         let mut transfers = Vec::new();
-        for (name, volume) in &self.volumes {
-            let backup = volume.copies.iter().find(|backup| backup.time == time);
-            let backup = backup.ok_or_else(|| refused("the backup no longer exists"))?;
-            let environment = record::environment(&self.context.key, volume, &volume.repository)?;
+        for (name, (environment, snapshot)) in sources {
+            let name = &name;
             let mut from = self.link(server, name).await?;
-            let order = ResticOrder::Restore(backup.snapshot.clone());
+            let order = ResticOrder::Restore(snapshot);
             from.ask::<()>(Order::Restic(environment, order)).await?;
             let mut transfer = Transfer::begin(name, from, self.link(to, name).await?).await?;
             transfer.pass(false).await?;
@@ -58,7 +59,43 @@ impl Work {
         let what = format!("volume {} was restored on {node}", self.names());
         self.tell(what, format!("from the backup of {} UTC", clock::utc(time)))
             .await;
-        self.start_services().await
+        self.start_services().await?;
+        let forget = |pins: &mut Pins| {
+            pins.awaited
+                .retain(|name, _| !self.volumes.contains_key(name))
+        };
+        pinning::change(&self.context.store, forget).await.map(drop)
+    }
+
+    /// By volume: restic's environment and the snapshot of the backup at `time`. After `swarmer restore`, that
+    /// backup may be in the off-site repository instead of the volume's.
+    fn sources(&self, time: u64) -> Result<BTreeMap<String, (Environment, String)>> {
+        let (pins, _) = PINS.read_or_default(&self.context.store.state())?;
+        let (key, mut sources) = (&self.context.key, BTreeMap::new());
+        let mut waiting = self.volumes.iter();
+        let is_awaited =
+            waiting.any(|(name, one)| pins.awaited(name, one).is_some_and(|one| one.time == time));
+        for (name, volume) in &self.volumes {
+            // The awaited backups of a group may be from different times.
+            let awaited = pins.awaited(name, volume).filter(|_| is_awaited);
+            let recorded = volume.copies.iter().find(|one| one.time == time);
+            let source = match (awaited, recorded.filter(|_| !is_awaited)) {
+                (Some(awaited), _) => (
+                    record::stored_environment(key, &awaited.repository)?,
+                    awaited.snapshot.clone(),
+                ),
+                (None, Some(backup)) => (
+                    record::environment(key, volume, &volume.repository)?,
+                    backup.snapshot.clone(),
+                ),
+                (None, None) => continue,
+            };
+            sources.insert(name.clone(), source);
+        }
+        match sources.is_empty() {
+            true => Err(refused("the backup no longer exists")),
+            false => Ok(sources),
+        }
     }
 
     fn is_alive(&self, node: NodeId) -> bool {
