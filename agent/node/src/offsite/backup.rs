@@ -52,6 +52,9 @@ impl Job<'_> {
         let stored = self.store(snapshots, gaps, requested, is_repairing);
         let Draft { manifest, mut gaps } = Box::pin(stored).await?;
         gaps.truncate(MOST_GAPS);
+        if is_repairing {
+            Box::pin(self.forget_incomplete()).await?;
+        }
         let snapshots = self.repository.restic.check_owner(self.me).await?;
         self.record_backups(&snapshots).await?;
         self.change(|progress| {
@@ -116,9 +119,9 @@ impl Job<'_> {
         self.add_swarm(&state, &mut draft, &mut files)?;
         self.add_deploys(&state, &mut draft, &mut files).await?;
         let images = self.stage_images(&state, &mut draft).await?;
-        let volumes = self.stage_volumes(&state, &snapshots).await?;
+        let volumes = self.stage_volumes(&state, &snapshots, full).await?;
 
-        self.store_volumes(volumes, snapshots, &mut draft).await?;
+        Box::pin(self.store_volumes(&state, volumes, snapshots, &mut draft)).await?;
         if let Some((exported, images)) = images.zip(context.images.as_ref()) {
             let (path, tags) = (
                 images.export_directory().join(IMAGES),

@@ -3,8 +3,8 @@
 
 use super::job::{Job, failure};
 use crate::volumes::error::Result;
-use swarmer_core::plan::offsite::{CLUSTER_HOST, Snapshot, VOLUME_HOST, expired};
-use swarmer_core::plan::volumes::{PRUNE_EVERY, REPAIR_EVERY, Slice};
+use swarmer_core::plan::offsite::{Snapshot, expired, repair_may_forget};
+use swarmer_core::plan::volumes::{PINS, PRUNE_EVERY, REPAIR_EVERY, Slice, VOLUMES};
 use swarmer_runtime::task::{Chain, clock};
 
 impl Job<'_> {
@@ -96,8 +96,8 @@ impl Job<'_> {
         Ok(found)
     }
 
-    /// If damage is known, removes the damaged packs and the snapshots that needed them, so that the backup that
-    /// follows stores everything again. Returns whether it has done so.
+    /// If damage is known, removes the damaged packs, so that the backup that follows stores their data again.
+    /// Returns whether it has done so.
     pub(super) async fn repair(&self, requested: bool) -> Result<bool> {
         let (restic, progress) = (&self.repository.restic, self.progress()?);
         let (now, last) = (clock::unix_millis(), progress.repair_attempt);
@@ -111,10 +111,21 @@ impl Job<'_> {
             restic.check_owner(self.me).await?;
             restic.repair(&damage).await?;
         }
+        Ok(true)
+    }
+
+    /// Ends a repair. The backup has healed the snapshots that share its data, so only the others are forgotten.
+    pub(super) async fn forget_incomplete(&self) -> Result {
+        let (restic, state) = (&self.repository.restic, self.context.store.state());
+        let (all, pins) = (
+            VOLUMES.read_or_default(&state)?.0,
+            PINS.read_or_default(&state)?.0,
+        );
         let mut incomplete = Vec::new();
         for snapshot in restic.snapshots().await? {
-            let is_ours = [CLUSTER_HOST, VOLUME_HOST].contains(&snapshot.hostname.as_str());
-            if is_ours && !restic.is_complete(&snapshot.id).await? {
+            if repair_may_forget(&snapshot, &all, &pins)
+                && !restic.is_complete(&snapshot.id).await?
+            {
                 incomplete.push(snapshot.id);
             }
         }
@@ -123,6 +134,6 @@ impl Job<'_> {
         let seen = format!("snapshots that had lost data: {}", incomplete.len());
         let what = "damaged data was removed from the off-site backup";
         self.context.add_event(what, seen).await;
-        Ok(true)
+        Ok(())
     }
 }

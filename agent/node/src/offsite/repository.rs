@@ -8,7 +8,8 @@ use crate::volumes::error::{Result, refused};
 use crate::volumes::record::{ADDRESS, Environment, PASSWORD};
 use crate::volumes::{Restic, blocking};
 use swarmer_core::plan::offsite::{
-    Claim, FORMAT, ImagesPart, Manifest, OffsiteBackup, Owner, Snapshot, VOLUME_HOST, backups,
+    Claim, FORMAT, ImagesPart, Manifest, OffsiteBackup, Owner, Snapshot, VolumePart, backups,
+    restorable,
 };
 use swarmer_core::plan::registry::Digest;
 
@@ -66,12 +67,9 @@ impl Repository {
         Ok(backups(&self.restic.snapshots().await?))
     }
 
-    /// Returns the snapshots of volumes, the oldest first.
-    pub async fn volume_snapshots(&self) -> Result<Vec<Snapshot>> {
-        let mut snapshots = self.restic.snapshots().await?;
-        snapshots.retain(|snapshot| snapshot.hostname == VOLUME_HOST);
-        snapshots.sort_by(|one, other| one.time.cmp(&other.time));
-        Ok(snapshots)
+    /// Returns the snapshots from which the volume of an external `part` may be restored, the oldest first.
+    pub async fn volume_snapshots(&self, part: &VolumePart) -> Result<Vec<Snapshot>> {
+        Ok(restorable(self.restic.snapshots().await?, &part.snapshot))
     }
 
     pub async fn owner(&self) -> Result<Option<Owner>> {

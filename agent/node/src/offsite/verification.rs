@@ -60,7 +60,7 @@ impl Job<'_> {
         };
         let own = Repository::open_external(environment, &self.context.staging()).await?;
         // That repository has its own retention, so the snapshot in the manifest may have expired.
-        match own.volume_snapshots().await?.last() {
+        match own.volume_snapshots(volume).await?.last() {
             Some(newest) if own.is_complete(&newest.id).await? => {
                 Ok(", in its own repository (only the index was checked)")
             }

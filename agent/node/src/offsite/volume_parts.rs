@@ -10,9 +10,11 @@ use crate::volumes::error::{Result, refused};
 use crate::volumes::record;
 use swarmer_core::model::duration;
 use swarmer_core::plan::offsite::{
-    FORMAT, Snapshot, VolumePart, backups, copy_of, newest_backups, refresh,
+    FORMAT, Snapshot, VolumePart, backups, carried_with, copy_of, newest_backups, refresh,
 };
-use swarmer_core::plan::volumes::{AwaitedRestore, BACKUP_STATES, PINS, VOLUMES, VolumeRequest};
+use swarmer_core::plan::volumes::{
+    AwaitedRestore, BACKUP_STATES, PINS, VOLUMES, VolumeRequest, Volumes,
+};
 use swarmer_core::state::State;
 use swarmer_runtime::task::{Chain, clock};
 
@@ -74,6 +76,7 @@ impl Job<'_> {
         &self,
         state: &State,
         snapshots: &[Snapshot],
+        is_repairing: bool,
     ) -> Result<BTreeMap<String, Source>> {
         let (all, key) = (VOLUMES.read_or_default(state)?.0, &self.context.key);
         let states = BACKUP_STATES.read_or_default(state)?.0;
@@ -96,10 +99,15 @@ impl Job<'_> {
                 bytes: size.map(|size| size.bytes).or(volume.bytes).unwrap_or(0),
                 external: None,
             };
+            let (restic, copy) = (&self.repository.restic, copy_of(snapshots, &part.snapshot));
+            let damaged = match copy.filter(|_| is_repairing) {
+                Some(copy) if !restic.is_complete(&copy.id).await? => Some(copy.id.clone()),
+                _ => None,
+            };
             let source = if !volume.repository.is_own() {
                 part.external = Some(record::environment(key, volume, &volume.repository)?);
                 Source::External(part)
-            } else if copy_of(snapshots, &part.snapshot).is_some() {
+            } else if copy.is_some() && damaged.is_none() {
                 Source::Copied(part)
             } else if let Some(images) = &self.context.images {
                 let directory = images.export_directory().join("volumes").join(name);
@@ -111,6 +119,11 @@ impl Job<'_> {
             } else {
                 Source::Unreadable("the leader has no registry".to_owned())
             };
+            // `restic copy` skips a snapshot that it has already copied, even if the data is gone.
+            if let (Some(damaged), Source::Exported(..)) = (damaged, &source) {
+                restic.check_owner(self.me).await?;
+                restic.forget(&[damaged]).await?;
+            }
             sources.insert(name.clone(), source);
         }
         Ok(sources)
@@ -135,6 +148,7 @@ impl Job<'_> {
     /// Copies the volumes' snapshots. One volume that fails does not prevent the backup of everything else.
     pub(super) async fn store_volumes(
         &self,
+        state: &State,
         sources: BTreeMap<String, Source>,
         mut snapshots: Vec<Snapshot>,
         draft: &mut Draft,
@@ -174,14 +188,17 @@ impl Job<'_> {
             }
             draft.manifest.volumes.insert(name, part);
         }
-        self.carry_over(absent, &snapshots, draft).await
+        let all = VOLUMES.read_or_default(state)?.0;
+        self.carry_over(&all, absent, &snapshots, draft).await
     }
 
     /// Keeps the previous off-site snapshot of the `absent` volumes, each of which has the cause of its failure or
-    /// has no backup in the cluster. A volume that has just been restored has none yet.
+    /// has no backup in the cluster. A volume that has just been restored has none yet. After a failure, the volume's
+    /// whole group is carried over.
     async fn carry_over(
         &self,
-        absent: BTreeMap<String, Option<String>>,
+        all: &Volumes,
+        mut absent: BTreeMap<String, Option<String>>,
         snapshots: &[Snapshot],
         draft: &mut Draft,
     ) -> Result {
@@ -196,13 +213,24 @@ impl Job<'_> {
                     "cannot read the previous backup, which `swarmer backup verify` checks: {why}"
                 ))
             });
-            previous = manifest?.volumes;
+            for (name, part) in manifest?.volumes {
+                let is_listed = snapshots.iter().any(|one| one.has_id(&part.snapshot));
+                if part.external.is_some()
+                    || is_listed && self.repository.is_complete(&part.snapshot).await?
+                {
+                    previous.insert(name, part);
+                }
+            }
+        }
+        let failed = absent.iter().filter(|(_, why)| why.is_some());
+        let failed: Vec<String> = failed.map(|(name, _)| name.clone()).collect();
+        let available: Vec<String> = previous.keys().cloned().collect();
+        for (name, cause) in carried_with(all, &failed, &available) {
+            let why = format!("it must match volume {cause}");
+            absent.entry(name).or_insert(Some(why));
         }
         for (name, failure) in absent {
-            let exists = |part: &VolumePart| {
-                part.external.is_some() || snapshots.iter().any(|one| one.has_id(&part.snapshot))
-            };
-            let part = previous.remove(&name).filter(exists);
+            let part = previous.remove(&name);
             let what = match &part {
                 Some(part) => {
                     let age = duration::age(draft.manifest.time.saturating_sub(part.time));

@@ -16,7 +16,7 @@ use crate::store::Store;
 use swarmer_core::model::{NewEvent, NodeId, Requester, Subject};
 use swarmer_core::plan::losses::can_be_opened;
 use swarmer_core::plan::volumes::{
-    BACKUP_STATES, Backup, Failure, Repository, Volume, adopt, adoption_refusal,
+    BACKUP_STATES, Backup, Failure, PINS, Repository, Volume, adopt, adoption_refusal,
 };
 use swarmer_runtime::pki::{DataKey, random};
 use swarmer_runtime::task::clock;
@@ -148,9 +148,14 @@ impl LocalRestic {
         former_key: &str,
     ) -> Result {
         let mut all = record::read(&self.store).await?;
-        if let Some(why) =
-            adoption_refusal(name, repository, &all, &backup_state::read(&self.store)?)
-        {
+        let pins = || PINS.read_or_default(&self.store.state());
+        if let Some(why) = adoption_refusal(
+            name,
+            repository,
+            &all,
+            &pins()?.0,
+            &backup_state::read(&self.store)?,
+        ) {
             return Err(refused(why));
         }
         let volume = record::find(&mut all, name)?;
@@ -173,9 +178,13 @@ impl LocalRestic {
             listing => listing?,
         };
         record::change(&self.store, |all| {
-            if let Some(why) =
-                adoption_refusal(name, repository, all, &backup_state::read(&self.store)?)
-            {
+            if let Some(why) = adoption_refusal(
+                name,
+                repository,
+                all,
+                &pins()?.0,
+                &backup_state::read(&self.store)?,
+            ) {
                 return Err(refused(why));
             }
             adopt(all, name, repository, (&listing.backups, listing.bytes));

@@ -20,4 +20,6 @@ pub use retention::expired;
 pub use snapshots::{
     CLUSTER_HOST, IMAGES_TAG, OffsiteBackup, Snapshot, VOLUME_HOST, backups, cluster_tags, copy_of,
 };
-pub use volume_selection::{Refresh, newest_backups, refresh};
+pub use volume_selection::{
+    Refresh, carried_with, newest_backups, refresh, repair_may_forget, restorable,
+};

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::snapshots::{CLUSTER_HOST, Snapshot, VOLUME_HOST, backups};
 use crate::plan::volumes::{Backup, BackupStates, Kind, Pins, Volumes, backup_group};
 
 /// Returns each volume's part of the newest backup that is complete for its whole group. If a group has no such
@@ -33,6 +34,44 @@ pub fn newest_backups(all: &Volumes, states: &BackupStates) -> BTreeMap<String, 
         Some((name.clone(), (*chosen).clone()))
     };
     all.volumes.keys().filter_map(choose).collect()
+}
+
+/// Returns the volumes that keep their part of the previous backup because a `failed` volume of their group does,
+/// each with that volume's name. The previous backup has the `available` volumes.
+#[must_use]
+pub fn carried_with(
+    all: &Volumes,
+    failed: &[String],
+    available: &[String],
+) -> BTreeMap<String, String> {
+    let (summaries, mut carried) = (all.summaries(), BTreeMap::new());
+    for cause in failed.iter().filter(|name| available.contains(name)) {
+        for name in backup_group(cause, &summaries) {
+            if available.contains(&name) && !failed.contains(&name) {
+                carried.insert(name, cause.clone());
+            }
+        }
+    }
+    carried
+}
+
+/// Returns the snapshots of an external repository from which a volume may be restored, the oldest first. The
+/// repository of a whole cluster has snapshots of other volumes, so only the `recorded` one is taken from it.
+#[must_use]
+pub fn restorable(mut snapshots: Vec<Snapshot>, recorded: &str) -> Vec<Snapshot> {
+    let is_shared = !backups(&snapshots).is_empty();
+    snapshots.retain(|one| one.hostname == VOLUME_HOST && (!is_shared || one.has_id(recorded)));
+    snapshots.sort_by(|one, other| one.time.cmp(&other.time));
+    snapshots
+}
+
+/// Whether a repair may forget this snapshot if it is incomplete. A volume that waits for its restore has no other data.
+#[must_use]
+pub fn repair_may_forget(snapshot: &Snapshot, all: &Volumes, pins: &Pins) -> bool {
+    let volumes = all.volumes.iter();
+    let mut awaited = volumes.filter_map(|(name, volume)| pins.awaited(name, volume));
+    [CLUSTER_HOST, VOLUME_HOST].contains(&snapshot.hostname.as_str())
+        && !awaited.any(|one| snapshot.has_id(&one.snapshot))
 }
 
 /// The progress of the fresh volume backups that `swarmer backup now` takes first.
@@ -115,6 +154,55 @@ mod tests {
         let chosen = newest_backups(&all, &states);
         let times = chosen.iter().map(|(name, one)| (name.as_str(), one.time));
         assert!(times.eq([("data", 2), ("left", 4), ("right", 5), ("wal", 2)]));
+    }
+
+    fn snapshot(id: &str, host: &str) -> Snapshot {
+        Snapshot {
+            id: id.to_owned(),
+            time: id.to_owned(),
+            hostname: host.to_owned(),
+            tags: vec![host.to_owned()],
+            ..Snapshot::default()
+        }
+    }
+
+    #[test]
+    fn a_group_is_carried_over_with_its_failed_volume() {
+        let all = volumes(&[
+            ("data", "db", &[1]),
+            ("wal", "db", &[1]),
+            ("files", "web", &[1]),
+        ]);
+        let (failed, available) = (
+            ["wal".to_owned()],
+            ["data", "files", "wal"].map(str::to_owned),
+        );
+        let carried = carried_with(&all, &failed, &available);
+        assert_eq!(carried, [("data".to_owned(), "wal".to_owned())].into());
+        assert!(carried_with(&all, &failed, &available[..2]).is_empty());
+    }
+
+    #[test]
+    fn only_the_recorded_snapshot_is_restored_from_the_repository_of_a_cluster() {
+        let ids = |all| Vec::from_iter(restorable(all, "a").into_iter().map(|one| one.id));
+        let mut all = vec![snapshot("b2", VOLUME_HOST), snapshot("a1", VOLUME_HOST)];
+        assert_eq!(ids(all.clone()), ["a1", "b2"]);
+        all.push(snapshot("c3", CLUSTER_HOST));
+        assert_eq!(ids(all), ["a1"]);
+    }
+
+    #[test]
+    fn a_repair_keeps_awaited_and_foreign_snapshots() {
+        let (all, mut pins) = (volumes(&[("data", "db", &[])]), Pins::default());
+        let awaited = AwaitedRestore {
+            lost_mark: 1,
+            snapshot: "a".to_owned(),
+            ..AwaitedRestore::default()
+        };
+        pins.awaited.insert("data".to_owned(), awaited);
+        let found = [("a1", VOLUME_HOST), ("b2", VOLUME_HOST), ("c3", "other")]
+            .map(|(id, host)| repair_may_forget(&snapshot(id, host), &all, &pins));
+        assert_eq!(found, [false, true, false]);
     }
 
     #[test]

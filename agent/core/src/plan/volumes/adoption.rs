@@ -1,7 +1,8 @@
 //! Decides whether a volume can take over an existing repository, and changes its record accordingly.
 
 use super::backup_state::BackupStates;
-use super::records::{Backup, Kind, Repository, Volumes};
+use super::pin_records::Pins;
+use super::records::{Backup, Kind, Repository, Volume, Volumes};
 use super::summary::Summary;
 
 /// Returns why the volume cannot adopt the repository now.
@@ -10,18 +11,25 @@ pub fn adoption_refusal(
     name: &str,
     repository: &Repository,
     all: &Volumes,
+    pins: &Pins,
     states: &BackupStates,
 ) -> Option<String> {
     if repository.is_own() {
         return Some("only a repository outside the cluster can be adopted".to_owned());
     }
-    let mut others = all.volumes.iter().filter(|(other, _)| *other != name);
-    let user = others.find(|(_, other)| {
-        [&other.repository.shown, &other.schedule.to.shown].contains(&&repository.shown)
-    });
-    if let Some((other, _)) = user {
+    let uses_it = |(other, volume): &(&String, &Volume)| {
+        let addresses = [&volume.repository.shown, &volume.schedule.to.shown];
+        *other != name && addresses.contains(&&repository.shown)
+    };
+    if let Some((other, _)) = all.volumes.iter().find(uses_it) {
         return Some(format!(
             "volume {other} already uses that repository, and each volume needs its own"
+        ));
+    }
+    if let Some((other, _)) = pins.unpinned.iter().find(uses_it) {
+        return Some(format!(
+            "the unpinned volume {other} would use that repository if it were pinned again, and each volume needs its own: \
+             copy the repository to another address, and adopt it there"
         ));
     }
     let Some(volume) = all.volumes.get(name) else {
@@ -66,7 +74,7 @@ pub fn adopt(
 
 #[cfg(test)]
 mod tests {
-    use super::super::{BackupSize, BackupState, Volume};
+    use super::super::{BackupSize, BackupState};
     use super::*;
 
     fn repository(shown: &str) -> Repository {
@@ -115,9 +123,28 @@ mod tests {
     }
 
     #[test]
+    fn the_repository_of_an_unpinned_volume_is_not_adopted() {
+        let (all, mut pins, states) = (volumes(None), Pins::default(), BackupStates::default());
+        let old = Volume {
+            repository: repository("/mnt/old"),
+            ..Volume::default()
+        };
+        pins.unpinned.insert("old".to_owned(), old);
+        let refusal = |shown| adoption_refusal("db", &repository(shown), &all, &pins, &states);
+        assert!(refusal("/mnt/old").is_some_and(|why| why.contains("unpinned volume old")));
+        assert_eq!(refusal("/mnt/new"), None);
+    }
+
+    #[test]
     fn a_repository_is_not_adopted_twice_or_during_a_restore() {
         let refusal = |name, shown, all: &Volumes| {
-            adoption_refusal(name, &repository(shown), all, &BackupStates::default())
+            adoption_refusal(
+                name,
+                &repository(shown),
+                all,
+                &Pins::default(),
+                &BackupStates::default(),
+            )
         };
         let mut all = volumes(None);
         adopt(&mut all, "db", &repository("/mnt/db"), (&[], None));
