@@ -66,7 +66,7 @@ use harness::schedule::Cost;
 
 /// Measured on two cores; Docker Engines work outside of the story's own processes.
 const COSTS: [Cost; 29] = [
-    cost("recovery::lost_quorum", 160, 50),
+    cost("recovery::lost_quorum", 170, 40),
     cost("recovery::epochs", 30, 40),
     cost("upgrade::", 120, 80),
     cost("images::engines", 100, 100),
