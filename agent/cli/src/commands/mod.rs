@@ -21,8 +21,8 @@ use clap::{Parser, Subcommand};
 
 use applications::{certificate, deploy, docker, proxy, ps, registry, stack, volume};
 use cluster::{
-    backup, ca, cloud_init, leave, limits, login, members, recover, restore, snapshot, status, swarm,
-    token, use_cluster, why,
+    backup, ca, cloud_init, leave, limits, login, members, recover, restore, snapshot, status,
+    swarm, token, use_cluster, why,
 };
 use discovery::{catalog, dns, event, kv, lock, services, watch};
 use effect::Effect;
