@@ -158,7 +158,10 @@ fn e2_old_servers_with_a_quorum_do_not_change_the_recovered_cluster() -> Result<
     ensure!(s2.kv_get("side")?.as_deref() == Some(&b"old"[..]));
     lab.heal_all()?;
 
-    story.phase("the old servers restart");
+    story.phase("the old servers remove s1 and w1, as they would after ten minutes, and restart");
+    for gone in ["s1", "w1"] {
+        process::run(&mut s2.swarmer_as_root(&["members", "remove", gone, "--yes"])?)?;
+    }
     s2.kill()?;
     s3.kill()?;
     s2.start()?;

@@ -20,13 +20,15 @@ use crate::peers::leader_client::LeaderClient;
 use crate::raft::handle::Raft;
 use crate::store::Store;
 use crate::store::report::Report;
-use swarmer_core::model::{ClusterId, JsonVersion, Member, NodeId, Role, facts};
+use swarmer_core::model::{Change, ClusterId, JsonVersion, Member, NodeId, Role, facts};
 use swarmer_core::plan::recovery::{Position, RECOVERY, Reaction, Recovery, epoch_of, react};
 use swarmer_runtime::disk::{DataDir, DiskError};
 use swarmer_runtime::pki::{DataKey, PkiError, open, seal};
 use swarmer_runtime::task::{Chain, Shutdown, clock};
 
 const FILE: &str = "epoch.json";
+/// The servers of a recovery that this server has heard of but not followed. It asks them at its next start.
+const ELSEWHERE: &str = "recovered-elsewhere.json";
 const VERSION: JsonVersion = JsonVersion::FIRST;
 /// What a recovery's proof is encrypted for.
 const PROOF: &str = "recovery";
@@ -152,29 +154,35 @@ impl Recoveries {
     /// Reacts to the recovery that another node knows.
     fn hear(&self, announcement: Announcement) {
         let (Parts { node, store, .. }, recovery) = (&self.parts, &announcement.recovery);
-
         let last_leader = *self.last_leader.lock();
-        // In the recovery's own history, its server may have left since.
-        let is_earlier = store.state().index() < recovery.epoch.first_index();
+        let is_working = last_leader.is_some_and(|at| clock::now() - at < NO_ELECTION);
         let position = Position {
             node: node.id,
             role: node.role,
             epoch: store.epoch(),
             has_log: self.raft().is_some_and(Raft::has_voters),
-            is_working: last_leader.is_some_and(|at| clock::now() - at < NO_ELECTION),
-            has_removed_author: store.is_former(recovery.node)
-                || is_earlier && self.has_removed(recovery.node),
+            is_working,
+            has_removed_author: self.has_removed_author(recovery, is_working),
         };
         let by = recovery.by.clone();
         match react(position, recovery) {
             Reaction::Ignore => {}
             Reaction::Report => {
-                self.is_superseded.store(true, Ordering::Relaxed);
+                if !self.is_superseded.swap(true, Ordering::Relaxed)
+                    && let Err(error) =
+                        (self.parts.disk).write_versioned(ELSEWHERE, VERSION, &recovery.kept)
+                {
+                    tracing::warn!(
+                        "cannot store the recovered cluster's addresses: {}",
+                        Chain(&error)
+                    );
+                }
                 self.parts.report.set(facts::RECOVERED_ELSEWHERE, by);
             }
             Reaction::SetAside => {
-                if let Err(error) = (self.parts.disk).write_versioned(FILE, VERSION, &announcement)
-                {
+                let disk = &self.parts.disk;
+                let stored = disk.write_versioned(FILE, VERSION, &announcement);
+                if let Err(error) = stored.and_then(|()| disk.remove(ELSEWHERE)) {
                     tracing::warn!("cannot store the epoch: {}", Chain(&error));
                 }
                 self.begin_rejoin(&format!(
@@ -187,6 +195,31 @@ impl Recoveries {
                 }
             }
         }
+    }
+
+    /// Whether the recovering server had already been removed from this node's cluster. Old servers with a quorum
+    /// also remove it afterwards, because it no longer answers them, and that does not count.
+    fn has_removed_author(&self, recovery: &Recovery, is_working: bool) -> bool {
+        let store = &self.parts.store;
+        let state = store.state();
+        if store.is_former(recovery.node) {
+            return true;
+        }
+        // In the recovery's own history, its server may have left since.
+        if !state.is_fenced(recovery.node) || state.index() >= recovery.epoch.first_index() {
+            return false;
+        }
+        if !store.is_replica() {
+            // A worker has no events, so it stays with its servers for as long as they work.
+            return is_working;
+        }
+        let mut events = state
+            .events()
+            .iter()
+            .filter(|event| event.is_about(&recovery.by));
+        !events.any(|event| {
+            matches!(event.change, Change::Removed(_)) && event.time > recovery.epoch.time
+        })
     }
 
     fn has_removed(&self, node: NodeId) -> bool {

@@ -1,16 +1,17 @@
 //! When a node compares its epoch with other nodes: at its start, while it has no leader, and as the leader of a
 //! recovered cluster.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 
-use super::Recoveries;
 use super::exchange::Target;
-use swarmer_core::model::{Member, MemberStatus, Role, facts};
+use super::{ELSEWHERE, Recoveries, VERSION};
+use swarmer_core::model::{Member, MemberStatus, NodeId, Role, facts};
 use swarmer_core::plan::recovery::{Contact, Recovery, first_index};
 use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
 
@@ -54,7 +55,9 @@ impl Recoveries {
     /// The other servers, according to the state and to this node's credentials.
     fn servers(&self) -> BTreeSet<Target> {
         let (state, role) = (self.parts.store.state(), Role::Server);
-        let known = self.parts.leader.candidates().into_iter();
+        let elsewhere = self.parts.disk.read_versioned(ELSEWHERE, VERSION);
+        let elsewhere: BTreeMap<NodeId, SocketAddr> = elsewhere.ok().flatten().unwrap_or_default();
+        let known = self.parts.leader.candidates().into_iter().chain(elsewhere);
         let known = known.map(|(node, address)| Target {
             node,
             role,
