@@ -167,6 +167,16 @@ fn e2_old_servers_with_a_quorum_do_not_change_the_recovered_cluster() -> Result<
     s2.start()?;
     s3.start()?;
     wait_voters(&cluster, s1, 3)?;
+    for log in [s2.log(), s3.log()] {
+        let since_start = log.rsplit(" starts\n").next().unwrap_or_default();
+        let (before, _) = since_start
+            .split_once(SET_ASIDE)
+            .context("no state was set aside")?;
+        ensure!(
+            !before.contains("is a member"),
+            "the old state was used:\n{before}"
+        );
+    }
     cluster.wait("all nodes have the new history", WITHIN, || {
         for node in cluster.nodes() {
             ensure!(
