@@ -123,6 +123,11 @@ pub(super) fn prepare(cluster: &Cluster) -> Result<()> {
         &format!("echo second >rows; head -c {RANDOM_BYTES} /dev/urandom >random"),
     )?;
     swarmer(cluster, &format!("volume backup {VOLUME}"))?;
+    let kept = details(cluster)?["copies"].as_array().map_or(0, Vec::len);
+    ensure!(
+        kept >= 2,
+        "the first backup has expired, as it does if this machine's disk is over 80% full"
+    );
     swarmer(cluster, "status --wait-healthy --timeout 3m")?;
     until(cluster, "s1 has all blobs", || {
         let found = random_blobs(&cluster.node("s1").folder().join("registry"));

@@ -28,6 +28,8 @@ pub(super) fn adopt_and_restore(cluster: &Cluster, repository: &str, key: &str) 
     };
     ensure!(adopt(key)?.contains("volume files already uses that repository"));
     swarmer(cluster, "volume unpin files --yes")?;
+    ensure!(adopt(key)?.contains("the unpinned volume files would use that repository"));
+    swarmer(cluster, "volume forget files --yes")?;
     is_refused(
         cluster,
         &format!("volume backup renamed --to {repository}"),
