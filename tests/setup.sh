@@ -346,6 +346,8 @@ image)
     have partx util-linux
     have losetup mount
     have libvirtd libvirt-daemon-system
+    # libvirt needs dnsmasq for its networks, but its package only recommends it.
+    have dnsmasq dnsmasq-base
     have git git
     ;;
 terraform)
