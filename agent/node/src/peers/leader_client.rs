@@ -406,14 +406,14 @@ impl Leader for LeaderClient {
 
     fn contact(&self) -> Contact {
         let since = |at: Instant| clock::now().saturating_duration_since(at);
+        let confirmed = *self.confirmed.lock();
         let (leader, heard) = match &self.raft {
             Some(raft) if raft.is_leader() => (Some(raft.id()), raft.quorum_age()),
             Some(raft) => {
-                let heard = self.memory.heard();
                 // During an election raft knows no leader.
-                let leader = raft.leader().or(heard.map(|heard| heard.leader));
-                let age = heard.map_or(Duration::MAX, |heard| since(heard.at));
-                (leader, age)
+                let heard = self.memory.heard().map(|heard| heard.leader);
+                let at = self.memory.last_contact(confirmed);
+                (raft.leader().or(heard), at.map_or(Duration::MAX, since))
             }
             None => {
                 let servers = self.servers.read();
@@ -423,7 +423,7 @@ impl Leader for LeaderClient {
         };
         // A leader that has lost its quorum does not step down, and a follower without a quorum
         // goes on naming the dead leader.
-        let confirmed = since(self.confirmed.lock().unwrap_or(self.started));
+        let confirmed = since(confirmed.unwrap_or(self.started));
         match leader {
             Some(_) if confirmed < LOST => Contact { leader, age: heard },
             _ => Contact {

@@ -134,6 +134,14 @@ impl LeaderMemory {
         *self.heard_leader.lock()
     }
 
+    /// When this server last had a leader. If that was the server itself, it has no message from
+    /// one, and the answer is `confirmed`: the time at which a quorum last renewed its lease.
+    #[must_use]
+    pub fn last_contact(&self, confirmed: Option<Instant>) -> Option<Instant> {
+        let heard = self.heard().map(|heard| heard.at);
+        heard.or_else(|| self.inner.lock().term.and(confirmed))
+    }
+
     pub fn renew(
         &self,
         node: NodeId,

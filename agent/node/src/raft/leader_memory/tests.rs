@@ -59,6 +59,19 @@ fn l4_only_the_last_leader_counts_as_the_deposed_one() {
 }
 
 #[test]
+fn a_leader_that_steps_down_had_a_leader_until_its_last_quorum() {
+    let memory = LeaderMemory::default();
+    let confirmed = clock::now().checked_sub(Duration::from_secs(1));
+    assert_eq!(memory.last_contact(confirmed), None, "it never led");
+    memory.heard_from(id(2), 3);
+    memory.lead(4, [].into_iter(), id(1));
+    assert_eq!(memory.last_contact(None), None);
+    assert_eq!(memory.last_contact(confirmed), confirmed);
+    memory.heard_from(id(3), 5);
+    assert!(memory.last_contact(confirmed) > confirmed);
+}
+
+#[test]
 fn l4_silent_nodes_are_reported_only_for_the_requested_term() {
     let memory = LeaderMemory::default();
     memory.lead(4, [].into_iter(), id(1));
