@@ -430,17 +430,12 @@ fn over_https(project: &Project) -> Result<()> {
     let label = "--label-add swarmer.host=hello.example.com --label-add swarmer.port=80";
     let update = format!("docker service update -q -d {label} web");
     project.run(MACHINES[1].1, &update)?;
-    let ca = project.operator_file("ca.pem");
-    let page = wait::for_fact("curl gets the page over HTTPS", ACTS_WITHIN, || {
+    wait::for_fact("curl gets the page over HTTPS", ACTS_WITHIN, || {
         wait::briefly(Duration::from_secs(1));
-        let mut curl = project.command("curl")?;
-        curl.args(["-sS", "-m", "20", "--cacert"]).arg(&ca);
-        let resolve = format!("hello.example.com:443:{}", MACHINES[0].1);
-        process::run(curl.args(["--resolve", &resolve, "https://hello.example.com/"]))
-    })?;
-    eprintln!("    https://hello.example.com/: {page}");
-    ensure!(page.trim().len() == 12, "no container's name: {page}");
-    Ok(())
+        let page = project.https("hello.example.com", MACHINES[0].1)?;
+        ensure!(page.trim().len() == 12, "no container's name: {page}");
+        Ok(())
+    })
 }
 
 fn replace(project: &Project, settings: &[(&str, &str)]) -> Result<()> {

@@ -43,18 +43,14 @@ pub fn check_up(project: &Project, addresses: [&str; 3], image: &str) -> Result<
             serves(project, address, served)?;
         }
     }
-    let mut down = project.command("sh")?;
-    process::run(down.args(["-ec", "cd shop && \"$SWARMER\" down --volumes --yes"])).map(drop)
+    let down = ["down", "--name", "shop", "--volumes", "--yes"];
+    project.swarmer(&down).map(drop)
 }
 
 fn serves(project: &Project, address: &str, page: &str) -> Result<()> {
     wait::for_fact(&format!("{address} serves the shop"), SERVES_WITHIN, || {
         wait::briefly(Duration::from_secs(1));
-        let mut curl = project.command("curl")?;
-        curl.args(["-sS", "-m", "20", "--cacert"])
-            .arg(project.operator_file("ca.pem"))
-            .args(["--resolve", &format!("{HOST}:443:{address}")]);
-        let served = process::run(curl.arg(format!("https://{HOST}/")))?;
+        let served = project.https(HOST, address)?;
         ensure!(served.trim() == page.trim(), "{served}");
         Ok(())
     })

@@ -149,6 +149,15 @@ impl Project {
         Ok(command)
     }
 
+    /// Gets the page of `host` from the proxy at this address, and trusts only the cluster's CA.
+    pub fn https(&self, host: &str, address: &str) -> Result<String> {
+        let mut curl = self.command("curl")?;
+        curl.args(["-sS", "-m", "20", "--cacert"])
+            .arg(self.operator_file("ca.pem"))
+            .args(["--resolve", &format!("{host}:443:{address}")]);
+        process::run(curl.arg(format!("https://{host}/")))
+    }
+
     /// Runs a shell command as root in the machine at this address.
     pub fn run(&self, address: &str, script: &str) -> Result<String> {
         let mut ssh = self.ssh(address)?;
