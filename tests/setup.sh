@@ -124,6 +124,12 @@ docker_plugins() {
     from_conda compose docker-compose=5.5.1 docker-buildx=0.34.1
 }
 
+# moto simulates AWS, and vcsim simulates a vCenter.
+cloud_simulators() {
+    from_pip moto 'boto3, moto.server' 'moto[server]>=5.2.5,<6' boto3
+    go_install vcsim github.com/vmware/govmomi/vcsim@v0.46.3
+}
+
 # The programs of `make check` and `make lint`, and the packages that build the web UI.
 linters() {
     from_conda lint-conda cargo-deny=0.19.0 actionlint=1.7.12 shellcheck=0.11.0
@@ -352,6 +358,8 @@ image)
     ;;
 terraform)
     have go golang-go
+    have python3 python3
+    python3 -c 'import ensurepip' >/dev/null 2>&1 || want python3-venv
     # HashiCorp's own package; Debian has none.
     command -v terraform >/dev/null 2>&1 || missing="$missing terraform(1.9-or-later,from-HashiCorp)"
     ;;
@@ -380,13 +388,12 @@ all | programs)
     entry_app
     from_pip py-consul consul py-consul
     from_pip grpc grpc grpcio
-    from_pip moto 'boto3, moto.server' 'moto[server]>=5.2.5,<6' boto3
+    cloud_simulators
     docker_plugins
     from_npm playwright playwright-core 1.57.0
     from_npm socket.io socket.io 4.8.1
     from_npm npm-consul consul 2.0.1
-    # Debian 12's own Go is too old for these, so one is used where it is there. A simulated vCenter:
-    go_install vcsim github.com/vmware/govmomi/vcsim@v0.46.3
+    # Debian 12's own Go is too old for these, so one is used where it is there.
     # The OCI Distribution Specification's own tests.
     go_install conformance github.com/opencontainers/distribution-spec/conformance@v0.0.0-20260831232431-97274622c111
     # An S3 server that keeps objects as files and checks signatures.
@@ -403,6 +410,7 @@ docker-plugins)
     docker_plugins
     ;;
 terraform)
+    cloud_simulators
     # The oldest version that the module accepts.
     from_conda aws-provider terraform-provider-aws=4.9.0
     ;;
