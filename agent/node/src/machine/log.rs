@@ -109,7 +109,7 @@ impl io::Write for Line {
 #[derive(Debug, thiserror::Error)]
 pub enum FilterError {
     #[error(
-        "{0:?} is not a log filter: use error, warn, info, debug or trace, or a filter per module such as swarmer::dns=debug,info"
+        "{0:?} is not a log filter: use error, warn, info, debug or trace, or a filter per module such as swarmer::services=debug"
     )]
     Filter(String),
     /// Logging was not set up by us.
@@ -118,7 +118,8 @@ pub enum FilterError {
 }
 
 pub fn set_up(log: &Log) {
-    let (filter, handle) = reload::Layer::new(filter_for(log.level.as_str()));
+    let level = log.level.as_str().parse().unwrap_or(LevelFilter::INFO);
+    let (filter, handle) = reload::Layer::new(EnvFilter::new(directives_for(level)));
     let text = match log.format {
         LogFormat::Text => true,
         LogFormat::Json => false,
@@ -183,38 +184,35 @@ fn for_all_crates(filter: &str) -> String {
 fn asked_for(text: &str) -> Result<EnvFilter, FilterError> {
     let wrong = || FilterError::Filter(text.to_owned());
     let mut directives = Vec::new();
-    let mut is_for_all = false;
+    let mut level = None;
     for directive in text.split(',').map(str::trim) {
         let directive = match directive {
             "warning" => "warn",
             _ => directive,
         };
-        let is_level = !directive.is_empty() && directive.parse::<LevelFilter>().is_ok();
-        if !is_level && !directive.contains(['=', '[']) && !directive.starts_with("swarmer") {
-            return Err(wrong());
+        match directive.parse::<LevelFilter>() {
+            Ok(for_all) if !directive.is_empty() => level = Some(for_all),
+            _ if directive.contains(['=', '[']) || directive.starts_with("swarmer") => {
+                directives.push(directive);
+            }
+            _ => return Err(wrong()),
         }
-        is_for_all |= is_level;
-        directives.push(directive);
     }
-    match (&*directives, is_for_all) {
-        ([level @ ("error" | "warn" | "info" | "debug" | "trace")], _) => {
-            return Ok(filter_for(level));
-        }
-        (_, true) => {}
-        (_, false) => directives.push("info"),
-    }
+    // Of two directives for the same module, the later one counts.
+    let defaults = directives_for(level.unwrap_or(LevelFilter::INFO));
+    directives.insert(0, &defaults);
     EnvFilter::try_new(for_all_crates(&directives.join(","))).map_err(|_| wrong())
 }
 
 /// Our own lines at `level`, libraries' at a higher one: openraft logs a lot at `info`.
-fn filter_for(level: &str) -> EnvFilter {
-    let directives = match level {
-        "debug" | "trace" => {
+fn directives_for(level: LevelFilter) -> String {
+    match level {
+        LevelFilter::OFF => level.to_string(),
+        LevelFilter::DEBUG | LevelFilter::TRACE => {
             format!("{level},openraft=info,hyper=info,rustls=info,bollard=info,h2=info")
         }
         _ => format!("{level},openraft=error"),
-    };
-    EnvFilter::new(directives)
+    }
 }
 
 /// Changes the filter, if there is a new one, and returns the current one.
@@ -283,6 +281,18 @@ mod tests {
         ] {
             assert_eq!(most(text).as_deref(), level, "{text:?}");
         }
+    }
+
+    #[test]
+    fn a_filter_for_a_module_keeps_the_raft_library_quiet_unless_it_names_it() {
+        let raft = |text: &str| -> Vec<String> {
+            let filter = asked_for(text).unwrap().to_string();
+            let all = filter.split(',').map(str::to_owned);
+            all.filter(|one| one.starts_with("openraft")).collect()
+        };
+        assert_eq!(raft("swarmer::services=debug"), ["openraft=error"]);
+        assert_eq!(raft("swarmer::services=debug,info"), ["openraft=error"]);
+        assert_eq!(raft("openraft=debug,info"), ["openraft=debug"]);
     }
 
     #[test]

@@ -12,7 +12,7 @@ const PATH: &str = "/v1/swarmer/log-level";
 
 #[derive(Args)]
 pub(crate) struct Arguments {
-    /// New log level (error, warn, info, debug or trace), or a per-module filter such as swarmer::dns=debug,info. If omitted, the current level is printed
+    /// New log level (error, warn, info, debug or trace), or a per-module filter such as swarmer::services=debug. If omitted, the current level is printed
     filter: Option<String>,
 }
 
