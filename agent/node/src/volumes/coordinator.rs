@@ -17,8 +17,8 @@ use crate::store::report::Report;
 use swarmer_core::model::{NodeId, Topic, facts};
 use swarmer_core::plan::swarm::{NODES, Nodes};
 use swarmer_core::plan::volumes::{
-    self as plan, Failure, Holdings, Job, Kind, Node, PINS, Pins, Service, StrayTask, Volume,
-    Volumes, VolumesInput, groups, misuse, next,
+    self as plan, Failure, Holdings, Job, Kind, Node, PINS, Pins, Service, StrayTask, Volumes,
+    VolumesInput, groups, misuse, next,
 };
 use swarmer_runtime::pki::random;
 use swarmer_runtime::task::{self, AbortOnDrop, Looper, Next, Round, Shutdown, clock};
@@ -86,8 +86,7 @@ impl Coordinator {
             return Ok(());
         }
         self.expire_holdings(members, &services, pins);
-        let is_idle = |volume: &Volume| volume.job.is_none();
-        let mut idle = volumes.volumes.values().filter(|volume| is_idle(volume));
+        let mut idle = volumes.volumes.values().filter(|one| one.job.is_none());
         if idle.any(|volume| volume.home.is_none() || volume.wish.is_some()) {
             self.holdings.clear();
         }
@@ -99,12 +98,7 @@ impl Coordinator {
             nodes: &nodes,
             now: clock::unix_millis(),
         };
-        // The input lacks whatever a job has changed since this round began.
-        let is_at_rest = |name: &String| {
-            [recorded, &volumes]
-                .iter()
-                .all(|all| all.volumes.get(name).is_none_or(is_idle))
-        };
+        let is_at_rest = |name: &String| volumes.is_at_rest(name, recorded);
         for node in &listed {
             let stray = view.stray_labels(node, is_at_rest).into_iter();
             let stray: Vec<_> = stray.map(|name| (name, false)).collect();

@@ -201,6 +201,15 @@ impl Volumes {
         homes.map(|home| home.node).collect::<BTreeSet<_>>().len() > 1
     }
 
+    /// Whether a round may decide about the volume, if it began with the records `before`. The round's other input
+    /// lacks what a job has changed since then, and the options of a newer request, such as `--force`.
+    #[must_use]
+    pub fn is_at_rest(&self, name: &str, before: &Self) -> bool {
+        let [now, before] = [self, before].map(|all| all.volumes.get(name));
+        let [request, earlier] = [now, before].map(|volume| volume?.wish.as_ref());
+        request == earlier && now.iter().chain(&before).all(|one| one.job.is_none())
+    }
+
     /// Drops the jobs with these IDs. The next job repeats a request that is left. Without one, a move or a
     /// restore fails, because nothing else would tell the operator if its services never start.
     pub fn drop_jobs(&mut self, is_dropped: impl Fn(u64) -> bool, time: u64) {
@@ -257,5 +266,24 @@ impl Volumes {
                 volume.wish = Some(wish.clone());
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_request_that_arrives_during_a_round_waits_for_the_next_one() {
+        let mut idle = Volumes::default();
+        idle.volumes.insert("db".to_owned(), Volume::default());
+        assert!(idle.is_at_rest("db", &Volumes::default()), "a new volume");
+        let mut requested = idle.clone();
+        requested.ask("db", &VolumeRequest::Move(NodeId::from_u128(2)), 1);
+        assert!(!requested.is_at_rest("db", &idle));
+        assert!(requested.is_at_rest("db", &requested));
+        let mut busy = idle.clone();
+        busy.volumes.get_mut("db").unwrap().job = Some((Kind::Backup, 7));
+        assert!(!busy.is_at_rest("db", &idle) && !idle.is_at_rest("db", &busy));
     }
 }
