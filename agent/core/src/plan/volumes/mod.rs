@@ -69,5 +69,5 @@ pub use restores::{RESTORES, Restores, UndoPoint, UndoState};
 pub use separate_restore::{RestorePlan, RestoreProgress, SeparateRestore, check_separate_name};
 pub use stack_pins::StackPins;
 pub(crate) use summary::reported;
-pub use summary::{Summary, backup_group, backup_health, pinned};
+pub use summary::{Summary, backup_group, backup_health, pinned, refresh_pinned};
 pub use view::{Node, VolumesInput};

@@ -108,6 +108,15 @@ pub fn pinned(status: &ClusterStatus) -> Vec<Summary> {
     reported(status, facts::VOLUMES_PINNED)
 }
 
+/// Replaces the pinned volumes in the servers' reports, which are seconds old, with the recorded ones.
+pub fn refresh_pinned(status: &mut ClusterStatus, recorded: &Volumes) {
+    let fact = serde_json::json!(recorded.summaries()).to_string();
+    let members = status.members.iter_mut();
+    for reported in members.filter_map(|one| one.report.get_mut(facts::VOLUMES_PINNED)) {
+        reported.clone_from(&fact);
+    }
+}
+
 /// The problems of backups, by volume.
 #[must_use]
 pub fn backup_health(status: &ClusterStatus) -> BTreeMap<String, BackupHealth> {
@@ -125,7 +134,47 @@ pub(crate) fn reported<T: DeserializeOwned + Default>(status: &ClusterStatus, fa
 
 #[cfg(test)]
 mod tests {
+    use super::super::records::Home;
     use super::*;
+    use crate::model::MemberSummary;
+    use crate::plan::membership::removal::{Removal, price};
+
+    #[test]
+    fn a_volume_that_was_just_restored_elsewhere_is_not_lost_with_its_old_node() {
+        let on = |number: u128| {
+            let home = Home {
+                node: NodeId::from_u128(number),
+                name: format!("s{number}"),
+                mark: 1,
+            };
+            let volume = Volume {
+                home: Some(home),
+                ..Volume::default()
+            };
+            let mut all = Volumes::default();
+            all.volumes.insert("db".to_owned(), volume);
+            all
+        };
+        let reported = serde_json::json!(on(2).summaries()).to_string();
+        let server = |number: u128| MemberSummary {
+            id: NodeId::from_u128(number),
+            name: format!("s{number}"),
+            role: "server".to_owned(),
+            report: [(facts::VOLUMES_PINNED.to_owned(), reported.clone())].into(),
+            ..MemberSummary::default()
+        };
+        let mut status = ClusterStatus {
+            members: vec![server(1), server(2)],
+            ..ClusterStatus::default()
+        };
+        let is_lost = |status: &ClusterStatus, node: &str| {
+            let costs = price(status, node, &[], Removal::IsRemoved).costs;
+            costs.iter().any(|cost| cost.contains("Volume db is lost"))
+        };
+        assert!(is_lost(&status, "s2"));
+        refresh_pinned(&mut status, &on(1));
+        assert!(!is_lost(&status, "s2") && is_lost(&status, "s1"));
+    }
 
     #[test]
     fn volumes_that_are_linked_through_services_form_one_group() {

@@ -14,6 +14,7 @@ use swarmer_core::model::{
 use swarmer_core::plan::access::visibility::limit_status;
 use swarmer_core::plan::health;
 use swarmer_core::plan::services::failures;
+use swarmer_core::plan::volumes::{VOLUMES, refresh_pinned};
 use swarmer_core::state::State;
 use swarmer_runtime::task::clock;
 
@@ -21,11 +22,24 @@ use swarmer_runtime::task::clock;
 const PATIENCE: Duration = Duration::from_secs(3);
 
 pub(crate) async fn status(api: Api, request: Request) -> Outcome {
-    let mut status = cluster_status(&api).await;
+    let mut status = current_status(&api).await;
     if let Some(stack) = request.caller.deployer_stack() {
         limit_status(&mut status, stack, &*restricted::services(&api).await);
     }
     Ok(Reply::json(request.pretty(), &status))
+}
+
+/// The status on which an operator acts. With the reported volumes, it would advise restoring a volume that has just
+/// been restored. Alerts and metrics tolerate that delay, and save reading the large record of volumes.
+pub(super) async fn current_status(api: &Api) -> ClusterStatus {
+    let mut status = cluster_status(api).await;
+    if api.store().is_replica()
+        && let Ok((Some(recorded), _)) = VOLUMES.read(&api.store().state())
+    {
+        refresh_pinned(&mut status, &recorded);
+        status.findings = health::findings(&status);
+    }
+    status
 }
 
 pub(crate) async fn cluster_status(api: &Api) -> ClusterStatus {

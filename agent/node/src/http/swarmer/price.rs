@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::cluster_status::cluster_status;
+use super::cluster_status::{cluster_status, current_status};
 use crate::http::base::{Api, Problem, Request};
 use crate::peers::reach;
 use swarmer_core::model::Price;
@@ -14,7 +14,7 @@ use swarmer_core::state::State;
 const AGENTS_OWN: [&str; 2] = ["consul", "registry"];
 
 pub(crate) async fn of_removal(api: &Api, node: &str, how: Removal) -> Price {
-    let mut status = cluster_status(api).await;
+    let mut status = current_status(api).await;
     // A server that died a moment ago still has its lease.
     let answering = reach::answering(&status.members).await;
     for (member, answers) in status.members.iter_mut().zip(answering) {
