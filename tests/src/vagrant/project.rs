@@ -188,18 +188,20 @@ impl Project {
     fn ssh(&self, address: &str) -> Result<Command> {
         let folder = self.folder.path();
         let mut command = self.command("ssh")?;
-        command.args(["-q", "-i"]);
+        command.arg("-i");
         command.arg(folder.join("vagrant.d/insecure_private_key"));
-        // One connection for all commands: a handshake takes a second in an emulated machine.
+        // One connection for all commands. An emulated machine on a busy host can stall for many seconds.
         let socket = format!("ControlPath={}/ssh-%C", folder.display());
         for option in [
             "StrictHostKeyChecking=no",
             "UserKnownHostsFile=/dev/null",
             "BatchMode=yes",
             "ControlMaster=auto",
-            "ControlPersist=20",
+            "ControlPersist=300",
             "ServerAliveInterval=10",
-            "ConnectTimeout=10",
+            "ServerAliveCountMax=9",
+            "ConnectTimeout=90",
+            "LogLevel=ERROR",
             &socket,
         ] {
             command.args(["-o", option]);
