@@ -119,6 +119,11 @@ fn row_11_without_a_quorum_only_stale_reads_are_answered() -> Result<()> {
     let cluster = Cluster::of(3).workers(1).start()?;
     let w1 = cluster.node("w1");
     w1.kv_put("a", "1")?;
+    // The other two servers can acknowledge the write before s1 learns that it is committed.
+    cluster.wait("the surviving server has applied the write", SOON, || {
+        cluster.node("s1").http_get("/v1/kv/a?stale")?.ok()?;
+        Ok(())
+    })?;
     cluster.node("s2").kill()?;
     cluster.node("s3").kill()?;
     cluster.wait("reads fail for want of a leader", 2 * SOON, || {
