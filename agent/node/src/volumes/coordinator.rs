@@ -306,10 +306,7 @@ impl Round for Coordinator {
         let (recorded, index) = plan::VOLUMES.read_or_default(&state)?;
         self.seen = index;
         if index > 0 {
-            self.report.set(
-                facts::VOLUMES_PINNED,
-                json!(recorded.summaries()).to_string(),
-            );
+            self.report.set(facts::VOLUMES_PINNED, recorded.to_fact());
         }
         let (pins, pins_index) = PINS.read_or_default(&state)?;
         if pins_index > 0 {

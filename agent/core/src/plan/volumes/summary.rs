@@ -84,6 +84,12 @@ impl Volumes {
         let all = self.volumes.iter();
         all.map(|(name, one)| Summary::of(name, one)).collect()
     }
+
+    /// The value of [`facts::VOLUMES_PINNED`] in a server's report.
+    #[must_use]
+    pub fn to_fact(&self) -> String {
+        serde_json::json!(self.summaries()).to_string()
+    }
 }
 
 /// Returns `name` and the volumes that are backed up together with it, because they share services with it, directly
@@ -110,7 +116,7 @@ pub fn pinned(status: &ClusterStatus) -> Vec<Summary> {
 
 /// Replaces the pinned volumes in the servers' reports, which are seconds old, with the recorded ones.
 pub fn refresh_pinned(status: &mut ClusterStatus, recorded: &Volumes) {
-    let fact = serde_json::json!(recorded.summaries()).to_string();
+    let fact = recorded.to_fact();
     let members = status.members.iter_mut();
     for reported in members.filter_map(|one| one.report.get_mut(facts::VOLUMES_PINNED)) {
         reported.clone_from(&fact);
@@ -155,7 +161,7 @@ mod tests {
             all.volumes.insert("db".to_owned(), volume);
             all
         };
-        let reported = serde_json::json!(on(2).summaries()).to_string();
+        let reported = on(2).to_fact();
         let server = |number: u128| MemberSummary {
             id: NodeId::from_u128(number),
             name: format!("s{number}"),

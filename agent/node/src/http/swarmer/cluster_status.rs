@@ -32,17 +32,25 @@ pub(crate) async fn status(api: Api, request: Request) -> Outcome {
 /// The status on which an operator acts. With the reported volumes, it would advise restoring a volume that has just
 /// been restored. Alerts and metrics tolerate that delay, and save reading the large record of volumes.
 pub(super) async fn current_status(api: &Api) -> ClusterStatus {
-    let mut status = cluster_status(api).await;
+    let mut status = status_without_findings(api).await;
     if api.store().is_replica()
         && let Ok((Some(recorded), _)) = VOLUMES.read(&api.store().state())
     {
         refresh_pinned(&mut status, &recorded);
-        status.findings = health::findings(&status);
     }
-    status
+    with_findings(status)
 }
 
 pub(crate) async fn cluster_status(api: &Api) -> ClusterStatus {
+    with_findings(status_without_findings(api).await)
+}
+
+fn with_findings(mut status: ClusterStatus) -> ClusterStatus {
+    status.findings = health::findings(&status);
+    status
+}
+
+async fn status_without_findings(api: &Api) -> ClusterStatus {
     let state = api.store().state();
     if state.cluster().is_some() && api.store().contact().leader.is_none() {
         return view(
@@ -186,7 +194,7 @@ fn view(api: &Api, state: &State, report: &StatusReport, problem: Option<String>
         true => state.index(),
         false => report.applied.max(state.index()),
     };
-    let mut status = ClusterStatus {
+    ClusterStatus {
         cluster: state.cluster().map(|cluster| cluster.cluster.to_string()),
         stack: node.stack.to_string(),
         dc: node.dc.to_string(),
@@ -207,9 +215,7 @@ fn view(api: &Api, state: &State, report: &StatusReport, problem: Option<String>
         time: clock::unix_millis(),
         findings: Vec::new(),
         problem,
-    };
-    status.findings = health::findings(&status);
-    status
+    }
 }
 
 fn member_view(
