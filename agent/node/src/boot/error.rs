@@ -18,7 +18,7 @@ use swarmer_runtime::task::TaskFailure;
 #[derive(Debug, thiserror::Error)]
 pub enum AgentError {
     #[error(
-        "admin_network: this host has no address in {wanted} after {waited} s; its addresses are {found}"
+        "admin_network: this host has no address that matches {wanted} after {waited} s; its addresses are {found}"
     )]
     NoAddress {
         wanted: String,

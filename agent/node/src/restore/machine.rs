@@ -112,7 +112,7 @@ impl Machine {
         };
         let address = address.ok_or_else(|| {
             refused(format!(
-                "this machine has no address in {}: correct admin_network or --admin-network",
+                "this machine has no address that matches {}: correct admin_network or --admin-network",
                 config.admin_network
             ))
         })?;
