@@ -32,6 +32,7 @@ mod specs;
 mod stack_files;
 pub mod stack_images;
 mod stack_problems;
+mod stack_removal;
 mod stack_writes;
 mod stacks;
 mod surplus;

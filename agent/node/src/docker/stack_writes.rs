@@ -1,4 +1,4 @@
-//! Writes a stack into the Swarm, in an order in which each step is possible, and removes one.
+//! Writes a stack into the Swarm, in an order in which each step is possible.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -221,53 +221,6 @@ impl LocalEngine {
             if let Some(network) = lost {
                 self.make_network(stack, network, options).await?;
             }
-        }
-    }
-
-    /// Removes every object that has the stack's label. Volumes stay on their nodes.
-    pub async fn remove_stack(&self, name: &str) -> Result<Vec<String>, EngineError> {
-        let filter = with_label(STACK_LABEL, name);
-        let (mut removed, mut failed) = (Vec::new(), None);
-        for (act, kind) in [
-            ("service rm", "services"),
-            ("config rm", "configs"),
-            ("secret rm", "secrets"),
-            ("network rm", "networks"),
-        ] {
-            // The scheduler starts new runs for as long as their templates exist.
-            if kind == "configs" {
-                self.remove_runs(name).await?;
-            }
-            let all = self.get(act, &format!("/{kind}?filters={filter}")).await?;
-            for one in items(&all) {
-                let id = one["ID"].as_str().or_else(|| one["Id"].as_str());
-                let path = format!("/{kind}/{}", escape_path(id.unwrap_or_default()));
-                match self.ask(act, Request::delete(&path)).await {
-                    Ok(_) => {}
-                    Err(EngineError::Api { message, .. }) if message.contains("not found") => {
-                        continue;
-                    }
-                    Err(error) => {
-                        failed.get_or_insert(error);
-                        continue;
-                    }
-                }
-                let own = one["Spec"]["Name"]
-                    .as_str()
-                    .or_else(|| one["Name"].as_str());
-                removed.push(own.unwrap_or_default().to_owned());
-            }
-        }
-        if let Some(error) = failed {
-            return Err(error);
-        }
-        match removed.is_empty() {
-            true => Err(EngineError::Api {
-                act: "stack rm",
-                status: 404,
-                message: format!("there is no stack {name}"),
-            }),
-            false => Ok(removed),
         }
     }
 }
