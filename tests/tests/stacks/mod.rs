@@ -225,7 +225,10 @@ fn deploys_what_docker_stack_deploy_would() -> Result<()> {
 
     story.phase("without them, swarmer deploys the same");
     for (name, _) in files() {
-        docker(&["stack", "rm", name])?;
+        // Docker removes the networks without waiting for the tasks, and fails if a task still uses one.
+        cluster.wait("docker removes the stack", TAKES, || {
+            docker(&["stack", "rm", name])
+        })?;
     }
     cluster.wait("the stacks are gone", TAKES, || {
         same(&made(server)?, &before)
