@@ -100,7 +100,7 @@ pub enum Step {
     /// Join as a worker.
     Join(JoinOffer),
     Leave {
-        /// Although this deletes the Swarm: only if it is empty and this agent created it (S2).
+        /// Leave even if this deletes a manager's copy of the Swarm's state. Rule S2 lists the permitted cases.
         force: bool,
     },
     Promote(String),
