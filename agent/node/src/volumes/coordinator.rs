@@ -135,8 +135,8 @@ impl Coordinator {
         if !self.running.contains_key(&ticket) || self.labelling.contains_key(&ticket) {
             return;
         }
-        let mut volumes = view.volumes.volumes.clone();
-        volumes.retain(|name, volume| group.contains(name) && volume.ticket() == Some(ticket));
+        let mut volumes = view.volumes.select(group);
+        volumes.retain(|_, volume| volume.ticket() == Some(ticket));
         let work = Work {
             context: Arc::clone(&self.context),
             ticket,
@@ -229,8 +229,7 @@ impl Coordinator {
             let forced = group.intersection(&view.pins.forced_moves).cloned();
             pinning::end_forced_moves(&self.context.store, forced.collect()).await?;
         }
-        let (mut before, ticket) = (view.volumes.volumes.clone(), random::u64());
-        before.retain(|name, _| group.contains(name));
+        let (before, ticket) = (view.volumes.select(group), random::u64());
         let mut after = before.clone();
         for volume in after.values_mut() {
             match &decision {

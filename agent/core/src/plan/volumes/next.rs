@@ -70,8 +70,8 @@ struct Group<'a> {
 
 #[must_use]
 pub fn next(view: &VolumesInput<'_>, names: &BTreeSet<String>) -> Next {
-    let recorded = view.volumes.volumes.iter();
-    let volumes = recorded.filter(|(name, _)| names.contains(*name));
+    let recorded = |name| view.volumes.volumes.get_key_value::<String>(name);
+    let volumes = names.iter().filter_map(recorded);
     let volumes = volumes.map(|(name, one)| (name.as_str(), one)).collect();
     let group = Group {
         view,

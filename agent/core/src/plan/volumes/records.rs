@@ -201,6 +201,13 @@ impl Volumes {
         homes.map(|home| home.node).collect::<BTreeSet<_>>().len() > 1
     }
 
+    /// Returns copies of the records of these volumes. A name without a record is left out.
+    #[must_use]
+    pub fn select(&self, names: &BTreeSet<String>) -> BTreeMap<String, Volume> {
+        let copy = |name: &String| Some((name.clone(), self.volumes.get(name)?.clone()));
+        names.iter().filter_map(copy).collect()
+    }
+
     /// Whether a round may decide about the volume, if it began with the records `before`. The round's other input
     /// lacks what a job has changed since then, and the options of a newer request, such as `--force`.
     #[must_use]
