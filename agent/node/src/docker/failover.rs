@@ -21,7 +21,7 @@ use swarmer_core::plan::swarm::{
     FailoverReason, PASSING, Replicas, ReplicatedService, TEMPORARY_REPLICAS, TemporaryReplicas,
     WantedTask, is_half_way, task_volumes_fact,
 };
-use swarmer_runtime::http_client::{escape, escape_path};
+use swarmer_runtime::http_client::{Request, escape, escape_path};
 use swarmer_runtime::task::clock;
 
 /// Swarm writes to a service that is being updated, and refuses whoever has read it earlier.
@@ -53,13 +53,18 @@ impl LocalEngine {
     }
 
     pub(super) async fn read_task_volumes(&self) -> Result<String, EngineError> {
-        let containers = self.get("container ls", "/containers/json").await?;
-        let tasks = items(&containers).filter_map(|container| {
-            let service = container["Labels"][SERVICE_ID].as_str()?;
-            let has_volume = items(&container["Mounts"]).any(|mount| mount["Type"] == "volume");
-            Some((service, string(&container["Image"]), has_volume))
-        });
-        Ok(task_volumes_fact(tasks))
+        let request = Request::get("/containers/json");
+        let body = self.send("container ls", request).await?;
+        let fact = self.polled.task_volumes.parse(body, |body| {
+            let containers: Value = serde_json::from_slice(body).unwrap_or_default();
+            let tasks = items(&containers).filter_map(|container| {
+                let service = container["Labels"][SERVICE_ID].as_str()?;
+                let has_volume = items(&container["Mounts"]).any(|mount| mount["Type"] == "volume");
+                Some((service, string(&container["Image"]), has_volume))
+            });
+            Ok(task_volumes_fact(tasks))
+        })?;
+        Ok(String::clone(&fact))
     }
 
     /// Returns `false` if somebody else has changed or removed the service since the change was planned.
@@ -128,10 +133,29 @@ impl LocalEngine {
     }
 }
 
-/// The replicated services in Docker's raw list. bollard's types lack the previous specification.
-pub(super) fn replicated(services: &Value) -> Vec<ReplicatedService> {
-    let read = |service: &Value| ReplicatedService::read(service, is_old(&service["UpdatedAt"]));
-    items(services).filter_map(read).collect()
+/// The replicated services in Docker's raw list, each with the time of its last change. bollard's types lack the
+/// previous specification.
+#[derive(Default)]
+pub(super) struct ReplicatedServices(Vec<(ReplicatedService, Value)>);
+
+impl ReplicatedServices {
+    pub(super) fn read(services: &Value) -> Self {
+        let read = |service: &Value| {
+            let read = ReplicatedService::read(service, false)?;
+            Some((read, service["UpdatedAt"].clone()))
+        };
+        Self(items(services).filter_map(read).collect())
+    }
+
+    /// Returns the services as of now. A service becomes quiet with time, although its listing does not change.
+    pub(super) fn current(&self) -> Vec<ReplicatedService> {
+        let services = self.0.iter().map(|(service, updated)| {
+            let mut service = service.clone();
+            service.quiet = is_old(updated);
+            service
+        });
+        services.collect()
+    }
 }
 
 /// One of bollard's objects as Docker's JSON.

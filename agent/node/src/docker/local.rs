@@ -20,9 +20,10 @@ use parking_lot::Mutex;
 use serde_json::Value;
 
 use super::error::EngineError;
+use super::failover::ReplicatedServices;
 use super::polled::Polled;
 use super::specs::typed;
-use super::{Engine, NodeChange, failover, reach, read};
+use super::{Engine, NodeChange, reach, read};
 use swarmer_core::plan::docker::latency::{Latency, MAX_EXTRA_TIME};
 use swarmer_core::plan::proxy;
 use swarmer_core::plan::swarm::{
@@ -182,15 +183,17 @@ impl LocalEngine {
         }
     }
 
-    /// All services with their task counts, as raw JSON and as bollard's types.
-    async fn services_with_counts(&self) -> Result<Arc<(Value, Vec<Service>)>, EngineError> {
+    /// All services with their task counts, as failover needs them and as bollard's types.
+    async fn services_with_counts(
+        &self,
+    ) -> Result<Arc<(ReplicatedServices, Vec<Service>)>, EngineError> {
         let act = "service ls";
         let listing = self.send(act, Request::get("/services?status=true"));
         let body = self.within(act, QUORUM_TIMEOUT, listing).await??;
         self.polled.services_with_counts.parse(body, |body| {
             let raw: Value = serde_json::from_slice(body).unwrap_or_default();
             let services = typed(act, &raw)?;
-            Ok((raw, services))
+            Ok((ReplicatedServices::read(&raw), services))
         })
     }
 
@@ -310,11 +313,11 @@ impl Engine for LocalEngine {
                 })
                 .await?;
             let listed = self.services_with_counts().await?;
-            let (raw, services) = &*listed;
+            let (for_failover, services) = &*listed;
             let mut view = read::swarm(swarm, nodes, services);
             self.count_tasks(&mut view).await?;
             let replicated = &mut view.failover.services;
-            *replicated = failover::replicated(raw);
+            *replicated = for_failover.current();
             self.find_surplus(services, replicated).await?;
             Ok(view)
         })

@@ -143,13 +143,10 @@ impl LocalEngine {
         is_of_interest: impl Fn(&str) -> bool,
     ) -> Result<Vec<Service>, EngineError> {
         let body = self.send("service ls", Request::get("/services")).await?;
-        let listed = self.polled.services.list(body)?;
-        let all = listed
-            .iter()
-            .map(|one| (one, Service::of(&text(&one["Spec"]["Name"]), &one["Spec"])));
-        let all: Vec<_> = all
-            .filter(|(_, one)| !one.mounts.is_empty() || !one.pins.is_empty())
-            .collect();
+        let all = self
+            .polled
+            .services
+            .parse(body, |body| Ok(with_volumes(body)))?;
         let is_pinned = |name: &String| {
             is_of_interest(name) || all.iter().any(|(_, one)| one.pins.contains(name))
         };
@@ -167,11 +164,9 @@ impl LocalEngine {
         };
         let tasks = self.polled.tasks.list(tasks)?;
         let tasks = TasksByService::new(tasks.iter());
-        let services = all.into_iter().map(|(raw, service)| Service {
-            version: raw["Version"]["Index"].as_u64().unwrap_or(0),
-            created: unix_millis(&raw["CreatedAt"]),
+        let services = all.iter().map(|(raw, service)| Service {
             tasks: Tasks::of(raw, tasks.of(raw)),
-            ..service
+            ..service.clone()
         });
         Ok(services.collect())
     }
@@ -227,4 +222,19 @@ impl LocalEngine {
         let pending = all.filter(|task| task["Status"]["State"] == "pending");
         Ok(pending.map(|task| text(&task["ID"])).collect())
     }
+}
+
+/// The services in Docker's listing that mount a volume or have its constraint, without their tasks.
+fn with_volumes(listing: &[u8]) -> Vec<(Value, Service)> {
+    let listed: Vec<Value> = serde_json::from_slice(listing).unwrap_or_default();
+    let all = listed.into_iter().map(|raw| {
+        let service = Service {
+            version: raw["Version"]["Index"].as_u64().unwrap_or(0),
+            created: unix_millis(&raw["CreatedAt"]),
+            ..Service::of(&text(&raw["Spec"]["Name"]), &raw["Spec"])
+        };
+        (raw, service)
+    });
+    all.filter(|(_, one)| !one.mounts.is_empty() || !one.pins.is_empty())
+        .collect()
 }

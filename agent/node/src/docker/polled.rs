@@ -11,13 +11,16 @@ use parking_lot::Mutex;
 use serde_json::Value;
 
 use super::error::EngineError;
+use super::failover::ReplicatedServices;
+use swarmer_core::plan::volumes;
 
 /// The last response to each listing that is polled often and grows with the number of services.
 #[derive(Default)]
 pub(super) struct Polled {
-    pub(super) services: LastResponse<Vec<Value>>,
-    pub(super) services_with_counts: LastResponse<(Value, Vec<Service>)>,
+    pub(super) services: LastResponse<Vec<(Value, volumes::Service)>>,
+    pub(super) services_with_counts: LastResponse<(ReplicatedServices, Vec<Service>)>,
     pub(super) tasks: LastResponse<Vec<Value>>,
+    pub(super) task_volumes: LastResponse<String>,
 }
 
 #[derive(Default)]

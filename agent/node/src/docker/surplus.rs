@@ -89,7 +89,7 @@ mod tests {
             "UpdatedAt": changed.format(&Rfc3339).unwrap(),
             "ServiceStatus": { "RunningTasks": 3, "DesiredTasks": 2 },
         });
-        let mut found = failover::replicated(&json!([service]));
+        let mut found = failover::ReplicatedServices::read(&json!([service])).current();
         let services = [serde_json::from_value(service).unwrap()];
         let engine = LocalEngine::new(&socket);
         engine.find_surplus(&services, &mut found).await.unwrap();

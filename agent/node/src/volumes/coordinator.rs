@@ -17,9 +17,10 @@ use crate::store::report::Report;
 use swarmer_core::model::{NodeId, Topic, facts};
 use swarmer_core::plan::swarm::{NODES, Nodes};
 use swarmer_core::plan::volumes::{
-    self as plan, Failure, Holdings, Job, Kind, Node, PINS, Pins, Service, StrayTask, Volumes,
-    VolumesInput, groups, misuse, next,
+    self as plan, Failure, Holdings, IdleRound, Job, Kind, Node, PINS, Pins, RecordIndexes,
+    Service, StrayTask, Volumes, VolumesInput, groups, misuse, next,
 };
+use swarmer_core::state::State;
 use swarmer_runtime::pki::random;
 use swarmer_runtime::task::{self, AbortOnDrop, Looper, Next, Round, Shutdown, clock};
 
@@ -30,12 +31,22 @@ const BELIEVED: Duration = Duration::from_mins(1);
 /// Backups share the network and the disks with services.
 const BACKUPS_AT_ONCE: usize = 2;
 
+/// The decoded records, which are only decoded again when their indexes change.
+#[derive(Default)]
+struct Records {
+    indexes: RecordIndexes,
+    volumes: Volumes,
+    pins: Pins,
+}
+
 pub(crate) struct Coordinator {
     context: Arc<Context>,
     report: Arc<Report>,
     watch: Watch,
-    /// The index of the record that the last round saw.
+    /// The index of the record of volumes that the last round saw, even if it could not be decoded.
     seen: u64,
+    records: Arc<Records>,
+    idle: Option<IdleRound>,
     /// The running jobs, by job ID.
     running: BTreeMap<u64, (Kind, AbortOnDrop)>,
     holdings: BTreeMap<NodeId, (Instant, Holdings)>,
@@ -54,6 +65,8 @@ impl Coordinator {
             context: Arc::new(context),
             report,
             seen: 0,
+            records: Arc::default(),
+            idle: None,
             running: BTreeMap::new(),
             holdings: BTreeMap::new(),
             started: BTreeMap::new(),
@@ -68,7 +81,31 @@ impl Coordinator {
         }
     }
 
-    async fn lead(&mut self, members: &Nodes, recorded: &Volumes, pins: &Pins) -> Result {
+    /// Reads the records, and reports them if they have changed.
+    fn read_records(&mut self, state: &State) -> Result<Arc<Records>> {
+        let indexes = [plan::VOLUMES.key(), PINS.key()].map(|key| index_of(state, &key));
+        self.seen = indexes[0];
+        if indexes != self.records.indexes {
+            let (volumes, index) = plan::VOLUMES.read_or_default(state)?;
+            if index > 0 {
+                self.report.set(facts::VOLUMES_PINNED, volumes.to_fact());
+            }
+            let (pins, index) = PINS.read_or_default(state)?;
+            if index > 0 {
+                let findings = json!(pins.findings(&volumes)).to_string();
+                self.report.set(plan::PIN_FINDINGS, findings);
+            }
+            self.records = Arc::new(Records {
+                indexes,
+                volumes,
+                pins,
+            });
+        }
+        Ok(Arc::clone(&self.records))
+    }
+
+    async fn lead(&mut self, members: &Nodes, records: &Records) -> Result {
+        let (recorded, pins) = (&records.volumes, &records.pins);
         let context = Arc::clone(&self.context);
         let is_recorded = |name: &str| recorded.volumes.contains_key(name);
         let services = context.engine.services_with_volumes(is_recorded).await?;
@@ -77,42 +114,69 @@ impl Coordinator {
             return Ok(());
         }
         let listed = context.engine.listed_nodes().await?;
-        let learn = |all: &mut Volumes| self.learn(all, &services, pins);
-        let volumes = record::change(&context.store, learn).await?;
-        // A volume that was recorded during this round needs the tasks of its services, which the next one reads.
-        let has_tasks =
-            |name: &String| is_recorded(name) || services.iter().any(|one| one.pins.contains(name));
-        if !volumes.volumes.keys().all(has_tasks) {
-            return Ok(());
-        }
         self.expire_holdings(members, &services, pins);
-        let mut idle = volumes.volumes.values().filter(|one| one.job.is_none());
-        if idle.any(|volume| volume.home.is_none() || volume.wish.is_some()) {
-            self.holdings.clear();
-        }
-        let nodes = self.survey(members, &listed).await;
+        let nodes = self.known_nodes(members, &listed);
         let view = VolumesInput {
-            volumes: &volumes,
+            volumes: recorded,
             pins,
             services: &services,
             nodes: &nodes,
             now: clock::unix_millis(),
         };
+        self.idle
+            .take_if(|idle| !idle.is_repeated_by(records.indexes, &listed, &view));
+        if self.idle.is_some() {
+            return self.watch_restores_and_tasks(&view).await;
+        }
+        self.decide(members, records, &services, &listed).await
+    }
+
+    async fn decide(
+        &mut self,
+        members: &Nodes,
+        records: &Records,
+        services: &[Service],
+        listed: &[Value],
+    ) -> Result {
+        let (recorded, pins) = (&records.volumes, &records.pins);
+        let context = Arc::clone(&self.context);
+        let learn = |all: &mut Volumes| self.learn(all, services, pins);
+        let volumes = record::change(&context.store, learn).await?;
+        // A volume that was recorded during this round needs the tasks of its services, which the next one reads.
+        let has_tasks = |name: &String| {
+            recorded.volumes.contains_key(name)
+                || services.iter().any(|one| one.pins.contains(name))
+        };
+        if !volumes.volumes.keys().all(has_tasks) {
+            return Ok(());
+        }
+        let mut idle = volumes.volumes.values().filter(|one| one.job.is_none());
+        if idle.any(|volume| volume.home.is_none() || volume.wish.is_some()) {
+            self.holdings.clear();
+        }
+        let nodes = self.survey(members, listed).await;
+        let view = VolumesInput {
+            volumes: &volumes,
+            pins,
+            services,
+            nodes: &nodes,
+            now: clock::unix_millis(),
+        };
         let is_at_rest = |name: &String| volumes.is_at_rest(name, recorded);
-        for node in &listed {
+        for node in listed {
             let stray = view.stray_labels(node, is_at_rest).into_iter();
             let stray: Vec<_> = stray.map(|name| (name, false)).collect();
             context.engine.label_volumes(node, &stray).await?;
         }
-        pinning::enforce(&context, &view).await?;
+        let is_enforced = pinning::enforce(&context, &view).await?;
         for name in &pins.unpinning {
-            pinning::continue_unpin(&context, &view, &listed, name).await?;
+            pinning::continue_unpin(&context, &view, listed, name).await?;
         }
         let is_unpinning = |name: &String| {
             pins.unpinning.contains(name)
                 && volumes.volumes.get(name).is_some_and(|one| !one.stopped)
         };
-        let mut all = groups(volumes.volumes.keys(), &services);
+        let mut all = groups(volumes.volumes.keys(), services);
         // The group with the oldest backup comes first.
         let newest = |name: &String| Some(volumes.volumes.get(name)?.copies.last()?.time);
         all.sort_by_key(|group| group.first().and_then(newest));
@@ -123,8 +187,17 @@ impl Coordinator {
                 self.label_during_backup(&view, &group);
             }
         }
-        self.separate_restores.start(&context, &view).await?;
-        self.waiting.look(&context.engine, &view).await
+        if is_enforced {
+            self.idle = IdleRound::of(records.indexes, listed, &view);
+        }
+        self.watch_restores_and_tasks(&view).await
+    }
+
+    /// Starts restores into separate volumes, and restarts pending tasks. An idle round needs this too, because it
+    /// depends on another record and on the clock.
+    async fn watch_restores_and_tasks(&mut self, view: &VolumesInput<'_>) -> Result {
+        self.separate_restores.start(&self.context, view).await?;
+        self.waiting.look(&self.context.engine, view).await
     }
 
     /// Lets a service that is scaled up from 0 start while a backup, a check or a repair of its volumes runs.
@@ -152,7 +225,8 @@ impl Coordinator {
     }
 
     /// Forgets the holdings of the nodes on which a task has started, because Docker may have created an empty
-    /// directory for it, and of those on which a stray task is stopping.
+    /// directory for it, and of those on which a stray task is stopping. It also forgets old holdings, and those
+    /// of unreachable nodes.
     fn expire_holdings(&mut self, members: &Nodes, services: &[Service], pins: &Pins) {
         let (before, mut expired) = (std::mem::take(&mut self.started), BTreeSet::new());
         for Service { name, tasks, .. } in services {
@@ -165,9 +239,12 @@ impl Coordinator {
         let now = clock::unix_millis();
         let recent = strays.filter(|(_, stray)| now.abs_diff(stray.time) < StrayTask::WATCHED);
         expired.extend(recent.map(|(node, _)| node));
-        self.holdings.retain(|id, _| {
+        let state = self.context.store.state();
+        self.holdings.retain(|id, (then, _)| {
             let node = members.nodes.get(id);
             node.is_none_or(|node| !expired.contains(&node.swarm))
+                && survey::is_reachable(&state, *id)
+                && then.elapsed() < BELIEVED
         });
     }
 
@@ -198,8 +275,7 @@ impl Coordinator {
     async fn survey(&mut self, members: &Nodes, listed: &[Value]) -> Vec<Node> {
         let state = self.context.store.state();
         let answers = |id: &NodeId| survey::is_reachable(&state, *id);
-        self.holdings
-            .retain(|id, (then, _)| answers(id) && then.elapsed() < BELIEVED);
+        self.holdings.retain(|id, _| answers(id));
         let all = members.nodes.keys().copied();
         let unknown: Vec<NodeId> = all
             .filter(|id| answers(id) && !self.holdings.contains_key(id))
@@ -211,8 +287,13 @@ impl Coordinator {
         });
         let found: Vec<_> = looks.buffer_unordered(32).collect().await;
         self.holdings.extend(found.into_iter().flatten());
+        self.known_nodes(members, listed)
+    }
+
+    /// The nodes with their cached holdings.
+    fn known_nodes(&self, members: &Nodes, listed: &[Value]) -> Vec<Node> {
         let cached = |id: NodeId| self.holdings.get(&id).map(|(_, found)| found.clone());
-        survey::nodes(&state, members, listed, cached)
+        survey::nodes(&self.context.store.state(), members, listed, cached)
     }
 
     /// Records the decision and starts its job, unless the volumes have changed in the meantime.
@@ -286,6 +367,10 @@ impl Coordinator {
     }
 }
 
+fn index_of(state: &State, key: &str) -> u64 {
+    state.internal(key).map_or(0, |(_, index)| index)
+}
+
 impl Round for Coordinator {
     type Error = VolumeError;
 
@@ -295,26 +380,17 @@ impl Round for Coordinator {
 
     async fn wake(&mut self) {
         let (store, key) = (&self.context.store, plan::VOLUMES.key());
-        while store.state().internal(&key).map_or(0, |(_, index)| index) == self.seen {
+        while index_of(&store.state(), &key) == self.seen {
             self.watch.changed().await;
         }
     }
 
     async fn round(&mut self) -> Result<Next> {
         let state = self.context.store.state();
-        let (recorded, index) = plan::VOLUMES.read_or_default(&state)?;
-        self.seen = index;
-        if index > 0 {
-            self.report.set(facts::VOLUMES_PINNED, recorded.to_fact());
-        }
-        let (pins, pins_index) = PINS.read_or_default(&state)?;
-        if pins_index > 0 {
-            let findings = json!(pins.findings(&recorded)).to_string();
-            self.report.set(plan::PIN_FINDINGS, findings);
-        }
+        let records = self.read_records(&state)?;
         let count = self.running.len();
         self.running.retain(|ticket, (_, job)| {
-            let mut all = recorded.volumes.values();
+            let mut all = records.volumes.volumes.values();
             !job.is_finished() && all.any(|volume| volume.ticket() == Some(*ticket))
         });
         self.labelling
@@ -329,7 +405,7 @@ impl Round for Coordinator {
             self.holdings.clear();
         }
         if leads {
-            Box::pin(self.lead(&members, &recorded, &pins)).await?;
+            Box::pin(self.lead(&members, &records)).await?;
         }
         Ok(Next::OnTick)
     }

@@ -149,7 +149,8 @@ pub(crate) async fn progress(
 }
 
 /// Records the review, so that the next leader knows of stray tasks too, and then adds the constraints.
-pub(super) async fn enforce(context: &Context, view: &VolumesInput<'_>) -> Result {
+/// Returns `false` if the next round must check that this has succeeded.
+pub(super) async fn enforce(context: &Context, view: &VolumesInput<'_>) -> Result<bool> {
     let Review {
         states,
         constraints,
@@ -164,7 +165,7 @@ pub(super) async fn enforce(context: &Context, view: &VolumesInput<'_>) -> Resul
             }
         });
         if recorded.await?.reviewed != states {
-            return Ok(());
+            return Ok(false);
         }
     }
     for service in view.services {
@@ -172,7 +173,7 @@ pub(super) async fn enforce(context: &Context, view: &VolumesInput<'_>) -> Resul
             set_pins(context, service, volumes, true).await;
         }
     }
-    Ok(())
+    Ok(constraints.is_empty())
 }
 
 /// A failure is tried again in the next round, and must not hold up other services.

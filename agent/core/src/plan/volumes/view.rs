@@ -15,7 +15,7 @@ use crate::plan::docker::json::string;
 use crate::plan::docker::placement::meets;
 
 /// A member whose engine is in the Swarm.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Node {
     pub id: NodeId,
     pub name: String,
