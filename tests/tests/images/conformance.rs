@@ -49,11 +49,11 @@ fn conforms(through: &str) -> Result<()> {
     };
     let (failed, skipped) = (count("FAIL."), count("Skip."));
     eprintln!("    {:?} passed", count("Pass."));
-    let end = said.find("Test results").unwrap_or_default();
+    let problems: Vec<&str> = said.lines().filter(|one| !one.ends_with("Pass")).collect();
     ensure!(
         (failed, skipped) == (Some(0), Some(0)) && output.status.success(),
         "{failed:?} failed, {skipped:?} skipped\n{}",
-        &said[..end]
+        problems.join("\n")
     );
     Ok(())
 }
