@@ -71,6 +71,12 @@ impl<T> Record<T> {
     pub fn key(&self) -> String {
         format!("{}{}", self.prefix, self.name)
     }
+
+    /// Returns the index of the record's last change without decoding it, or 0 if the record is absent.
+    #[must_use]
+    pub fn index(&self, state: &State) -> u64 {
+        state.internal(&self.key()).map_or(0, |(_, index)| index)
+    }
 }
 
 impl<T: Serialize> Record<T> {

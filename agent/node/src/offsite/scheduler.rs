@@ -37,7 +37,7 @@ pub(crate) struct Scheduler {
 }
 
 fn index(state: &State) -> u64 {
-    state.internal(&OFFSITE.key()).map_or(0, |(_, index)| index)
+    OFFSITE.index(state)
 }
 
 impl Scheduler {

@@ -56,8 +56,7 @@ pub(crate) struct BackupReporter {
 }
 
 fn indexes(state: &State) -> [u64; 2] {
-    [VOLUMES.key(), BACKUP_STATES.key()]
-        .map(|key| state.internal(&key).map_or(0, |(_, index)| index))
+    [VOLUMES.index(state), BACKUP_STATES.index(state)]
 }
 
 impl BackupReporter {

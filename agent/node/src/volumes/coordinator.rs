@@ -83,7 +83,7 @@ impl Coordinator {
 
     /// Reads the records, and reports them if they have changed.
     fn read_records(&mut self, state: &State) -> Result<Arc<Records>> {
-        let indexes = [plan::VOLUMES.key(), PINS.key()].map(|key| index_of(state, &key));
+        let indexes = [plan::VOLUMES.index(state), PINS.index(state)];
         self.seen = indexes[0];
         if indexes != self.records.indexes {
             let (volumes, index) = plan::VOLUMES.read_or_default(state)?;
@@ -367,10 +367,6 @@ impl Coordinator {
     }
 }
 
-fn index_of(state: &State, key: &str) -> u64 {
-    state.internal(key).map_or(0, |(_, index)| index)
-}
-
 impl Round for Coordinator {
     type Error = VolumeError;
 
@@ -379,8 +375,7 @@ impl Round for Coordinator {
     }
 
     async fn wake(&mut self) {
-        let (store, key) = (&self.context.store, plan::VOLUMES.key());
-        while index_of(&store.state(), &key) == self.seen {
+        while plan::VOLUMES.index(&self.context.store.state()) == self.seen {
             self.watch.changed().await;
         }
     }

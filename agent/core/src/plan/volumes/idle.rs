@@ -1,7 +1,7 @@
 //! Recognizes a round of the volume coordinator that would only repeat the previous one.
 //!
-//! The decisions about volumes compare every volume with every service, which is most of an idle leader's work.
-//! They depend on nothing but their input and the clock, so they need not be made again while both permit it.
+//! The decisions about volumes compare every volume with every service, which is costly in a large cluster.
+//! They depend only on their input and the clock, so a round skips them if the input is unchanged and nothing is due.
 
 use serde_json::Value;
 
