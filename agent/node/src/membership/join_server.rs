@@ -71,9 +71,15 @@ enum Stage {
     Proven(Box<Joiner>),
 }
 
-/// Serves one join channel until it ends. `log`: which refusals are logged.
-pub async fn serve(host: Arc<dyn Host>, peer: Peer, incoming: Incoming, log: Arc<PeerLog>) {
-    let peer_address = peer.address;
+/// Serves one join channel until it ends. `current_host` returns the host that this server is at the moment, and `log`
+/// limits how many refusals are logged.
+pub async fn serve(
+    current_host: impl Fn() -> Arc<dyn Host> + Send + Sync + 'static,
+    peer: Peer,
+    incoming: Incoming,
+    log: Arc<PeerLog>,
+) {
+    let (peer_address, first_host) = (peer.address, current_host());
     let stage = Arc::new(Mutex::new(Stage::Fresh));
     let (messages, limits) = (Arc::new(AtomicUsize::new(0)), incoming.limits());
     let too_many = Arc::new(Notify::new());
@@ -88,15 +94,20 @@ pub async fn serve(host: Arc<dyn Host>, peer: Peer, incoming: Incoming, log: Arc
     };
     let end = Arc::clone(&too_many);
     let answers = incoming.answer(move |request| {
-        let (host, stage, peer) = (Arc::clone(&host), Arc::clone(&stage), peer.clone());
+        let (stage, peer) = (Arc::clone(&stage), peer.clone());
         let (log, limits) = (Arc::clone(&log), limits.clone());
         let is_proven = matches!(&*stage.lock(), Stage::Proven(_));
         if messages.fetch_add(1, Ordering::Relaxed) >= MAX_UNPROVEN && !is_proven {
             end.notify_one();
             return std::future::pending().boxed();
         }
+        let call = postcard::from_bytes(&request);
+        let host = match call {
+            // This server may have become a member since the channel was opened, and 0.1.0 retries on one channel.
+            Ok(JoinCall::Join(_)) => current_host(),
+            _ => Arc::clone(&first_host),
+        };
         async move {
-            let call = postcard::from_bytes(&request);
             let name = match (&call, &*stage.lock()) {
                 (Ok(JoinCall::Hello { name, .. }), _) => name.clone(),
                 (_, Stage::Challenged { joiner, .. } | Stage::Proven(joiner)) => {

@@ -138,7 +138,12 @@ impl Handler for RpcServer {
                 match (host, self.worker.get()) {
                     (Some(host), _) => {
                         let log = Arc::clone(&self.refusals);
-                        join_server::serve(host, peer, incoming, log).await
+                        let server = Arc::clone(&self);
+                        let current_host = move || {
+                            let current = server.host.read().clone();
+                            current.unwrap_or_else(|| Arc::clone(&host))
+                        };
+                        join_server::serve(current_host, peer, incoming, log).await
                     }
                     (None, Some(token)) => {
                         worker_join_server::serve(token.clone(), peer, incoming).await
@@ -378,3 +383,6 @@ impl Services {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;
