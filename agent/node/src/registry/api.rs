@@ -137,6 +137,8 @@ impl Images {
 
     /// Hidden rather than deleted: a push may just now refer to it, and it is found again if one does.
     async fn delete(&self, digest: &Digest) -> Answer {
+        // The client may have just deleted the manifest through another server.
+        self.index.refresh().await;
         if self.index.needed().contains(digest) {
             return Err(Refusal::in_use(digest));
         }

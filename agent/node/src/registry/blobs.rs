@@ -4,7 +4,7 @@
 //! then the folder is synced, and only then it counts.
 
 use std::cell::Cell;
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::fs::{self, File};
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
@@ -38,13 +38,23 @@ const HIDDEN: SystemTime = SystemTime::UNIX_EPOCH;
 pub(super) type Piece = io::Result<Bytes>;
 type Open = Arc<tokio::sync::Mutex<Option<Upload>>>;
 
+/// Why content is stored on this server.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Purpose {
+    /// A client or a repair is waiting for it.
+    Request,
+    /// It is replicated in the background, from a list of needed content that may be outdated by now.
+    Replication,
+}
+
 pub(super) struct Blobs {
     root: PathBuf,
     /// Locked: the folder is this server's alone.
     _only: File,
     open: Mutex<HashMap<Uuid, Open>>,
-    /// Held while content is marked as wanted, and while it is decided whether to delete it.
-    wanted: Mutex<()>,
+    /// The content that clients have deleted since [`Self::begin_replication`]. The lock is also held while content is
+    /// marked as wanted, and while it is decided whether to delete it.
+    deleted: Arc<Mutex<BTreeSet<Digest>>>,
 }
 
 fn sync_folder(path: &Path) -> io::Result<()> {
@@ -88,7 +98,7 @@ impl Blobs {
             root: root.to_owned(),
             _only: only,
             open: Mutex::default(),
-            wanted: Mutex::default(),
+            deleted: Arc::default(),
         })
     }
 
@@ -122,7 +132,7 @@ impl Blobs {
 
     /// The content's length. It is not deleted soon, since a push may refer to it.
     pub(super) fn want(&self, digest: &Digest) -> Option<u64> {
-        let _wanted = self.wanted.lock();
+        let _lock = self.deleted.lock();
         let (file, length) = self.get(digest)?;
         file.set_modified(clock::wall()).ok()?;
         Some(length)
@@ -131,13 +141,24 @@ impl Blobs {
     /// Nobody finds it any more, and it is deleted with the next cleaning, if nothing needs it then.
     /// Returns whether it was here.
     pub(super) fn hide(&self, digest: &Digest) -> bool {
+        let mut deleted = self.deleted.lock();
+        deleted.insert(digest.clone());
         let found = self.get(digest);
         found.is_some_and(|(file, _)| file.set_modified(HIDDEN).is_ok())
     }
 
+    /// Must be called before the list of needed content is read. [`Purpose::Replication`] then restores nothing that a
+    /// client deletes after this call.
+    pub(super) fn begin_replication(&self) {
+        self.deleted.lock().clear();
+    }
+
     /// Undoes [`Self::hide`]: something needs it. Returns whether it is here.
-    pub(super) fn reveal(&self, digest: &Digest) -> bool {
-        let _wanted = self.wanted.lock();
+    pub(super) fn reveal(&self, digest: &Digest, purpose: Purpose) -> bool {
+        let deleted = self.deleted.lock();
+        if purpose == Purpose::Replication && deleted.contains(digest) {
+            return false;
+        }
         let file = File::open(self.path(digest));
         file.is_ok_and(|file| file.set_modified(clock::wall()).is_ok())
     }
@@ -271,13 +292,19 @@ impl Blobs {
     }
 
     /// Makes content of a complete upload.
-    pub(super) async fn finish(&self, id: Uuid, digest: &Digest) -> io::Result<()> {
+    pub(super) async fn finish(
+        &self,
+        id: Uuid,
+        digest: &Digest,
+        purpose: Purpose,
+    ) -> io::Result<()> {
         let slot = self.open.lock().remove(&id);
         let known = match slot {
             Some(slot) => slot.lock().await.take(),
             None => None,
         };
         let (from, to, digest) = (self.upload_path(id), self.path(digest), digest.clone());
+        let deleted = Arc::clone(&self.deleted);
         blocking(move || {
             let mut upload = match known {
                 Some(upload) => upload,
@@ -288,7 +315,13 @@ impl Blobs {
                 let _ = fs::remove_file(&from);
                 return Err(error);
             }
+            let deleted = (purpose == Purpose::Replication).then(|| deleted.lock());
+            if deleted.as_ref().is_some_and(|all| all.contains(&digest)) {
+                let why = "a client deleted the blob during its replication";
+                return Err(io::Error::new(io::ErrorKind::NotFound, why));
+            }
             fs::rename(&from, &to)?;
+            drop(deleted);
             to.parent().map_or(Ok(()), sync_folder)
         })
         .await
@@ -310,7 +343,7 @@ impl Blobs {
         };
         let mut freed = 0;
         for digest in self.list()? {
-            let _wanted = self.wanted.lock();
+            let _lock = self.deleted.lock();
             let about = fs::metadata(self.path(&digest))?;
             if !is_needed(&digest) && is_old(&about) {
                 fs::remove_file(self.path(&digest))?;

@@ -11,7 +11,7 @@ use tokio::sync::mpsc::{self, Sender};
 use uuid::Uuid;
 
 use super::answer::Refusal;
-use super::blobs::Piece;
+use super::blobs::{Piece, Purpose};
 use super::images::Images;
 use super::peers::Peer;
 use swarmer_core::plan::registry::Digest;
@@ -19,6 +19,8 @@ use swarmer_runtime::task::clock;
 
 /// Pieces of a body that wait for a disk or another server.
 pub(super) const WAITING: usize = 32;
+/// The rate of background replication in bytes per second. Raft and the services use the same network and disks.
+const REPLICATION_RATE: u64 = 64 * 1024 * 1024;
 
 type Holdings = (Peer, BTreeMap<Digest, u64>);
 
@@ -65,7 +67,7 @@ impl Images {
         let wanted = self.peers.copies();
         let mut problem = io::Error::other("no other server answers");
         if !self.blobs.has(digest) {
-            match self.fetch(digest, u64::MAX).await {
+            match self.fetch(digest, Purpose::Request).await {
                 Ok(()) => copies += 1,
                 Err(error) => problem = error,
             }
@@ -93,8 +95,8 @@ impl Images {
         held.into_iter().flatten().collect()
     }
 
-    /// Gets a copy from another server or from the bucket, at most so many bytes a second.
-    pub(super) async fn fetch(&self, digest: &Digest, rate: u64) -> io::Result<()> {
+    /// Gets a copy from another server or from the bucket.
+    pub(super) async fn fetch(&self, digest: &Digest, purpose: Purpose) -> io::Result<()> {
         let mut problem = io::Error::new(io::ErrorKind::NotFound, "no other server has this blob");
         let servers = self
             .peers
@@ -106,7 +108,7 @@ impl Images {
             };
             let stored = match self.peers.read(&peer, digest, 0, *length).await {
                 Ok(answer) => {
-                    self.store_all(digest, pieces(answer.into_body()), rate)
+                    self.store_all(digest, pieces(answer.into_body()), purpose)
                         .await
                 }
                 Err(error) => Err(error),
@@ -119,7 +121,7 @@ impl Images {
         match &self.bucket {
             Some(bucket) if bucket.has(digest) => {
                 let found = bucket.get(digest).await?.map_err(io::Error::from);
-                self.store_all(digest, found, rate).await
+                self.store_all(digest, found, purpose).await
             }
             _ => Err(problem),
         }
@@ -129,13 +131,17 @@ impl Images {
         &self,
         digest: &Digest,
         body: impl Stream<Item = Piece> + Unpin,
-        rate: u64,
+        purpose: Purpose,
     ) -> io::Result<()> {
+        let rate = match purpose {
+            Purpose::Request => u64::MAX,
+            Purpose::Replication => REPLICATION_RATE,
+        };
         let (id, (sender, pieces)) = (Uuid::new_v4(), mpsc::channel(WAITING));
         let sending = send(body, vec![sender], rate);
         let (sent, stored) = tokio::join!(sending, self.blobs.append(id, 0, pieces));
         let done = match sent.and(stored) {
-            Ok(_) => self.blobs.finish(id, digest).await,
+            Ok(_) => self.blobs.finish(id, digest, purpose).await,
             Err(error) => Err(error),
         };
         if done.is_err() {

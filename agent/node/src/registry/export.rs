@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use serde_json::{Value, json};
 
-use super::blobs::blocking;
+use super::blobs::{Purpose, blocking};
 use super::images::Images;
 use super::index::{RESTIC, ResticFile};
 use super::upload::hash;
@@ -134,7 +134,7 @@ impl Images {
 
     /// Fetches a blob that only another server or the bucket has, unless that would fill the disk.
     async fn make_local(&self, digest: &Digest) -> io::Result<()> {
-        if self.blobs.has(digest) || self.blobs.reveal(digest) {
+        if self.blobs.has(digest) || self.blobs.reveal(digest, Purpose::Request) {
             return Ok(());
         }
         if self.blobs.is_low() {
@@ -142,7 +142,7 @@ impl Images {
                 "the leader's disk for images is too full to download them",
             ));
         }
-        self.fetch(digest, u64::MAX).await
+        self.fetch(digest, Purpose::Request).await
     }
 }
 

@@ -5,6 +5,7 @@ use std::io;
 
 use futures_util::StreamExt as _;
 
+use super::blobs::Purpose;
 use super::images::Images;
 use super::index::RESTIC;
 use crate::store::StoreError;
@@ -23,7 +24,9 @@ impl Images {
         digests: impl IntoIterator<Item = Digest>,
     ) -> Option<BTreeSet<Digest>> {
         let is_here = |digest: &Digest| {
-            self.blobs.has(digest) || self.in_bucket(digest).is_some() || self.blobs.reveal(digest)
+            self.blobs.has(digest)
+                || self.in_bucket(digest).is_some()
+                || self.blobs.reveal(digest, Purpose::Request)
         };
         let missing: Vec<Digest> = digests
             .into_iter()

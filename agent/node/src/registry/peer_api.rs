@@ -19,6 +19,7 @@ use uuid::Uuid;
 
 use super::answer::{Answer, Body, Refusal, full};
 use super::api::query;
+use super::blobs::Purpose;
 use super::copies::{WAITING, pieces, send};
 use super::images::Images;
 use super::manifests::MOST_BYTES;
@@ -46,7 +47,7 @@ impl Images {
             (&Method::GET, "blobs") => return self.local_blob(&digest(name)?, request.headers()),
             (&Method::POST, "has") => return self.has(request).await,
             _ if role != Role::Server => return Err(Refusal::method()),
-            (&Method::POST, "blobs") => self.fetch(&digest(name)?, u64::MAX).await?,
+            (&Method::POST, "blobs") => self.fetch(&digest(name)?, Purpose::Request).await?,
             (&Method::DELETE, "blobs") => {
                 let digest = digest(name)?;
                 if !self.blobs.hide(&digest) {
@@ -98,7 +99,7 @@ impl Images {
             Method::POST => {
                 let text = query.get("digest").map_or("", String::as_str);
                 let digest = Digest::parse(text).ok_or_else(|| Refusal::digest(text))?;
-                self.blobs.finish(id, &digest).await?;
+                self.blobs.finish(id, &digest, Purpose::Request).await?;
                 0
             }
             Method::DELETE => {

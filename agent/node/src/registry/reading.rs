@@ -15,7 +15,7 @@ use hyper::header::{CONTENT_LENGTH, CONTENT_RANGE, HeaderMap, RANGE};
 use hyper::{Response, StatusCode};
 
 use super::answer::{Answer, Body, BoxError, Refusal, head};
-use super::blobs::blocking;
+use super::blobs::{Purpose, blocking};
 use super::images::Images;
 use super::peers::{Peer, Peers};
 use swarmer_core::plan::registry::Digest;
@@ -109,16 +109,19 @@ impl Images {
         if let Some((found, length)) = self.blobs.get(digest) {
             return file(found, length, headers);
         }
-        if self.in_bucket(digest).is_some() && self.fetch(digest, u64::MAX).await.is_ok() {
+        if self.in_bucket(digest).is_some() && self.fetch(digest, Purpose::Request).await.is_ok() {
             return self.local_blob(digest, headers);
         }
-        match self.peers.blob(digest, headers).await {
-            // Somebody deleted it in the very moment in which a push referred to it.
-            Err(_) if self.index.needed().contains(digest) && self.blobs.reveal(digest) => {
-                self.local_blob(digest, headers)
+        let answer = self.peers.blob(digest, headers).await;
+        let is_needed = || self.index.needed().contains(digest);
+        if answer.is_err() && is_needed() {
+            // Either a client deleted the blob just when a push referred to it, or this server's state is outdated.
+            self.index.refresh().await;
+            if is_needed() && self.blobs.reveal(digest, Purpose::Request) {
+                return self.local_blob(digest, headers);
             }
-            answer => answer,
         }
+        answer
     }
 
     /// Small content, such as a manifest.

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 
-use super::blobs::blocking;
+use super::blobs::{Purpose, blocking};
 use super::images::Images;
 use swarmer_core::plan::registry::Digest;
 use swarmer_runtime::task::{Looper, Next, Round, Shutdown};
@@ -38,7 +38,7 @@ impl RereadLoop {
     /// If this fails, [`super::UpkeepLoop`] goes on with it.
     async fn replace(&self, digest: &Digest) {
         let fetched = tokio::select! {
-            fetched = self.images.fetch(digest, u64::MAX) => fetched,
+            fetched = self.images.fetch(digest, Purpose::Request) => fetched,
             () = self.shutdown.begun() => return,
         };
         match fetched {

@@ -9,6 +9,7 @@ use hyper::{Method, Request, Response, StatusCode};
 use serde_json::{Value, json};
 
 use super::answer::{Answer, Body, Refusal, full, head};
+use super::blobs::Purpose;
 use super::copies::pieces;
 use super::images::Images;
 use super::index::{RESTIC, ResticFile};
@@ -88,14 +89,15 @@ impl Images {
     ) -> Result<ResticFile, Refusal> {
         let digest = match named {
             Some(digest) => {
-                self.store_all(&digest, pieces(body), u64::MAX).await?;
+                self.store_all(&digest, pieces(body), Purpose::Request)
+                    .await?;
                 digest
             }
             None => {
                 let all = Limited::new(body, LONGEST_CONFIG).collect().await;
                 let all = all.map_err(Refusal::denied)?.to_bytes();
                 let digest = digest_of(&all, Algorithm::Sha256);
-                self.store_all(&digest, stream::iter([Ok(all)]), u64::MAX)
+                self.store_all(&digest, stream::iter([Ok(all)]), Purpose::Request)
                     .await?;
                 digest
             }

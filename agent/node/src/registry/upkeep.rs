@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::BoxFuture;
 
-use super::blobs::blocking;
+use super::blobs::{Purpose, blocking};
 use super::images::Images;
 use super::row;
 use crate::local_node::LocalNode;
@@ -28,8 +28,6 @@ const SOON: Duration = Duration::from_secs(5);
 const CLEAN_EVERY: Duration = Duration::from_mins(10);
 /// Content that was not written, requested or referenced for this long does not belong to a running push.
 const GRACE: Duration = Duration::from_hours(1);
-/// The replication rate in bytes per second. Raft and the services use the same network and disks.
-const RATE: u64 = 64 * 1024 * 1024;
 /// How long a stopping agent tries to leave the catalog.
 const LEAVE_WITHIN: Duration = Duration::from_secs(2);
 
@@ -101,7 +99,7 @@ impl UpkeepLoop {
         let missing = needed.iter().filter(|digest| !is_here(digest));
         // A blob that was deleted just when a push referred to it is only hidden.
         let missing: Vec<Digest> = missing
-            .filter(|digest| !images.blobs.reveal(digest))
+            .filter(|digest| !images.blobs.reveal(digest, Purpose::Replication))
             .cloned()
             .collect();
         let mut left = Missing {
@@ -111,7 +109,7 @@ impl UpkeepLoop {
         let begun = clock::now();
         for digest in &missing {
             let fetched = tokio::select! {
-                fetched = images.fetch(digest, RATE) => fetched,
+                fetched = images.fetch(digest, Purpose::Replication) => fetched,
                 () = self.shutdown.begun() => return left.count,
             };
             match fetched {
@@ -182,6 +180,7 @@ impl Round for UpkeepLoop {
         if let Err(error) = &imported {
             tracing::warn!(%error, "cannot import the images of the previous registry (CNCF Distribution)");
         }
+        self.images.blobs.begin_replication();
         if !self.images.index.refresh().await {
             // A record that this server has not received yet may need content that looks unused.
             return Ok(Next::After(AFTER_CHANGE));

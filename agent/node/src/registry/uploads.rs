@@ -13,7 +13,7 @@ use uuid::Uuid;
 
 use super::answer::{Answer, CONTENT_DIGEST, Refusal, head};
 use super::api::Query;
-use super::blobs::Piece;
+use super::blobs::{Piece, Purpose};
 use super::copies::{WAITING, pieces, send};
 use super::images::Images;
 use super::peers::Peer;
@@ -180,7 +180,7 @@ impl Images {
     pub(super) async fn finish(&self, upload: &Upload, digest: &Digest) -> Result<(), Refusal> {
         let finishing = upload.servers.iter().map(|server| async {
             if *server == self.peers.me() {
-                return self.blobs.finish(upload.id, digest).await;
+                return self.blobs.finish(upload.id, digest, Purpose::Request).await;
             }
             let peer = self.peers.get(*server)?;
             self.peers.finish(&peer, upload.id, digest).await

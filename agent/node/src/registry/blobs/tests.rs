@@ -3,8 +3,9 @@ use std::time::Duration;
 
 use swarmer_core::plan::registry::{Algorithm, Digest};
 use swarmer_runtime::task::clock;
+use uuid::Uuid;
 
-use super::Blobs;
+use super::{Blobs, Purpose};
 use crate::registry::upload::digest_of;
 
 const GRACE: Duration = Duration::from_hours(1);
@@ -44,8 +45,46 @@ fn i3_what_a_client_deletes_is_hidden_and_found_again_if_a_push_refers_to_it() {
         assert!(blobs.hide(digest));
         assert!(!blobs.has(digest));
     }
-    assert!(blobs.reveal(&referred));
+    assert!(blobs.reveal(&referred, Purpose::Request));
     assert_eq!(blobs.clean(|_| false, GRACE).unwrap(), 7);
     assert!(blobs.has(&referred));
-    assert!(!blobs.reveal(&deleted));
+    assert!(!blobs.reveal(&deleted, Purpose::Request));
+}
+
+/// Completes a transfer of the content, and returns whether clients find the content afterwards.
+async fn receive(blobs: &Blobs, text: &str, purpose: Purpose) -> bool {
+    let (id, digest) = (
+        Uuid::new_v4(),
+        digest_of(text.as_bytes(), Algorithm::Sha256),
+    );
+    fs::write(blobs.upload_path(id), text).unwrap();
+    let _ = blobs.finish(id, &digest, purpose).await;
+    blobs.has(&digest)
+}
+
+#[tokio::test]
+async fn a_running_replication_does_not_restore_what_a_client_has_deleted() {
+    let directory = tempfile::tempdir().unwrap();
+    let blobs = Blobs::open(directory.path()).unwrap();
+    let stored = store(&blobs, "stored", Duration::ZERO);
+    blobs.begin_replication();
+    assert!(blobs.hide(&stored));
+    assert!(!blobs.hide(&digest_of(b"in transfer", Algorithm::Sha256)));
+    assert!(!blobs.reveal(&stored, Purpose::Replication));
+    assert!(!receive(&blobs, "in transfer", Purpose::Replication).await);
+    assert!(receive(&blobs, "another blob", Purpose::Replication).await);
+
+    // The next list of needed content is newer than the deletions.
+    blobs.begin_replication();
+    assert!(blobs.reveal(&stored, Purpose::Replication));
+    assert!(receive(&blobs, "in transfer", Purpose::Replication).await);
+}
+
+#[tokio::test]
+async fn a_deleted_blob_can_be_pushed_again_during_a_replication() {
+    let directory = tempfile::tempdir().unwrap();
+    let blobs = Blobs::open(directory.path()).unwrap();
+    assert!(blobs.hide(&store(&blobs, "layer", Duration::ZERO)));
+    assert!(receive(&blobs, "layer", Purpose::Request).await);
+    assert!(receive(&blobs, "layer", Purpose::Replication).await);
 }
