@@ -57,6 +57,11 @@ if [ "$variant" = box ]; then
     chmod 440 /etc/sudoers.d/vagrant
     install -d -m 700 -o vagrant -g vagrant /home/vagrant/.ssh
     install -m 600 -o vagrant -g vagrant "$files/vagrant.pub" /home/vagrant/.ssh/authorized_keys
+    # Vagrant abandons logins while a machine boots slowly, and OpenSSH 9.8 and later then block its address. That
+    # protects nothing in a box whose key is public. Older versions do not know the option.
+    if /usr/sbin/sshd -G -o PerSourcePenalties=no >/dev/null 2>&1; then
+        echo 'PerSourcePenalties no' >/etc/ssh/sshd_config.d/vagrant.conf
+    fi
 fi
 
 echo "provision: initramfs and boot loader"
