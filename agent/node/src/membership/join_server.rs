@@ -71,8 +71,8 @@ enum Stage {
     Proven(Box<Joiner>),
 }
 
-/// Serves one join channel until it ends. `current_host` returns the host that this server is at the moment, and `log`
-/// limits how many refusals are logged.
+/// Serves one join channel until it ends. `current_host` returns the [`Host`] that answers requests, which is replaced
+/// when this server becomes a member. `log` limits how many refusals are logged.
 pub async fn serve(
     current_host: impl Fn() -> Arc<dyn Host> + Send + Sync + 'static,
     peer: Peer,
