@@ -168,7 +168,7 @@ bench: build
 soak: setup build
 	@tests/setup.sh programs
 	@tests/setup.sh soak
-	$(if $(OLD),tests/v0.2.0/build.sh)
+	$(if $(OLD),tests/fixtures/v0.2.0/build.sh)
 	@[ -x target/traefik/traefik ] || echo 'make soak: the Traefik test is skipped, because Traefik is not installed (install micromamba)'
 	SWARMER_BIN=$(abspath $(SWARMER)) SWARMER_NO_SKIP=1 SWARMER_ROUNDS=$(ROUNDS) \
 		cargo test --locked --test stories -- $(ONLY) --include-ignored --test-threads 1 --nocapture \

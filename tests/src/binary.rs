@@ -8,9 +8,9 @@ use anyhow::{Context, Result, bail};
 use crate::process;
 
 /// What is kept of version 0.1.0; its README says how it was made.
-pub const V0_1_0: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/v0.1.0");
+pub const V0_1_0: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/v0.1.0");
 /// The stored data of version 0.2.0; its README says how it was made.
-pub const V0_2_0: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/v0.2.0");
+pub const V0_2_0: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/v0.2.0");
 /// The shell writes the file: if this process had it open, a child that another thread starts might
 /// inherit that, and the file could not be run.
 const UNPACK: &str =
@@ -52,7 +52,7 @@ pub fn swarmer_0_1_0() -> Result<PathBuf> {
     Ok(program)
 }
 
-/// The program of version 0.2.0, which `tests/v0.2.0/build.sh` builds from git.
+/// The program of version 0.2.0, which `tests/fixtures/v0.2.0/build.sh` builds from git.
 pub fn swarmer_0_2_0() -> Result<PathBuf> {
     let program = target_directory()?.join("swarmer-0.2.0");
     if !program.is_file() {

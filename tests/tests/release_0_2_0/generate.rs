@@ -1,4 +1,4 @@
-//! Generates the stored data in `tests/v0.2.0` with the program of that release.
+//! Generates the stored data in `tests/fixtures/v0.2.0` with the program of that release.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -39,7 +39,7 @@ openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 7300 
 swarmer certificate put own.pem own.key";
 
 #[test]
-#[ignore = "rewrites tests/v0.2.0: see the README there"]
+#[ignore = "rewrites tests/fixtures/v0.2.0: see the README there"]
 fn fixture_of_release_0_2_0() -> Result<()> {
     let version = run(Command::new(binary::swarmer()?).arg("--version"))?;
     ensure!(

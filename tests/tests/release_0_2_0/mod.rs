@@ -1,4 +1,4 @@
-//! Compatibility with release 0.2.0: its stored data, its scripts and its interface. `tests/v0.2.0/README.md`
+//! Compatibility with release 0.2.0: its stored data, its scripts and its interface. `tests/fixtures/v0.2.0/README.md`
 //! describes the data.
 
 mod generate;

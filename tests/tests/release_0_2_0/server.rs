@@ -35,7 +35,7 @@ pub(super) fn needs() -> Vec<Need> {
     [lab::ENGINE_NEEDS, pebble::NEEDS, &programs].concat()
 }
 
-/// A file in `tests/v0.2.0`.
+/// A file in `tests/fixtures/v0.2.0`.
 pub(super) fn fixture(name: &str) -> PathBuf {
     Path::new(binary::V0_2_0).join(name)
 }

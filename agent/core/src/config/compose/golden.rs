@@ -1,4 +1,4 @@
-//! Whether files mean what `docker stack deploy` makes of them. `tests/compose` has its answers.
+//! Whether files mean what `docker stack deploy` makes of them. `tests/fixtures/compose` has its answers.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::{ComposeFile, Stack};
 
-const ANSWERS: &str = include_str!("../../../../../tests/compose/golden.jsonl");
+const ANSWERS: &str = include_str!("../../../../../tests/fixtures/compose/golden.jsonl");
 const FILE: &[u8] = b"A=1\nQ=\"x\"\n#c\n";
 
 /// What is read otherwise on purpose, and why.
