@@ -163,7 +163,7 @@ fix:
 bench: build
 	@tests/setup.sh bench
 	PATH="$(abspath target/bench-etcd):$(abspath target/bench-proxies/sbin):$$PATH:/usr/sbin:$(abspath target/consul):$(abspath target/bench-proxies/bin)" \
-		cargo run --release --locked -p swarmer-tests --bin bench -- $(BENCH)
+		cargo run --release --locked -p swarmer-benchmarks -- $(BENCH)
 
 soak: setup build
 	@tests/setup.sh programs

@@ -428,7 +428,7 @@ soak)
     ;;
 bench)
     from_go consul/consul github.com/hashicorp/consul@v1.12.9 build
-    set -- v3.7.5 "$here/tests/src/bin/bench/clients.go"
+    set -- v3.7.5 "$here/benchmarks/src/clients.go"
     pinned target/bench-etcd "$1 $(sha256sum <"$2")" etcd_and_clients "$@"
     from_conda bench-proxies nginx=1.31.1 traefik=3.6.12
     ;;
