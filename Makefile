@@ -69,7 +69,7 @@ ui: setup-lint
 	cd agent/ui && npm run build
 
 pictures: build
-	SWARMER_BIN=$(abspath $(SWARMER)) cargo test --locked --test stories ui::pictures -- --ignored
+	SWARMER_BIN=$(abspath $(SWARMER)) cargo test --locked --test integration ui::pictures -- --ignored
 	cp $(TARGET)/pictures/overview-*.png $(TARGET)/pictures/service-*.png $(TARGET)/pictures/deploy-*.png docs/pictures/
 
 # Each step is a separate make, so that its duration can be reported even if it fails. Incremental compilation would
@@ -141,7 +141,7 @@ unit:
 
 integration stories:
 	SWARMER_BIN=$(abspath $(DEBUG)) SWARMER_SKIPPED=$(abspath $(SKIPPED)) \
-		$(CARGO_TEST) --test stories -- --exact in_turns --ignored --nocapture
+		$(CARGO_TEST) --test integration -- --exact in_turns --ignored --nocapture
 
 # In CI, only the skips in .ci/skips.txt are accepted. This catches a package that tests/setup.sh does not install.
 report:
@@ -171,19 +171,19 @@ soak: setup build
 	$(if $(OLD),tests/fixtures/v0.2.0/build.sh)
 	@[ -x target/traefik/traefik ] || echo 'make soak: the Traefik test is skipped, because Traefik is not installed (install micromamba)'
 	SWARMER_BIN=$(abspath $(SWARMER)) SWARMER_NO_SKIP=1 SWARMER_ROUNDS=$(ROUNDS) \
-		cargo test --locked --test stories -- $(ONLY) --include-ignored --test-threads 1 --nocapture \
+		cargo test --locked --test integration -- $(ONLY) --include-ignored --test-threads 1 --nocapture \
 		$$([ -x target/traefik/traefik ] || echo --skip ::traefik::)
 	$(if $(OLD),SWARMER_BIN=$(abspath $(SWARMER)) SWARMER_NO_SKIP=1 SWARMER_ROUNDS=$(ROUNDS) SWARMER_OLD_RELEASE=0.2.0 \
-		cargo test --locked --test stories -- $(OLD) --include-ignored --test-threads 1 --nocapture \
+		cargo test --locked --test integration -- $(OLD) --include-ignored --test-threads 1 --nocapture \
 		--skip upgrade::package --skip upgrade::volumes --skip an_undo_names --skip an_image_whose --skip pinned_data_moves)
 	@# The tests that depend on the Docker Engine's behaviour run again with the host's older engine.
 	SWARMER_BIN=$(abspath $(SWARMER)) SWARMER_ENGINE=host \
-		cargo test --locked --test stories -- proxy::from_outside proxy::labels silent_nodes volumes:: --test-threads 1 --nocapture
+		cargo test --locked --test integration -- proxy::from_outside proxy::labels silent_nodes volumes:: --test-threads 1 --nocapture
 	@# They also run with Docker 28 and the containerd image store, which pushes, builds and lists images differently.
 	SWARMER_BIN=$(abspath $(SWARMER)) SWARMER_NO_SKIP=1 SWARMER_ENGINE=28 \
-		cargo test --locked --test stories -- $(ENGINE_TESTS) --test-threads 1 --nocapture
+		cargo test --locked --test integration -- $(ENGINE_TESTS) --test-threads 1 --nocapture
 	SWARMER_BIN=$(abspath $(SWARMER)) SWARMER_NO_SKIP=1 SWARMER_ENGINE=28 \
-		cargo test --locked --test stories -- images::engines --ignored --nocapture
+		cargo test --locked --test integration -- images::engines --ignored --nocapture
 
 deb: build
 	@packer/deb/build.sh $(SWARMER) $(IMAGES)
@@ -205,7 +205,7 @@ test-image: setup setup-image build packer
 	SWARMER_BIN=$(abspath $(SWARMER)) SWARMER_SKIPPED=$(abspath $(SKIPPED)) \
 		SWARMER_IMAGE=$(abspath $(IMAGES))/image.qcow2 SWARMER_ISO=$(abspath $(IMAGES))/image.iso \
 		SWARMER_BOX=$(abspath $(IMAGES))/libvirt.box \
-		cargo test --locked --test stories -- image:: vagrant:: --ignored --test-threads 1 --nocapture
+		cargo test --locked --test integration -- image:: vagrant:: --ignored --test-threads 1 --nocapture
 	@if [ -s $(SKIPPED) ]; then echo 'These checks were skipped:'; sed 's/^/  /' $(SKIPPED); fi
 
 setup-image:

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail};
 use harness::process::Process;
-use harness::wait::for_fact;
+use harness::wait::until;
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -120,7 +120,7 @@ impl Cluster {
 
     /// The position of the leader among the nodes.
     pub(crate) fn leader(&self) -> Result<usize> {
-        for_fact("there is a leader", Duration::from_secs(30), || {
+        until("there is a leader", Duration::from_secs(30), || {
             let node = self.nodes.last().context("no nodes")?;
             let text = http::ask(node.at(HTTP), "GET", "/v1/status/leader", "")?;
             let text: String = serde_json::from_str(&text)?;
@@ -137,13 +137,13 @@ impl Cluster {
     pub(crate) fn register(&self, index: usize) -> Result<()> {
         let node = &self.nodes[index];
         let body = r#"{"Name":"web","Port":80}"#;
-        for_fact("the service is registered", Duration::from_secs(30), || {
+        until("the service is registered", Duration::from_secs(30), || {
             http::ask(node.at(HTTP), "PUT", "/v1/agent/service/register", body)
         })?;
         for other in &self.nodes {
             let mut dns = Resolver::new(other.at(DNS), Duration::from_millis(200))?;
             let name = self.service("web");
-            for_fact("web is in DNS", Duration::from_secs(30), || {
+            until("web is in DNS", Duration::from_secs(30), || {
                 let found = dns.addresses(&name)?;
                 found
                     .contains(&node.address)
@@ -161,7 +161,7 @@ impl Cluster {
     /// Waits until every node has all nodes in its catalog.
     pub(crate) fn wait_for_members(&self) -> Result<()> {
         for node in &self.nodes {
-            for_fact(
+            until(
                 "all nodes are in the catalog",
                 Duration::from_secs(60),
                 || {

@@ -46,11 +46,11 @@ pub(crate) fn measure_disk(bench: &mut Bench) -> Result<()> {
     for _ in 0..bench.rounds {
         let folder = tempfile::tempdir()?;
         let job = "--name=log --rw=write --bs=400 --size=64m --fallocate=none --fdatasync=1 --runtime=1 --output-format=json";
-        let said = run(Command::new("fio")
+        let output = run(Command::new("fio")
             .args(job.split(' '))
             .current_dir(folder.path()))?;
-        let said: Value = serde_json::from_str(&said)?;
-        let rate = said["jobs"][0]["write"]["iops"]
+        let output: Value = serde_json::from_str(&output)?;
+        let rate = output["jobs"][0]["write"]["iops"]
             .as_f64()
             .context("fio tells no rate")?;
         let line = bench

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use harness::process::run;
-use harness::wait::for_fact;
+use harness::wait::until;
 
 use crate::cluster::{Cluster, DNS, Product};
 use crate::dns::Resolver;
@@ -64,7 +64,7 @@ pub(crate) fn measure(bench: &mut Bench) -> Result<()> {
             sizes::register(&server, NAMES)?;
         }
         let mut dns = Resolver::new(server.nodes[0].at(DNS), Duration::from_millis(200))?;
-        for_fact("it knows its names", Duration::from_secs(30), || {
+        until("it knows its names", Duration::from_secs(30), || {
             ensure!(dns.addresses(&server.service("s999"))?.len() == 1);
             Ok(())
         })?;
@@ -104,11 +104,11 @@ fn ask(server: &Cluster, length: Duration) -> Result<f64> {
     )?;
     let (address, seconds) = (server.nodes[0].address, length.as_secs_f64());
     let arguments = format!("-s {address} -p {DNS} -c 8 -q 100 -l {seconds} -d");
-    let said = run(Command::new("dnsperf")
+    let output = run(Command::new("dnsperf")
         .args(arguments.split(' '))
         .arg(file.path()))?;
-    let mut words = said
+    let mut words = output
         .split_whitespace()
         .skip_while(|word| *word != "NOERROR");
-    Ok(words.nth(1).with_context(|| said.clone())?.parse()?)
+    Ok(words.nth(1).with_context(|| output.clone())?.parse()?)
 }

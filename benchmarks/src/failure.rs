@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use harness::wait::for_fact;
+use harness::wait::until;
 use rustix::process::Signal;
 
 use crate::Bench;
@@ -159,7 +159,7 @@ fn writes_again(bench: &Bench, product: Product) -> Result<Duration> {
     cluster.nodes[leader].process.kill()?;
     let start = Instant::now();
     let address = cluster.nodes[other].at(HTTP);
-    for_fact("a write succeeds after the leader's death", TIMEOUT, || {
+    until("a write succeeds after the leader's death", TIMEOUT, || {
         http::ask(address, "PUT", "/v1/kv/again", "1").map(drop)
     })?;
     Ok(start.elapsed())

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
-use harness::wait::for_fact;
+use harness::wait::until;
 
 use crate::Bench;
 use crate::cluster::{Cluster, DNS, ETCD, HTTP, Product};
@@ -46,7 +46,7 @@ pub(crate) fn first_write(cluster: &Cluster) -> Result<Duration> {
         first_etcd_write(node.at(ETCD))?;
         return Ok(cluster.started.elapsed());
     }
-    for_fact("a write is acknowledged", TIMEOUT, || {
+    until("a write is acknowledged", TIMEOUT, || {
         let text = http::ask(node.at(HTTP), "PUT", "/v1/kv/first", "1")?;
         (text.trim() == "true").then_some(()).context(text)
     })?;
@@ -79,7 +79,7 @@ fn every_dns_answers(cluster: &Cluster) -> Result<Duration> {
     let name = format!("{}.node.{}", first.name, cluster.domain);
     for node in cluster.servers() {
         let mut dns = Resolver::new(node.at(DNS), Duration::from_millis(100))?;
-        for_fact("DNS answers", TIMEOUT, || {
+        until("DNS answers", TIMEOUT, || {
             let found = dns.addresses(&name)?;
             found
                 .contains(&first.address)

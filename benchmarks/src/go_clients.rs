@@ -6,7 +6,7 @@ use std::process::{Child, ChildStdout, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
-use harness::process::mortal;
+use harness::process::child_command;
 
 use crate::cluster::{Cluster, Product};
 use crate::load::{Outcome, Work};
@@ -37,7 +37,7 @@ impl GoClients {
             Work::Get => "get",
             Work::StaleGet => "stale-get",
         };
-        let mut command = mortal(program);
+        let mut command = child_command(program);
         command.args([protocol, work, &clients.to_string()]);
         command.args(cluster.addresses().iter().map(ToString::to_string));
         let child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();

@@ -8,7 +8,7 @@ use std::process::Command;
 use std::time::Instant;
 
 use anyhow::{Context as _, Result};
-use harness::process::{Process, mortal};
+use harness::process::{Process, child_command};
 use serde_json::json;
 use swarmer_launcher::{Ports, Role, Settings};
 use tempfile::TempDir;
@@ -114,7 +114,7 @@ pub(crate) fn start(product: Product, programs: &Programs, shape: Shape) -> Resu
 }
 
 fn spawn(program: &Path, plan: &Plan, log: &Path) -> Result<Process> {
-    let mut command = mortal(program);
+    let mut command = child_command(program);
     command.args(&plan.arguments);
     Process::spawn(&plan.name, command, log)
 }

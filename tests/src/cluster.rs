@@ -284,7 +284,7 @@ impl Cluster {
         within: Duration,
         look: impl FnMut() -> Result<T>,
     ) -> Result<T> {
-        wait::for_fact(fact, within, look)
+        wait::until(fact, within, look)
             .map_err(|error| anyhow::anyhow!("{error:#}\n{}", diagnosis::of(&self.nodes)))
     }
 

@@ -4,7 +4,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 const SEED: &str = "SWARMER_SEED";
 
-/// How many rounds of faults a story has: `SWARMER_ROUNDS`, or as many as usual.
+/// How many rounds of faults a test has: `SWARMER_ROUNDS`, or as many as usual.
 #[must_use]
 pub fn rounds(usual: u64) -> u64 {
     let given = std::env::var("SWARMER_ROUNDS").ok();

@@ -79,7 +79,7 @@ impl Client {
     }
 
     fn program(&self, act: &str) -> Command {
-        let mut command = process::mortal("python3");
+        let mut command = process::child_command("python3");
         command.args([PROGRAM, act]).arg(&self.ca).arg(&self.token);
         command.envs(&self.environment);
         command
@@ -88,7 +88,7 @@ impl Client {
     /// A curl command that requests `path` from the node's registry port, and fails on an HTTP error.
     #[must_use]
     pub fn curl(&self, node: &Node, path: &str) -> Command {
-        let mut curl = process::mortal("curl");
+        let mut curl = process::child_command("curl");
         curl.args(["-sS", "--fail-with-body", "--cacert"])
             .arg(&self.ca);
         curl.arg("-u").arg(format!("x:{}", self.token));
@@ -116,10 +116,10 @@ impl Client {
         let mut command = self.program("push");
         command.arg(name).args(addresses).stderr(Stdio::null());
         let mut process = Process::spawn_piped(name, command)?;
-        let said = process.child().stdout.take().context("no output")?;
+        let output = process.child().stdout.take().context("no output")?;
         let acknowledged = acknowledged.clone();
         thread::spawn(move || {
-            for line in BufReader::new(said).lines().map_while(Result::ok) {
+            for line in BufReader::new(output).lines().map_while(Result::ok) {
                 acknowledged.add(line);
             }
         });
@@ -146,7 +146,7 @@ impl Client {
 
 /// Fails unless the folder of a server's registry has all of these images.
 pub fn check_disk(images: &Acknowledged, folder: &std::path::Path) -> Result<()> {
-    let mut command = process::mortal("python3");
+    let mut command = process::child_command("python3");
     command.args([PROGRAM, "disk"]).arg(folder);
     run(&mut command, images)
 }

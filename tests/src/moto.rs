@@ -8,7 +8,7 @@ use anyhow::{Context, Result};
 
 use crate::binary;
 use crate::needs::Need;
-use crate::process::{self, Process, mortal};
+use crate::process::{self, Process, child_command};
 use crate::scratch::Scratch;
 use crate::wait;
 
@@ -36,10 +36,10 @@ impl Moto {
         let free = TcpListener::bind("127.0.0.1:0")?;
         let address = free.local_addr()?;
         drop(free);
-        let mut command = mortal(python()?.with_file_name("moto_server"));
+        let mut command = child_command(python()?.with_file_name("moto_server"));
         command.args(["-H", "127.0.0.1", "-p", &address.port().to_string()]);
         let server = Process::spawn("moto", command, &folder.path().join("moto.log"))?;
-        wait::for_fact("moto answers", STARTS_WITHIN, || {
+        wait::until("moto answers", STARTS_WITHIN, || {
             TcpStream::connect(address).context("connect to moto")
         })?;
         Ok(Self {
@@ -56,7 +56,7 @@ impl Moto {
 
     /// Runs a Python program with moto's URL as its first argument; returns its output.
     pub fn python(&self, program: &str) -> Result<String> {
-        let mut command = mortal(python()?);
+        let mut command = child_command(python()?);
         command.args(["-c", program, &self.url()]);
         process::run(&mut command)
     }

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use crate::binary;
 
-/// What a story may need beyond the agent.
+/// What a test may need beyond the agent.
 #[derive(Clone, Copy, Debug)]
 pub enum Need {
     /// Root, for namespaces, mounts and low ports.

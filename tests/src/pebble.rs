@@ -43,7 +43,7 @@ impl Pebble {
     pub fn start(cluster: &Cluster, hosts: &[&str], lifetime: Duration) -> Result<Self> {
         let directory = cluster.folder().join("pebble");
         fs::create_dir_all(&directory)?;
-        let mut openssl = process::mortal("sh");
+        let mut openssl = process::child_command("sh");
         process::run(
             openssl
                 .args(["-ec", SERVER_CERTIFICATE, "sh"])
@@ -70,7 +70,7 @@ impl Pebble {
         command.envs([("PEBBLE_VA_NOSLEEP", "1"), ("PEBBLE_WFE_NONCEREJECT", "0")]);
         let process = Process::spawn("pebble", command, &directory.join("log"))?;
         let root = directory.join("root.pem");
-        wait::for_fact("Pebble serves its root certificate", STARTS_WITHIN, || {
+        wait::until("Pebble serves its root certificate", STARTS_WITHIN, || {
             wait::briefly(Duration::from_millis(100));
             let mut curl = s1.command("curl");
             curl.args(["-sSf", "--noproxy", "*", "--cacert"]).arg(&ca);

@@ -12,12 +12,12 @@ use anyhow::{Context, Result};
 use swarmer_launcher::Block;
 
 use crate::lab::Machine;
-use crate::process::mortal;
+use crate::process::child_command;
 use crate::wait;
 
 /// On a cut link a connection attempt would otherwise take minutes.
 const CONNECT: Duration = Duration::from_secs(2);
-/// As long as a story takes on a busy machine.
+/// As long as a test takes on a busy machine.
 const FREE_WITHIN: Duration = Duration::from_secs(300);
 
 /// Claims loopback addresses for `nodes` nodes.
@@ -31,7 +31,7 @@ pub fn loopback(nodes: u8) -> Result<Block> {
 
 /// Claims the fixed addresses, which only one cluster at a time can have; waits for them.
 pub fn fixed(nodes: u8) -> Result<Block> {
-    wait::for_fact("the fixed addresses are free", FREE_WITHIN, || {
+    wait::until("the fixed addresses are free", FREE_WITHIN, || {
         Ok(Block::claim_fixed(nodes)?)
     })
 }
@@ -50,7 +50,7 @@ impl Place {
     #[must_use]
     pub fn command(&self, program: impl AsRef<OsStr>) -> Command {
         match self {
-            Self::Loopback => mortal(program),
+            Self::Loopback => child_command(program),
             Self::Machine(machine) => machine.command(program),
         }
     }
@@ -58,7 +58,7 @@ impl Place {
     /// The same for an agent. In a lab it may do no more than on a real node.
     pub fn agent(&self, program: impl AsRef<OsStr>) -> Result<Command> {
         match self {
-            Self::Loopback => Ok(mortal(program)),
+            Self::Loopback => Ok(child_command(program)),
             Self::Machine(machine) => machine.confined(program),
         }
     }

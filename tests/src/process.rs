@@ -16,7 +16,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use swarmer_launcher::log_to;
-pub use swarmer_launcher::{mortal, tail};
+pub use swarmer_launcher::{mortal as child_command, tail};
 
 use crate::wait;
 
@@ -53,7 +53,7 @@ fn spawn_for_life(command: Command) -> io::Result<Child> {
 }
 
 impl Process {
-    /// Starts `command` (made with [`mortal`]); what it prints is appended to `log`.
+    /// Starts `command` (made with [`child_command`]); what it prints is appended to `log`.
     pub fn spawn(name: &str, mut command: Command, log: &Path) -> Result<Self> {
         log_to(&mut command, log).with_context(|| format!("open the log {}", log.display()))?;
         writeln!(File::options().append(true).open(log)?, "--- {name} starts")?;
@@ -112,7 +112,7 @@ impl Process {
     /// Waits for the exit, at most `within`.
     pub fn exit(&mut self, within: Duration) -> Result<ExitStatus> {
         let (name, child) = (&self.name, &mut self.child);
-        wait::for_fact(&format!("{name} has exited"), within, || {
+        wait::until(&format!("{name} has exited"), within, || {
             match child.try_wait()? {
                 Some(status) => Ok(status),
                 None => bail!("it runs (pid {})", child.id()),
@@ -228,7 +228,7 @@ mod tests {
 
     fn sleeper(script: &str) -> Process {
         let log = tempfile::NamedTempFile::new().unwrap();
-        let mut command = mortal("sh");
+        let mut command = child_command("sh");
         command.args(["-c", script]);
         Process::spawn("sleeper", command, log.path()).unwrap()
     }
@@ -245,7 +245,7 @@ mod tests {
                 .lines()
                 .count()
         };
-        wait::for_fact(
+        wait::until(
             "both sleepers run",
             Duration::from_secs(5),
             || match living() {
@@ -255,7 +255,7 @@ mod tests {
         )
         .unwrap();
         drop(process);
-        wait::for_fact(
+        wait::until(
             "both sleepers are gone",
             Duration::from_secs(5),
             || match living() {
@@ -269,7 +269,7 @@ mod tests {
     #[test]
     fn a_child_outlives_the_thread_that_asked_for_it() {
         let mut process = thread::spawn(|| sleeper("exec sleep 60")).join().unwrap();
-        wait::that_it_stays("the child runs", Duration::from_millis(200), || {
+        wait::holds_for("the child runs", Duration::from_millis(200), || {
             if process.is_running() {
                 Ok(())
             } else {

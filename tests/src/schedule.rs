@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 
-use crate::process::{self, Process, mortal};
+use crate::process::{self, Process, child_command};
 use crate::scratch::Scratch;
 use crate::wait;
 
@@ -53,7 +53,7 @@ pub fn run_all(costs: &[Cost]) -> Result<()> {
         while let Some(at) = next(&waiting, load, LOAD_PER_CORE * cores) {
             let test = waiting.remove(at);
             load += test.cost.load;
-            let mut command = mortal(env::current_exe()?);
+            let mut command = child_command(env::current_exe()?);
             command.args(["--exact", &test.name, "--nocapture"]);
             let log = logs.path().join(test.name.replace("::", "."));
             let mut process = Process::spawn(&test.name, command, &log)?;
@@ -61,21 +61,21 @@ pub fn run_all(costs: &[Cost]) -> Result<()> {
             thread::spawn(move || {
                 let (took, ended) = wait::timed(|| process.exit(TAKES));
                 let passed = ended.is_ok_and(|status| status.success());
-                let said = process.log_end(usize::MAX);
+                let output = process.log_end(usize::MAX);
                 // Nobody listens any more if another test could not be started.
-                let _ = report.send((test, took, passed, said));
+                let _ = report.send((test, took, passed, output));
             });
         }
         if load == 0 {
             break;
         }
-        let (test, took, passed, said) = reports.recv()?;
+        let (test, took, passed, output) = reports.recv()?;
         load -= test.cost.load;
         let result = if passed { "ok" } else { "FAILED" };
         println!("{:5.0} s  {result:6}  {}", took.as_secs_f64(), test.name);
         if !passed {
-            println!("{said}");
-            failed.push(format!("{}\n{}", test.name, reason(&said)));
+            println!("{output}");
+            failed.push(format!("{}\n{}", test.name, reason(&output)));
         }
     }
     println!("{count} tests in {:.0} s", start.elapsed().as_secs_f64());
@@ -84,9 +84,9 @@ pub fn run_all(costs: &[Cost]) -> Result<()> {
 }
 
 /// The beginning of a failed test's error. It is repeated at the end, which is all that some logs keep.
-fn reason(said: &str) -> String {
+fn reason(output: &str) -> String {
     let is_before = |line: &&str| !line.starts_with("Error: ") && !line.contains("panicked at");
-    let lines = said.lines().skip_while(is_before);
+    let lines = output.lines().skip_while(is_before);
     let lines = lines.take_while(|line| !line.is_empty()).take(REASON);
     let lines: Vec<String> = lines.map(|line| format!("    {line}")).collect();
     lines.join("\n")
@@ -150,8 +150,8 @@ mod tests {
 
     #[test]
     fn the_reason_of_a_failure_is_its_error_without_the_logs() {
-        let said = "running 1 test\nError: no web;\nlast seen: 2\n\ns1 runs; its log ends:\n";
-        assert_eq!(reason(said), "    Error: no web;\n    last seen: 2");
+        let output = "running 1 test\nError: no web;\nlast seen: 2\n\ns1 runs; its log ends:\n";
+        assert_eq!(reason(output), "    Error: no web;\n    last seen: 2");
     }
 
     #[test]

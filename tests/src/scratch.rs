@@ -65,7 +65,7 @@ impl Drop for Scratch {
         }
         // Killed containers end a moment after their engine, and keep folders busy until then.
         let removed =
-            wait::for_fact(
+            wait::until(
                 "a test's folder can be removed",
                 BUSY,
                 || match std::fs::remove_dir_all(&self.path) {

@@ -45,16 +45,16 @@ impl SmtpServer {
         let directory = parent.join("smtp");
         fs::create_dir_all(&directory)?;
         process::run(
-            process::mortal("sh")
+            process::child_command("sh")
                 .args(["-ec", CERTIFICATES, "sh"])
                 .arg(&directory),
         )?;
-        let mut command = process::mortal("/usr/bin/python3");
+        let mut command = process::child_command("/usr/bin/python3");
         command
             .args(["-c", include_str!("smtp.py")])
             .arg(&directory);
         let process = Process::spawn("aiosmtpd", command, &directory.join("log"))?;
-        let ports = wait::for_fact("the SMTP server listens", STARTS_WITHIN, || {
+        let ports = wait::until("the SMTP server listens", STARTS_WITHIN, || {
             Ok(serde_json::from_slice(&fs::read(
                 directory.join("ports.json"),
             )?)?)

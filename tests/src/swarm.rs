@@ -104,7 +104,7 @@ fn describe(node: &Value) -> String {
         text(&node["Status"]["State"]),
         manager["Reachability"]
             .as_str()
-            .map_or(String::new(), |said| format!(", {said}")),
+            .map_or(String::new(), |output| format!(", {output}")),
         if manager["Leader"] == true {
             ", leader"
         } else {

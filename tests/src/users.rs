@@ -68,11 +68,11 @@ pub struct Outcomes {
     last: Instant,
 }
 
-/// Runs `story` while users work with `cluster`.
+/// Runs `test` while users work with `cluster`.
 pub fn while_used<T>(
     cluster: &Cluster,
     web: Web<'_>,
-    story: impl FnOnce(&Users<'_>) -> Result<T>,
+    test: impl FnOnce(&Users<'_>) -> Result<T>,
 ) -> Result<T> {
     let users = Users {
         cluster,
@@ -98,9 +98,9 @@ pub fn while_used<T>(
             })
         });
         scope.spawn(|| users.repeat(Work::Swarm, Role::Server, |node, _| users.list_swarm(node)));
-        // They must end even if the story fails or panics.
+        // They must end even if the test fails or panics.
         let _end = SetAtEnd(&users.over);
-        story(users)
+        test(users)
     })
 }
 

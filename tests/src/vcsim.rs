@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
-use crate::process::{self, Process, mortal};
+use crate::process::{self, Process, child_command};
 use crate::scratch::Scratch;
 use crate::{binary, wait};
 
@@ -36,7 +36,7 @@ impl Vcsim {
         let scratch = Scratch::new("vcsim")?;
         certify(scratch.path())?;
         let log = scratch.path().join("vcsim.log");
-        let mut command = mortal(binary::target_directory()?.join(PROGRAM));
+        let mut command = child_command(binary::target_directory()?.join(PROGRAM));
         command
             .args(["-l", "127.0.0.1:0", "-dc", "1", "-cluster", "0"])
             .args(["-vm", &machines.to_string()])
@@ -46,7 +46,7 @@ impl Vcsim {
             .arg("-tlskey")
             .arg(scratch.path().join("key.pem"));
         let process = Process::spawn("vcsim", command, &log)?;
-        let at = wait::for_fact("vcsim prints its address", STARTS_WITHIN, || {
+        let at = wait::until("vcsim prints its address", STARTS_WITHIN, || {
             let log = process.log_end(50);
             let url = log.split("GOVC_URL=").nth(1).context(log.clone())?;
             let host = url
@@ -115,7 +115,7 @@ impl Vcsim {
              <value xsi:type=\"xsd:string\">{address}</value></extraConfig></spec>"
         );
         self.change("ReconfigVM_Task", machine, &spec)?;
-        wait::for_fact("the guest reports its address", TASK_TAKES, || {
+        wait::until("the guest reports its address", TASK_TAKES, || {
             let reported = self.property(machine, "guest.ipAddress")?;
             ensure!(reported == address, "it reports {reported:?}");
             Ok(())
@@ -124,7 +124,7 @@ impl Vcsim {
 
     pub fn power_off(&self, machine: &str) -> Result<()> {
         self.change("PowerOffVM_Task", machine, "")?;
-        wait::for_fact("the machine is off", TASK_TAKES, || {
+        wait::until("the machine is off", TASK_TAKES, || {
             let state = self.property(machine, "runtime.powerState")?;
             ensure!(state == "poweredOff", "it is {state:?}");
             Ok(())

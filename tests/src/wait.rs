@@ -18,7 +18,7 @@ fn pause(check: Duration, waited: Duration) -> Duration {
 }
 
 /// Calls `look` until it returns `Ok`, and returns that. After `within` the last `Err` is in the error.
-pub fn for_fact<T>(fact: &str, within: Duration, mut look: impl FnMut() -> Result<T>) -> Result<T> {
+pub fn until<T>(fact: &str, within: Duration, mut look: impl FnMut() -> Result<T>) -> Result<T> {
     let start = Instant::now();
     loop {
         let (took, seen) = timed(&mut look);
@@ -36,11 +36,7 @@ pub fn for_fact<T>(fact: &str, within: Duration, mut look: impl FnMut() -> Resul
 }
 
 /// Fails as soon as `look` does within `during`: for conditions that must stay true.
-pub fn that_it_stays(
-    fact: &str,
-    during: Duration,
-    mut look: impl FnMut() -> Result<()>,
-) -> Result<()> {
+pub fn holds_for(fact: &str, during: Duration, mut look: impl FnMut() -> Result<()>) -> Result<()> {
     let start = Instant::now();
     while start.elapsed() < during {
         if let Err(seen) = look() {
@@ -55,7 +51,7 @@ pub fn that_it_stays(
 }
 
 /// Sleeps, where the test is about time ("a server starts a second late"), and prints why.
-pub fn a_while(why: &str, time: Duration) {
+pub fn sleep(why: &str, time: Duration) {
     eprintln!("    … {:.1} s: {why}", time.as_secs_f64());
     thread::sleep(time);
 }
@@ -79,7 +75,7 @@ mod tests {
 
     #[test]
     fn an_error_has_the_condition_and_what_was_seen_last() {
-        let failed: Result<()> = for_fact("the moon is blue", Duration::from_millis(20), || {
+        let failed: Result<()> = until("the moon is blue", Duration::from_millis(20), || {
             bail!("a white moon")
         });
         let text = failed.unwrap_err().to_string();
@@ -108,7 +104,7 @@ mod tests {
     #[test]
     fn a_wait_returns_the_first_success() {
         let mut looks = 0;
-        let found = for_fact("the third look succeeds", Duration::from_secs(5), || {
+        let found = until("the third look succeeds", Duration::from_secs(5), || {
             looks += 1;
             if looks < 3 {
                 bail!("look {looks}")

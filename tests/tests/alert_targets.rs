@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use harness::alert_receivers::{Kind, Receiver};
+use harness::phases::Phases;
 use harness::process::{output, printed, with_input};
 use harness::smtp::{self, SmtpServer, Tls};
-use harness::story::Story;
 use harness::{Cluster, needs};
 use serde_json::json;
 
@@ -96,13 +96,13 @@ fn every_kind_of_target_gets_a_test_message_and_keeps_its_url_secret() -> Result
     if !needs::met("every_kind_of_target_gets_a_test_message", smtp::NEEDS) {
         return Ok(());
     }
-    let story = Story::of("an operator adds alert targets, and tests them");
+    let phases = Phases::of("an operator adds alert targets, and tests them");
     let site = Site::start()?;
     let (server, [hook, chat, _]) = (site.cluster.node("s1"), &site.receivers);
     site.expect(&["test"], 0, "phone: delivered from s1")?;
     site.each_has_received(1)?;
 
-    story.phase("mistakes are explained");
+    phases.phase("mistakes are explained");
     site.expect(&["add", "hook", &hook.url()], 0, "Saved")?;
     site.expect(&["add", "hook", &chat.url()], 1, "--replace")?;
     site.expect(&["add", &hook.url(), "hook"], 2, "invalid name")?;
@@ -120,7 +120,7 @@ fn every_kind_of_target_gets_a_test_message_and_keeps_its_url_secret() -> Result
     site.check_mail_errors()?;
     site.each_has_received(1)?;
 
-    story.phase("the heartbeat's URL comes from standard input");
+    phases.phase("the heartbeat's URL comes from standard input");
     let monitor = Receiver::start(Kind::Heartbeat)?;
     let mut command = server.swarmer_as_root(&["alert", "heartbeat", "-"])?;
     let set = with_input(&mut command, format!("{}\n", monitor.url()).as_bytes())?;
@@ -128,7 +128,7 @@ fn every_kind_of_target_gets_a_test_message_and_keeps_its_url_secret() -> Result
     site.expect(&["test", "heartbeat"], 0, "delivered")?;
     ensure!(!monitor.received().is_empty());
 
-    story.phase("targets and the mute survive a restart");
+    phases.phase("targets and the mute survive a restart");
     site.expect(&["mute", "--for", "2h"], 0, "muted until")?;
     server.restart()?;
     site.cluster.wait_serving()?;
@@ -138,7 +138,7 @@ fn every_kind_of_target_gets_a_test_message_and_keeps_its_url_secret() -> Result
     site.expect(&["test", "hook"], 1, "does not exist")?;
     site.expect(&["ls", "--json"], 0, "ntfy")?;
 
-    story.phase("no URL is on the disk or in the log");
+    phases.phase("no URL is on the disk or in the log");
     let mut grep = server.command("grep");
     grep.args(["-rlsF", SECRET]).arg(server.settings().data_dir);
     let found = output(grep.arg(server.log_path()))?;

@@ -7,8 +7,8 @@ use anyhow::{Context as _, Result, ensure};
 use harness::alert_receivers::{Kind, Received, Receiver};
 use harness::faults::Faults;
 use harness::node::Node;
+use harness::phases::Phases;
 use harness::process::run;
-use harness::story::Story;
 use harness::{Cluster, wait};
 use serde_json::json;
 
@@ -60,7 +60,7 @@ fn is_in_time(message: &Received, since: Instant, limit: Duration) -> Result<()>
 
 #[test]
 fn a1_a2_an_outage_and_a_lost_quorum_are_reported_in_time() -> Result<()> {
-    let story = Story::of("a service goes down, the leader dies, and then the quorum is lost");
+    let phases = Phases::of("a service goes down, the leader dies, and then the quorum is lost");
     let cluster = Cluster::of(3).start()?;
     let (ops, broken) = (
         Receiver::start(Kind::Webhook)?,
@@ -73,10 +73,10 @@ fn a1_a2_an_outage_and_a_lost_quorum_are_reported_in_time() -> Result<()> {
     broken.answer_with(Some(503));
     let (leader, survivor) = (cluster.leader()?, cluster.follower()?);
 
-    story.phase("the service goes down, and the leader dies before it has sent the alert");
+    phases.phase("the service goes down, and the leader dies before it has sent the alert");
     let went_down = Instant::now();
     set_health(survivor, "checkout", "critical")?;
-    wait::a_while("the incident is pending", Duration::from_secs(20));
+    wait::sleep("the incident is pending", Duration::from_secs(20));
     let heartbeats = monitor.received().len();
     ensure!(
         heartbeats == 1,
@@ -91,7 +91,7 @@ fn a1_a2_an_outage_and_a_lost_quorum_are_reported_in_time() -> Result<()> {
         "{text}"
     );
 
-    story.phase("the second server dies");
+    phases.phase("the second server dies");
     set_health(survivor, "checkout", "passing")?;
     let mut running = cluster.servers().filter(|one| one.is_running());
     let second = running
@@ -102,7 +102,7 @@ fn a1_a2_an_outage_and_a_lost_quorum_are_reported_in_time() -> Result<()> {
     let quorum = receives(&cluster, &ops, "firing", QUORUM)?;
     is_in_time(&quorum, lost, QUORUM_LIMIT)?;
 
-    story.phase("the servers and the broken target return");
+    phases.phase("the servers and the broken target return");
     broken.answer_with(None);
     leader.start()?;
     second.start()?;
@@ -127,8 +127,8 @@ fn a1_a2_an_outage_and_a_lost_quorum_are_reported_in_time() -> Result<()> {
 #[test]
 #[ignore = "takes minutes: make soak"]
 fn a1_no_seeded_incident_is_unreported_while_leaders_are_killed() -> Result<()> {
-    let story =
-        Story::of("20 services go down one after another, and the leader is killed at random");
+    let phases =
+        Phases::of("20 services go down one after another, and the leader is killed at random");
     let mut faults = Faults::from_environment();
     let cluster = Cluster::of(3).workers(1).start()?;
     let ops = Receiver::start(Kind::Webhook)?;
@@ -136,18 +136,18 @@ fn a1_no_seeded_incident_is_unreported_while_leaders_are_killed() -> Result<()> 
     let mut incidents = Vec::new();
     for number in 0..20 {
         let service = format!("app{number}");
-        story.phase(&format!("{service} goes down"));
+        phases.phase(&format!("{service} goes down"));
         incidents.push((format!("{service} is down"), Instant::now()));
         set_health(cluster.node("w1"), &service, "critical")?;
-        wait::a_while(
+        wait::sleep(
             "a random pause",
             Duration::from_millis(faults.below(12_000)),
         );
         if faults.chance(50) {
             let leader = cluster.wait_leader(SOON)?;
-            story.phase(&format!("the leader {} is killed", leader.name()));
+            phases.phase(&format!("the leader {} is killed", leader.name()));
             leader.kill()?;
-            wait::a_while(
+            wait::sleep(
                 "the server is down",
                 Duration::from_millis(faults.below(6000)),
             );
@@ -163,11 +163,11 @@ fn a1_no_seeded_incident_is_unreported_while_leaders_are_killed() -> Result<()> 
         )?;
     }
 
-    story.phase("the services recover, and the leader is killed again");
+    phases.phase("the services recover, and the leader is killed again");
     for number in 0..incidents.len() {
         set_health(cluster.node("w1"), &format!("app{number}"), "passing")?;
     }
-    wait::a_while(
+    wait::sleep(
         "a random pause",
         Duration::from_millis(faults.below(20_000)),
     );
@@ -182,7 +182,7 @@ fn a1_no_seeded_incident_is_unreported_while_leaders_are_killed() -> Result<()> 
 #[test]
 #[ignore = "takes minutes: make soak"]
 fn a2_a_survivor_that_restarts_reports_and_resolves_the_lost_quorum() -> Result<()> {
-    let story = Story::of("all servers die, and one returns long before the others");
+    let phases = Phases::of("all servers die, and one returns long before the others");
     let cluster = Cluster::of(3).start()?;
     let ops = Receiver::start(Kind::Webhook)?;
     alert(&cluster, &["add", "ops", &ops.url()])?;
@@ -203,7 +203,7 @@ fn a2_a_survivor_that_restarts_reports_and_resolves_the_lost_quorum() -> Result<
         "a heartbeat was sent without a leader"
     );
 
-    story.phase("the survivor restarts again, and the others return");
+    phases.phase("the survivor restarts again, and the others return");
     first.kill()?;
     cluster.start_all()?;
     receives(&cluster, &ops, "resolved", QUORUM).map(drop)

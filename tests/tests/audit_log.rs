@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use harness::Cluster;
+use harness::phases::Phases;
 use harness::process::{output, run};
-use harness::story::Story;
 use serde_json::Value;
 
 const SOON: Duration = Duration::from_secs(30);
@@ -26,11 +26,11 @@ fn entries(cluster: &Cluster, kind: &str, text: &str) -> Result<Vec<Value>> {
 
 #[test]
 fn changes_are_recorded_with_their_sender_and_without_secrets() -> Result<()> {
-    let story = Story::of("an operator finds out who has changed the cluster");
+    let phases = Phases::of("an operator finds out who has changed the cluster");
     let cluster = Cluster::of(3).workers(1).start()?;
     let (s2, s3, w1) = (cluster.node("s2"), cluster.node("s3"), cluster.node("w1"));
 
-    story.phase("root creates a token, and pastes it where its ID belongs");
+    phases.phase("root creates a token, and pastes it where its ID belongs");
     let token = as_root(&cluster, "s2", &["token", "create", "worker"])?;
     let token = token.lines().next().context("no token was printed")?;
     let created = &entries(&cluster, "changes", "tokens/create")?[0];
@@ -48,7 +48,7 @@ fn changes_are_recorded_with_their_sender_and_without_secrets() -> Result<()> {
         "{refused}"
     );
 
-    story.phase("a worker reports its changes, and counts key writes");
+    phases.phase("a worker reports its changes, and counts key writes");
     as_root(&cluster, "w1", &["log-level", "info"])?;
     let changed = &entries(&cluster, "changes", "log-level")?[0];
     ensure!(changed["node"] == "w1", "{changed}");
@@ -63,7 +63,7 @@ fn changes_are_recorded_with_their_sender_and_without_secrets() -> Result<()> {
         Ok(())
     })?;
 
-    story.phase("without a quorum, a change is answered, listed and kept across a restart");
+    phases.phase("without a quorum, a change is answered, listed and kept across a restart");
     s2.kill()?;
     s3.kill()?;
     as_root(&cluster, "s1", &["log-level", "info"])?;

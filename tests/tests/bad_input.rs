@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use harness::cluster::{derive_token, new_token};
-use harness::story::Story;
+use harness::phases::Phases;
 use harness::{Cluster, Node, Role, disk, needs, wait};
 
 /// The exit code of a wrong configuration (sysexits' EX_CONFIG).
@@ -45,7 +45,7 @@ fn is_not_a_member(cluster: &Cluster, name: &str) -> Result<()> {
 
 #[test]
 fn a_wrong_file_is_refused_with_its_key_and_line() -> Result<()> {
-    let story = Story::of("a wrong file is refused with its key and line, and exit code 78");
+    let phases = Phases::of("a wrong file is refused with its key and line, and exit code 78");
     let cluster = Cluster::of(1).prepare()?;
     let node = cluster.node("s1");
     let good = node.settings().to_string();
@@ -82,7 +82,7 @@ fn a_wrong_file_is_refused_with_its_key_and_line() -> Result<()> {
         ("nothing", String::new(), vec!["the file is empty"]),
     ];
     for (what, text, texts) in cases {
-        story.phase(what);
+        phases.phase(what);
         node.start_with(&text)?;
         exits_with(node, EX_CONFIG, &texts).with_context(|| what.to_owned())?;
     }
@@ -91,8 +91,8 @@ fn a_wrong_file_is_refused_with_its_key_and_line() -> Result<()> {
 
 #[test]
 fn invalid_tokens_are_refused_at_the_start() -> Result<()> {
-    let story =
-        Story::of("invalid tokens are refused at the start, with the command that makes one");
+    let phases =
+        Phases::of("invalid tokens are refused at the start, with the command that makes one");
     let cluster = Cluster::of(1).prepare()?;
     let node = cluster.node("s1");
     let good = cluster.token().to_owned();
@@ -106,7 +106,7 @@ fn invalid_tokens_are_refused_at_the_start() -> Result<()> {
         ("mistyped", typo, "typ"),
         ("of the wrong role", worker, "swarmer token derive"),
     ] {
-        story.phase(what);
+        phases.phase(what);
         node.reconfigure(|settings| settings.token = token);
         node.start()?;
         let status = node.exit(EXITS_WITHIN)?;
@@ -123,7 +123,7 @@ fn invalid_tokens_are_refused_at_the_start() -> Result<()> {
 
 #[test]
 fn a_node_with_another_cluster_s_token_can_not_join() -> Result<()> {
-    let story = Story::of("a node with another cluster's token can't join, and logs why");
+    let phases = Phases::of("a node with another cluster's token can't join, and logs why");
     let cluster = Cluster::of(3).workers(1).prepare()?;
     for server in cluster.servers() {
         server.start()?;
@@ -133,14 +133,14 @@ fn a_node_with_another_cluster_s_token_can_not_join() -> Result<()> {
     let worker = cluster.node("w1");
     let other = derive_token(&foreign, Role::Worker)?;
     worker.reconfigure(|settings| settings.token = other);
-    story.phase("a worker with another cluster's token tries to join");
+    phases.phase("a worker with another cluster's token tries to join");
     worker.start()?;
     cluster.wait("it logs that its token is refused", EXITS_WITHIN, || {
         let log = worker.log().to_lowercase();
         ensure!(log.contains("token"), "{log}");
         Ok(())
     })?;
-    wait::that_it_stays("it is not a member", JOIN_TAKES, || {
+    wait::holds_for("it is not a member", JOIN_TAKES, || {
         is_not_a_member(&cluster, "w1")
     })?;
     ensure!(worker.kv_put("evil", "1").is_err(), "it can write");
@@ -150,27 +150,27 @@ fn a_node_with_another_cluster_s_token_can_not_join() -> Result<()> {
 
 #[test]
 fn the_error_names_a_port_in_use() -> Result<()> {
-    let story = Story::of("the error names a port in use, and the other nodes go on");
+    let phases = Phases::of("the error names a port in use, and the other nodes go on");
     let cluster = Cluster::of(3).workers(1).start()?;
     let node = cluster.node("w1");
     node.kill()?;
     let taken = TcpListener::bind(node.rpc_address())?;
-    story.phase(&format!("another program has {}", node.rpc_address()));
+    phases.phase(&format!("another program has {}", node.rpc_address()));
     node.start()?;
     exits_with(node, 1, &[&node.rpc_address().to_string(), "ss -ltnp"])?;
     cluster.still_serves()?;
     drop(taken);
-    story.phase("once the port is free the node comes back");
+    phases.phase("once the port is free the node comes back");
     node.start()?;
     cluster.wait_serving()
 }
 
 #[test]
 fn a_data_folder_of_another_cluster_is_refused() -> Result<()> {
-    let story = Story::of("a data folder of another cluster, or of a newer version, is refused");
+    let phases = Phases::of("a data folder of another cluster, or of a newer version, is refused");
     let ours = Cluster::of(1).start()?;
     let theirs = Cluster::of(1).workers(1).start()?;
-    story.phase("a member of one cluster gets the configuration of the other");
+    phases.phase("a member of one cluster gets the configuration of the other");
     let moved = theirs.node("w1");
     moved.kill()?;
     let (join, token) = (
@@ -183,14 +183,14 @@ fn a_data_folder_of_another_cluster_is_refused() -> Result<()> {
         settings.token = token;
     });
     moved.start()?;
-    wait::that_it_stays("it does not join", JOIN_TAKES, || {
+    wait::holds_for("it does not join", JOIN_TAKES, || {
         is_not_a_member(&ours, "w1")
     })?;
     moved.check_log()?;
     ours.still_serves()?;
     theirs.still_serves()?;
 
-    story.phase("another stack's name is refused at once, with the folder in the error");
+    phases.phase("another stack's name is refused at once, with the folder in the error");
     let node = ours.node("s1");
     node.kill()?;
     node.reconfigure(|settings| settings.stack = "other".to_owned());
@@ -198,7 +198,7 @@ fn a_data_folder_of_another_cluster_is_refused() -> Result<()> {
     let folder = node.settings().data_dir.display().to_string();
     exits_with(node, 78, &[&folder, "other"])?;
 
-    story.phase("a folder that a newer release wrote is refused, and left as it is");
+    phases.phase("a folder that a newer release wrote is refused, and left as it is");
     node.reconfigure(|settings| settings.stack = "test".to_owned());
     let version = node.settings().data_dir.join("version");
     let text = fs::read_to_string(&version)?;
@@ -218,10 +218,10 @@ fn a_full_disk_stops_one_server_and_no_acknowledged_write_is_lost() -> Result<()
     ) {
         return Ok(());
     }
-    let story = Story::of("a full disk stops one server, and no acknowledged write is lost");
+    let phases = Phases::of("a full disk stops one server, and no acknowledged write is lost");
     let cluster = Cluster::of(3).on_lossy_disks().start()?;
     let full = cluster.leader()?;
-    story.phase(&format!(
+    phases.phase(&format!(
         "the disk of {}, which leads, is full",
         full.name()
     ));
@@ -248,7 +248,7 @@ fn a_full_disk_stops_one_server_and_no_acknowledged_write_is_lost() -> Result<()
         "the log does not mention the missing space:\n{log}"
     );
     ensure!(!log.contains("panicked at"), "it panicked:\n{log}");
-    story.phase("the disk has space again: the server comes back with all acknowledged writes");
+    phases.phase("the disk has space again: the server comes back with all acknowledged writes");
     disk.set_capacity(None);
     if !full.is_running() {
         full.start()?;
@@ -263,7 +263,7 @@ fn a_full_disk_stops_one_server_and_no_acknowledged_write_is_lost() -> Result<()
 
 #[test]
 fn without_a_docker_engine_everything_else_works() -> Result<()> {
-    let story = Story::of("without a Docker Engine everything else works");
+    let phases = Phases::of("without a Docker Engine everything else works");
     let cluster = Cluster::of(1).prepare()?;
     let node = cluster.node("s1");
     node.reconfigure(|s| {
@@ -271,7 +271,7 @@ fn without_a_docker_engine_everything_else_works() -> Result<()> {
     });
     node.start()?;
     cluster.wait_serving()?;
-    story.phase("the cluster serves; the log must name the socket");
+    phases.phase("the cluster serves; the log must name the socket");
     cluster.wait("the log names the missing socket", EXITS_WITHIN, || {
         ensure!(
             node.log().contains("/nonexistent/docker.sock"),
@@ -285,7 +285,7 @@ fn without_a_docker_engine_everything_else_works() -> Result<()> {
 
 #[test]
 fn unreachable_addresses_in_join_do_not_prevent_the_cluster() -> Result<()> {
-    let story = Story::of("unreachable addresses in `join` do not prevent the cluster");
+    let phases = Phases::of("unreachable addresses in `join` do not prevent the cluster");
     let cluster = Cluster::of(3).workers(1).prepare()?;
     for node in cluster.nodes() {
         node.reconfigure(|settings| {
@@ -295,7 +295,7 @@ fn unreachable_addresses_in_join_do_not_prevent_the_cluster() -> Result<()> {
         node.start()?;
     }
     cluster.wait_serving()?;
-    story.phase("a worker alone logs that no server answers");
+    phases.phase("a worker alone logs that no server answers");
     let alone = Cluster::of(1).workers(1).prepare()?;
     let worker = alone.node("w1");
     worker.start()?;

@@ -8,11 +8,11 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use harness::Cluster;
 use harness::faults::Faults;
-use harness::story::Story;
+use harness::phases::Phases;
 
 #[test]
 fn garbage_on_every_port_does_no_harm() -> Result<()> {
-    let story = Story::of("garbage on every port does no harm");
+    let phases = Phases::of("garbage on every port does no harm");
     let mut faults = Faults::from_environment();
     let cluster = Cluster::of(3).registry().start()?;
     let node = cluster.node("s1");
@@ -24,7 +24,7 @@ fn garbage_on_every_port_does_no_harm() -> Result<()> {
         ("dns", ports.dns),
         ("registry", ports.registry),
     ] {
-        story.phase(what);
+        phases.phase(what);
         let to = SocketAddr::new(node.address(), port);
         for size in [1, 3, 100, 5_000, 300_000] {
             let bytes: Vec<u8> = (0..size)
@@ -46,7 +46,7 @@ fn garbage_on_every_port_does_no_harm() -> Result<()> {
             node.log()
         );
     }
-    story.phase("truncated and modified DNS queries");
+    phases.phase("truncated and modified DNS queries");
     let query = b"\x12\x34\x01\0\0\x01\0\0\0\0\0\0\x02s1\x04node\x03dev\x04test\0\0\x01\0\x01";
     for cut in 0..query.len() {
         node.place().udp(node.dns_address())?.send(&query[..cut])?;
@@ -63,7 +63,7 @@ fn garbage_on_every_port_does_no_harm() -> Result<()> {
 
 #[test]
 fn idle_connections_do_not_block_others() -> Result<()> {
-    let story = Story::of("five hundred idle connections do not block others");
+    let phases = Phases::of("five hundred idle connections do not block others");
     let cluster = Cluster::of(1).start()?;
     let node = cluster.node("s1");
     let ports = node.settings().ports;
@@ -75,7 +75,7 @@ fn idle_connections_do_not_block_others() -> Result<()> {
             }
         }
     }
-    story.phase(&format!("{} connections are open", held.len()));
+    phases.phase(&format!("{} connections are open", held.len()));
     node.kv_put("through", "the crowd")?;
     let dig = node.dig_with("s1.node.dev.test", "A", &["+tcp"])?;
     ensure!(dig.answers.len() == 1, "no answer over TCP:\n{}", dig.text);
@@ -84,15 +84,15 @@ fn idle_connections_do_not_block_others() -> Result<()> {
 
 #[test]
 fn oversized_requests_are_refused() -> Result<()> {
-    let story = Story::of("oversized requests are refused, and take no memory");
+    let phases = Phases::of("oversized requests are refused, and take no memory");
     let cluster = Cluster::of(1).start()?;
     let node = cluster.node("s1");
-    story.phase("a value of 512 KiB fits, one byte more does not");
+    phases.phase("a value of 512 KiB fits, one byte more does not");
     node.kv_put("big", vec![b'x'; 524_288])?;
     let answer = node.http_put("/v1/kv/big", vec![b'x'; 524_289])?;
     ensure!(answer.status == 413, "{}: {}", answer.status, answer.text());
     ensure!(answer.text().contains("too large"), "{}", answer.text());
-    story.phase("an endless header, and a body that never arrives");
+    phases.phase("an endless header, and a body that never arrives");
     let before = node.resident_memory()?;
     let mut stream = node.place().connect(node.http_address())?;
     stream.set_write_timeout(Some(Duration::from_secs(2)))?;

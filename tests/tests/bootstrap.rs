@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use harness::faults::Faults;
-use harness::story::Story;
+use harness::phases::Phases;
 use harness::wait;
 use harness::{Cluster, Node};
 
@@ -45,21 +45,21 @@ fn node_id(node: &Node) -> Result<String> {
 
 #[test]
 fn three_servers_and_a_worker_started_together_are_one_cluster() -> Result<()> {
-    let story = Story::of("three servers and a worker started together are one cluster");
+    let phases = Phases::of("three servers and a worker started together are one cluster");
     let cluster = Cluster::of(3).workers(1).start()?;
-    story.phase("the cluster serves");
+    phases.phase("the cluster serves");
     is_one_cluster(&cluster)
 }
 
 #[test]
 fn servers_that_start_in_any_order_and_late_are_one_cluster() -> Result<()> {
-    let story = Story::of("servers that start in any order and late are one cluster");
+    let phases = Phases::of("servers that start in any order and late are one cluster");
     let mut faults = Faults::from_environment();
     let cluster = Cluster::of(3).workers(1).prepare()?;
     for node in faults.shuffled(cluster.nodes().iter().collect()) {
-        story.phase(&format!("{} starts", node.name()));
+        phases.phase(&format!("{} starts", node.name()));
         node.start()?;
-        wait::a_while(
+        wait::sleep(
             "the next one is late",
             Duration::from_millis(faults.below(1500)),
         );
@@ -70,7 +70,7 @@ fn servers_that_start_in_any_order_and_late_are_one_cluster() -> Result<()> {
 
 #[test]
 fn b1_workers_found_by_discovery_do_not_count_as_servers() -> Result<()> {
-    let story = Story::of("workers found by discovery do not count as servers");
+    let phases = Phases::of("workers found by discovery do not count as servers");
     let cluster = Cluster::of(3).workers(4).prepare()?;
     let all: Vec<String> = cluster
         .nodes()
@@ -80,7 +80,7 @@ fn b1_workers_found_by_discovery_do_not_count_as_servers() -> Result<()> {
     for node in cluster.nodes() {
         node.reconfigure(|settings| settings.join.clone_from(&all));
     }
-    story.phase("every node has all seven addresses in `join`");
+    phases.phase("every node has all seven addresses in `join`");
     cluster.start_all()?;
     cluster.wait_serving()?;
     is_one_cluster(&cluster)
@@ -88,12 +88,12 @@ fn b1_workers_found_by_discovery_do_not_count_as_servers() -> Result<()> {
 
 #[test]
 fn no_cluster_forms_before_all_expected_servers_are_there() -> Result<()> {
-    let story = Story::of("no cluster forms before all expected servers are there");
+    let phases = Phases::of("no cluster forms before all expected servers are there");
     let cluster = Cluster::of(3).prepare()?;
-    story.phase("two of three start: fewer than `expect`, so they must wait");
+    phases.phase("two of three start: fewer than `expect`, so they must wait");
     cluster.node("s1").start()?;
     cluster.node("s3").start()?;
-    wait::that_it_stays(
+    wait::holds_for(
         "two of three servers form no cluster",
         FORMING_TAKES,
         || {
@@ -105,7 +105,7 @@ fn no_cluster_forms_before_all_expected_servers_are_there() -> Result<()> {
             Ok(())
         },
     )?;
-    story.phase("the third starts");
+    phases.phase("the third starts");
     cluster.node("s2").start()?;
     cluster.wait_serving()?;
     is_one_cluster(&cluster)
@@ -113,10 +113,10 @@ fn no_cluster_forms_before_all_expected_servers_are_there() -> Result<()> {
 
 #[test]
 fn a_single_server_is_a_cluster() -> Result<()> {
-    let story = Story::of("a single server is a cluster");
+    let phases = Phases::of("a single server is a cluster");
     let cluster = Cluster::of(1).workers(1).start()?;
     is_one_cluster(&cluster)?;
-    story.phase("it restarts alone, with its data");
+    phases.phase("it restarts alone, with its data");
     cluster.node("s1").kv_put("before", "the kill")?;
     cluster.node("s1").restart()?;
     cluster.wait("the key is there again", Duration::from_secs(10), || {
@@ -128,10 +128,10 @@ fn a_single_server_is_a_cluster() -> Result<()> {
 
 #[test]
 fn a_wiped_server_joins_and_never_forms_a_second_cluster() -> Result<()> {
-    let story = Story::of("a wiped server joins and never forms a second cluster");
+    let phases = Phases::of("a wiped server joins and never forms a second cluster");
     let cluster = Cluster::of(3).start()?;
     cluster.node("s1").kv_put("kept", "by the others")?;
-    story.phase("one server loses its disk and starts with its old configuration");
+    phases.phase("one server loses its disk and starts with its old configuration");
     cluster.node("s2").wipe()?;
     cluster.node("s2").start()?;
     cluster.wait(
@@ -152,12 +152,12 @@ fn a_wiped_server_joins_and_never_forms_a_second_cluster() -> Result<()> {
 
 #[test]
 fn r2_a_server_without_its_raft_folder_joins_with_a_new_id() -> Result<()> {
-    let story = Story::of("a server without its raft folder joins with a new id");
+    let phases = Phases::of("a server without its raft folder joins with a new id");
     let cluster = Cluster::of(3).start()?;
     let victim = cluster.node("s2");
     let before = node_id(victim)?;
     victim.kill()?;
-    story.phase("its log and its vote are lost, its certificate and its key are not");
+    phases.phase("its log and its vote are lost, its certificate and its key are not");
     std::fs::remove_dir_all(victim.settings().data_dir.join("raft"))?;
     victim.start()?;
     let status = victim.exit(Duration::from_secs(10))?;
@@ -167,7 +167,7 @@ fn r2_a_server_without_its_raft_folder_joins_with_a_new_id() -> Result<()> {
         log.contains("has lost the votes and writes that it acknowledged"),
         "{log}"
     );
-    story.phase("after the next start it is a new server");
+    phases.phase("after the next start it is a new server");
     victim.start()?;
     cluster.wait_serving()?;
     let after = node_id(victim)?;
@@ -177,38 +177,38 @@ fn r2_a_server_without_its_raft_folder_joins_with_a_new_id() -> Result<()> {
 
 #[test]
 fn servers_killed_during_the_bootstrap_form_one_cluster() -> Result<()> {
-    let story = Story::of("servers killed during the bootstrap form one cluster");
+    let phases = Phases::of("servers killed during the bootstrap form one cluster");
     let mut faults = Faults::from_environment();
     let cluster = Cluster::of(3).prepare()?;
     cluster.start_all()?;
     // Twice each: a node that is lost three times within a minute has to wait before it counts as alive.
     let twice = cluster.nodes().iter().chain(cluster.nodes());
     for (round, victim) in faults.shuffled(twice.collect()).into_iter().enumerate() {
-        wait::a_while(
+        wait::sleep(
             "the bootstrap continues",
             Duration::from_millis(faults.below(250)),
         );
-        story.phase(&format!(
+        phases.phase(&format!(
             "kill {round}: {} dies during the bootstrap",
             victim.name()
         ));
         victim.restart()?;
     }
-    story.phase("no more faults: the cluster must recover");
+    phases.phase("no more faults: the cluster must recover");
     cluster.wait_serving()?;
     is_one_cluster(&cluster)
 }
 
 #[test]
 fn r10_a_cluster_killed_at_once_comes_back_with_all_acknowledged_writes() -> Result<()> {
-    let story = Story::of("a cluster killed at once comes back with all acknowledged writes");
+    let phases = Phases::of("a cluster killed at once comes back with all acknowledged writes");
     let cluster = Cluster::of(3).workers(1).start()?;
     for number in 0..50 {
         cluster
             .node("w1")
             .kv_put(&format!("all/{number}"), number.to_string())?;
     }
-    story.phase("every node is killed, then started in another order");
+    phases.phase("every node is killed, then started in another order");
     for node in cluster.nodes() {
         node.kill()?;
     }

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use anyhow::{Context, Result};
-use harness::story::Story;
+use harness::phases::Phases;
 use harness::{Cluster, binary, needs, process};
 
 /// Prints a line at each step, so that the last one names the failure.
@@ -22,11 +22,11 @@ fn py_consul_does_kv_locks_and_catalog_reads() -> Result<()> {
     if !needs::met("py_consul_does_kv_locks_and_catalog_reads", &[need]) {
         return Ok(());
     }
-    let story = Story::of("py-consul does KV, locks and catalog reads");
+    let phases = Phases::of("py-consul does KV, locks and catalog reads");
     let cluster = Cluster::of(3).workers(1).start()?;
     // A worker forwards to the servers.
     for name in ["s1", "w1"] {
-        story.phase(&format!("py-consul talks to {name}"));
+        phases.phase(&format!("py-consul talks to {name}"));
         let node = cluster.node(name);
         let address = node.http_address();
         let mut command = node.command(path);

@@ -5,15 +5,15 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use harness::phases::Phases;
 use harness::process::{self, Process};
-use harness::story::Story;
 use harness::{Cluster, binary};
 
 const SOON: Duration = Duration::from_secs(15);
 
 /// `swarmer` with a line of arguments, told about the agent as Consul's command is.
 fn consul(cluster: &Cluster, line: &str) -> Result<Command> {
-    let mut command = process::mortal(binary::swarmer()?);
+    let mut command = process::child_command(binary::swarmer()?);
     let address = cluster.node("w1").http_address();
     command.env("CONSUL_HTTP_ADDR", format!("http://{address}"));
     command.args(line.split(' '));
@@ -26,10 +26,10 @@ fn text(cluster: &Cluster, line: &str) -> Result<String> {
 
 #[test]
 fn commands_for_consul_work_unchanged() -> Result<()> {
-    let story = Story::of("Commands for Consul work unchanged");
+    let phases = Phases::of("Commands for Consul work unchanged");
     let cluster = Cluster::of(1).workers(1).start()?;
 
-    story.phase("keys");
+    phases.phase("keys");
     text(&cluster, "kv put -flags=7 app/a 1")?;
     text(&cluster, "kv put app/b 2")?;
     let all = text(&cluster, "kv get -recurse -datacenter=dev app/")?;
@@ -40,7 +40,7 @@ fn commands_for_consul_work_unchanged() -> Result<()> {
     let elsewhere = consul(&cluster, "kv get -datacenter=moon app/a")?.output()?;
     ensure!(!elsewhere.status.success(), "another data center answered");
 
-    story.phase("services");
+    phases.phase("services");
     let file = cluster.folder().join("web.json");
     fs::write(
         &file,
@@ -62,7 +62,7 @@ fn commands_for_consul_work_unchanged() -> Result<()> {
     ensure!(text(&cluster, "catalog datacenters")? == "dev\n");
     text(&cluster, "services deregister -id=web")?;
 
-    story.phase("a watch runs its command at each change");
+    phases.phase("a watch runs its command at each change");
     let log = cluster.folder().join("watch.log");
     let watch = consul(&cluster, "watch -type=key -key=app/a cat")?;
     let _watch = Process::spawn("watch", watch, &log)?;
@@ -87,7 +87,7 @@ fn commands_for_consul_work_unchanged() -> Result<()> {
             Ok(())
         })?;
     }
-    lock(&story, &cluster)
+    lock(&phases, &cluster)
 }
 
 /// Flags, and what Consul 1.12.9 prints for them.
@@ -125,8 +125,8 @@ fn prints_what_consul_prints(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-fn lock(story: &Story, cluster: &Cluster) -> Result<()> {
-    story.phase("a lock excludes a second holder");
+fn lock(phases: &Phases, cluster: &Cluster) -> Result<()> {
+    phases.phase("a lock excludes a second holder");
     let log = cluster.folder().join("lock.log");
     let holder = consul(cluster, "lock backup sh -c")?;
     let mut holder = {
@@ -147,7 +147,7 @@ fn lock(story: &Story, cluster: &Cluster) -> Result<()> {
     .output()?;
     ensure!(second.status.code() == Some(3), "{second:?}");
 
-    story.phase("its command ends when the lock is lost");
+    phases.phase("its command ends when the lock is lost");
     cluster
         .node("s1")
         .http("DELETE", "/v1/kv/backup/.lock", b"")?;
@@ -156,7 +156,7 @@ fn lock(story: &Story, cluster: &Cluster) -> Result<()> {
     let seen = process::tail(&log, 9);
     ensure!(seen.contains("was lost"), "{seen}");
 
-    story.phase("the lock is free again, and the exit code is the command's");
+    phases.phase("the lock is free again, and the exit code is the command's");
     let mut third = consul(cluster, "lock backup")?;
     let third = third.arg("exit 7").output().context("run the third")?;
     ensure!(third.status.code() == Some(7), "{third:?}");

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use harness::http::Connection;
+use harness::phases::Phases;
 use harness::place::Place;
 use harness::process::{self, Process};
 use harness::scratch::Scratch;
-use harness::story::Story;
 use harness::{binary, dns, wait};
 use serde::Deserialize;
 
@@ -123,24 +123,24 @@ fn serves(demo: &Demo) -> Result<()> {
 }
 
 /// `kill -9` of the first node, which the others survive; then a start by hand.
-fn a_node_dies_and_comes_back(demo: &Demo, story: &Story, log: &Path) -> Result<()> {
+fn a_node_dies_and_comes_back(demo: &Demo, phases: &Phases, log: &Path) -> Result<()> {
     let (victim, others) = demo.nodes.split_first().context("no node")?;
     let own = demo.name_of(victim);
-    story.phase(&format!("{} is killed: the others go on", victim.name));
+    phases.phase(&format!("{} is killed: the others go on", victim.name));
     let line = victim.command_line()?;
     process::run(Command::new("kill").args(["-9", &victim.pid.to_string()]))?;
-    wait::for_fact("it is out of DNS, and writes go on", HEALS_WITHIN, || {
+    wait::until("it is out of DNS, and writes go on", HEALS_WITHIN, || {
         others[0].put("demo/after", "the kill")?;
         let found = others[0].resolve(&own)?;
         ensure!(found.is_empty(), "{own} is {found:?}");
         Ok(())
     })?;
 
-    story.phase("it is started again by hand, with the same command line");
-    let mut by_hand = process::mortal(&line[0]);
+    phases.phase("it is started again by hand, with the same command line");
+    let mut by_hand = process::child_command(&line[0]);
     by_hand.args(&line[1..]);
     let mut again = Process::spawn("by hand", by_hand, log)?;
-    wait::for_fact("it is in DNS and takes writes", HEALS_WITHIN, || {
+    wait::until("it is in DNS and takes writes", HEALS_WITHIN, || {
         ensure!(!others[0].resolve(&own)?.is_empty(), "{own} is not there");
         victim.put("demo/again", "yes")
     })
@@ -150,7 +150,7 @@ fn a_node_dies_and_comes_back(demo: &Demo, story: &Story, log: &Path) -> Result<
 
 #[test]
 fn a_detached_demo_serves_survives_a_kill_and_stops_completely() -> Result<()> {
-    let story = Story::of("a detached demo serves, survives a kill, and stops completely");
+    let phases = Phases::of("a detached demo serves, survives a kill, and stops completely");
     let running = Running {
         folder: Scratch::new("demo")?,
     };
@@ -171,13 +171,13 @@ fn a_detached_demo_serves_survives_a_kill_and_stops_completely() -> Result<()> {
     );
     ensure!(Path::new(&demo.ca).is_file(), "a CA: {}", demo.ca);
 
-    story.phase("it serves as soon as the command returns");
+    phases.phase("it serves as soon as the command returns");
     serves(&demo)?;
-    a_node_dies_and_comes_back(&demo, &story, &running.folder().join("by-hand.log"))?;
+    a_node_dies_and_comes_back(&demo, &phases, &running.folder().join("by-hand.log"))?;
 
-    story.phase("`demo stop` ends all processes");
+    phases.phase("`demo stop` ends all processes");
     process::run(&mut running.stop()?)?;
-    wait::for_fact("none of its agents runs", HEALS_WITHIN, || {
+    wait::until("none of its agents runs", HEALS_WITHIN, || {
         for node in &demo.nodes {
             ensure!(
                 node.command_line().is_err(),

@@ -8,8 +8,8 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use harness::amazon::{Behavior, Ec2};
 use harness::moto::Moto;
-use harness::process::{self, mortal};
-use harness::story::Story;
+use harness::phases::Phases;
+use harness::process::{self, child_command};
 use harness::{Cluster, Node, binary, needs, wait};
 use serde_json::Value;
 
@@ -22,7 +22,7 @@ const BINDS_WITHIN: Duration = Duration::from_secs(15);
 
 /// `swarmer discover`, on a machine outside of AWS.
 fn discover(arguments: &[&str]) -> Result<Output> {
-    let mut command = mortal(binary::swarmer()?);
+    let mut command = child_command(binary::swarmer()?);
     command.env_clear().env("AWS_EC2_METADATA_DISABLED", "true");
     process::output(command.arg("discover").args(arguments))
 }
@@ -44,10 +44,10 @@ fn instances_are_listed_with_the_reason_if_one_is_not_used() -> Result<()> {
     if !needs::met(name, &[Moto::need()?]) {
         return Ok(());
     }
-    let story = Story::of("instances are listed, with the reason if one is not used");
+    let phases = Phases::of("instances are listed, with the reason if one is not used");
     let moto = Moto::start()?;
     let made: BTreeMap<String, Value> = serde_json::from_str(&moto.python(INSTANCES)?)?;
-    story.phase("five machines have the tag, a sixth has another cluster's");
+    phases.phase("five machines have the tag, a sixth has another cluster's");
 
     let output = discover(&[&source(&moto, "region=eu-west-1")])?;
     let table = text(&output.stdout);
@@ -72,7 +72,7 @@ fn instances_are_listed_with_the_reason_if_one_is_not_used() -> Result<()> {
         );
     }
 
-    story.phase("programs read JSON, with the public addresses if they ask for them");
+    phases.phase("programs read JSON, with the public addresses if they ask for them");
     let output = discover(&[
         "--json",
         &source(&moto, "region=eu-west-1 addr_type=public_v4"),
@@ -87,13 +87,13 @@ fn instances_are_listed_with_the_reason_if_one_is_not_used() -> Result<()> {
         .context("a public address")?;
     ensure!(one["address"] == format!("{public}:8300"), "{one}");
 
-    story.phase("in a wrong region nothing is found, and the error says what to check");
+    phases.phase("in a wrong region nothing is found, and the error says what to check");
     let output = discover(&[&source(&moto, "region=eu-west-2")])?;
-    let said = text(&output.stderr);
+    let printed = text(&output.stderr);
     ensure!(output.status.code() == Some(1), "{:?}", output.status);
     ensure!(
-        said.contains("discovery found no machines") && said.contains("region"),
-        "{said}"
+        printed.contains("discovery found no machines") && printed.contains("region"),
+        "{printed}"
     );
     ensure!(output.stdout.is_empty(), "{}", text(&output.stdout));
     Ok(())
@@ -101,7 +101,7 @@ fn instances_are_listed_with_the_reason_if_one_is_not_used() -> Result<()> {
 
 #[test]
 fn each_entry_of_join_is_listed_and_errors_are_those_of_the_agent() -> Result<()> {
-    let story = Story::of("each entry of `join` is listed");
+    let phases = Phases::of("each entry of `join` is listed");
     let cloud = Ec2::start(Behavior::Answers(vec!["127.0.0.7".parse()?]))?;
     let cluster = Cluster::of(1).prepare()?;
     let node = cluster.node("s1");
@@ -115,7 +115,7 @@ fn each_entry_of_join_is_listed_and_errors_are_those_of_the_agent() -> Result<()
         ensure!(table.contains(address), "{table}");
     }
 
-    story.phase("the cloud refuses: its error, what to do, and the results of the other entries");
+    phases.phase("the cloud refuses: its error, what to do, and the results of the other entries");
     cloud.set(Behavior::Refuses(
         403,
         "UnauthorizedOperation",
@@ -123,13 +123,13 @@ fn each_entry_of_join_is_listed_and_errors_are_those_of_the_agent() -> Result<()
     ));
     let output = discover(&["--config", &file])?;
     ensure!(output.status.code() == Some(1), "{:?}", output.status);
-    let (table, said) = (text(&output.stdout), text(&output.stderr));
+    let (table, printed) = (text(&output.stdout), text(&output.stderr));
     ensure!(table.contains("127.0.0.8:8300"), "{table}");
     let line = "discovery: DescribeInstances: UnauthorizedOperation: You are not authorized. (the role or user needs ec2:DescribeInstances";
-    ensure!(said.contains(line), "{said}");
-    ensure!(!said.contains(Ec2::SECRET), "{said}");
+    ensure!(printed.contains(line), "{printed}");
+    ensure!(!printed.contains(Ec2::SECRET), "{printed}");
 
-    story.phase("a wrong argument is a wrong command line");
+    phases.phase("a wrong argument is a wrong command line");
     for words in [
         "provider=aws tag_key=a",
         "provider=aws tag_key=a tag_value=b addr_type=x",
@@ -147,7 +147,7 @@ fn each_entry_of_join_is_listed_and_errors_are_those_of_the_agent() -> Result<()
 
 #[test]
 fn three_agents_that_know_only_a_tag_form_one_cluster() -> Result<()> {
-    let story = Story::of("three agents that know only a tag form one cluster");
+    let phases = Phases::of("three agents that know only a tag form one cluster");
     let cluster = Cluster::of(3).workers(1).prepare()?;
     let addresses: Vec<IpAddr> = cluster.nodes().iter().map(Node::address).collect();
     let cloud = Ec2::start(Behavior::Answers(Vec::new()))?;
@@ -155,8 +155,8 @@ fn three_agents_that_know_only_a_tag_form_one_cluster() -> Result<()> {
         node.reconfigure(|settings| settings.join = vec![cloud.source()]);
     }
     cluster.start_all()?;
-    story.phase("at first the cloud has no instance with the tag, and the agents log it");
-    wait::for_fact(
+    phases.phase("at first the cloud has no instance with the tag, and the agents log it");
+    wait::until(
         "each node has sent a request",
         Duration::from_secs(20),
         || {
@@ -168,14 +168,14 @@ fn three_agents_that_know_only_a_tag_form_one_cluster() -> Result<()> {
             Ok(())
         },
     )?;
-    wait::for_fact("it is logged", Duration::from_secs(5), || {
+    wait::until("it is logged", Duration::from_secs(5), || {
         let log = cluster.node("s1").log();
         ensure!(log.contains("0 machines match the tags"), "{log}");
         Ok(())
     })?;
     cloud.set(Behavior::Answers(addresses));
     cluster.wait_serving()?;
-    story.phase("the cluster serves");
+    phases.phase("the cluster serves");
     let asked = cloud.requests();
     let wanted = "Filter.1.Name=tag%3Aswarmer&Filter.1.Value.1=test-dev";
     ensure!(asked.iter().all(|body| body.contains(wanted)), "{asked:?}");
@@ -188,7 +188,8 @@ fn three_agents_that_know_only_a_tag_form_one_cluster() -> Result<()> {
 
 #[test]
 fn a_cloud_that_hangs_or_refuses_delays_neither_dns_nor_a_formed_cluster() -> Result<()> {
-    let story = Story::of("a cloud that hangs or refuses delays neither DNS nor a formed cluster");
+    let phases =
+        Phases::of("a cloud that hangs or refuses delays neither DNS nor a formed cluster");
     let cluster = Cluster::of(3).prepare()?;
     let addresses: Vec<String> = cluster
         .nodes()
@@ -203,12 +204,12 @@ fn a_cloud_that_hangs_or_refuses_delays_neither_dns_nor_a_formed_cluster() -> Re
         });
     }
     cluster.start_all()?;
-    story.phase("the cloud hangs: DNS answers as soon as it is bound");
+    phases.phase("the cloud hangs: DNS answers as soon as it is bound");
     dns_is_fast(cluster.node("s1"))?;
     cluster.wait_serving()?;
     ensure!(!cloud.requests().is_empty(), "no request reached the cloud");
 
-    story.phase("the cloud refuses: a restarted node is back as fast as usual");
+    phases.phase("the cloud refuses: a restarted node is back as fast as usual");
     cloud.set(Behavior::Refuses(
         403,
         "UnauthorizedOperation",
@@ -224,7 +225,7 @@ fn a_cloud_that_hangs_or_refuses_delays_neither_dns_nor_a_formed_cluster() -> Re
 
 #[test]
 fn discovery_errors_are_logged_at_most_once_a_minute() -> Result<()> {
-    let story = Story::of("discovery errors are logged at most once a minute");
+    let phases = Phases::of("discovery errors are logged at most once a minute");
     let cloud = Ec2::start(Behavior::Refuses(
         503,
         "RequestLimitExceeded",
@@ -234,8 +235,8 @@ fn discovery_errors_are_logged_at_most_once_a_minute() -> Result<()> {
     let node = cluster.node("s1");
     node.reconfigure(|settings| settings.join = vec![cloud.source()]);
     node.start()?;
-    story.phase("a lone server asks again and again, ever more seldom");
-    wait::for_fact("it has asked three times", Duration::from_secs(40), || {
+    phases.phase("a lone server asks again and again, ever more seldom");
+    wait::until("it has asked three times", Duration::from_secs(40), || {
         ensure!(
             cloud.requests().len() >= 3,
             "{} questions",
@@ -250,14 +251,14 @@ fn discovery_errors_are_logged_at_most_once_a_minute() -> Result<()> {
     let words =
         "DescribeInstances: RequestLimitExceeded: Request limit exceeded.; will retry later";
     ensure!(reported[0].contains(words), "{reported:?}");
-    story.phase("meanwhile DNS answers");
+    phases.phase("meanwhile DNS answers");
     dns_is_fast(node)?;
     check_logs(&cluster)
 }
 
 /// Waits for one fast answer, since a busy machine is slow at times; a DNS that waits for the cloud never has one.
 fn dns_is_fast(node: &Node) -> Result<()> {
-    wait::for_fact("DNS answers at once", BINDS_WITHIN, || {
+    wait::until("DNS answers at once", BINDS_WITHIN, || {
         let (took, answer) = wait::timed(|| node.resolve("nobody.service.dev.test"));
         // A node without a cluster answers SERVFAIL.
         if let Err(error) = answer {

@@ -7,8 +7,8 @@ use std::process::{Command, Output};
 
 use anyhow::{Context, Result, ensure};
 use harness::needs::{self, Need};
+use harness::phases::Phases;
 use harness::scratch::Scratch;
-use harness::story::Story;
 use harness::vcsim::{PROGRAM, Vcsim};
 use harness::{binary, process};
 use serde::Deserialize;
@@ -93,27 +93,30 @@ impl Node {
         let path = std::env::var("PATH").unwrap_or_default();
         command.env("PATH", format!("{}:{path}", self.scratch.path().display()));
         let output = process::output(&mut command)?;
-        let said = String::from_utf8_lossy(&output.stderr);
-        ensure!(!said.contains("s3cret"), "a secret is printed: {said}");
+        let printed = String::from_utf8_lossy(&output.stderr);
+        ensure!(
+            !printed.contains("s3cret"),
+            "a secret is printed: {printed}"
+        );
         Ok(output)
     }
 
     fn rows(&self, vcsim: &Vcsim, instead: &[(&str, &str)]) -> Result<Vec<Row>> {
         let output = self.discover(vcsim, instead)?;
-        let said = String::from_utf8_lossy(&output.stderr).into_owned();
-        ensure!(output.status.success(), "{said}");
-        serde_json::from_slice(&output.stdout).context(said)
+        let printed = String::from_utf8_lossy(&output.stderr).into_owned();
+        ensure!(output.status.success(), "{printed}");
+        serde_json::from_slice(&output.stdout).context(printed)
     }
 
     /// It must fail with all of `words` on one line.
     fn refused(&self, vcsim: &Vcsim, instead: &[(&str, &str)], words: &[&str]) -> Result<()> {
         let output = self.discover(vcsim, instead)?;
-        let said = String::from_utf8_lossy(&output.stderr).into_owned();
+        let printed = String::from_utf8_lossy(&output.stderr).into_owned();
         ensure!(!output.status.success(), "it succeeded with {instead:?}");
-        let line = said
+        let line = printed
             .lines()
             .find(|line| words.iter().all(|word| line.contains(word)));
-        ensure!(line.is_some(), "no line has all of {words:?}:\n{said}");
+        ensure!(line.is_some(), "no line has all of {words:?}:\n{printed}");
         Ok(())
     }
 }
@@ -123,7 +126,7 @@ fn machines_are_found_by_their_tag() -> Result<()> {
     if !needs::met("machines_are_found_by_their_tag", &NEEDS) {
         return Ok(());
     }
-    let story = Story::of("machines are found by their tag, with the reason if one is not used");
+    let phases = Phases::of("machines are found by their tag, with the reason if one is not used");
     let vcsim = Vcsim::start(5)?;
     let tagged = ["DC0_H0_VM0", "DC0_H0_VM1", "DC0_H0_VM2", "DC0_H0_VM3"];
     vcsim.tag("swarmer", "vagrant-dev", &tagged)?;
@@ -134,7 +137,7 @@ fn machines_are_found_by_their_tag() -> Result<()> {
     vcsim.power_off("DC0_H0_VM2")?;
     let node = Node::new()?;
 
-    story.phase("the one that runs and has an address in the nodes' network is used");
+    phases.phase("the one that runs and has an address in the nodes' network is used");
     let rows = node.rows(&vcsim, &[])?;
     let names: Vec<&str> = rows.iter().map(|row| row.name.as_str()).collect();
     ensure!(names == tagged, "{rows:?}");
@@ -151,7 +154,7 @@ fn machines_are_found_by_their_tag() -> Result<()> {
     ];
     ensure!(rows.iter().map(told).eq(expected), "{rows:?}");
 
-    story.phase("a folder limits the search; an unknown one is named");
+    phases.phase("a folder limits the search; an unknown one is named");
     ensure!(node.rows(&vcsim, &[("folder", "/DC0/vm")])?.len() == 4);
     node.refused(
         &vcsim,
@@ -159,7 +162,7 @@ fn machines_are_found_by_their_tag() -> Result<()> {
         &["folder \"DC0/vm/prod\" does not exist"],
     )?;
 
-    story.phase("an unknown category or tag is named");
+    phases.phase("an unknown category or tag is named");
     node.refused(
         &vcsim,
         &[("category_name", "swarm")],
@@ -178,20 +181,20 @@ fn only_a_trusted_vcenter_is_used() -> Result<()> {
     if !needs::met("only_a_trusted_vcenter_is_used", &NEEDS) {
         return Ok(());
     }
-    let story = Story::of("only a trusted vCenter is used, with the right credentials");
+    let phases = Phases::of("only a trusted vCenter is used, with the right credentials");
     let vcsim = Vcsim::start(1)?;
     vcsim.tag("swarmer", "vagrant-dev", &["DC0_H0_VM0"])?;
     vcsim.set_address("DC0_H0_VM0", "10.20.0.10")?;
     let node = Node::new()?;
 
-    story.phase("trusted by its CA, or by a thumbprint in any notation");
+    phases.phase("trusted by its CA, or by a thumbprint in any notation");
     ensure!(node.rows(&vcsim, &[])?.len() == 1);
     let (sha1, sha256) = (vcsim.thumbprint("sha1")?, vcsim.thumbprint("sha256")?);
     for thumbprint in [&sha1, &sha256, &sha256.replace(':', "").to_lowercase()] {
         ensure!(node.rows(&vcsim, &[("thumbprint", thumbprint)])?.len() == 1);
     }
 
-    story.phase("an untrusted certificate is refused, with the thumbprint to configure");
+    phases.phase("an untrusted certificate is refused, with the thumbprint to configure");
     let put_in = format!("thumbprint={sha256}");
     node.refused(
         &vcsim,
@@ -199,12 +202,12 @@ fn only_a_trusted_vcenter_is_used() -> Result<()> {
         &["vCenter's REST API at 127.0.0.1:", &put_in],
     )?;
 
-    story.phase("another thumbprint than its own is refused in one line");
+    phases.phase("another thumbprint than its own is refused in one line");
     let wrong = "00".repeat(32);
     let words = ["does not match the configured thumbprint", &sha256];
     node.refused(&vcsim, &[("thumbprint", &wrong)], &words)?;
 
-    story.phase("the password may come from guestinfo");
+    phases.phase("the password may come from guestinfo");
     ensure!(
         node.rows(&vcsim, &[("password", "guestinfo:swarmer.vcenter")])?
             .len()
@@ -213,7 +216,7 @@ fn only_a_trusted_vcenter_is_used() -> Result<()> {
     let words = ["no credentials: password: guestinfo.other: No value found"];
     node.refused(&vcsim, &[("password", "guestinfo:other")], &words)?;
 
-    story.phase("a wrong password is reported, without the password");
+    phases.phase("a wrong password is reported, without the password");
     fs::write(node.password(), "s3cret-but-old")?;
     node.refused(
         &vcsim,

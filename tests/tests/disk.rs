@@ -28,11 +28,11 @@ for number in range(1000000):
 /// Runs the writer, kills it, and crashes the disk. Returns the last printed number, and how many lines are left.
 fn crash_while_writing(disk: &LossyDisk, how: &str) -> Result<(usize, usize)> {
     let path = disk.path().join("lines");
-    let mut command = process::mortal("python3");
+    let mut command = process::child_command("python3");
     command.args(["-c", WRITER]).arg(&path).arg(how);
     let mut writer = Process::spawn_piped("writer", command)?;
-    let said = writer.child().stdout.take().context("no output")?;
-    let mut lines = BufReader::new(said).lines();
+    let output = writer.child().stdout.take().context("no output")?;
+    let mut lines = BufReader::new(output).lines();
     let mut last = 0;
     while last < 300 {
         last = lines.next().context("the writer stopped")??.parse()?;
@@ -58,10 +58,10 @@ fn only_synced_writes_survive_a_crash() -> Result<()> {
     }
     let folder = tempfile::TempDir::new()?;
     let disk = LossyDisk::mount(&folder.path().join("careful"))?;
-    let (said, found) = crash_while_writing(&disk, "sync")?;
+    let (output, found) = crash_while_writing(&disk, "sync")?;
     ensure!(
-        found > said,
-        "it printed {said}, but only {found} lines are left"
+        found > output,
+        "it printed {output}, but only {found} lines are left"
     );
 
     let disk = LossyDisk::mount(&folder.path().join("careless"))?;
@@ -103,7 +103,7 @@ fn it_works_like_other_file_systems() -> Result<()> {
 
     let path = disk.path().to_owned();
     drop(disk);
-    wait::for_fact("the disk is unmounted", Duration::from_secs(5), || {
+    wait::until("the disk is unmounted", Duration::from_secs(5), || {
         let mounts = fs::read_to_string("/proc/mounts")?;
         ensure!(
             !mounts.contains(&path.display().to_string()),
@@ -113,7 +113,7 @@ fn it_works_like_other_file_systems() -> Result<()> {
     })
 }
 
-/// Stories run beside each other.
+/// Tests run beside each other.
 #[test]
 fn a_disk_can_go_while_a_lab_stays() -> Result<()> {
     let needs = [disk::NEEDS, lab::NEEDS].concat();
@@ -124,7 +124,7 @@ fn a_disk_can_go_while_a_lab_stays() -> Result<()> {
     let disk = LossyDisk::mount(&folder.path().join("disk"))?;
     let _lab = Lab::new()?;
     let going = thread::spawn(move || drop(disk));
-    wait::for_fact("the disk is gone", Duration::from_secs(30), || {
+    wait::until("the disk is gone", Duration::from_secs(30), || {
         ensure!(going.is_finished(), "it waits for the lab");
         Ok(())
     })

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use harness::dns::{self, Dig};
-use harness::story::Story;
+use harness::phases::Phases;
 use harness::{Cluster, Node, Role};
 
 /// Until a change has reached every node.
@@ -67,11 +67,11 @@ fn expect_a(node: &Node, name: &str, wanted: &[&Node]) -> Result<Dig> {
 
 #[test]
 fn every_name_form_on_every_node() -> Result<()> {
-    let story = Story::of("every form of a name, on every node");
+    let phases = Phases::of("every form of a name, on every node");
     let cluster = cluster_with_web()?;
     let (w1, s2) = (cluster.node("w1"), cluster.node("s2"));
     for node in cluster.nodes() {
-        story.phase(&format!("queries to {}", node.name()));
+        phases.phase(&format!("queries to {}", node.name()));
         for name in [
             "web.service.dev.test",
             "web.service.test",
@@ -106,11 +106,11 @@ fn every_name_form_on_every_node() -> Result<()> {
 
 #[test]
 fn srv_and_ptr_on_every_node() -> Result<()> {
-    let story = Story::of("SRV with its targets' addresses, and PTR, on every node");
+    let phases = Phases::of("SRV with its targets' addresses, and PTR, on every node");
     let cluster = cluster_with_web()?;
     let (w1, s2) = (cluster.node("w1"), cluster.node("s2"));
     for node in cluster.nodes() {
-        story.phase(&format!("queries to {}", node.name()));
+        phases.phase(&format!("queries to {}", node.name()));
         for name in [
             "web.service.dev.test",
             "_web._tcp.service.dev.test",
@@ -146,10 +146,10 @@ fn srv_and_ptr_on_every_node() -> Result<()> {
 
 #[test]
 fn unknown_names_get_nxdomain_with_an_soa() -> Result<()> {
-    let story = Story::of("unknown names get NXDOMAIN with an SOA");
+    let phases = Phases::of("unknown names get NXDOMAIN with an SOA");
     let cluster = cluster_with_web()?;
     for node in cluster.nodes() {
-        story.phase(&format!("queries to {}", node.name()));
+        phases.phase(&format!("queries to {}", node.name()));
         for name in [
             "nosuch.service.dev.test",
             "nosuch.node.dev.test",
@@ -180,7 +180,7 @@ fn unknown_names_get_nxdomain_with_an_soa() -> Result<()> {
 
 #[test]
 fn long_answers_are_truncated_over_udp_and_complete_over_tcp() -> Result<()> {
-    let story = Story::of("a long answer is truncated over UDP, with TC, and complete over TCP");
+    let phases = Phases::of("a long answer is truncated over UDP, with TC, and complete over TCP");
     let cluster = Cluster::of(1).start()?;
     let node = cluster.node("s1");
     for number in 1..=60 {
@@ -195,7 +195,7 @@ fn long_answers_are_truncated_over_udp_and_complete_over_tcp() -> Result<()> {
         ensure!(dig.data("A").len() == 60, "{}", dig.data("A").len());
         Ok(())
     })?;
-    story.phase("over UDP without EDNS");
+    phases.phase("over UDP without EDNS");
     let dig = node.dig_with("many.service.dev.test", "A", &["+noedns", "+ignore"])?;
     ensure!(
         dig.flags.contains(&"tc".to_owned()),
@@ -207,7 +207,7 @@ fn long_answers_are_truncated_over_udp_and_complete_over_tcp() -> Result<()> {
         "it has the records that fit:\n{}",
         dig.text
     );
-    story.phase("with a buffer of 4096 bytes everything fits");
+    phases.phase("with a buffer of 4096 bytes everything fits");
     let dig = node.dig_with("many.service.dev.test", "A", &["+bufsize=4096", "+ignore"])?;
     ensure!(
         dig.data("A").len() == 60 && !dig.flags.contains(&"tc".to_owned()),
@@ -219,7 +219,7 @@ fn long_answers_are_truncated_over_udp_and_complete_over_tcp() -> Result<()> {
 
 #[test]
 fn other_names_are_refused_without_recursors() -> Result<()> {
-    let _story = Story::of("other names are refused without recursors");
+    let _phases = Phases::of("other names are refused without recursors");
     let cluster = Cluster::of(1).start()?;
     for name in ["example.org", "go.dev", "www.test"] {
         let dig = cluster.node("s1").dig(name, "A")?;
@@ -230,8 +230,8 @@ fn other_names_are_refused_without_recursors() -> Result<()> {
 
 #[test]
 fn other_names_are_forwarded_to_the_recursors() -> Result<()> {
-    let story =
-        Story::of("other names are forwarded to the recursors: `dev` is a public domain, too");
+    let phases =
+        Phases::of("other names are forwarded to the recursors: `dev` is a public domain, too");
     let upstream = dns::upstream(Ipv4Addr::new(192, 0, 2, 9))?;
     let cluster = Cluster::of(1).prepare()?;
     let node = cluster.node("s1");
@@ -242,7 +242,7 @@ fn other_names_are_forwarded_to_the_recursors() -> Result<()> {
         let dig = node.dig(name, "A")?;
         ensure!(dig.data("A") == ["192.0.2.9"], "{name}:\n{}", dig.text);
     }
-    story.phase("the cluster's own names are never forwarded");
+    phases.phase("the cluster's own names are never forwarded");
     let dig = node.dig("nosuch.service.dev.test", "A")?;
     ensure!(
         dig.status == "NXDOMAIN" && dig.answers.is_empty(),

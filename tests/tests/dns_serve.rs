@@ -9,9 +9,9 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use harness::dns::{self, Dig};
 use harness::needs::{self, Need};
+use harness::phases::Phases;
 use harness::place::{self, Place};
-use harness::process::{self, Process, mortal};
-use harness::story::Story;
+use harness::process::{self, Process, child_command};
 use harness::{Cluster, binary, wait};
 
 /// Until a change has reached every node.
@@ -20,7 +20,7 @@ const SPREADS_WITHIN: Duration = Duration::from_secs(5);
 const OTHER_NAMES: Ipv4Addr = Ipv4Addr::new(1, 2, 3, 4);
 
 fn swarmer(arguments: &[&str]) -> Result<Command> {
-    let mut command = mortal(binary::swarmer()?);
+    let mut command = child_command(binary::swarmer()?);
     command.args(arguments);
     Ok(command)
 }
@@ -34,20 +34,21 @@ fn serve(files: &Path, resolver: SocketAddr) -> Result<(Process, SocketAddr)> {
     command.stdout(Stdio::piped());
     let mut process = Process::spawn_piped("swarmer dns serve", command)?;
     let output = process.child().stdout.take().context("no output")?;
-    let mut said = String::new();
+    let mut printed = String::new();
     for line in BufReader::new(output).lines() {
-        said.push_str(&line?);
-        if let Ok(said) = serde_json::from_str::<serde_json::Value>(&said) {
-            let at = said["listen"][0].as_str().context("no address")?;
+        printed.push_str(&line?);
+        if let Ok(printed) = serde_json::from_str::<serde_json::Value>(&printed) {
+            let at = printed["listen"][0].as_str().context("no address")?;
             return Ok((process, at.parse()?));
         }
     }
-    anyhow::bail!("it said {said:?}")
+    anyhow::bail!("it said {printed:?}")
 }
 
 #[test]
 fn names_are_forwarded_from_an_operator_s_machine() -> Result<()> {
-    let story = Story::of("`swarmer dns serve` answers a cluster's names on an operator's machine");
+    let phases =
+        Phases::of("`swarmer dns serve` answers a cluster's names on an operator's machine");
     let cluster = Cluster::of(3).workers(1).start()?;
     let (w1, s1) = (cluster.node("w1"), cluster.node("s1"));
     let web = r#"{"Name": "web", "Port": 80, "Tags": ["blue"]}"#;
@@ -61,7 +62,7 @@ fn names_are_forwarded_from_an_operator_s_machine() -> Result<()> {
     };
     let own = w1.address().to_string();
 
-    story.phase("every form of a name");
+    phases.phase("every form of a name");
     cluster.wait("the service is known", SPREADS_WITHIN, || {
         let found = dig("web.service.dev.test", "A", &[])?;
         ensure!(found.data("A") == [own.clone()], "{}", found.text);
@@ -88,13 +89,13 @@ fn names_are_forwarded_from_an_operator_s_machine() -> Result<()> {
     let found = dig("nosuch.service.dev.test", "A", &[])?;
     ensure!(found.status == "NXDOMAIN", "{}", found.text);
 
-    story.phase("other names go to this machine's resolver");
+    phases.phase("other names go to this machine's resolver");
     for name in ["example.org", "go.dev", "www.test"] {
         let found = dig(name, "A", &[])?;
         ensure!(found.data("A") == ["1.2.3.4"], "{name}:\n{}", found.text);
     }
 
-    story.phase("one node dies and one hangs: the others answer before dig gives up");
+    phases.phase("one node dies and one hangs: the others answer before dig gives up");
     s1.kill()?;
     cluster.node("s2").pause()?;
     for _ in 0..3 {
@@ -111,7 +112,7 @@ fn dnsmasq_accepts_the_snippet() -> Result<()> {
     if !needs::met("dnsmasq_accepts_the_snippet", &[Need::Program("dnsmasq")]) {
         return Ok(());
     }
-    let story = Story::of("dnsmasq with the snippet sends the cluster's names to the forwarder");
+    let phases = Phases::of("dnsmasq with the snippet sends the cluster's names to the forwarder");
     let cluster = Cluster::of(1).start()?;
     let own = cluster.node("s1").address().to_string();
     let files = cluster.log_in()?;
@@ -123,12 +124,12 @@ fn dnsmasq_accepts_the_snippet() -> Result<()> {
     let config = cluster.folder().join("dnsmasq.conf");
     std::fs::write(&config, process::run(&mut snippet)?)?;
 
-    story.phase("dnsmasq runs with it, and with another resolver for other names");
+    phases.phase("dnsmasq runs with it, and with another resolver for other names");
     let other = dns::upstream(OTHER_NAMES)?;
     // On its own address: on 127.0.0.1 the port might be in use.
     let block = place::loopback(1)?;
     let through = SocketAddr::from((block.address(1), 5300));
-    let mut dnsmasq = mortal(binary::on_path("dnsmasq").context("no dnsmasq")?);
+    let mut dnsmasq = child_command(binary::on_path("dnsmasq").context("no dnsmasq")?);
     dnsmasq.args([
         "--keep-in-foreground",
         "--no-resolv",
@@ -166,16 +167,16 @@ fn dnsmasq_accepts_the_snippet() -> Result<()> {
 
 #[test]
 fn the_error_names_a_port_in_use() -> Result<()> {
-    let _story = Story::of("the error names a port in use");
+    let _phases = Phases::of("the error names a port in use");
     let files = tempfile::tempdir()?;
     let cluster = r#"{"version":1,"stack":"test","dc":"dev","servers":["127.0.0.1:1"]}"#;
     std::fs::write(files.path().join("cluster.json"), cluster)?;
     let taken = std::net::TcpListener::bind("127.0.0.1:0")?;
     let at = taken.local_addr()?.to_string();
     let folder = files.path().display().to_string();
-    let said = swarmer(&["dns", "serve", &folder, "--listen", &at])?.output()?;
-    let text = String::from_utf8_lossy(&said.stderr).into_owned();
-    ensure!(said.status.code() == Some(1), "{text}");
+    let output = swarmer(&["dns", "serve", &folder, "--listen", &at])?.output()?;
+    let text = String::from_utf8_lossy(&output.stderr).into_owned();
+    ensure!(output.status.code() == Some(1), "{text}");
     ensure!(
         text.contains(&format!("another program is already listening on {at}")),
         "{text}"

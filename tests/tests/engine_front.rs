@@ -11,8 +11,8 @@ use harness::binary;
 use harness::lab::{self, Lab};
 use harness::needs::{self, Need};
 use harness::node::Node;
+use harness::phases::Phases;
 use harness::process::{self, printed};
-use harness::story::Story;
 
 /// An engine that joins a Swarm on two busy cores.
 const JOINS_WITHIN: Duration = Duration::from_secs(90);
@@ -174,7 +174,7 @@ fn only_operators_may_use_the_engines_over_tls() -> Result<()> {
     if !needs::met("only_operators_may_use_the_engines_over_tls", &needs) {
         return Ok(());
     }
-    let story = Story::of("only operators may use the engines over TLS");
+    let phases = Phases::of("only operators may use the engines over TLS");
     let lab = Arc::new(Lab::new()?);
     let cluster = Cluster::of(1).workers(1).in_lab(&lab).docker().start()?;
     let (server, worker) = (cluster.node("s1"), cluster.node("w1"));
@@ -189,7 +189,7 @@ fn only_operators_may_use_the_engines_over_tls() -> Result<()> {
         "3600",
     ])?;
 
-    story.phase("docker works with the files of `swarmer login`");
+    phases.phase("docker works with the files of `swarmer login`");
     let operator = log_in(&cluster, worker)?;
     let info = docker(
         worker,
@@ -200,7 +200,7 @@ fn only_operators_may_use_the_engines_over_tls() -> Result<()> {
     let name = process::run(&mut { info })?;
     ensure!(name.trim() == "s1", "it is {name:?}");
 
-    story.phase("a hijacked connection carries both directions, and half-close");
+    phases.phase("a hijacked connection carries both directions, and half-close");
     let mut cat = docker(worker, server, &operator, &["exec", "-i", "web", "cat"]);
     let echoed = process::with_input(&mut cat, b"typed by an operator\n")?;
     ensure!(
@@ -215,13 +215,13 @@ fn only_operators_may_use_the_engines_over_tls() -> Result<()> {
     )?;
     ensure!(attached.stdout == b"42\n", "{}", printed(&attached));
 
-    story.phase("others are refused, with the reason");
+    phases.phase("others are refused, with the reason");
     others_are_refused(&cluster, &operator)?;
 
-    story.phase("`swarmer docker` finds a manager, and docker's exit code is its own");
+    phases.phase("`swarmer docker` finds a manager, and docker's exit code is its own");
     swarmer_docker_is_docker(&cluster)?;
 
-    story.phase("an engine that is down is reported; another one is used unless --node names it");
+    phases.phase("an engine that is down is reported; another one is used unless --node names it");
     cluster.engine("s1").kill()?;
     cluster.wait("the error names the engine", JOINS_WITHIN, || {
         let ran = swarmer_docker(worker, &["--node", "s1", "version"])?.output()?;

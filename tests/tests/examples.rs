@@ -9,8 +9,8 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use harness::lab::{self, Lab};
 use harness::needs::{self, Need};
+use harness::phases::Phases;
 use harness::process::{self, printed};
-use harness::story::Story;
 use harness::{Cluster, Node};
 
 use crate::proxy::entry;
@@ -118,10 +118,10 @@ fn the_web_app(operator: &Operator<'_>) -> Result<()> {
         })?;
     for node in operator.cluster.nodes() {
         let url = "http://127.0.0.1:8080/cgi-bin/hello";
-        let said = process::run(node.command("curl").args(["-sS", url]))?;
+        let output = process::run(node.command("curl").args(["-sS", url]))?;
         ensure!(
-            said.starts_with("hello from "),
-            "{} says {said:?}",
+            output.starts_with("hello from "),
+            "{} says {output:?}",
             node.name()
         );
     }
@@ -212,7 +212,7 @@ fn the_examples_run_on_a_cluster() -> Result<()> {
     if !needs::met("the_examples_run_on_a_cluster", &needs) {
         return Ok(());
     }
-    let story = Story::of("the examples run on a cluster, from an operator's machine");
+    let phases = Phases::of("the examples run on a cluster, from an operator's machine");
     let lab = Arc::new(Lab::new()?);
     let cluster = Cluster::of(1)
         .workers(1)
@@ -235,17 +235,17 @@ fn the_examples_run_on_a_cluster() -> Result<()> {
         Ok(())
     })?;
 
-    story.phase("the web app is built, pushed, and runs on both nodes");
+    phases.phase("the web app is built, pushed, and runs on both nodes");
     the_web_app(&operator)?;
     over_https(&operator)?;
 
-    story.phase("Prometheus and Grafana get their configuration, secrets and addresses");
+    phases.phase("Prometheus and Grafana get their configuration, secrets and addresses");
     let image = format!("{REGISTRY}/placeholder:1");
     let mut build = operator.docker(&["build", "-t", &image, "-"])?;
     feed(&mut build, PLACEHOLDER)?;
     operator.run(&["push", &image])?;
     the_metrics(&operator, &image)?;
 
-    story.phase("the same for Vector, Loki and Grafana");
+    phases.phase("the same for Vector, Loki and Grafana");
     the_logs(&operator, &image)
 }

@@ -7,8 +7,8 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use harness::lab::{self, Lab};
 use harness::node::Node;
+use harness::phases::Phases;
 use harness::process::{output, printed, run};
-use harness::story::Story;
 use harness::{Cluster, needs, swarm};
 use serde_json::{Value, json};
 
@@ -58,7 +58,7 @@ fn verdict_is(cluster: &Cluster, nodes: &[&str], severity: &str, problem: &str) 
 
 #[test]
 fn a_service_that_fails_is_told_everywhere() -> Result<()> {
-    let story = Story::of("a service fails on one node, on all, and after a node was lost");
+    let phases = Phases::of("a service fails on one node, on all, and after a node was lost");
     let cluster = Cluster::of(3).workers(2).start()?;
     for name in ["s1", "s2", "w1"] {
         let path = "/v1/agent/service/register";
@@ -69,13 +69,13 @@ fn a_service_that_fails_is_told_everywhere() -> Result<()> {
         output(&mut cluster.swarmer("s3", &wait)?)
     };
 
-    story.phase("one of three instances fails");
+    phases.phase("one of three instances fails");
     says(cluster.node("w1"), "critical")?;
     verdict_is(&cluster, &["s1", "w2"], "warns", "fails on w1")?;
     let waited = wait("60s")?;
     ensure!(waited.status.success(), "{}", printed(&waited));
 
-    story.phase("all fail, although no node was lost: a new node may mend it");
+    phases.phase("all fail, although no node was lost: a new node may mend it");
     says(cluster.node("s1"), "critical")?;
     says(cluster.node("s2"), "critical")?;
     let down = "is down: it fails on s1, s2 and w1";
@@ -84,7 +84,7 @@ fn a_service_that_fails_is_told_everywhere() -> Result<()> {
     ensure!(waited.status.success(), "{}", printed(&waited));
     ensure!(printed(&waited).contains(down), "{}", printed(&waited));
 
-    story.phase("it passes again, and fails after a node was lost");
+    phases.phase("it passes again, and fails after a node was lost");
     for name in ["s1", "s2", "w1"] {
         says(cluster.node(name), "passing")?;
     }
@@ -147,7 +147,7 @@ fn ps_shows_what_runs_and_why_it_fails() -> Result<()> {
     if !needs::met("ps_shows_what_runs_and_why_it_fails", lab::ENGINE_NEEDS) {
         return Ok(());
     }
-    let story = Story::of("swarmer ps shows what runs, and why it fails");
+    let phases = Phases::of("swarmer ps shows what runs, and why it fails");
     let lab = Arc::new(Lab::new()?);
     let cluster = Cluster::of(1).workers(1).in_lab(&lab).docker().start()?;
     swarm::start_web(&cluster, "--constraint node.role==worker", SOON)?;
@@ -171,7 +171,7 @@ fn ps_shows_what_runs_and_why_it_fails() -> Result<()> {
         login,
     };
 
-    story.phase("a service without a port is listed, with the usage of its task on the worker");
+    phases.phase("a service without a port is listed, with the usage of its task on the worker");
     let web = ps.shows("web", &json!({ "health": "healthy", "nodes": ["w1"] }))?;
     let task = &web["tasks"][0];
     ensure!(task["current"] == true && task["node"] == "w1", "{web:#}");
@@ -180,7 +180,7 @@ fn ps_shows_what_runs_and_why_it_fails() -> Result<()> {
     let is_refused = printed(&mistyped).contains("there is no stack or service \"wbe\"");
     ensure!(is_refused && !mistyped.status.success(), "{mistyped:?}");
 
-    story.phase("a crash loop is failing while its task runs, until a new version fixes it");
+    phases.phase("a crash loop is failing while its task runs, until a new version fixes it");
     let looping = ps.shows("crashes", &json!({ "health": "failing", "running": 1 }))?;
     let reason = looping["reason"].as_str().unwrap_or_default();
     ensure!(reason.contains("non-zero exit (3)"), "{looping:#}");
@@ -189,12 +189,12 @@ fn ps_shows_what_runs_and_why_it_fails() -> Result<()> {
     let fixed = json!({ "health": "healthy", "restarts": 0, "reason": null });
     ps.shows("crashes", &fixed)?;
 
-    story.phase("a job that completed once fails in its next run");
+    phases.phase("a job that completed once fails in its next run");
     ps.shows("job", &json!({ "health": "completed" }))?;
     docker(&format!("{update} job --args"), "false")?;
     ps.shows("job", &json!({ "health": "failing", "restarts": 1 }))?;
 
-    story.phase("the task of an unreachable node is no replica, and has no usage");
+    phases.phase("the task of an unreachable node is no replica, and has no usage");
     cluster.node("w1").kill()?;
     let web = ps.shows("web", &json!({ "health": "failing", "available": 0 }))?;
     let reason = web["reason"].as_str().unwrap_or_default();

@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use harness::story::Story;
+use harness::phases::Phases;
 use harness::{Cluster, Node, wait};
 use rustix::process::Signal;
 
@@ -50,17 +50,17 @@ fn wait_dns(cluster: &Cluster, within: Duration, silent: &[&str], wanted: &[&Nod
 
 #[test]
 fn a_killed_worker_is_out_of_every_dns_at_once_and_back_when_it_starts() -> Result<()> {
-    let story =
-        Story::of("a killed worker is out of every node's DNS at once, and back when it starts");
+    let phases =
+        Phases::of("a killed worker is out of every node's DNS at once, and back when it starts");
     let cluster = Cluster::of(3).workers(2).start()?;
     let (w1, w2) = (cluster.node("w1"), cluster.node("w2"));
     register_web(&[w1, w2])?;
     wait_dns(&cluster, LEADER, &[], &[w1, w2])?;
-    story.phase("kill -9 of w1");
+    phases.phase("kill -9 of w1");
     w1.kill()?;
     let (took, gone) = wait::timed(|| wait_dns(&cluster, KILLED, &[], &[w2]));
     gone?;
-    story.phase(&format!(
+    phases.phase(&format!(
         "gone after {} ms; w1 starts again with its data",
         took.as_millis()
     ));
@@ -70,7 +70,7 @@ fn a_killed_worker_is_out_of_every_dns_at_once_and_back_when_it_starts() -> Resu
 
 #[test]
 fn l1_a_paused_worker_is_out_of_dns_but_keeps_its_session() -> Result<()> {
-    let story = Story::of("a paused worker is out of DNS, but keeps its session");
+    let phases = Phases::of("a paused worker is out of DNS, but keeps its session");
     let cluster = Cluster::of(3).workers(2).start()?;
     let (w1, w2) = (cluster.node("w1"), cluster.node("w2"));
     register_web(&[w1, w2])?;
@@ -82,11 +82,11 @@ fn l1_a_paused_worker_is_out_of_dns_but_keeps_its_session() -> Result<()> {
     w1.http_put(&format!("/v1/kv/lock?acquire={session}"), "w1")?
         .ok()?;
 
-    story.phase("w1 is paused, as by a migration: out of DNS when its lease expires");
+    phases.phase("w1 is paused, as by a migration: out of DNS when its lease expires");
     w1.pause()?;
     let (took, gone) = wait::timed(|| wait_dns(&cluster, SILENT, &["w1"], &[w2]));
     gone?;
-    story.phase(&format!(
+    phases.phase(&format!(
         "gone after {} ms; it resumes before its session ends",
         took.as_millis()
     ));
@@ -98,7 +98,7 @@ fn l1_a_paused_worker_is_out_of_dns_but_keeps_its_session() -> Result<()> {
         "it must still have its lock: {entry}"
     );
 
-    story.phase("paused for longer, its session ends and the lock is released");
+    phases.phase("paused for longer, its session ends and the lock is released");
     w1.pause()?;
     cluster.wait("the lock is released", Duration::from_secs(20), || {
         let entry: serde_json::Value = w2.http_get("/v1/kv/lock")?.json()?;
@@ -111,7 +111,7 @@ fn l1_a_paused_worker_is_out_of_dns_but_keeps_its_session() -> Result<()> {
 
 #[test]
 fn l1_a_short_lease_expires_too() -> Result<()> {
-    let _story = Story::of("a paused worker is out of DNS also if leases are short");
+    let _phases = Phases::of("a paused worker is out of DNS also if leases are short");
     let cluster = Cluster::of(1).workers(1).prepare()?;
     for node in cluster.nodes() {
         node.reconfigure(|settings| settings.more = "timing: {lease: 300ms, grace: 9s}\n".into());
@@ -128,13 +128,13 @@ fn l1_a_short_lease_expires_too() -> Result<()> {
 
 #[test]
 fn a_killed_leader_is_replaced_and_out_of_dns() -> Result<()> {
-    let story = Story::of("a killed leader is replaced, and its services are out of DNS");
+    let phases = Phases::of("a killed leader is replaced, and its services are out of DNS");
     let cluster = Cluster::of(3).workers(1).start()?;
     let worker = cluster.node("w1");
     let leader = cluster.leader()?;
     register_web(&[worker, leader])?;
     wait_dns(&cluster, LEADER, &[], &[worker, leader])?;
-    story.phase(&format!("kill -9 of {}, which leads", leader.name()));
+    phases.phase(&format!("kill -9 of {}, which leads", leader.name()));
     leader.kill()?;
     let (took, writes) = wait::timed(|| {
         cluster.wait("a write succeeds again", LEADER, || {
@@ -142,13 +142,13 @@ fn a_killed_leader_is_replaced_and_out_of_dns() -> Result<()> {
         })
     });
     writes?;
-    story.phase(&format!("writes again after {} ms", took.as_millis()));
+    phases.phase(&format!("writes again after {} ms", took.as_millis()));
     wait_dns(&cluster, LEADER, &[], &[worker])
 }
 
 #[test]
 fn a_paused_leader_is_replaced_and_follows_afterwards() -> Result<()> {
-    let story = Story::of("a paused leader is replaced, and follows afterwards");
+    let phases = Phases::of("a paused leader is replaced, and follows afterwards");
     let cluster = Cluster::of(3).workers(1).start()?;
     let worker = cluster.node("w1");
     let leader = cluster.leader()?;
@@ -159,7 +159,7 @@ fn a_paused_leader_is_replaced_and_follows_afterwards() -> Result<()> {
         worker.kv_put("after", "the pause")
     })?;
     wait_dns(&cluster, LEADER, &[leader.name()], &[worker])?;
-    story.phase("it resumes, follows the new leader, and is in DNS again");
+    phases.phase("it resumes, follows the new leader, and is in DNS again");
     leader.resume()?;
     wait_dns(&cluster, LEADER, &[], &[worker, leader])?;
     cluster.wait("it has what was written meanwhile", LEADER, || {
@@ -171,18 +171,18 @@ fn a_paused_leader_is_replaced_and_follows_afterwards() -> Result<()> {
 
 #[test]
 fn l4_an_election_removes_no_live_node_from_dns() -> Result<()> {
-    let story = Story::of("an election removes no live node from DNS");
+    let phases = Phases::of("an election removes no live node from DNS");
     let cluster = Cluster::of(3).workers(2).start()?;
     let (w1, w2) = (cluster.node("w1"), cluster.node("w2"));
     register_web(&[w1, w2])?;
     wait_dns(&cluster, LEADER, &[], &[w1, w2])?;
     let leader = cluster.leader()?;
-    story.phase(&format!(
+    phases.phase(&format!(
         "{} dies; the workers behind it must stay in DNS all the while",
         leader.name()
     ));
     leader.kill()?;
-    wait::that_it_stays(
+    wait::holds_for(
         "both workers are in every DNS",
         Duration::from_secs(6),
         || {
@@ -201,16 +201,16 @@ fn l4_an_election_removes_no_live_node_from_dns() -> Result<()> {
 
 #[test]
 fn a_worker_s_dns_answers_without_any_server() -> Result<()> {
-    let story = Story::of("a worker's DNS answers without any server");
+    let phases = Phases::of("a worker's DNS answers without any server");
     let cluster = Cluster::of(3).workers(1).start()?;
     let worker = cluster.node("w1");
     register_web(&[worker])?;
     wait_dns(&cluster, LEADER, &[], &[worker])?;
-    story.phase("all servers are killed");
+    phases.phase("all servers are killed");
     for server in cluster.servers() {
         server.kill()?;
     }
-    wait::that_it_stays(
+    wait::holds_for(
         "the worker's DNS names the service",
         Duration::from_secs(4),
         || {
@@ -223,8 +223,8 @@ fn a_worker_s_dns_answers_without_any_server() -> Result<()> {
 
 #[test]
 fn l2_a_machine_that_shuts_down_leaves_dns_at_once() -> Result<()> {
-    let story =
-        Story::of("a node leaves DNS when its machine shuts down, and returns after the boot");
+    let phases =
+        Phases::of("a node leaves DNS when its machine shuts down, and returns after the boot");
     let cluster = Cluster::of(3).workers(1).prepare()?;
     let programs = cluster.folder().join("bin");
     std::fs::create_dir(&programs)?;
@@ -243,7 +243,7 @@ fn l2_a_machine_that_shuts_down_leaves_dns_at_once() -> Result<()> {
     let watcher = cluster.follower()?;
     for node in [cluster.node("w1"), leader] {
         let name = format!("{}.node.dev.test", node.name());
-        story.phase(&format!("{} shuts down", node.name()));
+        phases.phase(&format!("{} shuts down", node.name()));
         let (took, out) = wait::timed(|| {
             node.signal(Signal::TERM)?;
             cluster.wait("it is out of DNS", Duration::from_secs(10), || {
@@ -267,16 +267,16 @@ fn l2_a_machine_that_shuts_down_leaves_dns_at_once() -> Result<()> {
 
 #[test]
 fn l2_a_restarted_agent_stays_in_dns() -> Result<()> {
-    let story = Story::of("a node whose agent restarts within ten seconds stays in DNS");
+    let phases = Phases::of("a node whose agent restarts within ten seconds stays in DNS");
     let cluster = Cluster::of(3).workers(1).start()?;
     let worker = cluster.node("w1");
     register_web(&[worker])?;
     wait_dns(&cluster, LEADER, &[], &[worker])?;
-    story.phase("w1 gets SIGTERM, announces its restart, and starts again");
+    phases.phase("w1 gets SIGTERM, announces its restart, and starts again");
     let status = worker.terminate()?;
     ensure!(status.success(), "it ended with {status}");
     let watcher = cluster.node("s1");
-    wait::that_it_stays(
+    wait::holds_for(
         "it stays in DNS while it restarts",
         Duration::from_secs(2),
         || {
@@ -285,7 +285,7 @@ fn l2_a_restarted_agent_stays_in_dns() -> Result<()> {
         },
     )?;
     worker.start()?;
-    wait::that_it_stays(
+    wait::holds_for(
         "it stays in DNS after the start",
         Duration::from_secs(4),
         || {

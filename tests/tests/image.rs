@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use harness::dns::Dig;
+use harness::phases::Phases;
 use harness::place::Place;
-use harness::story::Story;
 use harness::vm::{self, Boot, DataDisk, Seed, Timeline, Vm};
 use harness::{binary, needs, process};
 
@@ -128,7 +128,7 @@ fn engine_is_for_operators(vm: &Vm, token: &str) -> Result<()> {
     let refusal = list_nodes(&[]).err().map(|error| error.to_string());
     let refused = refusal
         .as_deref()
-        .is_some_and(|said| said.contains("certificate"));
+        .is_some_and(|output| output.contains("certificate"));
     ensure!(refused, "without a certificate: {refusal:?}");
     Ok(())
 }
@@ -139,7 +139,8 @@ fn a_node_starts_from_its_seed() -> Result<()> {
     if !needs::met("a_node_starts_from_its_seed", vm::NEEDS) {
         return Ok(());
     }
-    let story = Story::of("a node starts from its seed with a blank disk, without internet access");
+    let phases =
+        Phases::of("a node starts from its seed with a blank disk, without internet access");
     let image = vm::image()?;
     let mebibytes = image.metadata()?.len() >> 20;
     eprintln!("    the image: {mebibytes} MiB compressed");
@@ -152,11 +153,11 @@ fn a_node_starts_from_its_seed() -> Result<()> {
     let disk = DataDisk::blank(vm.folder().join("data.raw"), 2048)?;
     vm.boot(&Boot::Image(image.clone()), Some(&seed), Some(&disk))?;
     vm.wait_reachable()?;
-    story.phase("ssh works with the seed's key; the node forms a cluster");
+    phases.phase("ssh works with the seed's key; the node forms a cluster");
     wait_healthy(&mut vm)?;
     eprintln!("{}", Timeline::of(&vm)?);
 
-    story.phase("DNS answers on the node's address, and the node itself uses it");
+    phases.phase("DNS answers on the node's address, and the node itself uses it");
     // On a slow machine the lease may lapse for a moment, and with it the names.
     let name = "node-1.node.dev.vagrant";
     vm.wait("DNS has the node", REACTS_WITHIN, |vm| {
@@ -168,7 +169,7 @@ fn a_node_starts_from_its_seed() -> Result<()> {
         Ok(())
     })?;
 
-    story.phase("a container runs, resolves the cluster's names, and reaches the HTTP API");
+    phases.phase("a container runs, resolves the cluster's names, and reaches the HTTP API");
     vm.import_busybox("busybox:test")?;
     vm.wait("a container finds the registry", REACTS_WITHIN, |vm| {
         let ask = "docker run --rm busybox:test nslookup registry.service.dev.vagrant";
@@ -187,16 +188,16 @@ fn a_node_starts_from_its_seed() -> Result<()> {
     vm.run("systemd-run --unit=upstream-dns python3 /run/dns.py")?;
     vm.wait("a container in a new network resolves other names", REACTS_WITHIN, |vm| {
         let asks = "docker run --rm --network mesh busybox:test nslookup -type=a example.com 172.17.0.1";
-        let said = vm.run(&format!("{asks} 2>&1; true"))?;
-        ensure!(said.contains("192.0.2.1"), "a container gets: {said}");
+        let output = vm.run(&format!("{asks} 2>&1; true"))?;
+        ensure!(output.contains("192.0.2.1"), "a container gets: {output}");
         Ok(())
     })?;
 
-    story.phase("the engine is used from outside with an operator's certificate, and not without");
+    phases.phase("the engine is used from outside with an operator's certificate, and not without");
     engine_is_for_operators(&vm, &token)?;
 
     engine_is_the_images(&vm)?;
-    story.phase("the root is unchanged; the node's identity is only on its data disk");
+    phases.phase("the root is unchanged; the node's identity is only on its data disk");
     root_is_read_only(&vm)?;
     for mount in [
         "/var/lib/docker",
@@ -221,7 +222,7 @@ fn a_node_starts_from_its_seed() -> Result<()> {
     let failed = vm.run("systemctl --failed --no-legend --plain")?;
     ensure!(failed.trim().is_empty(), "failed: {failed}");
 
-    story.phase("the second boot, with a larger disk: everything but the root's changes is kept");
+    phases.phase("the second boot, with a larger disk: everything but the root's changes is kept");
     vm.run("swarmer kv put greeting kept && docker run -d --name sleeper --restart unless-stopped busybox:test sleep 99999")?;
     let who = "cat /etc/machine-id /etc/ssh/ssh_host_ed25519_key.pub /var/lib/swarmer/node.json";
     let before = vm.run(who)?;
@@ -266,7 +267,7 @@ fn errors_in_the_configuration_are_shown_on_the_console() -> Result<()> {
     ) {
         return Ok(());
     }
-    let story = Story::of(
+    let phases = Phases::of(
         "errors in the configuration are shown on the console, and correcting it is enough",
     );
     let right = single_server(&token()?);
@@ -288,7 +289,7 @@ fn errors_in_the_configuration_are_shown_on_the_console() -> Result<()> {
     vm.wait_reachable()?;
     let exit = vm.run("systemctl show -p ExecMainStatus --value swarmer.service")?;
     ensure!(exit.trim() == "78", "the agent ended with {exit}");
-    story.phase("the file is corrected; nothing else is done");
+    phases.phase("the file is corrected; nothing else is done");
     vm.put("/etc/swarmer/swarmer.yaml", right.as_bytes())?;
     vm.wait("the cluster is healthy", REACTS_WITHIN, |vm| {
         vm.run("swarmer status --wait-healthy").map(drop)
@@ -304,7 +305,7 @@ fn without_its_configuration_a_node_waits_and_shows_it() -> Result<()> {
     ) {
         return Ok(());
     }
-    let story = Story::of("without its configuration a node waits, and shows it on its console");
+    let phases = Phases::of("without its configuration a node waits, and shows it on its console");
     let mut vm = Vm::new("waiting")?;
     vm.attach("vmxnet3");
     let disk = DataDisk::blank(vm.folder().join("data.raw"), 1024)?;
@@ -329,7 +330,7 @@ fn without_its_configuration_a_node_waits_and_shows_it() -> Result<()> {
     let failed = vm.run("systemctl --failed --no-legend --plain")?;
     ensure!(failed.trim().is_empty(), "failed: {failed}");
     vmwares_card_computes_no_checksums(&vm)?;
-    story.phase("the configuration is written; the agent starts by itself");
+    phases.phase("the configuration is written; the agent starts by itself");
     vm.put(
         "/etc/swarmer/swarmer.yaml",
         single_server(&token()?).as_bytes(),
@@ -345,7 +346,7 @@ fn a_disk_with_other_data_is_not_touched() -> Result<()> {
     if !needs::met("a_disk_with_other_data_is_not_touched", vm::NEEDS) {
         return Ok(());
     }
-    let story = Story::of("a disk with other data is never formatted, and the console shows it");
+    let phases = Phases::of("a disk with other data is never formatted, and the console shows it");
     let mut vm = Vm::new("foreign")?;
     let disk = DataDisk::foreign(vm.folder().join("data.raw"), 512, "photos")?;
     let before = disk.content()?;
@@ -364,7 +365,7 @@ fn a_disk_with_other_data_is_not_touched() -> Result<()> {
         },
     )?;
     vm.wait_reachable()?;
-    story.phase("neither agent nor engine runs: their data would be lost at the next boot");
+    phases.phase("neither agent nor engine runs: their data would be lost at the next boot");
     for unit in ["swarmer.service", "docker.service"] {
         let state = vm.run(&format!("systemctl is-active {unit} || true"))?;
         ensure!(state.trim() != "active", "{unit} is {state}");
@@ -380,7 +381,7 @@ fn a_node_is_upgraded_with_the_next_iso() -> Result<()> {
     if !needs::met("a_node_is_upgraded_with_the_next_iso", vm::NEEDS) {
         return Ok(());
     }
-    let story = Story::of("a node boots the ISO, then the next ISO, and is the same node");
+    let phases = Phases::of("a node boots the ISO, then the next ISO, and is the same node");
     let iso = vm::iso()?;
     let mut vm = Vm::new("from-iso")?;
     let next = vm.folder().join("next.iso");
@@ -398,7 +399,7 @@ fn a_node_is_upgraded_with_the_next_iso() -> Result<()> {
     let before = vm.run(who)?;
     vm.power_off()?;
 
-    story.phase("the next ISO, on the same data disk");
+    phases.phase("the next ISO, on the same data disk");
     vm.boot(&Boot::Iso(next), Some(&seed), Some(&disk))?;
     vm.wait_reachable()?;
     wait_healthy(&mut vm)?;

@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 use anyhow::{Context as _, Result, ensure};
 use harness::faults::Faults;
 use harness::lab::{self, Lab};
-use harness::story::Story;
+use harness::phases::Phases;
 use harness::{Cluster, Node, needs, process, swarm, wait};
 use serde_json::Value;
 
@@ -104,11 +104,11 @@ fn a_job_runs_at_its_due_time_and_on_request() -> Result<()> {
     ) {
         return Ok(());
     }
-    let story = Story::of("a job runs at its due time and on request");
+    let phases = Phases::of("a job runs at its due time and on request");
     let cluster = start(1, &Arc::new(Lab::new()?))?;
     let node = cluster.node("s1");
 
-    story.phase("a deploy schedules the jobs, and starts none");
+    phases.phase("a deploy schedules the jobs, and starts none");
     deploy(&cluster, &shop("first"))?;
     swarmer(node, "job history shop_report", 0, &["has not run yet"])?;
     swarmer(node, "job ls", 0, &["shop_tick", "-02-29 03:00 CET"])?;
@@ -120,10 +120,10 @@ fn a_job_runs_at_its_due_time_and_on_request() -> Result<()> {
     swarmer(node, "job run shop_export --detach", 0, &["Started run"])?;
     swarmer(node, "job run shop_stuck --detach", 0, &[])?;
 
-    story.phase("a failed run is a finding until one succeeds");
+    phases.phase("a failed run is a finding until one succeeds");
     a_failure_is_reported_until_a_run_succeeds(&cluster)?;
 
-    story.phase("neither a second request nor a deploy or rollback disturbs a run");
+    phases.phase("neither a second request nor a deploy or rollback disturbs a run");
     let shows_output = || swarmer(node, "job logs shop_export", 0, &["first", "is running"]);
     cluster.wait("the output is shown", TIMEOUT, shows_output)?;
     swarmer(node, "job run shop_export", 1, &["is still running"])?;
@@ -132,7 +132,7 @@ fn a_job_runs_at_its_due_time_and_on_request() -> Result<()> {
     shows_output()?;
     ensure!(history(node, "shop_export")?.len() == 1, "a second run");
 
-    story.phase("a timeout stops a run, and a due time starts one");
+    phases.phase("a timeout stops a run, and a due time starts one");
     cluster.wait("the run has timed out", TIMEOUT, || {
         swarmer(node, "job history shop_stuck", 0, &["timed out"])
     })?;
@@ -147,7 +147,7 @@ fn a_job_runs_at_its_due_time_and_on_request() -> Result<()> {
     let count = recorded.iter().filter(|run| **run == name).count();
     ensure!(count == 1, "{recorded:?}");
 
-    story.phase("removing the stack ends its runs and its schedules");
+    phases.phase("removing the stack ends its runs and its schedules");
     swarmer(node, "down --name shop", 0, &["shop is down"])?;
     cluster.wait("nothing is left", TIMEOUT, || {
         let left = swarm_services(node)?;
@@ -192,7 +192,7 @@ fn a_job_runs_once_per_minute_while_leaders_die() -> Result<()> {
     ) {
         return Ok(());
     }
-    let story = Story::of("a job runs once per minute while leaders die");
+    let phases = Phases::of("a job runs once per minute while leaders die");
     let cluster = start(3, &Arc::new(Lab::new()?))?;
     let mut faults = Faults::from_environment();
     deploy(&cluster, &[service("tick", EVERY_MINUTE, RECORD_RUN)])?;
@@ -202,9 +202,9 @@ fn a_job_runs_once_per_minute_while_leaders_die() -> Result<()> {
         let now = SystemTime::UNIX_EPOCH.elapsed()?.as_millis();
         let until_kill = (u128::from(offset) + 60_000 - now % 60_000 - 5000) % 60_000 + 5000;
         let until_kill = Duration::from_millis(u64::try_from(until_kill)?);
-        wait::a_while("the next due time", until_kill);
+        wait::sleep("the next due time", until_kill);
         let leader = cluster.wait_leader(TIMEOUT)?;
-        story.phase(&format!("{} dies at {} ms", leader.name(), offset % 60_000));
+        phases.phase(&format!("{} dies at {} ms", leader.name(), offset % 60_000));
         leader.kill()?;
         cluster.wait_leader(TIMEOUT)?;
         leader.start()?;

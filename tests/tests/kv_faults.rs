@@ -11,7 +11,7 @@ use anyhow::{Result, ensure};
 use harness::faults::{Faults, rounds};
 use harness::lab::{self, Lab};
 use harness::ledger::{self, Ledger};
-use harness::story::Story;
+use harness::phases::Phases;
 use harness::{Cluster, disk, needs, wait};
 
 /// Rounds of faults in `make test`.
@@ -57,7 +57,7 @@ fn recovers_with_every_key(cluster: &Cluster, ledger: &Ledger) -> Result<()> {
 }
 
 /// Every ten rounds: what was acknowledged so far must be there now, not only at the end.
-fn check_round(cluster: &Cluster, ledger: &Ledger, story: &Story, round: u64) -> Result<()> {
+fn check_round(cluster: &Cluster, ledger: &Ledger, phases: &Phases, round: u64) -> Result<()> {
     if !round.is_multiple_of(10) {
         return Ok(());
     }
@@ -66,13 +66,13 @@ fn check_round(cluster: &Cluster, ledger: &Ledger, story: &Story, round: u64) ->
     })?;
     ledger.check(cluster.leader()?, "consistent")?;
     let known = ledger.acknowledged();
-    story.phase(&format!("round {round}: {known} acknowledged, none lost"));
+    phases.phase(&format!("round {round}: {known} acknowledged, none lost"));
     Ok(())
 }
 
 #[test]
 fn kill_rounds_lose_no_acknowledged_key() -> Result<()> {
-    let story = Story::of("kill -9 and restart of random servers lose no acknowledged key");
+    let phases = Phases::of("kill -9 and restart of random servers lose no acknowledged key");
     let mut faults = Faults::from_environment();
     let cluster = Cluster::of(3).workers(1).start()?;
     let rounds = rounds(ROUNDS);
@@ -89,11 +89,11 @@ fn kill_rounds_lose_no_acknowledged_key() -> Result<()> {
                 server.start()?;
             }
             wait::briefly(Duration::from_millis(200 + faults.below(800)));
-            check_round(&cluster, ledger, &story, round)?;
+            check_round(&cluster, ledger, &phases, round)?;
         }
         Ok(())
     })?;
-    story.phase("no more faults: the cluster must recover with every key");
+    phases.phase("no more faults: the cluster must recover with every key");
     recovers_with_every_key(&cluster, &ledger)
 }
 
@@ -102,8 +102,8 @@ fn power_failures_lose_no_acknowledged_key() -> Result<()> {
     if !needs::met("power_failures_lose_no_acknowledged_key", disk::NEEDS) {
         return Ok(());
     }
-    let story =
-        Story::of("power failures, on disks that lose unsynced writes, lose no acknowledged key");
+    let phases =
+        Phases::of("power failures, on disks that lose unsynced writes, lose no acknowledged key");
     let mut faults = Faults::from_environment();
     let cluster = Cluster::of(3).on_lossy_disks().start()?;
     let rounds = rounds(ROUNDS);
@@ -127,17 +127,17 @@ fn power_failures_lose_no_acknowledged_key() -> Result<()> {
                 victim.start()?;
             }
             wait::briefly(Duration::from_millis(500 + faults.below(1000)));
-            check_round(&cluster, ledger, &story, round)?;
+            check_round(&cluster, ledger, &phases, round)?;
         }
         Ok(())
     })?;
-    story.phase("no more faults: the cluster must recover with every key");
+    phases.phase("no more faults: the cluster must recover with every key");
     recovers_with_every_key(&cluster, &ledger)
 }
 
 #[test]
 fn pauses_lose_no_acknowledged_key() -> Result<()> {
-    let story = Story::of("paused servers, the leader too, lose no acknowledged key");
+    let phases = Phases::of("paused servers, the leader too, lose no acknowledged key");
     let mut faults = Faults::from_environment();
     let cluster = Cluster::of(3).start()?;
     let ledger = ledger::while_writing(&cluster, WRITERS, |_| {
@@ -151,7 +151,7 @@ fn pauses_lose_no_acknowledged_key() -> Result<()> {
         }
         Ok(())
     })?;
-    story.phase("no more faults: the cluster must recover with every key");
+    phases.phase("no more faults: the cluster must recover with every key");
     recovers_with_every_key(&cluster, &ledger)
 }
 
@@ -160,13 +160,13 @@ fn partitions_lose_no_acknowledged_key() -> Result<()> {
     if !needs::met("partitions_lose_no_acknowledged_key", lab::NEEDS) {
         return Ok(());
     }
-    let story = Story::of("network partitions lose no acknowledged key");
+    let phases = Phases::of("network partitions lose no acknowledged key");
     let mut faults = Faults::from_environment();
     let lab = Arc::new(Lab::new()?);
     let cluster = Cluster::of(3).workers(1).in_lab(&lab).start()?;
     let ledger = ledger::while_writing(&cluster, WRITERS, |ledger| {
         let leader = cluster.leader()?.name().to_owned();
-        story.phase(&format!(
+        phases.phase(&format!(
             "{leader}, the leader, is isolated: the others elect another"
         ));
         lab.isolate(&leader)?;
@@ -192,7 +192,7 @@ fn partitions_lose_no_acknowledged_key() -> Result<()> {
         lab.heal_all()?;
         for round in 0..rounds(ROUNDS).min(100) / 4 {
             let side = faults.one_of(SIDES);
-            story.phase(&format!("partition {round}: {side:?} from the rest"));
+            phases.phase(&format!("partition {round}: {side:?} from the rest"));
             lab.split(side)?;
             wait::briefly(Duration::from_millis(200 + faults.below(2500)));
             lab.heal_all()?;
@@ -200,7 +200,7 @@ fn partitions_lose_no_acknowledged_key() -> Result<()> {
         }
         Ok(())
     })?;
-    story.phase("all links work: one cluster, with every key");
+    phases.phase("all links work: one cluster, with every key");
     recovers_with_every_key(&cluster, &ledger)
 }
 
@@ -232,7 +232,7 @@ fn writes_through(worker: &harness::Node, number: u64, until: &AtomicBool) -> Re
 
 #[test]
 fn r8_writes_through_a_worker_take_effect_once_while_servers_die() -> Result<()> {
-    let story = Story::of("writes through a worker take effect once while servers die");
+    let phases = Phases::of("writes through a worker take effect once while servers die");
     let mut faults = Faults::from_environment();
     let cluster = Cluster::of(3).workers(1).start()?;
     let (worker, over) = (cluster.node("w1"), AtomicBool::new(false));
@@ -265,7 +265,7 @@ fn r8_writes_through_a_worker_take_effect_once_while_servers_die() -> Result<()>
         let written = written.sum::<Result<u64>>();
         faulty.and(written)
     })?;
-    story.phase(&format!(
+    phases.phase(&format!(
         "{written} rounds of compare-and-set, lock and unlock, each done once"
     ));
     Ok(())

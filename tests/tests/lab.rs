@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use harness::lab::{self, Engine, Lab, Machine};
-use harness::story::Story;
+use harness::phases::Phases;
 use harness::{needs, process, wait};
 
 const NAMES: [&str; 4] = ["s1", "s2", "s3", "w1"];
@@ -22,16 +22,16 @@ fn links_can_be_cut_and_restored() -> Result<()> {
     if !needs::met("links_can_be_cut_and_restored", lab::NEEDS) {
         return Ok(());
     }
-    let story = Story::of("links can be cut and restored");
+    let phases = Phases::of("links can be cut and restored");
     let lab = Lab::new()?;
     let [a, b, c] = ["a", "b", "c"].map(|name| lab.machine(name));
     let (a, b, c) = (a?, b?, c?);
 
-    story.phase("at first all machines reach each other");
+    phases.phase("at first all machines reach each other");
     ping(&a, &b)?;
     ping(&b, &c)?;
 
-    story.phase("a cut link works in neither direction, the others still do");
+    phases.phase("a cut link works in neither direction, the others still do");
     lab.cut("a", "b")?;
     ensure!(
         ping(&a, &b).is_err() && ping(&b, &a).is_err(),
@@ -39,14 +39,14 @@ fn links_can_be_cut_and_restored() -> Result<()> {
     );
     ping(&a, &c)?;
 
-    story.phase("an isolated machine reaches no other");
+    phases.phase("an isolated machine reaches no other");
     lab.isolate("c")?;
     ensure!(
         ping(&a, &c).is_err() && ping(&c, &b).is_err(),
         "the isolated machine is reached"
     );
 
-    story.phase("restored links work again");
+    phases.phase("restored links work again");
     lab.heal("a", "b")?;
     ping(&a, &b)?;
     ensure!(
@@ -62,7 +62,7 @@ fn agents_may_do_what_their_unit_allows() -> Result<()> {
     if !needs::met("agents_may_do_what_their_unit_allows", lab::NEEDS) {
         return Ok(());
     }
-    let story = Story::of("agents in a lab may do what swarmer.service allows, and no more");
+    let phases = Phases::of("agents in a lab may do what swarmer.service allows, and no more");
     let lab = Lab::new()?;
     let machine = lab.machine("a")?;
     let cases = [
@@ -82,7 +82,7 @@ fn agents_may_do_what_their_unit_allows() -> Result<()> {
         ("chroot / true", false),
     ];
     for (line, allowed) in cases {
-        story.phase(&format!("{line}: {}", if allowed { "yes" } else { "no" }));
+        phases.phase(&format!("{line}: {}", if allowed { "yes" } else { "no" }));
         let output = process::output(machine.confined("sh")?.args(["-c", line]))?;
         let printed = process::printed(&output);
         ensure!(output.status.success() == allowed, "{line}: {printed}");
@@ -92,7 +92,7 @@ fn agents_may_do_what_their_unit_allows() -> Result<()> {
 
 /// Waits until no process of this test's labs is left.
 fn wait_nothing_runs() -> Result<()> {
-    wait::for_fact("nothing of the lab runs", Duration::from_secs(10), || {
+    wait::until("nothing of the lab runs", Duration::from_secs(10), || {
         let found = process::output(Command::new("pgrep").args(["-af", "dockerd|sleep 7391"]))?;
         let found = String::from_utf8_lossy(&found.stdout).into_owned();
         let own = format!("swarmer-lab-{}-", std::process::id());
@@ -113,7 +113,7 @@ fn four_engines_form_a_swarm_and_are_removed_completely() -> Result<()> {
     ) {
         return Ok(());
     }
-    let story = Story::of("four engines form a Swarm and are removed completely");
+    let phases = Phases::of("four engines form a Swarm and are removed completely");
     let lab = Lab::new()?;
     let machines: Vec<Arc<Machine>> = NAMES
         .iter()
@@ -121,7 +121,7 @@ fn four_engines_form_a_swarm_and_are_removed_completely() -> Result<()> {
         .collect::<Result<_>>()?;
     let folder = machines[0].folder().to_owned();
 
-    story.phase("four engines start, each on its own machine");
+    phases.phase("four engines start, each on its own machine");
     let engines: Vec<Engine> = thread::scope(|scope| {
         let starting: Vec<_> = machines
             .iter()
@@ -133,7 +133,7 @@ fn four_engines_form_a_swarm_and_are_removed_completely() -> Result<()> {
         started.collect::<Result<_>>()
     })?;
 
-    story.phase("three managers and a worker, joined by hand, are all Ready");
+    phases.phase("three managers and a worker, joined by hand, are all Ready");
     let first = machines[0].address().to_string();
     engines[0].docker(&["swarm", "init", "--advertise-addr", &first])?;
     for (engine, role) in engines
@@ -153,7 +153,7 @@ fn four_engines_form_a_swarm_and_are_removed_completely() -> Result<()> {
         ];
         engine.docker(&[&join[..], &[&format!("{first}:2377")]].concat())?;
     }
-    let listed = wait::for_fact("four nodes are Ready", Duration::from_secs(30), || {
+    let listed = wait::until("four nodes are Ready", Duration::from_secs(30), || {
         let listed = engines[0].docker(&["node", "ls", "--format", "{{.Hostname}} {{.Status}}"])?;
         ensure!(listed.matches("Ready").count() == 4, "{listed}");
         Ok(listed)
@@ -163,13 +163,13 @@ fn four_engines_form_a_swarm_and_are_removed_completely() -> Result<()> {
         "hosts keep their names: {listed}"
     );
 
-    story.phase("a container runs from an imported image");
+    phases.phase("a container runs from an imported image");
     engines[3].import_busybox("busybox:lab")?;
-    let said = engines[3].docker(&["run", "--rm", "busybox:lab", "echo", "inside"])?;
-    ensure!(said.trim() == "inside", "it said {said:?}");
+    let output = engines[3].docker(&["run", "--rm", "busybox:lab", "echo", "inside"])?;
+    ensure!(output.trim() == "inside", "it said {output:?}");
     engines[3].docker(&["run", "-d", "busybox:lab", "sleep", "7391"])?;
 
-    story.phase("engines, containers and folders are removed with the lab");
+    phases.phase("engines, containers and folders are removed with the lab");
     drop(engines);
     drop(machines);
     drop(lab);

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use harness::Cluster;
+use harness::phases::Phases;
 use harness::process::{output, printed, run};
-use harness::story::Story;
 
 const SOON: Duration = Duration::from_secs(60);
 /// The exit code of an agent that has left its cluster.
@@ -13,7 +13,7 @@ const LEFT: i32 = 10;
 
 #[test]
 fn leaving_asks_and_never_costs_the_quorum_by_mistake() -> Result<()> {
-    let story = Story::of("`swarmer leave` asks, and never costs the quorum by mistake");
+    let phases = Phases::of("`swarmer leave` asks, and never costs the quorum by mistake");
     let cluster = Cluster::of(3).start()?;
     let operator = format!("{}/", cluster.log_in()?.display());
     let swarmer = |arguments: &[&str]| {
@@ -28,7 +28,7 @@ fn leaving_asks_and_never_costs_the_quorum_by_mistake() -> Result<()> {
         Ok(())
     };
 
-    story.phase("without a name, or without a terminal, nobody leaves");
+    phases.phase("without a name, or without a terminal, nobody leaves");
     refused(&["leave"], 2, "no node was specified")?;
     refused(
         &["leave", "s3"],
@@ -41,7 +41,7 @@ fn leaving_asks_and_never_costs_the_quorum_by_mistake() -> Result<()> {
     refused(&["members", "expect", "4"], 1, "Use an odd number")?;
     cluster.still_serves()?;
 
-    story.phase("while s3 is down, the others are needed");
+    phases.phase("while s3 is down, the others are needed");
     cluster.node("s3").kill()?;
     cluster.wait("status says that s3 is unreachable", SOON, || {
         refused(&["leave", "s2", "--yes"], 1, "s3 is unreachable")
@@ -49,7 +49,7 @@ fn leaving_asks_and_never_costs_the_quorum_by_mistake() -> Result<()> {
     refused(&["members", "remove", "s2", "--yes"], 1, "--force quorum")?;
     cluster.node("s1").kv_put("b", "2")?;
 
-    story.phase("s3 is back: s2 leaves, and the others go on");
+    phases.phase("s3 is back: s2 leaves, and the others go on");
     cluster.node("s3").start()?;
     cluster.wait_serving()?;
     cluster.wait("s2 may leave", SOON, || {

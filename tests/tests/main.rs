@@ -1,6 +1,6 @@
-//! The stories: what a user notices, on real agents. They are one program, which is linked once.
+//! The tests: what a user notices, on real agents. They are one program, which is linked once.
 //!
-//! `cargo test --test stories NAME` runs those with NAME in their names. `make test` runs [`in_turns`].
+//! `cargo test --test integration NAME` runs those with NAME in their names. `make test` runs [`in_turns`].
 
 mod alert_targets;
 mod alerts;

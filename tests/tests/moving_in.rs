@@ -7,8 +7,8 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use harness::lab::{self, Lab};
 use harness::needs::Need;
+use harness::phases::Phases;
 use harness::process::{self, Process};
-use harness::story::Story;
 use harness::{Cluster, Node, binary, needs};
 
 const CONSUL: &str = "consul/consul";
@@ -96,7 +96,7 @@ fn keys_of_consul(server: &Node) -> Result<String> {
     let line = agent.split_whitespace().collect::<Vec<_>>().join(" ");
     let log = server.folder().join("consul.log");
     let _consul = Process::spawn("consul", consul(&line), &log)?;
-    harness::wait::for_fact("Consul takes a key", TAKES, || {
+    harness::wait::until("Consul takes a key", TAKES, || {
         harness::wait::briefly(Duration::from_millis(200));
         process::run(&mut consul("kv put -flags=42 shop/greeting hello"))
     })?;
@@ -109,12 +109,12 @@ fn a_swarm_and_consul_s_keys_move_in() -> Result<()> {
     if !needs::met("a_swarm_and_consul_s_keys_move_in", &needed) {
         return Ok(());
     }
-    let story = Story::of("three hosts with a plain Swarm get the agent");
+    let phases = Phases::of("three hosts with a plain Swarm get the agent");
     let lab = Arc::new(Lab::new()?);
     let cluster = Cluster::of(3).in_lab(&lab).docker().prepare()?;
     let before = plain_swarm(&cluster)?;
 
-    story.phase("the agents start: one cluster, the same Swarm, and no container was touched");
+    phases.phase("the agents start: one cluster, the same Swarm, and no container was touched");
     cluster.start_all()?;
     cluster.wait_serving()?;
     let server = cluster.node("s1");
@@ -126,13 +126,13 @@ fn a_swarm_and_consul_s_keys_move_in() -> Result<()> {
     ensure!(before == after, "{before}, then {after}");
     eprint!("{}", swarmer(&["status"])?);
 
-    story.phase("swarmer deploys the same file, and has nothing to change");
+    phases.phase("swarmer deploys the same file, and has nothing to change");
     let file = cluster.folder().join("shop.yml");
     let file = file.to_str().context("no text")?;
     let planned = swarmer(&["deploy", "--dry-run", "--name", "shop", file])?;
     ensure!(planned.contains("is unchanged"), "{planned}");
 
-    story.phase("a volume that Compose has left on its host is found by the project's name");
+    phases.phase("a volume that Compose has left on its host is found by the project's name");
     let docker = |words: &[&str]| cluster.engine("s1").docker(words);
     let write = "echo rows >/data/file";
     docker(&[
@@ -153,7 +153,7 @@ fn a_swarm_and_consul_s_keys_move_in() -> Result<()> {
     let found = docker(&["exec", task.trim(), "cat", "/data/file"])?;
     ensure!(found == "rows\n", "{found:?}");
 
-    story.phase("Consul's keys are imported");
+    phases.phase("Consul's keys are imported");
     let export = cluster.folder().join("keys.json");
     fs::write(&export, keys_of_consul(server)?)?;
     swarmer(&["kv", "import", export.to_str().context("no text")?])?;

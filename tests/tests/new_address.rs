@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use harness::lab::{self, Lab};
+use harness::phases::Phases;
 use harness::process::{output, printed, run};
-use harness::story::Story;
 use harness::{Cluster, Node, needs, swarm, wait};
 use serde_json::Value;
 
@@ -14,7 +14,7 @@ const SOON: Duration = Duration::from_secs(60);
 const LEFT: i32 = 10;
 
 /// Starts a node's agent at another address, and waits until the cluster uses that.
-fn moves(story: &Story, cluster: &Cluster, node: &Node, number: u8) -> Result<()> {
+fn moves(phases: &Phases, cluster: &Cluster, node: &Node, number: u8) -> Result<()> {
     if node.is_running() {
         node.kill()?;
     }
@@ -38,7 +38,7 @@ fn moves(story: &Story, cluster: &Cluster, node: &Node, number: u8) -> Result<()
     });
     known?;
     let name = node.name();
-    story.phase(&format!(
+    phases.phase(&format!(
         "{name} is at {address}, known after {:.1} s",
         took.as_secs_f64()
     ));
@@ -58,7 +58,7 @@ fn writes_reach(cluster: &Cluster, from: &Node, to: &Node) -> Result<()> {
 
 #[test]
 fn r12_a_member_that_comes_back_elsewhere_is_the_same_member() -> Result<()> {
-    let story = Story::of("servers and a worker come back at other addresses, with their disks");
+    let phases = Phases::of("servers and a worker come back at other addresses, with their disks");
     let cluster = Cluster::of(3).workers(1).start()?;
     let worker = cluster.node("w1");
     let leader = cluster.leader()?;
@@ -68,19 +68,19 @@ fn r12_a_member_that_comes_back_elsewhere_is_the_same_member() -> Result<()> {
     let first = followers.next().context("a follower")?;
     let second = followers.next().context("another follower")?;
 
-    moves(&story, &cluster, first, 1)?;
+    moves(&phases, &cluster, first, 1)?;
     writes_reach(&cluster, leader, first)?;
-    moves(&story, &cluster, worker, 2)?;
+    moves(&phases, &cluster, worker, 2)?;
     writes_reach(&cluster, worker, first)?;
 
-    story.phase("another server is lost: the one that moved is needed, and writes go on");
+    phases.phase("another server is lost: the one that moved is needed, and writes go on");
     second.kill()?;
     writes_reach(&cluster, leader, first)?;
     writes_reach(&cluster, worker, leader)?;
 
-    moves(&story, &cluster, second, 3)?;
+    moves(&phases, &cluster, second, 3)?;
     writes_reach(&cluster, first, second)?;
-    story.phase("all servers move at once: status says what to do, and that helps");
+    phases.phase("all servers move at once: status says what to do, and that helps");
     let before = first.address();
     for node in cluster.servers() {
         node.kill()?;
@@ -101,14 +101,14 @@ fn r12_a_member_that_comes_back_elsewhere_is_the_same_member() -> Result<()> {
     first.start()?;
     cluster.wait_serving()?;
 
-    story.phase("the leader is lost: only servers that moved are left, and writes go on");
+    phases.phase("the leader is lost: only servers that moved are left, and writes go on");
     leader.kill()?;
     cluster.wait("a write succeeds", SOON, || worker.kv_put("after", "all"))?;
     writes_reach(&cluster, first, second)?;
-    moves(&story, &cluster, leader, 4)?;
+    moves(&phases, &cluster, leader, 4)?;
     writes_reach(&cluster, worker, leader)?;
 
-    story
+    phases
         .phase("nodes that start again find the others, and their certificates name the addresses");
     worker.restart()?;
     cluster.wait_serving()?;
@@ -127,7 +127,7 @@ fn r12_a_member_that_comes_back_elsewhere_is_the_same_member() -> Result<()> {
 
 #[test]
 fn r12_one_disk_that_runs_twice_changes_nothing_and_is_named() -> Result<()> {
-    let story = Story::of("a copy of a server's disk is started elsewhere");
+    let phases = Phases::of("a copy of a server's disk is started elsewhere");
     let cluster = Cluster::of(3).start()?;
     let copied = cluster.follower()?;
     let folder = cluster.folder().join("copy");
@@ -142,7 +142,7 @@ fn r12_one_disk_that_runs_twice_changes_nothing_and_is_named() -> Result<()> {
     let (old, new) = (copied.rpc_address(), copy.rpc_address());
     copy.start()?;
 
-    story.phase("its log and the cluster's status name both addresses");
+    phases.phase("its log and the cluster's status name both addresses");
     cluster.wait("both are named", SOON, || {
         ensure!(copy.log().contains(&old.to_string()), "{}", copy.log());
         let status = output(&mut cluster.swarmer("s1", &["status"])?)?;
@@ -158,9 +158,9 @@ fn r12_one_disk_that_runs_twice_changes_nothing_and_is_named() -> Result<()> {
     ensure!(copy.is_running(), "the copy waits");
     cluster.still_serves()?;
 
-    story.phase("the first one is stopped: the copy, which is older, does not take its place");
+    phases.phase("the first one is stopped: the copy, which is older, does not take its place");
     copied.kill()?;
-    wait::that_it_stays("the copy waits", Duration::from_secs(5), || {
+    wait::holds_for("the copy waits", Duration::from_secs(5), || {
         let log = copy.log();
         ensure!(!log.contains("is a member of the cluster"), "{log}");
         Ok(())
@@ -200,13 +200,13 @@ fn managers_that_come_back_elsewhere_join_again() -> Result<()> {
     if !needs::met(name, lab::ENGINE_NEEDS) {
         return Ok(());
     }
-    let story = Story::of("machines with managers get other addresses, with their disks");
+    let phases = Phases::of("machines with managers get other addresses, with their disks");
     let lab = Arc::new(Lab::new()?);
     let cluster = Cluster::of(3).in_lab(&lab).docker().start()?;
     managers_are_listed_where_they_are(&cluster)?;
     for orderly in [true, false] {
         let leader = swarm::leader(cluster.node("s1"))?;
-        story.phase(&format!(
+        phases.phase(&format!(
             "{leader}, which leads the Swarm, {} and starts elsewhere",
             if orderly {
                 "is shut down"

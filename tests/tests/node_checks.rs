@@ -6,8 +6,8 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use harness::lab::{self, Lab};
 use harness::needs::{self, Need};
+use harness::phases::Phases;
 use harness::process::{self, Process};
-use harness::story::Story;
 use harness::{Cluster, swarm};
 use serde_json::Value;
 
@@ -77,8 +77,8 @@ fn an_outsider_is_refused(lab: &Lab, cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-fn break_and_repair_the_hosts(cluster: &Cluster, story: &Story) -> Result<()> {
-    story.phase("w1 gets another resolver and a firewall, and s1 loses a port");
+fn break_and_repair_the_hosts(cluster: &Cluster, phases: &Phases) -> Result<()> {
+    phases.phase("w1 gets another resolver and a firewall, and s1 loses a port");
     let firewall = "iptables -A INPUT -i lo -j ACCEPT
         iptables -A INPUT -m conntrack --ctstate ESTABLISHED -j ACCEPT
         iptables -A INPUT -s 10.77.0.0/24 -p tcp -j ACCEPT
@@ -117,7 +117,7 @@ fn break_and_repair_the_hosts(cluster: &Cluster, story: &Story) -> Result<()> {
     )?;
     process::run(&mut cluster.swarmer("s1", &["status", "--check"])?)?;
 
-    story.phase("the fixes work, also after a reboot in which the agent starts before Docker's bridge exists");
+    phases.phase("the fixes work, also after a reboot in which the agent starts before Docker's bridge exists");
     for fix in [bridges, ports] {
         shell(cluster, "w1", fix.split('`').nth(1).context("no command")?)?;
     }
@@ -150,7 +150,7 @@ fn status_names_the_fix_for_a_misconfigured_host() -> Result<()> {
     if !needs::met("status_names_the_fix_for_a_misconfigured_host", &needed) {
         return Ok(());
     }
-    let story = Story::of("each node checks its host");
+    let phases = Phases::of("each node checks its host");
     let lab = Arc::new(Lab::new()?);
     let cluster = Cluster::of(1)
         .workers(1)
@@ -175,14 +175,14 @@ fn status_names_the_fix_for_a_misconfigured_host() -> Result<()> {
     })?;
     wait_without_findings(&cluster)?;
 
-    story.phase(
+    phases.phase(
         "the node's address forwards the queries of its containers, but not those of others",
     );
     cluster.engine("w1").import_busybox(IMAGE)?;
     container_resolves(&cluster)?;
     an_outsider_is_refused(&lab, &cluster)?;
 
-    break_and_repair_the_hosts(&cluster, &story)?;
+    break_and_repair_the_hosts(&cluster, &phases)?;
     cluster.wait("w1 has checked its host again", SOON, || {
         let status: Value = cluster.node("s1").http_get("/v1/swarmer/status")?.json()?;
         let members = status["members"].as_array().context("no members")?;

@@ -7,7 +7,7 @@ use std::process::{Child, Command};
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use harness::story::Story;
+use harness::phases::Phases;
 use harness::{Cluster, Node, binary, wait};
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -30,16 +30,16 @@ impl Manager {
     fn has_received(&mut self, text: &str) -> Result<()> {
         let mut buffer = [0; 2048];
         while let Ok(length) = self.socket.recv(&mut buffer) {
-            let said = String::from_utf8_lossy(&buffer[..length]).into_owned();
-            self.received.push(said);
+            let output = String::from_utf8_lossy(&buffer[..length]).into_owned();
+            self.received.push(output);
         }
-        let found = self.received.iter().any(|said| said.contains(text));
+        let found = self.received.iter().any(|output| output.contains(text));
         ensure!(found, "it has {:?}", self.received);
         Ok(())
     }
 
     fn wait_for(&mut self, text: &str) -> Result<()> {
-        wait::for_fact(&format!("the manager receives {text:?}"), WITHIN, || {
+        wait::until(&format!("the manager receives {text:?}"), WITHIN, || {
             self.has_received(text)
         })
     }
@@ -65,7 +65,7 @@ fn console(node: &Node) -> Result<String> {
 
 fn shows(node: &Node, text: &str) -> Result<()> {
     let fact = format!("the console shows {text:?}");
-    wait::for_fact(&fact, WITHIN, || {
+    wait::until(&fact, WITHIN, || {
         let screen = console(node)?;
         ensure!(screen.contains(text), "it shows\n{screen}");
         Ok(())
@@ -74,28 +74,28 @@ fn shows(node: &Node, text: &str) -> Result<()> {
 
 #[test]
 fn a_node_reports_its_state_to_systemd_and_on_its_console() -> Result<()> {
-    let story = Story::of("a node reports its state to systemd and on its console");
+    let phases = Phases::of("a node reports its state to systemd and on its console");
     let cluster = Cluster::of(3).prepare()?;
     let node = cluster.node("s1");
     shows(node, "cloud-init has not written it")?;
 
-    story.phase("errors in the configuration are shown");
+    phases.phase("errors in the configuration are shown");
     let good = node.settings().to_string();
     std::fs::write(node.config_path(), good.replace("expect", "exspect"))?;
     let check = Command::new(binary::swarmer()?)
         .args(["config", "check"])
         .arg(node.config_path())
         .output()?;
-    let said = String::from_utf8(check.stderr)?;
-    let said = said.trim_start_matches("swarmer: ").trim();
-    ensure!(said.contains("did you mean \"expect\"?"), "{said}");
-    shows(node, said)?;
+    let output = String::from_utf8(check.stderr)?;
+    let output = output.trim_start_matches("swarmer: ").trim();
+    ensure!(output.contains("did you mean \"expect\"?"), "{output}");
+    shows(node, output)?;
 
-    story.phase("the configuration is right, and no agent runs yet");
+    phases.phase("the configuration is right, and no agent runs yet");
     std::fs::write(node.config_path(), &good)?;
     shows(node, "the agent is not running")?;
 
-    story.phase(
+    phases.phase(
         "one of three servers: it serves DNS and HTTP, is ready, and shows that it waits for the others",
     );
     let socket = node.folder().join("notify");
@@ -111,7 +111,7 @@ fn a_node_reports_its_state_to_systemd_and_on_its_console() -> Result<()> {
     manager.wait_for("WATCHDOG=1")?;
     shows(node, "1 of 3 servers have been found")?;
 
-    story.phase("the others start");
+    phases.phase("the others start");
     cluster.node("s2").start()?;
     cluster.node("s3").start()?;
     shows(node, "health    healthy")?;
@@ -124,7 +124,7 @@ fn a_node_reports_its_state_to_systemd_and_on_its_console() -> Result<()> {
     let wide = screen.lines().find(|line| line.chars().count() > 80);
     ensure!(wide.is_none(), "{wide:?}");
 
-    story.phase("it announces that it stops");
+    phases.phase("it announces that it stops");
     let pid = Pid::from_child(&agent);
     kill_process(pid, Signal::TERM)?;
     manager.wait_for("STOPPING=1")?;

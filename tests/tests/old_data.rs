@@ -11,8 +11,8 @@ use harness::binary::{V0_1_0, swarmer_0_1_0};
 use harness::http::Connection;
 use harness::images::{self, Acknowledged, Client};
 use harness::needs::{self, Need};
+use harness::phases::Phases;
 use harness::process::run;
-use harness::story::Story;
 use harness::{Cluster, Node, Role};
 use serde_json::Value;
 
@@ -70,7 +70,7 @@ fn stored_cluster() -> Result<Cluster> {
 }
 
 fn goes_on(environment: &[(&str, &str)]) -> Result<()> {
-    let story = Story::of("today's program starts with the data of version 0.1.0");
+    let phases = Phases::of("today's program starts with the data of version 0.1.0");
     let cluster = stored_cluster()?;
     for node in cluster.nodes() {
         let variables = environment.iter().copied();
@@ -79,13 +79,13 @@ fn goes_on(environment: &[(&str, &str)]) -> Result<()> {
     }
     cluster.start_all()?;
     cluster.wait_serving()?;
-    story.phase("every node answers as the old ones did");
+    phases.phase("every node answers as the old ones did");
     for node in cluster.nodes() {
         has_everything(&cluster, node)?;
     }
-    records_are_in_use(&story, &cluster)?;
-    images_are_there(&story, &cluster)?;
-    nodes_join_and_leave(&story, &cluster)?;
+    records_are_in_use(&phases, &cluster)?;
+    images_are_there(&phases, &cluster)?;
+    nodes_join_and_leave(&phases, &cluster)?;
     cluster.still_serves()
 }
 
@@ -118,8 +118,8 @@ fn has_everything(cluster: &Cluster, node: &Node) -> Result<()> {
     Ok(())
 }
 
-fn records_are_in_use(story: &Story, cluster: &Cluster) -> Result<()> {
-    story.phase("the worker's agent still has its service, and takes news of its check");
+fn records_are_in_use(phases: &Phases, cluster: &Cluster) -> Result<()> {
+    phases.phase("the worker's agent still has its service, and takes news of its check");
     let worker = cluster.node("w1");
     worker.http_put("/v1/agent/check/pass/beat", "")?.ok()?;
     cluster.wait("the service passes", SOON, || {
@@ -128,7 +128,7 @@ fn records_are_in_use(story: &Story, cluster: &Cluster) -> Result<()> {
         Ok(())
     })?;
 
-    story.phase("a session still holds its lock, and can release it");
+    phases.phase("a session still holds its lock, and can release it");
     let answers = answers()?;
     let held = answers["/v1/session/list"][0]["ID"].as_str();
     let held = held.context("no session")?;
@@ -140,11 +140,11 @@ fn records_are_in_use(story: &Story, cluster: &Cluster) -> Result<()> {
         ("release", held, "true"),
         ("acquire", other, "true"),
     ] {
-        let said = put(&format!("/v1/kv/old/held?{act}={session}"))?;
-        ensure!(said.trim() == succeeds, "{act} by {session}: {said}");
+        let output = put(&format!("/v1/kv/old/held?{act}={session}"))?;
+        ensure!(output.trim() == succeeds, "{act} by {session}: {output}");
     }
 
-    story.phase("a server has the copy of the Swarm's state");
+    phases.phase("a server has the copy of the Swarm's state");
     let file = cluster.folder().join("swarm.tar.gz").display().to_string();
     let socket = cluster.node("s3").settings().data_dir.join("swarmer.sock");
     let save = ["snapshot", "save-swarm", &file, "--socket"];
@@ -157,8 +157,8 @@ fn records_are_in_use(story: &Story, cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-fn images_are_there(story: &Story, cluster: &Cluster) -> Result<()> {
-    story.phase("every server serves the old images, and takes new ones");
+fn images_are_there(phases: &Phases, cluster: &Cluster) -> Result<()> {
+    phases.phase("every server serves the old images, and takes new ones");
     let client = Client::of(cluster)?;
     client.check(&Acknowledged::of(&stored("images.txt")?), cluster.servers())?;
     let new = Acknowledged::default();
@@ -189,8 +189,8 @@ fn joins_with(cluster: &Cluster, name: &str, number: u8, token: &str) -> Result<
     Ok(node)
 }
 
-fn nodes_join_and_leave(story: &Story, cluster: &Cluster) -> Result<()> {
-    story.phase("a worker joins with an old token, and another one not with a revoked one");
+fn nodes_join_and_leave(phases: &Phases, cluster: &Cluster) -> Result<()> {
+    phases.phase("a worker joins with an old token, and another one not with a revoked one");
     let new = joins_with(cluster, "w2", 1, &stored("worker.token")?)?;
     let refused = joins_with(cluster, "w3", 2, &stored("revoked.token")?)?;
     cluster.wait("w2 is a member", SOON, || {
@@ -205,7 +205,7 @@ fn nodes_join_and_leave(story: &Story, cluster: &Cluster) -> Result<()> {
     })?;
     refused.kill()?;
 
-    story.phase("a server with a blank disk takes its predecessor's place, and votes");
+    phases.phase("a server with a blank disk takes its predecessor's place, and votes");
     let replaced = cluster.follower()?;
     replaced.wipe()?;
     replaced.start()?;
@@ -222,7 +222,7 @@ fn nodes_join_and_leave(story: &Story, cluster: &Cluster) -> Result<()> {
     lost.start()?;
     cluster.wait_serving()?;
 
-    story.phase("the new worker leaves");
+    phases.phase("the new worker leaves");
     let socket = new.settings().data_dir.join("swarmer.sock");
     run(new.swarmer(&["leave", "--yes", "--socket"])?.arg(socket))?;
     let exit = new.exit(SOON)?;
@@ -257,7 +257,7 @@ fn version_0_1_0_and_todays_take_one_anothers_raft_snapshots() -> Result<()> {
     if !needs::met(name, &[Need::Program("xz")]) {
         return Ok(());
     }
-    let story = Story::of("version 0.1.0 and today's take one another's raft snapshots");
+    let phases = Phases::of("version 0.1.0 and today's take one another's raft snapshots");
     let old = swarmer_0_1_0()?;
     let cluster = stored_cluster()?;
     cluster.node("s1").run_with(Some(&old));
@@ -265,7 +265,7 @@ fn version_0_1_0_and_todays_take_one_anothers_raft_snapshots() -> Result<()> {
     cluster.wait_serving()?;
     for (leader, blank) in [("s1", "s2"), ("s2", "s1")] {
         cluster.make_leader(leader)?;
-        story.phase(&format!("{leader} leads, and {blank} loses its disk"));
+        phases.phase(&format!("{leader} leads, and {blank} loses its disk"));
         let blank = cluster.node(blank);
         blank.wipe()?;
         blank.start()?;

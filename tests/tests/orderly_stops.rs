@@ -12,7 +12,7 @@ use anyhow::{Result, ensure};
 use harness::Cluster;
 use harness::lab::{self, Lab};
 use harness::needs;
-use harness::story::Story;
+use harness::phases::Phases;
 use harness::{swarm, wait};
 
 const IMAGE: &str = "busybox:test";
@@ -88,8 +88,8 @@ fn tasks_leave_dns_before_they_close_their_port() -> Result<()> {
     ) {
         return Ok(());
     }
-    let story =
-        Story::of("a rolling update of an app that closes its port when it is told to stop");
+    let phases =
+        Phases::of("a rolling update of an app that closes its port when it is told to stop");
     let lab = Arc::new(Lab::new()?);
     let cluster = Cluster::of(1).workers(1).in_lab(&lab).docker().start()?;
     let nodes = ["s1", "w1"];
@@ -130,7 +130,7 @@ fn tasks_leave_dns_before_they_close_their_port() -> Result<()> {
         Ok(())
     })?;
 
-    story.phase("docker service update --force, one task after the other");
+    phases.phase("docker service update --force, one task after the other");
     let update = [
         "service",
         "update",
@@ -161,7 +161,7 @@ fn containers_leave_dns_before_their_engine_stops() -> Result<()> {
     if !needs::met(name, lab::ENGINE_NEEDS) {
         return Ok(());
     }
-    let story = Story::of("an engine is stopped in an orderly way, and starts again");
+    let phases = Phases::of("an engine is stopped in an orderly way, and starts again");
     let lab = Arc::new(Lab::new()?);
     let cluster = Cluster::of(1).workers(1).in_lab(&lab).docker().start()?;
     let port = format!("{PORT}:80");
@@ -188,7 +188,7 @@ fn containers_leave_dns_before_their_engine_stops() -> Result<()> {
     }
     wait_app(&cluster, &["s1", "w1"])?;
 
-    story.phase("as docker.service does it: swarmer engine-stopping, then SIGTERM for the engine");
+    phases.phase("as docker.service does it: swarmer engine-stopping, then SIGTERM for the engine");
     let failed = failing_while(&cluster, &["s1"], "app", || cluster.engine("w1").stop())?;
     eprintln!("    {} ms without an answer", failed[0].as_millis());
     ensure!(failed[0] < Duration::from_secs(3), "{failed:?}");
@@ -196,11 +196,11 @@ fn containers_leave_dns_before_their_engine_stops() -> Result<()> {
     let rows: Vec<serde_json::Value> = rows.json()?;
     ensure!(rows.len() == 2, "its registration is gone: {rows:?}");
 
-    story.phase("the engine runs again, and its containers are back in DNS");
+    phases.phase("the engine runs again, and its containers are back in DNS");
     cluster.engine("w1").resume()?;
     wait_app(&cluster, &["s1", "w1"])?;
 
-    story.phase("the same without an announcement");
+    phases.phase("the same without an announcement");
     let (took, stopped) = wait::timed(|| cluster.engine("w1").terminate());
     stopped?;
     eprintln!("    the engine stopped within {} ms", took.as_millis());
@@ -255,7 +255,7 @@ fn the_swarm_s_leader_is_rebooted() -> Result<()> {
     if !needs::met("the_swarm_s_leader_is_rebooted", lab::ENGINE_NEEDS) {
         return Ok(());
     }
-    let story = Story::of("the machine whose engine leads the Swarm is rebooted");
+    let phases = Phases::of("the machine whose engine leads the Swarm is rebooted");
     let lab = Arc::new(Lab::new()?);
     let cluster = Cluster::of(3).in_lab(&lab).docker().start()?;
     let all_manage = || {
@@ -267,7 +267,7 @@ fn the_swarm_s_leader_is_rebooted() -> Result<()> {
     let others = cluster.servers().map(harness::Node::name);
     let others: Vec<&str> = others.filter(|name| *name != leader).collect();
 
-    story.phase(&format!("{leader} is shut down"));
+    phases.phase(&format!("{leader} is shut down"));
     let away = without_swarm_while(&cluster, &others, || {
         cluster.shut_down(&leader)?;
         cluster.wait("two engines manage the Swarm", JOINS_WITHIN, || {
@@ -278,7 +278,7 @@ fn the_swarm_s_leader_is_rebooted() -> Result<()> {
     // An election takes at least 10 s.
     ensure!(away < Duration::from_secs(8), "{away:?}");
 
-    story.phase(&format!("{leader} starts again"));
+    phases.phase(&format!("{leader} starts again"));
     let back = Instant::now();
     cluster.power_on(&leader)?;
     cluster.wait("three engines manage the Swarm", JOINS_WITHIN, all_manage)?;

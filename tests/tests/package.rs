@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use harness::cluster::new_token;
 use harness::needs::Need;
-use harness::story::Story;
+use harness::phases::Phases;
 use harness::systemd::{self, BootedMachine};
 use harness::{needs, wait};
 
@@ -16,7 +16,7 @@ const BOOTS_WITHIN: Duration = Duration::from_secs(90);
 
 /// Waits until the agent finds nothing wrong, the engine's place in the Swarm included.
 fn wait_healthy(machine: &BootedMachine) -> Result<()> {
-    wait::for_fact("all is well", BOOTS_WITHIN, || {
+    wait::until("all is well", BOOTS_WITHIN, || {
         wait::briefly(Duration::from_millis(200));
         machine.run("swarmer status --wait-healthy --timeout 1s")
     })
@@ -37,10 +37,10 @@ fn engine_was_allowed_to_start(machine: &BootedMachine) -> Result<()> {
 /// Each `curl` fails if its connection is refused. Nobody has the name that it asks for.
 const ASK: &str = "for one in $(seq 100); do curl -sS -m 20 http://127.0.0.1/$one || exit 1; done";
 
-fn the_web_s_ports_stay_open(machine: &BootedMachine, story: &Story) -> Result<()> {
-    story.phase("the entry is restarted while requests come: none is refused");
+fn the_web_s_ports_stay_open(machine: &BootedMachine, phases: &Phases) -> Result<()> {
+    phases.phase("the entry is restarted while requests come: none is refused");
     machine.run("swarmer proxy on --ca cluster")?;
-    wait::for_fact("port 80 is open", BOOTS_WITHIN, || {
+    wait::until("port 80 is open", BOOTS_WITHIN, || {
         wait::briefly(Duration::from_millis(200));
         machine.run("curl -sS -m 5 http://127.0.0.1/first")
     })?;
@@ -59,7 +59,7 @@ fn the_web_s_ports_stay_open(machine: &BootedMachine, story: &Story) -> Result<(
     let now = machine.run("systemctl show -P MainPID swarmer-entry")?;
     ensure!(now != before, "it was not restarted");
     let access = "journalctl --namespace swarmer-entry -o cat --no-pager | grep -c 'GET /100 HTTP'";
-    wait::for_fact("the access log has them", BOOTS_WITHIN, || {
+    wait::until("the access log has them", BOOTS_WITHIN, || {
         wait::briefly(Duration::from_millis(200));
         machine.run(access)
     })?;
@@ -72,8 +72,8 @@ fn the_web_s_ports_stay_open(machine: &BootedMachine, story: &Story) -> Result<(
     Ok(())
 }
 
-fn a_volume_is_copied_and_restored(machine: &BootedMachine, story: &Story) -> Result<()> {
-    story.phase("the unit allows what copies of volumes need");
+fn a_volume_is_copied_and_restored(machine: &BootedMachine, phases: &Phases) -> Result<()> {
+    phases.phase("the unit allows what copies of volumes need");
     let list = "cd /var/lib/docker/volumes/data/_data && stat -c '%n %u %g %a %s' . *";
     let before = machine.run(&format!(
         "docker volume create data >/dev/null && cd /var/lib/docker/volumes/data/_data && echo 1 > rows && \
@@ -83,7 +83,7 @@ fn a_volume_is_copied_and_restored(machine: &BootedMachine, story: &Story) -> Re
         "docker service create -d --no-resolve-image --name db --replicas 0 \
          --mount source=data,target=/data --constraint node.labels.volume.data==here none",
     )?;
-    wait::for_fact("it is pinned", BOOTS_WITHIN, || {
+    wait::until("it is pinned", BOOTS_WITHIN, || {
         wait::briefly(Duration::from_millis(200));
         machine.run("swarmer volume ls data")
     })?;
@@ -94,8 +94,8 @@ fn a_volume_is_copied_and_restored(machine: &BootedMachine, story: &Story) -> Re
     Ok(())
 }
 
-fn traefik_has_its_certificates(machine: &BootedMachine, story: &Story) -> Result<()> {
-    story.phase("the ports are for Traefik: its file is there, also while the agent is restarted");
+fn traefik_has_its_certificates(machine: &BootedMachine, phases: &Phases) -> Result<()> {
+    phases.phase("the ports are for Traefik: its file is there, also while the agent is restarted");
     let label = "traefik.http.routers.shop.rule=Host(`shop.example.com`)";
     machine.run(&format!(
         "tar -c -T /dev/null | docker import -c 'CMD [\"/none\"]' - none && \
@@ -103,7 +103,7 @@ fn traefik_has_its_certificates(machine: &BootedMachine, story: &Story) -> Resul
     ))?;
     machine.run("swarmer proxy on --ca cluster --certificates-only")?;
     let file = "/run/swarmer/traefik/swarmer.yml";
-    wait::for_fact("the file has a certificate", BOOTS_WITHIN, || {
+    wait::until("the file has a certificate", BOOTS_WITHIN, || {
         wait::briefly(Duration::from_millis(200));
         machine.run(&format!("grep -q 'BEGIN CERTIFICATE' {file}"))
     })?;
@@ -112,7 +112,7 @@ fn traefik_has_its_certificates(machine: &BootedMachine, story: &Story) -> Resul
     machine.run("! curl -sS -m 5 http://127.0.0.1/")?;
     machine.run(&format!("systemctl restart swarmer && test -s {file}"))?;
     machine.run("docker service rm shop && swarmer proxy off")?;
-    wait::for_fact("the file is gone", BOOTS_WITHIN, || {
+    wait::until("the file is gone", BOOTS_WITHIN, || {
         wait::briefly(Duration::from_millis(200));
         machine.run(&format!("! test -e {file}"))
     })?;
@@ -127,13 +127,13 @@ fn the_package_keeps_engine_and_agent_in_order() -> Result<()> {
     ) {
         return Ok(());
     }
-    let story = Story::of("a server with systemd boots, restarts its engine, and is shut down");
+    let phases = Phases::of("a server with systemd boots, restarts its engine, and is shut down");
     let token = new_token()?;
     let mut machine = BootedMachine::new(&format!(
         "stack: test\ndc: dev\nrole: server\nexpect: 1\nadmin_network: ADDRESS\ntoken: {token}\n\
          dns: {{ recursors: [] }}\n"
     ))?;
-    story.phase("it boots for the first time");
+    phases.phase("it boots for the first time");
     machine.power_on()?;
     wait_healthy(&machine)?;
     let failed = machine.run("systemctl --failed --plain --no-legend")?;
@@ -141,19 +141,19 @@ fn the_package_keeps_engine_and_agent_in_order() -> Result<()> {
     engine_was_allowed_to_start(&machine)?;
     let node = machine.run("docker info --format {{.Swarm.NodeID}}")?;
 
-    story.phase("systemctl restart docker");
+    phases.phase("systemctl restart docker");
     machine.run("systemctl restart docker")?;
     wait_healthy(&machine)?;
     engine_was_allowed_to_start(&machine)?;
 
-    the_web_s_ports_stay_open(&machine, &story)?;
-    traefik_has_its_certificates(&machine, &story)?;
-    a_volume_is_copied_and_restored(&machine, &story)?;
-    package_backups::sftp_works_as_documented(&machine, &story)?;
-    package_backups::restic_has_a_low_weight_and_ends_with_the_agent(&machine, &story)?;
+    the_web_s_ports_stay_open(&machine, &phases)?;
+    traefik_has_its_certificates(&machine, &phases)?;
+    a_volume_is_copied_and_restored(&machine, &phases)?;
+    package_backups::sftp_works_as_documented(&machine, &phases)?;
+    package_backups::restic_has_a_low_weight_and_ends_with_the_agent(&machine, &phases)?;
     wait_healthy(&machine)?;
 
-    story.phase("it is shut down");
+    phases.phase("it is shut down");
     let (took, off) = wait::timed(|| machine.power_off());
     off?;
     eprintln!("    off after {} ms", took.as_millis());
@@ -169,7 +169,7 @@ fn the_package_keeps_engine_and_agent_in_order() -> Result<()> {
         "not in this order: {steps:?}\n{journal}"
     );
 
-    story.phase("it boots again, and its engine is the same manager");
+    phases.phase("it boots again, and its engine is the same manager");
     machine.power_on()?;
     wait_healthy(&machine)?;
     engine_was_allowed_to_start(&machine)?;

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use harness::story::Story;
+use harness::phases::Phases;
 use harness::systemd::BootedMachine;
 use harness::wait;
 
@@ -35,14 +35,14 @@ systemd-run --quiet --unit sftp --property Type=notify /usr/sbin/sshd -D -f /run
 const REPOSITORY: &str = "/srv/backups/data";
 
 fn eventually(machine: &BootedMachine, fact: &str, line: &str) -> Result<String> {
-    wait::for_fact(fact, WITHIN, || {
+    wait::until(fact, WITHIN, || {
         wait::briefly(Duration::from_millis(200));
         machine.run(line)
     })
 }
 
-pub(crate) fn sftp_works_as_documented(machine: &BootedMachine, story: &Story) -> Result<()> {
-    story.phase("a backup over SFTP names an unknown host key, and works once the key is known");
+pub(crate) fn sftp_works_as_documented(machine: &BootedMachine, phases: &Phases) -> Result<()> {
+    phases.phase("a backup over SFTP names an unknown host key, and works once the key is known");
     machine.run(START_SSHD)?;
     let backup = format!("swarmer volume backup data --to sftp:root@127.0.0.1:{REPOSITORY}");
     let refusal = machine.run(&format!("! {backup} 2>&1"))?;
@@ -82,9 +82,9 @@ fn start_slow_backup(machine: &BootedMachine) -> Result<String> {
 /// in cgroup v2, which a host that mounts cgroup v1 cannot provide.
 pub(crate) fn restic_has_a_low_weight_and_ends_with_the_agent(
     machine: &BootedMachine,
-    story: &Story,
+    phases: &Phases,
 ) -> Result<()> {
-    story.phase("restic runs in a scope with a low weight, and its death ends only the backup");
+    phases.phase("restic runs in a scope with a low weight, and its death ends only the backup");
     let show_agent = "systemctl show -p MainPID -p OOMPolicy swarmer";
     let (agent, restic) = (machine.run(show_agent)?, start_slow_backup(machine)?);
     let weights = machine.run(&format!(
@@ -101,13 +101,13 @@ pub(crate) fn restic_has_a_low_weight_and_ends_with_the_agent(
     eventually(machine, "the backup has failed", failed)?;
     ensure!(agent.contains("OOMPolicy=continue") && machine.run(show_agent)? == agent);
 
-    story.phase("the next backup removes the dead restic's lock");
+    phases.phase("the next backup removes the dead restic's lock");
     let locks = machine.run(&format!(
         "swarmer volume backup data >&2 && ls {REPOSITORY}/locks"
     ))?;
     ensure!(locks.is_empty(), "{locks}");
 
-    story.phase("restic ends with the agent");
+    phases.phase("restic ends with the agent");
     let restic = start_slow_backup(machine)?;
     machine.run("systemctl kill --kill-who=main -s KILL swarmer")?;
     let ended = format!("! test -e /proc/{restic}");

@@ -26,7 +26,7 @@ fn an_edit_changes_only_what_was_typed() -> Result<()> {
 }
 
 fn person() -> Result<Command> {
-    let mut person = process::mortal("node");
+    let mut person = process::child_command("node");
     person.arg(PAGE);
     person.arg(binary::target_directory()?.join("playwright"));
     Ok(person)
@@ -42,8 +42,8 @@ fn over_plain_http_nobody_is_an_operator() -> Result<()> {
     let mut command = Command::new(binary::swarmer()?);
     command.args(["ui", "--http", &at]);
     let mut page = Process::spawn_piped("swarmer ui", command)?;
-    let said = page.child().stdout.take().context("no output")?;
-    let mut lines = BufReader::new(said).lines();
+    let output = page.child().stdout.take().context("no output")?;
+    let mut lines = BufReader::new(output).lines();
     let address = lines.next().context("no address")??;
     let rights = lines.next().context("it says nothing of rights")??;
     ensure!(!rights.contains("has operator access"), "{rights}");

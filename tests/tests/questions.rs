@@ -38,7 +38,7 @@ impl Operator<'_> {
         let words: Vec<String> = words
             .map(|word| format!("'{}'", word.to_string_lossy()))
             .collect();
-        let mut terminal = process::mortal(TERMINAL);
+        let mut terminal = process::child_command(TERMINAL);
         terminal.args(["-qec", &words.join(" "), "/dev/null"]);
         let output = process::with_input(&mut terminal, answer.as_bytes())?;
         Ok(process::printed(&output))
@@ -70,18 +70,18 @@ fn what_deletes_or_replaces_asks_a_person_and_obeys_a_script() -> Result<()> {
         later += 1;
         let key = format!("later/{later}");
         server.kv_put(&key, "2")?;
-        let said = restore()?;
-        Ok((said, server.kv_get(&key)?.is_some()))
+        let output = restore()?;
+        Ok((output, server.kv_get(&key)?.is_some()))
     };
-    let (said, kept) = is_kept(&|| operator.answer(&restore, "n\n"))?;
-    ensure!(kept && said.contains("keys will be replaced"), "{said}");
-    ensure!(said.contains("nothing was changed"), "{said}");
-    let (said, kept) = is_kept(&|| operator.answer(&restore, "y\n"))?;
-    ensure!(!kept && said.contains("restored"), "{said}");
-    let (said, kept) = is_kept(&|| operator.answer(&with_yes, ""))?;
-    ensure!(!kept && !said.contains("[y/N]"), "{said}");
-    let (said, kept) = is_kept(&|| operator.run(&restore))?;
-    ensure!(!kept && !said.contains("[y/N]"), "{said}");
+    let (output, kept) = is_kept(&|| operator.answer(&restore, "n\n"))?;
+    ensure!(kept && output.contains("keys will be replaced"), "{output}");
+    ensure!(output.contains("nothing was changed"), "{output}");
+    let (output, kept) = is_kept(&|| operator.answer(&restore, "y\n"))?;
+    ensure!(!kept && output.contains("restored"), "{output}");
+    let (output, kept) = is_kept(&|| operator.answer(&with_yes, ""))?;
+    ensure!(!kept && !output.contains("[y/N]"), "{output}");
+    let (output, kept) = is_kept(&|| operator.run(&restore))?;
+    ensure!(!kept && !output.contains("[y/N]"), "{output}");
 
     let pushed = Acknowledged::default();
     let pusher = Client::of(&cluster)?.push("app", [server], &pushed)?;
@@ -91,10 +91,10 @@ fn what_deletes_or_replaces_asks_a_person_and_obeys_a_script() -> Result<()> {
     })?;
     drop(pusher);
     let remove = ["registry", "rm", "app"];
-    let said = operator.answer(&remove, "n\n")?;
+    let output = operator.answer(&remove, "n\n")?;
     ensure!(
-        said.contains("app:1") && said.contains("Nodes can no longer pull"),
-        "{said}"
+        output.contains("app:1") && output.contains("Nodes can no longer pull"),
+        "{output}"
     );
     ensure!(
         operator.run(&["registry", "ls"])?.contains("app"),
@@ -108,10 +108,10 @@ fn what_deletes_or_replaces_asks_a_person_and_obeys_a_script() -> Result<()> {
 
     let tokens = || operator.run(&["token", "list"]);
     let before = tokens()?;
-    let said = operator.answer(&["token", "rotate", "worker"], "n\n")?;
+    let output = operator.answer(&["token", "rotate", "worker"], "n\n")?;
     ensure!(
-        said.contains("cannot join") && tokens()? == before,
-        "{said}"
+        output.contains("cannot join") && tokens()? == before,
+        "{output}"
     );
     let new = operator.run(&["token", "rotate", "worker"])?;
     ensure!(

@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use harness::Cluster;
 use harness::lab::{self, Lab};
 use harness::needs;
-use harness::story::Story;
+use harness::phases::Phases;
 use harness::wait;
 
 const IMAGE: &str = "busybox:test";
@@ -83,19 +83,19 @@ fn running_containers_are_in_dns() -> Result<()> {
     if !needs::met("running_containers_are_in_dns", lab::ENGINE_NEEDS) {
         return Ok(());
     }
-    let story = Story::of("running containers are in DNS on every node");
+    let phases = Phases::of("running containers are in DNS on every node");
     let lab = Arc::new(Lab::new()?);
     let cluster = Cluster::of(1).workers(1).in_lab(&lab).docker().start()?;
     for node in ["s1", "w1"] {
         cluster.engine(node).import_busybox(IMAGE)?;
     }
 
-    story.phase("docker run -d -P -e SERVICE_NAME=web on the worker is web on the server");
+    phases.phase("docker run -d -P -e SERVICE_NAME=web on the worker is web on the server");
     run(&cluster, "w1", "web", "-P --expose 80", &[])?;
     wait_resolves_to(&cluster, "s1", "web", &["w1"])?;
     accepts_connections(&cluster, "s1", "web")?;
 
-    story.phase("the same on another node: two addresses; stopped: one again");
+    phases.phase("the same on another node: two addresses; stopped: one again");
     run(&cluster, "s1", "web", "-P --expose 80", &[])?;
     wait_resolves_to(&cluster, "w1", "web", &["s1", "w1"])?;
     cluster.engine("s1").docker(&["stop", "-t", "0", "web"])?;
@@ -103,15 +103,15 @@ fn running_containers_are_in_dns() -> Result<()> {
     cluster.engine("s1").docker(&["start", "web"])?;
     wait_resolves_to(&cluster, "w1", "web", &["s1", "w1"])?;
 
-    story.phase("a container that is told to stop leaves DNS, and returns if it does not end");
+    phases.phase("a container that is told to stop leaves DNS, and returns if it does not end");
     a_stop_signal_counts(&cluster)?;
-    story.phase("Docker's health check decides whether it is in DNS");
+    phases.phase("Docker's health check decides whether it is in DNS");
     docker_s_health_check_counts(&cluster)?;
-    story.phase("a check that is a command runs in the container");
+    phases.phase("a check that is a command runs in the container");
     a_command_check_counts(&cluster)?;
-    story.phase("a container that was removed while the agent was down is out of DNS afterwards; the others are not");
+    phases.phase("a container that was removed while the agent was down is out of DNS afterwards; the others are not");
     the_agent_comes_back(&cluster)?;
-    story.phase("the engine dies with its containers and starts again");
+    phases.phase("the engine dies with its containers and starts again");
     the_engine_comes_back(&cluster)?;
     cluster.still_serves()
 }
@@ -122,7 +122,7 @@ fn a_stop_signal_counts(cluster: &Cluster) -> Result<()> {
     // As PID 1 it ignores signals that it doesn't handle.
     let signal = |name| cluster.engine("w1").docker(&["kill", "-s", name, "deaf"]);
     signal("USR1")?;
-    wait::that_it_stays("deaf is in DNS", Duration::from_secs(1), || {
+    wait::holds_for("deaf is in DNS", Duration::from_secs(1), || {
         resolves_to(cluster, "s1", "deaf", &["w1"])
     })?;
     signal("TERM")?;
@@ -208,7 +208,7 @@ fn a_swarm_service_is_registered_where_its_tasks_run() -> Result<()> {
     ) {
         return Ok(());
     }
-    let story = Story::of("a Swarm service with host ports is registered where its tasks run");
+    let phases = Phases::of("a Swarm service with host ports is registered where its tasks run");
     let lab = Arc::new(Lab::new()?);
     let cluster = Cluster::of(1).workers(1).in_lab(&lab).docker().start()?;
     for node in ["s1", "w1"] {
@@ -220,7 +220,7 @@ fn a_swarm_service_is_registered_where_its_tasks_run() -> Result<()> {
         Ok(())
     })?;
 
-    story.phase(
+    phases.phase(
         "one task on each node, with its name in a label of the service, which only managers see",
     );
     let port = ["--publish", "mode=host,target=80,published=8088"];
@@ -247,12 +247,12 @@ fn a_swarm_service_is_registered_where_its_tasks_run() -> Result<()> {
     accepts_connections(&cluster, "s1", "mall")?;
     resolves_to(&cluster, "s1", "shop", &[])?;
 
-    story.phase("a drained node has no task, and no service");
+    phases.phase("a drained node has no task, and no service");
     let drain = ["node", "update", "--availability", "drain", "w1"];
     cluster.engine("s1").docker(&drain)?;
     wait_resolves_to(&cluster, "w1", "mall", &["s1"])?;
 
-    story.phase("the service is removed, and its name with it");
+    phases.phase("the service is removed, and its name with it");
     cluster.engine("s1").docker(&["service", "rm", "shop"])?;
     wait_resolves_to(&cluster, "w1", "mall", &[])?;
     cluster.still_serves()

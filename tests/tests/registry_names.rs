@@ -15,7 +15,7 @@ fn every_repository_keeps_its_own_name() -> Result<()> {
     for through in ["s1", "w1"] {
         let cluster = Cluster::of(1).workers(1).registry().start()?;
         Client::of(&cluster)?;
-        let mut client = process::mortal("python3");
+        let mut client = process::child_command("python3");
         client.args(["-B", PROGRAM, HARNESS]);
         client.arg(cluster.folder().join("ca.pem"));
         client.arg(cluster::derive_token(cluster.token(), Role::Worker)?);

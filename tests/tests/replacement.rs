@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
 use harness::lab::{self, Lab};
-use harness::story::Story;
+use harness::phases::Phases;
 use harness::users::{Users, Web, Work, while_used};
 use harness::{Cluster, Role, needs, process, swarm, wait};
 
@@ -155,7 +155,7 @@ impl Display for Times {
 
 /// The script that replaces machines, and what it found.
 struct Replacements<'scope, 'env> {
-    story: &'env Story,
+    phases: &'env Phases,
     cluster: &'env Cluster,
     users: &'env Users<'env>,
     scope: &'scope Scope<'scope, 'env>,
@@ -168,17 +168,17 @@ struct Replacements<'scope, 'env> {
 impl<'scope, 'env> Replacements<'scope, 'env> {
     /// Replaces a machine, waits for `swarmer status --wait-healthy`, and checks what it promised.
     fn replace(&mut self, name: &str, end: End) -> Result<()> {
-        let (story, cluster) = (self.story, self.cluster);
+        let (phases, cluster) = (self.phases, self.cluster);
         self.users.avoid(name);
-        story.phase(&format!("{name} is taken away: {end:?}"));
+        phases.phase(&format!("{name} is taken away: {end:?}"));
         match end {
             End::PowerCut => cluster.power_off(name)?,
             End::Shutdown => cluster.shut_down(name)?,
         }
-        wait::a_while("the new machine boots", BOOT);
+        wait::sleep("the new machine boots", BOOT);
         cluster.replace(name)?;
         let address = cluster.node(name).address();
-        story.phase(&format!("the agent of the new {name} starts, at {address}"));
+        phases.phase(&format!("the agent of the new {name} starts, at {address}"));
         let times = Arc::new(Times {
             name: name.to_owned(),
             end,
@@ -190,33 +190,33 @@ impl<'scope, 'env> Replacements<'scope, 'env> {
         self.times.push(times.clone());
         let (observed, over) = (times.clone(), self.over);
         self.scope
-            .spawn(move || observe(story, cluster, &observed, over));
+            .spawn(move || observe(phases, cluster, &observed, over));
 
         let others = cluster.servers().filter(|server| server.name() != name);
         let asked = others.last().context("no other server")?.name();
-        let said = wait_healthy(cluster, asked)?;
+        let output = wait_healthy(cluster, asked)?;
         let after = times.healthy.get_or_init(|| times.started.elapsed());
-        story.phase(&format!(
+        phases.phase(&format!(
             "--wait-healthy returns after {:.1} s",
             after.as_secs_f64()
         ));
         self.users.welcome(name);
-        self.check(name, &said)
+        self.check(name, &output)
     }
 
     /// The managers must be there at once. Services' tasks may still be starting, since the verdict
     /// is about machines.
-    fn check(&mut self, name: &str, said: &str) -> Result<()> {
+    fn check(&mut self, name: &str, output: &str) -> Result<()> {
         let mut servers = self.cluster.servers();
         let count = self.cluster.servers().count();
         if let Err(error) = servers.try_for_each(|server| swarm::has_managers(server, count)) {
-            eprintln!("    WRONG: {error:#}\n    but status says:\n{said}");
+            eprintln!("    WRONG: {error:#}\n    but status says:\n{output}");
             self.wrong
                 .push(format!("when {name} had been replaced: {error:#}"));
         }
         let (took, run) = wait::timed(|| wait_services(self.cluster));
         run?;
-        self.story.phase(&format!(
+        self.phases.phase(&format!(
             "all services run, {:.1} s later",
             took.as_secs_f64()
         ));
@@ -238,7 +238,7 @@ impl<'scope, 'env> Replacements<'scope, 'env> {
 
 /// Notes when the engine of a new machine answers and when it is in the Swarm; gives it the image,
 /// as a registry would.
-fn observe(story: &Story, cluster: &Cluster, times: &Times, over: &AtomicBool) {
+fn observe(phases: &Phases, cluster: &Cluster, times: &Times, over: &AtomicBool) {
     let node = cluster.node(&times.name);
     let address = node.address();
     let note = |fact: &str, time: &OnceLock<Duration>, holds: &dyn Fn() -> Result<()>| {
@@ -250,7 +250,7 @@ fn observe(story: &Story, cluster: &Cluster, times: &Times, over: &AtomicBool) {
             wait::briefly(POLL_INTERVAL);
         }
         let after = time.get_or_init(|| times.started.elapsed()).as_secs_f64();
-        story.phase(&format!("{}: {fact} after {after:.1} s", times.name));
+        phases.phase(&format!("{}: {fact} after {after:.1} s", times.name));
     };
     note("its engine answers", &times.engine, &|| {
         swarm::ask(node, "/info")?;
@@ -268,7 +268,7 @@ fn observe(story: &Story, cluster: &Cluster, times: &Times, over: &AtomicBool) {
 
 /// Runs a script that replaces machines, and fails if anything was wrong on the way.
 fn replace_machines(
-    story: &Story,
+    phases: &Phases,
     cluster: &Cluster,
     run: impl FnOnce(&mut Replacements<'_, '_>) -> Result<()>,
 ) -> Result<()> {
@@ -276,7 +276,7 @@ fn replace_machines(
     while_used(cluster, WEB, |users| {
         thread::scope(|scope| {
             let mut script = Replacements {
-                story,
+                phases,
                 cluster,
                 users,
                 scope,
@@ -286,7 +286,7 @@ fn replace_machines(
             };
             let replaced = run(&mut script);
             over.store(true, Ordering::Relaxed);
-            eprintln!("== {}", story.name());
+            eprintln!("== {}", phases.name());
             for times in &script.times {
                 eprintln!("    {times}");
             }
@@ -302,11 +302,11 @@ fn two_servers_are_replaced() -> Result<()> {
     if !needs::met("two_servers_are_replaced", lab::ENGINE_NEEDS) {
         return Ok(());
     }
-    let story =
-        Story::of("two servers are replaced one after the other, and the Swarm stays whole");
+    let phases =
+        Phases::of("two servers are replaced one after the other, and the Swarm stays whole");
     let lab = Arc::new(Lab::new()?);
     let cluster = cluster(&lab, 3, 1)?;
-    replace_machines(&story, &cluster, |script| {
+    replace_machines(&phases, &cluster, |script| {
         script.replace("s1", End::PowerCut)?;
         script.replace("s2", End::Shutdown)
     })
@@ -318,8 +318,8 @@ fn every_machine_is_replaced() -> Result<()> {
     if !needs::met("every_machine_is_replaced", lab::ENGINE_NEEDS) {
         return Ok(());
     }
-    let story =
-        Story::of("all five machines are replaced one after the other, the first one twice");
+    let phases =
+        Phases::of("all five machines are replaced one after the other, the first one twice");
     let lab = Arc::new(Lab::new()?);
     let cluster = cluster(&lab, 3, 2)?;
     let machines = [
@@ -330,7 +330,7 @@ fn every_machine_is_replaced() -> Result<()> {
         ("w2", End::PowerCut),
         ("s1", End::Shutdown),
     ];
-    replace_machines(&story, &cluster, |script| {
+    replace_machines(&phases, &cluster, |script| {
         let mut machines = machines.iter();
         machines.try_for_each(|(name, end)| script.replace(name, *end))
     })
@@ -344,7 +344,7 @@ fn the_first_manager_dies_seconds_after_it_created_the_swarm() -> Result<()> {
     ) {
         return Ok(());
     }
-    let story = Story::of("the Swarm's first manager dies seconds after it created the Swarm");
+    let phases = Phases::of("the Swarm's first manager dies seconds after it created the Swarm");
     let lab = Arc::new(Lab::new()?);
     let cluster = Cluster::of(3).in_lab(&lab).docker().prepare()?;
     cluster.start_all()?;
@@ -353,11 +353,11 @@ fn the_first_manager_dies_seconds_after_it_created_the_swarm() -> Result<()> {
         let first = servers.find(|server| swarm::leader(server).is_ok());
         Ok(first.context("none does")?.name().to_owned())
     })?;
-    story.phase(&format!(
+    phases.phase(&format!(
         "{first} created the Swarm, and loses its power for good"
     ));
     cluster.power_off(&first)?;
-    wait::a_while("the new machine boots", BOOT);
+    wait::sleep("the new machine boots", BOOT);
     cluster.replace(&first)?;
     cluster.wait("three engines manage one Swarm", SETTLES_WITHIN, || {
         wait::briefly(POLL_INTERVAL);
@@ -365,7 +365,7 @@ fn the_first_manager_dies_seconds_after_it_created_the_swarm() -> Result<()> {
             .servers()
             .try_for_each(|server| swarm::has_managers(server, 3))
     })?;
-    story.phase("three engines manage one Swarm");
+    phases.phase("three engines manage one Swarm");
     Ok(())
 }
 
@@ -378,11 +378,11 @@ fn the_swarm_s_leader_is_replaced_again_and_again() -> Result<()> {
     ) {
         return Ok(());
     }
-    let story =
-        Story::of("the Swarm's leader is replaced three times, and its successor joins soon");
+    let phases =
+        Phases::of("the Swarm's leader is replaced three times, and its successor joins soon");
     let lab = Arc::new(Lab::new()?);
     let cluster = cluster(&lab, 3, 1)?;
-    replace_machines(&story, &cluster, |script| {
+    replace_machines(&phases, &cluster, |script| {
         for _ in 0..3 {
             let leader = swarm::leader(cluster.leader()?)?;
             script.replace(&leader, End::PowerCut)?;
@@ -426,7 +426,7 @@ fn two_servers_lose_power_at_once_and_return() -> Result<()> {
     ) {
         return Ok(());
     }
-    let story = Story::of("two of three servers lose power at once, and return with their disks");
+    let phases = Phases::of("two of three servers lose power at once, and return with their disks");
     let lab = Arc::new(Lab::new()?);
     let cluster = cluster(&lab, 3, 2)?;
     while_used(&cluster, WEB, |users| {
@@ -436,20 +436,20 @@ fn two_servers_lose_power_at_once_and_return() -> Result<()> {
             users.avoid(name);
             cluster.power_off(name)?;
         }
-        story.phase("s1 and s2 have no power: neither the KV store nor the Swarm has a quorum");
-        wait::a_while("they are away", Duration::from_secs(20));
+        phases.phase("s1 and s2 have no power: neither the KV store nor the Swarm has a quorum");
+        wait::sleep("they are away", Duration::from_secs(20));
         for name in both {
             cluster.power_on(name)?;
         }
         let back = Instant::now();
-        story.phase("they start again");
+        phases.phase("they start again");
         wait_healthy(&cluster, "s3")?;
-        story.phase(&format!(
+        phases.phase(&format!(
             "--wait-healthy returns after {:.1} s",
             back.elapsed().as_secs_f64()
         ));
         wait_services(&cluster)?;
-        story.phase(&format!(
+        phases.phase(&format!(
             "all services run after {:.1} s",
             back.elapsed().as_secs_f64()
         ));

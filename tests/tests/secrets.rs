@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use harness::amazon::Amazon;
 use harness::guestinfo::Guestinfo;
-use harness::story::Story;
+use harness::phases::Phases;
 use harness::{Cluster, Node};
 
 /// Includes the back-off, on two busy cores.
@@ -34,7 +34,7 @@ fn is_not_logged(node: &Node, token: &str) -> Result<()> {
 
 #[test]
 fn tokens_are_fetched_from_aws_with_retries() -> Result<()> {
-    let story = Story::of("tokens are fetched from AWS, with retries");
+    let phases = Phases::of("tokens are fetched from AWS, with retries");
     let amazon = Amazon::start()?;
     let cluster = Cluster::of(1).workers(1).prepare()?;
     let (s1, w1) = (cluster.node("s1"), cluster.node("w1"));
@@ -43,7 +43,7 @@ fn tokens_are_fetched_from_aws_with_retries() -> Result<()> {
     let worker = replace_token(w1, "ssm:/swarmer/worker");
     amazon.put_secret("swarmer/server", &format!("{server}\n"));
     s1.start()?;
-    story.phase("the server gets its token; the worker's does not exist, and the worker logs it and retries");
+    phases.phase("the server gets its token; the worker's does not exist, and the worker logs it and retries");
     cluster.wait_leader(WITHIN)?;
     w1.start()?;
     let missing = "token: ssm:/swarmer/worker: GetParameter: ";
@@ -59,7 +59,7 @@ fn tokens_are_fetched_from_aws_with_retries() -> Result<()> {
         w1.http_get("/healthz")?.status == 503,
         "/healthz must answer 503 meanwhile"
     );
-    story.phase("a token of another role is reported");
+    phases.phase("a token of another role is reported");
     amazon.put_parameter("/swarmer/worker", &server);
     cluster.wait("it is logged", WITHIN, || {
         ensure!(
@@ -72,7 +72,7 @@ fn tokens_are_fetched_from_aws_with_retries() -> Result<()> {
     })?;
     amazon.put_parameter("/swarmer/worker", &worker);
     cluster.wait_serving()?;
-    story.phase("a member starts without its token");
+    phases.phase("a member starts without its token");
     amazon.refuse(true);
     for node in [s1, w1] {
         node.restart()?;
@@ -86,8 +86,8 @@ fn tokens_are_fetched_from_aws_with_retries() -> Result<()> {
 
 #[test]
 fn a_token_in_guestinfo_is_erased_and_kept_on_disk() -> Result<()> {
-    let story =
-        Story::of("a token in guestinfo is erased after it is read, and kept on the node's disk");
+    let phases =
+        Phases::of("a token in guestinfo is erased after it is read, and kept on the node's disk");
     let cluster = Cluster::of(1).workers(1).prepare()?;
     let (s1, w1) = (cluster.node("s1"), cluster.node("w1"));
     let guestinfo = Guestinfo::of(w1)?;
@@ -95,11 +95,11 @@ fn a_token_in_guestinfo_is_erased_and_kept_on_disk() -> Result<()> {
     let token = replace_token(w1, "guestinfo:swarmer.token");
     cluster.start_all()?;
     cluster.wait("it logs that there is none", WITHIN, || {
-        let said = "token: guestinfo:swarmer.token: the value is empty";
-        ensure!(w1.log().contains(said), "{}", w1.log());
+        let output = "token: guestinfo:swarmer.token: the value is empty";
+        ensure!(w1.log().contains(output), "{}", w1.log());
         Ok(())
     })?;
-    story.phase("the token is set: the worker joins, and the value is erased");
+    phases.phase("the token is set: the worker joins, and the value is erased");
     guestinfo.set("swarmer.token", &token)?;
     cluster.wait_serving()?;
     cluster.wait("it is erased", WITHIN, || {
@@ -110,7 +110,7 @@ fn a_token_in_guestinfo_is_erased_and_kept_on_disk() -> Result<()> {
     let kept = w1.settings().data_dir.join("token");
     let mode = std::fs::metadata(&kept)?.permissions().mode() & 0o777;
     ensure!(mode == 0o600, "{mode:o}");
-    story.phase("it leaves with `swarmer leave`, and joins again with the token on its disk");
+    phases.phase("it leaves with `swarmer leave`, and joins again with the token on its disk");
     let socket = w1.settings().data_dir.join("swarmer.sock");
     let socket = socket.to_string_lossy().into_owned();
     harness::process::run(&mut cluster.swarmer("w1", &["leave", "--yes", "--socket", &socket])?)?;

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use harness::lab::{self, Lab};
+use harness::phases::Phases;
 use harness::process::run;
-use harness::story::Story;
 use harness::{Cluster, Node, needs, swarm, wait};
 
 /// For engines to start, join and run tasks, on two busy cores.
@@ -55,13 +55,13 @@ fn r11_the_swarm_s_leader_leaves_with_its_engine() -> Result<()> {
     if !needs::met(name, lab::ENGINE_NEEDS) {
         return Ok(());
     }
-    let story = Story::of("of three servers, the one whose engine leads the Swarm leaves, twice");
+    let phases = Phases::of("of three servers, the one whose engine leads the Swarm leaves, twice");
     let lab = Arc::new(Lab::new()?);
     let cluster = three_managers(&lab)?;
     let mut staying = vec!["s1", "s2", "s3"];
     while staying.len() > 1 {
         let leader = swarm::leader(cluster.node(staying[0]))?;
-        story.phase(&format!("{leader} leaves"));
+        phases.phase(&format!("{leader} leaves"));
         staying.retain(|name| *name != leader);
         leave(&cluster, &leader)?;
         let engine = swarm::ask(cluster.node(&leader), "/info")?;
@@ -84,14 +84,14 @@ fn a_server_whose_engine_is_off_leaves() -> Result<()> {
     if !needs::met("a_server_whose_engine_is_off_leaves", lab::ENGINE_NEEDS) {
         return Ok(());
     }
-    let story = Story::of("a server leaves whose engine has crashed");
+    let phases = Phases::of("a server leaves whose engine has crashed");
     let lab = Arc::new(Lab::new()?);
     let cluster = three_managers(&lab)?;
     let leader = swarm::leader(cluster.node("s1"))?;
     let mut others = cluster.servers().map(Node::name);
     let other = others.find(|name| *name != leader).unwrap_or_default();
     cluster.engine(other).kill()?;
-    story.phase(&format!("{other} leaves"));
+    phases.phase(&format!("{other} leaves"));
     leave(&cluster, other)?;
     cluster.wait("the Swarm has two managers", SETTLES_WITHIN, || {
         is_whole(cluster.node(&leader), 2)

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use harness::lab::{self, Lab};
+use harness::phases::Phases;
 use harness::place::Place;
 use harness::process::{output, printed};
-use harness::story::Story;
 use harness::{Cluster, needs, swarm, wait};
 
 /// For engines to start, join and run tasks, and for the Swarm to give up a silent node.
@@ -48,7 +48,7 @@ fn s5_two_containers_never_write_to_one_volume() -> Result<()> {
     if !needs::met(name, lab::ENGINE_NEEDS) {
         return Ok(());
     }
-    let story = Story::of("a worker with a database is cut off, and comes back");
+    let phases = Phases::of("a worker with a database is cut off, and comes back");
     let lab = Arc::new(Lab::new()?);
     let cluster = Cluster::of(1).workers(1).in_lab(&lab).docker().start()?;
     let worker_is = |wanted: &str| {
@@ -67,11 +67,11 @@ fn s5_two_containers_never_write_to_one_volume() -> Result<()> {
         Ok(())
     })?;
 
-    story.phase("the worker is cut off until the Swarm has given up its containers");
+    phases.phase("the worker is cut off until the Swarm has given up its containers");
     lab.isolate("w1")?;
     worker_is("down")?;
 
-    story.phase("it comes back: a new container starts when the old one is gone");
+    phases.phase("it comes back: a new container starts when the old one is gone");
     lab.heal_all()?;
     cluster.wait("the new container writes", SETTLES_WITHIN, || {
         let writers = writers(&cluster)?;
@@ -91,8 +91,8 @@ fn s5_two_containers_never_write_to_one_volume() -> Result<()> {
         seen.len()
     );
     cluster.wait("all is well", SETTLES_WITHIN, || {
-        let said = printed(&output(&mut cluster.swarmer("s1", &["status"])?)?);
-        ensure!(!said.contains("is paused in the Swarm"), "{said}");
+        let text = printed(&output(&mut cluster.swarmer("s1", &["status"])?)?);
+        ensure!(!text.contains("is paused in the Swarm"), "{text}");
         Ok(())
     })
 }
@@ -129,7 +129,7 @@ fn no_failover_for_a_hanging_agent(cluster: &Cluster) -> Result<()> {
         })
     };
     node_is("pause")?;
-    wait::a_while("a failover would happen", Duration::from_secs(1));
+    wait::sleep("a failover would happen", Duration::from_secs(1));
     ensure!(elsewhere(cluster)?.1 == "2");
     cluster.node("w1").resume()?;
     node_is("active")
@@ -141,7 +141,7 @@ fn s6_a_silent_node_s_services_run_elsewhere_at_once() -> Result<()> {
     if !needs::met(name, lab::ENGINE_NEEDS) {
         return Ok(());
     }
-    let story = Story::of("a worker with half of a service is cut off for some seconds");
+    let phases = Phases::of("a worker with half of a service is cut off for some seconds");
     let lab = Arc::new(Lab::new()?);
     let cluster = Cluster::of(1).workers(2).in_lab(&lab).docker().start()?;
     let docker = |node: &str, line: &str| docker(&cluster, node, line);
@@ -173,10 +173,10 @@ fn s6_a_silent_node_s_services_run_elsewhere_at_once() -> Result<()> {
     let before = docker("w1", "ps -q")?;
     ensure!(before.lines().count() == 1, "not one on each: {before}");
 
-    story.phase("only its agent hangs: its engine still answers, so nothing is added");
+    phases.phase("only its agent hangs: its engine still answers, so nothing is added");
     no_failover_for_a_hanging_agent(&cluster)?;
 
-    story.phase("it is cut off");
+    phases.phase("it is cut off");
     lab.isolate("w1")?;
     let (took, there) = wait::timed(|| {
         cluster.wait("its task has a stand-in", SETTLES_WITHIN, || {
@@ -189,7 +189,7 @@ fn s6_a_silent_node_s_services_run_elsewhere_at_once() -> Result<()> {
     eprintln!("    both run elsewhere after {:.1} s", took.as_secs_f64());
     ensure!(elsewhere(&cluster)?.1 == "3");
 
-    story.phase("it is back: the stand-in goes, and its own container has run all the time");
+    phases.phase("it is back: the stand-in goes, and its own container has run all the time");
     lab.heal_all()?;
     settled("2")?;
     ensure!(docker("w1", "ps -q")? == before, "another container runs");
@@ -201,7 +201,7 @@ fn s6_a_silent_node_s_services_run_elsewhere_at_once() -> Result<()> {
         ensure!(why.contains(event), "{why}");
     }
 
-    story.phase("a rollback leads to the version before");
+    phases.phase("a rollback leads to the version before");
     docker("s1", "service rollback -q api")?;
     let spec = docker(
         "s1",

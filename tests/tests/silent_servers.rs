@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use harness::lab::{self, Lab};
-use harness::story::Story;
+use harness::phases::Phases;
 use harness::{Cluster, Node, needs, wait};
 
 const NAME: &str = "web.service.dev.test";
@@ -22,7 +22,7 @@ fn renew_through(cluster: &Cluster, relay: &str, workers: &[&Node]) -> Result<()
             cluster.net().cut(worker.name(), server.name())?;
         }
     }
-    wait::a_while(
+    wait::sleep(
         "the workers find the only server that they reach",
         Duration::from_secs(4),
     );
@@ -32,7 +32,7 @@ fn renew_through(cluster: &Cluster, relay: &str, workers: &[&Node]) -> Result<()
 /// The DNS answers of all nodes but `dead` during [`WATCHED`]: how many there were, and those that lack a worker.
 fn watch_dns(cluster: &Cluster, dead: &str, workers: usize) -> (usize, Vec<String>) {
     let (mut answers, mut wrong) = (0, Vec::new());
-    let _ = wait::that_it_stays("DNS is watched", WATCHED, || {
+    let _ = wait::holds_for("DNS is watched", WATCHED, || {
         for node in cluster.nodes().iter().filter(|node| node.name() != dead) {
             answers += 1;
             match node.resolve(NAME) {
@@ -51,7 +51,7 @@ fn l3_no_healthy_node_leaves_dns_when_a_server_loses_power() -> Result<()> {
     if !needs::met(test, lab::NEEDS) {
         return Ok(());
     }
-    let story = Story::of("no healthy node leaves DNS when a server loses power");
+    let phases = Phases::of("no healthy node leaves DNS when a server loses power");
     let lab = Arc::new(Lab::new()?);
     let cluster = Cluster::of(3).workers(3).in_lab(&lab).start()?;
     let workers: Vec<&Node> = ["w1", "w2", "w3"].map(|name| cluster.node(name)).into();
@@ -88,13 +88,13 @@ fn l3_no_healthy_node_leaves_dns_when_a_server_loses_power() -> Result<()> {
             true => "the leader",
             false => "a follower",
         };
-        story.phase(&format!(
+        phases.phase(&format!(
             "{}, {role}, loses power; all workers renewed their leases through it",
             server.name()
         ));
         lab.isolate(server.name())?;
         let (answers, wrong) = watch_dns(&cluster, server.name(), workers.len());
-        story.phase(&format!(
+        phases.phase(&format!(
             "{} of {answers} answers lack a healthy worker",
             wrong.len()
         ));
@@ -123,7 +123,7 @@ fn a_worker_leaves_a_server_that_is_cut_off_from_the_others() -> Result<()> {
     if !needs::met(test, lab::NEEDS) {
         return Ok(());
     }
-    let story = Story::of("a worker leaves a server that is cut off from the others");
+    let phases = Phases::of("a worker leaves a server that is cut off from the others");
     let lab = Arc::new(Lab::new()?);
     let cluster = Cluster::of(3).workers(1).in_lab(&lab).start()?;
     let (worker, cut_off) = (cluster.node("w1"), cluster.follower()?);
@@ -135,7 +135,7 @@ fn a_worker_leaves_a_server_that_is_cut_off_from_the_others() -> Result<()> {
     for other in &others {
         lab.cut(cut_off.name(), other.name())?;
     }
-    story.phase(&format!(
+    phases.phase(&format!(
         "{} reaches the worker, but no server",
         cut_off.name()
     ));
@@ -158,7 +158,7 @@ fn a_worker_leaves_a_server_that_is_cut_off_from_the_others() -> Result<()> {
         })
     });
     seen?;
-    story.phase(&format!("the worker has it after {} ms", took.as_millis()));
+    phases.phase(&format!("the worker has it after {} ms", took.as_millis()));
     ensure!(
         worker.http_get("/healthz")?.status == 200,
         "the worker has a leader"
@@ -192,7 +192,7 @@ fn wait_told(cluster: &Cluster, node: &Node, has_leader: bool) -> Result<()> {
 
 #[test]
 fn a_lost_quorum_is_told_whoever_died_first() -> Result<()> {
-    let story = Story::of("a lost quorum is told, whoever died first");
+    let phases = Phases::of("a lost quorum is told, whoever died first");
     let cluster = Cluster::of(3).workers(1).start()?;
     let worker = cluster.node("w1");
     for leader_dies in [true, false] {
@@ -225,14 +225,14 @@ fn a_lost_quorum_is_told_whoever_died_first() -> Result<()> {
             told?;
             let why = node.http_get("/healthz")?.text();
             ensure!(why.starts_with("no leader for "), "it says {why}");
-            story.phase(&format!(
+            phases.phase(&format!(
                 "after {} ms more {} says: {}",
                 took.as_millis(),
                 node.name(),
                 why.trim()
             ));
         }
-        wait::a_while("more log lines may come", Duration::from_secs(10));
+        wait::sleep("more log lines may come", Duration::from_secs(10));
         for (node, before) in [survivor, worker].into_iter().zip(before) {
             let log = node.log();
             let lines = log[before..].lines().filter(|line| !line.is_empty());
@@ -240,7 +240,7 @@ fn a_lost_quorum_is_told_whoever_died_first() -> Result<()> {
             let lines = lines.skip_while(|line| line.contains("has a leader again"));
             let lines: Vec<&str> = lines.collect();
             let shown = lines.join("\n");
-            story.phase(&format!("{} logs\n{shown}", node.name()));
+            phases.phase(&format!("{} logs\n{shown}", node.name()));
             ensure!(
                 lines.len() == 1 && shown.contains("no leader for "),
                 "{} logs\n{shown}",

@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 use harness::Cluster;
 use harness::lab::{self, Lab};
 use harness::needs;
-use harness::story::Story;
+use harness::phases::Phases;
 
 /// For engines to start, join and elect a leader, on two busy cores.
 const JOINS_WITHIN: Duration = Duration::from_secs(90);
@@ -36,22 +36,22 @@ fn four_engines_are_one_swarm() -> Result<()> {
     if !needs::met("four_engines_are_one_swarm", lab::ENGINE_NEEDS) {
         return Ok(());
     }
-    let story = Story::of("four engines are one Swarm: three managers, one worker");
+    let phases = Phases::of("four engines are one Swarm: three managers, one worker");
     let lab = Arc::new(Lab::new()?);
     let cluster = Cluster::of(3).workers(1).in_lab(&lab).docker().start()?;
-    story.phase("the agents join the engines into one Swarm");
+    phases.phase("the agents join the engines into one Swarm");
     // A node that was just promoted may not answer as a manager yet.
     cluster.wait(
         "according to each manager, three managers and a worker are Ready",
         JOINS_WITHIN,
         || {
             let managers = ["s1", "s2", "s3"];
-            let mut said = managers.iter().map(|name| nodes(&cluster, name));
-            said.try_for_each(|nodes| is_complete(&nodes?))
+            let mut output = managers.iter().map(|name| nodes(&cluster, name));
+            output.try_for_each(|nodes| is_complete(&nodes?))
         },
     )?;
 
-    story.phase("a service runs on all of them");
+    phases.phase("a service runs on all of them");
     for name in ["s1", "s2", "s3", "w1"] {
         cluster.engine(name).import_busybox("busybox:test")?;
     }
@@ -76,7 +76,7 @@ fn four_engines_are_one_swarm() -> Result<()> {
         Ok(())
     })?;
 
-    story.phase("a restart of agents does not change the Swarm");
+    phases.phase("a restart of agents does not change the Swarm");
     let before = nodes(&cluster, "s1")?;
     cluster.node("s2").restart()?;
     cluster.node("w1").restart()?;
@@ -94,7 +94,7 @@ fn s2_an_existing_swarm_is_not_touched() -> Result<()> {
     if !needs::met("s2_an_existing_swarm_is_not_touched", lab::ENGINE_NEEDS) {
         return Ok(());
     }
-    let story = Story::of(
+    let phases = Phases::of(
         "an engine in a Swarm that the agent did not create is not touched, and reported",
     );
     let lab = Arc::new(Lab::new()?);
@@ -119,7 +119,7 @@ fn s2_an_existing_swarm_is_not_touched() -> Result<()> {
     let before = cluster.engine("w1").docker(&id)?;
     cluster.start_all()?;
     cluster.wait_serving()?;
-    story.phase("the cluster serves; the other Swarm must stay, and the log must say why");
+    phases.phase("the cluster serves; the other Swarm must stay, and the log must say why");
     cluster.wait(
         "the log of w1 reports the other Swarm",
         JOINS_WITHIN,

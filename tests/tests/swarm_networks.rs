@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use harness::lab::{self, Lab};
+use harness::phases::Phases;
 use harness::process::{output, printed};
-use harness::story::Story;
 use harness::{Cluster, needs, swarm};
 
 /// For an engine to start and to create the Swarm, on two busy cores.
@@ -18,7 +18,7 @@ fn the_swarm_s_networks_hide_no_real_ones() -> Result<()> {
     if !needs::met(name, lab::ENGINE_NEEDS) {
         return Ok(());
     }
-    let story = Story::of("a Swarm on a site whose addresses Docker would use for its networks");
+    let phases = Phases::of("a Swarm on a site whose addresses Docker would use for its networks");
     let lab = Arc::new(Lab::new()?);
     let cluster = Cluster::of(1).in_lab(&lab).docker().prepare()?;
     let server = cluster.node("s1");
@@ -39,14 +39,14 @@ fn the_swarm_s_networks_hide_no_real_ones() -> Result<()> {
         Ok(())
     })?;
 
-    story.phase("somebody makes a network with the site's addresses: status says so");
+    phases.phase("somebody makes a network with the site's addresses: status says so");
     let create = "network create --driver overlay --subnet 10.77.0.128/25 shop";
     let create: Vec<&str> = create.split_whitespace().collect();
     cluster.engine("s1").docker(&create)?;
     server.restart()?;
     cluster.wait("status names it", SETTLES_WITHIN, || {
-        let said = printed(&output(&mut cluster.swarmer("s1", &["status"])?)?);
-        ensure!(said.contains("shop has 10.77.0.128/25"), "{said}");
+        let text = printed(&output(&mut cluster.swarmer("s1", &["status"])?)?);
+        ensure!(text.contains("shop has 10.77.0.128/25"), "{text}");
         Ok(())
     })
 }

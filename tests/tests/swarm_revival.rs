@@ -7,8 +7,8 @@ use anyhow::{Context, Result, bail, ensure};
 use harness::Cluster;
 use harness::lab::{self, Lab};
 use harness::needs;
+use harness::phases::Phases;
 use harness::process;
-use harness::story::Story;
 use harness::swarm;
 use harness::wait;
 
@@ -83,9 +83,9 @@ fn wipe(cluster: &Cluster, nodes: &[&str]) -> Result<()> {
 }
 
 /// Waits until the Swarm has its managers and its service again, and the worker still its container.
-fn wait_revived(cluster: &Cluster, story: &Story, lost: Instant, container: &str) -> Result<()> {
+fn wait_revived(cluster: &Cluster, phases: &Phases, lost: Instant, container: &str) -> Result<()> {
     let again = |what: &str| {
-        story.phase(&format!(
+        phases.phase(&format!(
             "{what}, {:.0} s after the loss",
             lost.elapsed().as_secs_f64()
         ))
@@ -121,14 +121,15 @@ fn s4_one_manager_revives_the_swarm_with_its_services() -> Result<()> {
     if !needs::met(name, lab::ENGINE_NEEDS) {
         return Ok(());
     }
-    let story = Story::of("two of three engines lose the Swarm's state, and the third one goes on");
+    let phases =
+        Phases::of("two of three engines lose the Swarm's state, and the third one goes on");
     let lab = Arc::new(Lab::new()?);
     let cluster = cluster(&lab)?;
     let container = containers(&cluster, "w1")?;
-    story.phase("two managers lose their Swarm state");
+    phases.phase("two managers lose their Swarm state");
     let lost = Instant::now();
     wipe(&cluster, &["s1", "s2"])?;
-    wait_revived(&cluster, &story, lost, &container)
+    wait_revived(&cluster, &phases, lost, &container)
 }
 
 #[test]
@@ -138,11 +139,11 @@ fn s4_a_failed_recovery_starts_again_from_the_survivors_state() -> Result<()> {
     if !needs::met(name, lab::ENGINE_NEEDS) {
         return Ok(());
     }
-    let story = Story::of("the last manager loses its state while it recovers the Swarm");
+    let phases = Phases::of("the last manager loses its state while it recovers the Swarm");
     let lab = Arc::new(Lab::new()?);
     let cluster = cluster(&lab)?;
     let container = containers(&cluster, "w1")?;
-    story.phase("two managers lose their Swarm state, before a snapshot has the service");
+    phases.phase("two managers lose their Swarm state, before a snapshot has the service");
     let lost = Instant::now();
     wipe(&cluster, &["s1", "s2"])?;
     cluster.wait("s3 has stored its own state", REVIVED_WITHIN, || {
@@ -151,9 +152,9 @@ fn s4_a_failed_recovery_starts_again_from_the_survivors_state() -> Result<()> {
         ensure!(age < Duration::from_secs(30), "the snapshot is {age:?} old");
         Ok(())
     })?;
-    story.phase("s3 loses its Swarm state, too");
+    phases.phase("s3 loses its Swarm state, too");
     wipe(&cluster, &["s3"])?;
-    wait_revived(&cluster, &story, lost, &container)
+    wait_revived(&cluster, &phases, lost, &container)
 }
 
 #[test]
@@ -163,15 +164,15 @@ fn s4_a_swarm_without_any_manager_is_revived_from_a_copy() -> Result<()> {
     if !needs::met(name, lab::ENGINE_NEEDS) {
         return Ok(());
     }
-    let story = Story::of("all managers lose the Swarm's state");
+    let phases = Phases::of("all managers lose the Swarm's state");
     let lab = Arc::new(Lab::new()?);
     let cluster = cluster(&lab)?;
     wait_copied(&cluster)?;
     let container = containers(&cluster, "w1")?;
-    story.phase("three managers lose their Swarm state");
+    phases.phase("three managers lose their Swarm state");
     let lost = Instant::now();
     wipe(&cluster, &["s1", "s2", "s3"])?;
-    wait_revived(&cluster, &story, lost, &container)
+    wait_revived(&cluster, &phases, lost, &container)
 }
 
 /// Waits until the newest copy of the Swarm's state has its service.
@@ -204,13 +205,13 @@ fn s4_a_swarm_whose_managers_were_replaced_too_fast_is_revived() -> Result<()> {
     if !needs::met(name, lab::ENGINE_NEEDS) {
         return Ok(());
     }
-    let story = Story::of("all servers are replaced before a new engine manages the Swarm");
+    let phases = Phases::of("all servers are replaced before a new engine manages the Swarm");
     let lab = Arc::new(Lab::new()?);
     let cluster = cluster(&lab)?;
     wait_copied(&cluster)?;
     let container = containers(&cluster, "w1")?;
     for name in ["s1", "s2", "s3"] {
-        story.phase(&format!(
+        phases.phase(&format!(
             "{name} is replaced, but its new engine does not start"
         ));
         cluster.power_off(name)?;
@@ -224,12 +225,12 @@ fn s4_a_swarm_whose_managers_were_replaced_too_fast_is_revived() -> Result<()> {
             Ok(())
         })?;
     }
-    story.phase("no manager is left, and the new engines start");
+    phases.phase("no manager is left, and the new engines start");
     let lost = Instant::now();
     for name in ["s1", "s2", "s3"] {
         cluster.engine(name).power_on()?;
     }
-    wait_revived(&cluster, &story, lost, &container)
+    wait_revived(&cluster, &phases, lost, &container)
 }
 
 /// Makes a Swarm on the engine of `node`, as a person would, and returns its id.
@@ -257,20 +258,20 @@ fn s4_a_swarm_that_a_person_made_is_adopted() -> Result<()> {
     if !needs::met(name, lab::ENGINE_NEEDS) {
         return Ok(());
     }
-    let story = Story::of("all managers are lost, and a person makes a new Swarm");
+    let phases = Phases::of("all managers are lost, and a person makes a new Swarm");
     let lab = Arc::new(Lab::new()?);
     let cluster = cluster(&lab)?;
     wait_copied(&cluster)?;
     wipe(&cluster, &["s1", "s2", "s3"])?;
-    story.phase("all managers have lost their Swarm state");
+    phases.phase("all managers have lost their Swarm state");
     let by_hand = make_swarm(&cluster, "s2")?;
     create_sleeper(&cluster, "s2")?;
-    story.phase("docker swarm init on s2, and the service is there again");
+    phases.phase("docker swarm init on s2, and the service is there again");
     wait_whole(&cluster)?;
     ensure!(swarm_of(&cluster, "s3")? == by_hand, "it is another one");
-    story.phase("all engines are in that Swarm");
+    phases.phase("all engines are in that Swarm");
 
-    story.phase("the same again, but without the service: only a command makes it the cluster's");
+    phases.phase("the same again, but without the service: only a command makes it the cluster's");
     wipe(&cluster, &["s1", "s2", "s3"])?;
     let other = make_swarm(&cluster, "s1")?;
     let command = ["swarm", "adopt", "s1"];
@@ -287,7 +288,7 @@ fn s4_a_swarm_that_a_person_made_is_adopted() -> Result<()> {
     })?;
     wait_whole(&cluster)?;
     ensure!(swarm_of(&cluster, "s3")? == other, "it is another one");
-    story.phase("all engines are in that Swarm");
+    phases.phase("all engines are in that Swarm");
     Ok(())
 }
 
@@ -341,7 +342,8 @@ fn s4_a_reviver_that_was_paused_does_no_harm_when_it_wakes() -> Result<()> {
     if !needs::met(name, lab::ENGINE_NEEDS) {
         return Ok(());
     }
-    let story = Story::of("a server is paused while it revives the Swarm, so another one does it");
+    let phases =
+        Phases::of("a server is paused while it revives the Swarm, so another one does it");
     let lab = Arc::new(Lab::new()?);
     let cluster = Cluster::of(3).in_lab(&lab).docker().start()?;
     let all_manage = |through: &str| has_nodes(&cluster, through, 3, 3);
@@ -351,17 +353,17 @@ fn s4_a_reviver_that_was_paused_does_no_harm_when_it_wakes() -> Result<()> {
     // By then the agents have recorded that s3 is a manager, too.
     wait_copied(&cluster)?;
 
-    story.phase("s1 loses its Swarm state, and no engine reaches another");
+    phases.phase("s1 loses its Swarm state, and no engine reaches another");
     lose_quorum(&cluster)?;
     let paused = first_shut(&cluster, &["s2", "s3"])?;
     cluster.node(paused).pause()?;
     signal_engine(&cluster, paused, "STOP")?;
-    story.phase(&format!("{paused} has shut its ports, and is paused"));
+    phases.phase(&format!("{paused} has shut its ports, and is paused"));
     let other = if paused == "s2" { "s3" } else { "s2" };
     cluster.wait("the other one revives the Swarm", REVIVED_WITHIN, || {
         swarm::services(cluster.node(other)).map(drop)
     })?;
-    story.phase(&format!("{other} has revived the Swarm"));
+    phases.phase(&format!("{other} has revived the Swarm"));
     for node in ["s1", "s2", "s3"] {
         nft(&cluster, node, "delete table inet cut")?;
     }
@@ -369,9 +371,9 @@ fn s4_a_reviver_that_was_paused_does_no_harm_when_it_wakes() -> Result<()> {
     let create: Vec<&str> = create.split(' ').collect();
     cluster.engine(other).docker(&create)?;
 
-    story.phase("the paused engine wakes, and later its agent");
+    phases.phase("the paused engine wakes, and later its agent");
     signal_engine(&cluster, paused, "CONT")?;
-    wait::a_while("its agent still sleeps", Duration::from_secs(15));
+    wait::sleep("its agent still sleeps", Duration::from_secs(15));
     cluster.node(paused).resume()?;
     cluster.wait(
         "three engines manage the newer Swarm",

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use anyhow::{Result, ensure};
 use harness::lab::{self, Lab};
 use harness::needs::{self, Need};
+use harness::phases::Phases;
 use harness::process::{self, printed};
-use harness::story::Story;
 use harness::{Cluster, Node, binary};
 
 const NEEDS: &[Need] = &[
@@ -37,8 +37,8 @@ fn trust_installs_the_ca_and_undo_removes_it() -> Result<()> {
     if !needs::met("trust_installs_the_ca_and_undo_removes_it", &needs) {
         return Ok(());
     }
-    let story =
-        Story::of("`swarmer trust` installs the CA with the system's own tools, and undoes it");
+    let phases =
+        Phases::of("`swarmer trust` installs the CA with the system's own tools, and undoes it");
     let lab = Arc::new(Lab::new()?);
     let cluster = Cluster::of(1).workers(1).in_lab(&lab).start()?;
     let (server, machine) = (cluster.node("s1"), cluster.node("w1"));
@@ -47,7 +47,7 @@ fn trust_installs_the_ca_and_undo_removes_it() -> Result<()> {
     process::run(login.env("SWARMER_TOKEN", cluster.token()))?;
     ensure!(!trusts(machine, server)?, "it trusts the CA already");
 
-    story.phase("it shows what it will do, and does nothing without a yes");
+    phases.phase("it shows what it will do, and does nothing without a yes");
     let trust = ["trust", "test:dev"];
     let plan = printed(
         &machine
@@ -71,7 +71,7 @@ fn trust_installs_the_ca_and_undo_removes_it() -> Result<()> {
     );
     ensure!(!trusts(machine, server)?, "it was done anyway");
 
-    story.phase("with a yes, programs on this machine trust the cluster");
+    phases.phase("with a yes, programs on this machine trust the cluster");
     process::run(&mut machine.swarmer(&[&trust[..], &["--yes"]].concat())?)?;
     ensure!(trusts(machine, server)?, "curl does not trust it");
     process::run(
@@ -86,7 +86,7 @@ fn trust_installs_the_ca_and_undo_removes_it() -> Result<()> {
     );
     ensure!(again.contains("nothing needs to be done"), "{again}");
 
-    story.phase("and it can be undone");
+    phases.phase("and it can be undone");
     process::run(&mut machine.swarmer(&[&trust[..], &["--undo", "--yes"]].concat())?)?;
     ensure!(!trusts(machine, server)?, "it is still trusted");
     let left = machine.command("ls").arg("/etc/docker/certs.d").output()?;
@@ -100,7 +100,7 @@ fn without_root_it_prints_the_sudo_command() -> Result<()> {
     if !needs::met("without_root_it_prints_the_sudo_command", &needs) {
         return Ok(());
     }
-    let _story = Story::of("without root it prints the sudo command");
+    let _phases = Phases::of("without root it prints the sudo command");
     let cluster = Cluster::of(1).start()?;
     let files = Path::new("/tmp").join(format!("swarmer-trust-{}", std::process::id()));
     let mut login = Command::new(binary::swarmer()?);

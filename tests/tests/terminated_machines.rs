@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use harness::amazon::Amazon;
-use harness::story::Story;
+use harness::phases::Phases;
 use harness::{Cluster, wait};
 
 /// For the lease, the cloud's answer and the removal, on two busy cores. Without a cloud it takes ten minutes.
@@ -41,18 +41,18 @@ fn wait_machines(cluster: &Cluster) -> Result<()> {
 
 #[test]
 fn a_silent_node_on_a_terminated_machine_is_removed_within_seconds() -> Result<()> {
-    let story = Story::of(
+    let phases = Phases::of(
         "a silent node whose machine was terminated is removed within seconds; others stay",
     );
     let (cluster, amazon) = cluster(3)?;
     let s1 = cluster.node("s1");
     wait_machines(&cluster)?;
 
-    story.phase("w3 renews its lease, although the cloud says that it was terminated");
+    phases.phase("w3 renews its lease, although the cloud says that it was terminated");
     amazon.change("w3", |instance| {
         "terminated".clone_into(&mut instance.state)
     });
-    story.phase("w2 is killed, and its machine runs; w1 is killed, and its machine is terminated");
+    phases.phase("w2 is killed, and its machine runs; w1 is killed, and its machine is terminated");
     cluster.node("w2").kill()?;
     amazon.change("w1", |instance| {
         "terminated".clone_into(&mut instance.state)
@@ -66,13 +66,13 @@ fn a_silent_node_on_a_terminated_machine_is_removed_within_seconds() -> Result<(
         })
     });
     gone?;
-    story.phase(&format!("gone after {:.1} s", took.as_secs_f64()));
+    phases.phase(&format!("gone after {:.1} s", took.as_secs_f64()));
     cluster.wait("the cloud was asked about w2 more than once", SOON, || {
         let asked = amazon.count("DescribeInstances i-w2");
         ensure!(asked >= 2, "{asked} times");
         Ok(())
     })?;
-    wait::that_it_stays("w2 and w3 are members", TWO_REQUESTS, || {
+    wait::holds_for("w2 and w3 are members", TWO_REQUESTS, || {
         let members = s1.members()?;
         let both = ["w2", "w3"]
             .iter()
@@ -90,7 +90,7 @@ fn a_silent_node_on_a_terminated_machine_is_removed_within_seconds() -> Result<(
 
 #[test]
 fn a_terminated_leader_is_removed_from_the_voters_within_seconds() -> Result<()> {
-    let story = Story::of(
+    let phases = Phases::of(
         "a leader whose machine was terminated is removed from the voters within seconds",
     );
     let (cluster, amazon) = cluster(0)?;
@@ -98,7 +98,7 @@ fn a_terminated_leader_is_removed_from_the_voters_within_seconds() -> Result<()>
     let leader = cluster.leader()?.name().to_owned();
     let other = cluster.follower()?.name().to_owned();
     let other = cluster.node(&other);
-    story.phase(&format!(
+    phases.phase(&format!(
         "the machine of {leader}, which leads, is terminated"
     ));
     amazon.change(&leader, |instance| {
@@ -113,7 +113,7 @@ fn a_terminated_leader_is_removed_from_the_voters_within_seconds() -> Result<()>
         );
         other.kv_put("after", "the leader")
     })?;
-    story.phase("a new machine joins under the same name");
+    phases.phase("a new machine joins under the same name");
     let node = cluster.node(&leader);
     node.wipe()?;
     amazon.change(&leader, |instance| {
@@ -129,11 +129,11 @@ fn a_terminated_leader_is_removed_from_the_voters_within_seconds() -> Result<()>
 
 #[test]
 fn without_the_cloud_s_answer_a_silent_node_stays_for_its_grace_period() -> Result<()> {
-    let story =
-        Story::of("if the cloud refuses to answer, a silent node stays for its grace period");
+    let phases =
+        Phases::of("if the cloud refuses to answer, a silent node stays for its grace period");
     let (cluster, amazon) = cluster(1)?;
     wait_machines(&cluster)?;
-    story.phase("the leader's credentials lose their permissions, and w1 is killed");
+    phases.phase("the leader's credentials lose their permissions, and w1 is killed");
     amazon.refuse(true);
     cluster.node("w1").kill()?;
     let s1 = cluster.node("s1");
@@ -150,7 +150,7 @@ fn without_the_cloud_s_answer_a_silent_node_stays_for_its_grace_period() -> Resu
     amazon.change("w1", |instance| {
         "terminated".clone_into(&mut instance.state)
     });
-    story.phase("it has the permissions again");
+    phases.phase("it has the permissions again");
     cluster.wait("w1 is not a member", SOON, || {
         ensure!(!s1.members()?.contains(&"w1".to_owned()), "it is one");
         Ok(())

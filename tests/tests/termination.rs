@@ -9,8 +9,8 @@ use anyhow::{Context, Result, ensure};
 use harness::amazon::Amazon;
 use harness::guestinfo::Guestinfo;
 use harness::http::Connection;
+use harness::phases::Phases;
 use harness::place::Place;
-use harness::story::Story;
 use harness::{Cluster, Node, wait};
 
 /// The agent polls every 5 s; the rest is for leaving, on two busy cores.
@@ -64,7 +64,7 @@ fn wait_left(node: &Node) -> Result<()> {
 
 #[test]
 fn a_leader_leaves_before_its_lifecycle_action_is_completed() -> Result<()> {
-    let story = Story::of(
+    let phases = Phases::of(
         "a leader with a termination notice leaves before its lifecycle action is completed",
     );
     let amazon = Amazon::start()?;
@@ -77,7 +77,7 @@ fn a_leader_leaves_before_its_lifecycle_action_is_completed() -> Result<()> {
     let (leader, other) = (cluster.node(&leader), cluster.node(&other));
     let completion = format!("CompleteLifecycleAction i-{}", leader.name());
 
-    story.phase(&format!(
+    phases.phase(&format!(
         "the autoscaling group terminates {}, the leader; writes go on",
         leader.name()
     ));
@@ -95,7 +95,7 @@ fn a_leader_leaves_before_its_lifecycle_action_is_completed() -> Result<()> {
         let longest = writer.join().expect("no panic");
         left.and(voting).and(longest)
     })?;
-    story.phase(&format!(
+    phases.phase(&format!(
         "it has left; the longest write took {} ms",
         longest.as_millis()
     ));
@@ -115,7 +115,7 @@ fn a_leader_leaves_before_its_lifecycle_action_is_completed() -> Result<()> {
         "it is still a member"
     );
 
-    story.phase("started again before the machine ends, it does not join");
+    phases.phase("started again before the machine ends, it does not join");
     leader.start()?;
     wait_left(leader)?;
     ensure!(
@@ -131,8 +131,8 @@ fn a_leader_leaves_before_its_lifecycle_action_is_completed() -> Result<()> {
 
 #[test]
 fn a_server_needed_for_the_quorum_keeps_its_vote() -> Result<()> {
-    let story =
-        Story::of("a server that is needed for the quorum keeps its vote until its machine ends");
+    let phases =
+        Phases::of("a server that is needed for the quorum keeps its vote until its machine ends");
     let amazon = Amazon::start()?;
     let cluster = Cluster::of(1).workers(1).prepare()?;
     amazon.adopt(cluster.nodes())?;
@@ -140,7 +140,7 @@ fn a_server_needed_for_the_quorum_keeps_its_vote() -> Result<()> {
     cluster.wait_serving()?;
     let (s1, w1) = (cluster.node("s1"), cluster.node("w1"));
     s1.kv_put("kept", "yes")?;
-    story.phase("the only server gets a termination notice");
+    phases.phase("the only server gets a termination notice");
     amazon.start_termination("s1");
     cluster.wait("its lifecycle action is completed", LEAVES_WITHIN, || {
         ensure!(
@@ -150,7 +150,7 @@ fn a_server_needed_for_the_quorum_keeps_its_vote() -> Result<()> {
         );
         Ok(())
     })?;
-    story.phase("it goes on serving, and on another machine with the same disk all data is there");
+    phases.phase("it goes on serving, and on another machine with the same disk all data is there");
     w1.kv_put("later", "yes")?;
     s1.kill()?;
     amazon.change("s1", |instance| {
@@ -169,17 +169,17 @@ fn a_server_needed_for_the_quorum_keeps_its_vote() -> Result<()> {
 
 #[test]
 fn only_a_spot_interruption_makes_a_node_leave_not_a_rebalance_recommendation() -> Result<()> {
-    let story = Story::of(
+    let phases = Phases::of(
         "a spot interruption makes a node leave; a rebalance recommendation or a hanging metadata service does not",
     );
     let amazon = Amazon::start()?;
     let cluster = Cluster::of(1).workers(2).prepare()?;
     amazon.adopt(cluster.nodes())?;
-    story.phase("the metadata service of w2 never answers: w2 joins anyway");
+    phases.phase("the metadata service of w2 never answers: w2 joins anyway");
     amazon.change("w2", |instance| instance.hangs = true);
     cluster.start_all()?;
     cluster.wait_serving()?;
-    story.phase("w1 gets a rebalance recommendation: it logs it, and stays");
+    phases.phase("w1 gets a rebalance recommendation: it logs it, and stays");
     amazon.change("w1", |instance| {
         let path = "events/recommendations/rebalance".to_owned();
         let notice = r#"{"noticeTime": "2026-01-01T00:00:00Z"}"#.to_owned();
@@ -195,7 +195,7 @@ fn only_a_spot_interruption_makes_a_node_leave_not_a_rebalance_recommendation() 
         "{:?}",
         s1.members()?
     );
-    story.phase("w1 will be interrupted in two minutes");
+    phases.phase("w1 will be interrupted in two minutes");
     amazon.change("w1", |instance| {
         let path = "spot/instance-action".to_owned();
         let notice = r#"{"action": "terminate", "time": "2026-01-01T00:02:00Z"}"#.to_owned();
@@ -210,7 +210,8 @@ fn only_a_spot_interruption_makes_a_node_leave_not_a_rebalance_recommendation() 
 
 #[test]
 fn a_vm_leaves_when_its_guestinfo_says_so_and_reports_it_there() -> Result<()> {
-    let story = Story::of("a VM leaves when guestinfo.swarmer.leave says so, and reports it there");
+    let phases =
+        Phases::of("a VM leaves when guestinfo.swarmer.leave says so, and reports it there");
     let cluster = Cluster::of(1).workers(1).prepare()?;
     let (s1, w1) = (cluster.node("s1"), cluster.node("w1"));
     let guestinfo = Guestinfo::of(w1)?;
@@ -221,9 +222,9 @@ fn a_vm_leaves_when_its_guestinfo_says_so_and_reports_it_there() -> Result<()> {
     });
     cluster.start_all()?;
     cluster.wait_serving()?;
-    story.phase("`no` changes nothing, `yes` makes it leave");
+    phases.phase("`no` changes nothing, `yes` makes it leave");
     guestinfo.set("swarmer.leave", "no")?;
-    wait::that_it_stays("it is a member", Duration::from_secs(8), || {
+    wait::holds_for("it is a member", Duration::from_secs(8), || {
         ensure!(w1.is_running(), "it ended");
         Ok(())
     })?;
@@ -237,7 +238,7 @@ fn a_vm_leaves_when_its_guestinfo_says_so_and_reports_it_there() -> Result<()> {
         ensure!(s1.members()?.len() == 1, "{:?}", s1.members()?);
         Ok(())
     })?;
-    story.phase("it does not join again until the key is reset");
+    phases.phase("it does not join again until the key is reset");
     w1.start()?;
     wait_left(w1)?;
     guestinfo.set("swarmer.leave", "0")?;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use harness::http::Connection;
 use harness::needs::{self, Need};
-use harness::story::Story;
+use harness::phases::Phases;
 use harness::{Cluster, Node, binary, process, wait};
 
 /// The shortest possible validity.
@@ -35,25 +35,28 @@ fn curl(node: &Node, ca: &Path, own: &Path) -> Result<(bool, String)> {
 
 #[test]
 fn a_certificate_of_another_cluster_is_refused() -> Result<()> {
-    let story = Story::of("a certificate of another cluster is refused");
+    let phases = Phases::of("a certificate of another cluster is refused");
     let ours = Cluster::of(1).start()?;
     let theirs = Cluster::of(1).start()?;
     let (own, foreign) = (ours.log_in()?, theirs.log_in()?);
-    story.phase("our operator is accepted, theirs is refused");
-    let (accepted, said) = curl(ours.node("s1"), &own, &own)?;
-    ensure!(accepted && said.contains("NodeID"), "ours: {said}");
-    let (accepted, said) = curl(ours.node("s1"), &own, &foreign)?;
-    ensure!(!accepted, "theirs: {said}");
-    ensure!(said.contains("alert"), "theirs, without a reason: {said}");
-    story.phase("their operator does not trust our server");
-    let (accepted, said) = curl(ours.node("s1"), &foreign, &foreign)?;
-    ensure!(!accepted && said.contains("certificate"), "{said}");
+    phases.phase("our operator is accepted, theirs is refused");
+    let (accepted, output) = curl(ours.node("s1"), &own, &own)?;
+    ensure!(accepted && output.contains("NodeID"), "ours: {output}");
+    let (accepted, output) = curl(ours.node("s1"), &own, &foreign)?;
+    ensure!(!accepted, "theirs: {output}");
+    ensure!(
+        output.contains("alert"),
+        "theirs, without a reason: {output}"
+    );
+    phases.phase("their operator does not trust our server");
+    let (accepted, output) = curl(ours.node("s1"), &foreign, &foreign)?;
+    ensure!(!accepted && output.contains("certificate"), "{output}");
     ours.still_serves()
 }
 
 #[test]
 fn an_expired_login_is_renewed_unless_its_token_is_revoked() -> Result<()> {
-    let story = Story::of("an expired login is renewed, unless its token is revoked");
+    let phases = Phases::of("an expired login is renewed, unless its token is revoked");
     let cluster = Cluster::of(1).with(SHORT).start()?;
     let files = cluster.log_in()?;
     let temporary = cluster.folder().join("temporary");
@@ -65,13 +68,13 @@ fn an_expired_login_is_renewed_unless_its_token_is_revoked() -> Result<()> {
         "--dir",
     ]);
     process::run(login.arg(&temporary).env("SWARMER_TOKEN", cluster.token()))?;
-    let (accepted, said) = curl(cluster.node("s1"), &files, &files)?;
-    ensure!(accepted, "{said}");
-    wait::a_while("the operator's certificate expires", EXPIRES_AFTER);
-    let (accepted, said) = curl(cluster.node("s1"), &files, &files)?;
-    ensure!(!accepted && said.contains("expired"), "{said}");
+    let (accepted, printed) = curl(cluster.node("s1"), &files, &files)?;
+    ensure!(accepted, "{printed}");
+    wait::sleep("the operator's certificate expires", EXPIRES_AFTER);
+    let (accepted, printed) = curl(cluster.node("s1"), &files, &files)?;
+    ensure!(!accepted && printed.contains("expired"), "{printed}");
 
-    story.phase("a command renews the certificate with the stored operator token");
+    phases.phase("a command renews the certificate with the stored operator token");
     let swarmer = |words: &[&str], files: &Path| -> Result<(bool, String)> {
         let mut command = Command::new(binary::swarmer()?);
         let output = process::output(command.args(words).arg("--cluster").arg(files))?;
@@ -84,36 +87,39 @@ fn an_expired_login_is_renewed_unless_its_token_is_revoked() -> Result<()> {
         "another token is stored"
     );
     ensure!(token.metadata()?.permissions().mode() & 0o777 == 0o600);
-    let (succeeded, said) = swarmer(&["kv", "put", "a", "1"], &files)?;
-    ensure!(succeeded, "{said}");
-    let (accepted, said) = curl(cluster.node("s1"), &files, &files)?;
-    ensure!(accepted, "the renewed certificate was not stored: {said}");
-
-    story.phase("without a token, or with a revoked one, the command says what to do");
-    let (succeeded, said) = swarmer(&["status"], &temporary)?;
-    let advice = said.contains("has expired") && said.contains("swarmer login");
-    ensure!(!succeeded && advice, "{said}");
-    let (succeeded, said) = swarmer(&["token", "rotate", "operator"], &files)?;
-    ensure!(succeeded, "{said}");
-    std::fs::write(temporary.join("operator-token"), stored)?;
-    let (succeeded, said) = swarmer(&["status"], &temporary)?;
+    let (succeeded, printed) = swarmer(&["kv", "put", "a", "1"], &files)?;
+    ensure!(succeeded, "{printed}");
+    let (accepted, printed) = curl(cluster.node("s1"), &files, &files)?;
     ensure!(
-        !succeeded && said.contains("cannot be renewed") && said.contains("revoked"),
-        "{said}"
+        accepted,
+        "the renewed certificate was not stored: {printed}"
+    );
+
+    phases.phase("without a token, or with a revoked one, the command says what to do");
+    let (succeeded, printed) = swarmer(&["status"], &temporary)?;
+    let advice = printed.contains("has expired") && printed.contains("swarmer login");
+    ensure!(!succeeded && advice, "{printed}");
+    let (succeeded, printed) = swarmer(&["token", "rotate", "operator"], &files)?;
+    ensure!(succeeded, "{printed}");
+    std::fs::write(temporary.join("operator-token"), stored)?;
+    let (succeeded, printed) = swarmer(&["status"], &temporary)?;
+    ensure!(
+        !succeeded && printed.contains("cannot be renewed") && printed.contains("revoked"),
+        "{printed}"
     );
     Ok(())
 }
 
 #[test]
 fn t5_a_cluster_restarts_after_all_its_certificates_have_expired() -> Result<()> {
-    let story = Story::of("a cluster restarts after all its certificates have expired");
+    let phases = Phases::of("a cluster restarts after all its certificates have expired");
     let cluster = Cluster::of(3).workers(1).with(SHORT).start()?;
     cluster.node("w1").kv_put("kept", "while it was off")?;
     for node in cluster.nodes() {
         node.kill()?;
     }
-    wait::a_while("all certificates expire", EXPIRES_AFTER);
-    story.phase("all nodes start again");
+    wait::sleep("all certificates expire", EXPIRES_AFTER);
+    phases.phase("all nodes start again");
     cluster.start_all()?;
     cluster.wait_serving()?;
     let found = cluster.node("w1").kv_get("kept")?;
@@ -136,7 +142,7 @@ impl Tls {
     fn open(to: &Node, own: (&Path, &Path, &str)) -> Result<Connection<Self>> {
         let host = format!("{}:8501", to.address());
         let (certificate, key, format) = own;
-        let mut openssl = process::mortal("openssl");
+        let mut openssl = process::child_command("openssl");
         openssl.args(["s_client", "-quiet", "-connect", &host, "-keyform", format]);
         openssl.arg("-cert").arg(certificate).arg("-key").arg(key);
         openssl.stdin(Stdio::piped()).stdout(Stdio::piped());
@@ -176,7 +182,7 @@ fn t9_who_was_removed_or_revoked_is_cut_off_at_once() -> Result<()> {
     if !needs::met(test, &[Need::Program("openssl")]) {
         return Ok(());
     }
-    let story = Story::of("who was removed, or whose token was revoked, is cut off at once");
+    let phases = Phases::of("who was removed, or whose token was revoked, is cut off at once");
     let cluster = Cluster::of(1).workers(1).start()?;
     let (s1, w1) = (cluster.node("s1"), cluster.node("w1"));
     let operator = cluster.log_in()?;
@@ -196,23 +202,23 @@ fn t9_who_was_removed_or_revoked_is_cut_off_at_once() -> Result<()> {
         let mut command = Command::new(binary::swarmer()?);
         process::output(command.args(words).arg("--cluster").arg(&operator))
     };
-    story.phase("the worker is removed");
+    phases.phase("the worker is removed");
     let removed = swarmer(&["members", "remove", "w1", "--yes"])?;
     ensure!(removed.status.success(), "{}", process::printed(&removed));
     let answer = thief.call("PUT", "/v1/kv/a", b"mine again");
     ensure!(answer.is_err(), "it was served: {answer:?}");
     person.call("GET", "/v1/swarmer/tokens", b"")?.ok()?;
 
-    story
+    phases
         .phase("the operator rotates the token that it logged in with, and still gets the new one");
     let rotated = swarmer(&["token", "rotate", "operator"])?;
-    let said = process::printed(&rotated);
-    ensure!(said.starts_with("swarmer-operator-"), "{said}");
+    let output = process::printed(&rotated);
+    ensure!(output.starts_with("swarmer-operator-"), "{output}");
     let answer = person.call("GET", "/v1/swarmer/tokens", b"");
     ensure!(answer.is_err(), "it was served: {answer:?}");
     let refused = swarmer(&["token", "list"])?;
     ensure!(!refused.status.success(), "{}", process::printed(&refused));
-    let (accepted, said) = curl(s1, &operator, &operator)?;
-    ensure!(accepted && said.contains("Permission denied"), "{said}");
+    let (accepted, output) = curl(s1, &operator, &operator)?;
+    ensure!(accepted && output.contains("Permission denied"), "{output}");
     Ok(())
 }

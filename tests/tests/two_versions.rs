@@ -9,8 +9,8 @@ use anyhow::{Context, Result, ensure};
 use harness::images::{self, Acknowledged, Client};
 use harness::lab::{self, Lab};
 use harness::needs::{self, Need};
+use harness::phases::Phases;
 use harness::process::run;
-use harness::story::Story;
 use harness::{Cluster, Node, binary, ledger};
 use serde_json::{Value, json};
 
@@ -40,10 +40,10 @@ impl Work<'_> {
         for program in [self.old, &binary::swarmer()?] {
             let mut status = Command::new(program);
             let address = cluster.node("s2").http_address().to_string();
-            let said = run(status.arg("status").env("SWARMER_HTTP", address))?;
+            let output = run(status.arg("status").env("SWARMER_HTTP", address))?;
             for node in cluster.nodes() {
                 let line = format!("\n{} ", node.name());
-                ensure!(said.contains(&line), "{}: {said}", program.display());
+                ensure!(output.contains(&line), "{}: {output}", program.display());
             }
         }
         // One that changes its program, and one that has today's in most phases.
@@ -117,7 +117,7 @@ fn a_server_and_a_worker_of_an_old_release_work_with_todays() -> Result<()> {
     if !needs::met(name, &[images::NEEDS, &[Need::Program("xz")]].concat()) {
         return Ok(());
     }
-    let story = Story::of("a server and a worker of an old release work with today's");
+    let phases = Phases::of("a server and a worker of an old release work with today's");
     let old = binary::old_release()?;
     let cluster = Cluster::of(3).workers(2).registry().prepare()?;
     let server = cluster.node("s1");
@@ -133,37 +133,37 @@ fn a_server_and_a_worker_of_an_old_release_work_with_todays() -> Result<()> {
         images: Acknowledged::default(),
     };
     let ledger = ledger::while_writing(&cluster, WRITERS, |_| {
-        story.phase("the old server leads");
+        phases.phase("the old server leads");
         cluster.make_leader("s1")?;
         work.goes_on("leads")?;
 
-        story.phase("the old server follows");
+        phases.phase("the old server follows");
         cluster.make_leader("s2")?;
         work.goes_on("follows")?;
 
-        story.phase("a new server takes its place");
+        phases.phase("a new server takes its place");
         becomes(server, None, true)?;
         work.goes_on("replaced")?;
 
-        story.phase("an old server takes the place of that");
+        phases.phase("an old server takes the place of that");
         becomes(server, Some(&old), true)?;
         work.goes_on("back")?;
 
-        story.phase("every node goes back to the old program, with what the new one has stored");
+        phases.phase("every node goes back to the old program, with what the new one has stored");
         for node in cluster.nodes() {
             becomes(node, Some(&old), false)?;
             cluster.wait_serving()?;
         }
         work.goes_on("all-old")?;
 
-        story.phase("and forward again");
+        phases.phase("and forward again");
         for node in cluster.nodes() {
             becomes(node, None, false)?;
             cluster.wait_serving()?;
         }
         work.goes_on("all-new")
     })?;
-    story.phase(&format!("{} acknowledged writes", ledger.acknowledged()));
+    phases.phase(&format!("{} acknowledged writes", ledger.acknowledged()));
     for node in cluster.nodes() {
         ledger.check(node, "consistent")?;
     }
@@ -190,7 +190,7 @@ fn a_swarm_and_its_containers_stay_while_the_agents_change() -> Result<()> {
     if !needs::met(name, &[lab::ENGINE_NEEDS, &[Need::Program("xz")]].concat()) {
         return Ok(());
     }
-    let story = Story::of("a Swarm and its containers stay while the agents change");
+    let phases = Phases::of("a Swarm and its containers stay while the agents change");
     let old = binary::old_release()?;
     let lab = Arc::new(Lab::new()?);
     let cluster = Cluster::of(3).workers(1).in_lab(&lab).docker().prepare()?;
@@ -223,7 +223,7 @@ fn a_swarm_and_its_containers_stay_while_the_agents_change() -> Result<()> {
             cluster.wait_serving()?;
             healthy()?;
         }
-        story.phase(&format!("all run {what} program"));
+        phases.phase(&format!("all run {what} program"));
         let now = swarm(&cluster)?;
         ensure!(now == before, "{now:?}, not {before:?}");
     }
@@ -237,7 +237,7 @@ fn pinned_data_moves_between_version_0_2_0_and_todays() -> Result<()> {
     if !volumes::is_possible("pinned_data_moves_between_version_0_2_0_and_todays", &[]) {
         return Ok(());
     }
-    let story = Story::of("a volume is moved, backed up and restored between two versions");
+    let phases = Phases::of("a volume is moved, backed up and restored between two versions");
     let (old, new) = (binary::swarmer_0_2_0()?, binary::swarmer()?);
     let cluster = volumes::start(1, 1)?;
     let (server, worker) = (cluster.node("s1"), cluster.node("w1"));
@@ -248,7 +248,7 @@ fn pinned_data_moves_between_version_0_2_0_and_todays() -> Result<()> {
         run(command.arg("--json").args(line.split(' ')))
     };
     for (on_server, on_worker) in [(&new, &old), (&old, &new)] {
-        story.phase(&format!("the server runs {}", on_server.display()));
+        phases.phase(&format!("the server runs {}", on_server.display()));
         becomes(server, Some(on_server), false)?;
         becomes(worker, Some(on_worker), false)?;
         cluster.wait_serving()?;

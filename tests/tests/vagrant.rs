@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use harness::needs;
+use harness::phases::Phases;
 use harness::process;
-use harness::story::Story;
 use harness::vagrant::{self, Moments, Project, Timeline};
 use harness::wait;
 use serde_json::Value;
@@ -42,9 +42,9 @@ fn refused(project: &Project, arguments: &[&str], settings: &[(&str, &str)]) -> 
     ensure!(
         !ran.success,
         "vagrant {arguments:?} went through:\n{}",
-        ran.said
+        ran.output
     );
-    Ok(ran.said.trim().to_owned())
+    Ok(ran.output.trim().to_owned())
 }
 
 #[test]
@@ -56,20 +56,20 @@ fn a_wrong_list_of_servers_is_told_before_any_machine_starts() -> Result<()> {
     let project = Project::new()?;
     let ran = project.vagrant(&["validate", "--ignore-provider"], SOME_BOX)?;
     ensure!(
-        ran.success && ran.said.contains("validated successfully"),
+        ran.success && ran.output.contains("validated successfully"),
         "{}",
-        ran.said
+        ran.output
     );
     project.edit("name: node-2", "name: node-1")?;
     project.edit("192.168.101.103", "192.168.102.103")?;
     for command in ["validate", "up"] {
-        let said = refused(&project, &[command], SOME_BOX)?;
-        let told: Vec<&str> = said.lines().collect();
+        let output = refused(&project, &[command], SOME_BOX)?;
+        let told: Vec<&str> = output.lines().collect();
         ensure!(
             told.len() == 2
                 && told[0].ends_with("servers[1].name: found \"node-1\", expected a unique name: servers[0].name is the same")
                 && told[1].ends_with("servers[2].ip: found \"192.168.102.103\", expected an address in admin_network, 192.168.101.0/24"),
-            "vagrant {command} says\n{said}"
+            "vagrant {command} says\n{output}"
         );
     }
     ensure!(
@@ -112,8 +112,8 @@ fn what_is_missing_is_one_line_that_says_how_to_get_it() -> Result<()> {
         ),
     ];
     for (arguments, settings, line) in cases {
-        let said = refused(&project, &arguments, settings)?;
-        ensure!(said == line, "{arguments:?} {settings:?} says\n{said}");
+        let output = refused(&project, &arguments, settings)?;
+        ensure!(output == line, "{arguments:?} {settings:?} says\n{output}");
     }
     Ok(())
 }
@@ -163,7 +163,7 @@ fn becomes_and_stays_healthy(project: &Project, start: Instant) -> Result<()> {
 
 /// All three vote, are healthy, and their engines are ready managers of one Swarm.
 fn wait_whole(project: &Project) -> Result<()> {
-    wait::for_fact("three servers vote, all healthy", ACTS_WITHIN, || {
+    wait::until("three servers vote, all healthy", ACTS_WITHIN, || {
         wait::briefly(Duration::from_millis(500));
         let seen = status(project)?;
         for (name, _) in MACHINES {
@@ -176,7 +176,7 @@ fn wait_whole(project: &Project) -> Result<()> {
         }
         Ok(())
     })?;
-    wait::for_fact("the Swarm has three ready managers", ACTS_WITHIN, || {
+    wait::until("the Swarm has three ready managers", ACTS_WITHIN, || {
         wait::briefly(Duration::from_secs(1));
         let format = "docker node ls --format '{{.Hostname}} {{.Status}} {{.ManagerStatus}}'";
         let nodes = project.run(MACHINES[1].1, format)?;
@@ -206,7 +206,7 @@ fn backends(project: &Project, address: &str, asks: usize) -> Result<BTreeSet<St
 fn wait_ingress(project: &Project) -> Result<()> {
     for (name, address) in MACHINES {
         let fact = format!("{name}'s published port leads to several machines' containers");
-        wait::for_fact(&fact, ACTS_WITHIN, || {
+        wait::until(&fact, ACTS_WITHIN, || {
             wait::briefly(Duration::from_secs(1));
             let answered = backends(project, address, 6)?;
             ensure!(answered.len() > 1, "{answered:?} answered");
@@ -230,71 +230,71 @@ fn three_machines_become_a_cluster_and_one_is_replaced() -> Result<()> {
     if !needs::met(name, vagrant::MACHINE_NEEDS) {
         return Ok(());
     }
-    let story = Story::of("vagrant up: three machines on a network of their own");
+    let phases = Phases::of("vagrant up: three machines on a network of their own");
     let box_file = vagrant::box_file()?;
     let box_file = box_file.to_str().context("the box's path is no text")?;
     let settings = [("SWARMER_BOX", box_file)];
     let project = Project::with_libvirt()?;
 
-    story.phase("vagrant up, as a newcomer types it, but with emulated processors");
+    phases.phase("vagrant up, as a newcomer types it, but with emulated processors");
     let start = Instant::now();
     up(&project, &settings)?;
-    let told = after_up(&story, &project, &settings, start);
+    let told = after_up(&phases, &project, &settings, start);
     told.with_context(|| last_words(&project))
 }
 
 /// What three machines that are up must do.
 fn after_up(
-    story: &Story,
+    phases: &Phases,
     project: &Project,
     settings: &[(&str, &str)],
     start: Instant,
 ) -> Result<()> {
-    story.phase("its user is the cluster's operator, without another word");
+    phases.phase("its user is the cluster's operator, without another word");
     operator_s_files(project)?;
-    story.phase("the cluster is healthy within 15 minutes, and for the next 10");
+    phases.phase("the cluster is healthy within 15 minutes, and for the next 10");
     becomes_and_stays_healthy(project, start)?;
     wait_whole(project)?;
-    story.phase("one cluster, one Swarm");
+    phases.phase("one cluster, one Swarm");
     eprint!("{}", project.swarmer(&["status", CLUSTER])?);
     boot_times(project, start)?;
-    story.phase("cloud-init has nothing to complain of");
+    phases.phase("cloud-init has nothing to complain of");
     as_configured(project)?;
-    story.phase("any node answers for the cluster's names");
+    phases.phase("any node answers for the cluster's names");
     names(project)?;
-    story.phase(
+    phases.phase(
         "on the operator's machine: dig through swarmer dns serve, docker through swarmer docker",
     );
     from_the_host(project)?;
-    story.phase("an image is pushed on one node and pulled on another, by the registry's name");
+    phases.phase("an image is pushed on one node and pulled on another, by the registry's name");
     images(project)?;
-    story
+    phases
         .phase("the ESP probe passes unless ESP is blocked, and a deploy's network sends only ESP");
     vagrant::check_encryption(project, MACHINES, IMAGE)?;
-    story.phase("a service of it is reached through every node (the kernel's own load balancer)");
+    phases.phase("a service of it is reached through every node (the kernel's own load balancer)");
     serve(project)?;
     wait_ingress(project)?;
-    story.phase("one label gives it a name outside, with HTTPS");
+    phases.phase("one label gives it a name outside, with HTTPS");
     over_https(project)?;
-    story.phase("swarmer up builds and serves a project, and its volume outlives an update");
+    phases.phase("swarmer up builds and serves a project, and its volume outlives an update");
     vagrant::check_up(project, MACHINES.map(|(_, address)| address), IMAGE)?;
-    story.phase("one node is destroyed and made anew: what was written stays, a new member votes");
+    phases.phase("one node is destroyed and made anew: what was written stays, a new member votes");
     replace(project, settings)?;
-    story.phase("the service is reached through the new node too");
+    phases.phase("the service is reached through the new node too");
     wait_ingress(project)
 }
 
 /// What the agents said last, for the error.
 fn last_words(project: &Project) -> String {
-    let said = MACHINES.map(|(name, address)| {
+    let output = MACHINES.map(|(name, address)| {
         let ask = "journalctl -q -b -o cat -n 20 -u swarmer";
-        let said = match project.run(address, ask) {
+        let output = match project.run(address, ask) {
             Ok(log) => log.lines().map(message).collect::<Vec<_>>().join("\n"),
             Err(error) => error.to_string(),
         };
-        format!("{name}:\n{said}")
+        format!("{name}:\n{output}")
     });
-    format!("the ends of the agents' logs:\n{}", said.join("\n"))
+    format!("the ends of the agents' logs:\n{}", output.join("\n"))
 }
 
 /// A line of the agent's log without what only programs need.
@@ -307,15 +307,15 @@ fn message(line: &str) -> String {
 
 fn up(project: &Project, settings: &[(&str, &str)]) -> Result<()> {
     let up = project.vagrant(&["up", "--provider=libvirt"], settings)?;
-    let operator = up.said.contains("is there, and you are its operator");
+    let operator = up.output.contains("is there, and you are its operator");
     let consoles = MACHINES.map(|(name, _)| project.console(name, 15));
     ensure!(
         up.success && operator,
         "vagrant said:\n{}\n{}",
-        up.said,
+        up.output,
         consoles.join("\n---\n")
     );
-    eprintln!("{}", up.said);
+    eprintln!("{}", up.output);
     eprintln!("    vagrant up: {:.0} s", up.took.as_secs_f64());
     Ok(())
 }
@@ -366,7 +366,7 @@ fn names_all_servers(answer: &str) -> Result<()> {
 
 fn names(project: &Project) -> Result<()> {
     for (_, address) in MACHINES {
-        wait::for_fact(
+        wait::until(
             &format!("{address} knows the registry"),
             ACTS_WITHIN,
             || names_all_servers(&dig(project, address, REGISTRY)?),
@@ -382,7 +382,7 @@ fn from_the_host(project: &Project) -> Result<()> {
     let at = ["-p", "8600", "@127.0.0.1"];
     let listen = ["--listen", "127.0.0.1:8600", "--resolver", "127.0.0.1:9"];
     let _serving = project.serve(&[&["dns", "serve", CLUSTER], listen.as_slice()].concat())?;
-    wait::for_fact("a plain dig finds the registry", ACTS_WITHIN, || {
+    wait::until("a plain dig finds the registry", ACTS_WITHIN, || {
         let mut dig = project.command("dig")?;
         let found = process::run(dig.args(["+short", "+tries=1"]).args(at).arg(REGISTRY))?;
         names_all_servers(&found)
@@ -409,7 +409,7 @@ fn from_the_host(project: &Project) -> Result<()> {
 fn images(project: &Project) -> Result<()> {
     let (from, to) = (MACHINES[0].1, MACHINES[1].1);
     project.import_busybox(from, IMAGE)?;
-    wait::for_fact("an image is pushed", ACTS_WITHIN, || {
+    wait::until("an image is pushed", ACTS_WITHIN, || {
         project.run(from, &format!("docker push -q {IMAGE}"))
     })?;
     project
@@ -430,7 +430,7 @@ fn over_https(project: &Project) -> Result<()> {
     let label = "--label-add swarmer.host=hello.example.com --label-add swarmer.port=80";
     let update = format!("docker service update -q -d {label} web");
     project.run(MACHINES[1].1, &update)?;
-    wait::for_fact("curl gets the page over HTTPS", ACTS_WITHIN, || {
+    wait::until("curl gets the page over HTTPS", ACTS_WITHIN, || {
         wait::briefly(Duration::from_secs(1));
         let page = project.https("hello.example.com", MACHINES[0].1)?;
         ensure!(page.trim().len() == 12, "no container's name: {page}");
@@ -443,9 +443,9 @@ fn replace(project: &Project, settings: &[(&str, &str)]) -> Result<()> {
     project.swarmer(&["kv", "put", "greeting", "hello", "--cluster", CLUSTER])?;
     let before = machine_id(project, address)?;
     let destroy = project.vagrant(&["destroy", "-f", name], settings)?;
-    ensure!(destroy.success, "{}", destroy.said);
+    ensure!(destroy.success, "{}", destroy.output);
     let up = project.vagrant(&["up", "--provider=libvirt", name], settings)?;
-    ensure!(up.success, "{}\n{}", up.said, project.console(name, 20));
+    ensure!(up.success, "{}\n{}", up.output, project.console(name, 20));
     eprintln!(
         "    destroy: {:.0} s, up: {:.0} s",
         destroy.took.as_secs_f64(),

@@ -12,8 +12,8 @@ use harness::Cluster;
 use harness::lab::{self, Lab};
 use harness::needs::{self, Need};
 use harness::node::Node;
+use harness::phases::Phases;
 use harness::process::{output, printed, with_input};
-use harness::story::Story;
 use serde_json::Value;
 
 /// Nodes report their clocks every 20 s.
@@ -68,7 +68,7 @@ fn status_names_what_is_wrong() -> Result<()> {
     if !needs::met("status_names_what_is_wrong", &needs) {
         return Ok(());
     }
-    let story = Story::of("a node without Docker, a dead server, a clock that is a month ahead");
+    let phases = Phases::of("a node without Docker, a dead server, a clock that is a month ahead");
     let lab = Arc::new(Lab::new()?);
     let cluster = Cluster::of(3).workers(2).in_lab(&lab).prepare()?;
     let clock = cluster.folder().join("clock.so");
@@ -96,7 +96,7 @@ fn status_names_what_is_wrong() -> Result<()> {
     let engine = "w1 has a Docker Engine that does not answer";
     status_says(&["health    w1 has", "(failures tolerated: 1)", engine])?;
 
-    story.phase("a server starts with a clock that is a month ahead, and then it is set");
+    phases.phase("a server starts with a clock that is a month ahead, and then it is set");
     let server = cluster.node("s2");
     server.terminate()?;
     fs::write(ahead(server), "")?;
@@ -114,7 +114,7 @@ fn status_names_what_is_wrong() -> Result<()> {
     fs::remove_file(ahead(server))?;
     cluster.wait_serving()?;
 
-    story.phase("one of three servers dies");
+    phases.phase("one of three servers dies");
     cluster.node("s3").kill()?;
     let dead = "s3 is unreachable";
     let spare = "If one more server fails, nothing can be written.";
@@ -123,7 +123,7 @@ fn status_names_what_is_wrong() -> Result<()> {
     // It may have used s3, and with a wrong clock it can't connect to another server.
     wait_renewed(&cluster, wrong_clock)?;
 
-    story.phase("the clock of w2 jumps ahead");
+    phases.phase("the clock of w2 jumps ahead");
     fs::write(ahead(wrong_clock), "")?;
     let clock = "w2 has a clock that is 30 d ahead";
     status_says(&[dead, engine, clock])?;

@@ -13,7 +13,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use harness::lab::Holder;
 use harness::process::{self, Process};
-use harness::wait::for_fact;
+use harness::wait::until;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -122,7 +122,7 @@ impl<'f> Setup<'f> {
             }
             _ => setup.start_swarmer(program, &[], true, true)?,
         }
-        let responds = for_fact(&format!("{} responds", product.name()), START, || {
+        let responds = until(&format!("{} responds", product.name()), START, || {
             let mut curl = setup.namespace.command("curl");
             curl.args(["-sSf", "--max-time", "5", "--noproxy", "*", "--cacert"]);
             curl.arg(files.path("ca.crt"));
@@ -155,7 +155,7 @@ impl<'f> Setup<'f> {
     ) -> Result<()> {
         let socket = format!("{}-{}.sock", self.product.name(), self.proxies.len());
         self.spawn(program, &format!("entry serve --socket {socket}"))?;
-        let mut agent = for_fact("the proxy listens for the agent", START, || {
+        let mut agent = until("the proxy listens for the agent", START, || {
             Ok(UnixStream::connect(self.files.path(&socket))?)
         })?;
         let (chain, key) = (self.files.read("site.crt")?, self.files.read("site.key")?);

@@ -79,7 +79,7 @@ impl Engine {
 
     fn wait_ready(&self) -> Result<()> {
         let name = self.name();
-        let ready = wait::for_fact(&format!("{name} answers"), START_TAKES, || {
+        let ready = wait::until(&format!("{name} answers"), START_TAKES, || {
             self.docker(&["info"]).map(drop)
         });
         ready.with_context(|| {
@@ -102,10 +102,11 @@ impl Engine {
     pub fn stop(&mut self) -> Result<()> {
         for arguments in unit::commands("ExecStop")? {
             let mut command = self.machine.command(binary::swarmer()?);
-            let (took, said) = wait::timed(|| process::output(command.args(arguments.split(' '))));
-            let said = process::printed(&said?);
+            let (took, output) =
+                wait::timed(|| process::output(command.args(arguments.split(' '))));
+            let output = process::printed(&output?);
             eprintln!(
-                "    {}: swarmer {arguments} took {} ms {said}",
+                "    {}: swarmer {arguments} took {} ms {output}",
                 self.machine.name(),
                 took.as_millis()
             );

@@ -17,7 +17,7 @@ use swarmer_launcher::switch::Subnet;
 
 use super::docker::Docker;
 use super::unit::Unit;
-use crate::process::{self, Process, mortal};
+use crate::process::{self, Process, child_command};
 
 /// The network of every lab.
 pub(super) const SUBNET: Subnet = Subnet([10, 77, 0]);
@@ -31,7 +31,7 @@ pub struct Holder {
 impl Holder {
     /// Makes the namespaces, runs `script` in them, and sleeps.
     pub fn start(name: &str, script: &str) -> Result<Self> {
-        let mut command = mortal("unshare");
+        let mut command = child_command("unshare");
         command
             .args(MACHINE)
             .args(["--propagation", "private", "--"]);

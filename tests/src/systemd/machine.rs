@@ -11,7 +11,7 @@ use anyhow::{Context, Result, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::lab::Docker;
-use crate::process::{self, Process, mortal};
+use crate::process::{self, Process, child_command};
 use crate::scratch::{self, Scratch};
 use crate::{binary, wait};
 
@@ -127,7 +127,7 @@ impl BootedMachine {
         }
         layers.push("/usr");
         let directory = self.directory.path();
-        let mut boot = mortal("sh");
+        let mut boot = child_command("sh");
         boot.current_dir(directory);
         boot.args(["-c", POWER, "sh", &self.group]);
         boot.args(["sh", "-c", BOOT, "sh"]).arg(directory);
@@ -171,7 +171,7 @@ impl BootedMachine {
     /// A command on the running machine, as root and with an environment of its own.
     pub fn command(&self, program: impl AsRef<OsStr>) -> Result<Command> {
         self.power.as_ref().context("the machine is off")?;
-        let mut command = mortal("sh");
+        let mut command = child_command("sh");
         command.args(["-c", ENTER, "sh"]);
         command.arg(self.directory.path()).arg(program);
         Ok(command)
@@ -192,7 +192,7 @@ impl BootedMachine {
 
     /// Repeats a shell command until it succeeds, and returns its standard output.
     pub fn eventually(&self, fact: &str, line: &str) -> Result<String> {
-        wait::for_fact(fact, WITHIN, || {
+        wait::until(fact, WITHIN, || {
             self.run(line)
                 .inspect_err(|_| wait::briefly(Duration::from_millis(200)))
         })

@@ -48,7 +48,7 @@ pub fn check_up(project: &Project, addresses: [&str; 3], image: &str) -> Result<
 }
 
 fn serves(project: &Project, address: &str, page: &str) -> Result<()> {
-    wait::for_fact(&format!("{address} serves the shop"), SERVES_WITHIN, || {
+    wait::until(&format!("{address} serves the shop"), SERVES_WITHIN, || {
         wait::briefly(Duration::from_secs(1));
         let served = project.https(HOST, address)?;
         ensure!(served.trim() == page.trim(), "{served}");

@@ -70,7 +70,7 @@ impl Libvirt {
             _daemon: daemon,
             holder,
         };
-        let answers = wait::for_fact("libvirtd answers", STARTS_WITHIN, || {
+        let answers = wait::until("libvirtd answers", STARTS_WITHIN, || {
             let mut list = libvirt.command("virsh");
             process::run(list.args(["-c", "qemu:///system", "list"])).map(drop)
         });

@@ -11,7 +11,7 @@ use anyhow::{Context, Result, ensure};
 use super::Libvirt;
 use crate::binary;
 use crate::lab::busybox_tar;
-use crate::process::{self, Process, mortal};
+use crate::process::{self, Process, child_command};
 use crate::scratch::Scratch;
 
 /// For one Vagrant command: three machines take 150 s to boot on two idle cores, and many times that on busy ones.
@@ -21,7 +21,7 @@ const WORKS_WITHIN: Duration = Duration::from_secs(1800);
 pub struct Ran {
     pub success: bool,
     /// Its output, without progress lines.
-    pub said: String,
+    pub output: String,
     pub took: Duration,
 }
 
@@ -91,7 +91,7 @@ impl Project {
         // Entering namespaces changes the working folder.
         let mut command = match &self.libvirt {
             Some(libvirt) => libvirt.command("env"),
-            None => mortal("env"),
+            None => child_command("env"),
         };
         command.arg("-C").arg(folder.join("project")).arg(program);
         command
@@ -118,14 +118,14 @@ impl Project {
         let status = Process::spawn("vagrant", command, &log)?.exit(WORKS_WITHIN);
         let all = process::tail(&log, usize::MAX);
         let lines = all.lines();
-        let said: Vec<&str> = lines
+        let output: Vec<&str> = lines
             .filter(|line| !line.contains("Progress:") && !line.starts_with("--- "))
             .collect();
-        let said = said.join("\n");
-        let status = status.with_context(|| said.clone())?;
+        let output = output.join("\n");
+        let status = status.with_context(|| output.clone())?;
         Ok(Ran {
             success: status.success(),
-            said,
+            output,
             took: begun.elapsed(),
         })
     }

@@ -11,7 +11,7 @@ use anyhow::{Context, Result, ensure};
 use super::seed::{Seed, USER};
 use super::{BOOTS_WITHIN, DataDisk, PROCESSOR, STOPS_WITHIN};
 use crate::lab::busybox_tar;
-use crate::process::{self, Process, mortal};
+use crate::process::{self, Process, child_command};
 use crate::scratch::Scratch;
 use crate::wait;
 
@@ -85,7 +85,7 @@ impl Vm {
         data: Option<&DataDisk>,
     ) -> Result<()> {
         self.boots += 1;
-        let mut command = mortal("qemu-system-x86_64");
+        let mut command = child_command("qemu-system-x86_64");
         // One processor: two emulated ones were seen to deadlock.
         command.args("-machine pc -accel tcg -smp 1 -m 1024 -display none".split(' '));
         command.args(["-cpu", PROCESSOR]);
@@ -150,7 +150,7 @@ impl Vm {
     ) -> Result<T> {
         let mut dead = false;
         let fact = format!("{}: {fact}", self.name);
-        let found = wait::for_fact(&fact, within, || {
+        let found = wait::until(&fact, within, || {
             if !self.process.as_mut().is_some_and(Process::is_running) {
                 dead = true;
                 return Ok(None);
@@ -297,10 +297,10 @@ mod tests {
 
     #[test]
     fn a_script_is_quoted_for_the_shell() {
-        let said = process::run(Command::new("sh").args([
+        let output = process::run(Command::new("sh").args([
             "-c",
             &format!("sh -c {}", quoted("echo 'a  b' \"$((1+1))\"")),
         ]));
-        assert_eq!(said.unwrap(), "a  b 2\n");
+        assert_eq!(output.unwrap(), "a  b 2\n");
     }
 }

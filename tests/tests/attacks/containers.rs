@@ -7,8 +7,8 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use harness::lab::{self, Lab};
 use harness::needs::{self, Need};
+use harness::phases::Phases;
 use harness::process::{self, Process};
-use harness::story::Story;
 use harness::{Cluster, Node};
 use serde_json::{Value, json};
 
@@ -83,14 +83,14 @@ fn t6_containers_do_what_the_operator_lets_them_do() -> Result<()> {
     if !needs::met("t6_containers_do_what_the_operator_lets_them_do", &needs) {
         return Ok(());
     }
-    let story = Story::of("containers do what the operator lets them do");
+    let phases = Phases::of("containers do what the operator lets them do");
     let lab = Arc::new(Lab::new()?);
     let cluster = with_container(&lab)?;
     let node = cluster.node("s1");
     let ask = |request: &str, body: &str| from_container(&cluster, request, body);
     node.kv_put("password", "hunter2")?;
 
-    story.phase("by default they read, and the refusal names the setting");
+    phases.phase("by default they read, and the refusal names the setting");
     expect(&ask("GET /v1/kv/password?raw", "")?, "200", "hunter2")?;
     let service = r#"{"Name": "mine", "Port": 80}"#;
     for (request, body) in [
@@ -100,14 +100,14 @@ fn t6_containers_do_what_the_operator_lets_them_do() -> Result<()> {
     ] {
         expect(&ask(request, body)?, "403", "`http: {containers: full}`")?;
     }
-    story.phase("a container on the host's network counts as the host");
+    phases.phase("a container on the host's network counts as the host");
     let request = "PUT /v1/kv/host HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\nContent-Length: 1\r\n\r\nx";
     let script = "(echo -n \"$0\"; sleep 1) | nc 127.0.0.1 8500";
     let run = format!("run --rm --net=host {IMAGE} sh -c");
     let run: Vec<_> = run.split(' ').chain([script, request]).collect();
     expect(&cluster.engine("s1").docker(&run)?, "200", "true")?;
 
-    story.phase("another machine that routes packets to Docker's bridge gets nothing");
+    phases.phase("another machine that routes packets to Docker's bridge gets nothing");
     let own = node.address().to_string();
     let route = ["route", "add", BRIDGE, "via", &own];
     process::run(lab.command("ip").args(route))?;
@@ -115,7 +115,7 @@ fn t6_containers_do_what_the_operator_lets_them_do() -> Result<()> {
     let answer = process::run(lab.command("curl").args(["-si", "-m", "10", &url]))?;
     expect(&answer, "403", "use the TLS port from other machines")?;
 
-    story.phase("off: only /healthz answers");
+    phases.phase("off: only /healthz answers");
     configure(&cluster, "off")?;
     expect(
         &ask("GET /v1/kv/password?raw", "")?,
@@ -124,7 +124,7 @@ fn t6_containers_do_what_the_operator_lets_them_do() -> Result<()> {
     )?;
     expect(&ask("GET /healthz", "")?, "200", "ok")?;
 
-    story.phase("full: they register services, but not as the cluster's own");
+    phases.phase("full: they register services, but not as the cluster's own");
     configure(&cluster, "full")?;
     expect(&ask("PUT /v1/agent/service/register", service)?, "200", "")?;
     for body in [
@@ -144,11 +144,11 @@ fn t6_containers_do_what_the_operator_lets_them_do() -> Result<()> {
         "own agents",
     )?;
 
-    checks_do_not_reach_what_their_owner_does_not(&story, &cluster)
+    checks_do_not_reach_what_their_owner_does_not(&phases, &cluster)
 }
 
 /// The metadata service is a stand-in on the machine's loopback.
-fn checks_do_not_reach_what_their_owner_does_not(story: &Story, cluster: &Cluster) -> Result<()> {
+fn checks_do_not_reach_what_their_owner_does_not(phases: &Phases, cluster: &Cluster) -> Result<()> {
     let node = cluster.node("s1");
     let metadata = cluster.folder().join("metadata");
     fs::create_dir(&metadata)?;
@@ -164,14 +164,14 @@ fn checks_do_not_reach_what_their_owner_does_not(story: &Story, cluster: &Cluste
     let container = |path: &str, body: &str| from_container(cluster, &format!("PUT {path}"), body);
     let host = |path: &str, body: &str| from_host(node, path, body);
     let credentials = "http://169.254.169.254/credentials";
-    story.phase("neither a container's check nor the host's gets the machine's credentials");
+    phases.phase("neither a container's check nor the host's gets the machine's credentials");
     for found in [
         checked(cluster, credentials, container)?,
         checked(cluster, "http://169.254.169.254/", host)?,
     ] {
         ensure!(found.ends_with("is not allowed"), "{found}");
     }
-    story.phase("a container's check does not reach loopback, nor the agent");
+    phases.phase("a container's check does not reach loopback, nor the agent");
     for url in [
         "http://localhost:8500/v1/kv/password?raw",
         "http://172.17.0.1:8500/v1/kv/password?raw",
@@ -179,7 +179,7 @@ fn checks_do_not_reach_what_their_owner_does_not(story: &Story, cluster: &Cluste
         let found = checked(cluster, url, container)?;
         ensure!(found.ends_with("is not allowed"), "{found}");
     }
-    story.phase("the host's does");
+    phases.phase("the host's does");
     let found = checked(cluster, "http://127.0.0.1:8500/healthz", host)?;
     ensure!(found.contains("200 OK"), "{found}");
     cluster.still_serves()
@@ -187,11 +187,11 @@ fn checks_do_not_reach_what_their_owner_does_not(story: &Story, cluster: &Cluste
 
 #[test]
 fn t6_a_web_page_can_not_use_the_api_of_its_readers_node() -> Result<()> {
-    let story = Story::of("a web page can't use the API of its reader's node");
+    let phases = Phases::of("a web page can't use the API of its reader's node");
     let cluster = Cluster::of(1).start()?;
     let node = cluster.node("s1");
     node.kv_put("password", "hunter2")?;
-    story.phase("the page's domain was made to resolve to the node");
+    phases.phase("the page's domain was made to resolve to the node");
     for (host, status) in [
         ("evil.node.dev", 403),
         ("s1.node.dev", 403),
@@ -209,12 +209,12 @@ fn t6_a_web_page_can_not_use_the_api_of_its_readers_node() -> Result<()> {
 
 #[test]
 fn t6_a_program_on_a_server_changes_no_other_nodes_services() -> Result<()> {
-    let story = Story::of("a program on a server changes no other node's services");
+    let phases = Phases::of("a program on a server changes no other node's services");
     let cluster = Cluster::of(1).workers(1).start()?;
     let (s1, w1) = (cluster.node("s1"), cluster.node("w1"));
     let web = r#"{"Name": "web", "Port": 80}"#;
     w1.http_put("/v1/agent/service/register", web)?.ok()?;
-    story.phase("w1 serves the web");
+    phases.phase("w1 serves the web");
     let false_web = r#"{"Node": "w1", "Address": "6.6.6.6", "Service": {"Service": "web"}}"#;
     for (path, body) in [
         ("/v1/catalog/register", false_web),

@@ -4,8 +4,8 @@ use std::io::{BufRead, BufReader};
 
 use anyhow::{Context, Result, ensure};
 use harness::needs::{self, Need};
+use harness::phases::Phases;
 use harness::process::Process;
-use harness::story::Story;
 use harness::{Cluster, Node};
 
 const PROGRAM: &str = include_str!("neighbour.py");
@@ -35,7 +35,7 @@ fn a_thousand_silent_connections_leave_every_port_usable_for_others() -> Result<
     ) {
         return Ok(());
     }
-    let story = Story::of("a thousand silent connections leave every port usable for others");
+    let phases = Phases::of("a thousand silent connections leave every port usable for others");
     let cluster = Cluster::of(1).registry().start()?;
     let node = cluster.node("s1");
     let ports = node.settings().ports;
@@ -47,7 +47,7 @@ fn a_thousand_silent_connections_leave_every_port_usable_for_others() -> Result<
         ports.http,
     ];
     let _silent = neighbour(node, "silent", NEIGHBOUR, &all)?;
-    story.phase("the neighbour holds what it got of five thousand connections");
+    phases.phase("the neighbour holds what it got of five thousand connections");
     neighbour(node, "greet", OTHER, &all[..3])?;
     node.kv_put("through", "the crowd")?;
     let dig = node.dig_with("s1.node.dev.test", "A", &["+tcp"])?;
@@ -60,7 +60,7 @@ fn a_neighbour_fills_neither_memory_nor_log() -> Result<()> {
     if !needs::met("a_neighbour_fills_neither_memory_nor_log", NEEDS) {
         return Ok(());
     }
-    let story = Story::of("a neighbour fills neither memory nor log");
+    let phases = Phases::of("a neighbour fills neither memory nor log");
     let cluster = Cluster::of(1).registry().start()?;
     let node = cluster.node("s1");
     let ports = node.settings().ports;
@@ -74,7 +74,7 @@ fn a_neighbour_fills_neither_memory_nor_log() -> Result<()> {
         let held = neighbour(node, act, NEIGHBOUR, &[port])?;
         let memory = node.resident_memory()?.saturating_sub(memory);
         let log = node.log().len().saturating_sub(log);
-        story.phase(&format!(
+        phases.phase(&format!(
             "{act} on port {port}: {} MiB, {log} bytes of log",
             memory >> 20
         ));

@@ -6,8 +6,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
+use harness::phases::Phases;
 use harness::process::{output, printed, run};
-use harness::story::Story;
 use harness::{Cluster, Node};
 
 /// Others must not wait longer for a write, on two busy cores.
@@ -41,7 +41,7 @@ fn others_go_on(node: &Node, attack: impl FnOnce() -> Result<()> + Send) -> Resu
 
 #[test]
 fn no_filter_stops_a_server() -> Result<()> {
-    let story = Story::of("no filter stops a server");
+    let phases = Phases::of("no filter stops a server");
     let cluster = Cluster::of(1).start()?;
     let node = cluster.node("s1");
     let memory = node.resident_memory()?;
@@ -55,7 +55,7 @@ fn no_filter_stops_a_server() -> Result<()> {
         ),
         ("deep nesting", "(".repeat(4000)),
     ] {
-        story.phase(what);
+        phases.phase(what);
         let uri = format!("/v1/catalog/nodes?filter={filter}");
         others_go_on(node, || {
             thread::scope(|scope| {
@@ -75,11 +75,11 @@ fn no_filter_stops_a_server() -> Result<()> {
 
 #[test]
 fn long_keys_do_not_keep_others_from_writing() -> Result<()> {
-    let story = Story::of("long keys do not keep others from writing");
+    let phases = Phases::of("long keys do not keep others from writing");
     let cluster = Cluster::of(3).start()?;
     let node = cluster.node("s1");
     for length in [60_000, 4096] {
-        story.phase(&format!("150 keys of {length} bytes"));
+        phases.phase(&format!("150 keys of {length} bytes"));
         others_go_on(node, || {
             for number in 0..150 {
                 let key = format!("{number:0>length$}");
@@ -105,14 +105,14 @@ fn read_all(node: &Node) -> Result<()> {
 
 #[test]
 fn reading_all_keys_many_times_at_once_stops_no_server() -> Result<()> {
-    let story = Story::of("reading all keys many times at once stops no server");
+    let phases = Phases::of("reading all keys many times at once stops no server");
     let cluster = Cluster::of(1).workers(1).start()?;
     let server = cluster.node("s1");
     for number in 0..60 {
         server.kv_put(&format!("large/{number}"), vec![b'x'; 500_000])?;
     }
     // Programs on a host may take its memory: so from the worker.
-    story.phase("a container on a worker reads 30 MB, 20 times at once");
+    phases.phase("a container on a worker reads 30 MB, 20 times at once");
     others_go_on(server, || {
         thread::scope(|scope| {
             let reads = [(); 20].map(|()| scope.spawn(|| read_all(cluster.node("w1"))));
@@ -124,7 +124,7 @@ fn reading_all_keys_many_times_at_once_stops_no_server() -> Result<()> {
 
 #[test]
 fn keys_sessions_and_services_have_limits() -> Result<()> {
-    let story = Story::of("keys, sessions and services have limits");
+    let phases = Phases::of("keys, sessions and services have limits");
     let cluster = Cluster::of(3).workers(1).start()?;
     let node = cluster.node("w1");
     let operator = format!("{}/", cluster.log_in()?.display());
@@ -153,7 +153,7 @@ fn keys_sessions_and_services_have_limits() -> Result<()> {
             "{}",
             answer.text()
         );
-        story.phase(&format!("{number} {what} fit, one more does not"));
+        phases.phase(&format!("{number} {what} fit, one more does not"));
         Ok(())
     };
     fill("keys", &|number| {
@@ -166,7 +166,7 @@ fn keys_sessions_and_services_have_limits() -> Result<()> {
         let path = "/v1/agent/service/register".to_owned();
         (path, format!(r#"{{"Name":"web{number}"}}"#))
     })?;
-    story.phase("status warns, and what is there can be changed and deleted");
+    phases.phase("status warns, and what is there can be changed and deleted");
     let status = printed(&output(&mut swarmer(&["status"])?)?);
     for resource in ["keys", "sessions", "services"] {
         let warning = format!("has used 100 % of its storage limit for {resource}");

@@ -11,7 +11,7 @@ use std::{env, fs};
 use anyhow::{Context as _, Result, ensure};
 use harness::http::{Connection, Response};
 use harness::place::Place;
-use harness::process::{Process, mortal};
+use harness::process::{Process, child_command};
 use harness::scratch::Scratch;
 use harness::{Cluster, binary, wait};
 use serde_json::{Map, Value};
@@ -254,7 +254,7 @@ fn consul(folder: &Path) -> Result<(Vec<Process>, Agent)> {
     const ADDRESSES: [&str; 2] = ["127.9.12.1", "127.9.12.2"];
     let mut processes = Vec::new();
     for (name, address) in ["s1", "w1"].into_iter().zip(ADDRESSES) {
-        let mut command = mortal(binary::target_directory()?.join(CONSUL));
+        let mut command = child_command(binary::target_directory()?.join(CONSUL));
         command.args([
             "agent",
             "-datacenter=dev",
@@ -285,7 +285,7 @@ fn consul(folder: &Path) -> Result<(Vec<Process>, Agent)> {
         ensure!(nodes.contains("{w1}"), "{nodes}");
         Ok(agent)
     };
-    let agent = wait::for_fact("Consul is ready", PATIENCE, ready)?;
+    let agent = wait::until("Consul is ready", PATIENCE, ready)?;
     Ok((processes, agent))
 }
 

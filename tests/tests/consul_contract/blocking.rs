@@ -143,7 +143,7 @@ fn row_11_without_a_quorum_only_stale_reads_are_answered() -> Result<()> {
             Ok(())
         })?;
     }
-    wait::that_it_stays("writes fail", Duration::from_millis(1), || {
+    wait::holds_for("writes fail", Duration::from_millis(1), || {
         let answer = w1.http_put("/v1/kv/a", "2")?;
         ensure!(answer.status == 500, "{}", answer.text());
         Ok(())

@@ -78,7 +78,7 @@ fn row_21_containers_are_named_as_registrator_names_them() -> Result<()> {
         Ok::<_, anyhow::Error>(answer.header("x-consul-index").map(str::to_owned))
     };
     let before = index()?;
-    wait::that_it_stays(
+    wait::holds_for(
         "a look at all containers writes nothing",
         LOOKS_AGAIN,
         || {
@@ -110,18 +110,18 @@ fn runs_on(cluster: &Cluster, expected: &[&str]) -> Result<()> {
         Ok(())
     });
     is_so.with_context(|| {
-        let said = [
+        let output = [
             ("s1", &["service", "ps", "--no-trunc", "web"][..]),
             ("s1", &["ps", "--all"]),
             ("w1", &["ps", "--all"]),
         ];
-        let said = said.map(|(node, words)| match cluster.engine(node).docker(words) {
+        let output = output.map(|(node, words)| match cluster.engine(node).docker(words) {
             Ok(text) => format!("on {node}:\n{text}"),
             Err(error) => format!("on {node}: {error}\n"),
         });
         format!(
             "DNS should have web on {expected:?}; Docker {}",
-            said.concat()
+            output.concat()
         )
     })
 }

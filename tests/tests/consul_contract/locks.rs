@@ -70,7 +70,7 @@ fn row_06_a_session_lives_between_one_and_two_ttls() -> Result<()> {
         let path = format!("/v1/session/renew/{renewed}");
         worker().http_put(&path, "")?.ok().map(drop)
     };
-    wait::that_it_stays("the session lives", TTL - Duration::from_secs(1), || {
+    wait::holds_for("the session lives", TTL - Duration::from_secs(1), || {
         ensure!(lives(&left)?, "it is gone");
         wait::briefly(Duration::from_millis(200));
         renew()

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use harness::lab::{Engine, Lab};
-use harness::process::{self, Process, mortal};
+use harness::process::{self, Process, child_command};
 use harness::{binary, wait};
 use swarmer_launcher::namespaces::{MACHINE, OWN_PROCESSES, PATH, READY};
 
@@ -66,7 +66,7 @@ impl Host {
             .args(["--mount-proc", "--", "sh", "-ec", SETUP]);
         init.arg(binary::swarmer()?);
         let init = Process::spawn("the host", init, &machine.folder().join("init.log"))?;
-        wait::for_fact("the host is set up", WITHIN, || {
+        wait::until("the host is set up", WITHIN, || {
             ensure!(init.log_end(1) == READY, "{}", init.log_end(10));
             Ok(())
         })?;
@@ -76,7 +76,7 @@ impl Host {
     /// A shell command of the user. As in a terminal, it runs as root if it begins with `sudo`.
     pub(super) fn command(&self, line: &str) -> Command {
         let pid = self.init.pid();
-        let mut command = mortal("nsenter");
+        let mut command = child_command("nsenter");
         command.env_clear().env("PATH", format!("/run/bin:{PATH}"));
         command.args(["--target", &pid.to_string()]).args(MACHINE);
         command.arg(format!("--pid=/proc/{pid}/ns/pid_for_children"));
@@ -131,7 +131,7 @@ impl Host {
 
     /// Waits until the host is in the state `before`, and has no control group of the demo with this ID.
     pub(super) fn is_clean(&self, before: &str, id: &str) -> Result<()> {
-        wait::for_fact("the host is as it was before the demo", WITHIN, || {
+        wait::until("the host is as it was before the demo", WITHIN, || {
             let now = self.state()?;
             ensure!(now == before, "before:\n{before}\nnow:\n{now}");
             Ok(())

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use harness::needs::{self, Need};
+use harness::phases::Phases;
 use harness::process::Process;
-use harness::story::Story;
 use harness::wait;
 
 use super::host::Host;
@@ -44,7 +44,7 @@ fn it_serves_within_45_s_and_pulls_a_user_s_image() -> Result<()> {
     registry.args(["-ec", REGISTRY]).arg(files.path());
     let _registry = Process::spawn("the registry", registry, &files.path().join("log"))?;
     let certificate = files.path().join("cert.pem");
-    wait::for_fact("the image is in the outside registry", WITHIN, || {
+    wait::until("the image is in the outside registry", WITHIN, || {
         let trust = "/etc/docker/certs.d/outside.test";
         host.run(&format!(
             "sudo mkdir -p {trust}; cp {0} {trust}/ca.crt; cp {0} /etc/ssl/certs/outside.pem",
@@ -67,7 +67,7 @@ fn nothing_is_left_after_interruptions_and_crashes() -> Result<()> {
     if !is_possible("nothing_is_left_after_interruptions_and_crashes") {
         return Ok(());
     }
-    let story = Story::of("the demo leaves nothing behind after interruptions and crashes");
+    let phases = Phases::of("the demo leaves nothing behind after interruptions and crashes");
     let host = Host::start()?;
     let before = host.state()?;
     let (begun, deploying) = ("docker-demo.json", "shop/compose.yaml");
@@ -82,9 +82,9 @@ fn nothing_is_left_after_interruptions_and_crashes() -> Result<()> {
         // As after a reboot, only the files are left.
         (deploying, format!("kill -KILL {starter} {trees}"), true),
     ] {
-        story.phase(&format!("when {after} exists: {mishap}"));
+        phases.phase(&format!("when {after} exists: {mishap}"));
         let mut demo = host.spawn("demo", "sudo exec swarmer demo --docker")?;
-        let id = wait::for_fact(&format!("{after} exists"), WITHIN, || {
+        let id = wait::until(&format!("{after} exists"), WITHIN, || {
             wait::briefly(Duration::from_millis(100));
             host.run(&format!("sudo test -e /var/lib/swarmer-demo/{after}"))?;
             host.demo_id()

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use harness::needs::{self, Need};
+use harness::phases::Phases;
 use harness::process::Process;
-use harness::story::Story;
 use harness::{lab, wait};
 
 use host::Host;
@@ -53,12 +53,12 @@ fn every_printed_command_works_and_nothing_is_left() -> Result<()> {
     if !is_possible("every_printed_command_works_and_nothing_is_left") {
         return Ok(());
     }
-    let story = Story::of("the demo's commands work as printed, and it leaves nothing behind");
+    let phases = Phases::of("the demo's commands work as printed, and it leaves nothing behind");
     let host = Host::start()?;
     let (settings, before) = (host.settings()?, host.state()?);
     host.fails("swarmer demo --docker", "repeat the command with sudo")?;
 
-    story.phase("the demo starts, and leaves the host's settings alone");
+    phases.phase("the demo starts, and leaves the host's settings alone");
     let guide = host.run("sudo swarmer demo --docker --detach")?;
     eprintln!("{guide}");
     let id = host.demo_id()?;
@@ -83,19 +83,19 @@ fn every_printed_command_works_and_nothing_is_left() -> Result<()> {
         commands.len() == GUIDE.len(),
         "the guide has other commands: {commands:#?}"
     );
-    try_commands(&story, &host, commands)?;
+    try_commands(&phases, &host, commands)?;
     let now = host.settings()?;
     ensure!(now == settings, "before:\n{settings}\nnow:\n{now}");
 
-    story.phase(stop);
+    phases.phase(stop);
     host.run(stop)?;
     host.is_clean(&before, &id)
 }
 
-fn try_commands(story: &Story, host: &Host, commands: &[&str]) -> Result<()> {
+fn try_commands(phases: &Phases, host: &Host, commands: &[&str]) -> Result<()> {
     let mut visits = 0;
     for (command, (start, expected)) in commands.iter().zip(GUIDE) {
-        story.phase(command);
+        phases.phase(command);
         ensure!(
             command.starts_with(start),
             "expected `{start}`, not `{command}`"
@@ -127,7 +127,7 @@ fn containers_reach_the_host_s_network(host: &Host) -> Result<()> {
     ]);
     let log = tempfile::NamedTempFile::new()?;
     let _server = Process::spawn("the outside server", server, log.path())?;
-    wait::for_fact("a container reaches a server outside", WITHIN, || {
+    wait::until("a container reaches a server outside", WITHIN, || {
         let page = host.run(&format!(
             "swarmer exec {CLUSTER} shop_db timeout 5 wget -q -O - http://outside.test/"
         ))?;
@@ -139,7 +139,7 @@ fn containers_reach_the_host_s_network(host: &Host) -> Result<()> {
 /// Runs the command, and returns the page at the address that it prints.
 fn open_web_ui(host: &Host, command: &str) -> Result<String> {
     let ui = host.spawn("ui", &format!("exec {command}"))?;
-    let address = wait::for_fact("the web UI's address is printed", WITHIN, || {
+    let address = wait::until("the web UI's address is printed", WITHIN, || {
         let printed = ui.log_end(10);
         let address = printed.lines().find(|line| line.starts_with("http://"));
         Ok(address.with_context(|| printed.clone())?.to_owned())

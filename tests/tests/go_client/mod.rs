@@ -7,9 +7,9 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use harness::binary;
 use harness::needs::{self, Need};
+use harness::phases::Phases;
 use harness::process::{self, Process};
 use harness::scratch::Scratch;
-use harness::story::Story;
 
 /// `tests/setup.sh` builds them.
 const TESTS: &str = "consul-api/api.test";
@@ -55,14 +55,14 @@ fn the_tests_of_consuls_go_client_pass() -> Result<()> {
     if !needs::met("the_tests_of_consuls_go_client_pass", &needs) {
         return Ok(());
     }
-    let story = Story::of("The tests of Consul's Go client pass");
+    let phases = Phases::of("The tests of Consul's Go client pass");
     let folder = Scratch::new("go")?;
     let stand_in = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/go_client");
     let path = env::var_os("PATH").unwrap_or_default();
     let path = env::join_paths([stand_in].into_iter().chain(env::split_paths(&path)))?;
     let skipped = not_applicable();
 
-    let mut tests = process::mortal(binary::target_directory()?.join(TESTS));
+    let mut tests = process::child_command(binary::target_directory()?.join(TESTS));
     tests
         .args(["-test.v", "-test.parallel", AT_ONCE, "-test.skip"])
         .arg(format!("^({})$", skipped.join("|")))
@@ -75,7 +75,7 @@ fn the_tests_of_consuls_go_client_pass() -> Result<()> {
 
     let log = process::tail(&log, usize::MAX);
     let (passed, failed) = (ended(&log, "--- PASS: "), ended(&log, "--- FAIL: "));
-    story.phase(&format!(
+    phases.phase(&format!(
         "{} passed, {} failed, {} do not apply",
         passed.len(),
         failed.len(),

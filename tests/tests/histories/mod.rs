@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use harness::faults::{Faults, rounds};
 use harness::needs::{self, Need};
+use harness::phases::Phases;
 use harness::process::{printed, with_input};
-use harness::story::Story;
 use harness::{Cluster, Node, binary, wait};
 use serde::Serialize;
 
@@ -147,11 +147,11 @@ fn r6_histories_are_linearizable() -> Result<()> {
     if !needs::met("r6_histories_are_linearizable", &[Need::Target(CHECKER)]) {
         return Ok(());
     }
-    let story = Story::of("eight clients read and write while servers are killed and paused");
+    let phases = Phases::of("eight clients read and write while servers are killed and paused");
     let cluster = Cluster::of(3).workers(1).start()?;
     let found = checked(&cluster, "", rounds(20).min(100))?;
     ensure!(found.status.success(), "{}", printed(&found));
-    story.phase("the checker notices stale reads");
+    phases.phase("the checker notices stale reads");
     let found = printed(&checked(&cluster, "stale", 3)?);
     ensure!(found.contains("is Illegal"), "{found}");
     Ok(())

@@ -1,7 +1,7 @@
 //! Blank machines for manual work:
 //!
 //! ```text
-//! SWARMER_HOSTS=resolved,plain,sudo+ufw cargo test --test stories hosts::by_hand -- --ignored --nocapture
+//! SWARMER_HOSTS=resolved,plain,sudo+ufw cargo test --test integration hosts::by_hand -- --ignored --nocapture
 //! ```
 
 use std::fs;

@@ -67,7 +67,7 @@ pub(super) fn host_dies_half_way(
     let (took, printed) = wait::timed(|| {
         thread::scope(|scope| {
             let running = scope.spawn(|| site.fails(command));
-            let reached = wait::for_fact("the package is being installed", INSTALLS_WITHIN, || {
+            let reached = wait::until("the package is being installed", INSTALLS_WITHIN, || {
                 wait::briefly(Duration::from_millis(100));
                 let is_installing = host.run("test -e /run/installing").is_ok();
                 ensure!(is_installing || running.is_finished(), "the command runs");

@@ -3,7 +3,7 @@
 use std::thread;
 
 use anyhow::{Result, anyhow, ensure};
-use harness::story::Story;
+use harness::phases::Phases;
 use harness::systemd::{BootedMachine, Site, Trait};
 use harness::wait;
 use serde_json::{Value, json};
@@ -33,19 +33,19 @@ fn init_and_up_lead_from_blank_machines_to_https() -> Result<()> {
     if !super::is_possible("init_and_up_lead_from_blank_machines_to_https") {
         return Ok(());
     }
-    let story = Story::of("three rented hosts become a cluster that serves a shop");
+    let phases = Phases::of("three rented hosts become a cluster that serves a shop");
     let site = Site::new()?;
     let mut hosts = [
         site.boot("host1", &[Trait::Resolved])?,
         site.boot("host2", &[])?,
         site.boot("host3", &[Trait::SudoUser])?,
     ];
-    let result = set_up(&story, &site, &mut hosts).and_then(|()| inspect(&story, &site, &hosts));
-    story.phase("the test has ended");
+    let result = set_up(&phases, &site, &mut hosts).and_then(|()| inspect(&phases, &site, &hosts));
+    phases.phase("the test has ended");
     super::with_journals(result, &hosts)
 }
 
-fn set_up(story: &Story, site: &Site, hosts: &mut [BootedMachine]) -> Result<()> {
+fn set_up(phases: &Phases, site: &Site, hosts: &mut [BootedMachine]) -> Result<()> {
     hosts.iter().try_for_each(Site::wait_for)?;
     hosts[1].run(&format!(
         "set -e; mkdir -p /etc/docker; echo '{}' >/etc/docker/daemon.json{RUN_CONTAINER}",
@@ -53,20 +53,20 @@ fn set_up(story: &Story, site: &Site, hosts: &mut [BootedMachine]) -> Result<()>
     ))?;
     hosts[2].run(HARDENED)?;
 
-    story.phase("a wrong SSH key, a wrong architecture and a port in use are named");
+    phases.phase("a wrong SSH key, a wrong architecture and a port in use are named");
     failures::checks_fail_before_any_change(site, hosts, HOSTS)?;
 
-    story.phase("a host dies while the package is installed");
+    phases.phase("a host dies while the package is installed");
     let init = format!("{INIT} {HOSTS}");
     let (took, served) = wait::timed(|| {
         let printed =
             failures::host_dies_half_way(site, &mut hosts[2], &init, BootedMachine::cut_power)?;
         secrets::ensure_no_token("the output", &printed)?;
         hosts[2].run(HARDENED)?;
-        story.phase("the same command finishes the cluster");
+        phases.phase("the same command finishes the cluster");
         let printed = secrets::watch(site, hosts, &init)?;
         ensure_contains(&printed, &["is healthy", "Logged in"])?;
-        story.phase("swarmer up builds the shop, and all servers serve it over HTTPS");
+        phases.phase("swarmer up builds the shop, and all servers serve it over HTTPS");
         super::deploy_shop(site)?;
         super::wait_for_shop(site, hosts)
     });
@@ -78,8 +78,8 @@ fn set_up(story: &Story, site: &Site, hosts: &mut [BootedMachine]) -> Result<()>
     Ok(())
 }
 
-fn inspect(story: &Story, site: &Site, hosts: &[BootedMachine]) -> Result<()> {
-    story.phase("names resolve, and only members reach the members-only ports");
+fn inspect(phases: &Phases, site: &Site, hosts: &[BootedMachine]) -> Result<()> {
+    phases.phase("names resolve, and only members reach the members-only ports");
     thread::scope(|scope| {
         let members = hosts.iter().cycle().skip(1);
         let checks: Vec<_> = (hosts.iter().zip(members))
@@ -91,7 +91,7 @@ fn inspect(story: &Story, site: &Site, hosts: &[BootedMachine]) -> Result<()> {
             .try_for_each(|check| check.join().map_err(|_| anyhow!("panicked"))?)
     })?;
 
-    story.phase("Docker's settings and its container are kept, and no token has leaked");
+    phases.phase("Docker's settings and its container are kept, and no token has leaked");
     let kept: Value = serde_json::from_str(&hosts[1].run("cat /etc/docker/daemon.json")?)?;
     let settings = docker_settings();
     for key in ["labels", "log-opts"] {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use harness::story::Story;
+use harness::phases::Phases;
 use harness::systemd::{BootedMachine, SHOP_NAME, Site};
 use harness::wait;
 
@@ -39,22 +39,22 @@ fn hosts_are_updated_and_rebooted_one_after_the_other() -> Result<()> {
     if !super::is_possible("hosts_are_updated_and_rebooted_one_after_the_other") {
         return Ok(());
     }
-    let story = Story::of("swarmer upgrade --in-place reboots every host of a cluster");
+    let phases = Phases::of("swarmer upgrade --in-place reboots every host of a cluster");
     let site = Site::new()?;
     let mut hosts = [
         site.boot("host1", &[])?,
         site.boot("host2", &[])?,
         site.boot("host3", &[])?,
     ];
-    let result = run(&story, &site, &mut hosts);
+    let result = run(&phases, &site, &mut hosts);
     super::with_journals(result, &hosts)
 }
 
-fn run(story: &Story, site: &Site, hosts: &mut [BootedMachine]) -> Result<()> {
+fn run(phases: &Phases, site: &Site, hosts: &mut [BootedMachine]) -> Result<()> {
     set_up(site, hosts)?;
     let before = (nodes(&hosts[0])?, member_ids(site)?);
 
-    story.phase("a failed login stops the upgrade, and an abort activates the node again");
+    phases.phase("a failed login stops the upgrade, and an abort activates the node again");
     let printed = site.fails(&format!(
         "{UPGRADE} --in-place 'ssh nobody@{{name}} reboot'"
     ))?;
@@ -62,7 +62,7 @@ fn run(story: &Story, site: &Site, hosts: &mut [BootedMachine]) -> Result<()> {
     site.run("swarmer upgrade abort")?;
     ensure!(nodes(&hosts[0])? == before.0, "{}", nodes(&hosts[0])?);
 
-    story.phase("a failed apt stops it, and so does a host that stays off");
+    phases.phase("a failed apt stops it, and so does a host that stays off");
     let printed = site.fails(&format!(
         "{UPGRADE} --in-place 'ssh root@{{name}} exit 100'"
     ))?;
@@ -72,7 +72,7 @@ fn run(story: &Story, site: &Site, hosts: &mut [BootedMachine]) -> Result<()> {
     let printed = site.fails(&format!("{UPGRADE} --timeout 40s {}", logged("poweroff")))?;
     ensure_contains(&printed, &["timed out", "swarmer members remove"])?;
 
-    story.phase(
+    phases.phase(
         "the same node returns after longer than `reap`, and the command runs once for each host",
     );
     let first = site.run("cat runs")?;
@@ -86,7 +86,7 @@ fn run(story: &Story, site: &Site, hosts: &mut [BootedMachine]) -> Result<()> {
     ensure!(rebooted(&boots, hosts)?.len() == 2);
     is_as_before(site, hosts, &before)?;
 
-    story.phase("the next upgrade runs on all hosts again");
+    phases.phase("the next upgrade runs on all hosts again");
     site.run(ODD_REBOOTS)?;
     let boots = boot_ids(hosts)?;
     let printed = show(site, &format!("{UPGRADE} --in-place 'sh update {{name}}'"))?;
@@ -124,7 +124,7 @@ fn is_as_before(
 ) -> Result<()> {
     let runs = site.run("sort runs && rm runs")?;
     ensure!(runs.lines().eq(["host1", "host2", "host3"]), "{runs}");
-    wait::for_fact("the nodes are the same", Duration::from_secs(30), || {
+    wait::until("the nodes are the same", Duration::from_secs(30), || {
         let now = (nodes(&hosts[0])?, member_ids(site)?);
         ensure!(now == *before, "before: {before:?}\nnow: {now:?}");
         Ok(())

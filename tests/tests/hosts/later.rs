@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use harness::story::Story;
+use harness::phases::Phases;
 use harness::systemd::{BootedMachine, OUTSIDE_NAME, Site, Trait};
 use harness::{process, wait};
 
@@ -37,7 +37,7 @@ fn hosts_are_added_rebooted_and_removed() -> Result<()> {
     if !super::is_possible("hosts_are_added_rebooted_and_removed") {
         return Ok(());
     }
-    let story = Story::of("a cluster of rented hosts grows, reboots and is taken apart");
+    let phases = Phases::of("a cluster of rented hosts grows, reboots and is taken apart");
     let site = Site::new()?;
     let mut hosts = [
         site.boot("host1", &[Trait::SudoUser, Trait::Ufw])?,
@@ -45,19 +45,19 @@ fn hosts_are_added_rebooted_and_removed() -> Result<()> {
         site.boot("host3", &[Trait::SudoUser])?,
         site.boot("host4", &[Trait::SudoUser, Trait::NoDocker])?,
     ];
-    let result = run(&story, &site, &mut hosts);
-    story.phase("the test has ended");
+    let result = run(&phases, &site, &mut hosts);
+    phases.phase("the test has ended");
     super::with_journals(result, &hosts)
 }
 
-fn run(story: &Story, site: &Site, hosts: &mut [BootedMachine; 4]) -> Result<()> {
+fn run(phases: &Phases, site: &Site, hosts: &mut [BootedMachine; 4]) -> Result<()> {
     hosts.iter().try_for_each(Site::wait_for)?;
     site.run(SSH_CONFIG)?;
     hosts[0].run("ufw allow 22/tcp && ufw --force enable")?;
     let before = settings(hosts)?;
     let [servers @ .., spare] = &mut *hosts;
 
-    story.phase("three hosts, one of them with ufw, become a cluster that serves a shop");
+    phases.phase("three hosts, one of them with ufw, become a cluster that serves a shop");
     let (took, served) = wait::timed(|| {
         show(site, &format!("{INIT} {SERVERS}"))?;
         super::deploy_shop(site)?;
@@ -67,24 +67,24 @@ fn run(story: &Story, site: &Site, hosts: &mut [BootedMachine; 4]) -> Result<()>
     eprintln!("    From init to HTTPS: {:.1} s", took.as_secs_f64());
     a_second_init_changes_nothing(site, servers)?;
 
-    story.phase("the host with ufw reboots, and keeps its rules and its DNS");
+    phases.phase("the host with ufw reboots, and keeps its rules and its DNS");
     reboot(site, &servers[0])?;
     ports::member_reaches_through_ufw(&servers[1], &servers[0])?;
     ports::operator_reaches_only_public_ports(site, &servers[0])?;
     names::resolve_on(&servers[0], servers)?;
     ensure_contains(&servers[0].run("ufw status")?, &["Status: active"])?;
 
-    story.phase(
+    phases.phase(
         "the firewall survives a flush and a typo, admits an address, and can be turned off",
     );
     firewall::survives_mistakes(site, &servers[2], &servers[1])?;
 
-    story.phase("members add installs Docker on a fourth host, which dies half-way once");
+    phases.phase("members add installs Docker on a fourth host, which dies half-way once");
     add_and_remove(site, servers, spare)?;
-    story.phase("the fourth host joins by itself");
+    phases.phase("the fourth host joins by itself");
     join(site, servers, spare)?;
 
-    story.phase("uninstall puts the hosts' settings back");
+    phases.phase("uninstall puts the hosts' settings back");
     show(site, "swarmer uninstall --yes spare")?;
     show(site, &format!("swarmer uninstall --yes {SERVERS}"))?;
     let after = settings(hosts)?;
@@ -94,7 +94,7 @@ fn run(story: &Story, site: &Site, hosts: &mut [BootedMachine; 4]) -> Result<()>
         host.run(&format!("getent hosts {OUTSIDE_NAME}"))?;
     }
 
-    story.phase("one host becomes a cluster by itself");
+    phases.phase("one host becomes a cluster by itself");
     init_alone(site, &hosts[2])
 }
 
@@ -135,7 +135,7 @@ fn add_and_remove(site: &Site, servers: &[BootedMachine], spare: &mut BootedMach
     let add = "swarmer members add --yes spare --role worker";
     secrets::watch(site, std::slice::from_ref(spare), add)?;
     // The engine was started before /etc/resolv.conf was changed, and its first pull must already work.
-    wait::a_while(
+    wait::sleep(
         "Debian 12's engine reads resolv.conf at most every 5 s",
         Duration::from_secs(5),
     );

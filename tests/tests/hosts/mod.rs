@@ -63,7 +63,7 @@ fn ensure_contains(text: &str, parts: &[&str]) -> Result<()> {
 }
 
 fn eventually<T>(fact: &str, mut look: impl FnMut() -> Result<T>) -> Result<T> {
-    wait::for_fact(fact, WITHIN, || {
+    wait::until(fact, WITHIN, || {
         look().inspect_err(|_| wait::briefly(Duration::from_millis(200)))
     })
 }

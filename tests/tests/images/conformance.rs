@@ -32,7 +32,7 @@ fn conforms(through: &str) -> Result<()> {
     let results = cluster.folder().join("conformance");
     std::fs::create_dir_all(&results)?;
     let token = cluster::derive_token(cluster.token(), Role::Worker)?;
-    let mut suite = process::mortal(binary::target_directory()?.join(PROGRAM));
+    let mut suite = process::child_command(binary::target_directory()?.join(PROGRAM));
     suite
         .env("SSL_CERT_FILE", cluster.folder().join("ca.pem"))
         .env("OCI_REGISTRY", registry(cluster.node(through)))
@@ -42,14 +42,17 @@ fn conforms(through: &str) -> Result<()> {
         .env("OCI_VERSION", "1.1")
         .env("OCI_RESULTS_DIR", &results);
     let output = process::output(&mut suite)?;
-    let said = process::printed(&output);
+    let printed = process::printed(&output);
     let count = |kind: &str| {
-        let line = said.lines().find(|line| line.trim().starts_with(kind));
+        let line = printed.lines().find(|line| line.trim().starts_with(kind));
         line.and_then(|line| line.rsplit(' ').next()?.parse::<u32>().ok())
     };
     let (failed, skipped) = (count("FAIL."), count("Skip."));
     eprintln!("    {:?} passed", count("Pass."));
-    let problems: Vec<&str> = said.lines().filter(|one| !one.ends_with("Pass")).collect();
+    let problems: Vec<&str> = printed
+        .lines()
+        .filter(|one| !one.ends_with("Pass"))
+        .collect();
     ensure!(
         (failed, skipped) == (Some(0), Some(0)) && output.status.success(),
         "{failed:?} failed, {skipped:?} skipped\n{}",

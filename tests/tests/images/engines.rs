@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use harness::lab::{self, Lab};
-use harness::story::Story;
+use harness::phases::Phases;
 use harness::{Cluster, needs, process, swarm, wait};
 
 use super::faults::{wait_healthy, walk};
@@ -31,10 +31,15 @@ pub(super) fn make(cluster: &Cluster, node: &str, image: &str, mib: u32) -> Resu
 fn pull(cluster: &Cluster, node: &str, image: &str) -> Result<String> {
     let engine = cluster.engine(node);
     let _ = engine.docker(&["rmi", "-f", image]);
-    let said = engine.docker(&["pull", image])?;
-    ensure!(!said.contains("Retrying"), "the engine noticed:\n{said}");
-    let digest = said.lines().find_map(|line| line.strip_prefix("Digest: "));
-    Ok(digest.context(said.clone())?.to_owned())
+    let output = engine.docker(&["pull", image])?;
+    ensure!(
+        !output.contains("Retrying"),
+        "the engine noticed:\n{output}"
+    );
+    let digest = output
+        .lines()
+        .find_map(|line| line.strip_prefix("Digest: "));
+    Ok(digest.context(output.clone())?.to_owned())
 }
 
 fn push(cluster: &Cluster, node: &str, image: &str) -> Result<()> {
@@ -44,7 +49,7 @@ fn push(cluster: &Cluster, node: &str, image: &str) -> Result<()> {
 
 /// Engines push while servers are killed, one after another. Returns the acknowledged images, and the
 /// number of failed pushes.
-fn push_while_servers_die(cluster: &Cluster, story: &Story) -> Result<(Vec<String>, usize)> {
+fn push_while_servers_die(cluster: &Cluster, phases: &Phases) -> Result<(Vec<String>, usize)> {
     let failed = AtomicUsize::new(0);
     let (over, pushed) = (AtomicBool::new(false), Mutex::new(Vec::new()));
     let lock = || pushed.lock().unwrap_or_else(PoisonError::into_inner);
@@ -76,7 +81,7 @@ fn push_while_servers_die(cluster: &Cluster, story: &Story) -> Result<(Vec<Strin
                 wait::briefly(Duration::from_secs(3));
                 victim.start()?;
                 cluster.wait_serving()?;
-                story.phase(&format!(
+                phases.phase(&format!(
                     "{} was killed: {} pushed",
                     victim.name(),
                     lock().len()
@@ -98,7 +103,7 @@ fn images_outlive_every_server() -> Result<()> {
     if !needs::met("images_outlive_every_server", lab::ENGINE_NEEDS) {
         return Ok(());
     }
-    let story = Story::of("images outlive every server");
+    let phases = Phases::of("images outlive every server");
     let lab = Arc::new(Lab::new()?);
     let plan = Cluster::of(3).workers(1).in_lab(&lab).docker().registry();
     let cluster = plan.start()?;
@@ -113,7 +118,7 @@ fn images_outlive_every_server() -> Result<()> {
     make(&cluster, "w1", &large, 150)?;
     let (took, pushed) = wait::timed(|| push(&cluster, "w1", &large));
     pushed?;
-    story.phase(&format!(
+    phases.phase(&format!(
         "a worker pushed 150 MB in {:.1} s",
         took.as_secs_f64()
     ));
@@ -130,7 +135,7 @@ fn images_outlive_every_server() -> Result<()> {
         Ok(())
     })?;
 
-    story.phase("a server is frozen and another one killed while the worker pulls");
+    phases.phase("a server is frozen and another one killed while the worker pulls");
     let (took, again) = thread::scope(|scope| {
         let pulling = scope.spawn(|| wait::timed(|| pull(&cluster, "w1", &large)));
         wait::briefly(usual / 8);
@@ -140,7 +145,7 @@ fn images_outlive_every_server() -> Result<()> {
     })?;
     ensure!(again? == digest, "another image");
     let (took, usual) = (took.as_secs_f64(), usual.as_secs_f64());
-    story.phase(&format!(
+    phases.phase(&format!(
         "it took {took:.1} s instead of {usual:.1} s, and the engine noticed nothing"
     ));
     cluster.node("s1").resume()?;
@@ -148,20 +153,20 @@ fn images_outlive_every_server() -> Result<()> {
     cluster.wait_serving()?;
 
     let mut images: BTreeMap<String, Option<String>> = BTreeMap::new();
-    let (pushed, failed_pushes) = push_while_servers_die(&cluster, &story)?;
+    let (pushed, failed_pushes) = push_while_servers_die(&cluster, &phases)?;
     ensure!(pushed.len() > 5, "{pushed:?}");
     for image in pushed {
         images.insert(image, None);
     }
     images.insert(large.clone(), Some(digest));
-    replace_all(&cluster, &story, &images)?;
+    replace_all(&cluster, &phases, &images)?;
     removed_images_stay_away(&cluster, &large, failed_pushes)
 }
 
 /// A service runs on images of the registry while all servers are replaced.
 fn replace_all(
     cluster: &Cluster,
-    story: &Story,
+    phases: &Phases,
     images: &BTreeMap<String, Option<String>>,
 ) -> Result<()> {
     let web = format!("{APP}:web");
@@ -175,7 +180,7 @@ fn replace_all(
         cluster.power_off(name)?;
         cluster.replace(name)?;
         cluster.wait_serving()?;
-        story.phase(&format!("{name} is a new machine with empty disks"));
+        phases.phase(&format!("{name} is a new machine with empty disks"));
     }
     wait_healthy(cluster)?;
     cluster.wait(
@@ -190,7 +195,7 @@ fn replace_all(
             Ok(())
         },
     )?;
-    story.phase(&format!("every image must be there: {}", images.len()));
+    phases.phase(&format!("every image must be there: {}", images.len()));
     for (image, digest) in images {
         let found = pull(cluster, "s3", image)?;
         ensure!(

@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use harness::disk::{self, LossyDisk};
 use harness::faults::{Faults, rounds};
-use harness::story::Story;
+use harness::phases::Phases;
 use harness::{Cluster, needs, process, wait};
 
 use harness::images::{self, Acknowledged, Client, check_disk};
@@ -46,7 +46,7 @@ fn i1_no_acknowledged_image_is_lost_when_servers_lose_power() -> Result<()> {
     if !can_run(test) {
         return Ok(());
     }
-    let story = Story::of("no acknowledged image is lost when servers lose power");
+    let phases = Phases::of("no acknowledged image is lost when servers lose power");
     let mut faults = Faults::from_environment();
     let cluster = Cluster::of(3).on_lossy_disks().registry().start()?;
     wait_healthy(&cluster)?;
@@ -71,7 +71,7 @@ fn i1_no_acknowledged_image_is_lost_when_servers_lose_power() -> Result<()> {
             };
             victim.start()?;
             let (name, known) = (victim.name(), images.count());
-            story.phase(&format!(
+            phases.phase(&format!(
                 "round {round}: {name} lost {lost:?}; {known} images"
             ));
         }
@@ -88,7 +88,7 @@ fn i1_no_acknowledged_image_is_lost_when_servers_lose_power() -> Result<()> {
     })?;
     drop(pushers);
     wait_healthy(&cluster)?;
-    story.phase(&format!(
+    phases.phase(&format!(
         "every server must have all {} images",
         images.count()
     ));
@@ -144,7 +144,7 @@ fn pushes_go_on_while_a_server_is_frozen_or_its_disk_is_full() -> Result<()> {
     if !can_run(test) {
         return Ok(());
     }
-    let story = Story::of("pushes go on while a server is frozen, or its disk is full");
+    let phases = Phases::of("pushes go on while a server is frozen, or its disk is full");
     let cluster = Cluster::of(3).on_lossy_disks().registry().start()?;
     wait_healthy(&cluster)?;
     let (client, images) = (Client::of(&cluster)?, Acknowledged::default());
@@ -158,7 +158,7 @@ fn pushes_go_on_while_a_server_is_frozen_or_its_disk_is_full() -> Result<()> {
                 Ok(())
             })
         });
-        story.phase(&format!(
+        phases.phase(&format!(
             "{why}: five more images after {:.1} s",
             took.as_secs_f64()
         ));

@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use harness::images::{self, Client};
 use harness::lab::{self, Docker, Lab};
 use harness::needs::{self, Need};
-use harness::story::Story;
+use harness::phases::Phases;
 use harness::{Cluster, Node, process};
 
 use super::engines::make;
@@ -75,7 +75,7 @@ fn an_interrupted_put_can_be_repeated() -> Result<()> {
         let node = cluster.node(name);
         let layer = cluster.folder().join("layer");
         std::fs::write(&layer, name.repeat(2 << 20))?;
-        let sum = process::run(process::mortal("sha256sum").arg(&layer))?;
+        let sum = process::run(process::child_command("sha256sum").arg(&layer))?;
         let digest = format!("sha256:{}", sum.get(..64).context("no checksum")?);
         let mut post = client.curl(node, "/v2/app/blobs/uploads/");
         let location = process::run(post.args(["-X", "POST", "-w", "%header{location}"]))?;
@@ -115,8 +115,8 @@ fn containerd_completes_a_push_when_a_receiving_server_loses_power() -> Result<(
     if !needs::met(test, &needed) {
         return Ok(());
     }
-    let story =
-        Story::of("a worker pushes with containerd's image store while a server loses power");
+    let phases =
+        Phases::of("a worker pushes with containerd's image store while a server loses power");
     let lab = Arc::new(Lab::new()?);
     lab.engine("w1", Docker::Newest)?;
     let plan = Cluster::of(3).workers(1).in_lab(&lab).docker().registry();
@@ -146,7 +146,7 @@ fn containerd_completes_a_push_when_a_receiving_server_loses_power() -> Result<(
             cluster.power_off(&victim)?;
             pushing.join().expect("no panic").map(|_| victim)
         })?;
-        story.phase(&format!("the push succeeded without {victim}"));
+        phases.phase(&format!("the push succeeded without {victim}"));
         engine().docker(&["rmi", &image])?;
         cluster
             .engine(if victim == "s1" { "s2" } else { "s1" })

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use harness::needs::{self, Need};
+use harness::phases::Phases;
 use harness::process::{self, Process};
 use harness::scratch::Scratch;
-use harness::story::Story;
 use harness::{Cluster, binary, wait};
 
 use super::faults::wait_healthy;
@@ -26,19 +26,19 @@ fn free_port() -> Result<SocketAddr> {
 
 /// Each bucket is a folder in `folder`.
 fn serve_s3(folder: &Path, address: SocketAddr) -> Result<Process> {
-    let mut command = process::mortal(binary::target_directory()?.join(S3));
+    let mut command = process::child_command(binary::target_directory()?.join(S3));
     let address = address.to_string();
     command.args(["--port", &address, "--access", KEYS[0], "--secret", KEYS[1]]);
     command.arg("posix").arg(folder);
     let server = Process::spawn("s3", command, &folder.with_extension("log"))?;
-    wait::for_fact("the S3 server answers", WITHIN, || {
+    wait::until("the S3 server answers", WITHIN, || {
         Ok(TcpStream::connect(&address)?)
     })?;
     Ok(server)
 }
 
 fn push_some(pusher: Pusher, images: &Acknowledged) -> Result<()> {
-    wait::for_fact("images are pushed", WITHIN, || {
+    wait::until("images are pushed", WITHIN, || {
         ensure!(images.count() > 10, "{}", images.count());
         Ok(())
     })?;
@@ -52,7 +52,7 @@ fn a_bucket_outlives_the_whole_cluster() -> Result<()> {
     if !needs::met("a_bucket_outlives_the_whole_cluster", &needs) {
         return Ok(());
     }
-    let story = Story::of("a bucket outlives the whole cluster");
+    let phases = Phases::of("a bucket outlives the whole cluster");
     let folder = Scratch::new("s3")?;
     let (buckets, address) = (folder.path().join("buckets"), free_port()?);
     fs::create_dir_all(buckets.join("images"))?;
@@ -71,14 +71,14 @@ fn a_bucket_outlives_the_whole_cluster() -> Result<()> {
             client.push("team/app", cluster.servers(), &images)?,
             &images,
         )?;
-        story.phase("the S3 server is away: pushes go on, and an operator hears of it");
+        phases.phase("the S3 server is away: pushes go on, and an operator hears of it");
         server.kill()?;
         push_some(client.push("other", cluster.servers(), &images)?, &images)?;
         cluster.wait("a warning", WITHIN, || {
-            let said = process::run(&mut cluster.swarmer("s1", &["status"])?)?;
+            let output = process::run(&mut cluster.swarmer("s1", &["status"])?)?;
             ensure!(
-                said.contains("the registry's bucket is missing some images"),
-                "{said}"
+                output.contains("the registry's bucket is missing some images"),
+                "{output}"
             );
             Ok(())
         })?;
@@ -93,7 +93,7 @@ fn a_bucket_outlives_the_whole_cluster() -> Result<()> {
             Ok(())
         })?;
     }
-    story.phase("all servers and their disks are gone: a new cluster has the same images");
+    phases.phase("all servers and their disks are gone: a new cluster has the same images");
     let cluster = Cluster::of(3).registry_on(&s3).start()?;
     wait_healthy(&cluster)?;
     let client = Client::of(&cluster)?;
@@ -121,10 +121,10 @@ fn images_of_cncf_distribution_are_taken_over() -> Result<()> {
         folder.display()
     );
     fs::write(&config, text)?;
-    let mut old = process::mortal("docker-registry");
+    let mut old = process::child_command("docker-registry");
     old.arg("serve").arg(&config);
     let mut old = Process::spawn("registry", old, &cluster.folder().join("registry.log"))?;
-    wait::for_fact("the old registry answers", WITHIN, || {
+    wait::until("the old registry answers", WITHIN, || {
         TcpStream::connect(address).context("connect")
     })?;
     let images = Acknowledged::default();

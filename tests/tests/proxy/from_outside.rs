@@ -1,7 +1,7 @@
 //! The path from one label to HTTPS.
 
 use anyhow::{Context as _, Result, ensure};
-use harness::{needs, process, story::Story};
+use harness::{needs, phases::Phases, process};
 
 use super::{Web, briefly, needed};
 
@@ -12,7 +12,8 @@ fn one_label_leads_from_a_name_to_a_service() -> Result<()> {
     if !needs::met("one_label_leads_from_a_name_to_a_service", &needed()) {
         return Ok(());
     }
-    let story = Story::of("a web shop gets one label, and HTTPS on every node that serves the web");
+    let phases =
+        Phases::of("a web shop gets one label, and HTTPS on every node that serves the web");
     let web = Web::start(2, 1)?;
     web.swarmer(&["proxy", "on", "--ca", "cluster"])?;
     web.create(
@@ -22,7 +23,7 @@ fn one_label_leads_from_a_name_to_a_service() -> Result<()> {
     create_services_that_listen_on_one_address(&web)?;
     let url = format!("https://{HOST}/a?b=c");
 
-    story.phase("both servers answer over HTTPS, wherever the only task runs");
+    phases.phase("both servers answer over HTTPS, wherever the only task runs");
     for node in ["s1", "s2"] {
         let answer = web.wait(&format!("{node} serves the shop"), || {
             briefly();
@@ -43,7 +44,7 @@ fn one_label_leads_from_a_name_to_a_service() -> Result<()> {
         "{shown}"
     );
 
-    story.phase("HTTP leads to HTTPS; a worker that nobody named serves nothing");
+    phases.phase("HTTP leads to HTTPS; a worker that nobody named serves nothing");
     let plain = format!("http://{HOST}/a?b=c");
     let moved = web.curl(
         "s1",
@@ -53,7 +54,7 @@ fn one_label_leads_from_a_name_to_a_service() -> Result<()> {
     ensure!(moved == format!("308 {url}"), "{moved}");
     ensure!(web.curl("w1", &url, &[]).is_err());
 
-    story.phase("the only task is replaced, twice: no GET fails, and no POST arrives twice");
+    phases.phase("the only task is replaced, twice: no GET fails, and no POST arrives twice");
     let found = web.load(50, HOST, &["s1", "s2"], || {
         for version in ["2", "3"] {
             web.docker(&format!(
@@ -73,7 +74,7 @@ fn one_label_leads_from_a_name_to_a_service() -> Result<()> {
     ensure!(count("Failed") == count("FailedPosts"), "{found:#}");
     ensure!(count("FailedPosts") <= 1, "{found:#}");
     ensure!((count("Twice"), count("Lost")) == (0, 0), "{found:#}");
-    story.phase("an application on its overlay address is reached; one on 127.0.0.1 is diagnosed");
+    phases.phase("an application on its overlay address is reached; one on 127.0.0.1 is diagnosed");
     check_services_that_listen_on_one_address(&web)
 }
 

@@ -20,7 +20,7 @@ fn grpc_calls_and_streams_pass_and_errors_have_a_reason() -> Result<()> {
     }
     let scratch = Scratch::new("grpc")?;
     // The proxy ends with the PID namespace.
-    let mut command = process::mortal("unshare");
+    let mut command = process::child_command("unshare");
     command.args(["--net", "--pid", "--fork", "--kill-child", "--mount-proc"]);
     command.args(["sh", "-ec", "ip link set lo up; exec \"$@\"", "sh"]);
     command.arg(binary::target_directory()?.join(PYTHON));

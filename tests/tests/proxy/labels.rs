@@ -2,7 +2,7 @@
 
 use anyhow::{Result, ensure};
 use harness::process;
-use harness::{needs, story::Story};
+use harness::{needs, phases::Phases};
 
 use super::{Web, briefly, needed};
 
@@ -40,7 +40,7 @@ fn labels_redirect_and_lock_and_a_wrong_one_keeps_a_service_closed() -> Result<(
     if !needs::met(name, &needed()) {
         return Ok(());
     }
-    let story = Story::of("several services share a name, some of them locked");
+    let phases = Phases::of("several services share a name, some of them locked");
     let web = Web::start(1, 0)?;
     web.swarmer(&["proxy", "on", "--ca", "cluster"])?;
     let services = [
@@ -71,7 +71,7 @@ fn labels_redirect_and_lock_and_a_wrong_one_keeps_a_service_closed() -> Result<(
         web.curl("s1", "https://a.example.com/", &[])
     })?;
 
-    story.phase("each request gets what its labels say");
+    phases.phase("each request gets what its labels say");
     for (url, options, wanted) in REQUESTS {
         web.wait(&format!("{url} answers {wanted}"), || {
             briefly();
@@ -87,17 +87,17 @@ fn labels_redirect_and_lock_and_a_wrong_one_keeps_a_service_closed() -> Result<(
     );
     web.wait("the wrong label is a finding", || {
         briefly();
-        let said = process::printed(&process::output(
+        let output = process::printed(&process::output(
             &mut web.cluster.swarmer("s1", &["status"])?,
         )?);
         ensure!(
-            said.contains("typo is blocked by the proxy: swarmer.alow"),
-            "{said}"
+            output.contains("typo is blocked by the proxy: swarmer.alow"),
+            "{output}"
         );
         Ok(())
     })?;
 
-    story.phase("a deploy checks the labels, and authentication fails closed");
+    phases.phase("a deploy checks the labels, and authentication fails closed");
     deploy_with_authentication(&web)
 }
 
@@ -151,7 +151,8 @@ fn streams_uploads_and_sockets_pass() -> Result<()> {
     if !needs::met("streams_uploads_and_sockets_pass", &needed()) {
         return Ok(());
     }
-    let story = Story::of("an app with event streams, large uploads and sockets, on another node");
+    let phases =
+        Phases::of("an app with event streams, large uploads and sockets, on another node");
     let web = Web::start(1, 1)?;
     web.swarmer(&["proxy", "on", "--ca", "cluster"])?;
     let options = "--label swarmer.host=a.example.com --constraint node.role==worker";
@@ -160,7 +161,7 @@ fn streams_uploads_and_sockets_pass() -> Result<()> {
         briefly();
         web.curl("s1", "https://a.example.com/", &[])
     })?;
-    story.phase("a stream arrives line by line, uploads arrive whole, a socket speaks both ways");
+    phases.phase("a stream arrives line by line, uploads arrive whole, a socket speaks both ways");
     let stream = web.curl("s1", "https://a.example.com/stream", &["-N"])?;
     let times = stream
         .lines()
@@ -171,29 +172,29 @@ fn streams_uploads_and_sockets_pass() -> Result<()> {
     std::fs::write(&large, vec![b'x'; 30_000_000])?;
     let upload = format!("@{}", large.display());
     for version in ["--http1.1", "--http2"] {
-        let said = web.curl(
+        let output = web.curl(
             "s1",
             "https://a.example.com/?id=large",
             &[version, "--data-binary", &upload],
         )?;
-        ensure!(said.contains(" 30000000 for="), "{said}");
+        ensure!(output.contains(" 30000000 for="), "{output}");
     }
     let socket = "GET /socket HTTP/1.1\r\nHost: a.example.com\r\nConnection: Upgrade\r\nUpgrade: test\r\n\r\nhello\n";
-    let said = raw(&web, socket)?;
-    let both = said.contains("101 Switching") && said.contains("you said hello");
-    ensure!(both, "{said}");
+    let output = raw(&web, socket)?;
+    let both = output.contains("101 Switching") && output.contains("you said hello");
+    ensure!(both, "{output}");
 
-    story.phase("a request that is hidden in another's body does not reach the app");
+    phases.phase("a request that is hidden in another's body does not reach the app");
     let hidden = "GET /?id=hidden HTTP/1.1\r\nHost: a.example.com\r\n\r\n";
     let length = hidden.len() + 5;
     let outer = format!(
         "POST /?id=outer HTTP/1.1\r\nHost: a.example.com\r\nContent-Length: {length}\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n{hidden}"
     );
-    let said = raw(&web, &outer)?;
+    let output = raw(&web, &outer)?;
     // The entry may answer the second as a request of its own, as it does with any that follows.
     ensure!(
-        said.contains("POST /?id=outer  0 ") || said.contains(" 400 "),
-        "{said}"
+        output.contains("POST /?id=outer  0 ") || output.contains(" 400 "),
+        "{output}"
     );
     Ok(())
 }

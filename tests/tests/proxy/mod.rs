@@ -168,10 +168,10 @@ impl Web {
         let mut process = Process::spawn_piped("load", command)?;
         act()?;
         drop(process.child().stdin.take());
-        let mut said = String::new();
+        let mut printed = String::new();
         let output = process.child().stdout.take().context("no output")?;
-        std::io::Read::read_to_string(&mut std::io::BufReader::new(output), &mut said)?;
-        let mut found: Value = serde_json::from_str(&said).with_context(|| said.clone())?;
+        std::io::Read::read_to_string(&mut std::io::BufReader::new(output), &mut printed)?;
+        let mut found: Value = serde_json::from_str(&printed).with_context(|| printed.clone())?;
         let mut got = Vec::new();
         for node in self.cluster.nodes() {
             for file in std::fs::read_dir(counts(node)?)? {

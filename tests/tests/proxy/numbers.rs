@@ -1,7 +1,7 @@
 //! What updates and a power cut cost, under load.
 
 use anyhow::{Result, ensure};
-use harness::{needs, story::Story};
+use harness::{needs, phases::Phases};
 use serde_json::Value;
 
 use super::{Web, briefly, needed};
@@ -45,7 +45,7 @@ fn rolling_updates_under_load() -> Result<()> {
     if !needs::met("rolling_updates_under_load", &needed()) {
         return Ok(());
     }
-    let story = Story::of("a shop is updated again and again while people buy");
+    let phases = Phases::of("a shop is updated again and again while people buy");
     let web = Web::start(1, 1)?;
     web.swarmer(&["proxy", "on", "--ca", "cluster"])?;
     web.docker("network create --driver overlay shop")?;
@@ -62,10 +62,10 @@ fn rolling_updates_under_load() -> Result<()> {
             format!("{OVERLAY} --replicas 2 --update-order start-first"),
         ),
     ] {
-        story.phase(&format!("{UPDATES} updates with {options}"));
+        phases.phase(&format!("{UPDATES} updates with {options}"));
         results.push(update_under_load(&web, name, &options, UPDATES)?);
     }
-    story.phase("a backend that resets connections gets no POST twice");
+    phases.phase("a backend that resets connections gets no POST twice");
     let resets = update_under_load(&web, "resets", "--replicas 2 --env RESET=1", 2)?;
     ensure!(
         count(&resets, "FailedPosts") > 0 && count(&resets, "Twice") == 0,
@@ -92,7 +92,7 @@ fn a_node_loses_power_under_load() -> Result<()> {
     if !needs::met("a_node_loses_power_under_load", &needed()) {
         return Ok(());
     }
-    let story = Story::of("one of three nodes loses its power while people buy");
+    let phases = Phases::of("one of three nodes loses its power while people buy");
     let web = Web::start(3, 0)?;
     web.swarmer(&["proxy", "on", "--ca", "cluster"])?;
     web.create("two", "--replicas 3 --label swarmer.host=two.example.com")?;
@@ -100,7 +100,7 @@ fn a_node_loses_power_under_load() -> Result<()> {
         briefly();
         web.curl("s1", "https://two.example.com/", &[])
     })?;
-    story.phase("a node loses power: only what was in flight there fails");
+    phases.phase("a node loses power: only what was in flight there fails");
     web.wait("all three run", || {
         briefly();
         let tasks =
@@ -119,9 +119,9 @@ fn a_node_loses_power_under_load() -> Result<()> {
     let others = web.cluster.servers().filter(|server| server.name() != "s3");
     let others: Vec<&str> = others.map(|server| server.name()).collect();
     let found = web.load(RATE, "two.example.com", &others, || {
-        harness::wait::a_while("the load runs", std::time::Duration::from_secs(3));
+        harness::wait::sleep("the load runs", std::time::Duration::from_secs(3));
         web.cluster.power_off("s3")?;
-        harness::wait::a_while("the node is gone", std::time::Duration::from_secs(15));
+        harness::wait::sleep("the node is gone", std::time::Duration::from_secs(15));
         Ok(())
     })?;
     eprintln!("    {found}");

@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use harness::needs::Need;
 use harness::place::Place;
 use harness::process::{self, Process};
-use harness::{binary, needs, story::Story};
+use harness::{binary, needs, phases::Phases};
 use serde_json::{Value, json};
 
 use super::{Web, briefly, needed};
@@ -33,7 +33,7 @@ pub(super) fn pebble(web: &Web) -> Result<(Process, PathBuf)> {
     let folder = web.cluster.folder().join("pebble");
     fs::create_dir_all(&folder)?;
     process::run(
-        process::mortal("sh")
+        process::child_command("sh")
             .args(["-c", OWN_TLS, "sh"])
             .arg(&folder),
     )?;
@@ -121,8 +121,8 @@ fn a_ca_signs_and_a_new_leader_goes_on_with_the_order() -> Result<()> {
     ) {
         return Ok(());
     }
-    let story =
-        Story::of("certificates come from an ACME CA, also if the leader dies while it orders");
+    let phases =
+        Phases::of("certificates come from an ACME CA, also if the leader dies while it orders");
     let web = Web::start(3, 0)?;
     let (_pebble, folder) = pebble(&web)?;
     let log = || fs::read_to_string(folder.join("log")).unwrap_or_default();
@@ -137,7 +137,7 @@ fn a_ca_signs_and_a_new_leader_goes_on_with_the_order() -> Result<()> {
     curl.args(["-sSk", "https://ca.example.com:15000/roots/0"]);
     fs::write(&ca, process::run(&mut curl)?)?;
 
-    story.phase("a label is enough: both the account and the certificate are ordered");
+    phases.phase("a label is enough: both the account and the certificate are ordered");
     web.create("shop", &format!("--label swarmer.host={}", HOSTS[0]))?;
     let get =
         |host: &str, node: &str| web.curl_trusting(&ca, node, &format!("https://{host}/"), &[]);
@@ -154,11 +154,11 @@ fn a_ca_signs_and_a_new_leader_goes_on_with_the_order() -> Result<()> {
         Ok(())
     })?;
 
-    story.phase("a change of CA keeps the certificate, and `certificate renew` orders the next");
+    phases.phase("a change of CA keeps the certificate, and `certificate renew` orders the next");
     let orders = || log().matches("Added order").count();
     changes_ca_and_renews(&web, orders)?;
 
-    story.phase(
+    phases.phase(
         "the leader dies while it orders the next: another goes on, and orders at most once more",
     );
     let before = orders();

@@ -22,7 +22,7 @@ fn socket_io_works_with_two_replicas_only_with_sticky_sessions() -> Result<()> {
     }
     let scratch = Scratch::new("socket-io")?;
     // The proxy and the browser end with the PID namespace.
-    let mut command = process::mortal("unshare");
+    let mut command = process::child_command("unshare");
     command.args(["--net", "--pid", "--fork", "--kill-child", "--mount-proc"]);
     command.args([
         "sh",

@@ -6,7 +6,7 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use harness::needs::Need;
 use harness::process;
-use harness::{Node, binary, needs, story::Story};
+use harness::{Node, binary, needs, phases::Phases};
 
 use super::ordered::{HOSTS, PEBBLE, pebble, use_pebble};
 use super::{Web, briefly, needed};
@@ -103,7 +103,7 @@ fn traefik_on_every_server_has_the_cluster_s_certificates() -> Result<()> {
     if !needs::met(name, &[&needed()[..], &own].concat()) {
         return Ok(());
     }
-    let story = Story::of("Traefik on every server gets its certificates from the cluster");
+    let phases = Phases::of("Traefik on every server gets its certificates from the cluster");
     let web = Web::start(3, 0)?;
     for node in web.cluster.nodes() {
         import(node)?;
@@ -125,7 +125,7 @@ fn traefik_on_every_server_has_the_cluster_s_certificates() -> Result<()> {
         Ok(())
     })?;
 
-    story.phase("a service with Traefik's labels has HTTPS on each server");
+    phases.phase("a service with Traefik's labels has HTTPS on each server");
     let host = HOSTS[0];
     create_shop(&web, host)?;
     let root = root_of_pebble(&web)?;
@@ -138,14 +138,14 @@ fn traefik_on_every_server_has_the_cluster_s_certificates() -> Result<()> {
         })?;
     }
 
-    story.phase("an agent is restarted: Traefik goes on");
+    phases.phase("an agent is restarted: Traefik goes on");
     web.cluster.node("s2").kill()?;
     get("s2", &root)?;
     web.cluster.node("s2").start()?;
     web.cluster.wait_serving()?;
     get("s2", &root)?;
 
-    story.phase("the certificate is replaced, and each Traefik has the next one");
+    phases.phase("the certificate is replaced, and each Traefik has the next one");
     let before = serial(&web, "s2", host)?;
     web.swarmer(&["certificate", "remove", host])?;
     for node in ["s1", "s2", "s3"] {

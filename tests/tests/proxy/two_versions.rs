@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use anyhow::{Result, ensure};
-use harness::{binary, needs, process, story::Story};
+use harness::{binary, needs, phases::Phases, process};
 
 use super::{Web, briefly, needed, start_proxy};
 
@@ -65,7 +65,7 @@ fn proxies_of_version_0_2_0_and_todays_serve_together() -> Result<()> {
     ) {
         return Ok(());
     }
-    let story = Story::of("proxies of two versions serve the same services");
+    let phases = Phases::of("proxies of two versions serve the same services");
     let (old, new) = (binary::swarmer_0_2_0()?, binary::swarmer()?);
     let (old, new) = (old.as_path(), new.as_path());
     let mut web = Web::start(1, 1)?;
@@ -89,11 +89,11 @@ fn proxies_of_version_0_2_0_and_todays_serve_together() -> Result<()> {
         ("both proxies have version 0.2.0", [[new, old], [new, old]]),
         ("the worker has version 0.2.0", [[new, new], [old, old]]),
     ] {
-        story.phase(phase);
+        phases.phase(phase);
         web.run_versions(programs)?;
         web.serves_across_nodes()?;
     }
-    story.phase("a deploy refuses a new label");
+    phases.phase("a deploy refuses a new label");
     let file = web.cluster.folder().join("shop.yml");
     std::fs::write(&file, STICKY)?;
     let mut deploy = web

@@ -8,8 +8,8 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use harness::faults::Faults;
 use harness::needs::Need;
+use harness::phases::Phases;
 use harness::process::{output, printed};
-use harness::story::Story;
 use harness::wait;
 
 use crate::proxy::entry;
@@ -23,13 +23,13 @@ fn one_command_restores_a_cluster_that_has_lost_all_machines() -> Result<()> {
     if !is_possible(name, &[Need::Target(S3), Need::Program("curl")]) {
         return Ok(());
     }
-    let story = Story::of("a shop is backed up to S3, and all its machines are lost");
+    let phases = Phases::of("a shop is backed up to S3, and all its machines are lost");
     let site = Site::start(1, 2)?;
     let certificate = site.deploy_shop()?;
-    story.phase("the shop runs");
+    phases.phase("the shop runs");
     site.back_up_and_lose_all_machines()?;
 
-    story.phase("bad input changes nothing");
+    phases.phase("bad input changes nothing");
     site.is_refused(
         &format!("--yes --key-file {}", site.file("password").display()),
         "recovery key",
@@ -45,14 +45,14 @@ fn one_command_restores_a_cluster_that_has_lost_all_machines() -> Result<()> {
     site.is_refused("--yes", "is too small")?;
     sh(site.first(), "umount /var/lib/swarmer")?;
 
-    story.phase("the restore is killed twice, and continues");
+    phases.phase("the restore is killed twice, and continues");
     site.kill_restore_before_the_drain()?;
     site.agent_refuses_to_start()?;
     site.kill_restore_at(WAITS_FOR_AGENT)?;
     let _proxy = entry(site.first())?;
     let report = site.restore()?;
 
-    story.phase("the shop is back, and the services without data are stopped");
+    phases.phase("the shop is back, and the services without data are stopped");
     ensure!(
         site.shop_answers(site.first())? == certificate,
         "the certificate has changed"
@@ -62,7 +62,7 @@ fn one_command_restores_a_cluster_that_has_lost_all_machines() -> Result<()> {
     let again = printed(&output(&mut site.restore_command("--yes")?)?);
     ensure!(again.contains("already a member"), "{again}");
 
-    story.phase("backups continue, and another server joins");
+    phases.phase("backups continue, and another server joins");
     site.join_other_servers(&report)?;
     swarmer(&site.cluster, "volume backup shop_db")?;
     swarmer(&site.cluster, "backup now")?;
@@ -79,7 +79,7 @@ fn a_shop_with_1_gb_is_restored_within_three_minutes() -> Result<()> {
     ) {
         return Ok(());
     }
-    let story = Story::of("three servers and a worker with a 1 GB database are lost");
+    let phases = Phases::of("three servers and a worker with a 1 GB database are lost");
     let site = Site::start(3, 3)?;
     let certificate = site.deploy_shop()?;
     for node in site.cluster.nodes() {
@@ -92,7 +92,7 @@ fn a_shop_with_1_gb_is_restored_within_three_minutes() -> Result<()> {
     swarmer(&site.cluster, "volume backup data")?;
     site.back_up_and_lose_all_machines()?;
 
-    story.phase("one command restores the cluster");
+    phases.phase("one command restores the cluster");
     let _proxy = entry(site.first())?;
     let (took, report) = wait::timed(|| {
         let report = site.restore()?;
@@ -104,7 +104,7 @@ fn a_shop_with_1_gb_is_restored_within_three_minutes() -> Result<()> {
         Ok(report)
     });
     let report = report?;
-    story.phase(&format!("HTTPS and the database answer after {took:.0?}"));
+    phases.phase(&format!("HTTPS and the database answer after {took:.0?}"));
     ensure!(took < Duration::from_secs(180));
     ensure!(
         database
@@ -114,7 +114,7 @@ fn a_shop_with_1_gb_is_restored_within_three_minutes() -> Result<()> {
     );
     site.start_stopped_services(&report)?;
 
-    story.phase("two more servers join");
+    phases.phase("two more servers join");
     let others = site.fresh[1..]
         .iter()
         .map(|name| entry(site.cluster.node(name)));
@@ -122,7 +122,7 @@ fn a_shop_with_1_gb_is_restored_within_three_minutes() -> Result<()> {
     site.join_other_servers(&report)?;
     site.wait_for_swarm(site.first(), 3, 3)?;
     swarmer(&site.cluster, "status --wait-healthy --timeout 5m")?;
-    story.phase("the cluster is healthy");
+    phases.phase("the cluster is healthy");
     ensure!(site.shop_answers(site.first())? == certificate && database.rows()? == 1000);
     Ok(())
 }

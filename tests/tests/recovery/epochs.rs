@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result, ensure};
 use harness::faults::{Faults, rounds};
 use harness::lab::{self, Lab};
 use harness::needs::{self, Need};
-use harness::story::Story;
+use harness::phases::Phases;
 use harness::{Cluster, Node, binary, process, wait};
 use serde_json::Value;
 
@@ -61,7 +61,7 @@ fn confirm_after(node: &Node, meanwhile: impl FnOnce() -> Result<()>) -> Result<
     shell.args(["-c", ANSWER]).arg(&signal);
     shell.arg(command.get_program()).args(command.get_args());
     let mut terminal = process::Process::spawn("recover", shell, &log)?;
-    wait::for_fact("the command asks", WITHIN, || {
+    wait::until("the command asks", WITHIN, || {
         let shown = fs::read_to_string(&log)?;
         ensure!(shown.contains("[y/N]"), "{shown}");
         Ok(())
@@ -75,8 +75,9 @@ fn confirm_after(node: &Node, meanwhile: impl FnOnce() -> Result<()>) -> Result<
 
 #[test]
 fn e1_five_servers_continue_from_the_most_complete_of_two_logs() -> Result<()> {
-    let story =
-        Story::of("three of five servers are lost, and the command runs on the one that is behind");
+    let phases = Phases::of(
+        "three of five servers are lost, and the command runs on the one that is behind",
+    );
     let cluster = Cluster::of(5).workers(1).start()?;
     let [s1, s2, w1] = ["s1", "s2", "w1"].map(|name| cluster.node(name));
     is_refused(s1, &["recover", "--yes"], "sees a leader")?;
@@ -89,7 +90,7 @@ fn e1_five_servers_continue_from_the_most_complete_of_two_logs() -> Result<()> {
     s1.kill()?;
     s2.kv_put("late", "only on s2")?;
 
-    story.phase("the worker's copy gets ahead of both survivors");
+    phases.phase("the worker's copy gets ahead of both survivors");
     s2.kill()?;
     w1.http_put(
         "/v1/catalog/register",
@@ -113,7 +114,7 @@ fn e1_five_servers_continue_from_the_most_complete_of_two_logs() -> Result<()> {
     })?;
     is_refused(s1, &["recover"], "--yes")?;
 
-    story.phase("two operators run swarmer recover");
+    phases.phase("two operators run swarmer recover");
     let second = confirm_after(s2, || {
         let output = recover(s1, "--yes")?;
         ensure!(output.contains("was recovered on s2"), "{output}");
@@ -136,7 +137,7 @@ fn e1_five_servers_continue_from_the_most_complete_of_two_logs() -> Result<()> {
     ensure!(recover(s2, "--yes")?.contains("already recovered"));
     ensure!(!s1.log().contains(SET_ASIDE));
 
-    story.phase("a lost server returns with its disk");
+    phases.phase("a lost server returns with its disk");
     cluster.node("s3").start()?;
     wait_voters(&cluster, s2, 3)?;
     ensure!(cluster.node("s3").log().contains(SET_ASIDE));
@@ -149,7 +150,7 @@ fn e2_old_servers_with_a_quorum_do_not_change_the_recovered_cluster() -> Result<
     if !needs::met(name, lab::NEEDS) {
         return Ok(());
     }
-    let story = Story::of("the operator recovers a server that was only cut off from the others");
+    let phases = Phases::of("the operator recovers a server that was only cut off from the others");
     let lab = Arc::new(Lab::new()?);
     let cluster = Cluster::of(3).workers(1).in_lab(&lab).start()?;
     let [s1, s2, s3, w1] = ["s1", "s2", "s3", "w1"].map(|name| cluster.node(name));
@@ -159,7 +160,7 @@ fn e2_old_servers_with_a_quorum_do_not_change_the_recovered_cluster() -> Result<
     recover(s1, "--yes")?;
     s1.kv_put("side", "new")?;
 
-    story.phase("the network heals, and the worker changes sides");
+    phases.phase("the network heals, and the worker changes sides");
     lab.heal_all()?;
     cluster.wait("both sides report the other", WITHIN, || {
         ensure!(w1.kv_get("side")?.as_deref() == Some(&b"new"[..]));
@@ -172,11 +173,11 @@ fn e2_old_servers_with_a_quorum_do_not_change_the_recovered_cluster() -> Result<
         Ok(())
     })?;
 
-    story.phase("a worker that restarts and reaches only the old servers does not follow them");
+    phases.phase("a worker that restarts and reaches only the old servers does not follow them");
     lab.cut("s1", "w1")?;
     w1.kill()?;
     w1.start()?;
-    wait::a_while("the worker looks for a server", Duration::from_secs(3));
+    wait::sleep("the worker looks for a server", Duration::from_secs(3));
     ensure!(
         !w1.kv_get("side")
             .is_ok_and(|value| value.as_deref() == Some(&b"old"[..]))
@@ -184,7 +185,7 @@ fn e2_old_servers_with_a_quorum_do_not_change_the_recovered_cluster() -> Result<
     ensure!(s2.kv_get("side")?.as_deref() == Some(&b"old"[..]));
     lab.heal_all()?;
 
-    story.phase("the old servers remove s1 and w1, as they would after ten minutes, and restart");
+    phases.phase("the old servers remove s1 and w1, as they would after ten minutes, and restart");
     for gone in ["s1", "w1"] {
         process::run(&mut s2.swarmer_as_root(&["members", "remove", gone, "--yes"])?)?;
     }
@@ -235,7 +236,7 @@ fn a_cluster_of_two_versions_is_recovered_on_its_newer_server() -> Result<()> {
     if !needs::met(name, &[Need::Program("xz")]) {
         return Ok(());
     }
-    let story = Story::of("the lost servers and the worker run an old release");
+    let phases = Phases::of("the lost servers and the worker run an old release");
     let cluster = Cluster::of(3).workers(1).prepare()?;
     let [s1, s2, s3, w1] = ["s1", "s2", "s3", "w1"].map(|name| cluster.node(name));
     cluster.run_with(Some(&binary::old_release()?));
@@ -249,7 +250,7 @@ fn a_cluster_of_two_versions_is_recovered_on_its_newer_server() -> Result<()> {
     recover(s3, "--yes")?;
     cluster.wait("the worker writes", WITHIN, || w1.kv_put("after", "it"))?;
 
-    story.phase("an old server returns, and is named");
+    phases.phase("an old server returns, and is named");
     s1.start()?;
     cluster.wait("status names s1", WITHIN, || {
         let status = status(s3)?;
@@ -258,13 +259,13 @@ fn a_cluster_of_two_versions_is_recovered_on_its_newer_server() -> Result<()> {
     })?;
     ensure!(s3.voters()? == 1);
 
-    story.phase("a blank server joins, although the old server has the first address");
+    phases.phase("a blank server joins, although the old server has the first address");
     s2.wipe()?;
     s2.run_with(None);
     s2.start()?;
     wait_voters(&cluster, s3, 2)?;
 
-    story.phase("the old server joins as a blank server, and is upgraded");
+    phases.phase("the old server joins as a blank server, and is upgraded");
     s1.wipe()?;
     s1.start()?;
     wait_voters(&cluster, s3, 3)?;
@@ -280,7 +281,7 @@ fn a_cluster_of_two_versions_is_recovered_on_its_newer_server() -> Result<()> {
 #[test]
 #[ignore = "takes minutes: make soak"]
 fn e3_recoveries_with_seeded_kills_and_returning_servers() -> Result<()> {
-    let story = Story::of("the same cluster is recovered again and again");
+    let phases = Phases::of("the same cluster is recovered again and again");
     let (cluster, mut faults) = (
         Cluster::of(3).workers(1).start()?,
         Faults::from_environment(),
@@ -310,7 +311,7 @@ fn e3_recoveries_with_seeded_kills_and_returning_servers() -> Result<()> {
         })?;
         survivor.kv_put("newest", round.to_string())?;
         let (took, was_done) = (begun.elapsed(), output.contains("already"));
-        story.phase(&format!(
+        phases.phase(&format!(
             "{round}: killed after {kill_after:?}, done before: {was_done}, writes after {took:.1?}"
         ));
         for node in lost {

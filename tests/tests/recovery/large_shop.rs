@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
 use harness::needs::Need;
+use harness::phases::Phases;
 use harness::process::run;
-use harness::story::Story;
 use harness::{Cluster, Node, swarm};
 use serde_json::Value;
 
@@ -28,7 +28,7 @@ fn a_shop_with_1_gb_recovers_from_the_loss_of_two_servers() -> Result<()> {
     if !is_possible(name, &needs) {
         return Ok(());
     }
-    let story = Story::of("two of three servers are lost, one of them with a 1 GB database");
+    let phases = Phases::of("two of three servers are lost, one of them with a 1 GB database");
     let site = Site::start(3, 0)?;
     let (cluster, certificate) = (&site.cluster, site.deploy_shop()?);
     let database = start_database(cluster)?;
@@ -41,7 +41,7 @@ fn a_shop_with_1_gb_recovers_from_the_loss_of_two_servers() -> Result<()> {
     let services = swarm::services(survivor)?.len();
     let _proxies = [entry(survivor)?, entry(cluster.node("w1"))?];
 
-    story.phase("the other two servers lose power");
+    phases.phase("the other two servers lose power");
     lost.iter()
         .try_for_each(|one| cluster.power_off(one.name()))?;
     until(cluster, "nobody sees a leader", || {
@@ -49,14 +49,14 @@ fn a_shop_with_1_gb_recovers_from_the_loss_of_two_servers() -> Result<()> {
     })?;
     let begun = Instant::now();
     let (writes_after, report) = recover(cluster, survivor)?;
-    story.phase(&format!("writes after {writes_after:.1?}\n{report}"));
+    phases.phase(&format!("writes after {writes_after:.1?}\n{report}"));
     cluster.wait("the Swarm has its services", GIVES_UP_AFTER, || {
         swarm::has_managers(survivor, 1)?;
         ensure!(swarm::services(survivor)?.len() == services);
         Ok(())
     })?;
     let swarm_after = begun.elapsed();
-    story.phase(&format!("the Swarm works after {swarm_after:.0?}"));
+    phases.phase(&format!("the Swarm works after {swarm_after:.0?}"));
 
     for volume in ["shop_db", "data"] {
         if owner(cluster, volume)? != survivor.name() {
@@ -70,7 +70,7 @@ fn a_shop_with_1_gb_recovers_from_the_loss_of_two_servers() -> Result<()> {
         "the certificate has changed"
     );
     ensure!(database.rows()? == 1000);
-    story.phase(&format!("the shop answers after {:.0?}", begun.elapsed()));
+    phases.phase(&format!("the shop answers after {:.0?}", begun.elapsed()));
     let accounts = database.sql("select count(*) from pgbench_accounts")?;
     ensure!(accounts.trim() == "6800000", "{accounts}");
     ensure!(survivor.kv_get("shop/currency")?.as_deref() == Some(&b"EUR"[..]));

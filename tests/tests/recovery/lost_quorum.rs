@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow, ensure};
 use harness::lab::{self, Lab};
-use harness::story::Story;
+use harness::phases::Phases;
 use harness::{Cluster, needs, process, swarm};
 
 use super::survivor;
@@ -20,7 +20,7 @@ fn s4_one_command_recovers_the_cluster_and_its_swarm() -> Result<()> {
     if !needs::met(name, lab::ENGINE_NEEDS) {
         return Ok(());
     }
-    let story = Story::of("two of three servers are lost, and the third recovers the cluster");
+    let phases = Phases::of("two of three servers are lost, and the third recovers the cluster");
     let lab = Arc::new(Lab::new()?);
     let plan = Cluster::of(3).workers(1).in_lab(&lab).docker().registry();
     let cluster = plan.start()?;
@@ -31,19 +31,19 @@ fn s4_one_command_recovers_the_cluster_and_its_swarm() -> Result<()> {
     })?;
     let services = swarm::services(s1)?.len();
 
-    story.phase("s2 and s3 lose power");
+    phases.phase("s2 and s3 lose power");
     cluster.power_off("s2")?;
     cluster.power_off("s3")?;
     survivor::before(&cluster)?;
 
-    story.phase("swarmer recover");
+    phases.phase("swarmer recover");
     let begun = Instant::now();
     let mut command = s1.swarmer_as_root(&["recover", "--yes"])?;
     // The command goes on to list the losses after the cluster accepts writes.
     let command = std::thread::spawn(move || process::run(&mut command));
     let write = || cluster.node("w1").kv_put("after", "the recovery");
     let written = cluster.wait("a write succeeds", WRITES_WITHIN, write);
-    story.phase(&format!("writes after {:.1?}", begun.elapsed()));
+    phases.phase(&format!("writes after {:.1?}", begun.elapsed()));
     let output = command
         .join()
         .map_err(|_| anyhow!("the thread panicked"))??;
@@ -55,10 +55,10 @@ fn s4_one_command_recovers_the_cluster_and_its_swarm() -> Result<()> {
         ensure!(swarm::services(s1)?.len() == services);
         Ok(())
     })?;
-    story.phase(&format!("the Swarm works after {:.0?}", begun.elapsed()));
+    phases.phase(&format!("the Swarm works after {:.0?}", begun.elapsed()));
     survivor::after_swarm(&cluster)?;
 
-    story.phase("s2 and s3 return with their old disks");
+    phases.phase("s2 and s3 return with their old disks");
     cluster.power_on("s2")?;
     cluster.power_on("s3")?;
     cluster.wait("they manage the recovered Swarm", SWARM_WITHIN, || {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use harness::cluster::new_token;
 use harness::needs::{self, Need};
-use harness::story::Story;
+use harness::phases::Phases;
 use harness::systemd::{self, BootedMachine};
 use harness::{process, wait};
 
@@ -18,7 +18,7 @@ const MOUNT_SHARE: &str = "mkdir /var/lib/containerd/share && \
     echo /var/lib/containerd/share /mnt none bind > /etc/fstab && mount /mnt";
 
 fn eventually(machine: &BootedMachine, fact: &str, line: &str) -> Result<String> {
-    wait::for_fact(fact, WITHIN, || {
+    wait::until(fact, WITHIN, || {
         wait::briefly(Duration::from_millis(200));
         machine.run(line)
     })
@@ -59,11 +59,11 @@ fn a_machine_with_only_the_package_restores_the_cluster() -> Result<()> {
     if !needs::met(name, &[systemd::NEEDS, &[Need::Program("restic")]].concat()) {
         return Ok(());
     }
-    let story = Story::of("a machine with systemd restores a cluster");
-    story.phase("a server backs up to a mounted share, and is lost");
+    let phases = Phases::of("a machine with systemd restores a cluster");
+    phases.phase("a server backs up to a mounted share, and is lost");
     let archive = back_up_a_cluster()?;
 
-    story.phase("a machine without a configuration boots");
+    phases.phase("a machine without a configuration boots");
     let mut machine = BootedMachine::new("")?;
     machine.power_on()?;
     eventually(&machine, "Docker runs", "docker info")?;
@@ -71,7 +71,7 @@ fn a_machine_with_only_the_package_restores_the_cluster() -> Result<()> {
     let unpacked = process::with_input(machine.command("tar")?.args(["-xC", "/mnt"]), &archive)?;
     ensure!(unpacked.status.success(), "{}", process::printed(&unpacked));
 
-    story.phase("one command restores the cluster, and starts the agent");
+    phases.phase("one command restores the cluster, and starts the agent");
     let printed = machine
         .run("timeout 300 swarmer restore /mnt/prod --key-file /mnt/recovery.key --yes 2>&1")
         .with_context(|| machine.journal().unwrap_or_default())?;
@@ -84,7 +84,7 @@ fn a_machine_with_only_the_package_restores_the_cluster() -> Result<()> {
     let restored = machine.run(&contents)?;
     ensure!(restored.split_whitespace().eq(expected), "{restored}");
 
-    story.phase("the machine reboots, is healthy, and makes the next backup");
+    phases.phase("the machine reboots, is healthy, and makes the next backup");
     machine.power_off()?;
     machine.power_on()?;
     eventually(&machine, "the cluster is healthy", HEALTHY)?;

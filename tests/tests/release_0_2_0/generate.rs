@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use anyhow::{Result, ensure};
 use harness::lab::{Docker, Lab};
+use harness::phases::Phases;
 use harness::process::run;
-use harness::story::Story;
 use harness::{Cluster, binary, pebble, swarm};
 use serde_json::Value;
 
@@ -46,7 +46,7 @@ fn fixture_of_release_0_2_0() -> Result<()> {
         version.trim() == "swarmer 0.2.0",
         "SWARMER_BIN must be the program of release 0.2.0, not {version}"
     );
-    let story = Story::of("release 0.2.0 stores data");
+    let phases = Phases::of("release 0.2.0 stores data");
     let lab = Arc::new(Lab::new()?);
     for name in ["s1", "w1"] {
         // Newer engines read the Swarm state of older ones.
@@ -63,7 +63,7 @@ fn fixture_of_release_0_2_0() -> Result<()> {
         server.sh(SWARM_CERTIFICATE_LASTS)
     })?;
 
-    story.phase("two deploys, an ACME certificate and an uploaded certificate");
+    phases.phase("two deploys, an ACME certificate and an uploaded certificate");
     server.sh(&format!("swarmer entry on --ca {}", pebble::DIRECTORY))?;
     server.sh(UPLOAD_CERTIFICATE)?;
     fs::copy(fixture("shop.yml"), cluster.folder().join("shop.yml"))?;
@@ -81,7 +81,7 @@ fn fixture_of_release_0_2_0() -> Result<()> {
         })?;
     }
 
-    story.phase("two backups, and newer data in the volume");
+    phases.phase("two backups, and newer data in the volume");
     server.sh(&format!(
         "echo first backup >{VOLUME}/rows; chown 70:71 {VOLUME}/rows; chmod 640 {VOLUME}/rows
          swarmer volume copy shop_db
@@ -90,7 +90,7 @@ fn fixture_of_release_0_2_0() -> Result<()> {
          echo not backed up >{VOLUME}/rows; touch {VOLUME}/newer"
     ))?;
 
-    story.phase("an upgrade replaces the worker, which then leaves");
+    phases.phase("an upgrade replaces the worker, which then leaves");
     crate::upgrade::replace_machines(cluster)?;
     server.sh("swarmer upgrade finish")?;
     run(&mut cluster.node("w1").swarmer_as_root(&["leave", "--yes"])?)?;

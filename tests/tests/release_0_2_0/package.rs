@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use anyhow::Result;
 use harness::binary;
 use harness::needs::{self, Need};
-use harness::process::{mortal, run};
+use harness::process::{child_command, run};
 use harness::scratch::Scratch;
 
 use super::released::{self, Offers};
@@ -39,9 +39,9 @@ fn the_package_has_the_released_units_and_files() -> Result<()> {
         ),
     )?;
     fs::set_permissions(&wrapper, fs::Permissions::from_mode(0o755))?;
-    let package = run(mortal(BUILD).arg(&wrapper).arg(scratch.path()))?;
+    let package = run(child_command(BUILD).arg(&wrapper).arg(scratch.path()))?;
     let tree = scratch.path().join("tree");
-    let listed = run(mortal("dpkg-deb")
+    let listed = run(child_command("dpkg-deb")
         .args(["--vextract", package.trim()])
         .arg(&tree))?;
 

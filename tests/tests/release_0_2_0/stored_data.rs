@@ -9,8 +9,8 @@ use std::sync::Arc;
 use anyhow::{Context, Result, ensure};
 use harness::lab::Lab;
 use harness::needs::{self, Need};
+use harness::phases::Phases;
 use harness::process::run;
-use harness::story::Story;
 use harness::{Cluster, binary};
 use serde_json::{Value, json};
 
@@ -79,8 +79,8 @@ fn without_prose(value: &mut Value) {
     }
 }
 
-fn check_stored_data(story: &Story, server: &Server) -> Result<()> {
-    story.phase("deploys, certificates, backups and the upgrade are listed as before");
+fn check_stored_data(phases: &Phases, server: &Server) -> Result<()> {
+    phases.phase("deploys, certificates, backups and the upgrade are listed as before");
     let answers = fs::read(fixture("answers.json"))?;
     let mut answers: BTreeMap<String, Value> = serde_json::from_slice(&answers)?;
     for (route, then) in &mut answers {
@@ -102,7 +102,7 @@ fn check_stored_data(story: &Story, server: &Server) -> Result<()> {
         "{upgrade}"
     );
 
-    story.phase("the proxy serves the stored certificate");
+    phases.phase("the proxy serves the stored certificate");
     let stored_ca = server.cluster.folder().join("acme-root.pem");
     server.serves("shop.example.com", &stored_ca, "release 2 motto-2 secret")?;
     // No service has this name, so any HTTP status will do.
@@ -111,20 +111,20 @@ fn check_stored_data(story: &Story, server: &Server) -> Result<()> {
     // Unpacking replaced the volume's directory, so the database runs only after the restore. Until then no
     // deploy or rollback of its stack can succeed.
     let backups = &answers["GET /v1/swarmer/volumes/shop_db"]["copies"];
-    restores_the_volume(story, server, &backups[0])?;
+    restores_the_volume(phases, server, &backups[0])?;
 
-    story.phase("the stack is rolled back to its first deploy");
+    phases.phase("the stack is rolled back to its first deploy");
     let plan = server.json("stack back shop --yes --timeout 2m")?;
     ensure!(
         keeps(&plan, &json!({ "number": 3, "back_to": 1 })),
         "{plan}"
     );
     server.serves("shop.example.com", &stored_ca, "release 1 motto-1 secret")?;
-    uses_the_acme_account(story, server)
+    uses_the_acme_account(phases, server)
 }
 
-fn restores_the_volume(story: &Story, server: &Server, oldest_backup: &Value) -> Result<()> {
-    story.phase("the volume is restored from its older backup");
+fn restores_the_volume(phases: &Phases, server: &Server, oldest_backup: &Value) -> Result<()> {
+    phases.phase("the volume is restored from its older backup");
     let list = format!("cd {VOLUME}; ls; stat -c '%u:%g %a' rows; cat rows");
     let before = server.sh(&list)?;
     ensure!(
@@ -144,8 +144,8 @@ fn restores_the_volume(story: &Story, server: &Server, oldest_backup: &Value) ->
 
 /// Pebble keeps its accounts in memory, so this one rejects the stored account, and the agent registers again. An
 /// agent that had lost the account would register before it orders.
-fn uses_the_acme_account(story: &Story, server: &Server) -> Result<()> {
-    story.phase("the next certificate is ordered with the stored ACME account");
+fn uses_the_acme_account(phases: &Phases, server: &Server) -> Result<()> {
+    phases.phase("the next certificate is ordered with the stored ACME account");
     server.sh("swarmer certificate remove shop.example.com")?;
     let first = server.wait("the agent sends a signed request", || {
         let log = server.pebble.log();
@@ -164,12 +164,12 @@ fn the_data_scripts_and_interface_of_0_2_0_still_work() -> Result<()> {
     if !needs::met(name, &server::needs()) {
         return Ok(());
     }
-    let story = Story::of("today's program starts with the data of version 0.2.0");
+    let phases = Phases::of("today's program starts with the data of version 0.2.0");
     let server = Server::start(unpack()?)?;
-    check_stored_data(&story, &server)?;
-    story.phase("a script written for 0.2.0 runs unchanged");
+    check_stored_data(&phases, &server)?;
+    phases.phase("a script written for 0.2.0 runs unchanged");
     server.sh(&fixture("operator-script.sh").display().to_string())?;
-    story.phase("JSON fields, labels and metrics are as released");
+    phases.phase("JSON fields, labels and metrics are as released");
     interface::check(&server)?;
     server.cluster.still_serves()
 }
@@ -181,11 +181,11 @@ fn the_data_of_0_2_0_still_works_a_year_later() -> Result<()> {
     if !needs::met("the_data_of_0_2_0_still_works_a_year_later", &needed) {
         return Ok(());
     }
-    let story = Story::of("today's program starts with the data of version 0.2.0, a year later");
+    let phases = Phases::of("today's program starts with the data of version 0.2.0, a year later");
     let cluster = unpack()?;
     set_clock_ahead(&cluster)?;
     let server = Server::start(cluster)?;
-    check_stored_data(&story, &server)?;
+    check_stored_data(&phases, &server)?;
     let history = server.json("stack history shop")?;
     let time = |index: usize| history[index]["time"].as_u64().context("no time");
     let days = time(0)?.saturating_sub(time(1)?) / (24 * 3600 * 1000);

@@ -11,8 +11,8 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
+use harness::phases::Phases;
 use harness::process::{self, printed};
-use harness::story::Story;
 use harness::{Cluster, binary};
 
 use crate::up;
@@ -23,19 +23,19 @@ fn deployers_and_viewers_do_only_what_their_role_allows() -> Result<()> {
     if !up::is_possible(name, &[]) {
         return Ok(());
     }
-    let story = Story::of(name);
+    let phases = Phases::of(name);
     let cluster = &up::start(1)?;
     let deployer = User::new(cluster, "shop", "deployer --stack shop")?;
     let viewer = User::new(cluster, "viewer", "viewer")?;
-    story.phase("a pipeline builds, deploys and rolls back");
+    phases.phase("a pipeline builds, deploys and rolls back");
     pipeline::deploys(&deployer)?;
-    story.phase("a viewer logs in and looks");
+    phases.phase("a viewer logs in and looks");
     pipeline::views(&viewer)?;
-    story.phase("the server refuses what a deployer may not deploy");
+    phases.phase("the server refuses what a deployer may not deploy");
     policy::check(&deployer)?;
-    story.phase("the registry enforces the roles");
+    phases.phase("the registry enforces the roles");
     registry::check(&deployer, &viewer)?;
-    story.phase("secrets stay hidden, and tokens end");
+    phases.phase("secrets stay hidden, and tokens end");
     tokens::check(&deployer, &viewer)
 }
 

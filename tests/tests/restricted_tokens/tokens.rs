@@ -69,7 +69,7 @@ services:
     let text = deployer.prints(lists, "shop_web")?;
     ensure!(!text.contains("billing"), "{text}");
 
-    wait::for_fact("the token has expired", Duration::from_secs(10), || {
+    wait::until("the token has expired", Duration::from_secs(10), || {
         expiring.fails("swarmer ps", "the token has expired")
     })?;
     let identity: Value = serde_json::from_str(&deployer.prints(&get("swarmer/whoami"), "shop")?)?;
@@ -97,7 +97,7 @@ fn revoke_during_deploy(deployer: &User<'_>, id: &str) -> Result<()> {
     thread::scope(|scope| {
         let script = "swarmer up -f late.yaml --timeout 10m --yes";
         let deploy = scope.spawn(|| deployer.fails(script, "The cluster continues the deploy"));
-        wait::for_fact("the deploy has begun", Duration::from_secs(60), || {
+        wait::until("the deploy has begun", Duration::from_secs(60), || {
             let services = as_operator(cluster, "ps shop")?;
             ensure!(
                 services.contains("shop_late") || deploy.is_finished(),
@@ -106,7 +106,7 @@ fn revoke_during_deploy(deployer: &User<'_>, id: &str) -> Result<()> {
             Ok(())
         })?;
         as_operator(cluster, &format!("token revoke {id} --yes"))?;
-        wait::for_fact("the command has ended", Duration::from_secs(30), || {
+        wait::until("the command has ended", Duration::from_secs(30), || {
             ensure!(deploy.is_finished());
             Ok(())
         })?;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use anyhow::{Result, ensure};
 use harness::lab::{self, Lab};
-use harness::story::Story;
+use harness::phases::Phases;
 use harness::{Cluster, needs, process, swarm};
 
 use super::TAKES;
@@ -54,10 +54,10 @@ impl Site {
 }
 
 pub(super) fn says(output: &Output, success: bool, expected: &[&str]) -> Result<()> {
-    let said = process::printed(output);
-    ensure!(output.status.success() == success, "{said}");
+    let printed = process::printed(output);
+    ensure!(output.status.success() == success, "{printed}");
     for part in expected {
-        ensure!(said.contains(part), "not {part:?} in:\n{said}");
+        ensure!(printed.contains(part), "not {part:?} in:\n{printed}");
     }
     Ok(())
 }
@@ -67,7 +67,7 @@ fn a_stack_goes_through_its_changes() -> Result<()> {
     if !needs::met("a_stack_goes_through_its_changes", lab::ENGINE_NEEDS) {
         return Ok(());
     }
-    let story = Story::of("a stack goes through its changes");
+    let phases = Phases::of("a stack goes through its changes");
     let lab = Arc::new(Lab::new()?);
     let cluster = Cluster::of(1).in_lab(&lab).docker().start()?;
     let has_manager = || swarm::has_managers(cluster.node("s1"), 1);
@@ -75,14 +75,14 @@ fn a_stack_goes_through_its_changes() -> Result<()> {
     cluster.engine("s1").import_busybox("busybox:1")?;
     let site = Site { cluster };
 
-    story.phase("the first deploy waits until all runs");
+    phases.phase("the first deploy waits until all runs");
     site.write("one")?;
     let first = site.deploy(SITE, &[], "1")?;
     let expected = ["web (new)", "2 replicas start.", "config site_page (new)"];
     says(&first, true, &expected)?;
     ensure!(site.pages()? == "one one", "{}", site.pages()?);
 
-    story.phase("another page, and a variable");
+    phases.phase("another page, and a variable");
     site.write("two")?;
     let changed = SITE.replace(
         "    configs:",
@@ -99,7 +99,7 @@ fn a_stack_goes_through_its_changes() -> Result<()> {
     )?;
     ensure!(site.pages()? == "two two", "{}", site.pages()?);
 
-    story.phase("an image that is nowhere: it says so, and an instance goes on");
+    phases.phase("an image that is nowhere: it says so, and an instance goes on");
     let wrong = site.deploy(&changed, &["--timeout", "20s"], "none")?;
     let expected = [
         "busybox:1 -> busybox:none",
@@ -108,7 +108,7 @@ fn a_stack_goes_through_its_changes() -> Result<()> {
     says(&wrong, false, &expected)?;
     ensure!(site.pages()?.contains("two"), "none runs");
 
-    story.phase("back to the good one, without the old service");
+    phases.phase("back to the good one, without the old service");
     let without = changed.replace(OLD, "");
     // It asks before it removes one, and here is nobody to ask.
     says(&site.deploy(&without, &["--prune"], "1")?, false, &[])?;
@@ -120,7 +120,7 @@ fn a_stack_goes_through_its_changes() -> Result<()> {
         "{services:?}"
     );
 
-    story.phase("what a Swarm does not have");
+    phases.phase("what a Swarm does not have");
     let with = |key: &str| SITE.replace("    configs:", &format!("    {key}\n    configs:"));
     let expected = ["site.yml:6:", "privileged", "cap_add"];
     let refused = site.deploy(&with("privileged: true"), &[], "1")?;

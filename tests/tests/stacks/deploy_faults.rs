@@ -8,8 +8,8 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use harness::faults::rounds;
 use harness::lab::{self, Lab};
+use harness::phases::Phases;
 use harness::process::Process;
-use harness::story::Story;
 use harness::{Cluster, Node, needs, process, swarm, wait};
 use serde_json::Value;
 
@@ -85,12 +85,12 @@ impl Shop {
             all == [first; 3],
             "they are of the deploys {all:?}: {newest}"
         );
-        let said = newest["changes"].to_string();
+        let output = newest["changes"].to_string();
         let is_done = ["done", "running"]
             .map(Value::from)
             .contains(&newest["state"]);
         let said_number = format!("max_attempts: {first}\"");
-        let is_it = said.contains(&said_number) || said.contains(&format!("-> {first}\""));
+        let is_it = output.contains(&said_number) || output.contains(&format!("-> {first}\""));
         ensure!(is_done && is_it, "{first} runs, but {newest:#}");
         Ok(first)
     }
@@ -136,12 +136,12 @@ impl Shop {
 
     fn goes_back(&self) -> Result<()> {
         let back = self.swarmer(&["stack", "rollback", "shop", "--yes"])?;
-        let said = [
+        let output = [
             "Rollback of shop to deploy 1",
             "max_attempts: 2 -> 1",
             "was rolled back to deploy 1",
         ];
-        says(&back, true, &said)?;
+        says(&back, true, &output)?;
         ensure!(self.is_of_one()? == 1, "it is not back");
         let missing = self.swarmer(&["stack", "rollback", "shop", "77", "--yes"])?;
         says(&missing, false, &["shop has no deploy 77"])?;
@@ -201,11 +201,11 @@ fn d1_a_deploy_survives_who_asked_and_who_carries_it_out() -> Result<()> {
     if !needs::met(name, lab::ENGINE_NEEDS) {
         return Ok(());
     }
-    let story = Story::of("a deploy survives who asked, and who carries it out");
+    let phases = Phases::of("a deploy survives who asked, and who carries it out");
     let lab = Arc::new(Lab::new()?);
     let shop = Shop(start_cluster(&lab)?);
 
-    story.phase("two deploys, and the history has both, without secrets");
+    phases.phase("two deploys, and the history has both, without secrets");
     for number in [1, 2] {
         let deployed = process::output(&mut shop.deploy(shop.0.node("s2"), number)?)?;
         says(&deployed, true, &["shop is deployed"])?;
@@ -213,10 +213,10 @@ fn d1_a_deploy_survives_who_asked_and_who_carries_it_out() -> Result<()> {
     }
     shop.hides_the_password()?;
 
-    story.phase("back to the first, also after the stack was removed");
+    phases.phase("back to the first, also after the stack was removed");
     shop.goes_back()?;
 
-    story.phase("kills while a deploy is carried out");
+    phases.phase("kills while a deploy is carried out");
     let first = process::output(&mut shop.deploy(shop.0.node("s2"), 99)?)?;
     says(&first, true, &["-> 99"])?;
     for round in 0..rounds(ROUNDS).min(MOST_ROUNDS) {
@@ -224,7 +224,7 @@ fn d1_a_deploy_survives_who_asked_and_who_carries_it_out() -> Result<()> {
     }
     shop.0.wait_serving()?;
 
-    story.phase("the order of a deploy, and the command that waits, survive the executor");
+    phases.phase("the order of a deploy, and the command that waits, survive the executor");
     Operator::log_in(&shop.0)?.order_survives_the_executor()?;
     shop.0.wait_serving()?;
     shop.hides_the_password()?;

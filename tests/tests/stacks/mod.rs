@@ -16,8 +16,8 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use harness::http::Connection;
 use harness::lab::{self, Lab};
+use harness::phases::Phases;
 use harness::place::Place;
-use harness::story::Story;
 use harness::{Cluster, Node, needs, process, swarm, wait};
 use serde_json::{Value, json};
 
@@ -53,7 +53,7 @@ fn with_variables(command: &mut Command) -> &mut Command {
 
 /// All that the stacks have in the Swarm, by name, without ids and what Docker chose itself.
 fn made(server: &Node) -> Result<BTreeMap<String, Value>> {
-    wait::for_fact("each network has its driver", TAKES, || look(server))
+    wait::until("each network has its driver", TAKES, || look(server))
 }
 
 fn look(server: &Node) -> Result<BTreeMap<String, Value>> {
@@ -180,7 +180,7 @@ fn deploys_what_docker_stack_deploy_would() -> Result<()> {
     if !needs::met("deploys_what_docker_stack_deploy_would", lab::ENGINE_NEEDS) {
         return Ok(());
     }
-    let story = Story::of("swarmer deploys what docker stack deploy would");
+    let phases = Phases::of("swarmer deploys what docker stack deploy would");
     let lab = Arc::new(Lab::new()?);
     let cluster = Cluster::of(1).in_lab(&lab).docker().start()?;
     let server = cluster.node("s1");
@@ -197,16 +197,16 @@ fn deploys_what_docker_stack_deploy_would() -> Result<()> {
         made(server)
     };
     let with_swarmer = |options: &[&str]| {
-        let mut said = Vec::new();
+        let mut output = Vec::new();
         for (name, file) in files() {
             let mut deploy = server.swarmer_as_root(&["deploy"])?;
             deploy.args(["--name", name]).args(options).arg(file);
-            said.push(process::run(with_variables(&mut deploy))?);
+            output.push(process::run(with_variables(&mut deploy))?);
         }
-        anyhow::Ok(said)
+        anyhow::Ok(output)
     };
 
-    story.phase("docker deploys them, and swarmer sees nothing to change");
+    phases.phase("docker deploys them, and swarmer sees nothing to change");
     let expected = with_docker()?;
     for plan in with_swarmer(&["--dry-run", "--json"])? {
         let plan: Value = serde_json::from_str(&plan)?;
@@ -215,7 +215,7 @@ fn deploys_what_docker_stack_deploy_would() -> Result<()> {
         ensure!(is_same && plan["made"] == json!([]), "{plan:#}");
     }
 
-    story.phase("each service that runs is a Compose file, with which nothing changes");
+    phases.phase("each service that runs is a Compose file, with which nothing changes");
     for (_, service) in expected
         .iter()
         .filter(|(key, _)| key.starts_with("services"))
@@ -223,7 +223,7 @@ fn deploys_what_docker_stack_deploy_would() -> Result<()> {
         is_the_same_as_a_file(server, service)?;
     }
 
-    story.phase("without them, swarmer deploys the same");
+    phases.phase("without them, swarmer deploys the same");
     for (name, _) in files() {
         // Docker removes the networks without waiting for the tasks, and fails if a task still uses one.
         cluster.wait("docker removes the stack", TAKES, || {
@@ -236,6 +236,6 @@ fn deploys_what_docker_stack_deploy_would() -> Result<()> {
     with_swarmer(&["--detach"])?;
     same(&made(server)?, &expected)?;
 
-    story.phase("docker deploys them again, and changes nothing");
+    phases.phase("docker deploys them again, and changes nothing");
     same(&with_docker()?, &expected)
 }

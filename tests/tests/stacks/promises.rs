@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use anyhow::{Result, ensure};
 use harness::lab::{self, Lab};
-use harness::story::Story;
+use harness::phases::Phases;
 use harness::{Cluster, needs, process, swarm};
 
 use super::TAKES;
@@ -53,22 +53,22 @@ fn a_deploy_keeps_what_its_plan_promises() -> Result<()> {
     if !needs::met("a_deploy_keeps_what_its_plan_promises", lab::ENGINE_NEEDS) {
         return Ok(());
     }
-    let story = Story::of("a deploy keeps what its plan promises");
+    let phases = Phases::of("a deploy keeps what its plan promises");
     let lab = Arc::new(Lab::new()?);
     let cluster = Cluster::of(1).in_lab(&lab).docker().start()?;
     let has_manager = || swarm::has_managers(cluster.node("s1"), 1);
     cluster.wait("there is a Swarm", TAKES, has_manager)?;
     cluster.engine("s1").import_busybox("busybox:1")?;
     let shop = Shop(cluster);
-    story.phase("jobs end well, and run again only if they change");
+    phases.phase("jobs end well, and run again only if they change");
     shop.runs_jobs_once()?;
-    story.phase("what Docker would refuse is refused before anything is made");
+    phases.phase("what Docker would refuse is refused before anything is made");
     shop.refuses_first()?;
-    story.phase("a port goes from one service to another, also after the stack was removed");
+    phases.phase("a port goes from one service to another, also after the stack was removed");
     shop.moves_a_port()?;
-    story.phase("a service on the host network is unchanged in the next deploy");
+    phases.phase("a service on the host network is unchanged in the next deploy");
     shop.names_the_host_network()?;
-    story.phase("a deploy succeeds only if the application runs");
+    phases.phase("a deploy succeeds only if the application runs");
     super::results::are_true(&shop.0)?;
     shop.0.still_serves()
 }
@@ -76,8 +76,8 @@ fn a_deploy_keeps_what_its_plan_promises() -> Result<()> {
 impl Shop {
     fn runs_jobs_once(&self) -> Result<()> {
         let first = self.deploy(JOB, &[])?;
-        let said = ["The job runs once.", "shop is deployed"];
-        says(&first, true, &said)?;
+        let output = ["The job runs once.", "shop is deployed"];
+        says(&first, true, &output)?;
         let sleeper = "  web: {image: 'busybox:1', command: sleep 9999}\n";
         let second = self.deploy(&format!("{JOB}{sleeper}"), &[])?;
         says(&second, true, &["2 services are unchanged"])?;
@@ -114,8 +114,8 @@ impl Shop {
             );
             for options in [&["--dry-run"][..], &["--detach"]] {
                 let refused = self.deploy(&text, options)?;
-                let said = ["shop.yml:3: ", why, "Nothing was changed"];
-                says(&refused, false, &said)?;
+                let output = ["shop.yml:3: ", why, "Nothing was changed"];
+                says(&refused, false, &output)?;
             }
         }
         ensure!(self.docker("network ls -q")? == networks, "it has made one");
@@ -134,8 +134,8 @@ impl Shop {
         }
         let waits = "{image: 'busybox:1', depends_on: {db: {condition: service_healthy}}}";
         let late = format!("services:\n  proxy: {with_port}\n  web: {waits}\n  db: {without}\n");
-        let said = ["shop.yml:2: service shop_proxy needs port 8080"];
-        says(&self.deploy(&late, &[])?, false, &said)?;
+        let output = ["shop.yml:2: service shop_proxy needs port 8080"];
+        says(&self.deploy(&late, &[])?, false, &output)?;
         self.request("DELETE", "stacks/shop")?;
         let again = self.deploy(&before, &["--detach"])?;
         says(&again, true, &["shop is deployed"])

@@ -9,8 +9,8 @@ use std::time::{Duration, SystemTime};
 use anyhow::{Context as _, Result, ensure};
 use harness::faults::Faults;
 use harness::lab::{self, Lab};
+use harness::phases::Phases;
 use harness::process::Process;
-use harness::story::Story;
 use harness::{Cluster, Node, needs, process, swarm, wait};
 use serde_json::Value;
 
@@ -174,7 +174,7 @@ impl<'c> Operator<'c> {
             self.containers(version, "exited=0")? >= 1,
             "no migration has completed"
         );
-        wait::that_it_stays("both replicas are healthy", stays, || {
+        wait::holds_for("both replicas are healthy", stays, || {
             let healthy = self.containers(version, "health=healthy")?;
             ensure!(healthy == 2, "{healthy} replicas are healthy");
             Ok(())
@@ -349,10 +349,10 @@ fn the_results_of_forty_deploys_match_reality() -> Result<()> {
     ) {
         return Ok(());
     }
-    let story = Story::of("the results of 40 deploys match reality");
+    let phases = Phases::of("the results of 40 deploys match reality");
     let cluster = start_cluster(&Arc::new(Lab::new()?))?;
     let operator = Operator::log_in(&cluster)?;
-    story.phase("how long after the last task is healthy a good deploy is reported");
+    phases.phase("how long after the last task is healthy a good deploy is reported");
     for version in 0..5 {
         eprintln!("    {:?}", operator.reporting_delay(version)?);
     }
@@ -360,7 +360,7 @@ fn the_results_of_forty_deploys_match_reality() -> Result<()> {
     let bad = BAD.into_iter().cycle().take(ROUNDS * STACKS.len() / 2);
     let kinds = faults.shuffled(bad.flat_map(|bad| [bad, Kind::Good]).collect());
     for (round, kinds) in kinds.chunks(STACKS.len()).enumerate() {
-        story.phase(&format!("round {round}"));
+        phases.phase(&format!("round {round}"));
         operator.round(round, kinds.to_vec(), &mut faults)?;
     }
     cluster.still_serves()

@@ -72,7 +72,7 @@ impl Stack<'_> {
 
     /// `NAME=SCRIPT` for each of its services in the Swarm.
     fn has_services(&self, expected: &[&str]) -> Result<()> {
-        let all = harness::wait::for_fact("Docker lists the services", TAKES, || {
+        let all = harness::wait::until("Docker lists the services", TAKES, || {
             swarm::ask(self.cluster.node("s1"), "/services")
         })?;
         let own = all.as_array().context("no list")?.iter().filter_map(|one| {
@@ -114,11 +114,11 @@ fn a_failed_migration_leaves_the_old_version(stack: &Stack<'_>) -> Result<()> {
         ("web", "sleep 1001", AFTER_MIGRATION),
         ("old", "sleep 1000", ""),
     ];
-    let said = [
+    let output = [
         "This waits until order_migrate has completed.",
         "order is deployed",
     ];
-    says(&stack.deploy(&first, "")?, true, &said)?;
+    says(&stack.deploy(&first, "")?, true, &output)?;
     // The log has a text that the command does not have.
     let fails = "sleep 6; echo no table $$((40 + 2)) $$PASSWORD >&2; exit 7";
     let keys = format!("{JOB}, environment: {{PASSWORD: kq7-marked}}");
@@ -127,13 +127,13 @@ fn a_failed_migration_leaves_the_old_version(stack: &Stack<'_>) -> Result<()> {
         ("web", "sleep 1002", AFTER_MIGRATION),
     ];
     let failed = stack.deploy(&second, "--prune --yes --rollback-on-failure")?;
-    let said = [
+    let output = [
         "deploy 2 of order failed: order_migrate has failed, and Docker will not restart it",
         "non-zero exit (7)",
         "  | no table 42 (hidden)",
         "a rollback cannot revert the effects of job order_migrate",
     ];
-    says(&failed, false, &said)?;
+    says(&failed, false, &output)?;
     ensure!(failed.status.code() == Some(1), "{}", failed.status);
     let migrate = format!("migrate={}", fails.replace("$$", "$"));
     stack.has_services(&[&migrate, "old=sleep 1000", "web=sleep 1001"])?;
@@ -164,8 +164,8 @@ fn an_unchanged_file_runs_a_failed_job_again(stack: &Stack<'_>) -> Result<()> {
         false,
         &["again_migrate has failed"],
     )?;
-    let said = ["has failed, so it runs again", "again is deployed"];
-    says(&stack.deploy(&services, "")?, true, &said)?;
+    let output = ["has failed, so it runs again", "again is deployed"];
+    says(&stack.deploy(&services, "")?, true, &output)?;
     says(
         &stack.deploy(&services, "")?,
         true,
@@ -212,17 +212,17 @@ fn the_command_reports_a_rollback_and_why_there_is_none(stack: &Stack<'_>) -> Re
         &[],
     )?;
     let back = stack.deploy(&[("web", "exit 3", fast)], "--rollback-on-failure")?;
-    let said = "the deploy of data failed, and the stack was rolled back to deploy 1";
-    says(&back, false, &[said, "non-zero exit (3)"])?;
+    let output = "the deploy of data failed, and the stack was rolled back to deploy 1";
+    says(&back, false, &[output, "non-zero exit (3)"])?;
     stack.has_services(&["web=sleep 1001"])?;
     let with_data = format!("{fast}, volumes: ['files:/data']");
     let stays = stack.deploy(&[("web", "exit 3", &with_data)], "--rollback-on-failure")?;
-    let said = [
+    let output = [
         "Docker paused the update",
         "a rollback cannot revert the data in data_files",
         "`swarmer stack rollback data`",
     ];
-    says(&stays, false, &said)?;
+    says(&stays, false, &output)?;
     says(&stack.swarmer("stack rm data --yes")?, true, &[])
 }
 
@@ -293,11 +293,11 @@ fn a_rollback_by_docker_is_a_failure(stack: &Stack<'_>) -> Result<()> {
         &[],
     )?;
     let failed = stack.deploy(&[("web", "exit 4", keys)], "")?;
-    let said = [
+    let output = [
         "policy_web failed to update and was rolled back",
         "exit (4)",
     ];
-    says(&failed, false, &said)?;
+    says(&failed, false, &output)?;
     says(
         &stack.deploy(&[("web", "sleep 1001", keys)], "")?,
         true,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use anyhow::{Result, ensure};
 use harness::lab::{self, Lab};
-use harness::story::Story;
+use harness::phases::Phases;
 use harness::{Cluster, needs, process, swarm};
 use serde_json::Value;
 
@@ -103,7 +103,7 @@ fn the_plan_protects_the_user() -> Result<()> {
     if !needs::met("the_plan_protects_the_user", lab::ENGINE_NEEDS) {
         return Ok(());
     }
-    let story = Story::of("the plan protects the user");
+    let phases = Phases::of("the plan protects the user");
     let lab = Arc::new(Lab::new()?);
     let plan = Cluster::of(1).workers(1).in_lab(&lab);
     let cluster = plan.docker().registry().start()?;
@@ -114,10 +114,10 @@ fn the_plan_protects_the_user() -> Result<()> {
         Ok(())
     })?;
     deploy_with_a_secret(&cluster)?;
-    story.phase("secret values are masked");
+    phases.phase("secret values are masked");
     secret_values_are_masked(&cluster)?;
-    story.phase("a port of the agent is refused");
+    phases.phase("a port of the agent is refused");
     a_port_of_the_agent_is_refused(&cluster)?;
-    story.phase("an image that neither the registry nor an eligible node has is refused");
+    phases.phase("an image that neither the registry nor an eligible node has is refused");
     a_missing_image_is_refused(&cluster)
 }

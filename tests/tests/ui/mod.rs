@@ -13,9 +13,9 @@ use anyhow::{Context, Result, ensure};
 use harness::images::{self, Acknowledged, Client};
 use harness::lab::{self, Lab};
 use harness::needs::{self, Need};
+use harness::phases::Phases;
 use harness::process::{self, Process};
 use harness::scratch::Scratch;
-use harness::story::Story;
 use harness::{Cluster, Node, binary, wait};
 
 const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/ui/page.mjs");
@@ -32,7 +32,7 @@ fn url(node: &Node) -> String {
 }
 
 fn browser(act: &str, url: &str) -> Result<Command> {
-    let mut command = process::mortal("node");
+    let mut command = process::child_command("node");
     command.arg(PAGE);
     command.arg(binary::target_directory()?.join("playwright"));
     command.args([act, url]);
@@ -51,8 +51,8 @@ impl<'c> Root<'c> {
         let socket = server.settings().data_dir.join("swarmer.sock");
         let page = server.swarmer(&["ui", "--socket", &socket.to_string_lossy()])?;
         let mut page = Process::spawn_piped("swarmer ui", page)?;
-        let said = page.child().stdout.take().context("no output")?;
-        let address = BufReader::new(said).lines().next().context("no line")??;
+        let output = page.child().stdout.take().context("no output")?;
+        let address = BufReader::new(output).lines().next().context("no line")??;
         Ok(Self {
             server,
             _page: page,
@@ -95,7 +95,7 @@ fn a_person_sees_what_is_wrong_and_edits_a_key() -> Result<()> {
     if !needs::met("a_person_sees_what_is_wrong_and_edits_a_key", NEEDS) {
         return Ok(());
     }
-    let story = Story::of("a person sees what is wrong, and edits a key");
+    let phases = Phases::of("a person sees what is wrong, and edits a key");
     let cluster = Cluster::of(3).workers(1).start()?;
     register(&cluster)?;
     let worker = cluster.node("w1");
@@ -108,15 +108,15 @@ fn a_person_sees_what_is_wrong_and_edits_a_key() -> Result<()> {
     uses("search", worker)?;
     uses("applications", worker)?;
 
-    story.phase("a page of another agent may not write here");
+    phases.phase("a page of another agent may not write here");
     let mut foreign = browser("foreign", &url(worker))?;
     process::run(foreign.arg(url(cluster.node("s1"))))?;
     ensure!(cluster.node("s1").kv_get("foreign")?.is_none(), "it wrote");
 
-    story.phase("two of three servers die while the page is open");
+    phases.phase("two of three servers die while the page is open");
     let mut open = Process::spawn_piped("browser", browser("lost", &url(worker))?)?;
-    let said = open.child().stdout.take().context("no output")?;
-    let mut lines = BufReader::new(said).lines();
+    let output = open.child().stdout.take().context("no output")?;
+    let mut lines = BufReader::new(output).lines();
     ensure!(
         lines.next().context("no line")?? == "open",
         "it did not open"
@@ -153,7 +153,7 @@ fn an_operator_removes_an_image_and_a_dead_node() -> Result<()> {
     if !needs::met(test, &[NEEDS, images::NEEDS].concat()) {
         return Ok(());
     }
-    let story = Story::of("an operator removes an image and a dead node");
+    let phases = Phases::of("an operator removes an image and a dead node");
     let cluster = Cluster::of(3).workers(1).registry().start()?;
     let pushed = Acknowledged::default();
     let pusher = Client::of(&cluster)?.push("app", [cluster.node("s1")], &pushed)?;
@@ -163,12 +163,12 @@ fn an_operator_removes_an_image_and_a_dead_node() -> Result<()> {
     })?;
     drop(pusher);
 
-    story.phase("from a machine that is no node, over TLS");
+    phases.phase("from a machine that is no node, over TLS");
     let mut page = Command::new(binary::swarmer()?);
     page.arg("ui").arg(cluster.log_in()?);
     let mut page = Process::spawn_piped("swarmer ui", page)?;
-    let said = page.child().stdout.take().context("no output")?;
-    let address = BufReader::new(said).lines().next().context("no line")??;
+    let output = page.child().stdout.take().context("no output")?;
+    let address = BufReader::new(output).lines().next().context("no line")??;
     let (url, key) = address.split_once("/ui/").context("no address")?;
     process::run(browser("upgrade", url)?.arg(key))?;
     cluster.node("w1").kill()?;
@@ -176,15 +176,15 @@ fn an_operator_removes_an_image_and_a_dead_node() -> Result<()> {
     let members = cluster.node("s1").members()?;
     ensure!(!members.contains(&"w1".to_owned()), "{members:?}");
 
-    story.phase("from a phone");
+    phases.phase("from a phone");
     let mut code = Command::new(binary::swarmer()?);
-    let said = process::run(code.args(["ui", "--code", "--json"]).arg(cluster.log_in()?))?;
-    let said: serde_json::Value = serde_json::from_str(&said)?;
-    let address = said["Address"].as_str().context("no address")?;
+    let output = process::run(code.args(["ui", "--code", "--json"]).arg(cluster.log_in()?))?;
+    let output: serde_json::Value = serde_json::from_str(&output)?;
+    let address = output["Address"].as_str().context("no address")?;
     let (url, code) = address.split_once("/ui/").context("no page")?;
     process::run(browser("phone", url)?.arg(code))?;
 
-    story.phase("with a viewer's token");
+    phases.phase("with a viewer's token");
     let mut create = Command::new(binary::swarmer()?);
     create.args(["token", "create", "viewer", "--cluster"]);
     let token = process::run(create.arg(cluster.log_in()?))?;
@@ -197,7 +197,7 @@ fn an_operator_sees_why_a_service_does_not_run_and_repairs_it() -> Result<()> {
     if !needs::met(test, &[NEEDS, lab::ENGINE_NEEDS].concat()) {
         return Ok(());
     }
-    let story = Story::of("an operator sees why a service does not run, and repairs it");
+    let phases = Phases::of("an operator sees why a service does not run, and repairs it");
     let lab = Arc::new(Lab::new()?);
     let cluster = Cluster::of(1).workers(1).in_lab(&lab).docker().start()?;
     let server = cluster.node("s1");
@@ -222,7 +222,7 @@ fn an_operator_sees_why_a_service_does_not_run_and_repairs_it() -> Result<()> {
         .collect();
     cluster.engine("s1").docker(&create)?;
 
-    story.phase("as root on the node");
+    phases.phase("as root on the node");
     let root = Root::on(server)?;
     let person = |act: &str| root.does(act, &[]);
     person("deploy")?;
@@ -238,7 +238,7 @@ fn an_operator_sees_why_a_service_does_not_run_and_repairs_it() -> Result<()> {
         "{spec}"
     );
 
-    story.phase("the worker loses power: the rest of the log is there");
+    phases.phase("the worker loses power: the rest of the log is there");
     cluster.engine("w1").kill()?;
     cluster.wait("the Swarm notices", ACTS_WITHIN, || nodes("Down").map(drop))?;
     person("log")
@@ -274,7 +274,7 @@ fn the_page_in_the_agent_is_that_of_the_source() -> Result<()> {
         let mut npm = Command::new("npm");
         process::run(npm.args(arguments).current_dir(&copy))
     };
-    wait::for_fact("npm has the packages", ACTS_WITHIN * 3, || {
+    wait::until("npm has the packages", ACTS_WITHIN * 3, || {
         npm(&["ci", "--no-audit", "--no-fund"])
     })?;
     npm(&["run", "build"])?;

@@ -47,7 +47,7 @@ pub(super) fn check(cluster: &Cluster) -> Result<()> {
     let on_server = ["logs", "daily_db"];
     let logs = process::run(&mut cluster.node("s1").swarmer_as_root(&on_server)?)?;
     ensure!(logs.matches("daily_db-1 | started").count() == 2, "{logs}");
-    wait::for_fact("the killed run is removed", TAKES, || {
+    wait::until("the killed run is removed", TAKES, || {
         let left = project.docker("ps --all --quiet --filter name=daily_db-run")?;
         ensure!(left.trim().is_empty(), "{left}");
         Ok(())
@@ -67,7 +67,7 @@ fn spawn(project: &Project<'_>, words: &[&str]) -> Result<(Process, impl Fn() ->
 }
 
 fn wait_for(text: &str, count: usize, printed: impl Fn() -> String) -> Result<()> {
-    wait::for_fact(&format!("{text:?} is printed"), TAKES, || {
+    wait::until(&format!("{text:?} is printed"), TAKES, || {
         ensure!(printed().matches(text).count() == count, "{}", printed());
         Ok(())
     })

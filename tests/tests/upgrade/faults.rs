@@ -11,7 +11,7 @@ use anyhow::{Context, Result, bail, ensure};
 use harness::faults::{Faults, rounds};
 use harness::lab::{self, Lab};
 use harness::needs::{self, Need};
-use harness::story::Story;
+use harness::phases::Phases;
 use harness::{Cluster, binary, ledger, wait};
 
 use super::{Cloud, WRITERS, versions};
@@ -47,12 +47,12 @@ fn kill(cluster: &Cluster, which: Killed, faults: &mut Faults) -> Result<()> {
     };
     eprintln!("    {} is killed ({which:?})", node.name());
     node.kill()?;
-    wait::a_while("the machine boots", REBOOT);
+    wait::sleep("the machine boots", REBOOT);
     node.start()
 }
 
 /// Up to today's program and back to the old one, again and again.
-fn roll_and_kill(story: &Story, cloud: &Cloud<'_>, old: &Path, most: u64) -> Result<()> {
+fn roll_and_kill(phases: &Phases, cloud: &Cloud<'_>, old: &Path, most: u64) -> Result<()> {
     let cluster = cloud.cluster;
     let faults = Mutex::new(Faults::from_environment());
     let ledger = ledger::while_writing(cluster, 3 * WRITERS, |_| {
@@ -63,16 +63,16 @@ fn roll_and_kill(story: &Story, cloud: &Cloud<'_>, old: &Path, most: u64) -> Res
             let mut own = Faults::seeded(faults.lock().expect("no panic").number());
             let which = *own.one_of(&[Killed::Leader, Killed::AnyNode, Killed::Command]);
             let after = Duration::from_millis(own.below(WITHIN_SECONDS * 1000));
-            story.phase(&format!(
+            phases.phase(&format!(
                 "roll {round}: {which:?} after {} ms",
                 after.as_millis()
             ));
             let before = versions(cluster)?;
-            let (mut code, mut said) = match which {
+            let (mut code, mut output) = match which {
                 Killed::Command => cloud.upgrade_for(program, &[], after)?,
                 which => thread::scope(|scope| {
                     let killer = scope.spawn(|| {
-                        wait::a_while("the roll goes on", after);
+                        wait::sleep("the roll goes on", after);
                         kill(cluster, which, &mut own)
                     });
                     let rolled = cloud.upgrade(program, &[], None);
@@ -85,14 +85,14 @@ fn roll_and_kill(story: &Story, cloud: &Cloud<'_>, old: &Path, most: u64) -> Res
                 if code == Some(0) {
                     break;
                 }
-                eprintln!("    {}", said.lines().last().unwrap_or_default());
+                eprintln!("    {}", output.lines().last().unwrap_or_default());
                 cluster.wait_serving()?;
                 // It may have been killed before it began.
-                let never = said.contains("no upgrade has been started");
+                let never = output.contains("no upgrade has been started");
                 let act: &[&str] = if never { &[] } else { &["resume"] };
-                (code, said) = cloud.upgrade(program, act, None)?;
+                (code, output) = cloud.upgrade(program, act, None)?;
             }
-            ensure!(code == Some(0), "{code:?}: {said}");
+            ensure!(code == Some(0), "{code:?}: {output}");
             cluster.wait(
                 "every node has the new system",
                 super::SETTLES_WITHIN,
@@ -109,7 +109,7 @@ fn roll_and_kill(story: &Story, cloud: &Cloud<'_>, old: &Path, most: u64) -> Res
         }
         Ok(())
     })?;
-    story.phase(&format!(
+    phases.phase(&format!(
         "{} acknowledged writes, without one for {} ms at most",
         ledger.acknowledged(),
         ledger.longest_pause().as_millis()
@@ -129,13 +129,13 @@ fn rolls_go_on_whoever_is_killed() -> Result<()> {
     if !needs::met("rolls_go_on_whoever_is_killed", &[Need::Program("xz")]) {
         return Ok(());
     }
-    let story = Story::of("rolls go on whoever is killed");
+    let phases = Phases::of("rolls go on whoever is killed");
     let old = binary::old_release()?;
     let cluster = Cluster::of(3).workers(1).prepare()?;
     cluster.run_with(Some(&old));
     cluster.start_all()?;
     cluster.wait_serving()?;
-    roll_and_kill(&story, &Cloud::of(&cluster, None)?, &old, ROLLS)
+    roll_and_kill(&phases, &Cloud::of(&cluster, None)?, &old, ROLLS)
 }
 
 #[test]
@@ -145,12 +145,12 @@ fn rolls_of_a_swarm_go_on_whoever_is_killed() -> Result<()> {
     if !needs::met("rolls_of_a_swarm_go_on_whoever_is_killed", &needed) {
         return Ok(());
     }
-    let story = Story::of("rolls of a Swarm with real engines go on whoever is killed");
+    let phases = Phases::of("rolls of a Swarm with real engines go on whoever is killed");
     let old = binary::old_release()?;
     let lab = Arc::new(Lab::new()?);
     let cluster = super::old_swarm(&lab, Some(&old))?;
     roll_and_kill(
-        &story,
+        &phases,
         &Cloud::of(&cluster, Some(&lab))?,
         &old,
         ROLLS_WITH_ENGINES,

@@ -17,8 +17,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use harness::lab::{self, Docker, Lab, Machine};
 use harness::needs::{self, Need};
+use harness::phases::Phases;
 use harness::process::{self, Process};
-use harness::story::Story;
 use harness::{Cluster, Node, binary, ledger, swarm, wait};
 use serde_json::json;
 
@@ -33,9 +33,9 @@ const PAUSE: Duration = Duration::from_secs(5);
 const TOGETHER: &[&str] = &["--max-unavailable", "2"];
 
 /// The exit code of `swarmer upgrade`, and what it printed.
-type Said = (Option<i32>, String);
+type Outcome = (Option<i32>, String);
 
-/// Where a machine is made: `swarmer upgrade` runs a command, and the story does what a cloud would.
+/// Where a machine is made: `swarmer upgrade` runs a command, and the test does what a cloud would.
 struct Cloud<'c> {
     cluster: &'c Cluster,
     /// With the operator's own machine.
@@ -80,7 +80,7 @@ impl<'c> Cloud<'c> {
         let program = binary::swarmer()?;
         let mut command = match &self.lab {
             Some((_, desk)) => desk.command(program),
-            None => process::mortal(program),
+            None => process::child_command(program),
         };
         command.args(words).stdin(Stdio::null());
         Ok(command)
@@ -130,11 +130,16 @@ impl<'c> Cloud<'c> {
 
     /// Runs `swarmer upgrade` to its end, or kills it once it has said `until`; returns its exit code and all
     /// that it said.
-    fn upgrade(&self, program: Option<&Path>, act: &[&str], until: Option<&str>) -> Result<Said> {
-        self.roll(program, act, |roll, said| {
+    fn upgrade(
+        &self,
+        program: Option<&Path>,
+        act: &[&str],
+        until: Option<&str>,
+    ) -> Result<Outcome> {
+        self.roll(program, act, |roll, output| {
             if let Some(until) = until {
-                wait::for_fact("it has come so far", ROLLS_WITHIN, || {
-                    ensure!(said().contains(until), "{}", said());
+                wait::until("it has come so far", ROLLS_WITHIN, || {
+                    ensure!(output().contains(until), "{}", output());
                     Ok(())
                 })?;
                 roll.kill()?;
@@ -144,9 +149,9 @@ impl<'c> Cloud<'c> {
     }
 
     /// Kills it after this time.
-    fn upgrade_for(&self, program: Option<&Path>, act: &[&str], time: Duration) -> Result<Said> {
+    fn upgrade_for(&self, program: Option<&Path>, act: &[&str], time: Duration) -> Result<Outcome> {
         self.roll(program, act, |roll, _| {
-            wait::a_while("the roll goes on", time);
+            wait::sleep("the roll goes on", time);
             match roll.is_running() {
                 true => roll.kill(),
                 false => Ok(()),
@@ -159,7 +164,7 @@ impl<'c> Cloud<'c> {
         program: Option<&Path>,
         act: &[&str],
         meanwhile: impl FnOnce(&mut Process, &dyn Fn() -> String) -> Result<()>,
-    ) -> Result<Said> {
+    ) -> Result<Outcome> {
         self.over.store(false, Ordering::Relaxed);
         let log = self.cluster.folder().join("upgrade.log");
         let _ = fs::remove_file(&log);
@@ -170,21 +175,21 @@ impl<'c> Cloud<'c> {
             command.env("PATH", path).args(act);
             command.arg("--replace").arg(format!("{MAKER} {{name}}"));
             command.args(["--yes", "--bake", "2s", "--cluster", &self.operator]);
-            let said = || fs::read_to_string(&log).unwrap_or_default();
+            let output = || fs::read_to_string(&log).unwrap_or_default();
             let ended = Process::spawn("swarmer upgrade", command, &log).and_then(|mut roll| {
-                meanwhile(&mut roll, &said)?;
+                meanwhile(&mut roll, &output)?;
                 roll.exit(ROLLS_WITHIN)
             });
             // What it has asked for is made, also if it was killed.
-            wait::for_fact("no machine is asked for", SETTLES_WITHIN, || {
+            wait::until("no machine is asked for", SETTLES_WITHIN, || {
                 ensure!(fs::read_dir(&self.asked)?.next().is_none());
                 Ok(())
             })?;
             self.over.store(true, Ordering::Relaxed);
             let made = cloud.join().expect("no panic");
-            let ended = ended.with_context(said)?;
-            made.with_context(said)?;
-            Ok((ended.code(), said()))
+            let ended = ended.with_context(output)?;
+            made.with_context(output)?;
+            Ok((ended.code(), output()))
         })
     }
 }
@@ -192,8 +197,8 @@ impl<'c> Cloud<'c> {
 /// Replaces every machine that can be replaced with one that has the same versions.
 pub(crate) fn replace_machines(cluster: &Cluster) -> Result<()> {
     let cloud = Cloud::of(cluster, Some(cluster.net()))?;
-    let (code, said) = cloud.upgrade(None, &["--same-versions"], None)?;
-    ensure!(code == Some(0), "{code:?}: {said}");
+    let (code, output) = cloud.upgrade(None, &["--same-versions"], None)?;
+    ensure!(code == Some(0), "{code:?}: {output}");
     Ok(())
 }
 
@@ -208,14 +213,16 @@ fn versions(cluster: &Cluster) -> Result<Vec<String>> {
 }
 
 /// The machines that are done, in their order.
-fn done(said: &str) -> Vec<&str> {
-    let lines = said.lines().filter_map(|line| line.strip_suffix(": done"));
+fn done(output: &str) -> Vec<&str> {
+    let lines = output
+        .lines()
+        .filter_map(|line| line.strip_suffix(": done"));
     lines.filter_map(|line| line.rsplit(' ').next()).collect()
 }
 
 #[test]
 fn an_image_whose_agent_never_answers_stops_the_roll_at_its_first_machine() -> Result<()> {
-    let _story = Story::of("a new image is broken: its machines start, and no agent answers");
+    let _phases = Phases::of("a new image is broken: its machines start, and no agent answers");
     let cluster = Cluster::of(3).workers(1).start()?;
     cluster.wait_serving()?;
     let cloud = Cloud::of(&cluster, None)?;
@@ -223,16 +230,16 @@ fn an_image_whose_agent_never_answers_stops_the_roll_at_its_first_machine() -> R
     let before = pids()?;
     cloud.broken.store(true, Ordering::Relaxed);
     let options = ["--same-versions", "--timeout", "5s"];
-    let (code, said) = cloud.upgrade(None, &options, None)?;
+    let (code, output) = cloud.upgrade(None, &options, None)?;
     ensure!(
-        code == Some(1) && done(&said).is_empty(),
-        "{code:?}: {said}"
+        code == Some(1) && done(&output).is_empty(),
+        "{code:?}: {output}"
     );
     ensure!(
-        said.contains("w1") && said.contains("upgrade resume"),
-        "{said}"
+        output.contains("w1") && output.contains("upgrade resume"),
+        "{output}"
     );
-    ensure!(pids()? == before, "the servers were touched: {said}");
+    ensure!(pids()? == before, "the servers were touched: {output}");
     cluster.still_serves()
 }
 
@@ -242,7 +249,7 @@ fn a_cluster_of_an_old_release_is_rolled_to_todays_program() -> Result<()> {
     if !needs::met(name, &[Need::Program("xz")]) {
         return Ok(());
     }
-    let story = Story::of("one command replaces all machines of a cluster of an old release");
+    let phases = Phases::of("one command replaces all machines of a cluster of an old release");
     let old = binary::old_release()?;
     let cluster = Cluster::of(3).workers(3).prepare()?;
     cluster.run_with(Some(&old));
@@ -250,25 +257,25 @@ fn a_cluster_of_an_old_release_is_rolled_to_todays_program() -> Result<()> {
     cluster.wait_serving()?;
     let cloud = Cloud::of(&cluster, None)?;
 
-    story.phase("a machine that comes back with the old system stops it");
-    let (code, said) = cloud.upgrade(Some(&old), &[], None)?;
+    phases.phase("a machine that comes back with the old system stops it");
+    let (code, output) = cloud.upgrade(Some(&old), &[], None)?;
     ensure!(
-        code == Some(1) && said.contains("runs the same versions"),
-        "{code:?}: {said}"
+        code == Some(1) && output.contains("runs the same versions"),
+        "{code:?}: {output}"
     );
     let old_version = versions(&cluster)?;
     ensure!(old_version.len() == 6, "{old_version:?}");
 
-    story.phase("the other machines are as they were; the image is mended, and it begins anew");
+    phases.phase("the other machines are as they were; the image is mended, and it begins anew");
     process::run(&mut cloud.swarmer(&["upgrade", "abort", "--cluster", &cloud.operator])?)?;
     // Some are always connected to nodes that are just starting, and wait there.
     let ledger = ledger::while_writing(&cluster, 3 * WRITERS, |_| {
-        let (_, said) = cloud.upgrade(None, TOGETHER, Some("make-machine w2"))?;
-        ensure!(done(&said) == ["w1"], "{said}");
-        ensure!(said.contains("w3: draining"), "{said}");
-        story.phase("its terminal is gone while two machines are replaced; another goes on");
+        let (_, output) = cloud.upgrade(None, TOGETHER, Some("make-machine w2"))?;
+        ensure!(done(&output) == ["w1"], "{output}");
+        ensure!(output.contains("w3: draining"), "{output}");
+        phases.phase("its terminal is gone while two machines are replaced; another goes on");
         let (code, more) = cloud.upgrade(None, &[&["resume"], TOGETHER].concat(), None)?;
-        eprintln!("{said}{more}");
+        eprintln!("{output}{more}");
         ensure!(code == Some(0), "{code:?}: {more}");
         let mut done = done(&more);
         ensure!(done.len() == 5, "{more}");
@@ -283,7 +290,7 @@ fn a_cluster_of_an_old_release_is_rolled_to_todays_program() -> Result<()> {
         "{now:?}"
     );
     let pause = ledger.longest_pause();
-    story.phase(&format!(
+    phases.phase(&format!(
         "{} acknowledged writes, without one for {} ms at most",
         ledger.acknowledged(),
         pause.as_millis()
@@ -335,7 +342,7 @@ fn a_swarm_is_rolled_and_its_service_stays() -> Result<()> {
     if !needs::met("a_swarm_is_rolled_and_its_service_stays", &needed) {
         return Ok(());
     }
-    let story = Story::of("a Swarm is rolled, and a service of one instance is never without it");
+    let phases = Phases::of("a Swarm is rolled, and a service of one instance is never without it");
     let lab = Arc::new(Lab::new()?);
     let cluster = old_swarm(&lab, Some(&binary::old_release()?))?;
     let cloud = Cloud::of(&cluster, Some(&lab))?;
@@ -356,9 +363,9 @@ fn a_swarm_is_rolled_and_its_service_stays() -> Result<()> {
         over.store(true, Ordering::Relaxed);
         (rolled, watcher.join().expect("no panic"))
     });
-    let (code, said) = rolled?;
-    eprintln!("{said}");
-    ensure!(code == Some(0), "{code:?}: {said}");
+    let (code, output) = rolled?;
+    eprintln!("{output}");
+    ensure!(code == Some(0), "{code:?}: {output}");
     ensure!(without.is_empty(), "the service did not run at {without:?}");
     cluster.wait("the service runs once", SETTLES_WITHIN, || {
         let services = swarm::services(cluster.node("s1"))?;
@@ -371,7 +378,7 @@ fn a_swarm_is_rolled_and_its_service_stays() -> Result<()> {
         let version = version.as_str().unwrap_or_default();
         ensure!(version.starts_with("26."), "{}: {version}", node.name());
     }
-    story.phase("all four machines are new");
+    phases.phase("all four machines are new");
     let mut servers = cluster.servers();
     servers.try_for_each(|server| swarm::has_managers(server, 3))
 }
@@ -383,20 +390,20 @@ fn an_undo_names_the_fields_that_services_have_lost() -> Result<()> {
     if !needs::met("an_undo_names_the_fields_that_services_have_lost", &needed) {
         return Ok(());
     }
-    let story = Story::of("an undo brings an older engine, which drops fields of services");
+    let phases = Phases::of("an undo brings an older engine, which drops fields of services");
     let lab = Arc::new(Lab::new()?);
     let cluster = old_swarm(&lab, None)?;
     let cloud = Cloud::of(&cluster, Some(&lab))?;
-    let (code, said) = cloud.upgrade(None, &[], None)?;
-    eprintln!("{said}");
-    ensure!(code == Some(0), "{code:?}: {said}");
+    let (code, output) = cloud.upgrade(None, &[], None)?;
+    eprintln!("{output}");
+    ensure!(code == Some(0), "{code:?}: {output}");
     let leads = [
         "handing the Swarm's leadership over",
         "leads the Swarm until",
     ];
-    ensure!(leads.iter().any(|one| said.contains(one)), "{said}");
+    ensure!(leads.iter().any(|one| output.contains(one)), "{output}");
 
-    story.phase("a service gets a field that only the newer engine knows");
+    phases.phase("a service gets a field that only the newer engine knows");
     swarm::change(cluster.node("s1"), "web", |spec| {
         spec["Mode"]["Replicated"]["Replicas"] = json!(2);
         spec["TaskTemplate"]["ContainerSpec"]["Privileges"] = json!({ "NoNewPrivileges": true });
@@ -408,14 +415,14 @@ fn an_undo_names_the_fields_that_services_have_lost() -> Result<()> {
         Ok(())
     })?;
     cloud.old_engine.store(true, Ordering::Relaxed);
-    let (code, said) = cloud.upgrade(None, &["undo", "--spread"], None)?;
-    eprintln!("{said}");
-    ensure!(code == Some(0), "{code:?}: {said}");
+    let (code, output) = cloud.upgrade(None, &["undo", "--spread"], None)?;
+    eprintln!("{output}");
+    ensure!(code == Some(0), "{code:?}: {output}");
     let field = "web: TaskTemplate.ContainerSpec.Privileges.NoNewPrivileges";
-    ensure!(said.contains(field), "{said}");
+    ensure!(output.contains(field), "{output}");
     ensure!(
-        said.contains("rebalancing the tasks of service web"),
-        "{said}"
+        output.contains("rebalancing the tasks of service web"),
+        "{output}"
     );
     let services = swarm::services(cluster.node("s1"))?;
     ensure!(services[0].running == 2, "{services:?}");

@@ -11,9 +11,9 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use harness::lab::{self, Lab, Machine};
 use harness::needs::{self, Need};
+use harness::phases::Phases;
 use harness::place::Place;
 use harness::process;
-use harness::story::Story;
 use harness::{Cluster, Node, binary, wait};
 
 use super::Cloud;
@@ -63,12 +63,12 @@ fn machine(node: &Node) -> Result<Arc<Machine>> {
 
 fn package(folder: &Path) -> Result<PathBuf> {
     let program = folder.join("swarmer");
-    let mut strip = process::mortal("strip");
+    let mut strip = process::child_command("strip");
     process::run(strip.arg("-o").arg(&program).arg(binary::swarmer()?))?;
-    let mut build = process::mortal(BUILD);
+    let mut build = process::child_command(BUILD);
     build.arg(&program).arg(folder);
-    let said = process::run(build.env("DPKG_DEB_COMPRESSOR_TYPE", "none"))?;
-    Ok(PathBuf::from(said.trim()))
+    let output = process::run(build.env("DPKG_DEB_COMPRESSOR_TYPE", "none"))?;
+    Ok(PathBuf::from(output.trim()))
 }
 
 /// What systemd does: restarts the agent, and starts the unit whose path exists.
@@ -122,13 +122,13 @@ fn hosts(lab: &Arc<Lab>) -> Result<Cluster> {
     let cluster = Cluster::of(3).workers(1).in_lab(lab).registry().prepare()?;
     let first = package(cluster.folder())?;
     for version in ["2", "broken"] {
-        let mut variant = process::mortal("sh");
+        let mut variant = process::child_command("sh");
         variant.args(["-c", VARIANT, "sh"]).arg(&first).arg(version);
         process::run(variant.current_dir(cluster.folder()))?;
     }
     for node in cluster.nodes() {
         let machine = machine(node)?;
-        let mut copy = process::mortal("cp");
+        let mut copy = process::child_command("cp");
         copy.args(["-a", "/var/lib/dpkg"]);
         process::run(copy.arg(machine.folder().join("lib")))?;
         let mut host = machine.command("sh");
@@ -165,9 +165,9 @@ fn upgrade(cloud: &Cloud<'_>, version: &str) -> Result<(bool, String)> {
     let mut command = cloud.swarmer(&["upgrade", "--yes", "--bake", "1s", "--timeout", "60s"])?;
     command.arg("--deb").arg(deb);
     let output = process::output(command.args(["--cluster", &cloud.operator]))?;
-    let said = process::printed(&output);
-    eprintln!("{said}");
-    Ok((output.status.success(), said))
+    let printed = process::printed(&output);
+    eprintln!("{printed}");
+    Ok((output.status.success(), printed))
 }
 
 #[test]
@@ -178,41 +178,41 @@ fn a_package_is_given_to_one_host_after_the_other() -> Result<()> {
     if !needs::met(name, &[lab::NEEDS, &programs].concat()) {
         return Ok(());
     }
-    let story = Story::of("a new package of the agent is given to one host after the other");
+    let phases = Phases::of("a new package of the agent is given to one host after the other");
     let lab = Arc::new(Lab::new()?);
     let cluster = hosts(&lab)?;
-    story.phase("four hosts with the package");
+    phases.phase("four hosts with the package");
     let cloud = Cloud::of(&cluster, Some(&lab))?;
     let before = installed(&cluster)?;
     with_systemd(&cluster, || {
-        let (is_done, said) = upgrade(&cloud, "broken")?;
+        let (is_done, output) = upgrade(&cloud, "broken")?;
         ensure!(
-            !is_done && said.contains("w1: the node kept or rolled back to its previous package"),
-            "{said}"
+            !is_done && output.contains("w1: the node kept or rolled back to its previous package"),
+            "{output}"
         );
         let now = installed(&cluster)?;
         ensure!(now == before, "{now:?}");
         cluster.wait_serving()?;
-        story.phase("its agent does not work: the first host went back, the others never had it");
+        phases.phase("its agent does not work: the first host went back, the others never had it");
 
         let end = ["upgrade", "abort", "--cluster", &cloud.operator];
         process::run(&mut cloud.swarmer(&end)?)?;
         let policy = machine(cluster.node("w1"))?.path("/run/forbid-restarts");
         fs::write(&policy, "")?;
-        let (is_done, said) = upgrade(&cloud, "2")?;
+        let (is_done, output) = upgrade(&cloud, "2")?;
         ensure!(
-            !is_done && said.contains("the previous agent is still running"),
-            "{said}"
+            !is_done && output.contains("the previous agent is still running"),
+            "{output}"
         );
         fs::remove_file(&policy)?;
-        story.phase("a host that does not restart its agent does not count as upgraded");
+        phases.phase("a host that does not restart its agent does not count as upgraded");
 
-        let (is_done, said) = upgrade(&cloud, "2")?;
-        ensure!(is_done, "{said}");
+        let (is_done, output) = upgrade(&cloud, "2")?;
+        ensure!(is_done, "{output}");
         let now = installed(&cluster)?;
         let is_new = |version: &String| version.ends_with("+2 installed");
         ensure!(now.len() == 4 && now.iter().all(is_new), "{now:?}");
-        story.phase("all hosts have the next one");
+        phases.phase("all hosts have the next one");
         cluster.still_serves()
     })
 }

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use harness::needs::Need;
+use harness::phases::Phases;
 use harness::process::{Process, output, run};
-use harness::story::Story;
 use harness::{Cluster, binary, wait};
 use rustix::process::Signal;
 use serde_json::Value;
@@ -113,7 +113,7 @@ fn v4_a_lost_node_s_service_goes_on_with_the_newest_copy() -> Result<()> {
     if !is_possible(name, ui::NEEDS) {
         return Ok(());
     }
-    let story = Story::of("a service is copied, loses its node, and is restored");
+    let phases = Phases::of("a service is copied, loses its node, and is restored");
     let cluster = start(1, 2)?;
     let shop = shop_on_w1(&cluster)?;
     is_refused(&cluster, "volume restore shop_db --yes", "has no backup")?;
@@ -137,10 +137,10 @@ fn v4_a_lost_node_s_service_goes_on_with_the_newest_copy() -> Result<()> {
     swarmer(&cluster, "volume backup shop_db --every off")?;
     swarmer(&cluster, "volume ls shop_db")?;
 
-    story.phase("plain restic opens it, for operators; both volumes are of one moment");
+    phases.phase("plain restic opens it, for operators; both volumes are of one moment");
     let copied = opened_outside(&cluster, written)?;
 
-    story.phase("its node loses power: the task waits");
+    phases.phase("its node loses power: the task waits");
     cluster.power_off("w1")?;
     let written = shop.acknowledged()?.len();
     eprint!(
@@ -158,7 +158,7 @@ fn v4_a_lost_node_s_service_goes_on_with_the_newest_copy() -> Result<()> {
     swarmer(&cluster, "volume restore shop_db --yes")?;
     shop.runs_on("w2")?;
 
-    story.phase("the node returns, and its folder is set aside");
+    phases.phase("the node returns, and its folder is set aside");
     cluster.power_on("w1")?;
     let aside = "cat /var/lib/docker/swarmer-volumes/shop_db/aside-*/rows";
     let aside = until(&cluster, "it is set aside", || sh(&cluster, "w1", aside))?;
@@ -166,7 +166,7 @@ fn v4_a_lost_node_s_service_goes_on_with_the_newest_copy() -> Result<()> {
     status_says(&cluster, "health healthy")?;
     ensure!(shop.setbacks()? == [copied + 1], "{:?}", shop.setbacks());
 
-    story.phase("after a mistake it is restored where it runs; in the end it is forgotten");
+    phases.phase("after a mistake it is restored where it runs; in the end it is forgotten");
     swarmer(&cluster, "volume restore shop_db --yes")?;
     shop.runs_on("w2")?;
     ensure!(shop.setbacks()? == [copied + 1; 2], "{:?}", shop.setbacks());
@@ -192,14 +192,14 @@ fn v3_copies_that_fail_are_told_and_harm_nothing() -> Result<()> {
     ) {
         return Ok(());
     }
-    let story = Story::of("copies go to S3, and things go wrong");
+    let phases = Phases::of("copies go to S3, and things go wrong");
     let cluster = start(1, 2)?;
     let shop = shop_on_w1(&cluster)?;
     wrong_repositories_are_told(&cluster)?;
     let s3 = copy_to_s3(&cluster)?;
     let good = about(&cluster, "shop_db")?["newest"].clone();
 
-    story.phase("the home's agent is killed while the container is paused");
+    phases.phase("the home's agent is killed while the container is paused");
     let agent = cluster.node("w1").pid()?;
     let mut killer = cluster.node("w1").command("sh");
     let script = format!("docker events --since 1s -f event=pause | (read one; kill -9 {agent})");
@@ -228,7 +228,7 @@ fn v3_copies_that_fail_are_told_and_harm_nothing() -> Result<()> {
     shop.is_whole_on("w1")?;
     wait_whole(&cluster)?;
 
-    story.phase("the home is cut off, and returns in the middle of a restore");
+    phases.phase("the home is cut off, and returns in the middle of a restore");
     cluster.net().isolate("w1")?;
     status_says(
         &cluster,
@@ -256,7 +256,7 @@ fn v3_copies_that_fail_are_told_and_harm_nothing() -> Result<()> {
         restore.log_end(5)
     );
     shop.is_whole_on("w1")?;
-    story.phase("the service is scaled up from 0 while a backup hangs");
+    phases.phase("the service is scaled up from 0 while a backup hangs");
     starts_during_a_backup(&cluster, &shop, &s3)
 }
 
@@ -300,7 +300,7 @@ fn v3_a_damaged_repository_is_repaired_and_the_backup_before_a_shrinkage_is_held
     if !is_possible(name, &[]) {
         return Ok(());
     }
-    let story = Story::of("a repository loses a pack, and a volume loses its content");
+    let phases = Phases::of("a repository loses a pack, and a volume loses its content");
     let cluster = start(1, 0)?;
     let on_s1 = |script: &str| sh(&cluster, "s1", script);
     let fill = format!(
@@ -319,14 +319,14 @@ fn v3_a_damaged_repository_is_repaired_and_the_backup_before_a_shrinkage_is_held
     is_refused(&cluster, wrong, "The new backup settings were not saved")?;
     ensure!(about(&cluster, "files")?["every"] == 0);
 
-    story.phase("a pack disappears, and the next backup stores its data again");
+    phases.phase("a pack disappears, and the next backup stores its data again");
     on_s1(&format!(
         "find {REPOSITORY}/data -type f -size +400k -delete"
     ))?;
     swarmer(&cluster, "volume backup files")?;
     status_says(&cluster, "was damaged and has been repaired")?;
 
-    story.phase("the volume is emptied, and the held backup restores it");
+    phases.phase("the volume is emptied, and the held backup restores it");
     on_s1(&format!("rm {FILES}/table"))?;
     swarmer(&cluster, "volume backup files")?;
     status_says(&cluster, "It went from 3 MB in 1 file to 0 kB in 0 files")?;
@@ -340,11 +340,11 @@ fn v3_a_damaged_repository_is_repaired_and_the_backup_before_a_shrinkage_is_held
     swarmer(&cluster, "volume release files --yes")?;
     ensure!(!swarmer(&cluster, "volume ls files")?.contains("held"));
 
-    story.phase("another cluster takes the repository over");
+    phases.phase("another cluster takes the repository over");
     let key = swarmer(&cluster, "volume key files")?;
     stops_after_a_takeover(&cluster, REPOSITORY, &key, "volume backup files")?;
 
-    story.phase("a volume with another key adopts the repository");
+    phases.phase("a volume with another key adopts the repository");
     super::adoption::adopt_and_restore(&cluster, REPOSITORY, &key)
 }
 

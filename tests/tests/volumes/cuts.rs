@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use harness::phases::Phases;
 use harness::process::Process;
-use harness::story::Story;
 use harness::{Cluster, swarm, wait};
 
 use super::postgres::{NEEDS, Postgres};
@@ -53,7 +53,7 @@ fn s5_a_database_loses_nothing_when_its_worker_is_cut_off() -> Result<()> {
         return Ok(());
     }
     let count = std::env::var("SWARMER_CUTS").map_or(Ok(50), |text| text.parse::<u64>())?;
-    let story = Story::of("a worker with PostgreSQL is cut off while an app on it writes");
+    let phases = Phases::of("a worker with PostgreSQL is cut off while an app on it writes");
     let cluster = start(1, 1)?;
     swarm::start_web(&cluster, "--replicas 2", SETTLES_WITHIN)?;
     let database = Postgres::start(&cluster, 1)?;
@@ -69,9 +69,9 @@ fn s5_a_database_loses_nothing_when_its_worker_is_cut_off() -> Result<()> {
         }
         let [least, most] = CUTS;
         let length = least + (most - least) * round / (count - 1).max(1);
-        story.phase(&format!("cut {} of {count}: {length} s", round + 1));
+        phases.phase(&format!("cut {} of {count}: {length} s", round + 1));
         cluster.net().isolate("w1")?;
-        wait::a_while("the worker is cut off", Duration::from_secs(length));
+        wait::sleep("the worker is cut off", Duration::from_secs(length));
         cluster.net().heal_all()?;
         settle_web(&cluster)?;
         eprintln!("    all {} rows are there", database.has_all()?);
@@ -94,7 +94,7 @@ fn s6_services_run_elsewhere_when_a_machine_loses_power() -> Result<()> {
     if !is_possible("s6_services_run_elsewhere_when_a_machine_loses_power", &[]) {
         return Ok(());
     }
-    let story = Story::of("a worker loses power, then the Swarm's leader");
+    let phases = Phases::of("a worker loses power, then the Swarm's leader");
     let cluster = start(3, 1)?;
     swarm::start_web(&cluster, "--replicas 4", SETTLES_WITHIN)?;
     for round in 0..6 {
@@ -125,7 +125,7 @@ fn s6_services_run_elsewhere_when_a_machine_loses_power() -> Result<()> {
             })
         });
         there?;
-        story.phase(&format!("without {victim}, all run after {took:.1?}"));
+        phases.phase(&format!("without {victim}, all run after {took:.1?}"));
         cluster.power_on(&victim)?;
     }
     settle_web(&cluster)

@@ -27,10 +27,10 @@ use serde_json::Value;
 /// For engines to start, join and run tasks, on two busy cores.
 const SETTLES_WITHIN: Duration = Duration::from_secs(180);
 
-pub(crate) fn is_possible(story: &str, more: &[Need]) -> bool {
+pub(crate) fn is_possible(test: &str, more: &[Need]) -> bool {
     let own = ["restic", "mkfs.xfs", "mkfs.ext4"].map(Need::Program);
     let disks = [Need::File("/dev/loop-control")];
-    needs::met(story, &[lab::ENGINE_NEEDS, &own, &disks, more].concat())
+    needs::met(test, &[lab::ENGINE_NEEDS, &own, &disks, more].concat())
 }
 
 /// Docker's disks are ext4, but for those of `s2` and `w2`, which are XFS.
@@ -88,18 +88,18 @@ fn docker(cluster: &Cluster, line: &str) -> Result<String> {
 }
 
 pub(crate) fn swarmer(cluster: &Cluster, line: &str) -> Result<String> {
-    let said = run(&mut server(cluster)?.swarmer_as_root(&words(line))?)?;
-    eprint!("$ swarmer {line}\n{said}");
-    Ok(said)
+    let output = run(&mut server(cluster)?.swarmer_as_root(&words(line))?)?;
+    eprint!("$ swarmer {line}\n{output}");
+    Ok(output)
 }
 
 fn is_refused(cluster: &Cluster, line: &str, why: &str) -> Result<()> {
     let ended = output(&mut server(cluster)?.swarmer_as_root(&words(line))?)?;
-    let said = printed(&ended);
-    eprint!("$ swarmer {line}\n{said}");
+    let text = printed(&ended);
+    eprint!("$ swarmer {line}\n{text}");
     ensure!(
-        ended.status.code() == Some(1) && said.contains(why),
-        "{line}: {said}"
+        ended.status.code() == Some(1) && text.contains(why),
+        "{line}: {text}"
     );
     Ok(())
 }

@@ -1,8 +1,8 @@
 //! A service's volumes move with it.
 
 use anyhow::{Result, ensure};
+use harness::phases::Phases;
 use harness::process::Process;
-use harness::story::Story;
 use harness::{Cluster, wait};
 
 use super::shop::Shop;
@@ -21,7 +21,7 @@ fn v2_a_service_s_data_moves_with_it() -> Result<()> {
     if !is_possible("v2_a_service_s_data_moves_with_it", &[]) {
         return Ok(());
     }
-    let story = Story::of("a service that was bound to its host is pinned, and moves");
+    let phases = Phases::of("a service that was bound to its host is pinned, and moves");
     let cluster = start(1, 2)?;
     let shop = Shop::deploy(&cluster, "node.hostname == w1", "")?;
     let moved_to = |node: &str| {
@@ -32,7 +32,7 @@ fn v2_a_service_s_data_moves_with_it() -> Result<()> {
     swarmer(&cluster, &format!("deploy --pin {}", shop.file))?;
     moved_to("w1")?;
 
-    story.phase("from ext4 to XFS, by hand; nothing starts on the old folder");
+    phases.phase("from ext4 to XFS, by hand; nothing starts on the old folder");
     swarmer(&cluster, "volume move shop_db w2")?;
     moved_to("w2")?;
     sh(
@@ -45,7 +45,7 @@ fn v2_a_service_s_data_moves_with_it() -> Result<()> {
     swarmer(&cluster, &format!("deploy {}", shop.file))?;
     status_says(&cluster, "health healthy")?;
 
-    story.phase("back, from a paused node");
+    phases.phase("back, from a paused node");
     docker(&cluster, "node update --availability pause w2")?;
     swarmer(&cluster, "volume move shop_db w1")?;
     moved_to("w1")?;
@@ -56,11 +56,11 @@ fn v2_a_service_s_data_moves_with_it() -> Result<()> {
     )?;
     is_refused(&cluster, "volume move shop w2", "no pinned volume")?;
 
-    story.phase("its node is drained");
+    phases.phase("its node is drained");
     docker(&cluster, "node update --availability drain w1")?;
     moved_to("s1")?;
 
-    story.phase("its node leaves, but only when another can take it");
+    phases.phase("its node leaves, but only when another can take it");
     docker(&cluster, "node update --availability active w2")?;
     swarmer(&cluster, "volume move shop_db w2")?;
     docker(&cluster, "node update --availability pause s1")?;
@@ -77,14 +77,14 @@ fn v2_a_service_s_data_moves_with_it() -> Result<()> {
     })?;
     moved_to("w2")?;
     docker(&cluster, "node update --availability active w1")?;
-    let said = leave(&cluster, "w2")?;
+    let output = leave(&cluster, "w2")?;
     ensure!(
-        said.contains("Volume shop_db moves to another node first"),
-        "{said}"
+        output.contains("Volume shop_db moves to another node first"),
+        "{output}"
     );
     cluster.node("w2").exit(SETTLES_WITHIN)?;
     moved_to("w1")?;
-    story.phase("its stack is removed, then its volume; it is deployed again");
+    phases.phase("its stack is removed, then its volume; it is deployed again");
     nothing_starts_after_a_prune(&cluster, &shop)
 }
 
@@ -125,13 +125,13 @@ fn v2_a_move_that_breaks_off_loses_nothing() -> Result<()> {
     if !is_possible("v2_a_move_that_breaks_off_loses_nothing", &[]) {
         return Ok(());
     }
-    let story = Story::of("agents are killed while a service stops for its move");
+    let phases = Phases::of("agents are killed while a service stops for its move");
     let cluster = start(1, 2)?;
     let shop = Shop::deploy(&cluster, "node.role == worker", "--pin")?;
     swarmer(&cluster, "volume move shop_db w1")?;
     shop.is_whole_on("w1")?;
 
-    story.phase("the other disk is full");
+    phases.phase("the other disk is full");
     let fill =
         "cd /var/lib/docker; fallocate -l $(($(df --output=avail . | tail -1) - 100000))K full";
     sh(&cluster, "w2", fill)?;
@@ -150,7 +150,7 @@ fn v2_a_move_that_breaks_off_loses_nothing() -> Result<()> {
     )?;
 
     for (victim, end) in [("w2", "w1"), ("w1", "w1"), ("s1", "w2")] {
-        story.phase(&format!("the agent of {victim} is killed"));
+        phases.phase(&format!("the agent of {victim} is killed"));
         shop.set_slow(true)?;
         let command = cluster
             .node("s1")
@@ -162,7 +162,7 @@ fn v2_a_move_that_breaks_off_loses_nothing() -> Result<()> {
         })?;
         cluster.node(victim).kill()?;
         cluster.node(victim).start()?;
-        wait::a_while(
+        wait::sleep(
             "longer than Swarm's restart delay",
             std::time::Duration::from_secs(8),
         );
@@ -184,8 +184,8 @@ fn v1_a_revived_swarm_starts_nothing_on_an_empty_volume() -> Result<()> {
     if !is_possible("v1_a_revived_swarm_starts_nothing_on_an_empty_volume", &[]) {
         return Ok(());
     }
-    let story =
-        Story::of("the Swarm is revived on another machine, as the node that had the label");
+    let phases =
+        Phases::of("the Swarm is revived on another machine, as the node that had the label");
     let cluster = start(3, 0)?;
     let shop = Shop::deploy(&cluster, "node.platform.os == linux", "--pin")?;
     let leader = harness::swarm::leader(cluster.node("s1"))?;
@@ -211,7 +211,7 @@ fn v1_a_revived_swarm_starts_nothing_on_an_empty_volume() -> Result<()> {
         ensure!(labelled(&cluster)?.is_empty());
         Ok(())
     })?;
-    story.phase("the home is back");
+    phases.phase("the home is back");
     cluster.power_on(&leader)?;
     shop.is_whole_on(&leader)
 }
@@ -241,7 +241,7 @@ fn v2_a_move_succeeds_only_if_the_task_runs_on_the_new_node() -> Result<()> {
     ) {
         return Ok(());
     }
-    let story = Story::of("the new node lacks the image, then a host path");
+    let phases = Phases::of("the new node lacks the image, then a host path");
     let cluster = start(1, 1)?;
     let host = "/var/lib/docker/settings";
     let prepare = format!(
@@ -269,7 +269,7 @@ fn v2_a_move_succeeds_only_if_the_task_runs_on_the_new_node() -> Result<()> {
     )?;
     is_refused(&cluster, "volume move data s1", "does not exist on node s1")?;
 
-    story.phase("the task fails there without writing, and the volume moves back");
+    phases.phase("the task fails there without writing, and the volume moves back");
     sh(
         &cluster,
         "s1",
@@ -279,7 +279,7 @@ fn v2_a_move_succeeds_only_if_the_task_runs_on_the_new_node() -> Result<()> {
     runs_on("w1", "first")?;
     sh(&cluster, "s1", &format!("test ! -e {DATA}"))?;
 
-    story.phase("the task writes before it fails, and the volume stays");
+    phases.phase("the task writes before it fails, and the volume stays");
     sh(
         &cluster,
         "s1",

@@ -1,8 +1,8 @@
 //! The figures of docs/benchmarks.md, with PostgreSQL under 50 writes a second. Only `make soak` runs them.
 
 use anyhow::{Context, Result, ensure};
+use harness::phases::Phases;
 use harness::process::run;
-use harness::story::Story;
 use harness::{Cluster, wait};
 
 use super::postgres::{NEEDS, Postgres};
@@ -44,7 +44,7 @@ fn v2_a_gigabyte_is_moved_copied_and_restored() -> Result<()> {
     if !is_possible("v2_a_gigabyte_is_moved_copied_and_restored", NEEDS) {
         return Ok(());
     }
-    let story = Story::of("a PostgreSQL of 1 GB moves between ext4 and XFS, and loses its node");
+    let phases = Phases::of("a PostgreSQL of 1 GB moves between ext4 and XFS, and loses its node");
     let cluster = start(1, 2)?;
     let database = Postgres::start(&cluster, GIGABYTE)?;
     swarmer(&cluster, "volume backup data --every off")?;
@@ -59,7 +59,7 @@ fn v2_a_gigabyte_is_moved_copied_and_restored() -> Result<()> {
             .windows(2)
             .map(|pair| pair[1] - pair[0])
             .fold(0.0, f64::max);
-        story.phase(&format!(
+        phases.phase(&format!(
             "moved in {took:.1?}, away for {away:.1} s, with all {rows} rows"
         ));
     }
@@ -73,7 +73,7 @@ fn v2_a_gigabyte_is_moved_copied_and_restored() -> Result<()> {
         database.rows()
     });
     ensure!(there? >= rows);
-    story.phase(&format!("restored, and answering after {took:.1?}"));
+    phases.phase(&format!("restored, and answering after {took:.1?}"));
     Ok(())
 }
 
@@ -83,7 +83,7 @@ fn v3_all_copies_under_load_are_whole() -> Result<()> {
     if !is_possible("v3_all_copies_under_load_are_whole", NEEDS) {
         return Ok(());
     }
-    let _story = Story::of("a PostgreSQL is copied 200 times");
+    let _phases = Phases::of("a PostgreSQL is copied 200 times");
     let cluster = start(1, 1)?;
     let database = Postgres::start(&cluster, 1)?;
     swarmer(&cluster, "volume move data w1")?;
@@ -97,7 +97,7 @@ fn v2_a_database_and_its_copies_outlive_all_machines() -> Result<()> {
     if !is_possible("v2_a_database_and_its_copies_outlive_all_machines", NEEDS) {
         return Ok(());
     }
-    let story = Story::of("each machine leaves with the database on it, and is replaced");
+    let phases = Phases::of("each machine leaves with the database on it, and is replaced");
     let cluster = start(3, 1)?;
     let database = Postgres::start(&cluster, 1)?;
     let _app = database.app(cluster.net().command("sh"))?;
@@ -115,7 +115,7 @@ fn v2_a_database_and_its_copies_outlive_all_machines() -> Result<()> {
         wait_whole(&cluster)?;
         status_says(&cluster, "health healthy")?;
         let (rows, home) = (database.has_all()?, home(&cluster, "data")?);
-        story.phase(&format!("{name} is new; all {rows} rows are on {home}"));
+        phases.phase(&format!("{name} is new; all {rows} rows are on {home}"));
     }
     run(plain_restic(&cluster, "data", cluster.token())?.args(["check", "--read-data"]))?;
     copy_and_check(&cluster, &database, 1)

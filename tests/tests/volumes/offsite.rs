@@ -2,7 +2,7 @@
 
 use anyhow::{Result, ensure};
 use harness::Cluster;
-use harness::story::Story;
+use harness::phases::Phases;
 
 use super::{docker, is_possible, is_refused, sh, start, status_says, swarmer, until};
 
@@ -42,7 +42,7 @@ fn the_off_site_backup_is_repaired_expires_and_stops_after_a_takeover() -> Resul
     if !is_possible(name, &[]) {
         return Ok(());
     }
-    let story = Story::of("an off-site repository is damaged, and later taken over");
+    let phases = Phases::of("an off-site repository is damaged, and later taken over");
     let cluster = start(1, 0)?;
     let fill = "docker volume create files; cd /var/lib/docker/volumes/files/_data; \
         head -c 3M /dev/urandom > table; echo first > orders";
@@ -57,14 +57,14 @@ fn the_off_site_backup_is_repaired_expires_and_stops_after_a_takeover() -> Resul
     is_refused(&cluster, "backup to /mnt/share", "was not saved")?;
     ensure!(swarmer(&cluster, "backup ls")?.contains("no off-site backup"));
 
-    story.phase("plain restic opens the backup with the printed key");
+    phases.phase("plain restic opens the backup with the printed key");
     let printed = swarmer(&cluster, &format!("backup to {REPOSITORY}"))?;
     let key = swarmer(&cluster, "backup key")?;
     ensure!(printed.contains(key.trim()));
     let restic = |words| restic(&cluster, REPOSITORY, &key, words);
     ensure!(restic("dump latest --host swarmer /data/orders")?.trim() == "first");
 
-    story.phase("a pack disappears, and the next backup stores its data again");
+    phases.phase("a pack disappears, and the next backup stores its data again");
     let delete = format!("find {REPOSITORY}/data -type f -size +2M -delete");
     sh(&cluster, "s1", &delete)?;
     is_refused(&cluster, "backup verify", "the repository is damaged")?;
@@ -72,7 +72,7 @@ fn the_off_site_backup_is_repaired_expires_and_stops_after_a_takeover() -> Resul
     ensure!(swarmer(&cluster, "backup verify")?.contains("volume files: 3 MB"));
     status_says(&cluster, "was damaged and has been repaired")?;
 
-    story.phase("old backups expire together with their volume snapshots");
+    phases.phase("old backups expire together with their volume snapshots");
     for _ in 0..5 {
         swarmer(&cluster, "backup now")?;
     }
@@ -83,6 +83,6 @@ fn the_off_site_backup_is_repaired_expires_and_stops_after_a_takeover() -> Resul
     let snapshots = restic("snapshots --json --host swarmer")?;
     ensure!(snapshots.matches("\"short_id\"").count() == kept);
 
-    story.phase("another cluster takes the repository over");
+    phases.phase("another cluster takes the repository over");
     stops_after_a_takeover(&cluster, REPOSITORY, &key, "backup now")
 }

@@ -9,8 +9,8 @@ use std::path::PathBuf;
 use anyhow::{Context, Result, ensure};
 use harness::Cluster;
 use harness::faults::Faults;
+use harness::phases::Phases;
 use harness::process::{output, printed};
-use harness::story::Story;
 
 use super::postgres::{DATABASE, NEEDS};
 use super::rows::Rows;
@@ -335,7 +335,7 @@ fn v1_a_database_keeps_its_rows_through_an_operator_s_actions() -> Result<()> {
         return Ok(());
     }
     let count = std::env::var("SWARMER_ACTIONS").map_or(Ok(60), |text| text.parse())?;
-    let story = Story::of("an operator works on a PostgreSQL database while rows are written");
+    let phases = Phases::of("an operator works on a PostgreSQL database while rows are written");
     let mut random = Faults::from_environment();
     let rounds = std::iter::repeat_with(|| random.shuffled(ROUND.to_vec()));
     let actions: Vec<Action> = rounds.flatten().take(count).collect();
@@ -354,7 +354,7 @@ fn v1_a_database_keeps_its_rows_through_an_operator_s_actions() -> Result<()> {
     let mut set_aside = 0;
     for (index, action) in actions.into_iter().enumerate() {
         operator.number += 1;
-        story.phase(&format!("action {} of {count}: {action:?}", index + 1));
+        phases.phase(&format!("action {} of {count}: {action:?}", index + 1));
         operator.act(action, &rows)?;
         operator.settle()?;
         let missing = rows.check()?;
@@ -365,7 +365,7 @@ fn v1_a_database_keeps_its_rows_through_an_operator_s_actions() -> Result<()> {
         }
     }
     let kept = rows.in_database()?.len();
-    story.phase(&format!(
+    phases.phase(&format!(
         "{kept} rows are in the volume, and {set_aside} were set aside and reported"
     ));
     Ok(())

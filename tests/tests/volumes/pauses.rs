@@ -4,8 +4,8 @@ use std::fs;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use harness::phases::Phases;
 use harness::process::Process;
-use harness::story::Story;
 use harness::{Cluster, wait};
 
 use super::{SETTLES_WITHIN, about, docker, is_possible, is_refused, sh, start, swarmer, until};
@@ -54,7 +54,7 @@ fn a_pause_happens_only_when_needed_and_does_no_harm() -> Result<()> {
     if !is_possible("a_pause_happens_only_when_needed_and_does_no_harm", &[]) {
         return Ok(());
     }
-    let story = Story::of("an unchanged volume is backed up without a pause");
+    let phases = Phases::of("an unchanged volume is backed up without a pause");
     let cluster = start(1, 1)?;
     // The check is one word, because flags are split at white space.
     start_service(
@@ -63,7 +63,7 @@ fn a_pause_happens_only_when_needed_and_does_no_harm() -> Result<()> {
     )?;
     sh(&cluster, "w1", &format!("mkdir {DATA}/up"))?;
     let first = container(&cluster)?;
-    wait::a_while(
+    wait::sleep(
         "timestamps are trusted after a second",
         Duration::from_millis(1200),
     );
@@ -72,7 +72,7 @@ fn a_pause_happens_only_when_needed_and_does_no_harm() -> Result<()> {
         format!("docker events --since 10m --until 0s -f container={first} -f event=pause | wc -l");
     ensure!(sh(&cluster, "w1", &count)?.trim() == "0");
 
-    story.phase("the container hangs just before a pause, and is replaced");
+    phases.phase("the container hangs just before a pause, and is replaced");
     let busy = format!("cd {DATA}; fallocate -l 128M big; while :; do touch big; sleep 0.05; done");
     let _writer = in_background(&cluster, "writer", &busy)?;
     sh(&cluster, "w1", &format!("rmdir {DATA}/up"))?;
@@ -90,7 +90,7 @@ fn a_pause_happens_only_when_needed_and_does_no_harm() -> Result<()> {
     );
     sh(&cluster, "w1", &format!("mkdir {DATA}/up"))?;
 
-    story.phase("the agent is stopped during a pause");
+    phases.phase("the agent is stopped during a pause");
     let agent = cluster.node("w1").pid()?;
     let stop = format!("docker events --since 1s -f event=pause | (read one; kill {agent})");
     let _stopper = in_background(&cluster, "stopper", &stop)?;
@@ -112,7 +112,7 @@ fn the_pause_for_many_files_is_about_as_long_as_find() -> Result<()> {
     if !is_possible("the_pause_for_many_files_is_about_as_long_as_find", &[]) {
         return Ok(());
     }
-    let story = Story::of("a volume has up to 200,000 files, of which three keep changing");
+    let phases = Phases::of("a volume has up to 200,000 files, of which three keep changing");
     let cluster = start(1, 1)?;
     start_service(&cluster, "")?;
     let busy =
@@ -135,7 +135,7 @@ fn the_pause_for_many_files_is_about_as_long_as_find() -> Result<()> {
         pauses.sort_unstable();
         finds.sort_unstable();
         ratio = pauses[1].div_duration_f64(finds[1]);
-        story.phase(&format!(
+        phases.phase(&format!(
             "{} files: pauses {pauses:.0?}, find {finds:.0?}, ratio of the medians {ratio:.2}; peak memory {} MB on the owner, {} MB on the server",
             last * 200,
             peak_megabytes(&cluster, "w1")?,

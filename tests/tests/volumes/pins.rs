@@ -5,8 +5,8 @@ use std::time::Instant;
 
 use anyhow::{Result, ensure};
 use harness::Cluster;
+use harness::phases::Phases;
 use harness::process::{output, printed};
-use harness::story::Story;
 
 use super::{docker, is_possible, is_refused, sh, start, status_says, swarmer, until};
 
@@ -92,7 +92,7 @@ fn v1_a_pin_survives_files_and_commands_that_lack_it() -> Result<()> {
     if !is_possible("v1_a_pin_survives_files_and_commands_that_lack_it", &[]) {
         return Ok(());
     }
-    let story = Story::of("a running database is pinned without a restart");
+    let phases = Phases::of("a running database is pinned without a restart");
     let cluster = start(1, 1)?;
     let file = cluster.folder().join("app.yml");
     fs::write(&file, COMPOSE)?;
@@ -112,7 +112,7 @@ fn v1_a_pin_survives_files_and_commands_that_lack_it() -> Result<()> {
     ensure!(!plan.contains("constraints"), "{plan}");
     has_started(&cluster, 1)?;
 
-    story.phase("plain Docker drops the constraint and sends the task to another node");
+    phases.phase("plain Docker drops the constraint and sends the task to another node");
     let update = |change: &str| {
         sh(
             &cluster,
@@ -139,10 +139,10 @@ fn v1_a_pin_survives_files_and_commands_that_lack_it() -> Result<()> {
     swarmer(&cluster, "volume pin app_db")?;
     status_says(&cluster, "health healthy")?;
 
-    story.phase("plain Docker deploys the file under another name");
+    phases.phase("plain Docker deploys the file under another name");
     stops_a_renamed_stack(&cluster)?;
 
-    story.phase("it is unpinned and pinned again, and keeps its task and its key");
+    phases.phase("it is unpinned and pinned again, and keeps its task and its key");
     wait_for_placeholder(&cluster, true)?;
     swarmer(&cluster, "volume unpin app_db --yes")?;
     wait_for_placeholder(&cluster, false)?;
@@ -151,6 +151,6 @@ fn v1_a_pin_survives_files_and_commands_that_lack_it() -> Result<()> {
     ensure!(has_pin(&cluster)? && swarmer(&cluster, "volume key app_db")? == key);
     has_started(&cluster, 2)?;
 
-    story.phase("the first deploy and status name data in an image's VOLUME");
+    phases.phase("the first deploy and status name data in an image's VOLUME");
     names_anonymous_volumes(&cluster)
 }

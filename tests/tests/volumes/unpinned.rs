@@ -7,8 +7,8 @@ use anyhow::{Result, ensure};
 use harness::Cluster;
 use harness::lab::{self, Lab};
 use harness::needs;
+use harness::phases::Phases;
 use harness::process::{output, printed};
-use harness::story::Story;
 
 /// For engines to start, join and run tasks, on two busy cores.
 const SETTLES_WITHIN: Duration = Duration::from_secs(120);
@@ -42,7 +42,7 @@ fn data_that_stays_behind_is_named() -> Result<()> {
     if !needs::met("data_that_stays_behind_is_named", lab::ENGINE_NEEDS) {
         return Ok(());
     }
-    let story = Story::of("a database moves to another machine, and its data does not");
+    let phases = Phases::of("a database moves to another machine, and its data does not");
     let lab = Arc::new(Lab::new()?);
     let cluster = Cluster::of(1).workers(2).in_lab(&lab).docker().start()?;
     status_says(&cluster, "health    healthy", "FAILING")?;
@@ -60,7 +60,7 @@ fn data_that_stays_behind_is_named() -> Result<()> {
     ]);
     cluster.engine("s1").docker(&create)?;
 
-    story.phase("another worker could run it, so status warns");
+    phases.phase("another worker could run it, so status warns");
     status_says(&cluster, "the data of db is on one machine only", "FAILING")?;
     let (first, second) = match runs_on(&cluster)? {
         "w1" => ("w1", "w2"),
@@ -72,7 +72,8 @@ fn data_that_stays_behind_is_named() -> Result<()> {
         "{asked}"
     );
 
-    story.phase("its worker is drained for a moment: it starts on the other one, without its data");
+    phases
+        .phase("its worker is drained for a moment: it starts on the other one, without its data");
     let update = |availability: &str| {
         let update = ["node", "update", "--availability", availability, first];
         cluster.engine("s1").docker(&update).map(drop)
@@ -86,7 +87,7 @@ fn data_that_stays_behind_is_named() -> Result<()> {
     let problem = format!("db runs on {second} without its data");
     let text = status_says(&cluster, &problem, "one machine only")?;
 
-    story.phase("it does what status says next: db has its data again");
+    phases.phase("it does what status says next: db has its data again");
     let next = text
         .split('`')
         .find(|part| part.starts_with("docker service update"));

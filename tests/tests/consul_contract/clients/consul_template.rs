@@ -5,7 +5,7 @@ use std::fs;
 use anyhow::{Result, ensure};
 use harness::binary;
 use harness::needs::{self, Need};
-use harness::process::{self, Process, mortal};
+use harness::process::{self, Process, child_command};
 
 use crate::consul_contract::api::{SOON, cluster, put, worker};
 
@@ -26,7 +26,7 @@ fn row_24_consul_template_renders_again_after_each_change() -> Result<()> {
     fs::write(folder.join("in"), TEMPLATE)?;
     // Two that share the work, as on many nodes: one of them holds a lock and reads for both.
     let start = |out: &str| {
-        let mut command = mortal(binary::target_directory()?.join(CONSUL_TEMPLATE));
+        let mut command = child_command(binary::target_directory()?.join(CONSUL_TEMPLATE));
         command.arg(format!("-consul-addr={}", worker().http_address()));
         command.args(["-dedup", "-template", &format!("in:{out}")]);
         command.current_dir(&folder);

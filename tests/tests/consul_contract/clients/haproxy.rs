@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 use harness::http::Connection;
 use harness::needs::{self, Need};
 use harness::place::Place;
-use harness::process::{Process, mortal};
+use harness::process::{Process, child_command};
 
 use crate::consul_contract::api::{SOON, cluster, put, worker};
 
@@ -53,7 +53,7 @@ fn row_24_haproxy_sends_requests_to_healthy_instances() -> Result<()> {
     let instances = [("one", one), ("two", two)];
     let file = cluster().folder().join("haproxy.cfg");
     std::fs::write(&file, config(balancer, &instances))?;
-    let mut command = mortal("haproxy");
+    let mut command = child_command("haproxy");
     command.arg("-db").arg("-f").arg(&file);
     let haproxy = Process::spawn("haproxy", command, &file.with_extension("log"))?;
 

@@ -14,7 +14,7 @@ use std::process::Command;
 
 use anyhow::{Result, ensure};
 use harness::needs::{self, Need};
-use harness::process::{self, Process, mortal};
+use harness::process::{self, Process, child_command};
 use harness::{binary, wait};
 
 use crate::consul_contract::api::{SOON, cluster, worker};
@@ -23,7 +23,7 @@ use crate::consul_contract::api::{SOON, cluster, worker};
 pub const CONSUL: &str = "consul/consul";
 
 fn consul(line: &str) -> Result<Command> {
-    let mut command = mortal(binary::target_directory()?.join(CONSUL));
+    let mut command = child_command(binary::target_directory()?.join(CONSUL));
     command.env("CONSUL_HTTP_ADDR", worker().http_address().to_string());
     command.args(line.split(' '));
     Ok(command)
@@ -102,7 +102,7 @@ fn excluded() -> Result<()> {
     drop(holder);
 
     let log = cluster().folder().join("row24-ours.log");
-    let mut command = mortal(binary::swarmer()?);
+    let mut command = child_command(binary::swarmer()?);
     command.env("SWARMER_HTTP", worker().http_address().to_string());
     command.args(["lock", "row24/other", "echo holding; sleep 600"]);
     let _holder = Process::spawn("swarmer lock", command, &log)?;
@@ -125,7 +125,7 @@ fn shared() -> Result<()> {
     let theirs = Process::spawn("consul lock -n", command, &log("theirs"))?;
     holds(&log("theirs"))?;
     ensure!(third()?, "the second place is not free");
-    let mut command = mortal(binary::swarmer()?);
+    let mut command = child_command(binary::swarmer()?);
     command.env("SWARMER_HTTP", worker().http_address().to_string());
     command.args(["lock", "-n=2", "row24/two", "echo holding; sleep 600"]);
     let _ours = Process::spawn("swarmer lock -n", command, &log("ours"))?;
@@ -179,7 +179,7 @@ resource "terraform_data" "slow" {{
         ),
     )?;
     let terraform = |line: &str| {
-        let mut command = mortal("terraform");
+        let mut command = child_command("terraform");
         command.env("CHECKPOINT_DISABLE", "1").current_dir(&folder);
         command
             .args(line.split(' '))

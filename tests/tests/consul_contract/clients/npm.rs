@@ -18,7 +18,7 @@ fn row_24_npm_s_consul() -> Result<()> {
         return Ok(());
     }
     let address = worker().http_address();
-    let mut node = process::mortal("node");
+    let mut node = process::child_command("node");
     node.env("NODE_PATH", binary::target_directory()?.join(MODULES));
     node.args(["-e", PROGRAM, &address.ip().to_string()]);
     eprintln!("{}", process::run(node.arg(address.port().to_string()))?);

@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use harness::needs::{self, Need};
-use harness::process::{self, Process, mortal};
+use harness::phases::Phases;
+use harness::process::{self, Process, child_command};
 use harness::scratch::Scratch;
-use harness::story::Story;
 use harness::{Cluster, Node, wait};
 
 /// Creating a database and copying it, on two busy cores.
@@ -41,7 +41,7 @@ impl Database {
         let file = folder.join(format!("{name}.yml"));
         fs::write(&file, config(&name, address, node, &own)?)?;
         // With its processes in a namespace, all of them die at once.
-        let mut command = mortal("unshare");
+        let mut command = child_command("unshare");
         command.args(["--pid", "--mount-proc", "--fork", "--kill-child"]);
         command.args(["setpriv", "--reuid=postgres", "--regid=postgres"]);
         command.args(["--init-groups", "patroni"]).arg(&file);
@@ -56,7 +56,7 @@ impl Database {
     }
 
     fn sql(&self, line: &str) -> Result<String> {
-        let mut psql = mortal("psql");
+        let mut psql = child_command("psql");
         psql.args(["-U", "postgres", "-h", &self.address.to_string()]);
         process::run(psql.args(["-At", "-c", line]))
     }
@@ -102,7 +102,7 @@ fn row_24_patroni_fails_over_and_dns_follows() -> Result<()> {
     if !needs::met("row_24_patroni", &[&needs[..], &[Need::Root]].concat()) {
         return Ok(());
     }
-    let story = Story::of("Patroni fails over, and DNS follows");
+    let phases = Phases::of("Patroni fails over, and DNS follows");
     let cluster = Cluster::of(3).workers(2).start()?;
     let folder = Scratch::new("patroni")?;
     // For the user `postgres`.
@@ -128,20 +128,20 @@ fn row_24_patroni_fails_over_and_dns_follows() -> Result<()> {
     databases.sort_by_key(|one| one.address != first);
     let [old, new] = &mut databases;
     old.sql("CREATE TABLE kept AS SELECT 24 AS number")?;
-    wait::for_fact("the replica has the row", ROUNDS, || {
+    wait::until("the replica has the row", ROUNDS, || {
         ensure!(new.sql("SELECT number FROM kept")? == "24\n", "another");
         Ok(())
     })?;
 
-    story.phase("the servers elect another leader: the database stays where it is");
+    phases.phase("the servers elect another leader: the database stays where it is");
     cluster.leader()?.kill()?;
-    wait::that_it_stays("the old primary takes writes", ROUNDS, || {
+    wait::holds_for("the old primary takes writes", ROUNDS, || {
         old.sql("UPDATE kept SET number = number").map(drop)
     })?;
     let log = old.machine.log_end(usize::MAX);
     ensure!(!log.contains("demot"), "{log}");
 
-    story.phase(&format!("the machine of the primary, {}, dies", old.name));
+    phases.phase(&format!("the machine of the primary, {}, dies", old.name));
     old.machine.kill_group()?;
     let node = cluster.node(&new.name);
     let took_over = cluster.wait("DNS has the new primary", FAILS_OVER_WITHIN, || {
@@ -151,7 +151,7 @@ fn row_24_patroni_fails_over_and_dns_follows() -> Result<()> {
     });
     took_over.with_context(|| new.machine.log_end(30))?;
     new.sql("UPDATE kept SET number = number + 1")?;
-    story.phase("the other takes writes");
+    phases.phase("the other takes writes");
     ensure!(new.sql("SELECT number FROM kept")? == "25\n", "a lost row");
     Ok(())
 }

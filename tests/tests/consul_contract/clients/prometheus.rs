@@ -10,7 +10,7 @@ use harness::cluster::{derive_token, new_token};
 use harness::http::Connection;
 use harness::needs::{self, Need};
 use harness::place::Place;
-use harness::process::{self, Process, mortal};
+use harness::process::{self, Process, child_command};
 use harness::{Node, Role, binary};
 use serde_json::Value;
 
@@ -94,7 +94,7 @@ fn row_24_every_agent_serves_metrics_for_a_token() -> Result<()> {
     let foreign_token = derive_token(&new_token()?, Role::Worker)?;
     let scrape = |node: &Node, token: &str| {
         let port = node.settings().ports.https;
-        let mut curl = mortal("curl");
+        let mut curl = child_command("curl");
         curl.args(["-sS", "--cacert"]).arg(&ca);
         curl.args(["-H", &format!("Authorization: Bearer {token}")]);
         curl.arg(format!("https://{}:{port}/metrics", node.address()));
@@ -120,7 +120,7 @@ fn row_24_prometheus_scrapes_what_is_in_the_catalog() -> Result<()> {
     }
     let folder = cluster().folder().join("prometheus");
     let address = SocketAddr::new(cluster().free_address(9), 9090);
-    let mut command = mortal(binary::target_directory()?.join(PROMETHEUS));
+    let mut command = child_command(binary::target_directory()?.join(PROMETHEUS));
     command.arg(format!("--config.file={}", config(&folder)?.display()));
     command.arg(format!(
         "--storage.tsdb.path={}",

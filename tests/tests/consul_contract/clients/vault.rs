@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use harness::binary;
 use harness::needs::{self, Need};
-use harness::process::{self, mortal};
+use harness::process::{self, child_command};
 
 use crate::consul_contract::api::worker;
 
@@ -24,7 +24,7 @@ fn row_24_vault_s_storage() -> Result<()> {
     if !needs::met("row_24_vault_s_storage", &[Need::Target(TESTS)]) {
         return Ok(());
     }
-    let mut tests = mortal(binary::target_directory()?.join(TESTS));
+    let mut tests = child_command(binary::target_directory()?.join(TESTS));
     tests.env("CONSUL_HTTP_ADDR", worker().http_address().to_string());
     tests.args(["-test.v", "-test.run", &format!("^({})$", OURS.join("|"))]);
     let printed = process::run(&mut tests)?;

@@ -4,12 +4,12 @@ use std::time::Instant;
 
 /// Prints a test's phases. They are shown when the test fails (or with `--nocapture`).
 #[derive(Debug)]
-pub struct Story {
+pub struct Phases {
     name: String,
     start: Instant,
 }
 
-impl Story {
+impl Phases {
     #[must_use]
     pub fn of(name: &str) -> Self {
         eprintln!("== {name}");
