@@ -12,7 +12,7 @@ SKIPPED := $(TARGET)/skipped.txt
 IMAGES := $(TARGET)/image
 ROUNDS ?= 1000
 # The integration tests of `make soak`. ONLY=kv_faults runs the tests whose names contain kv_faults.
-ONLY ?= kv_faults alerts:: alert_targets::the_output jobs::a_job_runs_once node_checks images::engines images::retries demo_docker::mishaps histories proxy::numbers up::shop up::example deploy_faults result_faults two_versions upgrade lose_power replacement volumes:: swarm_revival recovery:: hosts::later hosts::in_place patroni vault consul_template prometheus go_client conformance traefik
+ONLY ?= kv_faults alerts:: alert_targets::the_output jobs::a_job_runs_once node_checks images::engines images::retries demo_docker::mishaps histories proxy::numbers up::shop up::example deploy_faults result_faults two_versions upgrade lose_power replacement volumes:: swarm_recovery recovery:: hosts::lifecycle hosts::in_place patroni vault consul_template prometheus go_client conformance traefik
 # Those of them that start an old release. They run with 0.1.0, and again with 0.2.0.
 OLD = $(filter two_versions% upgrade%,$(ONLY))
 # The tests that `make soak` repeats with the newest Docker Engine.

@@ -165,7 +165,7 @@ in_module() {
 
 # The web app of the stories about the way in from outside: one static file.
 entry_app() {
-    source=$here/tests/tests/proxy/app.go
+    source=$here/tests/tests/docker/proxy/app.go
     program=$here/target/entry-app/app
     [ "$program" -nt "$source" ] ||
         made target/entry-app env CGO_ENABLED=0 GOFLAGS=-mod=mod go build -o "$program" "$source"
@@ -173,7 +173,7 @@ entry_app() {
 
 history_checker() {
     mkdir -p "$here/target/porcupine" &&
-        (cd "$here/target/porcupine" && rm -f go.mod && cp "$here/tests/tests/histories/check.go" . &&
+        (cd "$here/target/porcupine" && rm -f go.mod && cp "$here/tests/tests/cluster/histories/check.go" . &&
             go mod init check && go get github.com/anishathalye/porcupine@v1.0.3 && go vet && go build -o check)
 }
 

@@ -107,7 +107,7 @@ fn sorted(all: &[String], ignored: &[String], costs: &[Cost]) -> Vec<Test> {
             name: name.clone(),
             cost: *costs
                 .iter()
-                .find(|cost| name.starts_with(cost.name))
+                .find(|cost| name.contains(cost.name))
                 .unwrap_or(&USUAL),
         })
         .collect();

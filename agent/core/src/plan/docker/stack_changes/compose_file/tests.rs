@@ -37,7 +37,7 @@ fn stacks() -> Vec<PathBuf> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let examples = fs::read_dir(root.join("examples")).unwrap();
     let examples = examples.map(|entry| entry.unwrap().path().join("stack.yml"));
-    let others = fs::read_dir(root.join("tests/tests/stacks")).unwrap();
+    let others = fs::read_dir(root.join("tests/tests/docker/stacks")).unwrap();
     let others = others.map(|entry| entry.unwrap().path());
     let all = examples.chain(others);
     let all = all.filter(|path| path.extension().is_some_and(|end| end == "yml"));

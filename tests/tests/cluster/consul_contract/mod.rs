@@ -1,0 +1,13 @@
+//! The contract with Consul's clients: one test for each row of its checklist, through a worker's
+//! API and DNS. `row_04` is row 4.
+
+mod answers;
+mod api;
+mod blocking;
+mod catalog;
+mod checks;
+mod clients;
+mod dns;
+mod forms;
+mod kv;
+mod locks;

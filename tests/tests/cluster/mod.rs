@@ -1,0 +1,35 @@
+//! Clusters without Docker Engines. These tests need root or client programs, or are too slow for `make test`.
+
+mod alert_targets;
+mod alerts;
+mod attacks;
+mod audit_log;
+mod bad_input;
+mod bad_traffic;
+mod clients;
+mod confirmations;
+mod consul_cli;
+pub(crate) mod consul_contract;
+mod demo;
+mod discover_aws;
+mod discover_vsphere;
+mod disk;
+mod dns_serve;
+mod failure_speeds;
+mod go_client;
+mod histories;
+mod images;
+mod kv_faults;
+mod leave;
+mod node_console;
+mod odd_requests;
+pub(crate) mod old_data;
+mod registry_names;
+mod secrets;
+mod silent_servers;
+mod status;
+mod system_trust;
+mod terminated_machines;
+mod termination;
+mod trust;
+mod ui_read_only;

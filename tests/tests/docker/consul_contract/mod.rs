@@ -1,0 +1,3 @@
+//! The part of the Consul contract that needs Docker Engines.
+
+mod containers;

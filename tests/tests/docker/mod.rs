@@ -1,0 +1,31 @@
+//! Clusters whose nodes have Docker Engines, in network namespaces.
+
+mod attacks;
+mod consul_contract;
+mod demo_docker;
+mod docker_tls_port;
+mod examples;
+mod failing_services;
+mod jobs;
+mod lab;
+mod moving_in;
+mod new_address;
+mod node_checks;
+mod orderly_stops;
+pub(crate) mod proxy;
+pub(crate) mod recovery;
+mod registrator;
+mod release_0_2_0;
+mod replacement;
+mod restricted_tokens;
+mod servers_leave;
+mod silent_nodes;
+mod stacks;
+mod swarm;
+mod swarm_networks;
+pub(crate) mod swarm_recovery;
+mod two_versions;
+pub(crate) mod ui;
+pub(crate) mod up;
+pub(crate) mod upgrade;
+pub(crate) mod volumes;

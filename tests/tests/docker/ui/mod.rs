@@ -1,0 +1,286 @@
+//! The web page, in a real browser.
+
+mod pictures;
+
+use std::fs;
+use std::io::{BufRead as _, BufReader};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use harness::images::{self, Acknowledged, Client};
+use harness::lab::{self, Lab};
+use harness::needs::{self, Need};
+use harness::phases::Phases;
+use harness::process::{self, Process};
+use harness::scratch::Scratch;
+use harness::{Cluster, Node, binary, wait};
+
+const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/docker/ui/page.mjs");
+const PLAYWRIGHT: &str = "playwright/node_modules/playwright-core";
+pub(crate) const NEEDS: &[Need] = &[
+    Need::Program("node"),
+    Need::File("/usr/bin/chromium"),
+    Need::Target(PLAYWRIGHT),
+];
+const ACTS_WITHIN: Duration = Duration::from_secs(60);
+
+fn url(node: &Node) -> String {
+    format!("http://{}", node.http_address())
+}
+
+fn browser(act: &str, url: &str) -> Result<Command> {
+    let mut command = process::child_command("node");
+    command.arg(PAGE);
+    command.arg(binary::target_directory()?.join("playwright"));
+    command.args([act, url]);
+    Ok(command)
+}
+
+/// An operator with a browser on a lab's machine.
+pub(crate) struct Root<'c> {
+    server: &'c Node,
+    _page: Process,
+    address: String,
+}
+
+impl<'c> Root<'c> {
+    pub(crate) fn on(server: &'c Node) -> Result<Self> {
+        let socket = server.settings().data_dir.join("swarmer.sock");
+        let page = server.swarmer(&["ui", "--socket", &socket.to_string_lossy()])?;
+        let mut page = Process::spawn_piped("swarmer ui", page)?;
+        let output = page.child().stdout.take().context("no output")?;
+        let address = BufReader::new(output).lines().next().context("no line")??;
+        Ok(Self {
+            server,
+            _page: page,
+            address,
+        })
+    }
+
+    pub(crate) fn does(&self, act: &str, more: &[&str]) -> Result<()> {
+        let (url, key) = self.address.split_once("/ui/").context("no address")?;
+        let mut person = self.server.command("node");
+        person
+            .arg(PAGE)
+            .arg(binary::target_directory()?.join("playwright"));
+        process::run(person.args([act, url, key]).args(more)).map(drop)
+    }
+}
+
+fn uses(act: &str, node: &Node) -> Result<()> {
+    process::run(&mut browser(act, &url(node))?).map(drop)
+}
+
+/// A check's output and a service's name are foreign text.
+fn register(cluster: &Cluster) -> Result<()> {
+    let service = |node: &str, body: &str| {
+        let path = "/v1/agent/service/register";
+        cluster.node(node).http_put(path, body)?.ok().map(drop)
+    };
+    service("w1", r#"{"Name": "web", "Port": 80}"#)?;
+    // A new output is only shown at once if the status changes with it.
+    let failing = r#"{"Name": "web", "Port": 80, "Check": {"CheckID": "full", "TTL": "1h", "Status": "passing"}}"#;
+    service("s1", failing)?;
+    let fails = r#"{"Status": "critical", "Output": "no space left <b>"}"#;
+    let check = "/v1/agent/check/update/full";
+    cluster.node("s1").http_put(check, fails)?.ok()?;
+    service("w1", r#"{"Name": "<script>alert(1)</script>", "Port": 81}"#)
+}
+
+#[test]
+fn a_person_sees_what_is_wrong_and_edits_a_key() -> Result<()> {
+    if !needs::met("a_person_sees_what_is_wrong_and_edits_a_key", NEEDS) {
+        return Ok(());
+    }
+    let phases = Phases::of("a person sees what is wrong, and edits a key");
+    let cluster = Cluster::of(3).workers(1).start()?;
+    register(&cluster)?;
+    let worker = cluster.node("w1");
+    uses("overview", worker)?;
+    uses("keys", worker)?;
+    let saved = cluster.node("s2").kv_get("config/limits")?;
+    ensure!(saved.as_deref() == Some(b"mine"), "{saved:?}");
+    uses("create", worker)?;
+    uses("typed", worker)?;
+    uses("search", worker)?;
+    uses("applications", worker)?;
+
+    phases.phase("a page of another agent may not write here");
+    let mut foreign = browser("foreign", &url(worker))?;
+    process::run(foreign.arg(url(cluster.node("s1"))))?;
+    ensure!(cluster.node("s1").kv_get("foreign")?.is_none(), "it wrote");
+
+    phases.phase("two of three servers die while the page is open");
+    let mut open = Process::spawn_piped("browser", browser("lost", &url(worker))?)?;
+    let output = open.child().stdout.take().context("no output")?;
+    let mut lines = BufReader::new(output).lines();
+    ensure!(
+        lines.next().context("no line")?? == "open",
+        "it did not open"
+    );
+    cluster.node("s2").kill()?;
+    cluster.node("s3").kill()?;
+    let ended = open.exit(ACTS_WITHIN)?;
+    let rest: Vec<String> = lines.collect::<std::io::Result<_>>()?;
+    ensure!(ended.success(), "{}", rest.join("\n"));
+    Ok(())
+}
+
+#[test]
+fn every_page_fits_a_phone() -> Result<()> {
+    if !needs::met("every_page_fits_a_phone", NEEDS) {
+        return Ok(());
+    }
+    let cluster = Cluster::of(1).start()?;
+    uses("widths", cluster.node("s1"))
+}
+
+#[test]
+fn ten_thousand_instances_are_one_list() -> Result<()> {
+    if !needs::met("ten_thousand_instances_are_one_list", NEEDS) {
+        return Ok(());
+    }
+    let cluster = Cluster::of(1).start()?;
+    uses("many", cluster.node("s1"))
+}
+
+#[test]
+fn an_operator_removes_an_image_and_a_dead_node() -> Result<()> {
+    let test = "an_operator_removes_an_image_and_a_dead_node";
+    if !needs::met(test, &[NEEDS, images::NEEDS].concat()) {
+        return Ok(());
+    }
+    let phases = Phases::of("an operator removes an image and a dead node");
+    let cluster = Cluster::of(3).workers(1).registry().start()?;
+    let pushed = Acknowledged::default();
+    let pusher = Client::of(&cluster)?.push("app", [cluster.node("s1")], &pushed)?;
+    cluster.wait("an image is there", ACTS_WITHIN, || {
+        ensure!(pushed.count() > 0, "none yet");
+        Ok(())
+    })?;
+    drop(pusher);
+
+    phases.phase("from a machine that is no node, over TLS");
+    let mut page = Command::new(binary::swarmer()?);
+    page.arg("ui").arg(cluster.log_in()?);
+    let mut page = Process::spawn_piped("swarmer ui", page)?;
+    let output = page.child().stdout.take().context("no output")?;
+    let address = BufReader::new(output).lines().next().context("no line")??;
+    let (url, key) = address.split_once("/ui/").context("no address")?;
+    process::run(browser("upgrade", url)?.arg(key))?;
+    cluster.node("w1").kill()?;
+    process::run(browser("operator", url)?.arg(key))?;
+    let members = cluster.node("s1").members()?;
+    ensure!(!members.contains(&"w1".to_owned()), "{members:?}");
+
+    phases.phase("from a phone");
+    let mut code = Command::new(binary::swarmer()?);
+    let output = process::run(code.args(["ui", "--code", "--json"]).arg(cluster.log_in()?))?;
+    let output: serde_json::Value = serde_json::from_str(&output)?;
+    let address = output["Address"].as_str().context("no address")?;
+    let (url, code) = address.split_once("/ui/").context("no page")?;
+    process::run(browser("phone", url)?.arg(code))?;
+
+    phases.phase("with a viewer's token");
+    let mut create = Command::new(binary::swarmer()?);
+    create.args(["token", "create", "viewer", "--cluster"]);
+    let token = process::run(create.arg(cluster.log_in()?))?;
+    process::run(browser("token", url)?.arg(token.trim())).map(drop)
+}
+
+#[test]
+fn an_operator_sees_why_a_service_does_not_run_and_repairs_it() -> Result<()> {
+    let test = "an_operator_sees_why_a_service_does_not_run_and_repairs_it";
+    if !needs::met(test, &[NEEDS, lab::ENGINE_NEEDS].concat()) {
+        return Ok(());
+    }
+    let phases = Phases::of("an operator sees why a service does not run, and repairs it");
+    let lab = Arc::new(Lab::new()?);
+    let cluster = Cluster::of(1).workers(1).in_lab(&lab).docker().start()?;
+    let server = cluster.node("s1");
+    let nodes = |state: &str| {
+        let listed = cluster.engine("s1").docker(&["node", "ls"])?;
+        ensure!(listed.matches(state).count() > 0, "{listed}");
+        Ok(listed.matches("Ready").count())
+    };
+    cluster.wait("both engines are in the Swarm", ACTS_WITHIN, || {
+        ensure!(nodes("Ready")? == 2, "one is");
+        Ok(())
+    })?;
+    for name in ["s1", "w1"] {
+        cluster.engine(name).import_busybox("busybox:test")?;
+    }
+    // A failover would make Swarm forget the worker's task, and the last phase needs that task.
+    let create = "service create -d --no-resolve-image --name greeter --env A=b --label swarmer.failover=off --env SERVICE_NAME=hi -p 8080";
+    let says = "while true; do echo hello; sleep 1; done";
+    let create: Vec<&str> = create
+        .split(' ')
+        .chain(["busybox:tset", "sh", "-c", says])
+        .collect();
+    cluster.engine("s1").docker(&create)?;
+
+    phases.phase("as root on the node");
+    let root = Root::on(server)?;
+    let person = |act: &str| root.does(act, &[]);
+    person("deploy")?;
+    person("run")?;
+    person("drain")?;
+    person("swarm")?;
+    // What it did not change is as it was.
+    let format = "{{json .Spec.TaskTemplate.ContainerSpec.Env}} {{json .Spec.Labels}} {{.Spec.Mode.Replicated.Replicas}}";
+    let spec = ["service", "inspect", "greeter", "--format", format];
+    let spec = cluster.engine("s1").docker(&spec)?;
+    ensure!(
+        spec.trim() == r#"["A=b","SERVICE_NAME=hi"] {"swarmer.failover":"off"} 2"#,
+        "{spec}"
+    );
+
+    phases.phase("the worker loses power: the rest of the log is there");
+    cluster.engine("w1").kill()?;
+    cluster.wait("the Swarm notices", ACTS_WITHIN, || nodes("Down").map(drop))?;
+    person("log")
+}
+
+/// The files in a folder, unpacked.
+fn built(folder: &Path) -> Result<Vec<(PathBuf, Vec<u8>)>> {
+    let mut files = Vec::new();
+    for entry in fs::read_dir(folder)? {
+        let path = entry?.path();
+        let mut unpack = Command::new("gzip");
+        let unpacked = unpack.arg("-dc").arg(&path).stderr(Stdio::inherit());
+        let name = path.file_name().context("no name")?.into();
+        files.push((name, unpacked.output()?.stdout));
+    }
+    files.sort();
+    Ok(files)
+}
+
+#[test]
+fn the_page_in_the_agent_is_that_of_the_source() -> Result<()> {
+    let test = "the_page_in_the_agent_is_that_of_the_source";
+    if !needs::met(test, &[Need::Program("node"), Need::Program("npm")]) {
+        return Ok(());
+    }
+    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("../agent/ui");
+    let folder = Scratch::new("ui")?;
+    let copy = folder.path().join("ui");
+    let mut tar = Command::new("sh");
+    tar.args(["-c", "mkdir \"$1\" && tar -C \"$0\" --exclude node_modules --exclude dist -c . | tar -C \"$1\" -x"]);
+    process::run(tar.arg(&source).arg(&copy))?;
+    let npm = |arguments: &[&str]| {
+        let mut npm = Command::new("npm");
+        process::run(npm.args(arguments).current_dir(&copy))
+    };
+    wait::until("npm has the packages", ACTS_WITHIN * 3, || {
+        npm(&["ci", "--no-audit", "--no-fund"])
+    })?;
+    npm(&["run", "build"])?;
+    ensure!(
+        built(&source.join("dist"))? == built(&copy.join("dist"))?,
+        "agent/ui/dist is outdated: run `make ui`"
+    );
+    Ok(())
+}

@@ -1,0 +1,4 @@
+//! Virtual machines that boot the images. `make test-image` runs these tests.
+
+mod image;
+mod vagrant;
