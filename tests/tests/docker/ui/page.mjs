@@ -1,6 +1,6 @@
 // Uses the web page as a person would. page.mjs PLAYWRIGHT ACT URL [ARGUMENT]
 import { createRequire } from "node:module";
-import { tooWide } from "../../../agent/ui/long-names.mjs";
+import { tooWide } from "../../../../agent/ui/long-names.mjs";
 import { checkApplications } from "./applications.mjs";
 
 const [, , playwright, act, url, argument, folder] = process.argv;
