@@ -398,6 +398,8 @@ all | programs)
     go_install conformance github.com/opencontainers/distribution-spec/conformance@v0.0.0-20260831232431-97274622c111
     # An S3 server that keeps objects as files and checks signatures.
     go_install versitygw github.com/versity/versitygw/cmd/versitygw@v1.8.0
+    # The linearizability checker.
+    pinned target/porcupine "$(sha256sum <"$here/tests/tests/cluster/histories/check.go")" history_checker
     # An ACME CA.
     from_go pebble/pebble github.com/letsencrypt/pebble/v2/cmd/pebble@v2.10.3 build
     # Consul's own command line, as a client.
@@ -422,7 +424,6 @@ soak)
     # Debian's is built without Consul.
     from_go prometheus/prometheus github.com/prometheus/prometheus/cmd/prometheus@v0.313.7 \
         build -tags remove_all_sd,enable_consul_sd
-    made target/porcupine history_checker
     newest_engine
     traefik
     ;;

@@ -5,6 +5,7 @@
 mod cluster;
 mod docker;
 mod loopback;
+mod soak;
 mod systemd;
 mod vm;
 

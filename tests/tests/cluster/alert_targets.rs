@@ -1,28 +1,25 @@
 //! `swarmer alert` with a real SMTP server, and with receivers that enforce the documented formats.
 
-use std::time::Duration;
-
 use anyhow::{Result, ensure};
 use harness::alert_receivers::{Kind, Receiver};
 use harness::phases::Phases;
 use harness::process::{output, printed, with_input};
 use harness::smtp::{self, SmtpServer, Tls};
 use harness::{Cluster, needs};
-use serde_json::json;
 
 /// Every URL in these tests contains it.
 const SECRET: &str = "s3cr3t";
 
-struct Site {
-    cluster: Cluster,
-    mail: SmtpServer,
+pub(crate) struct Site {
+    pub(crate) cluster: Cluster,
+    pub(crate) mail: SmtpServer,
     /// The webhook, the chat and ntfy.
-    receivers: [Receiver; 3],
+    pub(crate) receivers: [Receiver; 3],
 }
 
 impl Site {
     /// One server with a target of each kind.
-    fn start() -> Result<Self> {
+    pub(crate) fn start() -> Result<Self> {
         let cluster = Cluster::of(1).prepare()?;
         let mail = SmtpServer::start(cluster.folder())?;
         mail.trust(&cluster);
@@ -47,7 +44,7 @@ impl Site {
     }
 
     /// Runs `swarmer alert`, and checks its exit code and output.
-    fn expect(&self, arguments: &[&str], code: i32, expected: &str) -> Result<()> {
+    pub(crate) fn expect(&self, arguments: &[&str], code: i32, expected: &str) -> Result<()> {
         let arguments = [&["alert"], arguments].concat();
         let ran = output(&mut self.cluster.node("s1").swarmer_as_root(&arguments)?)?;
         let text = printed(&ran);
@@ -60,7 +57,7 @@ impl Site {
     }
 
     /// Each HTTP target has accepted `count` messages, and so has each of the two mail targets.
-    fn each_has_received(&self, count: usize) -> Result<()> {
+    pub(crate) fn each_has_received(&self, count: usize) -> Result<()> {
         for receiver in &self.receivers {
             let (received, violations) = (receiver.received(), receiver.violations());
             ensure!(
@@ -143,56 +140,5 @@ fn every_kind_of_target_gets_a_test_message_and_keeps_its_url_secret() -> Result
     grep.args(["-rlsF", SECRET]).arg(server.settings().data_dir);
     let found = output(grep.arg(server.log_path()))?;
     ensure!(found.stdout.is_empty(), "{}", printed(&found));
-    Ok(())
-}
-
-#[test]
-#[ignore = "takes minutes: make soak"]
-fn the_output_of_a_check_stays_text_in_every_format() -> Result<()> {
-    if !needs::met("the_output_of_a_check_stays_text", smtp::NEEDS) {
-        return Ok(());
-    }
-    let site = Site::start()?;
-    let url = format!("{},closed@example.com", site.mail.url(Tls::Start));
-    site.expect(&["add", "starttls", &url, "--replace"], 0, "Saved")?;
-    let server = site.cluster.node("s1");
-    let service = json!({ "Name": "checkout", "Check": { "CheckID": "up", "TTL": "1h", "Status": "passing" } });
-    server
-        .http_put("/v1/agent/service/register", service.to_string())?
-        .ok()?;
-    let quoted = format!(
-        "<!channel> @everyone ```\r\nBcc: x@example.com\r\n.\r\n{}",
-        "é&".repeat(1000)
-    );
-    let failure = json!({ "Status": "critical", "Output": quoted });
-    server
-        .http_put("/v1/agent/check/update/up", failure.to_string())?
-        .ok()?;
-    let within = Duration::from_secs(120);
-    site.cluster.wait("each target has the alert", within, || {
-        site.each_has_received(1)
-    })?;
-    for receiver in &site.receivers {
-        let json = receiver.received()[0].json.to_string();
-        ensure!(json.contains("!channel"), "{json}");
-    }
-    server.http_put("/v1/agent/check/pass/up", "")?.ok()?;
-    site.cluster
-        .wait("each target has the resolution", within, || {
-            site.each_has_received(2)
-        })?;
-    let mails = site.mail.received()?;
-    ensure!(
-        mails[0]["body"].to_string().contains("<!channel>"),
-        "{mails:?}"
-    );
-    for mail in &mails {
-        ensure!(mail["recipients"] == json!(["ops@example.com"]), "{mail}");
-        ensure!(mail["headers"]["bcc"].is_null(), "{mail}");
-        ensure!(
-            mail["headers"]["references"] == mails[0]["headers"]["references"],
-            "{mail}"
-        );
-    }
     Ok(())
 }

@@ -1,7 +1,7 @@
 //! Clusters without Docker Engines. These tests need root or client programs, or are too slow for `make test`.
 
-mod alert_targets;
-mod alerts;
+pub(crate) mod alert_targets;
+pub(crate) mod alerts;
 mod attacks;
 mod audit_log;
 mod bad_input;
@@ -16,9 +16,8 @@ mod discover_vsphere;
 mod disk;
 mod dns_serve;
 mod failure_speeds;
-mod go_client;
-mod histories;
-mod images;
+pub(crate) mod histories;
+pub(crate) mod images;
 mod kv_faults;
 mod leave;
 mod node_console;

@@ -2,23 +2,22 @@
 
 use std::fs;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use harness::faults::Faults;
 use harness::lab::{self, Lab};
 use harness::phases::Phases;
-use harness::{Cluster, Node, needs, process, swarm, wait};
+use harness::{Cluster, Node, needs, process, swarm};
 use serde_json::Value;
 
 const IMAGE: &str = "busybox:1";
-const TIMEOUT: Duration = Duration::from_secs(90);
-const EVERY_MINUTE: &str = "swarmer.cron: '* * * * *'";
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(90);
+pub(crate) const EVERY_MINUTE: &str = "swarmer.cron: '* * * * *'";
 const LEAP_DAY: &str = "swarmer.cron: '0 3 29 2 *', swarmer.cron.timezone: Europe/Berlin";
 /// Appends the name of the run's Swarm service to a file on its node, which counts runs without the scheduler's help.
-const RECORD_RUN: &str = "echo $${TASK%%.*} | tee -a /host/job-runs";
+pub(crate) const RECORD_RUN: &str = "echo $${TASK%%.*} | tee -a /host/job-runs";
 
-fn service(name: &str, labels: &str, script: &str) -> String {
+pub(crate) fn service(name: &str, labels: &str, script: &str) -> String {
     format!(
         "  {name}:
     image: {IMAGE}
@@ -43,7 +42,7 @@ fn swarmer(node: &Node, line: &str, code: i32, expected: &[&str]) -> Result<Stri
     Ok(printed)
 }
 
-fn deploy(cluster: &Cluster, services: &[String]) -> Result<()> {
+pub(crate) fn deploy(cluster: &Cluster, services: &[String]) -> Result<()> {
     let file = cluster.folder().join("shop.yml");
     fs::write(&file, format!("services:\n{}", services.concat()))?;
     let line = format!("deploy {} --prune --yes --timeout 2m", file.display());
@@ -51,7 +50,7 @@ fn deploy(cluster: &Cluster, services: &[String]) -> Result<()> {
 }
 
 /// Newest first.
-fn history(node: &Node, job: &str) -> Result<Vec<Value>> {
+pub(crate) fn history(node: &Node, job: &str) -> Result<Vec<Value>> {
     let history = process::run(&mut node.swarmer_as_root(&["job", "history", job, "--json"])?)?;
     Ok(serde_json::from_str(&history)?)
 }
@@ -64,7 +63,7 @@ fn swarm_services(node: &Node) -> Result<Vec<String>> {
 }
 
 /// The names that the containers of all runs have written, sorted.
-fn recorded_runs(cluster: &Cluster) -> Result<Vec<String>> {
+pub(crate) fn recorded_runs(cluster: &Cluster) -> Result<Vec<String>> {
     let mut runs = Vec::new();
     for node in cluster.nodes() {
         let read = "touch /run/job-runs; cat /run/job-runs";
@@ -75,7 +74,7 @@ fn recorded_runs(cluster: &Cluster) -> Result<Vec<String>> {
     Ok(runs)
 }
 
-fn start(servers: usize, lab: &Arc<Lab>) -> Result<Cluster> {
+pub(crate) fn start(servers: usize, lab: &Arc<Lab>) -> Result<Cluster> {
     let cluster = Cluster::of(servers).in_lab(lab).docker().start()?;
     for node in cluster.servers() {
         let has_managers = || swarm::has_managers(node, servers);
@@ -180,52 +179,4 @@ fn a_failure_is_reported_until_a_run_succeeds(cluster: &Cluster) -> Result<()> {
     let failed = runs[1]["id"].as_str().context("no ID")?;
     let line = format!("job logs shop_report {failed}");
     swarmer(node, &line, 0, &["no mail server"]).map(drop)
-}
-
-#[test]
-#[ignore = "takes minutes: make soak"]
-fn a_job_runs_once_per_minute_while_leaders_die() -> Result<()> {
-    const KILLS: usize = 5;
-    if !needs::met(
-        "a_job_runs_once_per_minute_while_leaders_die",
-        lab::ENGINE_NEEDS,
-    ) {
-        return Ok(());
-    }
-    let phases = Phases::of("a job runs once per minute while leaders die");
-    let cluster = start(3, &Arc::new(Lab::new()?))?;
-    let mut faults = Faults::from_environment();
-    deploy(&cluster, &[service("tick", EVERY_MINUTE, RECORD_RUN)])?;
-    for _ in 0..KILLS {
-        // The leader dies before it claims the due time, while it starts the run, or while it collects the result.
-        let offset = 59_500 + faults.below(4000);
-        let now = SystemTime::UNIX_EPOCH.elapsed()?.as_millis();
-        let until_kill = (u128::from(offset) + 60_000 - now % 60_000 - 5000) % 60_000 + 5000;
-        let until_kill = Duration::from_millis(u64::try_from(until_kill)?);
-        wait::sleep("the next due time", until_kill);
-        let leader = cluster.wait_leader(TIMEOUT)?;
-        phases.phase(&format!("{} dies at {} ms", leader.name(), offset % 60_000));
-        leader.kill()?;
-        cluster.wait_leader(TIMEOUT)?;
-        leader.start()?;
-        cluster.wait_serving()?;
-    }
-    cluster.wait("each due time has run exactly once", TIMEOUT, || {
-        let mut runs = history(cluster.node("s1"), "shop_tick")?;
-        runs.reverse();
-        let due: Vec<u64> = runs.iter().filter_map(|run| run["due"].as_u64()).collect();
-        let is_complete = due.windows(2).all(|pair| pair[1] - pair[0] == 60_000);
-        let has_succeeded = runs.iter().all(|run| run["state"] == "succeeded");
-        ensure!(
-            is_complete && has_succeeded && due.len() >= KILLS,
-            "{runs:#?}"
-        );
-        let names: Vec<_> = runs
-            .iter()
-            .filter_map(|run| run["service"].as_str())
-            .collect();
-        let recorded = recorded_runs(&cluster)?;
-        ensure!(recorded == names, "{recorded:?}, not {names:?}");
-        Ok(())
-    })
 }

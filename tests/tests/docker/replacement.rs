@@ -15,7 +15,7 @@ use harness::users::{Users, Web, Work, while_used};
 use harness::{Cluster, Role, needs, process, swarm, wait};
 
 const IMAGE: &str = "busybox:test";
-const WEB: Web<'static> = Web {
+pub(crate) const WEB: Web<'static> = Web {
     name: "web",
     port: 8080,
 };
@@ -23,21 +23,18 @@ const WEB: Web<'static> = Web {
 const SETTLES_WITHIN: Duration = Duration::from_secs(120);
 /// From the end of the old machine to the start of the new one's agent. No cloud is faster.
 const BOOT: Duration = Duration::from_secs(5);
-/// From the start of a dead Swarm leader's successor until all is well. An engine that is given the
-/// dead one's address to join through takes half a minute more than this.
-const SUCCEEDS_WITHIN: Duration = Duration::from_secs(60);
 /// Between two requests to an engine that isn't ready yet.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// How a machine ends.
 #[derive(Clone, Copy, Debug)]
-enum End {
+pub(crate) enum End {
     PowerCut,
     Shutdown,
 }
 
 /// Engines in one Swarm with a replicated web service and a global one.
-fn cluster(lab: &Arc<Lab>, servers: usize, workers: usize) -> Result<Cluster> {
+pub(crate) fn cluster(lab: &Arc<Lab>, servers: usize, workers: usize) -> Result<Cluster> {
     let plan = Cluster::of(servers).workers(workers);
     let cluster = plan.in_lab(lab).docker().start()?;
     cluster.wait("all engines are in one Swarm", SETTLES_WITHIN, || {
@@ -97,7 +94,7 @@ fn services_run(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-fn wait_services(cluster: &Cluster) -> Result<()> {
+pub(crate) fn wait_services(cluster: &Cluster) -> Result<()> {
     cluster
         .wait("each service has all its tasks", SETTLES_WITHIN, || {
             wait::briefly(POLL_INTERVAL);
@@ -113,7 +110,7 @@ fn wait_services(cluster: &Cluster) -> Result<()> {
 
 /// All that an operator's script knows: waits until `swarmer` on `node` says that all is well, and
 /// returns what it says.
-fn wait_healthy(cluster: &Cluster, node: &str) -> Result<String> {
+pub(crate) fn wait_healthy(cluster: &Cluster, node: &str) -> Result<String> {
     let nodes = cluster.nodes().len().to_string();
     let wait = ["status", "--wait-healthy", "--timeout", "5m"];
     let mut script = cluster.swarmer(node, &wait)?;
@@ -123,12 +120,12 @@ fn wait_healthy(cluster: &Cluster, node: &str) -> Result<String> {
 
 /// The times of one replacement, from the start of the new agent on.
 #[derive(Debug)]
-struct Times {
+pub(crate) struct Times {
     name: String,
     end: End,
     started: Instant,
     /// `--wait-healthy` returned.
-    healthy: OnceLock<Duration>,
+    pub(crate) healthy: OnceLock<Duration>,
     /// The engine answered.
     engine: OnceLock<Duration>,
     /// The engine was in the Swarm, a server's as a manager.
@@ -154,20 +151,20 @@ impl Display for Times {
 }
 
 /// The script that replaces machines, and what it found.
-struct Replacements<'scope, 'env> {
+pub(crate) struct Replacements<'scope, 'env> {
     phases: &'env Phases,
     cluster: &'env Cluster,
     users: &'env Users<'env>,
     scope: &'scope Scope<'scope, 'env>,
     over: &'env AtomicBool,
-    times: Vec<Arc<Times>>,
+    pub(crate) times: Vec<Arc<Times>>,
     /// What was wrong although `--wait-healthy` had returned.
     wrong: Vec<String>,
 }
 
 impl<'scope, 'env> Replacements<'scope, 'env> {
     /// Replaces a machine, waits for `swarmer status --wait-healthy`, and checks what it promised.
-    fn replace(&mut self, name: &str, end: End) -> Result<()> {
+    pub(crate) fn replace(&mut self, name: &str, end: End) -> Result<()> {
         let (phases, cluster) = (self.phases, self.cluster);
         self.users.avoid(name);
         phases.phase(&format!("{name} is taken away: {end:?}"));
@@ -267,7 +264,7 @@ fn observe(phases: &Phases, cluster: &Cluster, times: &Times, over: &AtomicBool)
 }
 
 /// Runs a script that replaces machines, and fails if anything was wrong on the way.
-fn replace_machines(
+pub(crate) fn replace_machines(
     phases: &Phases,
     cluster: &Cluster,
     run: impl FnOnce(&mut Replacements<'_, '_>) -> Result<()>,
@@ -313,30 +310,6 @@ fn two_servers_are_replaced() -> Result<()> {
 }
 
 #[test]
-#[ignore = "takes minutes: make soak"]
-fn every_machine_is_replaced() -> Result<()> {
-    if !needs::met("every_machine_is_replaced", lab::ENGINE_NEEDS) {
-        return Ok(());
-    }
-    let phases =
-        Phases::of("all five machines are replaced one after the other, the first one twice");
-    let lab = Arc::new(Lab::new()?);
-    let cluster = cluster(&lab, 3, 2)?;
-    let machines = [
-        ("s1", End::PowerCut),
-        ("s2", End::Shutdown),
-        ("s3", End::PowerCut),
-        ("w1", End::Shutdown),
-        ("w2", End::PowerCut),
-        ("s1", End::Shutdown),
-    ];
-    replace_machines(&phases, &cluster, |script| {
-        let mut machines = machines.iter();
-        machines.try_for_each(|(name, end)| script.replace(name, *end))
-    })
-}
-
-#[test]
 fn the_first_manager_dies_seconds_after_it_created_the_swarm() -> Result<()> {
     if !needs::met(
         "the_first_manager_dies_seconds_after_it_created_the_swarm",
@@ -367,101 +340,4 @@ fn the_first_manager_dies_seconds_after_it_created_the_swarm() -> Result<()> {
     })?;
     phases.phase("three engines manage one Swarm");
     Ok(())
-}
-
-#[test]
-#[ignore = "takes minutes: make soak"]
-fn the_swarm_s_leader_is_replaced_again_and_again() -> Result<()> {
-    if !needs::met(
-        "the_swarm_s_leader_is_replaced_again_and_again",
-        lab::ENGINE_NEEDS,
-    ) {
-        return Ok(());
-    }
-    let phases =
-        Phases::of("the Swarm's leader is replaced three times, and its successor joins soon");
-    let lab = Arc::new(Lab::new()?);
-    let cluster = cluster(&lab, 3, 1)?;
-    replace_machines(&phases, &cluster, |script| {
-        for _ in 0..3 {
-            let leader = swarm::leader(cluster.leader()?)?;
-            script.replace(&leader, End::PowerCut)?;
-            let healthy = script.times.last().and_then(|times| times.healthy.get());
-            ensure!(
-                healthy.is_some_and(|after| *after < SUCCEEDS_WITHIN),
-                "{leader}'s successor took {healthy:?}"
-            );
-        }
-        Ok(())
-    })
-}
-
-/// The containers that run on the workers.
-fn workers_containers(cluster: &Cluster) -> Result<Vec<String>> {
-    let workers = cluster
-        .nodes()
-        .iter()
-        .filter(|node| node.role() == Role::Worker);
-    let running = workers.map(|node| {
-        cluster
-            .engine(node.name())
-            .docker(&["ps", "-q", "--no-trunc"])
-    });
-    let running = running.collect::<Result<Vec<String>>>()?;
-    let mut running: Vec<String> = running
-        .iter()
-        .flat_map(|ids| ids.lines())
-        .map(str::to_owned)
-        .collect();
-    running.sort();
-    Ok(running)
-}
-
-#[test]
-#[ignore = "takes minutes: make soak"]
-fn two_servers_lose_power_at_once_and_return() -> Result<()> {
-    if !needs::met(
-        "two_servers_lose_power_at_once_and_return",
-        lab::ENGINE_NEEDS,
-    ) {
-        return Ok(());
-    }
-    let phases = Phases::of("two of three servers lose power at once, and return with their disks");
-    let lab = Arc::new(Lab::new()?);
-    let cluster = cluster(&lab, 3, 2)?;
-    while_used(&cluster, WEB, |users| {
-        let before = workers_containers(&cluster)?;
-        let both = ["s1", "s2"];
-        for name in both {
-            users.avoid(name);
-            cluster.power_off(name)?;
-        }
-        phases.phase("s1 and s2 have no power: neither the KV store nor the Swarm has a quorum");
-        wait::sleep("they are away", Duration::from_secs(20));
-        for name in both {
-            cluster.power_on(name)?;
-        }
-        let back = Instant::now();
-        phases.phase("they start again");
-        wait_healthy(&cluster, "s3")?;
-        phases.phase(&format!(
-            "--wait-healthy returns after {:.1} s",
-            back.elapsed().as_secs_f64()
-        ));
-        wait_services(&cluster)?;
-        phases.phase(&format!(
-            "all services run after {:.1} s",
-            back.elapsed().as_secs_f64()
-        ));
-        for (work, outcomes) in users.report() {
-            eprintln!("    {work:12} {outcomes}");
-        }
-        users.check_writes(cluster.leader()?)?;
-        let after = workers_containers(&cluster)?;
-        ensure!(
-            before.iter().all(|id| after.contains(id)),
-            "containers on the workers were restarted: {before:?}, now {after:?}"
-        );
-        Ok(())
-    })
 }

@@ -1,5 +1,5 @@
 //! Machines that boot systemd and install the Debian package.
 
-mod hosts;
+pub(crate) mod hosts;
 mod package;
 mod package_backups;

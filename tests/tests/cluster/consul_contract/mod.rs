@@ -2,11 +2,11 @@
 //! API and DNS. `row_04` is row 4.
 
 mod answers;
-mod api;
+pub(crate) mod api;
 mod blocking;
 mod catalog;
 mod checks;
-mod clients;
+pub(crate) mod clients;
 mod dns;
 mod forms;
 mod kv;

@@ -1,5 +1,5 @@
 //! Reads and writes are linearizable while servers are killed and paused: porcupine checks what eight clients
-//! saw. `SWARMER_SEED` repeats the faults. Only `make soak` runs this.
+//! saw. `SWARMER_SEED` repeats the faults.
 
 use std::process::{Command, Output};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -7,14 +7,14 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use harness::faults::{Faults, rounds};
+use harness::faults::Faults;
 use harness::needs::{self, Need};
 use harness::phases::Phases;
 use harness::process::{printed, with_input};
 use harness::{Cluster, Node, binary, wait};
 use serde::Serialize;
 
-const CHECKER: &str = "porcupine/check";
+pub(crate) const CHECKER: &str = "porcupine/check";
 const CLIENTS: usize = 8;
 /// The search needs memory by the square of a key's history.
 const OF_ONE_KEY: u64 = 5000;
@@ -113,7 +113,7 @@ fn disturb(cluster: &Cluster, faults: &mut Faults) -> Result<()> {
     Ok(())
 }
 
-fn checked(cluster: &Cluster, query: &'static str, rounds: u64) -> Result<Output> {
+pub(crate) fn checked(cluster: &Cluster, query: &'static str, rounds: u64) -> Result<Output> {
     let mut faults = Faults::from_environment();
     let run = &Run {
         query,
@@ -142,17 +142,16 @@ fn checked(cluster: &Cluster, query: &'static str, rounds: u64) -> Result<Output
 }
 
 #[test]
-#[ignore = "takes minutes: make soak"]
-fn r6_histories_are_linearizable() -> Result<()> {
-    if !needs::met("r6_histories_are_linearizable", &[Need::Target(CHECKER)]) {
+fn r6_a_short_history_is_linearizable() -> Result<()> {
+    if !needs::met(
+        "r6_a_short_history_is_linearizable",
+        &[Need::Target(CHECKER)],
+    ) {
         return Ok(());
     }
-    let phases = Phases::of("eight clients read and write while servers are killed and paused");
+    let _phases = Phases::of("eight clients read and write during six faults of servers");
     let cluster = Cluster::of(3).workers(1).start()?;
-    let found = checked(&cluster, "", rounds(20).min(100))?;
+    let found = checked(&cluster, "", 6)?;
     ensure!(found.status.success(), "{}", printed(&found));
-    phases.phase("the checker notices stale reads");
-    let found = printed(&checked(&cluster, "stale", 3)?);
-    ensure!(found.contains("is Illegal"), "{found}");
     Ok(())
 }

@@ -14,14 +14,8 @@ fn a_worker_s_registry_conforms_to_the_oci_distribution_specification() -> Resul
     conforms("w1")
 }
 
-#[test]
-#[ignore = "a worker passes the same requests on to a server: make soak"]
-fn a_server_s_registry_conforms_to_the_oci_distribution_specification() -> Result<()> {
-    conforms("s2")
-}
-
 /// Runs all of its tests through a node.
-fn conforms(through: &str) -> Result<()> {
+pub(crate) fn conforms(through: &str) -> Result<()> {
     let test = format!("the OCI Distribution Specification's tests through {through}");
     if !needs::met(&test, &[Need::Target(PROGRAM)]) {
         return Ok(());

@@ -1,7 +1,6 @@
 //! The image registry: images that were acknowledged are there, whatever happens to the servers.
 
-mod conformance;
-mod engines;
-mod faults;
-mod retries;
+pub(crate) mod conformance;
+pub(crate) mod faults;
+pub(crate) mod retries;
 mod storage;

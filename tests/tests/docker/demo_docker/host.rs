@@ -49,15 +49,15 @@ ls /var/lib
 ps -e -o comm= | sort
 ";
 
-pub(super) struct Host {
+pub(crate) struct Host {
     init: Process,
     engine: Engine,
-    pub(super) lab: Lab,
+    pub(crate) lab: Lab,
 }
 
 impl Host {
     /// Starts a host that runs a Docker Engine of its own.
-    pub(super) fn start() -> Result<Self> {
+    pub(crate) fn start() -> Result<Self> {
         let lab = Lab::new()?;
         let machine = lab.machine("laptop")?;
         let engine = Engine::start(&machine)?;
@@ -99,7 +99,7 @@ impl Host {
         command
     }
 
-    pub(super) fn run(&self, line: &str) -> Result<String> {
+    pub(crate) fn run(&self, line: &str) -> Result<String> {
         process::run(&mut self.command(line))
     }
 
@@ -115,7 +115,7 @@ impl Host {
     }
 
     /// Starts a command that keeps running.
-    pub(super) fn spawn(&self, name: &str, line: &str) -> Result<Process> {
+    pub(crate) fn spawn(&self, name: &str, line: &str) -> Result<Process> {
         let log = self.engine.machine().folder().join(format!("{name}.log"));
         Process::spawn(name, self.command(line), &log)
     }
@@ -125,12 +125,12 @@ impl Host {
     }
 
     /// The host's settings, processes, interfaces, routes and directories.
-    pub(super) fn state(&self) -> Result<String> {
+    pub(crate) fn state(&self) -> Result<String> {
         self.run(&format!("sudo {SETTINGS}{RESOURCES}"))
     }
 
     /// Waits until the host is in the state `before`, and has no control group of the demo with this ID.
-    pub(super) fn is_clean(&self, before: &str, id: &str) -> Result<()> {
+    pub(crate) fn is_clean(&self, before: &str, id: &str) -> Result<()> {
         wait::until("the host is as it was before the demo", WITHIN, || {
             let now = self.state()?;
             ensure!(now == before, "before:\n{before}\nnow:\n{now}");
@@ -151,7 +151,7 @@ impl Host {
     }
 
     /// The ID of the demo in the default directory.
-    pub(super) fn demo_id(&self) -> Result<String> {
+    pub(crate) fn demo_id(&self) -> Result<String> {
         let id = self.run("sudo jq -er .id /var/lib/swarmer-demo/docker-demo.json")?;
         Ok(id.trim().to_owned())
     }

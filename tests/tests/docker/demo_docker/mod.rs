@@ -1,7 +1,6 @@
 //! `sudo swarmer demo --docker`, as the user who has run sudo sees it.
 
-mod host;
-mod mishaps;
+pub(crate) mod host;
 
 use std::time::Duration;
 
@@ -14,7 +13,7 @@ use harness::{lab, wait};
 use host::Host;
 
 /// The time limit for a step of the demo while other tests keep both cores busy.
-const WITHIN: Duration = Duration::from_secs(240);
+pub(crate) const WITHIN: Duration = Duration::from_secs(240);
 const NEEDS: &[Need] = &[
     Need::Program("curl"),
     Need::Program("dig"),
@@ -24,7 +23,7 @@ const NEEDS: &[Need] = &[
     Need::Program("slirp4netns"),
     Need::File("/dev/net/tun"),
 ];
-const CLUSTER: &str = "--cluster /var/lib/swarmer-demo/operator";
+pub(crate) const CLUSTER: &str = "--cluster /var/lib/swarmer-demo/operator";
 /// For each printed command in its order: a part of the command, and a part of its output.
 const GUIDE: [(&str, &str); 15] = [
     ("swarmer ui", "<html"),
@@ -44,7 +43,7 @@ const GUIDE: [(&str, &str); 15] = [
     ("dig", "192.168.78.1"),
 ];
 
-fn is_possible(test: &str) -> bool {
+pub(crate) fn is_possible(test: &str) -> bool {
     needs::met(test, &[lab::ENGINE_NEEDS, NEEDS].concat())
 }
 

@@ -13,8 +13,8 @@ use serde_json::{Value, json};
 
 use super::{Web, briefly, needed};
 
-pub(super) const PEBBLE: &str = "pebble/pebble";
-pub(super) const HOSTS: [&str; 2] = ["shop.example.com", "blog.example.com"];
+pub(crate) const PEBBLE: &str = "pebble/pebble";
+pub(crate) const HOSTS: [&str; 2] = ["shop.example.com", "blog.example.com"];
 const DIRECTORY: &str = "https://ca.example.com:14000/dir";
 const HMAC_KEY: &str = "zWNDZM6eQGHWpSRTPal5eIUYFTu7EajVIoguysqZ9wG44nMEtx3MUAsUDkMTQ12W";
 /// Creates a private root certificate, and with it the certificate of Pebble's own port.
@@ -29,7 +29,7 @@ openssl x509 -req -in request.pem -CA ca.pem -CAkey ca.key -days 30 -extfile nam
 
 /// Starts Pebble on s1, with a private root and required external account binding. The machines resolve all names
 /// with their hosts files, so no request leaves the lab.
-pub(super) fn pebble(web: &Web) -> Result<(Process, PathBuf)> {
+pub(crate) fn pebble(web: &Web) -> Result<(Process, PathBuf)> {
     let folder = web.cluster.folder().join("pebble");
     fs::create_dir_all(&folder)?;
     process::run(
@@ -71,7 +71,7 @@ pub(super) fn pebble(web: &Web) -> Result<(Process, PathBuf)> {
 }
 
 /// Enables the proxy with the Pebble whose files are in `directory`.
-pub(super) fn use_pebble(web: &Web, directory: &Path, flags: &[&str]) -> Result<()> {
+pub(crate) fn use_pebble(web: &Web, directory: &Path, flags: &[&str]) -> Result<()> {
     let [root, key] = ["ca.pem", "hmac.key"].map(|file| directory.join(file).display().to_string());
     let on = [
         "proxy",

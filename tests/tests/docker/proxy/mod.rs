@@ -1,13 +1,10 @@
 //! HTTPS from outside: one label leads from a name to a service's tasks, on every node that serves the web.
 
-mod acme;
+pub(crate) mod acme;
 mod from_outside;
 mod grpc;
 mod labels;
-mod numbers;
 mod socket_io;
-mod traefik;
-mod two_versions;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -28,7 +25,7 @@ const TAKES: Duration = Duration::from_secs(120);
 const APP: &str = "entry-app/app";
 const IMAGE: &str = "app:test";
 
-fn needed() -> Vec<Need> {
+pub(crate) fn needed() -> Vec<Need> {
     let own = [Need::Target(APP), Need::Program("curl")];
     [lab::ENGINE_NEEDS, &own].concat()
 }
@@ -38,14 +35,14 @@ fn app() -> Result<PathBuf> {
 }
 
 /// A cluster whose nodes run the entry, too, and have the app's image.
-struct Web {
+pub(crate) struct Web {
     /// The proxies end before the cluster.
-    proxies: Vec<Process>,
-    cluster: Cluster,
+    pub(crate) proxies: Vec<Process>,
+    pub(crate) cluster: Cluster,
 }
 
 impl Web {
-    fn start(servers: usize, workers: usize) -> Result<Self> {
+    pub(crate) fn start(servers: usize, workers: usize) -> Result<Self> {
         let lab = Arc::new(Lab::new()?);
         let plan = Cluster::of(servers).workers(workers);
         let cluster = plan.in_lab(&lab).docker().start()?;
@@ -79,13 +76,13 @@ impl Web {
         Ok(())
     }
 
-    fn docker(&self, line: &str) -> Result<String> {
+    pub(crate) fn docker(&self, line: &str) -> Result<String> {
         let words: Vec<&str> = line.split_whitespace().collect();
         self.cluster.engine(&self.manager()?).docker(&words)
     }
 
     /// A server whose engine manages the Swarm: of two servers, only one may.
-    fn manager(&self) -> Result<String> {
+    pub(crate) fn manager(&self) -> Result<String> {
         let mut servers = self.cluster.servers();
         let manager = servers.find(|server| swarm::manages(server).is_ok());
         Ok(manager
@@ -95,7 +92,7 @@ impl Web {
     }
 
     /// A service whose only tie to the outside is its labels.
-    fn create(&self, name: &str, options: &str) -> Result<()> {
+    pub(crate) fn create(&self, name: &str, options: &str) -> Result<()> {
         let mount = "type=bind,source=/var/lib/counts,target=/counts";
         let line = format!(
             "service create -d --no-resolve-image --name {name} --mount {mount} {options} {IMAGE}"
@@ -104,7 +101,7 @@ impl Web {
     }
 
     /// As root on s1, who is an operator at the agent's socket.
-    fn swarmer(&self, arguments: &[&str]) -> Result<String> {
+    pub(crate) fn swarmer(&self, arguments: &[&str]) -> Result<String> {
         process::run(&mut self.cluster.node("s1").swarmer_as_root(arguments)?)
     }
 
@@ -117,11 +114,17 @@ impl Web {
     }
 
     /// `curl` from s1 to the entry of `node`. Fails if the status is an error.
-    fn curl(&self, node: &str, url: &str, options: &[&str]) -> Result<String> {
+    pub(crate) fn curl(&self, node: &str, url: &str, options: &[&str]) -> Result<String> {
         self.curl_trusting(&self.ca()?, node, url, options)
     }
 
-    fn curl_trusting(&self, ca: &Path, node: &str, url: &str, options: &[&str]) -> Result<String> {
+    pub(crate) fn curl_trusting(
+        &self,
+        ca: &Path,
+        node: &str,
+        url: &str,
+        options: &[&str],
+    ) -> Result<String> {
         let mut curl = self.curl_command(ca, node, url)?;
         process::run(curl.arg("--fail-with-body").args(options).arg(url))
     }
@@ -137,7 +140,7 @@ impl Web {
         Ok(curl)
     }
 
-    fn wait<T>(&self, fact: &str, look: impl FnMut() -> Result<T>) -> Result<T> {
+    pub(crate) fn wait<T>(&self, fact: &str, look: impl FnMut() -> Result<T>) -> Result<T> {
         let logs = || {
             let nodes = self.cluster.nodes().iter();
             let logs = nodes.map(|node| process::tail(&node.folder().join("entry.log"), 8));
@@ -148,7 +151,7 @@ impl Web {
     }
 
     /// GET and POST in turn through these nodes, while `act` runs. Also counts what the app has got.
-    fn load(
+    pub(crate) fn load(
         &self,
         rate: u32,
         name: &str,
@@ -209,13 +212,13 @@ pub(crate) fn entry(node: &Node) -> Result<Process> {
     start_proxy(node, &binary::swarmer()?)
 }
 
-fn start_proxy(node: &Node, program: &Path) -> Result<Process> {
+pub(crate) fn start_proxy(node: &Node, program: &Path) -> Result<Process> {
     let mut command = node.command("sh");
     command.args(["-c", PROXY]).arg(program);
     let name = format!("the proxy of {}", node.name());
     Process::spawn(&name, command, &node.folder().join("entry.log"))
 }
 
-fn briefly() {
+pub(crate) fn briefly() {
     wait::briefly(Duration::from_millis(200));
 }

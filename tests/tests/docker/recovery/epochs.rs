@@ -2,20 +2,19 @@
 
 use std::fs;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use harness::faults::{Faults, rounds};
 use harness::lab::{self, Lab};
 use harness::needs::{self, Need};
 use harness::phases::Phases;
 use harness::{Cluster, Node, binary, process, wait};
 use serde_json::Value;
 
-const WITHIN: Duration = Duration::from_secs(60);
+pub(crate) const WITHIN: Duration = Duration::from_secs(60);
 const SET_ASIDE: &str = "was set aside";
 
-fn recover(node: &Node, option: &str) -> Result<String> {
+pub(crate) fn recover(node: &Node, option: &str) -> Result<String> {
     process::run(&mut node.swarmer_as_root(&["recover", option])?)
 }
 
@@ -29,7 +28,7 @@ fn is_refused(node: &Node, arguments: &[&str], why: &str) -> Result<()> {
     Ok(())
 }
 
-fn json(node: &Node, path: &str) -> Result<Value> {
+pub(crate) fn json(node: &Node, path: &str) -> Result<Value> {
     Ok(serde_json::from_slice(&node.http_get(path)?.body)?)
 }
 
@@ -38,13 +37,13 @@ fn status(node: &Node) -> Result<String> {
     Ok(process::printed(&output))
 }
 
-fn wait_for_plan(cluster: &Cluster, node: &Node) -> Result<String> {
+pub(crate) fn wait_for_plan(cluster: &Cluster, node: &Node) -> Result<String> {
     cluster.wait("nobody sees a leader", WITHIN, || {
         recover(node, "--dry-run")
     })
 }
 
-fn wait_voters(cluster: &Cluster, node: &Node, count: usize) -> Result<()> {
+pub(crate) fn wait_voters(cluster: &Cluster, node: &Node, count: usize) -> Result<()> {
     cluster.wait(&format!("{count} servers vote"), WITHIN, || {
         let voters = node.voters()?;
         ensure!(voters == count, "{voters} vote");
@@ -275,61 +274,5 @@ fn a_cluster_of_two_versions_is_recovered_on_its_newer_server() -> Result<()> {
         s1.restart()?;
     }
     ensure!(!s1.log().contains(SET_ASIDE));
-    Ok(())
-}
-
-#[test]
-#[ignore = "takes minutes: make soak"]
-fn e3_recoveries_with_seeded_kills_and_returning_servers() -> Result<()> {
-    let phases = Phases::of("the same cluster is recovered again and again");
-    let (cluster, mut faults) = (
-        Cluster::of(3).workers(1).start()?,
-        Faults::from_environment(),
-    );
-    for round in 0..rounds(20).min(20) {
-        let servers = faults.shuffled(cluster.servers().collect::<Vec<_>>());
-        let (survivor, lost) = (servers[0], &servers[1..]);
-        cluster.wait("a write", WITHIN, || {
-            survivor.kv_put(&format!("round/{round}"), "kept")
-        })?;
-        lost.iter().try_for_each(|node| node.kill())?;
-        wait_for_plan(&cluster, survivor)?;
-        let kill_after = faults
-            .chance(60)
-            .then(|| Duration::from_millis(faults.below(150)));
-        if let Some(delay) = kill_after {
-            let mut command = survivor.swarmer_as_root(&["recover", "--yes"])?.spawn()?;
-            wait::briefly(delay);
-            survivor.kill()?;
-            command.kill()?;
-            command.wait()?;
-            survivor.start()?;
-        }
-        let begun = Instant::now();
-        let output = cluster.wait("the command succeeds", WITHIN, || {
-            recover(survivor, "--yes")
-        })?;
-        survivor.kv_put("newest", round.to_string())?;
-        let (took, was_done) = (begun.elapsed(), output.contains("already"));
-        phases.phase(&format!(
-            "{round}: killed after {kill_after:?}, done before: {was_done}, writes after {took:.1?}"
-        ));
-        for node in lost {
-            wait::briefly(Duration::from_millis(faults.below(500)));
-            node.start()?;
-        }
-        wait_voters(&cluster, survivor, 3)?;
-        cluster.wait("every node has every write", WITHIN, || {
-            for node in cluster.nodes() {
-                ensure!(node.kv_get("newest")? == Some(round.to_string().into_bytes()));
-                let keys = json(node, "/v1/kv/round/?keys")?;
-                ensure!(
-                    keys.as_array().map(Vec::len) == Some(round as usize + 1),
-                    "{keys}"
-                );
-            }
-            Ok(())
-        })?;
-    }
     Ok(())
 }

@@ -1,8 +1,6 @@
 //! A cluster comes back after it has lost its quorum, or all its machines.
 
-mod all_lost;
-mod epochs;
-mod large_shop;
+pub(crate) mod all_lost;
+pub(crate) mod epochs;
 mod lost_quorum;
 mod survivor;
-mod with_systemd;

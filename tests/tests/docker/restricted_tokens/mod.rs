@@ -4,7 +4,6 @@ mod pipeline;
 mod policy;
 mod registry;
 mod tokens;
-mod two_versions;
 
 use std::fs;
 use std::path::PathBuf;

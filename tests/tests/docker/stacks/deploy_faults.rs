@@ -21,7 +21,7 @@ use super::result_faults::Operator;
 const ROUNDS: u64 = 3;
 const MOST_ROUNDS: u64 = 50;
 const PASSWORD: &str = "kq7-marked-vx3";
-pub(super) const IMAGE: &str = "registry.service.dev.test:5000/shop:1";
+pub(crate) const IMAGE: &str = "registry.service.dev.test:5000/shop:1";
 
 struct Shop(Cluster);
 
@@ -183,7 +183,7 @@ impl Shop {
 }
 
 /// Three servers with a registry that has the image.
-pub(super) fn start_cluster(lab: &Arc<Lab>) -> Result<Cluster> {
+pub(crate) fn start_cluster(lab: &Arc<Lab>) -> Result<Cluster> {
     let cluster = Cluster::of(3).in_lab(lab).docker().registry().start()?;
     for node in ["s1", "s2", "s3"] {
         let has_managers = || swarm::has_managers(cluster.node(node), 3);

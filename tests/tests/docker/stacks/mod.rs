@@ -1,10 +1,10 @@
 //! `swarmer deploy` makes of Compose files what `docker stack deploy` makes, and tells what happens.
 
 mod changes;
-mod deploy_faults;
+pub(crate) mod deploy_faults;
 mod promises;
-mod result_faults;
-mod results;
+pub(crate) mod result_faults;
+pub(crate) mod results;
 mod safeguards;
 
 use std::collections::BTreeMap;
@@ -21,7 +21,7 @@ use harness::place::Place;
 use harness::{Cluster, Node, needs, process, swarm, wait};
 use serde_json::{Value, json};
 
-const TAKES: Duration = Duration::from_secs(60);
+pub(crate) const TAKES: Duration = Duration::from_secs(60);
 const STACK_LABEL: &str = "com.docker.stack.namespace";
 const EXAMPLES: [&str; 3] = ["web", "metrics", "logs"];
 const OTHERS: [&str; 10] = [

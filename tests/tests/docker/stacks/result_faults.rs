@@ -3,34 +3,23 @@
 use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
-use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context as _, Result, ensure};
 use harness::faults::Faults;
-use harness::lab::{self, Lab};
-use harness::phases::Phases;
 use harness::process::Process;
-use harness::{Cluster, Node, needs, process, swarm, wait};
+use harness::{Cluster, Node, process, swarm, wait};
 use serde_json::Value;
 
 use super::TAKES;
-use super::deploy_faults::{IMAGE, start_cluster};
+use super::deploy_faults::IMAGE;
 use super::results::{AFTER_MIGRATION, JOB, service};
 
-const ROUNDS: usize = 10;
 /// Each round deploys all of them at once.
-const STACKS: [&str; 4] = ["red", "green", "blue", "grey"];
-const BAD: [Kind; 5] = [
-    Kind::LateJobFailure,
-    Kind::Crashes,
-    Kind::NeverHealthy,
-    Kind::MissingImage,
-    Kind::ImpossibleConstraint,
-];
+pub(crate) const STACKS: [&str; 4] = ["red", "green", "blue", "grey"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Kind {
+pub(crate) enum Kind {
     Good,
     LateJobFailure,
     Crashes,
@@ -40,7 +29,7 @@ enum Kind {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Victim {
+pub(crate) enum Victim {
     Cli,
     Executor,
     SwarmLeader,
@@ -70,7 +59,7 @@ fn compose(kind: Kind, version: &str) -> String {
 }
 
 /// An operator who is logged in, and so reaches every server.
-pub(super) struct Operator<'c> {
+pub(crate) struct Operator<'c> {
     cluster: &'c Cluster,
     login: String,
 }
@@ -85,7 +74,7 @@ struct Running {
 }
 
 impl<'c> Operator<'c> {
-    pub(super) fn log_in(cluster: &'c Cluster) -> Result<Self> {
+    pub(crate) fn log_in(cluster: &'c Cluster) -> Result<Self> {
         let login = format!("{}/", cluster.folder().join("operator").display());
         let server = cluster.node("s1").rpc_address().to_string();
         let mut command = cluster
@@ -258,7 +247,7 @@ impl<'c> Operator<'c> {
         Ok(())
     }
 
-    fn round(&self, round: usize, kinds: Vec<Kind>, faults: &mut Faults) -> Result<()> {
+    pub(crate) fn round(&self, round: usize, kinds: Vec<Kind>, faults: &mut Faults) -> Result<()> {
         let victim = [Victim::SwarmLeader, Victim::Executor, Victim::Cli][round % 3];
         let leader = swarm::leader(self.cluster.node("s1"))?;
         let deploys = STACKS.into_iter().zip(kinds);
@@ -317,7 +306,7 @@ impl<'c> Operator<'c> {
     }
 
     /// The time from the last task's becoming healthy until the CLI has exited.
-    fn reporting_delay(&self, version: usize) -> Result<Duration> {
+    pub(crate) fn reporting_delay(&self, version: usize) -> Result<Duration> {
         let script = format!("exec sleep 900{version}");
         let services = ["one", "two"]
             .map(|name| service(name, IMAGE, &script, ""))
@@ -338,30 +327,4 @@ fn time(timestamp: &Value) -> Result<SystemTime> {
     let text = timestamp.as_str().context("no timestamp")?;
     let millis = process::run(Command::new("date").args(["+%s%3N", "-d", text]))?;
     Ok(SystemTime::UNIX_EPOCH + Duration::from_millis(millis.trim().parse()?))
-}
-
-#[test]
-#[ignore = "takes a quarter of an hour: make soak"]
-fn the_results_of_forty_deploys_match_reality() -> Result<()> {
-    if !needs::met(
-        "the_results_of_forty_deploys_match_reality",
-        lab::ENGINE_NEEDS,
-    ) {
-        return Ok(());
-    }
-    let phases = Phases::of("the results of 40 deploys match reality");
-    let cluster = start_cluster(&Arc::new(Lab::new()?))?;
-    let operator = Operator::log_in(&cluster)?;
-    phases.phase("how long after the last task is healthy a good deploy is reported");
-    for version in 0..5 {
-        eprintln!("    {:?}", operator.reporting_delay(version)?);
-    }
-    let mut faults = Faults::from_environment();
-    let bad = BAD.into_iter().cycle().take(ROUNDS * STACKS.len() / 2);
-    let kinds = faults.shuffled(bad.flat_map(|bad| [bad, Kind::Good]).collect());
-    for (round, kinds) in kinds.chunks(STACKS.len()).enumerate() {
-        phases.phase(&format!("round {round}"));
-        operator.round(round, kinds.to_vec(), &mut faults)?;
-    }
-    cluster.still_serves()
 }

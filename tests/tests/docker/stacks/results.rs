@@ -11,13 +11,13 @@ use serde_json::Value;
 use super::TAKES;
 use super::changes::says;
 
-pub(super) const JOB: &str = "deploy: {mode: replicated-job, restart_policy: {condition: none}}";
-pub(super) const AFTER_MIGRATION: &str =
+pub(crate) const JOB: &str = "deploy: {mode: replicated-job, restart_policy: {condition: none}}";
+pub(crate) const AFTER_MIGRATION: &str =
     "depends_on: {migrate: {condition: service_completed_successfully}}";
 const IMAGE: &str = "busybox:1";
 
 /// One service of a Compose file.
-pub(super) fn service(name: &str, image: &str, script: &str, keys: &str) -> String {
+pub(crate) fn service(name: &str, image: &str, script: &str, keys: &str) -> String {
     format!(
         "  {name}: {{image: '{image}', command: [sh, -c, '{script}'], stop_grace_period: 0s, {keys}}}\n"
     )

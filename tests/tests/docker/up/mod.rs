@@ -4,9 +4,7 @@
 mod builds;
 mod data;
 mod everyday;
-mod example;
 mod lifecycle;
-mod shop;
 
 use std::fs;
 use std::path::PathBuf;
@@ -96,7 +94,7 @@ pub(crate) fn start(workers: usize) -> Result<Cluster> {
 }
 
 /// Makes an image of BusyBox and of what `script` adds to `$root`, and pushes it.
-fn push(cluster: &Cluster, image: &str, script: &str, options: &str) -> Result<()> {
+pub(crate) fn push(cluster: &Cluster, image: &str, script: &str, options: &str) -> Result<()> {
     let server = cluster.node("s1");
     let import =
         format!("tar -C $root -c . | docker import --change 'CMD [\"sh\"]' {options} - {image}");
@@ -119,33 +117,37 @@ pub(crate) fn sh(node: &Node, script: &str) -> Result<String> {
     process::run(node.command("sh").args(["-ec", script]))
 }
 
-fn until<T>(cluster: &Cluster, fact: &str, mut look: impl FnMut() -> Result<T>) -> Result<T> {
+pub(crate) fn until<T>(
+    cluster: &Cluster,
+    fact: &str,
+    mut look: impl FnMut() -> Result<T>,
+) -> Result<T> {
     cluster.wait(fact, WITHIN, || {
         look().inspect_err(|_| wait::briefly(Duration::from_millis(300)))
     })
 }
 
 /// A project's directory on the operator's machine. Its name is the stack's name.
-struct Project<'c> {
-    cluster: &'c Cluster,
+pub(crate) struct Project<'c> {
+    pub(crate) cluster: &'c Cluster,
     directory: PathBuf,
 }
 
 impl<'c> Project<'c> {
-    fn new(cluster: &'c Cluster, name: &str) -> Result<Self> {
+    pub(crate) fn new(cluster: &'c Cluster, name: &str) -> Result<Self> {
         let directory = cluster.folder().join("projects").join(name);
         fs::create_dir_all(&directory)?;
         Ok(Self { cluster, directory })
     }
 
-    fn write(&self, file: &str, text: &str) -> Result<()> {
+    pub(crate) fn write(&self, file: &str, text: &str) -> Result<()> {
         let path = self.directory.join(file);
         fs::create_dir_all(path.parent().context("no directory")?)?;
         Ok(fs::write(path, text)?)
     }
 
     /// Any program, in the project's directory.
-    fn program(&self, program: impl AsRef<std::ffi::OsStr>) -> Command {
+    pub(crate) fn program(&self, program: impl AsRef<std::ffi::OsStr>) -> Command {
         let mut command = operator(self.cluster).command("env");
         command.arg("-C").arg(&self.directory).arg(program);
         command.env("SWARMER_CLUSTER", "test:dev");
@@ -171,14 +173,14 @@ impl<'c> Project<'c> {
         Ok((output.status.success(), text))
     }
 
-    fn run(&self, line: &str) -> Result<String> {
+    pub(crate) fn run(&self, line: &str) -> Result<String> {
         let (has_succeeded, text) = self.attempt(line)?;
         ensure!(has_succeeded, "swarmer {line} failed: {text}");
         Ok(text)
     }
 
     /// The command must succeed, and print `expected`.
-    fn prints(&self, line: &str, expected: &str) -> Result<String> {
+    pub(crate) fn prints(&self, line: &str, expected: &str) -> Result<String> {
         let text = self.run(line)?;
         ensure!(
             text.contains(expected),
@@ -197,7 +199,7 @@ impl<'c> Project<'c> {
     }
 
     /// Runs `docker` on the server.
-    fn docker(&self, line: &str) -> Result<String> {
+    pub(crate) fn docker(&self, line: &str) -> Result<String> {
         process::run(
             self.cluster
                 .node("s1")
@@ -207,7 +209,7 @@ impl<'c> Project<'c> {
     }
 
     /// The node of a pinned volume.
-    fn owner(&self, volume: &str) -> Result<&'c Node> {
+    pub(crate) fn owner(&self, volume: &str) -> Result<&'c Node> {
         let listed = process::run(&mut self.command(&["volume", "ls", volume, "--json"])?)?;
         let listed: serde_json::Value = serde_json::from_str(&listed)?;
         Ok(self
@@ -216,7 +218,7 @@ impl<'c> Project<'c> {
     }
 
     /// Runs a script in a pinned volume's directory.
-    fn in_volume(&self, volume: &str, script: &str) -> Result<String> {
+    pub(crate) fn in_volume(&self, volume: &str, script: &str) -> Result<String> {
         sh(
             self.owner(volume)?,
             &format!("cd /var/lib/docker/volumes/{volume}/_data; {script}"),
@@ -224,7 +226,7 @@ impl<'c> Project<'c> {
     }
 
     /// Requests a page through the server's proxy, and verifies its certificate.
-    fn https(&self, host: &str, path: &str) -> Result<String> {
+    pub(crate) fn https(&self, host: &str, path: &str) -> Result<String> {
         let address = self.cluster.node("s1").address();
         let options = format!(
             "--max-time 20 --cacert ~/.swarmer/test/dev/ca.pem --resolve {host}:443:{address}"

@@ -1,9 +1,7 @@
 //! `swarmer upgrade` replaces every machine of a cluster that is in use.
 
 mod apt;
-mod faults;
 mod package;
-mod volumes;
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -20,14 +18,13 @@ use harness::needs::{self, Need};
 use harness::phases::Phases;
 use harness::process::{self, Process};
 use harness::{Cluster, Node, binary, ledger, swarm, wait};
-use serde_json::json;
 
 /// For engines to start, join and run tasks, on two busy cores.
-const SETTLES_WITHIN: Duration = Duration::from_secs(120);
+pub(crate) const SETTLES_WITHIN: Duration = Duration::from_secs(120);
 const ROLLS_WITHIN: Duration = Duration::from_secs(500);
 /// The operator's own command that makes a machine.
 const MAKER: &str = "make-machine";
-const WRITERS: u64 = 2;
+pub(crate) const WRITERS: u64 = 2;
 /// Nobody may wait longer for a write. On an idle machine it is far less.
 const PAUSE: Duration = Duration::from_secs(5);
 const TOGETHER: &[&str] = &["--max-unavailable", "2"];
@@ -36,22 +33,22 @@ const TOGETHER: &[&str] = &["--max-unavailable", "2"];
 type Outcome = (Option<i32>, String);
 
 /// Where a machine is made: `swarmer upgrade` runs a command, and the test does what a cloud would.
-struct Cloud<'c> {
-    cluster: &'c Cluster,
+pub(crate) struct Cloud<'c> {
+    pub(crate) cluster: &'c Cluster,
     /// With the operator's own machine.
     lab: Option<(&'c Lab, Arc<Machine>)>,
     /// The folder of the operator's files.
-    operator: String,
+    pub(crate) operator: String,
     asked: std::path::PathBuf,
     over: AtomicBool,
     /// Whether its image has this host's engine.
-    old_engine: AtomicBool,
+    pub(crate) old_engine: AtomicBool,
     /// Its machines start, and no agent in them.
     broken: AtomicBool,
 }
 
 impl<'c> Cloud<'c> {
-    fn of(cluster: &'c Cluster, lab: Option<&'c Lab>) -> Result<Self> {
+    pub(crate) fn of(cluster: &'c Cluster, lab: Option<&'c Lab>) -> Result<Self> {
         let asked = cluster.folder().join("asked");
         fs::create_dir_all(&asked)?;
         let over = AtomicBool::new(false);
@@ -76,7 +73,7 @@ impl<'c> Cloud<'c> {
         Ok(cloud)
     }
 
-    fn swarmer(&self, words: &[&str]) -> Result<Command> {
+    pub(crate) fn swarmer(&self, words: &[&str]) -> Result<Command> {
         let program = binary::swarmer()?;
         let mut command = match &self.lab {
             Some((_, desk)) => desk.command(program),
@@ -130,7 +127,7 @@ impl<'c> Cloud<'c> {
 
     /// Runs `swarmer upgrade` to its end, or kills it once it has said `until`; returns its exit code and all
     /// that it said.
-    fn upgrade(
+    pub(crate) fn upgrade(
         &self,
         program: Option<&Path>,
         act: &[&str],
@@ -149,7 +146,12 @@ impl<'c> Cloud<'c> {
     }
 
     /// Kills it after this time.
-    fn upgrade_for(&self, program: Option<&Path>, act: &[&str], time: Duration) -> Result<Outcome> {
+    pub(crate) fn upgrade_for(
+        &self,
+        program: Option<&Path>,
+        act: &[&str],
+        time: Duration,
+    ) -> Result<Outcome> {
         self.roll(program, act, |roll, _| {
             wait::sleep("the roll goes on", time);
             match roll.is_running() {
@@ -203,7 +205,7 @@ pub(crate) fn replace_machines(cluster: &Cluster) -> Result<()> {
 }
 
 /// The agent's version on each node.
-fn versions(cluster: &Cluster) -> Result<Vec<String>> {
+pub(crate) fn versions(cluster: &Cluster) -> Result<Vec<String>> {
     let mut servers = cluster.servers().filter(|server| server.is_running());
     let server = servers.next().context("no server runs")?;
     let status: serde_json::Value = server.http_get("/v1/swarmer/status")?.json()?;
@@ -213,7 +215,7 @@ fn versions(cluster: &Cluster) -> Result<Vec<String>> {
 }
 
 /// The machines that are done, in their order.
-fn done(output: &str) -> Vec<&str> {
+pub(crate) fn done(output: &str) -> Vec<&str> {
     let lines = output
         .lines()
         .filter_map(|line| line.strip_suffix(": done"));
@@ -303,7 +305,7 @@ fn a_cluster_of_an_old_release_is_rolled_to_todays_program() -> Result<()> {
 }
 
 /// Three servers and a worker with this host's Docker Engine.
-fn old_swarm(lab: &Arc<Lab>, program: Option<&Path>) -> Result<Cluster> {
+pub(crate) fn old_swarm(lab: &Arc<Lab>, program: Option<&Path>) -> Result<Cluster> {
     for name in ["s1", "s2", "s3", "w1"] {
         lab.engine(name, Docker::Host)?;
     }
@@ -328,7 +330,7 @@ fn old_swarm(lab: &Arc<Lab>, program: Option<&Path>) -> Result<Cluster> {
 }
 
 /// How many tasks of the only service run, according to a manager that answers.
-fn running(cluster: &Cluster) -> Result<u64> {
+pub(crate) fn running(cluster: &Cluster) -> Result<u64> {
     let mut servers = cluster.servers();
     let services = servers.find_map(|server| swarm::services(server).ok());
     let services = services.context("no manager answers")?;
@@ -381,53 +383,4 @@ fn a_swarm_is_rolled_and_its_service_stays() -> Result<()> {
     phases.phase("all four machines are new");
     let mut servers = cluster.servers();
     servers.try_for_each(|server| swarm::has_managers(server, 3))
-}
-
-#[test]
-#[ignore = "takes many minutes: make soak"]
-fn an_undo_names_the_fields_that_services_have_lost() -> Result<()> {
-    let needed = [lab::ENGINE_NEEDS, &[lab::IMAGE_ENGINE]].concat();
-    if !needs::met("an_undo_names_the_fields_that_services_have_lost", &needed) {
-        return Ok(());
-    }
-    let phases = Phases::of("an undo brings an older engine, which drops fields of services");
-    let lab = Arc::new(Lab::new()?);
-    let cluster = old_swarm(&lab, None)?;
-    let cloud = Cloud::of(&cluster, Some(&lab))?;
-    let (code, output) = cloud.upgrade(None, &[], None)?;
-    eprintln!("{output}");
-    ensure!(code == Some(0), "{code:?}: {output}");
-    let leads = [
-        "handing the Swarm's leadership over",
-        "leads the Swarm until",
-    ];
-    ensure!(leads.iter().any(|one| output.contains(one)), "{output}");
-
-    phases.phase("a service gets a field that only the newer engine knows");
-    swarm::change(cluster.node("s1"), "web", |spec| {
-        spec["Mode"]["Replicated"]["Replicas"] = json!(2);
-        spec["TaskTemplate"]["ContainerSpec"]["Privileges"] = json!({ "NoNewPrivileges": true });
-    })?;
-    cluster.wait("both instances run", SETTLES_WITHIN, || {
-        wait::briefly(Duration::from_millis(250));
-        let services = swarm::services(cluster.node("s1"))?;
-        ensure!(services[0].running == 2, "{services:?}");
-        Ok(())
-    })?;
-    cloud.old_engine.store(true, Ordering::Relaxed);
-    let (code, output) = cloud.upgrade(None, &["undo", "--spread"], None)?;
-    eprintln!("{output}");
-    ensure!(code == Some(0), "{code:?}: {output}");
-    let field = "web: TaskTemplate.ContainerSpec.Privileges.NoNewPrivileges";
-    ensure!(output.contains(field), "{output}");
-    ensure!(
-        output.contains("rebalancing the tasks of service web"),
-        "{output}"
-    );
-    let services = swarm::services(cluster.node("s1"))?;
-    ensure!(services[0].running == 2, "{services:?}");
-    let status = ["upgrade", "status", "--cluster", &cloud.operator];
-    let status = process::run(&mut cloud.swarmer(&status)?)?;
-    ensure!(status.contains(field), "{status}");
-    Ok(())
 }

@@ -171,7 +171,6 @@ fn upgrade(cloud: &Cloud<'_>, version: &str) -> Result<(bool, String)> {
 }
 
 #[test]
-#[ignore = "takes minutes: make soak"]
 fn a_package_is_given_to_one_host_after_the_other() -> Result<()> {
     let name = "a_package_is_given_to_one_host_after_the_other";
     let programs = [Need::Program("dpkg-deb"), Need::Program("apt-get")];

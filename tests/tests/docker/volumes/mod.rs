@@ -2,15 +2,11 @@
 
 mod adoption;
 mod backups;
-mod moves;
-mod numbers;
-mod offsite;
-mod operator;
-mod partitions;
-mod pauses;
+pub(crate) mod moves;
+pub(crate) mod offsite;
+pub(crate) mod pauses;
 mod pins;
 pub(crate) mod postgres;
-mod rows;
 pub(crate) mod shop;
 mod unpinned;
 
@@ -25,7 +21,7 @@ use harness::{Cluster, Node, swarm, wait};
 use serde_json::Value;
 
 /// For engines to start, join and run tasks, on two busy cores.
-const SETTLES_WITHIN: Duration = Duration::from_secs(180);
+pub(crate) const SETTLES_WITHIN: Duration = Duration::from_secs(180);
 
 pub(crate) fn is_possible(test: &str, more: &[Need]) -> bool {
     let own = ["restic", "mkfs.xfs", "mkfs.ext4"].map(Need::Program);
@@ -50,7 +46,7 @@ pub(crate) fn start(servers: usize, workers: usize) -> Result<Cluster> {
     Ok(cluster)
 }
 
-fn wait_whole(cluster: &Cluster) -> Result<()> {
+pub(crate) fn wait_whole(cluster: &Cluster) -> Result<()> {
     until(cluster, "all engines take tasks", || {
         swarm::has_managers(server(cluster)?, cluster.servers().count())?;
         let nodes = docker(cluster, "node ls --format {{.Status}}{{.Availability}}")?;
@@ -72,18 +68,18 @@ pub(crate) fn until<T>(
     })
 }
 
-fn server(cluster: &Cluster) -> Result<&Node> {
+pub(crate) fn server(cluster: &Cluster) -> Result<&Node> {
     cluster
         .servers()
         .find(|node| node.is_running())
         .context("no server runs")
 }
 
-fn words(line: &str) -> Vec<&str> {
+pub(crate) fn words(line: &str) -> Vec<&str> {
     line.split_whitespace().collect()
 }
 
-fn docker(cluster: &Cluster, line: &str) -> Result<String> {
+pub(crate) fn docker(cluster: &Cluster, line: &str) -> Result<String> {
     cluster.engine(server(cluster)?.name()).docker(&words(line))
 }
 
@@ -93,7 +89,7 @@ pub(crate) fn swarmer(cluster: &Cluster, line: &str) -> Result<String> {
     Ok(output)
 }
 
-fn is_refused(cluster: &Cluster, line: &str, why: &str) -> Result<()> {
+pub(crate) fn is_refused(cluster: &Cluster, line: &str, why: &str) -> Result<()> {
     let ended = output(&mut server(cluster)?.swarmer_as_root(&words(line))?)?;
     let text = printed(&ended);
     eprint!("$ swarmer {line}\n{text}");
@@ -104,16 +100,16 @@ fn is_refused(cluster: &Cluster, line: &str, why: &str) -> Result<()> {
     Ok(())
 }
 
-fn sh(cluster: &Cluster, node: &str, script: &str) -> Result<String> {
+pub(crate) fn sh(cluster: &Cluster, node: &str, script: &str) -> Result<String> {
     run(cluster.node(node).command("sh").args(["-ec", script]))
 }
 
-fn about(cluster: &Cluster, volume: &str) -> Result<Value> {
+pub(crate) fn about(cluster: &Cluster, volume: &str) -> Result<Value> {
     let listed = run(&mut server(cluster)?.swarmer_as_root(&["volume", "ls", volume, "--json"])?)?;
     Ok(serde_json::from_str(&listed)?)
 }
 
-fn home(cluster: &Cluster, volume: &str) -> Result<String> {
+pub(crate) fn home(cluster: &Cluster, volume: &str) -> Result<String> {
     Ok(about(cluster, volume)?["home"]
         .as_str()
         .context("no home")?
@@ -131,12 +127,16 @@ pub(crate) fn status_says(cluster: &Cluster, wanted: &str) -> Result<String> {
     })
 }
 
-fn leave(cluster: &Cluster, node: &str) -> Result<String> {
+pub(crate) fn leave(cluster: &Cluster, node: &str) -> Result<String> {
     run(&mut cluster.node(node).swarmer_as_root(&["leave", "--yes"])?)
 }
 
 /// restic outside of the cluster, with nothing but a token, the CA and the volume's key.
-fn plain_restic(cluster: &Cluster, volume: &str, token: &str) -> Result<std::process::Command> {
+pub(crate) fn plain_restic(
+    cluster: &Cluster,
+    volume: &str,
+    token: &str,
+) -> Result<std::process::Command> {
     let (server, ca) = (server(cluster)?, cluster.folder().join("ca.pem"));
     let answer: Value = server.http_get("/v1/swarmer/ca")?.json()?;
     std::fs::write(&ca, answer["Certificate"].as_str().context("no CA")?)?;

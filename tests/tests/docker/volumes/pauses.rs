@@ -1,6 +1,5 @@
 //! The pause for a backup does not hurt the service.
 
-use std::fs;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -10,10 +9,10 @@ use harness::{Cluster, wait};
 
 use super::{SETTLES_WITHIN, about, docker, is_possible, is_refused, sh, start, swarmer, until};
 
-const DATA: &str = "/var/lib/docker/volumes/data/_data";
+pub(crate) const DATA: &str = "/var/lib/docker/volumes/data/_data";
 
 /// Starts the service `db` on `w1`, with the pinned volume `data` and without scheduled backups.
-fn start_service(cluster: &Cluster, flags: &str) -> Result<()> {
+pub(crate) fn start_service(cluster: &Cluster, flags: &str) -> Result<()> {
     docker(
         cluster,
         &format!(
@@ -36,14 +35,14 @@ fn container(cluster: &Cluster) -> Result<String> {
 }
 
 /// Returns for how many milliseconds the containers were paused.
-fn back_up(cluster: &Cluster) -> Result<u64> {
+pub(crate) fn back_up(cluster: &Cluster) -> Result<u64> {
     swarmer(cluster, "volume backup data")?;
     about(cluster, "data")?["newest"]["paused"]
         .as_u64()
         .context("there is no backup")
 }
 
-fn in_background(cluster: &Cluster, name: &str, script: &str) -> Result<Process> {
+pub(crate) fn in_background(cluster: &Cluster, name: &str, script: &str) -> Result<Process> {
     let mut command = cluster.node("w1").command("sh");
     command.args(["-c", script]);
     Process::spawn(name, command, &cluster.folder().join(format!("{name}.log")))
@@ -97,54 +96,4 @@ fn a_pause_happens_only_when_needed_and_does_no_harm() -> Result<()> {
     is_refused(&cluster, "volume backup data", "w1: ")?;
     ensure!(cluster.node("w1").exit(SETTLES_WITHIN)?.success());
     container(&cluster).map(drop)
-}
-
-fn peak_megabytes(cluster: &Cluster, node: &str) -> Result<u64> {
-    let status = fs::read_to_string(format!("/proc/{}/status", cluster.node(node).pid()?))?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
-    let kilobytes = line.context("no VmHWM")?.trim_end_matches("kB").trim();
-    Ok(kilobytes.parse::<u64>()? / 1000)
-}
-
-#[test]
-#[ignore = "takes minutes: make soak"]
-fn the_pause_for_many_files_is_about_as_long_as_find() -> Result<()> {
-    if !is_possible("the_pause_for_many_files_is_about_as_long_as_find", &[]) {
-        return Ok(());
-    }
-    let phases = Phases::of("a volume has up to 200,000 files, of which three keep changing");
-    let cluster = start(1, 1)?;
-    start_service(&cluster, "")?;
-    let busy =
-        format!("cd {DATA}; while :; do for f in a b c; do echo 1 >> $f; done; sleep 0.2; done");
-    let _writer = in_background(&cluster, "writer", &busy)?;
-    let mut ratio = f64::MAX;
-    for (first, last) in [(1, 100), (101, 1000)] {
-        let fill = format!(
-            "cd {DATA}; for d in $(seq {first} {last}); do mkdir $d; for f in $(seq 200); do : > $d/file-$f; done; done"
-        );
-        sh(&cluster, "w1", &fill)?;
-        let find = format!("find {DATA} -printf '%s %C@' > /dev/null");
-        let (mut pauses, mut finds) = (Vec::new(), Vec::new());
-        for _ in 0..3 {
-            pauses.push(Duration::from_millis(back_up(&cluster)?));
-            sh(&cluster, "w1", &find)?;
-            let (took, found) = wait::timed(|| sh(&cluster, "w1", &find));
-            finds.push(found.map(|_| took)?);
-        }
-        pauses.sort_unstable();
-        finds.sort_unstable();
-        ratio = pauses[1].div_duration_f64(finds[1]);
-        phases.phase(&format!(
-            "{} files: pauses {pauses:.0?}, find {finds:.0?}, ratio of the medians {ratio:.2}; peak memory {} MB on the owner, {} MB on the server",
-            last * 200,
-            peak_megabytes(&cluster, "w1")?,
-            peak_megabytes(&cluster, "s1")?
-        ));
-    }
-    ensure!(
-        ratio <= 1.2,
-        "the pause is {ratio:.2} times as long as find"
-    );
-    Ok(())
 }

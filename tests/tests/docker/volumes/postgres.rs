@@ -24,7 +24,7 @@ const SERVICE: &str = "service create -d --no-resolve-image --name db --stop-gra
      --mount type=volume,source=data,target=/data busybox:test sh -c";
 /// Starts PostgreSQL, after `initdb` if the directory is empty. It runs as PID 1, so it ignores the lock file of an
 /// earlier container.
-pub(super) const DATABASE: &str = "
+pub(crate) const DATABASE: &str = "
 set -e
 export PATH=/usr/lib/postgresql/15/bin:/usr/bin:/bin LC_ALL=C
 as='/usr/bin/setpriv --reuid=postgres --regid=65534 --clear-groups'
@@ -94,7 +94,7 @@ impl<'c> Postgres<'c> {
     }
 
     /// Starts the app. `shell` is a command on the machine where the app is to run.
-    pub(super) fn app(&self, mut shell: std::process::Command) -> Result<Process> {
+    pub(crate) fn app(&self, mut shell: std::process::Command) -> Result<Process> {
         shell
             .args(["-c", APP])
             .arg(self.cluster.folder())
@@ -104,7 +104,7 @@ impl<'c> Postgres<'c> {
     }
 
     /// When each write was made, in Unix seconds.
-    pub(super) fn acknowledged(&self) -> Vec<f64> {
+    pub(crate) fn acknowledged(&self) -> Vec<f64> {
         let text = fs::read_to_string(self.cluster.folder().join("acknowledged"));
         text.unwrap_or_default()
             .lines()
@@ -117,7 +117,7 @@ impl<'c> Postgres<'c> {
     }
 
     /// Waits until the app writes; fails if a row is missing. Returns how many were acknowledged.
-    pub(super) fn has_all(&self) -> Result<usize> {
+    pub(crate) fn has_all(&self) -> Result<usize> {
         self.hosts()?;
         let before = self.acknowledged().len();
         let promised = until(self.cluster, "the app writes", || {
@@ -136,7 +136,7 @@ impl<'c> Postgres<'c> {
     }
 
     /// Fails unless the restored backup in `folder` starts, is undamaged, and has at least `rows` of the app's rows.
-    pub(super) fn check_copy(&self, folder: &Path, rows: usize) -> Result<()> {
+    pub(crate) fn check_copy(&self, folder: &Path, rows: usize) -> Result<()> {
         let counts = run(self
             .cluster
             .net()

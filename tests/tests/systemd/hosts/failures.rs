@@ -57,7 +57,7 @@ pub(super) fn checks_fail_before_any_change(
 
 /// Runs the operator's `command`, and calls `die` while the command installs the package on `host`. Returns what
 /// the command has printed, once the host has booted again.
-pub(super) fn host_dies_half_way(
+pub(crate) fn host_dies_half_way(
     site: &Site,
     host: &mut BootedMachine,
     command: &str,

@@ -9,7 +9,7 @@ const TABLE: &str = "inet swarmer-firewall";
 const CONFIG: &str = "/etc/swarmer/swarmer.yaml";
 
 /// `member` is another member of the cluster. The host ends with its original configuration.
-pub(super) fn survives_mistakes(
+pub(crate) fn survives_mistakes(
     site: &Site,
     host: &BootedMachine,
     member: &BootedMachine,

@@ -1,14 +1,12 @@
 //! `swarmer init` and the commands around it, on blank machines with a real systemd and a real SSH server.
 
 mod by_hand;
-mod failures;
-mod firewall;
+pub(crate) mod failures;
+pub(crate) mod firewall;
 mod first_cluster;
-mod in_place;
-mod lifecycle;
-mod names;
-mod ports;
-mod secrets;
+pub(crate) mod names;
+pub(crate) mod ports;
+pub(crate) mod secrets;
 
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -21,7 +19,7 @@ use harness::wait;
 /// For a certificate and a route to reach all proxies, on two busy cores.
 const WITHIN: Duration = Duration::from_secs(90);
 /// The test machines' kernel lacks ESP.
-const INIT: &str = "swarmer init --yes --no-encryption";
+pub(crate) const INIT: &str = "swarmer init --yes --no-encryption";
 const PAGE: &str = "Welcome to the shop";
 /// Writes a Compose project whose image is built from BusyBox alone, since the machines have no Internet access.
 const PROJECT: &str = r#"
@@ -42,41 +40,41 @@ services:
 END
 "#;
 
-fn is_possible(test: &str) -> bool {
+pub(crate) fn is_possible(test: &str) -> bool {
     let own = ["busybox", "curl", "docker", "restic", "socat"].map(Need::Program);
     needs::met(test, &[systemd::NEEDS, systemd::SITE_NEEDS, &own].concat())
 }
 
 /// Runs a command as the operator, and prints its output and its duration.
-fn show(site: &Site, line: &str) -> Result<String> {
+pub(crate) fn show(site: &Site, line: &str) -> Result<String> {
     let (took, printed) = wait::timed(|| site.run(line));
     let printed = printed?;
     eprintln!("$ {line}\n{printed}({:.1} s)", took.as_secs_f64());
     Ok(printed)
 }
 
-fn ensure_contains(text: &str, parts: &[&str]) -> Result<()> {
+pub(crate) fn ensure_contains(text: &str, parts: &[&str]) -> Result<()> {
     for part in parts {
         ensure!(text.contains(part), "{part:?} is missing in:\n{text}");
     }
     Ok(())
 }
 
-fn eventually<T>(fact: &str, mut look: impl FnMut() -> Result<T>) -> Result<T> {
+pub(crate) fn eventually<T>(fact: &str, mut look: impl FnMut() -> Result<T>) -> Result<T> {
     wait::until(fact, WITHIN, || {
         look().inspect_err(|_| wait::briefly(Duration::from_millis(200)))
     })
 }
 
 /// Builds and deploys the shop with `swarmer up`.
-fn deploy_shop(site: &Site) -> Result<()> {
+pub(crate) fn deploy_shop(site: &Site) -> Result<()> {
     site.run(&format!("{PROJECT}echo {PAGE} >index.html"))?;
     let up = format!("cd shop && swarmer up --host web={SHOP_NAME} --ca cluster");
     show(site, &up).map(drop)
 }
 
 /// Waits until each of these servers serves the shop with a certificate that the operator can verify.
-fn wait_for_shop(site: &Site, servers: &[BootedMachine]) -> Result<()> {
+pub(crate) fn wait_for_shop(site: &Site, servers: &[BootedMachine]) -> Result<()> {
     for server in servers {
         let request = format!(
             "curl -sS --fail --max-time 10 --cacert .swarmer/swarmer/dc1/ca.pem \
@@ -91,7 +89,7 @@ fn wait_for_shop(site: &Site, servers: &[BootedMachine]) -> Result<()> {
 }
 
 /// Adds the end of each machine's journal to a test's error.
-fn with_journals(result: Result<()>, hosts: &[BootedMachine]) -> Result<()> {
+pub(crate) fn with_journals(result: Result<()>, hosts: &[BootedMachine]) -> Result<()> {
     result.map_err(|error| {
         let mut text = format!("{error:#}\n");
         for host in hosts {

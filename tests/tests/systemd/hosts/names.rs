@@ -7,14 +7,14 @@ use super::{ensure_contains, eventually};
 
 const REGISTRY: &str = "registry.service.dc1.swarmer";
 
-pub(super) fn shop_image(server: &BootedMachine) -> Result<String> {
+pub(crate) fn shop_image(server: &BootedMachine) -> Result<String> {
     let inspect =
         "docker service inspect shop_web --format {{.Spec.TaskTemplate.ContainerSpec.Image}}";
     Ok(server.run(inspect)?.trim().to_owned())
 }
 
 /// The host pulls the shop's image from the cluster's registry, and runs it on Docker's default bridge.
-pub(super) fn resolve_on(host: &BootedMachine, servers: &[BootedMachine]) -> Result<()> {
+pub(crate) fn resolve_on(host: &BootedMachine, servers: &[BootedMachine]) -> Result<()> {
     let image = shop_image(&servers[0])?;
     check(host.name(), servers, |name| {
         host.run(&format!("getent ahostsv4 {name}"))

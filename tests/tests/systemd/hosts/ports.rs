@@ -42,12 +42,12 @@ fn open_ports(
 }
 
 /// The members-only ports have listeners, so only the firewall keeps others out.
-pub(super) fn member_reaches(member: &BootedMachine, server: &BootedMachine) -> Result<()> {
+pub(crate) fn member_reaches(member: &BootedMachine, server: &BootedMachine) -> Result<()> {
     reaches(member, server, &MEMBERS_ONLY_TCP)
 }
 
 /// `init` opens DNS in ufw only to the host's own containers, since no member needs another member's DNS.
-pub(super) fn member_reaches_through_ufw(
+pub(crate) fn member_reaches_through_ufw(
     member: &BootedMachine,
     server: &BootedMachine,
 ) -> Result<()> {
@@ -63,7 +63,7 @@ fn reaches(member: &BootedMachine, server: &BootedMachine, ports: &[u16]) -> Res
     })
 }
 
-pub(super) fn other_host_is_kept_out(other: &BootedMachine, server: &BootedMachine) -> Result<()> {
+pub(crate) fn other_host_is_kept_out(other: &BootedMachine, server: &BootedMachine) -> Result<()> {
     let fact = format!("{} keeps {} out", server.name(), other.name());
     let ports = [&MEMBERS_ONLY_TCP[..], &[8300]].concat();
     eventually(&fact, || {
@@ -74,7 +74,7 @@ pub(super) fn other_host_is_kept_out(other: &BootedMachine, server: &BootedMachi
 }
 
 /// The operator's machine is no member. An open members-only port fails the test at once.
-pub(super) fn operator_reaches_only_public_ports(
+pub(crate) fn operator_reaches_only_public_ports(
     site: &Site,
     server: &BootedMachine,
 ) -> Result<()> {
@@ -91,7 +91,7 @@ pub(super) fn operator_reaches_only_public_ports(
 }
 
 /// Gossip and VXLAN do not answer a stray datagram, so a table behind all others records what is let through.
-pub(super) fn operators_datagrams_are_dropped(site: &Site, server: &BootedMachine) -> Result<()> {
+pub(crate) fn operators_datagrams_are_dropped(site: &Site, server: &BootedMachine) -> Result<()> {
     server.run(&format!(
         "nft 'table inet observer {{ set seen {{ type inet_service; flags dynamic; }}; \
          chain input {{ type filter hook input priority 1000; \

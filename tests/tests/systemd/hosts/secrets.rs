@@ -29,7 +29,7 @@ pub(super) fn ensure_no_token(place: &str, text: &str) -> Result<()> {
 }
 
 /// Runs the operator's `command` while it samples the command lines of the hosts' processes.
-pub(super) fn watch(site: &Site, hosts: &[BootedMachine], command: &str) -> Result<String> {
+pub(crate) fn watch(site: &Site, hosts: &[BootedMachine], command: &str) -> Result<String> {
     let mut lines = BTreeSet::new();
     let printed = thread::scope(|scope| {
         let running = scope.spawn(|| super::show(site, command));

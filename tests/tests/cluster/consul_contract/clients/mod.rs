@@ -1,12 +1,9 @@
 //! Unmodified clients: Consul's command line and Terraform here, others in files of their own.
 //! py-consul is in `clients.rs` beside `consul_contract`.
 
-mod consul_template;
 mod haproxy;
 mod npm;
-mod patroni;
-mod prometheus;
-mod vault;
+pub(crate) mod prometheus;
 
 use std::fs;
 use std::path::Path;

@@ -15,7 +15,7 @@ use serde_json::Value;
 use crate::docker::proxy::entry;
 use crate::docker::volumes::{swarmer, until};
 
-pub(in crate::docker::recovery) const S3: &str = "versitygw/versitygw";
+pub(crate) const S3: &str = "versitygw/versitygw";
 const URL: &str = "s3:http://10.77.0.1:7070/backups/prod";
 const CREDENTIALS: [(&str, &str); 3] = [
     ("AWS_ACCESS_KEY_ID", "me"),
@@ -26,7 +26,7 @@ const ENV: &str = "AWS_ACCESS_KEY_ID,AWS_SECRET_ACCESS_KEY,NO_PROXY";
 const IMAGE: &str = "registry.service.dev.test:5000/shop:1";
 /// Every machine has this image. No registry listens at its address, which is the lab's switch.
 const LOCAL_IMAGE: &str = "10.77.0.1:5000/tool:1";
-pub(super) const WAITS_FOR_AGENT: &str = "Start the agent now";
+pub(crate) const WAITS_FOR_AGENT: &str = "Start the agent now";
 
 /// `cache` and `audit` would start at once on the new machine, which has their image and their host path.
 const COMPOSE: &str = r#"
@@ -61,23 +61,23 @@ secrets: { password: { file: ./password } }
 "#;
 
 /// The original servers and `w1` run at first. The other servers are fresh machines with Docker.
-pub(in crate::docker::recovery) struct Site {
+pub(crate) struct Site {
     _s3: Process,
-    pub(in crate::docker::recovery) cluster: Cluster,
+    pub(crate) cluster: Cluster,
     originals: Vec<String>,
-    pub(super) fresh: Vec<String>,
+    pub(crate) fresh: Vec<String>,
 }
 
 fn words(line: &str) -> Vec<&str> {
     line.split_whitespace().collect()
 }
 
-pub(in crate::docker::recovery) fn sh(node: &Node, script: &str) -> Result<String> {
+pub(crate) fn sh(node: &Node, script: &str) -> Result<String> {
     run(node.command("sh").args(["-ec", script]))
 }
 
 impl Site {
-    pub(in crate::docker::recovery) fn start(servers: usize, fresh: usize) -> Result<Self> {
+    pub(crate) fn start(servers: usize, fresh: usize) -> Result<Self> {
         let lab = Arc::new(Lab::new()?);
         let plan = Cluster::of(servers + fresh).workers(1).in_lab(&lab);
         let cluster = plan.docker().registry().prepare()?;
@@ -117,11 +117,11 @@ impl Site {
     }
 
     /// The machine on which the cluster is restored.
-    pub(super) fn first(&self) -> &Node {
+    pub(crate) fn first(&self) -> &Node {
         self.cluster.node(&self.fresh[0])
     }
 
-    pub(super) fn wait_for_swarm(&self, node: &Node, managers: usize, nodes: usize) -> Result<()> {
+    pub(crate) fn wait_for_swarm(&self, node: &Node, managers: usize, nodes: usize) -> Result<()> {
         until(&self.cluster, "all engines are in the Swarm", || {
             swarm::has_managers(node, managers)?;
             let listed = sh(node, "docker node ls --format {{.Status}}{{.Availability}}")?;
@@ -131,7 +131,7 @@ impl Site {
     }
 
     /// Returns the shop's certificate.
-    pub(in crate::docker::recovery) fn deploy_shop(&self) -> Result<String> {
+    pub(crate) fn deploy_shop(&self) -> Result<String> {
         let (cluster, s1) = (&self.cluster, self.cluster.node("s1"));
         let proxies = self.originals.iter().map(|name| entry(cluster.node(name)));
         let _proxies = proxies.collect::<Result<Vec<_>>>()?;
@@ -164,7 +164,7 @@ impl Site {
     }
 
     /// Waits until the shop serves its secret and its data over HTTPS, and returns its certificate.
-    pub(in crate::docker::recovery) fn shop_answers(&self, node: &Node) -> Result<String> {
+    pub(crate) fn shop_answers(&self, node: &Node) -> Result<String> {
         let get = |url: &str| {
             let mut curl = node.command("curl");
             curl.args([
@@ -200,7 +200,7 @@ impl Site {
         })
     }
 
-    pub(super) fn back_up_and_lose_all_machines(&self) -> Result<()> {
+    pub(crate) fn back_up_and_lose_all_machines(&self) -> Result<()> {
         let s1 = self.cluster.node("s1");
         run(s1
             .swarmer_as_root(&["backup", "to", URL, "--env", ENV])?
@@ -268,7 +268,7 @@ impl Site {
         Ok(fs::write(pack.trim(), bytes)?)
     }
 
-    pub(super) fn spawn_restore(&self) -> Result<Process> {
+    pub(crate) fn spawn_restore(&self) -> Result<Process> {
         fs::write(self.file("restore.log"), "")?;
         Process::spawn(
             "restore",
@@ -277,7 +277,7 @@ impl Site {
         )
     }
 
-    pub(super) fn wait_for_step(&self, restore: &mut Process, step: &str) -> Result<()> {
+    pub(crate) fn wait_for_step(&self, restore: &mut Process, step: &str) -> Result<()> {
         let log = self.cluster.wait(step, Duration::from_secs(180), || {
             wait::briefly(Duration::from_millis(20));
             let has_ended = !restore.is_running();
@@ -336,13 +336,13 @@ impl Site {
     }
 
     /// Starts the agent, as systemd would.
-    pub(super) fn start_agent(&self) -> Result<()> {
+    pub(crate) fn start_agent(&self) -> Result<()> {
         self.first()
             .start_with(&sh(self.first(), "cat /etc/swarmer/swarmer.yaml")?)
     }
 
     /// Runs the restore to its end, and returns its report.
-    pub(super) fn restore(&self) -> Result<String> {
+    pub(crate) fn restore(&self) -> Result<String> {
         let mut restore = self.spawn_restore()?;
         if !self.first().is_running() {
             self.wait_for_step(&mut restore, WAITS_FOR_AGENT)?;
@@ -360,7 +360,7 @@ impl Site {
     }
 
     /// Checks that the services without data have never started, and then starts them as the report says.
-    pub(super) fn start_stopped_services(&self, report: &str) -> Result<()> {
+    pub(crate) fn start_stopped_services(&self, report: &str) -> Result<()> {
         let (first, started) = (self.first(), || {
             fs::read_to_string(self.file("out/started"))
         });
@@ -389,7 +389,7 @@ impl Site {
         })
     }
 
-    pub(super) fn join_other_servers(&self, report: &str) -> Result<()> {
+    pub(crate) fn join_other_servers(&self, report: &str) -> Result<()> {
         let token = words(report)
             .into_iter()
             .find(|word| word.starts_with("swarmer-server-"));

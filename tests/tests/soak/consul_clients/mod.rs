@@ -1,0 +1,6 @@
+//! Consul's clients that take long to build or to test.
+
+mod consul_template;
+mod patroni;
+mod prometheus;
+mod vault;

@@ -1,0 +1,3 @@
+//! The long tests of the demo with Docker Engines.
+
+mod mishaps;

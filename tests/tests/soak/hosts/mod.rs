@@ -1,0 +1,4 @@
+//! The long tests of hosts that `swarmer init` has set up.
+
+mod in_place;
+mod lifecycle;

@@ -1,0 +1,5 @@
+//! The long tests of the registry.
+
+mod conformance;
+mod engines;
+mod retries;

@@ -1,0 +1,5 @@
+//! The long tests of the proxy.
+
+mod numbers;
+mod traefik;
+mod two_versions;

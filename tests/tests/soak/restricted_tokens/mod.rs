@@ -1,0 +1,3 @@
+//! Restricted tokens in clusters with an old release.
+
+mod two_versions;

@@ -1,0 +1,3 @@
+//! The long tests of deploys.
+
+mod result_faults;

@@ -1,0 +1,4 @@
+//! The long tests of `swarmer up`.
+
+mod example;
+mod shop;

@@ -1,0 +1,5 @@
+//! The long tests of rolling upgrades.
+
+mod faults;
+mod undo;
+mod volumes;
