@@ -72,7 +72,7 @@ mapfile -t -O ${#shared[@]} shared < <(env |
 
 # The shell stays, as the first process: it reaps orphans, and with it all of them end. What is compiled once needs
 # no incremental compilation.
-CARGO_INCREMENTAL=0 PATH=$path:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin TMPDIR=/tmp \
+SWARMER_BARE_DEBIAN=1 CARGO_INCREMENTAL=0 PATH=$path:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin TMPDIR=/tmp \
     unshare --mount --pid --fork --kill-child bash -c '
     trap "exit 125" ERR
     root=$1 count=$2

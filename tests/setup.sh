@@ -1,7 +1,7 @@
 #!/bin/sh
 # setup.sh [packages|programs|lint|demo|demo-docker|image|docker-plugins|terraform|soak|bench]:
 # installs what the tests need and this machine lacks, and says what it installed. Meant for Debian 12 with Rust;
-# elsewhere, or without root, it names what is missing, and the tests that need it skip.
+# elsewhere, or without root, it names what is missing, and the tests that need it fail.
 #
 # `packages` are Debian's, `programs` come from elsewhere, and without an argument both are installed.
 #
@@ -383,6 +383,7 @@ install_packages
 
 case $what in
 all | programs)
+    from_conda nextest cargo-nextest=0.9.132
     image_engine
     [ "$(id -u)" != 0 ] || pinned target/host-packages "$(dpkg-query -W systemd 2>&1)" host_packages
     entry_app
@@ -435,6 +436,6 @@ bench)
     ;;
 esac
 if [ -n "$missing" ]; then
-    echo "setup: not to be had here:$missing (tests that need them say that they skip)"
+    echo "setup: could not install:$missing (the tests that need them will fail)"
 fi
 exit 0

@@ -277,7 +277,7 @@ impl Cluster {
         })
     }
 
-    /// [`wait::for_fact`] whose error shows the state of all nodes.
+    /// [`wait::until`] whose error shows the state of all nodes.
     pub fn wait<T>(
         &self,
         fact: &str,

@@ -23,9 +23,8 @@
 //! }
 //! ```
 //!
-//! Nothing that a test starts outlives it, not even when the test is killed. Tests can run at once; [`schedule`]
-//! decides how many.
-//! A test whose requirements are missing is skipped, and prints why.
+//! Nothing that a test starts outlives it, not even when the test is killed. Tests can run at once.
+//! A test declares its requirements with [`needs`], and its speed limits with [`speed`].
 
 pub mod alert_receivers;
 pub mod amazon;
@@ -50,9 +49,9 @@ pub mod place;
 pub mod plan;
 pub mod power;
 pub mod process;
-pub mod schedule;
 pub mod scratch;
 pub mod smtp;
+pub mod speed;
 pub mod swarm;
 pub mod systemd;
 pub mod users;

@@ -1,7 +1,5 @@
-//! What a test needs from its machine. What can't be had is skipped aloud, never silently.
+//! What a test needs from its machine. Under `make`, a missing requirement fails the test.
 
-use std::fs::OpenOptions;
-use std::io::Write;
 use std::path::Path;
 
 use crate::binary;
@@ -19,31 +17,20 @@ pub enum Need {
     Target(&'static str),
 }
 
-/// True if all `needs` are met; otherwise says what is skipped and why, on standard error and in the
-/// file that `SWARMER_SKIPPED` names (its lines end the report of `make test`).
+/// Returns whether all `needs` are met. Otherwise it prints what is missing, and the caller skips the test.
 ///
-/// With `SWARMER_NO_SKIP` set, an unmet need fails the test instead.
+/// # Panics
+/// If a need is not met and `SWARMER_NO_SKIP` is set, as it is in the Makefile.
 #[must_use]
 pub fn met(test: &str, needs: &[Need]) -> bool {
     let missing: Vec<String> = needs.iter().filter_map(missing).collect();
     if missing.is_empty() {
         return true;
     }
-    let line = format!("{test}: skipped, for want of {}", missing.join(", "));
-    assert!(std::env::var_os("SWARMER_NO_SKIP").is_none(), "{line}");
-    eprintln!("{line}");
-    if let Some(file) = std::env::var_os("SWARMER_SKIPPED") {
-        let noted = OpenOptions::new()
-            .create(true)
-            .append(true)
-            .open(&file)
-            .and_then(|mut open| writeln!(open, "{line}"));
-        assert!(
-            noted.is_ok(),
-            "write {}: {noted:?}",
-            Path::new(&file).display()
-        );
-    }
+    let missing = missing.join(", ");
+    let may_skip = std::env::var_os("SWARMER_NO_SKIP").is_none();
+    assert!(may_skip, "{test} needs {missing}");
+    eprintln!("{test}: skipped, because it needs {missing}");
     false
 }
 

@@ -14,6 +14,9 @@ use crate::lab::Lab;
 use crate::place;
 use crate::scratch::Scratch;
 
+/// The total and free bytes that a debug build of the agent assumes for its disks: 100 GB and 80 GB.
+const DISK_SPACE: (&str, &str) = ("SWARMER_TEST_DISK_SPACE", "100000000000:80000000000");
+
 #[derive(Debug)]
 pub struct Plan {
     servers: usize,
@@ -209,7 +212,16 @@ impl Plan {
             recursors: "[]".to_owned(),
             docker: format!("{{ enabled: {} }}", self.docker),
             more: self.more.clone(),
-            environment: BTreeMap::new(),
+            environment: self.environment(),
         }
+    }
+
+    /// Hides the host's free disk space from nodes on loopback. Lossy disks and the disks of a lab have a fixed size
+    /// already, and some tests fill them.
+    fn environment(&self) -> BTreeMap<String, String> {
+        if self.lab.is_some() || self.lossy {
+            return BTreeMap::new();
+        }
+        BTreeMap::from([(DISK_SPACE.0.to_owned(), DISK_SPACE.1.to_owned())])
     }
 }

@@ -238,11 +238,10 @@ mod tests {
         let mark = format!("3600.{}", std::process::id());
         let process = sleeper(&format!("sleep {mark} & sleep {mark}; true"));
         let living = || {
-            let found = Command::new("pgrep")
-                .args(["-fx", &format!("sleep {mark}")])
-                .output();
-            String::from_utf8_lossy(&found.unwrap().stdout)
-                .lines()
+            let processes = std::fs::read_dir("/proc").unwrap().flatten();
+            processes
+                .filter_map(|entry| std::fs::read_to_string(entry.path().join("cmdline")).ok())
+                .filter(|line| *line == format!("sleep\0{mark}\0"))
                 .count()
         };
         wait::until(

@@ -129,7 +129,7 @@ def same_as_swarmer(tree):
 
 
 def quick(tree):
-    """For `make test`: takes seconds."""
+    """For `make test-all`: takes seconds."""
     with step("formatting and READMEs"):
         formatting()
     with step("changed settings replace no machines"):

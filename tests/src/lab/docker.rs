@@ -37,35 +37,3 @@ impl Docker {
         }
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use anyhow::Result;
-
-    use super::*;
-    use crate::lab::{Lab, Machine, NEEDS};
-    use crate::{needs, process};
-
-    fn version(machine: &Machine) -> Result<String> {
-        process::run(machine.command("dockerd").arg("--version"))
-    }
-
-    #[test]
-    fn a_machine_has_the_engine_that_it_is_given() -> Result<()> {
-        let needed = [NEEDS, &[IMAGE_ENGINE, Need::Program("dockerd")]].concat();
-        if !needs::met("a_machine_has_the_engine_that_it_is_given", &needed) {
-            return Ok(());
-        }
-        let lab = Lab::new()?;
-        lab.engine("old", Docker::Host)?;
-        let (old, new) = (lab.machine("old")?, lab.machine("new")?);
-        let host = process::run(std::process::Command::new("dockerd").arg("--version"))?;
-        assert_eq!(version(&old)?, host);
-        assert!(version(&new)?.contains("version 26.1"));
-        lab.engine("old", Docker::Image)?;
-        lab.engine("new", Docker::Host)?;
-        assert!(version(&old)?.contains("version 26.1"));
-        assert_eq!(version(&new)?, host);
-        Ok(())
-    }
-}

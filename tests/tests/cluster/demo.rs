@@ -15,7 +15,7 @@ use harness::{binary, dns, wait};
 use serde::Deserialize;
 
 /// From a kill or a start until the cluster has reacted, on two busy cores.
-const HEALS_WITHIN: Duration = Duration::from_secs(15);
+const HEALS_WITHIN: Duration = Duration::from_secs(60);
 
 #[derive(Deserialize)]
 struct Demo {

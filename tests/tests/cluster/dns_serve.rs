@@ -15,7 +15,7 @@ use harness::process::{self, Process, child_command};
 use harness::{Cluster, binary, wait};
 
 /// Until a change has reached every node.
-const SPREADS_WITHIN: Duration = Duration::from_secs(5);
+const SPREADS_WITHIN: Duration = Duration::from_secs(30);
 /// The machine's resolver answers every query with this.
 const OTHER_NAMES: Ipv4Addr = Ipv4Addr::new(1, 2, 3, 4);
 

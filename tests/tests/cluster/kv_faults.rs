@@ -14,7 +14,7 @@ use harness::ledger::{self, Ledger};
 use harness::phases::Phases;
 use harness::{Cluster, disk, needs, wait};
 
-/// Rounds of faults in `make test`.
+/// Rounds of faults in `make test-all`.
 const ROUNDS: u64 = 20;
 /// Clients that write without pause.
 const WRITERS: u64 = 6;

@@ -6,7 +6,8 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use harness::lab::{self, Engine, Lab, Machine};
+use harness::lab::{self, Docker, Engine, Lab, Machine};
+use harness::needs::Need;
 use harness::phases::Phases;
 use harness::{needs, process, wait};
 
@@ -175,5 +176,25 @@ fn four_engines_form_a_swarm_and_are_removed_completely() -> Result<()> {
     drop(lab);
     wait_nothing_runs()?;
     ensure!(!folder.exists(), "{} is still there", folder.display());
+    Ok(())
+}
+
+#[test]
+fn a_machine_has_the_engine_that_it_is_given() -> Result<()> {
+    let needed = [lab::NEEDS, &[lab::IMAGE_ENGINE, Need::Program("dockerd")]].concat();
+    if !needs::met("a_machine_has_the_engine_that_it_is_given", &needed) {
+        return Ok(());
+    }
+    let version = |machine: &Machine| process::run(machine.command("dockerd").arg("--version"));
+    let lab = Lab::new()?;
+    lab.engine("old", Docker::Host)?;
+    let (old, new) = (lab.machine("old")?, lab.machine("new")?);
+    let host = process::run(Command::new("dockerd").arg("--version"))?;
+    assert_eq!(version(&old)?, host);
+    assert!(version(&new)?.contains("version 26.1"));
+    lab.engine("old", Docker::Image)?;
+    lab.engine("new", Docker::Host)?;
+    assert!(version(&old)?.contains("version 26.1"));
+    assert_eq!(version(&new)?, host);
     Ok(())
 }

@@ -13,7 +13,7 @@ use harness::Cluster;
 use harness::lab::{self, Lab};
 use harness::needs;
 use harness::phases::Phases;
-use harness::{swarm, wait};
+use harness::{speed, swarm, wait};
 
 const IMAGE: &str = "busybox:test";
 /// For engines to start and join, on two busy cores.
@@ -206,8 +206,7 @@ fn containers_leave_dns_before_their_engine_stops() -> Result<()> {
     eprintln!("    the engine stopped within {} ms", took.as_millis());
     let (took, out) = wait::timed(|| wait_app(&cluster, &["s1"]));
     out?;
-    eprintln!("    out of DNS {} ms later", took.as_millis());
-    ensure!(took < Duration::from_secs(10), "{took:?}");
+    speed::limit("the removal from DNS", took, Duration::from_secs(10))?;
     cluster.still_serves()
 }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use harness::cluster::SERVES_WITHIN;
 use harness::faults::Faults;
 use harness::phases::Phases;
 use harness::wait;
@@ -26,16 +27,12 @@ fn is_one_cluster(cluster: &Cluster) -> Result<()> {
             );
         }
     }
-    cluster.wait(
-        "all nodes follow one leader",
-        Duration::from_secs(5),
-        || {
-            let leaders = cluster.nodes().iter().map(Node::leader_address);
-            let leaders = leaders.collect::<Result<BTreeSet<String>>>()?;
-            ensure!(leaders.len() == 1, "the nodes follow {leaders:?}");
-            Ok(())
-        },
-    )
+    cluster.wait("all nodes follow one leader", SERVES_WITHIN, || {
+        let leaders = cluster.nodes().iter().map(Node::leader_address);
+        let leaders = leaders.collect::<Result<BTreeSet<String>>>()?;
+        ensure!(leaders.len() == 1, "the nodes follow {leaders:?}");
+        Ok(())
+    })
 }
 
 fn node_id(node: &Node) -> Result<String> {
@@ -119,7 +116,7 @@ fn a_single_server_is_a_cluster() -> Result<()> {
     phases.phase("it restarts alone, with its data");
     cluster.node("s1").kv_put("before", "the kill")?;
     cluster.node("s1").restart()?;
-    cluster.wait("the key is there again", Duration::from_secs(10), || {
+    cluster.wait("the key is there again", SERVES_WITHIN, || {
         let found = cluster.node("s1").kv_get("before")?;
         ensure!(found.as_deref() == Some(b"the kill"), "it has {found:?}");
         Ok(())
@@ -160,7 +157,7 @@ fn r2_a_server_without_its_raft_folder_joins_with_a_new_id() -> Result<()> {
     phases.phase("its log and its vote are lost, its certificate and its key are not");
     std::fs::remove_dir_all(victim.settings().data_dir.join("raft"))?;
     victim.start()?;
-    let status = victim.exit(Duration::from_secs(10))?;
+    let status = victim.exit(SERVES_WITHIN)?;
     ensure!(status.code() == Some(1), "it ended with {status}");
     let log = victim.log();
     ensure!(

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use harness::lab::{self, Lab};
 use harness::phases::Phases;
 use harness::users::while_used;
-use harness::{Cluster, Role, needs, swarm, wait};
+use harness::{Cluster, Role, needs, speed, swarm, wait};
 
 use crate::docker::replacement::{
     End, WEB, cluster, replace_machines, wait_healthy, wait_services,
@@ -59,10 +59,8 @@ fn the_swarm_s_leader_is_replaced_again_and_again() -> Result<()> {
             let leader = swarm::leader(cluster.leader()?)?;
             script.replace(&leader, End::PowerCut)?;
             let healthy = script.times.last().and_then(|times| times.healthy.get());
-            ensure!(
-                healthy.is_some_and(|after| *after < SUCCEEDS_WITHIN),
-                "{leader}'s successor took {healthy:?}"
-            );
+            let took = healthy.with_context(|| format!("{leader}'s successor is not healthy"))?;
+            speed::limit("the replacement", *took, SUCCEEDS_WITHIN)?;
         }
         Ok(())
     })

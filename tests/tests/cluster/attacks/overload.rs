@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use harness::phases::Phases;
 use harness::process::{output, printed, run};
-use harness::{Cluster, Node};
+use harness::{Cluster, Node, speed};
 
 /// Others must not wait longer for a write, on two busy cores.
 const PROMPT: Duration = Duration::from_secs(3);
@@ -16,7 +16,7 @@ const PROMPT: Duration = Duration::from_secs(3);
 /// A server may grow by so many bytes during an attack.
 const GROWTH: u64 = 300 << 20;
 
-/// Writes until `attack` is over, and fails if one write was late, or the node took much memory.
+/// Writes until `attack` is over, and fails if a write failed, or the node took much memory.
 fn others_go_on(node: &Node, attack: impl FnOnce() -> Result<()> + Send) -> Result<()> {
     let memory = node.resident_memory()?;
     thread::scope(|scope| {
@@ -29,11 +29,8 @@ fn others_go_on(node: &Node, attack: impl FnOnce() -> Result<()> + Send) -> Resu
             grown = grown.max(node.resident_memory()?.saturating_sub(memory));
         }
         attack.join().expect("no panic")?;
-        eprintln!(
-            "  the slowest write took {slowest:?}; {} MiB more memory",
-            grown >> 20
-        );
-        ensure!(slowest < PROMPT, "a write took {slowest:?}");
+        eprintln!("    {} MiB more memory", grown >> 20);
+        speed::limit("the slowest write", slowest, PROMPT)?;
         ensure!(grown < GROWTH, "it grew by {grown} bytes");
         Ok(())
     })

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use harness::http::Response;
-use harness::{Cluster, process, wait};
+use harness::{Cluster, process, speed, wait};
 
 use super::api::{SOON, delete, index, index_of, json, meanwhile, put, worker};
 
@@ -22,7 +22,8 @@ fn row_08_a_query_waits_for_its_own_keys_only() -> Result<()> {
         put("/v1/kv/row8/sibling", "1", 200, "true").map(drop)
     })?;
     ensure!(index(&answer)? == before, "the index grew without a change");
-    ensure!(took >= wait && took < wait + wait / 16 + SLACK, "{took:?}");
+    ensure!(took >= wait && took < SOON, "{took:?}");
+    speed::limit("a query with wait=2s", took, wait + wait / 16 + SLACK)?;
 
     let woken = |path: &str, act: &dyn Fn() -> Result<()>| -> Result<Response> {
         let before = index_of(path)?;

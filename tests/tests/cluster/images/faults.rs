@@ -11,7 +11,7 @@ use harness::{Cluster, needs, process, wait};
 
 use harness::images::{self, Acknowledged, Client, check_disk};
 
-/// In `make test`; `make soak` sets SWARMER_ROUNDS.
+/// In `make test-all`; `make soak` sets SWARMER_ROUNDS.
 const ROUNDS: u64 = 8;
 const CLIENTS: usize = 4;
 /// From the last fault until all is well.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use harness::process::{output, printed, run};
-use harness::{Cluster, swarm, wait};
+use harness::{Cluster, speed, swarm, wait};
 use serde_json::Value;
 
 const REGISTRY: &str = "registry.service.dev.test:5000";
@@ -124,10 +124,7 @@ pub(super) fn prepare(cluster: &Cluster) -> Result<()> {
     )?;
     swarmer(cluster, &format!("volume backup {VOLUME}"))?;
     let kept = details(cluster)?["copies"].as_array().map_or(0, Vec::len);
-    ensure!(
-        kept >= 2,
-        "the first backup has expired, as it does if this machine's disk is over 80% full"
-    );
+    ensure!(kept >= 2, "the first backup has expired");
     swarmer(cluster, "status --wait-healthy --timeout 3m")?;
     until(cluster, "s1 has all blobs", || {
         let found = random_blobs(&cluster.node("s1").folder().join("registry"));
@@ -189,7 +186,7 @@ pub(super) fn before(cluster: &Cluster) -> Result<()> {
         .arg(ca);
     let (took, rows) = wait::timed(|| run(restic.args(["dump", "latest", "/data/rows"])));
     ensure!(rows?.trim() == "second");
-    ensure!(took < AT_ONCE * 2, "restic took {took:?}");
+    speed::limit("restic dump", took, AT_ONCE * 2)?;
 
     // From here on s1 looks as if it had not replicated the second image's layer and the second backup's pack.
     for blob in random_blobs(&survivor.folder().join("registry")) {

@@ -17,7 +17,7 @@ use super::TAKES;
 use super::changes::says;
 use super::result_faults::Operator;
 
-/// In `make test`; `make soak` sets SWARMER_ROUNDS.
+/// In `make test-all`; `make soak` sets SWARMER_ROUNDS.
 const ROUNDS: u64 = 3;
 const MOST_ROUNDS: u64 = 50;
 const PASSWORD: &str = "kq7-marked-vx3";

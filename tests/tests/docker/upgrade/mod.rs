@@ -17,7 +17,7 @@ use harness::lab::{self, Docker, Lab, Machine};
 use harness::needs::{self, Need};
 use harness::phases::Phases;
 use harness::process::{self, Process};
-use harness::{Cluster, Node, binary, ledger, swarm, wait};
+use harness::{Cluster, Node, binary, ledger, speed, swarm, wait};
 
 /// For engines to start, join and run tasks, on two busy cores.
 pub(crate) const SETTLES_WITHIN: Duration = Duration::from_secs(120);
@@ -297,7 +297,7 @@ fn a_cluster_of_an_old_release_is_rolled_to_todays_program() -> Result<()> {
         ledger.acknowledged(),
         pause.as_millis()
     ));
-    ensure!(pause < PAUSE, "nobody could write for {pause:?}");
+    speed::limit("the longest pause of writes", pause, PAUSE)?;
     for node in cluster.nodes() {
         ledger.check(node, "consistent")?;
     }

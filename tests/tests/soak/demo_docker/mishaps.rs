@@ -6,6 +6,7 @@ use anyhow::{Result, ensure};
 use harness::needs::{self, Need};
 use harness::phases::Phases;
 use harness::process::Process;
+use harness::speed;
 use harness::wait;
 
 use crate::docker::demo_docker::host::Host;
@@ -57,8 +58,7 @@ fn it_serves_within_45_s_and_pulls_a_user_s_image() -> Result<()> {
     host.run(&format!(
         "mkdir ~/own; cd ~/own; echo '{PROJECT}' >compose.yaml; swarmer up {CLUSTER}"
     ))?;
-    ensure!(took < SERVES_WITHIN, "the start took {took:?}");
-    Ok(())
+    speed::limit("the start", took, SERVES_WITHIN)
 }
 
 #[test]

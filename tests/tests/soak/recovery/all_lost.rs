@@ -6,6 +6,7 @@ use anyhow::{Result, ensure};
 use harness::faults::Faults;
 use harness::needs::Need;
 use harness::phases::Phases;
+use harness::speed;
 use harness::wait;
 
 use crate::docker::proxy::entry;
@@ -51,7 +52,7 @@ fn a_shop_with_1_gb_is_restored_within_three_minutes() -> Result<()> {
     });
     let report = report?;
     phases.phase(&format!("HTTPS and the database answer after {took:.0?}"));
-    ensure!(took < Duration::from_secs(180));
+    speed::limit("the restore", took, Duration::from_secs(180))?;
     ensure!(
         database
             .sql("select count(*) from pgbench_accounts")?

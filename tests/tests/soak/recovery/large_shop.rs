@@ -7,7 +7,7 @@ use anyhow::{Context, Result, anyhow, ensure};
 use harness::needs::Need;
 use harness::phases::Phases;
 use harness::process::run;
-use harness::{Cluster, Node, swarm};
+use harness::{Cluster, Node, speed, swarm};
 use serde_json::Value;
 
 use crate::docker::proxy::entry;
@@ -78,11 +78,8 @@ fn a_shop_with_1_gb_recovers_from_the_loss_of_two_servers() -> Result<()> {
         cluster.node("w1"),
         "docker pull registry.service.dev.test:5000/shop:1",
     )?;
-    ensure!(
-        writes_after < WRITES_WITHIN && swarm_after < SWARM_WITHIN,
-        "writes after {writes_after:.1?}, the Swarm after {swarm_after:.0?}"
-    );
-    Ok(())
+    speed::limit("the recovery of writes", writes_after, WRITES_WITHIN)?;
+    speed::limit("the recovery of the Swarm", swarm_after, SWARM_WITHIN)
 }
 
 fn owner(cluster: &Cluster, volume: &str) -> Result<String> {

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::{Result, anyhow, ensure};
-use harness::{process, wait};
+use harness::{process, speed, wait};
 
 use crate::docker::proxy::entry;
 use crate::docker::up::{BASE, Project, is_possible, start, until};
@@ -59,10 +59,7 @@ fn a_project_is_updated_without_errors_and_its_data_survives_its_node() -> Resul
     })?;
     let (took, second) = wait::timed(|| project.prints("up", "nothing has changed"));
     second?;
-    ensure!(
-        took < Duration::from_secs(3),
-        "an unchanged `up` took {took:?}"
-    );
+    speed::limit("an unchanged `up`", took, Duration::from_secs(3))?;
 
     write_dockerfile(&project, "two")?;
     let pages = pages_during(&project, || project.run("up").map(drop))?;

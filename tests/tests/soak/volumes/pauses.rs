@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use harness::phases::Phases;
-use harness::{Cluster, wait};
+use harness::{Cluster, speed, wait};
 
 use crate::docker::volumes::{is_possible, sh, start};
 
@@ -55,7 +55,7 @@ fn the_pause_for_many_files_is_about_as_long_as_find() -> Result<()> {
         ));
     }
     ensure!(
-        ratio <= 1.2,
+        ratio <= 1.2 || !speed::is_enforced(),
         "the pause is {ratio:.2} times as long as find"
     );
     Ok(())

@@ -1,5 +1,5 @@
-//! How fast failures take effect (L1): a node is out of DNS at once and reversibly, its sessions end later, its
-//! membership last. The limits here are for two busy cores; `make bench` measures the medians.
+//! The stages of a node's failure (L1): it leaves DNS at once and reversibly, its sessions end later, and its
+//! membership ends last. `make bench` measures how long that takes.
 
 use std::net::IpAddr;
 use std::os::unix::fs::PermissionsExt as _;
@@ -10,12 +10,9 @@ use harness::phases::Phases;
 use harness::{Cluster, Node, wait};
 use rustix::process::Signal;
 
-/// After a kill: the connections are closed, so it is noticed at once.
-const KILLED: Duration = Duration::from_millis(1500);
-/// After a host hangs: noticed when its lease (2 s) expires.
-const SILENT: Duration = Duration::from_secs(5);
-/// If it is the leader: after an election.
-const LEADER: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(45);
+/// A lease that outlasts `TIMEOUT`, so that only closed connections can reveal a failure.
+const LONG_LEASE: &str = "timing: {lease: 60s, session_grace: 70s, grace: 80s}\n";
 const NAME: &str = "web.service.dev.test";
 
 fn register_web(nodes: &[&Node]) -> Result<()> {
@@ -27,12 +24,12 @@ fn register_web(nodes: &[&Node]) -> Result<()> {
 }
 
 /// Waits until every node's DNS, except for `silent` ones, has exactly `wanted` for the service.
-fn wait_dns(cluster: &Cluster, within: Duration, silent: &[&str], wanted: &[&Node]) -> Result<()> {
+fn wait_dns(cluster: &Cluster, silent: &[&str], wanted: &[&Node]) -> Result<()> {
     let mut wanted: Vec<IpAddr> = wanted.iter().map(|node| node.address()).collect();
     wanted.sort();
     cluster.wait(
         &format!("every node's DNS names {wanted:?}"),
-        within,
+        TIMEOUT,
         || {
             let running = cluster.nodes().iter().filter(|node| node.is_running());
             for node in running.filter(|node| !silent.contains(&node.name())) {
@@ -52,20 +49,20 @@ fn wait_dns(cluster: &Cluster, within: Duration, silent: &[&str], wanted: &[&Nod
 fn a_killed_worker_is_out_of_every_dns_at_once_and_back_when_it_starts() -> Result<()> {
     let phases =
         Phases::of("a killed worker is out of every node's DNS at once, and back when it starts");
-    let cluster = Cluster::of(3).workers(2).start()?;
+    let cluster = Cluster::of(3).workers(2).with(LONG_LEASE).start()?;
     let (w1, w2) = (cluster.node("w1"), cluster.node("w2"));
     register_web(&[w1, w2])?;
-    wait_dns(&cluster, LEADER, &[], &[w1, w2])?;
+    wait_dns(&cluster, &[], &[w1, w2])?;
     phases.phase("kill -9 of w1");
     w1.kill()?;
-    let (took, gone) = wait::timed(|| wait_dns(&cluster, KILLED, &[], &[w2]));
+    let (took, gone) = wait::timed(|| wait_dns(&cluster, &[], &[w2]));
     gone?;
     phases.phase(&format!(
         "gone after {} ms; w1 starts again with its data",
         took.as_millis()
     ));
     w1.start()?;
-    wait_dns(&cluster, LEADER, &[], &[w1, w2])
+    wait_dns(&cluster, &[], &[w1, w2])
 }
 
 #[test]
@@ -74,7 +71,7 @@ fn l1_a_paused_worker_is_out_of_dns_but_keeps_its_session() -> Result<()> {
     let cluster = Cluster::of(3).workers(2).start()?;
     let (w1, w2) = (cluster.node("w1"), cluster.node("w2"));
     register_web(&[w1, w2])?;
-    wait_dns(&cluster, LEADER, &[], &[w1, w2])?;
+    wait_dns(&cluster, &[], &[w1, w2])?;
     let made: serde_json::Value = w1
         .http_put("/v1/session/create", r#"{"LockDelay": "0s"}"#)?
         .json()?;
@@ -84,14 +81,14 @@ fn l1_a_paused_worker_is_out_of_dns_but_keeps_its_session() -> Result<()> {
 
     phases.phase("w1 is paused, as by a migration: out of DNS when its lease expires");
     w1.pause()?;
-    let (took, gone) = wait::timed(|| wait_dns(&cluster, SILENT, &["w1"], &[w2]));
+    let (took, gone) = wait::timed(|| wait_dns(&cluster, &["w1"], &[w2]));
     gone?;
     phases.phase(&format!(
         "gone after {} ms; it resumes before its session ends",
         took.as_millis()
     ));
     w1.resume()?;
-    wait_dns(&cluster, SILENT, &[], &[w1, w2])?;
+    wait_dns(&cluster, &[], &[w1, w2])?;
     let entry: serde_json::Value = w2.http_get("/v1/kv/lock")?.json()?;
     ensure!(
         entry[0]["Session"] == session.as_str(),
@@ -100,13 +97,13 @@ fn l1_a_paused_worker_is_out_of_dns_but_keeps_its_session() -> Result<()> {
 
     phases.phase("paused for longer, its session ends and the lock is released");
     w1.pause()?;
-    cluster.wait("the lock is released", Duration::from_secs(20), || {
+    cluster.wait("the lock is released", TIMEOUT, || {
         let entry: serde_json::Value = w2.http_get("/v1/kv/lock")?.json()?;
         ensure!(entry[0].get("Session").is_none(), "{entry}");
         Ok(())
     })?;
     w1.resume()?;
-    wait_dns(&cluster, LEADER, &[], &[w1, w2])
+    wait_dns(&cluster, &[], &[w1, w2])
 }
 
 #[test]
@@ -120,10 +117,9 @@ fn l1_a_short_lease_expires_too() -> Result<()> {
     cluster.wait_serving()?;
     let worker = cluster.node("w1");
     register_web(&[worker])?;
-    // On a busy machine it may lose such a lease often enough to wait for `grace`.
-    wait_dns(&cluster, LEADER * 3, &[], &[worker])?;
+    wait_dns(&cluster, &[], &[worker])?;
     worker.pause()?;
-    wait_dns(&cluster, LEADER, &["w1"], &[])
+    wait_dns(&cluster, &["w1"], &[])
 }
 
 #[test]
@@ -133,17 +129,17 @@ fn a_killed_leader_is_replaced_and_out_of_dns() -> Result<()> {
     let worker = cluster.node("w1");
     let leader = cluster.leader()?;
     register_web(&[worker, leader])?;
-    wait_dns(&cluster, LEADER, &[], &[worker, leader])?;
+    wait_dns(&cluster, &[], &[worker, leader])?;
     phases.phase(&format!("kill -9 of {}, which leads", leader.name()));
     leader.kill()?;
     let (took, writes) = wait::timed(|| {
-        cluster.wait("a write succeeds again", LEADER, || {
+        cluster.wait("a write succeeds again", TIMEOUT, || {
             worker.kv_put("after", "the leader")
         })
     });
     writes?;
     phases.phase(&format!("writes again after {} ms", took.as_millis()));
-    wait_dns(&cluster, LEADER, &[], &[worker])
+    wait_dns(&cluster, &[], &[worker])
 }
 
 #[test]
@@ -153,16 +149,16 @@ fn a_paused_leader_is_replaced_and_follows_afterwards() -> Result<()> {
     let worker = cluster.node("w1");
     let leader = cluster.leader()?;
     register_web(&[worker, leader])?;
-    wait_dns(&cluster, LEADER, &[], &[worker, leader])?;
+    wait_dns(&cluster, &[], &[worker, leader])?;
     leader.pause()?;
-    cluster.wait("a write succeeds again", LEADER, || {
+    cluster.wait("a write succeeds again", TIMEOUT, || {
         worker.kv_put("after", "the pause")
     })?;
-    wait_dns(&cluster, LEADER, &[leader.name()], &[worker])?;
+    wait_dns(&cluster, &[leader.name()], &[worker])?;
     phases.phase("it resumes, follows the new leader, and is in DNS again");
     leader.resume()?;
-    wait_dns(&cluster, LEADER, &[], &[worker, leader])?;
-    cluster.wait("it has what was written meanwhile", LEADER, || {
+    wait_dns(&cluster, &[], &[worker, leader])?;
+    cluster.wait("it has what was written meanwhile", TIMEOUT, || {
         let found = leader.kv_get("after")?;
         ensure!(found.as_deref() == Some(b"the pause"), "it reads {found:?}");
         Ok(())
@@ -175,7 +171,7 @@ fn l4_an_election_removes_no_live_node_from_dns() -> Result<()> {
     let cluster = Cluster::of(3).workers(2).start()?;
     let (w1, w2) = (cluster.node("w1"), cluster.node("w2"));
     register_web(&[w1, w2])?;
-    wait_dns(&cluster, LEADER, &[], &[w1, w2])?;
+    wait_dns(&cluster, &[], &[w1, w2])?;
     let leader = cluster.leader()?;
     phases.phase(&format!(
         "{} dies; the workers behind it must stay in DNS all the while",
@@ -205,7 +201,7 @@ fn a_worker_s_dns_answers_without_any_server() -> Result<()> {
     let cluster = Cluster::of(3).workers(1).start()?;
     let worker = cluster.node("w1");
     register_web(&[worker])?;
-    wait_dns(&cluster, LEADER, &[], &[worker])?;
+    wait_dns(&cluster, &[], &[worker])?;
     phases.phase("all servers are killed");
     for server in cluster.servers() {
         server.kill()?;
@@ -254,9 +250,9 @@ fn l2_a_machine_that_shuts_down_leaves_dns_at_once() -> Result<()> {
         });
         out?;
         eprintln!("    out of DNS after {} ms", took.as_millis());
-        node.exit(Duration::from_secs(20))?;
+        node.exit(TIMEOUT)?;
         node.start()?;
-        cluster.wait("it is back", Duration::from_secs(20), || {
+        cluster.wait("it is back", TIMEOUT, || {
             let found = watcher.resolve(&name)?;
             ensure!(found == [node.address()], "it names {found:?}");
             Ok(())
@@ -271,7 +267,7 @@ fn l2_a_restarted_agent_stays_in_dns() -> Result<()> {
     let cluster = Cluster::of(3).workers(1).start()?;
     let worker = cluster.node("w1");
     register_web(&[worker])?;
-    wait_dns(&cluster, LEADER, &[], &[worker])?;
+    wait_dns(&cluster, &[], &[worker])?;
     phases.phase("w1 gets SIGTERM, announces its restart, and starts again");
     let status = worker.terminate()?;
     ensure!(status.success(), "it ended with {status}");

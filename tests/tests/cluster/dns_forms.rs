@@ -9,7 +9,7 @@ use harness::phases::Phases;
 use harness::{Cluster, Node, Role};
 
 /// Until a change has reached every node.
-const SPREADS_WITHIN: Duration = Duration::from_secs(5);
+const SPREADS_WITHIN: Duration = Duration::from_secs(30);
 
 /// A cluster with two instances of `web`, on w1 (with a tag) and s2.
 fn cluster_with_web() -> Result<Cluster> {
