@@ -8,4 +8,5 @@ pub mod cloud_init;
 pub mod config;
 pub mod model;
 pub mod plan;
+pub mod proxy;
 pub mod state;

@@ -5,17 +5,18 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarmer_core::model::{MemberStatus, REGISTRY_SERVICE, Role, Topic, facts};
+use swarmer_core::plan::deploys::histories;
+use swarmer_core::plan::losses::{AFTER_RECOVERY, AfterRecovery, Losses, LossesInput, losses};
+use swarmer_core::plan::volumes::{BACKUP_STATES, VOLUMES};
+use swarmer_core::state::State;
+use swarmer_core::state::epoch::RECOVERY;
+use swarmer_runtime::task::{Looper, Next, Round, Shutdown};
+
 use crate::registry::Images;
 use crate::store::report::Report;
 use crate::store::{Store, Watch};
 use crate::volumes::{LocalRestic, VolumeError};
-use swarmer_core::model::{MemberStatus, REGISTRY_SERVICE, Role, Topic, facts};
-use swarmer_core::plan::deploys::histories;
-use swarmer_core::plan::losses::{AFTER_RECOVERY, AfterRecovery, Losses, LossesInput, losses};
-use swarmer_core::plan::recovery::RECOVERY;
-use swarmer_core::plan::volumes::{BACKUP_STATES, VOLUMES};
-use swarmer_core::state::State;
-use swarmer_runtime::task::{Looper, Next, Round, Shutdown};
 
 const TICK: Duration = Duration::from_secs(30);
 /// The pause while work remains that waits for a leader or for another server.

@@ -4,14 +4,15 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::docker::{EngineError, LocalEngine};
-use crate::store::Store;
 use swarmer_core::model::SessionId;
-use swarmer_core::plan::docker::json::string;
 use swarmer_core::plan::operations::run::is_abandoned;
 use swarmer_core::plan::operations::selection::name;
 use swarmer_core::plan::operations::task::Task;
+use swarmer_core::plan::spec::json::string;
 use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
+
+use crate::docker::{EngineError, LocalEngine};
+use crate::store::Store;
 
 const TICK: Duration = Duration::from_secs(5);
 

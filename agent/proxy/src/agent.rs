@@ -5,11 +5,11 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarmer_core::proxy::protocol::AgentMessage;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::{UnixListener, UnixStream};
 
 use crate::routing_table::Shared;
-use swarmer_core::plan::proxy::AgentMessage;
 
 /// How often the request counters are sent to the agent.
 const COUNTER_INTERVAL: Duration = Duration::from_secs(5);

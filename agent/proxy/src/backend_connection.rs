@@ -16,6 +16,8 @@ use hyper::http::uri::{Authority, Scheme};
 use hyper::{Request, Response, Uri, Version};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use rustls::ClientConfig;
+use swarmer_core::proxy::site::BackendProtocol;
+use swarmer_runtime::pki::tls::any_server_config;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::task::JoinHandle;
 use tokio_rustls::TlsConnector;
@@ -25,8 +27,6 @@ use crate::protocol_detection::{Detected, Detecting};
 use crate::request_body::RequestBody;
 use crate::stream::Stream;
 use crate::workers::spawn_connection;
-use swarmer_core::plan::proxy::BackendProtocol;
-use swarmer_runtime::pki::tls::any_server_config;
 
 const TLS_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The concurrent requests on one HTTP/2 connection. RFC 9113 recommends that servers allow at least 100.

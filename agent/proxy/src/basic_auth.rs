@@ -10,9 +10,8 @@ use hyper::HeaderMap;
 use hyper::header::AUTHORIZATION;
 use parking_lot::Mutex;
 use ring::digest::{SHA256, digest};
+use swarmer_core::proxy::site::{Login, Site};
 use tokio::sync::Semaphore;
-
-use swarmer_core::plan::proxy::{Login, Site};
 
 /// A bcrypt check occupies a core for up to a second. The limit keeps password guessing from using all cores.
 const MAX_CONCURRENT_CHECKS: usize = 1;

@@ -11,8 +11,8 @@ use std::sync::{Arc, OnceLock};
 use parking_lot::{Mutex, RwLock};
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
-
-use swarmer_core::plan::proxy::{Keys, Site, wanted};
+use swarmer_core::proxy::protocol::Keys;
+use swarmer_core::proxy::site::{Site, wanted};
 use swarmer_runtime::pki::proxy::{certified, default_certificate};
 use swarmer_runtime::task::{RepeatedLog, clock};
 

@@ -11,22 +11,22 @@ use hyper::header::{CONNECTION, HeaderMap, UPGRADE};
 use hyper::upgrade::OnUpgrade;
 use hyper::{Request, Response, StatusCode, Uri, Version};
 use hyper_util::rt::TokioIo;
+use swarmer_core::proxy::protocol::Trouble;
+use swarmer_core::proxy::site::{BackendProtocol, Site};
+use swarmer_runtime::task::{Chain, clock, spawn};
 use tokio::time::Instant;
 
 use crate::backend_connection::{Connection, Transport};
-use crate::headers;
 use crate::idle_timeout::{DEFAULT_TIMEOUT, SendTimeout};
 use crate::pool::{self, Lease};
 use crate::protocol_detection::{self, Detected};
 use crate::relay::{BLOCKED_TIMEOUT, relay};
 use crate::reply::{Body, Reply, close_after, text};
 use crate::request_body::{self, RequestBody, Stage, Upload};
-use crate::response_body;
 use crate::retry::Retry;
 use crate::routing_table::{RoutingTable, Shared, Target, TaskId};
 use crate::upstream::{NoTask, QUEUE_TIMEOUT, Upstreams};
-use swarmer_core::plan::proxy::{BackendProtocol, Site, Trouble};
-use swarmer_runtime::task::{Chain, clock, spawn};
+use crate::{headers, response_body};
 
 /// A task that closes the connection after the client has paused for this long has given up on the client.
 const CLIENT_PAUSE: Duration = Duration::from_secs(2);

@@ -9,12 +9,12 @@ use http_body_util::BodyExt as _;
 use hyper::header::{HeaderName, HeaderValue, SET_COOKIE, TRAILER};
 use hyper::http::request::Parts;
 use hyper::{HeaderMap, StatusCode, Uri};
+use swarmer_core::proxy::site::ForwardAuth;
 
 use crate::forward::Forwarder;
 use crate::reply::{Reply, text};
 use crate::request_body::DropTrailers;
 use crate::routing_table::RoutingTable;
-use swarmer_core::plan::proxy::ForwardAuth;
 
 /// The headers that are copied to the request unless `swarmer.forward-auth.headers` names others.
 const DEFAULT_IDENTITY: [&str; 8] = [

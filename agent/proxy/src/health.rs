@@ -8,11 +8,12 @@ use std::time::Duration;
 
 use hyper::header::{CACHE_CONTROL, HeaderValue};
 use hyper::{Request, StatusCode};
+use swarmer_core::proxy::protocol::{HEALTH_PATH, LEAVE_NOTICE};
+use swarmer_core::proxy::site::find;
 
 use crate::headers;
 use crate::reply::{Reply, text};
 use crate::routing_table::{Membership, RoutingTable, Shared};
-use swarmer_core::plan::proxy::{HEALTH_PATH, LEAVE_NOTICE, find};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 

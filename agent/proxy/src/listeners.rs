@@ -11,19 +11,18 @@ use std::time::Duration;
 
 use rustls::ServerConfig;
 use socket2::{Domain, Protocol, Socket, Type};
+use swarmer_core::proxy::protocol::{PORT, Trouble};
+use swarmer_runtime::task::{AcceptLoop, Shutdown};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 
 use crate::client_connection::{serve_plain, serve_secure};
 use crate::fd_store::FdStore;
 use crate::idle_timeout::HEAD_TIMEOUT;
-use crate::peer_server;
-use crate::proxy_protocol;
 use crate::routing_table::{Own, RoutingTable, Shared};
 use crate::web::Web;
 use crate::workers::Workers;
-use swarmer_core::plan::proxy::{PORT, Trouble};
-use swarmer_runtime::task::{AcceptLoop, Shutdown};
+use crate::{peer_server, proxy_protocol};
 
 const HTTP: u16 = 80;
 const HTTPS: u16 = 443;

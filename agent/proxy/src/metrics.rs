@@ -2,8 +2,7 @@
 
 use hyper::StatusCode;
 use parking_lot::Mutex;
-
-use swarmer_core::plan::proxy::Answers;
+use swarmer_core::proxy::protocol::Answers;
 
 #[derive(Default)]
 pub(crate) struct Counters(Mutex<Answers>);

@@ -17,16 +17,16 @@ use hyper::header::HeaderName;
 use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use parking_lot::Mutex;
+use swarmer_core::model::NodeId;
+use swarmer_core::proxy::protocol::{PORT, Peer, Trouble};
+use swarmer_runtime::pki::proxy::PeerTls;
+use swarmer_runtime::task::{AbortOnDrop, Backoff, clock, spawn};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
 use crate::routing_table::{Own, RemoteTasks, RoutingTable, Shared, TaskId};
 use crate::stream::{Resets, Stream, TaskStream};
-use swarmer_core::model::NodeId;
-use swarmer_core::plan::proxy::{PORT, Peer, Trouble};
-use swarmer_runtime::pki::proxy::PeerTls;
-use swarmer_runtime::task::{AbortOnDrop, Backoff, clock, spawn};
 
 /// The limit for each step: connecting, the handshakes, and the response to a request.
 const TIMEOUT: Duration = Duration::from_secs(2);

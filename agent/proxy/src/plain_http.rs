@@ -5,13 +5,13 @@ use std::net::IpAddr;
 
 use hyper::body::Incoming;
 use hyper::{Request, StatusCode};
+use swarmer_core::proxy::site::find_place;
 
 use crate::access_log::LogEntry;
 use crate::reply::{Reply, moved, text, unknown};
 use crate::routing_table::RoutingTable;
 use crate::web::Web;
 use crate::{acme_challenge, forwarded_proto, headers, health, path};
-use swarmer_core::plan::proxy::find_place;
 
 impl Web {
     /// After a PROXY protocol header, `peer` is the address in that header. The HTTP headers then come from that

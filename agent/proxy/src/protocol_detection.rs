@@ -7,9 +7,8 @@ use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, ready};
 
 use memchr::memmem;
+use swarmer_core::proxy::site::BackendProtocol;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-
-use swarmer_core::plan::proxy::BackendProtocol;
 
 /// From the error pages with which Go, nginx, Apache and Tomcat answer plain HTTP on a TLS port.
 const TLS_REQUIRED: [&str; 4] = [
@@ -114,8 +113,9 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Detecting<S> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use BackendProtocol::{H2c, Http, Https};
+
+    use super::*;
 
     #[test]
     fn first_bytes_reveal_the_protocol() {

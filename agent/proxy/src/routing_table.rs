@@ -14,11 +14,13 @@ use tokio::sync::watch;
 use crate::certificates::Certificates;
 use crate::load_balancing::Balancer;
 pub(crate) use crate::load_balancing::{Target, TaskId};
-use crate::metrics::Counters;
 use swarmer_core::model::NodeId;
-use swarmer_core::plan::proxy::{AgentMessage, PORT, Peer, ProxyMessage, Site, Trouble};
+use swarmer_core::proxy::protocol::{AgentMessage, PORT, Peer, ProxyMessage, Trouble};
+use swarmer_core::proxy::site::Site;
 use swarmer_runtime::pki::proxy::PeerTls;
 use swarmer_runtime::task::clock;
+
+use crate::metrics::Counters;
 
 /// For this long after a site's last task on this node has stopped, a replacement may start here.
 const REPLACEMENT: Duration = Duration::from_secs(30);

@@ -6,9 +6,9 @@
 use hyper::HeaderMap;
 use hyper::header::{COOKIE, HeaderValue, SET_COOKIE};
 use ring::digest::{SHA256, digest};
+use swarmer_core::proxy::site::Site;
 
 use crate::routing_table::TaskId;
-use swarmer_core::plan::proxy::Site;
 
 /// The cookie grants no access, so it may accompany cross-site requests, which socket.io clients often send.
 const ATTRIBUTES: &str = "Path=/; Secure; HttpOnly; SameSite=None";

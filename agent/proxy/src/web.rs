@@ -9,21 +9,19 @@ use hyper::header::{
     AUTHORIZATION, CACHE_CONTROL, HeaderName, HeaderValue, SET_COOKIE, WWW_AUTHENTICATE,
 };
 use hyper::{Request, StatusCode, Uri};
+use swarmer_core::proxy::names::Place;
+use swarmer_core::proxy::site::{Site, find_place};
 
 use crate::access_log::{AccessLog, LogEntry};
-use crate::acme_challenge;
 use crate::basic_auth::BasicAuth;
 use crate::compression::Negotiation;
 use crate::forward::Forwarder;
 use crate::forward_auth::{self, Decision};
-use crate::headers;
-use crate::health;
-use crate::path;
 use crate::reply::{Reply, moved, text, unknown};
 use crate::routing_table::{RoutingTable, Shared};
 use crate::sticky::StickyCookie;
 use crate::upstream::Upstreams;
-use swarmer_core::plan::proxy::{Place, Site, find_place};
+use crate::{acme_challenge, headers, health, path};
 
 pub(crate) struct Web {
     pub(crate) shared: Arc<Shared>,

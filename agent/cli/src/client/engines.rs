@@ -11,14 +11,14 @@ use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use rustls::ClientConfig;
 use serde_json::Value;
+use swarmer_core::model::{ClusterStatus, MemberSummary, facts};
+use swarmer_core::plan::spec::json::string;
+use swarmer_runtime::http_client::{AgentClient, ClientError, Request, Target};
+use swarmer_runtime::pki::{CertStore, Csr, NodeKey, tls};
 
 use super::cluster_status;
 use super::connect::{self, Connect};
 use crate::failure::Failure;
-use swarmer_core::model::{ClusterStatus, MemberSummary, facts};
-use swarmer_core::plan::docker::json::string;
-use swarmer_runtime::http_client::{AgentClient, ClientError, Request, Target};
-use swarmer_runtime::pki::{CertStore, Csr, NodeKey, tls};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 const LOG_IN: &str = "Run this command as root on a server, or log in with `swarmer login ADDRESS` (if you log in on a node, also add --cluster STACK:DC to this command).";

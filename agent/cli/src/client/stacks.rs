@@ -10,18 +10,19 @@ use serde_json::{Value, json};
 
 pub(crate) use self::follow::explain;
 pub(crate) use self::old_servers::update_has_failed;
+use swarmer_core::model::duration;
+use swarmer_core::plan::deploys::project::Command;
+use swarmer_core::plan::spec::stack::Stack;
+use swarmer_core::plan::stacks::masking::mask;
+use swarmer_core::plan::stacks::stack_changes::{Act, StackPlan, StackProblem};
+use swarmer_runtime::http_client::{AgentClient, ClientError, Request, escape, escape_path};
+use swarmer_runtime::task::clock;
+
 use super::connect::{self, Connect};
 use super::{docker_logins, projects};
 use crate::failure::Failure;
 use crate::terminal::colour::{BAD, GOOD, WARNING, paint};
 use crate::terminal::{consent, output, progress};
-use swarmer_core::config::Stack;
-use swarmer_core::model::duration;
-use swarmer_core::plan::deploys::project::Command;
-use swarmer_core::plan::docker::masking::mask;
-use swarmer_core::plan::docker::stack_changes::{Act, StackPlan, StackProblem};
-use swarmer_runtime::http_client::{AgentClient, ClientError, Request, escape, escape_path};
-use swarmer_runtime::task::clock;
 
 /// A request is repeated for this long while Raft or the Swarm elects a leader, or an agent restarts.
 const RETRY_FOR: Duration = Duration::from_secs(45);

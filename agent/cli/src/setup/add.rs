@@ -4,6 +4,18 @@ use std::path::PathBuf;
 
 use clap::Args;
 use serde_json::json;
+use swarmer_core::config::Secret;
+use swarmer_core::model::{ClusterStatus, Role, text};
+use swarmer_core::plan::health;
+use swarmer_core::plan::hosts::facts::Port;
+use swarmer_core::plan::hosts::reachability::Target;
+use swarmer_core::plan::hosts::{candidate, layout};
+use swarmer_core::plan::network::NetworkSettings;
+use swarmer_node::http::responses::{CreatedToken, TokenSummary};
+use swarmer_node::membership::join_client::{JoinChannel, JoinError};
+use swarmer_runtime::http_client::{self, AgentClient, Request};
+use swarmer_runtime::pki::{CertStore, Csr, NodeKey, Token, tls};
+use swarmer_runtime::task::clock;
 
 use super::encryption::{self, Encryption};
 use super::options::SetupOptions;
@@ -16,18 +28,6 @@ use crate::client::connect::{self, Connect};
 use crate::client::login;
 use crate::failure::Failure;
 use crate::terminal::{consent, output};
-use swarmer_core::config::Secret;
-use swarmer_core::model::{ClusterStatus, Role};
-use swarmer_core::plan::health;
-use swarmer_core::plan::hosts::facts::Port;
-use swarmer_core::plan::hosts::reachability::Target;
-use swarmer_core::plan::hosts::{candidate, layout};
-use swarmer_core::plan::network::NetworkSettings;
-use swarmer_node::http::responses::{CreatedToken, TokenSummary};
-use swarmer_node::membership::join_client::{JoinChannel, JoinError};
-use swarmer_runtime::http_client::{self, AgentClient, Request};
-use swarmer_runtime::pki::{CertStore, Csr, NodeKey, Token, tls};
-use swarmer_runtime::task::clock;
 
 const TOKENS: &str = "/v1/swarmer/tokens";
 
@@ -291,7 +291,7 @@ async fn finish(plan: &Plan, before: &ClusterStatus) -> Result<(), Failure> {
     };
     output::line(&format!(
         "\n{} joined {}. {state}\n`swarmer members` lists the nodes.",
-        health::list(&names),
+        text::list(&names),
         plan.cluster_name()
     ))
 }

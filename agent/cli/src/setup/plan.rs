@@ -4,16 +4,6 @@ use std::net::IpAddr;
 
 use futures_util::future::join_all;
 use ipnet::IpNet;
-
-use super::host::{self, Host};
-use super::network::NetworkTest;
-use super::options::SetupOptions;
-use super::program::{Program, VERSION};
-use super::report;
-use super::ssh::SshOptions;
-use crate::failure::Failure;
-use crate::terminal::table::Table;
-use crate::terminal::{consent, output};
 use swarmer_core::model::Role;
 use swarmer_core::plan::hosts::addresses;
 use swarmer_core::plan::hosts::candidate::{self, Candidate};
@@ -25,6 +15,16 @@ use swarmer_core::plan::hosts::node_config::{self, Node};
 use swarmer_core::plan::hosts::protocol::{Apply, Setup};
 use swarmer_core::plan::hosts::reachability::Target;
 use swarmer_core::plan::network::is_public;
+
+use super::host::{self, Host};
+use super::network::NetworkTest;
+use super::options::SetupOptions;
+use super::program::{Program, VERSION};
+use super::report;
+use super::ssh::SshOptions;
+use crate::failure::Failure;
+use crate::terminal::table::Table;
+use crate::terminal::{consent, output};
 
 const MOVE_OLD_DATA: &str = r#"d=/var/lib/swarmer.old-$(date +%Y%m%d-%H%M%S) && mkdir -m 700 "$d" && find /var/lib/swarmer/ -mindepth 1 -maxdepth 1 -exec mv -t "$d" {} + && echo "$d""#;
 
@@ -56,10 +56,7 @@ impl Survey {
         let program = Program::load(options.deb.as_deref())?;
         let hosts = host::connect(targets, ssh).await?;
         let labels: Vec<&str> = hosts.iter().map(Host::label).collect();
-        output::line(&format!(
-            "Checking {}",
-            swarmer_core::plan::health::list(&labels)
-        ))?;
+        output::line(&format!("Checking {}", swarmer_core::model::list(&labels)))?;
         // An upload would delay other responses, which would look like a wrong clock.
         report::all(join_all(hosts.iter().map(|host| host.upload(&program))).await)?;
         let mut candidates = report::all(join_all(hosts.iter().map(Host::inspect)).await)?;

@@ -2,14 +2,15 @@
 
 use std::time::Duration;
 
+use swarmer_core::model::{ClusterStatus, duration, text};
+use swarmer_core::plan::health;
+use swarmer_runtime::task::clock;
+
 use super::host::Host;
 use super::plan::Plan;
 use crate::client::cluster_status::has_leader;
 use crate::failure::Failure;
 use crate::terminal::{output, table};
-use swarmer_core::model::{ClusterStatus, duration};
-use swarmer_core::plan::health;
-use swarmer_runtime::task::clock;
 
 const LIMIT: Duration = Duration::from_mins(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -92,5 +93,5 @@ fn not_joined(plan: &Plan, status: &ClusterStatus) -> Option<String> {
         !members.any(|member| member.name == part.node.name && member.status == "alive")
     });
     let labels: Vec<&str> = absent.map(|part| part.host.label()).collect();
-    (!labels.is_empty()).then(|| format!("not a live member yet: {}", health::list(&labels)))
+    (!labels.is_empty()).then(|| format!("not a live member yet: {}", text::list(&labels)))
 }

@@ -2,16 +2,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use swarmer_core::model::{ClusterStatus, MemberSummary, NodeId, Price, facts};
+use swarmer_core::plan::spec::swarm::EngineRole;
+use swarmer_core::plan::swarm::EngineVersion;
+use swarmer_core::plan::upgrade::drain::{self, Moving, Next};
+use swarmer_core::plan::upgrade::rolling::{Machine, RollingUpgrade, Step};
+use swarmer_core::plan::volumes::local::Volume;
+use swarmer_node::http::responses::{SwarmNode, SwarmServiceStatus};
+use swarmer_runtime::http_client::{AgentClient, Request, escape_path};
+
 use super::state_store::keeps_rolls;
 use crate::client::connect::{self, Connect};
 use crate::failure::Failure;
-use swarmer_core::model::{ClusterStatus, MemberSummary, NodeId, Price, facts};
-use swarmer_core::plan::services::volumes::Volume;
-use swarmer_core::plan::swarm::{EngineRole, EngineVersion};
-use swarmer_core::plan::upgrade::drain::{self, Moving, Next};
-use swarmer_core::plan::upgrade::rolling::{Machine, RollingUpgrade, Step};
-use swarmer_node::http::responses::{SwarmNode, SwarmServiceStatus};
-use swarmer_runtime::http_client::{AgentClient, Request, escape_path};
 
 const LEAVE: &str = "/v1/swarmer/leave";
 const SERVICES: &str = "/v1/swarmer/swarm/services/";

@@ -2,12 +2,12 @@
 
 use std::net::{IpAddr, UdpSocket};
 
+use swarmer_core::model::{ClusterStatus, MemberSummary, NodeId, text};
+use swarmer_core::plan::upgrade::rolling::{RollingUpgrade, UpgradeState, in_place};
+
 use super::{Begins, Wanted, package};
 use crate::client::connect::LocalAgent;
 use crate::failure::Failure;
-use swarmer_core::model::{ClusterStatus, MemberSummary, NodeId};
-use swarmer_core::plan::health;
-use swarmer_core::plan::upgrade::rolling::{RollingUpgrade, UpgradeState, in_place};
 
 /// Checks that the options resume the unfinished upgrade, and do not ask for a different one.
 pub(super) fn check_resume(
@@ -68,7 +68,7 @@ pub(super) fn check_in_place(command: &str, status: &ClusterStatus) -> Result<()
     Err(Failure::not(
         format!(
             "--in-place requires Swarmer 0.3.0 or later on all servers, but an older version runs on {}",
-            health::list(&old)
+            text::list(&old)
         ),
         "upgrade the agents first, with `swarmer upgrade --deb FILE`",
     ))

@@ -6,11 +6,11 @@
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use serde_json::Value;
+use swarmer_core::model::termination::Notices;
 
 use super::TerminationSource;
 use crate::ProviderError;
 use crate::aws::{Api, Hook};
-use swarmer_core::plan::membership::termination::Notices;
 
 const SPOT: &str = "spot/instance-action";
 const REBALANCE: &str = "events/recommendations/rebalance";

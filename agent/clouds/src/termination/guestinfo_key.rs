@@ -2,11 +2,10 @@
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
+use swarmer_core::model::termination::{LEFT, Notices};
 
 use super::TerminationSource;
-use crate::ProviderError;
-use crate::guestinfo;
-use swarmer_core::plan::membership::termination::{LEFT, Notices};
+use crate::{ProviderError, guestinfo};
 
 /// Under `guestinfo.`.
 const KEY: &str = "swarmer.leave";

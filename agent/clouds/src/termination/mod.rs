@@ -3,9 +3,9 @@
 pub mod watcher;
 
 use futures_util::future::BoxFuture;
+use swarmer_core::model::termination::Notices;
 
 use super::ProviderError;
-use swarmer_core::plan::membership::termination::Notices;
 
 mod aws_instance;
 mod guestinfo_key;

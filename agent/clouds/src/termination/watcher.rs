@@ -4,11 +4,11 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarmer_core::model::termination::{Action, Termination, plan};
+use swarmer_runtime::task::{Backoff, Looper, Next, Round, Shutdown};
 use tokio::sync::watch;
 
 use super::TerminationSource;
-use swarmer_core::plan::membership::termination::{Action, Termination, plan};
-use swarmer_runtime::task::{Backoff, Looper, Next, Round, Shutdown};
 
 const INTERVAL: Duration = Duration::from_secs(5);
 /// After errors: this machine may not be in that cloud.

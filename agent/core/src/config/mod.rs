@@ -8,7 +8,7 @@
 //! Nothing here reads files, the environment or the host's interfaces: see
 //! [`SecretSource::resolve`] and [`AdminNetwork::pick`].
 
-mod compose;
+pub mod compose;
 mod diagnostics;
 mod encoding;
 mod error;
@@ -31,15 +31,11 @@ mod yaml_errors;
 mod tests;
 
 pub use compose::{
-    Build, CACHE_LABEL, Choices, Host, ImageFacts, Inputs, LocalData, LocalEntry, LocalFiles,
-    MountKind, MountQuestion, Note, PinnedVolume, PortQuestion, SHARED_LABEL, Translation,
-    mount_key, set_image,
+    Build, Inputs, LocalData, LocalEntry, LocalFiles, MountQuestion, Note, PinnedVolume,
+    PortQuestion, Translation, mount_key, set_image, withhold_declined_ports,
 };
-pub use compose::{
-    ComposeFile, Condition, IMAGE_LABEL, KeyPath, STACK_LABEL, Stack, StackFile,
-    name_in_compose_file,
-};
-pub use compose::{LoadedProject, Project, ReadFile, job_labels};
+pub use compose::{ComposeFile, name_in_compose_file};
+pub use compose::{LoadedProject, Project, ReadFile};
 pub use encoding::{NotText, decode, encode_like};
 pub use error::{ConfigError, ConfigErrors, Place, Problem};
 pub use join::{DEFAULT_RPC_PORT, JoinSource};

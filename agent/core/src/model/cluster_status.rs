@@ -174,6 +174,10 @@ impl MemberSummary {
     }
 }
 
+pub fn is_alive(member: &MemberSummary) -> bool {
+    member.status == "alive" && !member.restarting
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 
+use semver::Version;
 use serde::{Deserialize, Serialize};
 
 use super::id::{BootId, KeyFingerprint, NodeId};
@@ -137,4 +138,9 @@ impl fmt::Debug for CaRow {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("CaRow").finish_non_exhaustive()
     }
+}
+
+/// A version that can't be read is older than all.
+pub fn version_of(member: &Member) -> Version {
+    Version::parse(&member.version).unwrap_or(Version::new(0, 0, 0))
 }

@@ -3,10 +3,13 @@
 
 pub mod duration;
 pub mod facts;
+pub mod grant;
+pub mod termination;
+pub mod text;
 
 mod amounts;
 mod catalog;
-mod cluster_status;
+pub(crate) mod cluster_status;
 mod command;
 mod event;
 mod finding;
@@ -31,7 +34,7 @@ pub use catalog::{
     Weights, is_maintenance, is_reserved, meta_problem, tagged_addresses_of,
 };
 pub use cluster_status::{
-    ClusterStatus, FailingInstance, FailingService, MemberSummary, SwarmSummary,
+    ClusterStatus, FailingInstance, FailingService, MemberSummary, SwarmSummary, is_alive,
 };
 pub use command::{
     Command, Genesis, KvOp, LeaseEvent, Op, Operator, Refusal, Reply, RequestId, Requester, Saved,
@@ -41,11 +44,12 @@ pub use finding::{Finding, Severity};
 pub use id::{BootId, ClusterId, KeyFingerprint, NodeId};
 pub use json_version::{JsonVersion, Upgrade};
 pub use kv::KvEntry;
-pub use member::{CaRow, Member, MemberStatus, Ports, Role};
+pub use member::{CaRow, Member, MemberStatus, Ports, Role, version_of};
 pub use name::{Name, NameError};
 pub use prepared_query::{PreparedQuery, QueryId, QueryTemplate, ServiceQuery};
 pub use price::Price;
 pub use session::{Session, SessionBehavior, SessionId};
+pub use text::list;
 pub use time::ClusterTime;
 pub use token::{TokenId, TokenRow};
 pub use topic::Topic;

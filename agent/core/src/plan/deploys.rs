@@ -6,7 +6,6 @@
 
 pub mod executors;
 pub mod finished;
-pub mod observation;
 pub mod project;
 mod readiness;
 pub mod rollout;
@@ -18,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use self::verdict::Report;
-use super::docker::stack_changes::{Act, ServiceChanges, StackPlan};
+use super::stacks::stack_changes::{Act, ServiceChanges, StackPlan};
 use crate::model::{NodeId, Operator};
 use crate::state::{Record, State};
 

@@ -4,9 +4,7 @@
 pub mod access;
 pub mod alerts;
 pub mod audit;
-pub mod builds;
 pub mod deploys;
-pub mod docker;
 pub mod health;
 pub mod hosts;
 pub mod jobs;
@@ -23,6 +21,8 @@ pub mod recovery;
 pub mod registry;
 pub mod restore;
 pub mod services;
+pub mod spec;
+pub mod stacks;
 pub mod swarm;
 pub mod upgrade;
 pub mod volumes;

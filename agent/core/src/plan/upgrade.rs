@@ -8,6 +8,8 @@ pub mod spread;
 
 use std::time::Duration;
 
+use crate::model::version_of;
+
 pub use semver::Version;
 use serde::{Deserialize, Serialize};
 
@@ -137,11 +139,6 @@ impl Readers {
 #[must_use]
 pub fn are_current(founders: &[Member]) -> bool {
     founders.iter().all(|one| version_of(one) >= OLDEST_READER)
-}
-
-/// A version that can't be read is older than all.
-pub(crate) fn version_of(member: &Member) -> Version {
-    Version::parse(&member.version).unwrap_or(Version::new(0, 0, 0))
 }
 
 #[cfg(test)]

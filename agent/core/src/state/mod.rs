@@ -9,6 +9,7 @@ mod apply;
 mod catalog;
 mod changes;
 mod decode;
+pub mod epoch;
 mod events;
 mod follow;
 mod genesis;

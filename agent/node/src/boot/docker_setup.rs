@@ -6,6 +6,13 @@ use std::sync::Arc;
 
 use futures_util::FutureExt as _;
 use rustls::pki_types::CertificateDer;
+use swarmer_core::config::{Config, Storage, SwarmMode};
+use swarmer_core::model::{Role, facts};
+use swarmer_core::plan::proxy::Task;
+use swarmer_core::plan::spec::swarm::EngineRole;
+use swarmer_runtime::disk::{DataDir, read_secret};
+use swarmer_runtime::pki::{FrontCertificate, PkiError, RestrictedToken, Validity, tls};
+use swarmer_runtime::task::clock;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
@@ -36,13 +43,6 @@ use crate::swarm::{
     EngineUnit, FromServer, FromState, JoinInfo, ServerParts, SwarmLoop, SwarmStatus, networks,
     report_hidden,
 };
-use swarmer_core::config::{Config, Storage, SwarmMode};
-use swarmer_core::model::{Role, facts};
-use swarmer_core::plan::proxy::Task;
-use swarmer_core::plan::swarm::EngineRole;
-use swarmer_runtime::disk::{DataDir, read_secret};
-use swarmer_runtime::pki::{FrontCertificate, PkiError, RestrictedToken, Validity, tls};
-use swarmer_runtime::task::clock;
 
 /// Serves the registry's port: a server stores images, a worker asks the servers.
 pub(super) fn registry(joined: &Joined<'_>, listener: TcpListener) -> Result<(), AgentError> {

@@ -6,12 +6,12 @@ use flate2::Compression;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
 use serde::{Deserialize, Serialize};
+use swarmer_core::plan::spec::stack::Stack;
+use swarmer_runtime::disk::DiskError;
+use swarmer_runtime::pki::PkiError;
 
 use crate::docker::StackOptions;
 use crate::swarm::copies::{CopyError, StoredCopies};
-use swarmer_core::config::Stack;
-use swarmer_runtime::disk::DiskError;
-use swarmer_runtime::pki::PkiError;
 
 #[derive(Debug, thiserror::Error)]
 pub enum ContentError {

@@ -1,10 +1,10 @@
 //! The registry logins for the runs of scheduled jobs. Docker does not reveal the login of a job's template.
 
 use serde_json::Value;
+use swarmer_core::plan::spec::job_labels::is_template;
+use swarmer_core::plan::spec::labels::STACK_LABEL;
 
 use super::{Content, Deploys};
-use swarmer_core::config::STACK_LABEL;
-use swarmer_core::plan::jobs::is_template;
 
 impl Deploys {
     /// The login of the newest deploy that has one for the image of this template.

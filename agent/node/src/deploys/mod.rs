@@ -24,18 +24,19 @@ pub use executor::run;
 pub use policy::protected_images;
 pub use projects::PresentStack;
 
-use crate::docker::{EngineError, LocalEngine};
-use crate::store::{Store, StoreError};
-use crate::swarm::copies::StoredCopies;
 use swarmer_core::model::{NodeId, Operator, Topic};
 use swarmer_core::plan::audit::deploy_author;
 use swarmer_core::plan::deploys::verdict::{VERDICTS, Verdict, Verdicts};
 use swarmer_core::plan::deploys::{DEPLOYS, Deploy, History, Progress, changed, histories};
-use swarmer_core::plan::docker::json::{container_spec, string};
-use swarmer_core::plan::docker::rollback::jobs;
-use swarmer_core::plan::docker::stack_changes::StackPlan;
+use swarmer_core::plan::spec::json::{container_spec, string};
+use swarmer_core::plan::stacks::rollback::jobs;
+use swarmer_core::plan::stacks::stack_changes::StackPlan;
 use swarmer_core::state::RecordError;
 use swarmer_runtime::task::clock;
+
+use crate::docker::{EngineError, LocalEngine};
+use crate::store::{Store, StoreError};
+use crate::swarm::copies::StoredCopies;
 
 /// Fetches the content with this digest and size from a server.
 pub type Fetch =

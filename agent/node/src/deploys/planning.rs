@@ -3,21 +3,22 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::{Content, DeployError, Deploys};
-use crate::docker::EngineError;
-use crate::swarm::swarm_node_named;
 use swarmer_core::model::{Member, MemberStatus};
 use swarmer_core::plan::deploys::executors::mixed_versions_warning;
 use swarmer_core::plan::deploys::finished;
-use swarmer_core::plan::deploys::observation::Observation;
 use swarmer_core::plan::deploys::rollout::Goal;
-use swarmer_core::plan::docker::json::string;
-use swarmer_core::plan::docker::rollback::lasting;
-use swarmer_core::plan::docker::stack_changes::{StackPlan, StackProblem};
 use swarmer_core::plan::jobs;
 use swarmer_core::plan::policy::limit_service_names;
+use swarmer_core::plan::spec::json::string;
+use swarmer_core::plan::stacks::observation::Observation;
+use swarmer_core::plan::stacks::rollback::lasting;
+use swarmer_core::plan::stacks::stack_changes::{StackPlan, StackProblem};
 use swarmer_core::plan::volumes::{PINS, StackPins, VOLUMES};
 use swarmer_runtime::task::clock;
+
+use super::{Content, DeployError, Deploys};
+use crate::docker::EngineError;
+use crate::swarm::swarm_node_named;
 
 impl Deploys {
     /// Plans a deploy, and adds to `content` what its executor needs to know. Also returns whether the stack

@@ -4,20 +4,20 @@ use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
 use serde_json::Value;
+use swarmer_core::plan::deploys::project::PROJECTS;
+use swarmer_core::plan::policy::{
+    Cluster, ImageCheck, Kind, OWNERS, Object, Owners, Policy, Resource,
+};
+use swarmer_core::plan::spec::json::{container_spec, string};
+use swarmer_core::plan::spec::labels::IMAGE_LABEL;
+use swarmer_core::plan::stacks::stack_changes::StackPlan;
+use swarmer_core::plan::volumes::VOLUMES;
+use swarmer_core::state::{RecordError, State};
 
 use super::{Content, DeployError, Deploys};
 use crate::docker::LocalEngine;
 use crate::peers::inventory;
 use crate::store::Store;
-use swarmer_core::config::IMAGE_LABEL;
-use swarmer_core::plan::deploys::project::PROJECTS;
-use swarmer_core::plan::docker::json::{container_spec, string};
-use swarmer_core::plan::docker::stack_changes::StackPlan;
-use swarmer_core::plan::policy::{
-    Cluster, ImageCheck, Kind, OWNERS, Object, Owners, Policy, Resource,
-};
-use swarmer_core::plan::volumes::VOLUMES;
-use swarmer_core::state::{RecordError, State};
 
 impl Deploys {
     /// Plans a deploy, and refuses what a deployer may not do. Every deploy and rollback is planned here.

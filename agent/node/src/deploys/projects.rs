@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 
 use serde_json::Value;
-
-use super::{DeployError, Deploys};
 use swarmer_core::plan::deploys::Progress;
 use swarmer_core::plan::deploys::project::{
     Command, PROJECTS, ProjectRecord, Settings, own_volumes,
 };
 use swarmer_core::plan::deploys::verdict::verdict_of;
-use swarmer_core::plan::docker::json::string;
-use swarmer_core::plan::docker::rollback::volumes;
+use swarmer_core::plan::spec::json::string;
+use swarmer_core::plan::stacks::rollback::volumes;
+
+use super::{DeployError, Deploys};
 
 /// A stack as it is in the Swarm now.
 pub struct PresentStack {

@@ -1,14 +1,15 @@
 //! Builds the stack definition for a rollback to an earlier deploy, and rolls a failed deploy back automatically.
 
-use super::{Content, DeployError, Deploys};
-use crate::docker::{RollbackOptions, StackOptions};
 use swarmer_core::model::duration;
 use swarmer_core::plan::deploys::project::{Command, PROJECTS};
 use swarmer_core::plan::deploys::undo::{self, Undo};
 use swarmer_core::plan::deploys::verdict::{Verdict, Verdicts, rollback_timeout};
 use swarmer_core::plan::deploys::{Deploy, History};
-use swarmer_core::plan::docker::rollback::{is_same_version, jobs};
+use swarmer_core::plan::stacks::rollback::{is_same_version, jobs};
 use swarmer_runtime::task::clock;
+
+use super::{Content, DeployError, Deploys};
+use crate::docker::{RollbackOptions, StackOptions};
 
 impl Deploys {
     /// Starts the automatic rollback of a failed deploy, or records why there is none.
@@ -127,7 +128,7 @@ impl Deploys {
         if content.options.command == Command::Up {
             let (project, _) = PROJECTS.named(stack).read_or_default(&self.store.state())?;
             let choices = project.settings.choices;
-            choices.withhold_declined_ports(&mut content.stack);
+            swarmer_core::config::compose::withhold_declined_ports(&choices, &mut content.stack);
         }
         let newest = history.deploys.last();
         let newest = newest.filter(|newest| newest.number != found.number);

@@ -6,20 +6,20 @@ use std::time::{Duration, Instant};
 
 use futures_util::FutureExt as _;
 use serde_json::Value;
-
-use super::{Content, DeployError, Deploys};
-use crate::docker::{EngineError, GoOn};
-use crate::proxy;
-use swarmer_core::config::Stack;
 use swarmer_core::model::{NewEvent, Requester, Subject, duration};
 use swarmer_core::plan::deploys::executors::Executors;
 use swarmer_core::plan::deploys::rollout::{Failure, Goal, Rollout, Step, Time};
 use swarmer_core::plan::deploys::verdict::{Verdict, verdict_of};
 use swarmer_core::plan::deploys::{Deploy, Progress};
-use swarmer_core::plan::docker::json::string;
-use swarmer_core::plan::docker::masking::mask_texts;
-use swarmer_core::plan::docker::stack_changes::Act;
+use swarmer_core::plan::spec::json::string;
+use swarmer_core::plan::spec::stack::Stack;
+use swarmer_core::plan::stacks::masking::mask_texts;
+use swarmer_core::plan::stacks::stack_changes::Act;
 use swarmer_runtime::task::clock;
+
+use super::{Content, DeployError, Deploys};
+use crate::docker::{EngineError, GoOn};
+use crate::proxy;
 
 const POLL: Duration = Duration::from_millis(200);
 /// A rollout that has lasted this long is observed less often.

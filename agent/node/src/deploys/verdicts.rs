@@ -6,14 +6,14 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-
-use super::{DeployError, Deploys};
 use swarmer_core::model::{NewEvent, Requester, Subject, duration};
 use swarmer_core::plan::deploys::rollout::Failure;
 use swarmer_core::plan::deploys::verdict::{Outcome, VERDICTS, Verdict, Verdicts, verdict_of};
 use swarmer_core::plan::deploys::{DEPLOYS, Deploy, DeploySummary, History};
-use swarmer_core::plan::docker::masking::mask_texts;
+use swarmer_core::plan::stacks::masking::mask_texts;
 use swarmer_runtime::task::clock;
+
+use super::{DeployError, Deploys};
 
 const LOG_LINES: u64 = 15;
 /// The verdict is replicated to every node, so longer log lines are cut.

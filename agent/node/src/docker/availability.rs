@@ -2,14 +2,14 @@
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use swarmer_core::plan::spec::json::items;
+use swarmer_core::plan::swarm::Availability;
+use swarmer_runtime::http_client::{escape, escape_path};
 
 use super::error::EngineError;
 use super::local::LocalEngine;
 use super::sequence::in_sequence;
-use super::stack_files::text;
-use swarmer_core::plan::docker::json::items;
-use swarmer_core::plan::swarm::Availability;
-use swarmer_runtime::http_client::{escape, escape_path};
+use super::stacks::files::text;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]

@@ -11,15 +11,16 @@ use bollard::query_parameters::{
 use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
+use swarmer_core::plan::services::checks::Tail;
+use swarmer_core::plan::services::registrator::signal_number;
+use swarmer_core::plan::spec::container::Container;
+use swarmer_core::plan::spec::latency::Latency;
+use swarmer_core::plan::spec::swarm::SwarmService;
+use swarmer_runtime::task::clock;
 
 use super::error::EngineError;
 use super::local::{LocalEngine, bounded};
 use super::read;
-use swarmer_core::plan::docker::latency::Latency;
-use swarmer_core::plan::services::checks::Tail;
-use swarmer_core::plan::services::registrator::{Container, signal_number};
-use swarmer_core::plan::swarm::SwarmService;
-use swarmer_runtime::task::clock;
 
 /// Events are requested from a little before the list of containers that follows, so that none is
 /// missed; some come twice.

@@ -3,12 +3,12 @@
 use std::net::{IpAddr, SocketAddr};
 
 use futures_util::future::BoxFuture;
-
-use super::error::EngineError;
-use swarmer_core::plan::docker::latency::Latency;
+use swarmer_core::plan::spec::latency::Latency;
 use swarmer_core::plan::swarm::{
     EngineInfo, JoinOffer, Networks, ReplicatedService, SwarmView, TemporaryReplicas, WantedTask,
 };
+
+use super::error::EngineError;
 
 /// A change of a Swarm node. Only managers can make it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

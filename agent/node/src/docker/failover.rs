@@ -9,6 +9,13 @@ use std::time::Duration;
 use bollard::models::Service;
 use serde::Serialize;
 use serde_json::{Value, json};
+use swarmer_core::plan::spec::json::{items, string};
+use swarmer_core::plan::spec::replicas::{PASSING, Replicas, TEMPORARY_REPLICAS, is_half_way};
+use swarmer_core::plan::swarm::{
+    FailoverReason, ReplicatedService, TemporaryReplicas, WantedTask, task_volumes_fact,
+};
+use swarmer_runtime::http_client::{Request, escape, escape_path};
+use swarmer_runtime::task::clock;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
@@ -16,13 +23,6 @@ use super::error::EngineError;
 use super::local::{LocalEngine, QUORUM_TIMEOUT};
 use super::sequence::Outdated as _;
 use super::specs::update_path;
-use swarmer_core::plan::docker::json::{items, string};
-use swarmer_core::plan::swarm::{
-    FailoverReason, PASSING, Replicas, ReplicatedService, TEMPORARY_REPLICAS, TemporaryReplicas,
-    WantedTask, is_half_way, task_volumes_fact,
-};
-use swarmer_runtime::http_client::{Request, escape, escape_path};
-use swarmer_runtime::task::clock;
 
 /// Swarm writes to a service that is being updated, and refuses whoever has read it earlier.
 const TRIES: usize = 50;

@@ -5,13 +5,13 @@ use std::collections::BTreeSet;
 
 use bollard::models::{ContainerSummary, VolumeListResponse};
 use serde_json::Value;
+use swarmer_core::plan::spec::json::items;
 
 use super::error::EngineError;
 use super::local::LocalEngine;
 use super::real_mounts::{RealMounts, classify};
 use super::specs::typed;
 use super::volumes::{LocalVolume, SERVICE, local};
-use swarmer_core::plan::docker::json::items;
 
 pub struct Inventory {
     /// A manager without a quorum may list its containers, but not its volumes.

@@ -1,14 +1,15 @@
 //! The engine calls for scheduled jobs. Only a manager can answer them.
 
 use serde_json::{Value, json};
+use swarmer_core::plan::jobs::{JOB_LABEL, Observation, enable};
+use swarmer_core::plan::policy::repository;
+use swarmer_core::plan::spec::job_labels::CRON_LABEL;
+use swarmer_core::plan::spec::json::{container_spec, string};
+use swarmer_runtime::http_client::{Request, escape};
 
 use super::error::EngineError;
 use super::local::LocalEngine;
 use super::stacks::StackOptions;
-use swarmer_core::plan::docker::json::{container_spec, string};
-use swarmer_core::plan::jobs::{CRON_LABEL, JOB_LABEL, Observation, enable};
-use swarmer_core::plan::policy::repository;
-use swarmer_runtime::http_client::{Request, escape};
 
 impl StackOptions {
     /// The registry login for the runs of this template.

@@ -18,20 +18,20 @@ use bollard::{API_DEFAULT_VERSION, Docker};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use serde_json::Value;
+use swarmer_core::plan::spec::latency::{Latency, MAX_EXTRA_TIME};
+use swarmer_core::plan::swarm::{
+    Availability, EngineInfo, JoinOffer, LABEL, Networks, ReplicatedService, SwarmView,
+    TemporaryReplicas, WantedTask,
+};
+use swarmer_core::proxy::protocol::PORT;
+use swarmer_runtime::http_client::Request;
+use swarmer_runtime::task::clock;
 
 use super::error::EngineError;
 use super::failover::ReplicatedServices;
 use super::polled::Polled;
 use super::specs::typed;
 use super::{Engine, NodeChange, reach, read};
-use swarmer_core::plan::docker::latency::{Latency, MAX_EXTRA_TIME};
-use swarmer_core::plan::proxy;
-use swarmer_core::plan::swarm::{
-    Availability, EngineInfo, JoinOffer, LABEL, Networks, ReplicatedService, SwarmView,
-    TemporaryReplicas, WantedTask,
-};
-use swarmer_runtime::http_client::Request;
-use swarmer_runtime::task::clock;
 
 /// The timeout of most calls. A slow engine gets more time for all calls: see [`Latency`].
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -458,7 +458,7 @@ impl Engine for LocalEngine {
 
     fn probe(&self, address: IpAddr) -> BoxFuture<'_, bool> {
         Box::pin(async move {
-            let ports = [GOSSIP_PORT, proxy::PORT];
+            let ports = [GOSSIP_PORT, PORT];
             let targets = ports.map(|port| SocketAddr::new(address, port).to_string());
             let answer = tokio::time::timeout(PROBE_TIMEOUT, reach::answering(&targets));
             matches!(answer.await, Ok(Some(_)))

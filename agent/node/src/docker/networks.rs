@@ -5,15 +5,15 @@ use std::net::IpAddr;
 
 use ipnet::Ipv4Net;
 use serde_json::{Value, json};
+use swarmer_core::plan::network::firewall::Observation;
+use swarmer_core::plan::spec::json::items;
+use swarmer_runtime::http_client::escape;
+use swarmer_runtime::task_network::GATEWAY_BRIDGE;
 
 use super::engine::Engine as _;
 use super::error::EngineError;
 use super::local::LocalEngine;
-use super::stack_files::text;
-use swarmer_core::plan::docker::json::items;
-use swarmer_core::plan::network::firewall::Observation;
-use swarmer_runtime::http_client::escape;
-use swarmer_runtime::task_network::GATEWAY_BRIDGE;
+use super::stacks::files::text;
 
 impl LocalEngine {
     /// Returns the names and subnets of the Swarm's networks. Only managers know them all.

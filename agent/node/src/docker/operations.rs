@@ -3,12 +3,12 @@
 use std::net::{IpAddr, Ipv4Addr};
 
 use serde_json::{Value, json};
+use swarmer_core::plan::spec::json::string;
+use swarmer_core::plan::spec::one_off::{RUN_LABEL, RUN_STACK_LABEL};
+use swarmer_runtime::http_client::{escape, escape_path};
 
 use super::error::EngineError;
 use super::local::LocalEngine;
-use swarmer_core::plan::docker::json::string;
-use swarmer_core::plan::docker::one_off::{RUN_LABEL, RUN_STACK_LABEL};
-use swarmer_runtime::http_client::{escape, escape_path};
 
 /// A local, internal bridge on which only the host can reach the containers.
 const FORWARD_NETWORK: &str = "swarmer-port-forward";

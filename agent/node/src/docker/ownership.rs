@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
+use swarmer_core::plan::policy::{Kind, NodeVolume, Object, Resource, host_access};
+use swarmer_core::plan::spec::json::{container_spec, items, string};
+use swarmer_core::plan::spec::labels::{IMAGE_LABEL, STACK_LABEL};
 
 use super::error::EngineError;
 use super::local::LocalEngine;
-use super::stack_files::{VERSION_OF, text};
+use super::stacks::files::{VERSION_OF, text};
 use super::stacks::{NETWORKS, lasting_spec, name_networks};
 use super::volumes::is_anonymous;
-use swarmer_core::config::{IMAGE_LABEL, STACK_LABEL};
-use swarmer_core::plan::docker::json::{container_spec, items, string};
-use swarmer_core::plan::policy::{Kind, NodeVolume, Object, Resource, host_access};
 
 impl LocalEngine {
     /// The specifications of all services, the Swarm's networks, configs and secrets, and the name of the first

@@ -7,14 +7,14 @@ use std::time::Duration;
 use bollard::query_parameters::{CreateImageOptionsBuilder, StopContainerOptionsBuilder};
 use futures_util::TryStreamExt as _;
 use serde_json::{Value, json};
+use swarmer_core::plan::spec::json::{TasksByService, unix_millis};
+use swarmer_core::plan::spec::pins::{HERE, Service, Tasks, constraint, label, set_pin};
+use swarmer_runtime::http_client::{Request, escape, escape_path};
 
 use super::error::EngineError;
 use super::local::LocalEngine;
-use super::stack_files::text;
+use super::stacks::files::text;
 use super::volumes::SERVICE;
-use swarmer_core::plan::docker::json::{TasksByService, unix_millis};
-use swarmer_core::plan::volumes::{HERE, Service, Tasks, constraint, label, set_pin};
-use swarmer_runtime::http_client::{Request, escape, escape_path};
 
 const PULL: Duration = Duration::from_mins(5);
 

@@ -6,11 +6,11 @@
 use std::collections::BTreeSet;
 
 use serde_json::json;
+use swarmer_core::plan::spec::json::{items, string};
+use swarmer_runtime::http_client::{Request, escape, escape_path};
 
 use super::error::EngineError;
 use super::local::LocalEngine;
-use swarmer_core::plan::docker::json::{items, string};
-use swarmer_runtime::http_client::{Request, escape, escape_path};
 
 /// The value of this container label is the volume's name.
 pub(super) const LABEL: &str = "swarmer.placeholder";

@@ -9,15 +9,15 @@ use bollard::models::Service;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use serde_json::Value;
+use swarmer_core::plan::spec::pins;
 
 use super::error::EngineError;
 use super::failover::ReplicatedServices;
-use swarmer_core::plan::volumes;
 
 /// The last response to each listing that is polled often and grows with the number of services.
 #[derive(Default)]
 pub(super) struct Polled {
-    pub(super) services: LastResponse<Vec<(Value, volumes::Service)>>,
+    pub(super) services: LastResponse<Vec<(Value, pins::Service)>>,
     pub(super) services_with_counts: LastResponse<(ReplicatedServices, Vec<Service>)>,
     pub(super) tasks: LastResponse<Vec<Value>>,
     pub(super) task_volumes: LastResponse<String>,

@@ -11,17 +11,18 @@ use bollard::models::{
     ServiceSpec, Swarm, SystemInfo, Task, TaskSpecRestartPolicyConditionEnum, TaskState,
 };
 use serde_json::Value;
+use swarmer_core::plan::proxy;
+use swarmer_core::plan::services::registrator::is_ours;
+use swarmer_core::plan::spec::container::{
+    Binding, Container, Health, HealthStatus, Port, Protocol,
+};
+use swarmer_core::plan::spec::labels::STACK_LABEL;
+use swarmer_core::plan::spec::swarm::{SwarmPort, SwarmService};
+use swarmer_core::plan::swarm::{
+    Availability, EngineInfo, EngineState, FailoverView, LABEL, SwarmNode, SwarmView,
+};
 
 use super::{failover, volumes};
-use swarmer_core::config::STACK_LABEL;
-use swarmer_core::plan::proxy;
-use swarmer_core::plan::services::registrator::{
-    Binding, Container, Health, HealthStatus, Port, Protocol, is_ours,
-};
-use swarmer_core::plan::swarm::{
-    Availability, EngineInfo, EngineState, FailoverView, LABEL, SwarmNode, SwarmPort, SwarmService,
-    SwarmView,
-};
 
 /// Docker's own, which need not be recorded.
 const STOP_TIMEOUT: u64 = 10;

@@ -7,10 +7,10 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use serde_json::Value;
+use swarmer_core::plan::spec::json::{items, string};
+use swarmer_core::plan::volumes::ImmovableMount;
 
 use super::volumes::{SERVICE, is_anonymous};
-use swarmer_core::plan::docker::json::{items, string};
-use swarmer_core::plan::volumes::ImmovableMount;
 
 /// These file system types keep nothing on this node's disks.
 const NOT_ON_DISK: [&str; 7] = ["nfs", "nfs4", "cifs", "smb3", "ceph", "glusterfs", "tmpfs"];

@@ -1,13 +1,13 @@
 //! The calls with which `swarmer restore` prepares a Swarm that it has recovered from a snapshot.
 
 use serde_json::{Value, json};
+use swarmer_core::plan::spec::json::string;
+use swarmer_core::plan::swarm::Availability;
+use swarmer_runtime::http_client::escape_path;
 
 use super::error::EngineError;
 use super::local::LocalEngine;
 use super::sequence::in_sequence;
-use swarmer_core::plan::docker::json::string;
-use swarmer_core::plan::swarm::Availability;
-use swarmer_runtime::http_client::escape_path;
 
 impl LocalEngine {
     pub async fn listed_services(&self) -> Result<Vec<Value>, EngineError> {

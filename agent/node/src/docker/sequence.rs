@@ -42,12 +42,13 @@ mod tests {
     use axum::http::StatusCode;
     use futures_util::FutureExt as _;
     use serde_json::{Value, json};
+    use swarmer_core::plan::spec::stack::Stack;
     use tempfile::TempDir;
 
     use super::*;
-    use crate::docker::test_engine;
-    use crate::docker::{Availability, GoOn, LocalEngine, ServiceChange, StackOptions};
-    use swarmer_core::config::Stack;
+    use crate::docker::{
+        Availability, GoOn, LocalEngine, ServiceChange, StackOptions, test_engine,
+    };
 
     /// One version counts for all objects.
     struct Swarm {

@@ -9,13 +9,13 @@ use bollard::models::{Node, Service, Task, TaskState};
 use bollard::query_parameters::{ListNodesOptions, ListServicesOptionsBuilder, ListTasksOptions};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
+use swarmer_core::plan::spec::job_labels::is_template;
+use swarmer_runtime::http_client::escape_path;
 
 use super::error::EngineError;
 use super::failover;
 use super::local::LocalEngine;
 use super::sequence::in_sequence;
-use swarmer_core::plan::jobs::is_template;
-use swarmer_runtime::http_client::escape_path;
 
 pub use overview::{ClusterNode, ClusterNodes, ServiceOverview, TaskOverview, cluster_nodes};
 pub use usage::{Usage, UsageByTask, UsageReader};
@@ -330,8 +330,9 @@ fn errors(places: Vec<Vec<&Task>>, names: &HashMap<&str, &str>, lacks: bool) -> 
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use bollard::models::{ObjectVersion, TaskStatus};
+
+    use super::*;
 
     fn task(slot: i64, index: u64, wanted: TaskState, state: TaskState, error: &str) -> Task {
         Task {

@@ -4,13 +4,13 @@
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
+use swarmer_core::plan::spec::json::{items, string};
+use swarmer_core::plan::spec::latency::MAX_EXTRA_TIME;
+use swarmer_runtime::http_client::{AgentClient, Request, Target, escape, escape_path};
+use swarmer_runtime::task::clock;
 
 use super::error::{EngineError, without_tokens};
 use super::local::LocalEngine;
-use swarmer_core::plan::docker::json::{items, string};
-use swarmer_core::plan::docker::latency::MAX_EXTRA_TIME;
-use swarmer_runtime::http_client::{AgentClient, Request, Target, escape, escape_path};
-use swarmer_runtime::task::clock;
 
 /// Docker's names for its own registry.
 const HUB: [&str; 2] = ["docker.io/library/", "docker.io/"];

@@ -1,33 +1,42 @@
 //! What deploying a stack changes, and whether Docker would take it.
 
+pub(crate) mod files;
+pub mod images;
+mod problems;
+mod removal;
+mod validation;
+mod writes;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use files::{FileKind, PlacedFile, text};
 use futures_util::future::{BoxFuture, try_join_all};
+use problems::{ports, problems};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use swarmer_core::config::compose::export::compose_file;
+use swarmer_core::plan::access::visibility::mask_spec;
+use swarmer_core::plan::deploys::project::Command;
+use swarmer_core::plan::network::encryption::OverlayDefaults;
+use swarmer_core::plan::policy::Admission;
+use swarmer_core::plan::spec::job_labels::is_template;
+use swarmer_core::plan::spec::json::{items, string};
+use swarmer_core::plan::spec::labels::STACK_LABEL;
+use swarmer_core::plan::spec::replicas::is_half_way;
+use swarmer_core::plan::spec::stack::Stack;
+use swarmer_core::plan::stacks::observation::Observation;
+use swarmer_core::plan::stacks::rollback::as_today;
+use swarmer_core::plan::stacks::stack_changes::{
+    Act, ServiceChanges, StackPlan, StackProblem, changes_mode, service_changes,
+};
+use swarmer_runtime::http_client::escape_path;
+use validation::{Later, PublishedPort};
 
 use super::error::EngineError;
 use super::failover::as_asked;
 use super::local::LocalEngine;
-use super::possible::{Later, PublishedPort};
 use super::specs::{registry_of, with_label};
-use super::stack_files::{FileKind, PlacedFile, text};
-use super::stack_problems::{ports, problems};
-use swarmer_core::config::{STACK_LABEL, Stack};
-use swarmer_core::plan::access::visibility::mask_spec;
-use swarmer_core::plan::deploys::observation::Observation;
-use swarmer_core::plan::deploys::project::Command;
-use swarmer_core::plan::docker::json::{items, string};
-use swarmer_core::plan::docker::rollback::as_today;
-use swarmer_core::plan::docker::stack_changes::{
-    Act, ServiceChanges, StackPlan, StackProblem, changes_mode, compose_file, service_changes,
-};
-use swarmer_core::plan::jobs::is_template;
-use swarmer_core::plan::network::encryption::OverlayDefaults;
-use swarmer_core::plan::policy::Admission;
-use swarmer_core::plan::swarm::is_half_way;
-use swarmer_runtime::http_client::escape_path;
 
 pub(super) const NETWORKS: &str = "/networks?filters=%7B%22scope%22%3A%5B%22swarm%22%5D%7D";
 

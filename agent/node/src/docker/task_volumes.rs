@@ -7,15 +7,15 @@ use bollard::models::EventMessage;
 use bollard::query_parameters::EventsOptionsBuilder;
 use futures_util::StreamExt as _;
 use futures_util::stream::BoxStream;
+use swarmer_core::plan::spec::json::items;
+use swarmer_core::plan::spec::pins::is_name;
+use swarmer_runtime::http_client::{Request, escape_path};
+use swarmer_runtime::task::clock;
 
 use super::error::EngineError;
 use super::local::LocalEngine;
 use super::placeholders::LABEL;
 use super::volumes::{SERVICE, is_anonymous};
-use swarmer_core::plan::docker::json::items;
-use swarmer_core::plan::volumes::is_name;
-use swarmer_runtime::http_client::{Request, escape_path};
-use swarmer_runtime::task::clock;
 
 /// Events are requested from a little earlier, so that none is missed before the stream is first polled.
 const OVERLAP: Duration = Duration::from_secs(1);

@@ -8,12 +8,12 @@ use bollard::query_parameters::EventsOptionsBuilder;
 use futures_util::StreamExt as _;
 use futures_util::stream::BoxStream;
 use serde_json::{Value, json};
+use swarmer_core::plan::spec::json::string;
+use swarmer_runtime::http_client::escape;
+use swarmer_runtime::task::clock;
 
 use super::error::EngineError;
 use super::local::LocalEngine;
-use swarmer_core::plan::docker::json::string;
-use swarmer_runtime::http_client::escape;
-use swarmer_runtime::task::clock;
 
 /// Events are requested from a little earlier, so that none is missed before the stream is first polled.
 const OVERLAP: Duration = Duration::from_secs(1);

@@ -4,8 +4,7 @@ use std::collections::HashMap;
 use std::path::PathBuf;
 
 use bollard::models::{ContainerSummary, MountType, Node, Service, Volume};
-
-use swarmer_core::config::CACHE_LABEL;
+use swarmer_core::plan::spec::labels::CACHE_LABEL;
 
 pub(super) const SERVICE: &str = "com.docker.swarm.service.name";
 /// The length of the name that Docker generates for an anonymous volume.
@@ -111,8 +110,9 @@ fn meets(node: &Node, constraint: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use serde_json::{Value, json};
+
+    use super::*;
 
     #[test]
     fn only_named_volumes_on_the_machine_s_own_disk_are_local() {

@@ -6,9 +6,8 @@ use std::net::SocketAddr;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
-
 use swarmer_core::model::Role;
-use swarmer_core::plan::access::RestrictedRole;
+use swarmer_core::model::grant::RestrictedRole;
 use swarmer_core::plan::alerts::DeliveryStatus;
 use swarmer_core::plan::alerts::targets::Format;
 use swarmer_core::plan::deploys::DeploySummary;

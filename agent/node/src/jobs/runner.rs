@@ -6,18 +6,18 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use serde_json::Value;
+use swarmer_core::plan::jobs::{
+    self, Action, EncryptedOutput, Ended, JOBS, OUTPUTS, Observation, Output,
+};
+use swarmer_core::plan::spec::json::string;
+use swarmer_core::plan::volumes::{PINS, VOLUMES};
+use swarmer_core::state::State;
+use swarmer_runtime::task::{Chain, clock};
 
 use super::JobError;
 use crate::deploys::Deploys;
 use crate::docker::{EngineError, LocalEngine, Outdated as _};
 use crate::store::Store;
-use swarmer_core::plan::docker::json::string;
-use swarmer_core::plan::jobs::{
-    self, Action, EncryptedOutput, Ended, JOBS, OUTPUTS, Observation, Output,
-};
-use swarmer_core::plan::volumes::{PINS, VOLUMES};
-use swarmer_core::state::State;
-use swarmer_runtime::task::{Chain, clock};
 
 const BEFORE_SECOND_READ: Duration = Duration::from_secs(2);
 

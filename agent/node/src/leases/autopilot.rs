@@ -4,15 +4,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use swarmer_core::model::{Genesis, Member, MemberStatus, NodeId, Op, Topic};
+use swarmer_core::plan::leases::autopilot::{AutopilotInput, Step, keeps_vote, plan};
+use swarmer_core::plan::spec::swarm::EngineRole;
+use swarmer_runtime::task::{Looper, Next, Round, Shutdown};
+
 use super::leader_context::{LeaderContext, LeaderError, unless_deposed};
 use crate::raft::handle::{RaftView, ViewWatch};
 use crate::raft::types::Peer;
 use crate::store::Watch;
 use crate::swarm::is_swarm_node;
-use swarmer_core::model::{Genesis, Member, MemberStatus, NodeId, Op, Topic};
-use swarmer_core::plan::leases::autopilot::{AutopilotInput, Step, keeps_vote, plan};
-use swarmer_core::plan::swarm::EngineRole;
-use swarmer_runtime::task::{Looper, Next, Round, Shutdown};
 
 const TICK: Duration = Duration::from_millis(500);
 /// A membership change is given up after this long, and decided again.

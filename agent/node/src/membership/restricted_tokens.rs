@@ -2,16 +2,18 @@
 
 use std::time::Duration;
 
-use crate::store::{Store, StoreError};
-use crate::upgrade::{self, UpgradeError};
+use swarmer_core::model::grant::Grant;
 use swarmer_core::model::{NewEvent, Operator, Requester, Subject, TokenId, duration};
 use swarmer_core::plan::access::{
-    Grant, INTRODUCED, RESTRICTED_TOKENS, RestrictedTokenRow, restricted_token, restricted_tokens,
+    INTRODUCED, RESTRICTED_TOKENS, RestrictedTokenRow, restricted_token, restricted_tokens,
     tokens_to_delete,
 };
 use swarmer_core::state::RecordError;
 use swarmer_runtime::pki::RestrictedToken;
 use swarmer_runtime::task::clock;
+
+use crate::store::{Store, StoreError};
+use crate::upgrade::{self, UpgradeError};
 
 pub use swarmer_core::plan::access::TokenRefusal;
 

@@ -3,7 +3,7 @@
 use std::fs;
 use std::time::SystemTime;
 
-use swarmer_core::plan::hosts::host_dns::RESOLVED_DROP_IN;
+use swarmer_core::plan::node_checks::resolved::RESOLVED_DROP_IN;
 use swarmer_core::plan::node_checks::{self, EngineDns, config_file};
 
 const PID_FILE: &str = "/run/docker.pid";

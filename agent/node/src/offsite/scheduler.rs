@@ -4,16 +4,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::json;
+use swarmer_core::model::{Topic, facts};
+use swarmer_core::plan::offsite::{OFFSITE, Offsite};
+use swarmer_core::state::State;
+use swarmer_core::state::epoch::epoch_of;
+use swarmer_runtime::task::{self, AbortOnDrop, Looper, Next, Round, Shutdown, clock};
 
 use super::job::{self, Context};
 use crate::store::Watch;
 use crate::store::report::Report;
 use crate::volumes::error::{Result, VolumeError};
-use swarmer_core::model::{Topic, facts};
-use swarmer_core::plan::offsite::{OFFSITE, Offsite};
-use swarmer_core::plan::recovery::epoch_of;
-use swarmer_core::state::State;
-use swarmer_runtime::task::{self, AbortOnDrop, Looper, Next, Round, Shutdown, clock};
 
 /// The tick while there is no off-site backup.
 const IDLE: Duration = Duration::from_mins(1);

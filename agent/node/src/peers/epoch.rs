@@ -4,9 +4,9 @@
 use std::sync::Arc;
 
 use rustls::ClientConfig;
+use swarmer_core::state::epoch::Epoch;
 
 use crate::store::Store;
-use swarmer_core::plan::recovery::Epoch;
 
 const PREFIX: &str = "swarmer-epoch/";
 

@@ -5,17 +5,17 @@ use std::hash::{Hash as _, Hasher as _};
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarmer_core::model::{NodeId, Topic};
+use swarmer_core::plan::proxy::{Ask, CHALLENGES, DRAINING, News, Setting, is_replaced};
+use swarmer_core::proxy::protocol::{Keys, Peer};
+use swarmer_core::state::State;
+use swarmer_runtime::pki::{Csr, Lifetime, PkiError};
+use swarmer_runtime::task::clock;
+
 use super::records::{self, ProxyError};
 use crate::local_node::LocalNode;
 use crate::membership::authority::Authority;
 use crate::store::Store;
-use swarmer_core::model::{NodeId, Topic};
-use swarmer_core::plan::proxy::{
-    Ask, CHALLENGES, DRAINING, Keys, News, Peer, Setting, is_replaced,
-};
-use swarmer_core::state::State;
-use swarmer_runtime::pki::{Csr, Lifetime, PkiError};
-use swarmer_runtime::task::clock;
 
 /// How long a request waits for the configuration to change. The caller times out after 3 s.
 const WAIT: Duration = Duration::from_secs(2);

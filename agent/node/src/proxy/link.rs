@@ -5,6 +5,12 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use swarmer_core::model::facts;
+use swarmer_core::plan::proxy::{Ask, Inspections, Instances, News, Task, Unreachable, diagnose};
+use swarmer_core::proxy::protocol::{AgentMessage, Credentials, Keys, ProxyMessage, Trouble};
+use swarmer_core::proxy::site::Site;
+use swarmer_runtime::pki::{Csr, NodeKey, Validity};
+use swarmer_runtime::task::{Chain, RepeatedLog, Shutdown, clock, spawn};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::UnixStream;
 use tokio::sync::watch;
@@ -19,13 +25,6 @@ use crate::docker::LocalEngine;
 use crate::local_node::LocalNode;
 use crate::store::report::Report;
 use crate::store::{Answer, Question, Store, StoreError};
-use swarmer_core::model::facts;
-use swarmer_core::plan::proxy::{
-    AgentMessage, Ask, Credentials, Inspections, Instances, Keys, News, ProxyMessage, Site, Task,
-    Trouble, Unreachable, diagnose,
-};
-use swarmer_runtime::pki::{Csr, NodeKey, Validity};
-use swarmer_runtime::task::{Chain, RepeatedLog, Shutdown, clock, spawn};
 
 /// The proxy's control socket.
 const SOCKET: &str = "/run/swarmer-entry/agent.sock";

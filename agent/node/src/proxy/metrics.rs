@@ -3,8 +3,7 @@
 use std::fmt::Write as _;
 
 use parking_lot::Mutex;
-
-use swarmer_core::plan::proxy::Answers;
+use swarmer_core::proxy::protocol::Answers;
 
 #[derive(Default)]
 pub struct ProxyMetrics(Mutex<Answers>);

@@ -6,20 +6,22 @@ use std::time::SystemTime;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::Value;
+use swarmer_core::model::Requester;
+use swarmer_core::plan::proxy::{
+    CERTIFICATES, CLUSTER, Certificate, Inventory, Outlook, RETAINED, SETTING, Setting, Sites,
+    key_context, of_traefik, renewal, retained_record, sites as decide,
+};
+use swarmer_core::plan::swarm::SERVICES;
+use swarmer_core::proxy::names::Zones;
+use swarmer_core::proxy::site::wanted;
+use swarmer_core::state::{RecordError, State};
+use swarmer_runtime::pki::{PkiError, Validity, open, seal};
+use swarmer_runtime::task::clock;
 
 use crate::local_node::LocalNode;
 use crate::membership::authority::Authority;
 use crate::store::{Store, StoreError};
 use crate::swarm;
-use swarmer_core::model::Requester;
-use swarmer_core::plan::proxy::{
-    CERTIFICATES, CLUSTER, Certificate, Inventory, Outlook, RETAINED, SETTING, Setting, Sites,
-    Zones, key_context, of_traefik, renewal, retained_record, sites as decide, wanted,
-};
-use swarmer_core::plan::swarm::SERVICES;
-use swarmer_core::state::{RecordError, State};
-use swarmer_runtime::pki::{PkiError, Validity, open, seal};
-use swarmer_runtime::task::clock;
 
 #[derive(Debug, thiserror::Error)]
 pub enum ProxyError {

@@ -8,13 +8,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::{BoxFuture, join_all};
+use swarmer_core::plan::proxy::{Inspection, Inspections, Probe, STARTUP, Task, site_tasks};
+use swarmer_core::proxy::site::Site;
+use swarmer_runtime::task::{Looper, Next, RepeatedLog, Round, Shutdown, clock};
 use tokio::sync::watch;
 
 use super::overlay_routes::{self, Routes};
 use super::task_probe;
 use crate::docker::{EngineError, LocalEngine};
-use swarmer_core::plan::proxy::{Inspection, Inspections, Probe, STARTUP, Site, Task, site_tasks};
-use swarmer_runtime::task::{Looper, Next, RepeatedLog, Round, Shutdown, clock};
 
 /// The interval of inspections while a task starts, and after that.
 const WHILE_STARTING: Duration = Duration::from_millis(250);

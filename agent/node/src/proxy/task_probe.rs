@@ -6,12 +6,12 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use rustls::ClientConnection;
-use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
-use tokio::time::timeout;
-
-use swarmer_core::plan::proxy::{BackendProtocol, Probe, Task};
+use swarmer_core::plan::proxy::{Probe, Task};
+use swarmer_core::proxy::site::BackendProtocol;
 use swarmer_runtime::pki::tls::any_server_config;
 use swarmer_runtime::task_network;
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::time::timeout;
 
 /// The limit for connecting, and for the response.
 const TIMEOUT: Duration = Duration::from_secs(1);

@@ -1,11 +1,13 @@
 //! Certificates that an operator has uploaded. A week before one expires, the cluster starts trying to
 //! obtain its own.
 
+use swarmer_core::plan::proxy::BY_HAND;
+use swarmer_core::proxy::names::Place;
+use swarmer_runtime::pki::proxy::{certified, names_of};
+
 use super::records::{self, ProxyError};
 use crate::membership::authority::Authority;
 use crate::store::Store;
-use swarmer_core::plan::proxy::{BY_HAND, Place};
-use swarmer_runtime::pki::proxy::{certified, names_of};
 
 /// Stores a certificate and its key, both in PEM, under each of its host names. Returns these names.
 pub async fn put(

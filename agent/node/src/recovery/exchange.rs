@@ -7,14 +7,15 @@ use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-
-use super::{Announcement, NO_ELECTION, Recoveries};
-use crate::peers::messages::Open;
 use swarmer_core::model::{Member, NodeId, Role};
-use swarmer_core::plan::recovery::{Contact, Epoch, Log, Standing, epoch_of};
+use swarmer_core::plan::recovery::{Contact, Log, Standing};
+use swarmer_core::state::epoch::{Epoch, epoch_of};
 use swarmer_runtime::pki::PeerIdentity;
 use swarmer_runtime::rpc::{self, FrameStream};
 use swarmer_runtime::task::Chain;
+
+use super::{Announcement, NO_ELECTION, Recoveries};
+use crate::peers::messages::Open;
 
 /// A caller that has not sent its request within this time is disconnected.
 const REQUEST: Duration = Duration::from_secs(10);

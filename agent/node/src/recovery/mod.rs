@@ -14,6 +14,12 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use rustls::ClientConfig;
 use serde::{Deserialize, Serialize};
+use swarmer_core::model::{ClusterId, JsonVersion, Member, NodeId, Role, facts};
+use swarmer_core::plan::recovery::{AuthorStatus, Position, Reaction, has_removed_author, react};
+use swarmer_core::state::epoch::{Epoch, RECOVERY, Recovery, epoch_of};
+use swarmer_runtime::disk::{DataDir, DiskError};
+use swarmer_runtime::pki::{DataKey, PkiError, open, seal};
+use swarmer_runtime::task::{Chain, Shutdown, clock};
 
 use crate::local_node::LocalNode;
 use crate::peers::connections::Peers;
@@ -21,14 +27,6 @@ use crate::peers::leader_client::LeaderClient;
 use crate::raft::handle::Raft;
 use crate::store::Store;
 use crate::store::report::Report;
-use swarmer_core::model::{ClusterId, JsonVersion, Member, NodeId, Role, facts};
-use swarmer_core::plan::recovery::{
-    AuthorStatus, Epoch, Position, RECOVERY, Reaction, Recovery, epoch_of, has_removed_author,
-    react,
-};
-use swarmer_runtime::disk::{DataDir, DiskError};
-use swarmer_runtime::pki::{DataKey, PkiError, open, seal};
-use swarmer_runtime::task::{Chain, Shutdown, clock};
 
 const FILE: &str = "epoch.json";
 /// The servers of a recovery that this server has heard of but not followed. It asks them at its next start.

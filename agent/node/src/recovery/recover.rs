@@ -4,15 +4,16 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use swarmer_core::model::{Member, NodeId, Role};
+use swarmer_core::plan::recovery::{Contact, Plan, Refusal, Surveyed, plan_recovery};
+use swarmer_core::state::State;
+use swarmer_core::state::epoch::Recovery;
+use swarmer_runtime::pki::random;
+use swarmer_runtime::task::clock;
 
 use super::exchange::{Request, Target};
 use super::{Recoveries, RecoveryError, refused};
 use crate::raft::handle::Raft;
-use swarmer_core::model::{Member, NodeId, Role};
-use swarmer_core::plan::recovery::{Contact, Plan, Recovery, Refusal, Surveyed, plan_recovery};
-use swarmer_core::state::State;
-use swarmer_runtime::pki::random;
-use swarmer_runtime::task::clock;
 
 /// A member that has not answered within this time counts as unreachable.
 const SURVEY: Duration = Duration::from_secs(3);

@@ -7,12 +7,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
+use swarmer_core::model::{Member, MemberStatus, Role, facts};
+use swarmer_core::plan::recovery::Contact;
+use swarmer_core::state::epoch::{Recovery, first_index};
+use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
 
 use super::Recoveries;
 use super::exchange::Target;
-use swarmer_core::model::{Member, MemberStatus, Role, facts};
-use swarmer_core::plan::recovery::{Contact, Recovery, first_index};
-use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
 
 const TICK: Duration = Duration::from_secs(2);
 /// Also the longest delay of a server's start.

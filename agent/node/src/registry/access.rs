@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use swarmer_core::model::grant::Grant;
 use swarmer_core::model::{Role, TokenId};
-use swarmer_core::plan::access::{Grant, TokenRefusal};
+use swarmer_core::plan::access::TokenRefusal;
 
 #[derive(Clone, Copy)]
 pub enum Credential<'a> {

@@ -4,6 +4,15 @@ use std::sync::Arc;
 
 use hyper::body::Incoming;
 use hyper::{Request, StatusCode};
+use swarmer_core::model::grant::StackName;
+use swarmer_core::plan::policy::is_in_another_registry;
+use swarmer_core::plan::registry::{
+    Digest, ImageName, ProtectedService, StackContent, Target, UPLOADED_BLOBS, UploadedBlobs,
+    check_push, check_request,
+};
+use swarmer_core::plan::spec::json::{container_spec, items, string};
+use swarmer_core::plan::spec::labels::{IMAGE_LABEL, STACK_LABEL};
+use swarmer_core::plan::spec::one_off::RUN_STACK_LABEL;
 
 use super::answer::{Answer, CONTENT_DIGEST, Refusal};
 use super::api::Query;
@@ -11,15 +20,6 @@ use super::images::Images;
 use crate::deploys::protected_images;
 use crate::docker::LocalEngine;
 use crate::store::Store;
-use swarmer_core::config::{IMAGE_LABEL, STACK_LABEL};
-use swarmer_core::plan::access::StackName;
-use swarmer_core::plan::docker::json::{container_spec, items, string};
-use swarmer_core::plan::docker::one_off::RUN_STACK_LABEL;
-use swarmer_core::plan::policy::is_in_another_registry;
-use swarmer_core::plan::registry::{
-    Digest, ImageName, ProtectedService, StackContent, Target, UPLOADED_BLOBS, UploadedBlobs,
-    check_push, check_request,
-};
 
 /// A client with a deployer token.
 pub(super) struct Deployer {

@@ -12,6 +12,12 @@ use hyper::service::service_fn;
 use hyper::{Request, Response};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use rustls::ServerConfig;
+use swarmer_core::model::Role;
+use swarmer_core::model::grant::Grant;
+use swarmer_core::plan::access::TokenRefusal;
+use swarmer_core::plan::audit::{ActorRole, Interface};
+use swarmer_runtime::pki::Token;
+use swarmer_runtime::task::{AcceptLoop, Chain, Place, Shutdown};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
 
@@ -22,11 +28,6 @@ use super::images::Images;
 use super::peers::Peers;
 use crate::audit::{Client, Recorder, Recording, certificate_holder};
 use crate::docker::LocalEngine;
-use swarmer_core::model::Role;
-use swarmer_core::plan::access::{Grant, TokenRefusal};
-use swarmer_core::plan::audit::{ActorRole, Interface};
-use swarmer_runtime::pki::Token;
-use swarmer_runtime::task::{AcceptLoop, Chain, Place, Shutdown};
 
 const HANDSHAKE: Duration = Duration::from_secs(10);
 /// How long a client may take to send the headers of the next request.

@@ -1,11 +1,11 @@
 //! Reads the configuration of a stored image.
 
 use serde_json::Value;
+use swarmer_core::plan::deploys::project::is_in_cluster_registry;
+use swarmer_core::plan::registry::{Digest, ImageName};
+use swarmer_core::plan::spec::json::{items, string};
 
 use super::images::Images;
-use swarmer_core::plan::deploys::project::is_in_cluster_registry;
-use swarmer_core::plan::docker::json::{items, string};
-use swarmer_core::plan::registry::{Digest, ImageName};
 
 impl Images {
     /// Returns the configuration of an image, if this registry has it. A digest identifies the content, so the

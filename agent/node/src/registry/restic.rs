@@ -7,6 +7,8 @@ use hyper::body::Incoming;
 use hyper::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use hyper::{Method, Request, Response, StatusCode};
 use serde_json::{Value, json};
+use swarmer_core::plan::registry::{Algorithm, Digest};
+use swarmer_core::plan::spec::pins::is_name;
 
 use super::answer::{Answer, Body, Refusal, full, head};
 use super::blobs::Purpose;
@@ -15,8 +17,6 @@ use super::images::Images;
 use super::index::{RESTIC, ResticFile};
 use super::upload::digest_of;
 use crate::store::StoreError;
-use swarmer_core::plan::registry::{Algorithm, Digest};
-use swarmer_core::plan::volumes::is_name;
 
 const KINDS: [&str; 5] = ["data", "index", "keys", "locks", "snapshots"];
 const LIST: &str = "application/vnd.x.restic.rest.v2";

@@ -6,6 +6,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::BoxFuture;
+use swarmer_core::model::facts;
+use swarmer_core::model::list;
+use swarmer_core::plan::losses::{AfterRecovery, lost_images};
+use swarmer_core::plan::registry::Digest;
+use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
 
 use super::blobs::{Purpose, blocking};
 use super::images::Images;
@@ -13,11 +18,6 @@ use super::row;
 use crate::local_node::LocalNode;
 use crate::store::Watch;
 use crate::store::report::Report;
-use swarmer_core::model::facts;
-use swarmer_core::plan::health::list;
-use swarmer_core::plan::losses::{AfterRecovery, lost_images};
-use swarmer_core::plan::registry::Digest;
-use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
 
 const TICK: Duration = Duration::from_secs(30);
 /// The pause after a change, so that a push finds the network and the disks free.

@@ -4,6 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
 
+use swarmer_core::plan::offsite::{OFFSITE, Owner};
+use swarmer_core::plan::restore::{NewCluster, StoppedService};
+use swarmer_core::plan::swarm::{Progress, Records, Revival, Source};
+use swarmer_core::plan::volumes::{AwaitedRestore, VOLUMES, Volumes};
+use swarmer_core::state::epoch::{Recovery, epoch_of};
+use swarmer_runtime::disk::DataDir;
+use swarmer_runtime::pki::{DataKey, random};
+use swarmer_runtime::task::clock;
+
 use super::OnStep;
 use super::download::Download;
 use super::error::{RestoreError, Result, cannot};
@@ -20,14 +29,6 @@ use crate::raft::snapshot;
 use crate::registry::import_blobs;
 use crate::swarm::copies::{DEPLOY_FILES, SWARM_FILES, StoredCopies};
 use crate::swarm::{MEMORY, MEMORY_VERSION};
-use swarmer_core::plan::offsite::{OFFSITE, Owner};
-use swarmer_core::plan::recovery::{Recovery, epoch_of};
-use swarmer_core::plan::restore::{NewCluster, StoppedService};
-use swarmer_core::plan::swarm::{Progress, Records, Revival, Source};
-use swarmer_core::plan::volumes::{AwaitedRestore, VOLUMES, Volumes};
-use swarmer_runtime::disk::DataDir;
-use swarmer_runtime::pki::{DataKey, random};
-use swarmer_runtime::task::clock;
 
 const PRIVATE: u32 = 0o600;
 

@@ -12,15 +12,16 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
+use swarmer_core::plan::restore::{StoppedService, is_at_rest, prepare_service};
+use swarmer_core::plan::spec::json::string;
+use swarmer_core::plan::swarm::{EngineState, LocalRecord, Origin, SwarmCopy};
+use swarmer_runtime::task::clock;
+
 use super::error::{Result, cannot, refused};
 use super::machine::Machine;
 use crate::docker::{Engine as _, LocalEngine, NodeChange};
 use crate::swarm::copies::{self, StoredCopies};
 use crate::swarm::{SWARM_PORT, networks};
-use swarmer_core::plan::docker::json::string;
-use swarmer_core::plan::restore::{StoppedService, is_at_rest, prepare_service};
-use swarmer_core::plan::swarm::{EngineState, LocalRecord, Origin, SwarmCopy};
-use swarmer_runtime::task::clock;
 
 const CONTAINERS: &str = "containers";
 const RENAMED: &str = "containers-during-swarmer-restore";

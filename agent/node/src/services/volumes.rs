@@ -7,12 +7,13 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use serde_json::json;
+use swarmer_core::model::facts;
+use swarmer_core::plan::volumes::local;
+use swarmer_core::plan::volumes::local::Volume;
+use swarmer_runtime::task::Shutdown;
 
 use crate::docker::{Inventory, LocalEngine, LocalVolume};
 use crate::store::report::Report;
-use swarmer_core::model::facts;
-use swarmer_core::plan::services::volumes::{self, Volume};
-use swarmer_runtime::task::Shutdown;
 
 const INTERVAL: Duration = Duration::from_secs(5);
 /// The largest number of entries in each fact.
@@ -40,7 +41,7 @@ async fn set_facts(inventory: Inventory, report: &Report) {
     let searched = tokio::task::spawn_blocking(move || (with_data(found), mounts.with_data()));
     // The task is never aborted, and a panic ends the process.
     let (found, mounts) = searched.await.unwrap_or_default();
-    report.set(facts::VOLUMES, volumes::report(&found));
+    report.set(facts::VOLUMES, local::report(&found));
     let anonymous = mounts.into_iter().filter(|mount| mount.device.is_none());
     let anonymous: Vec<_> = anonymous.take(MOST).collect();
     report.set(facts::VOLUMES_ANONYMOUS, json!(anonymous).to_string());

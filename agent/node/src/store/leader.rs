@@ -6,12 +6,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
-
-use swarmer_core::model::duration;
 use swarmer_core::model::{
     Amounts, ClusterTime, NodeId, Op, Reply, Requester, Session, SessionId, SwarmSummary, TokenId,
+    duration,
 };
-use swarmer_core::plan::swarm::{JoinOffer, SwarmService};
+use swarmer_core::plan::spec::swarm::SwarmService;
+use swarmer_core::plan::swarm::JoinOffer;
 
 /// Why the leader did not do what was asked.
 #[derive(Debug, Clone, thiserror::Error, Serialize, Deserialize)]

@@ -30,7 +30,7 @@ pub use leader::{
 pub use watch::{Watch, Watches};
 
 use swarmer_core::model::{NewEvent, NodeId, Op, Reply, Requester, Topic, TxnOp};
-use swarmer_core::plan::recovery::{Epoch, Recovery};
+use swarmer_core::state::epoch::{Epoch, Recovery};
 use swarmer_core::state::{Record, RecordError, State};
 
 /// How long reads and writes wait for a leader (Consul's `rpc_hold_timeout`).

@@ -4,13 +4,12 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+use swarmer_core::model::{Member, NodeId};
+use swarmer_core::plan::spec::swarm::SwarmService;
+use swarmer_core::plan::swarm::{COPY, JoinOffer, PAUSED, Records, SwarmCopy, services};
+use swarmer_core::state::{RecordError, State};
 
 use crate::store::{Answer, Question, Store, StoreError};
-use swarmer_core::model::{Member, NodeId};
-use swarmer_core::plan::swarm::{
-    COPY, JoinOffer, PAUSED, Records, SwarmCopy, SwarmService, services,
-};
-use swarmer_core::state::{RecordError, State};
 
 pub trait JoinInfo: Send + Sync + 'static {
     /// What this node needs to join; `None`: there is no Swarm to join yet.

@@ -3,6 +3,12 @@
 use std::fmt;
 use std::sync::Arc;
 
+use swarmer_core::model::facts;
+use swarmer_core::plan::spec::swarm::EngineRole;
+use swarmer_core::plan::swarm::{EngineInfo, EngineState, Records, Refusal, Status, SwarmView};
+use swarmer_core::state::RecordError;
+use swarmer_runtime::disk::DiskError;
+use swarmer_runtime::task::{Chain, RepeatedLog};
 use tokio::sync::watch;
 
 use super::copies::CopyError;
@@ -10,13 +16,6 @@ use crate::docker::EngineError;
 use crate::firewall::NftError;
 use crate::store::StoreError;
 use crate::store::report::Report as NodeReport;
-use swarmer_core::model::facts;
-use swarmer_core::plan::swarm::{
-    EngineInfo, EngineRole, EngineState, Records, Refusal, Status, SwarmView,
-};
-use swarmer_core::state::RecordError;
-use swarmer_runtime::disk::DiskError;
-use swarmer_runtime::task::{Chain, RepeatedLog};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum SwarmStatus {
@@ -159,8 +158,9 @@ impl Report {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use swarmer_core::plan::swarm::Waiting;
+
+    use super::*;
 
     #[test]
     fn an_error_is_the_status_until_the_next_round_succeeds() {

@@ -3,13 +3,15 @@
 
 use std::time::{Duration, Instant};
 
-use crate::store::{Answer, Question, StatusReport, Store, StoreError};
 use swarmer_core::model::{
     MemberStatus, NewEvent, NodeId, Operator, Requester, Role, Subject, facts,
 };
-use swarmer_core::plan::swarm::{EngineRole, Outlook, REVIVAL, Records, ReportedEngine, Source};
+use swarmer_core::plan::spec::swarm::EngineRole;
+use swarmer_core::plan::swarm::{Outlook, REVIVAL, Records, ReportedEngine, Source};
 use swarmer_core::state::{RecordError, State};
 use swarmer_runtime::task::clock;
+
+use crate::store::{Answer, Question, StatusReport, Store, StoreError};
 
 /// Since when no member's engine has worked as a manager, as far as this node knows.
 #[derive(Default)]

@@ -7,6 +7,17 @@ use std::time::{Duration, Instant};
 
 use futures_util::{StreamExt as _, stream};
 use serde_json::{Value, json};
+use swarmer_core::model::{NodeId, Topic, facts};
+use swarmer_core::plan::spec::pins::{Service, groups, misuse};
+use swarmer_core::plan::swarm::{NODES, Nodes};
+use swarmer_core::plan::volumes as plan;
+use swarmer_core::plan::volumes::{
+    Failure, Holdings, IdleRound, Job, Kind, Node, PINS, Pins, RecordIndexes, StrayTask, Volumes,
+    VolumesInput, next,
+};
+use swarmer_core::state::State;
+use swarmer_runtime::pki::random;
+use swarmer_runtime::task::{self, AbortOnDrop, Looper, Next, Round, Shutdown, clock};
 
 use super::error::{Result, VolumeError};
 use super::jobs::{Context, SeparateRestores, Work};
@@ -14,15 +25,6 @@ use super::waiting::Waiting;
 use super::{pinning, record, survey};
 use crate::store::Watch;
 use crate::store::report::Report;
-use swarmer_core::model::{NodeId, Topic, facts};
-use swarmer_core::plan::swarm::{NODES, Nodes};
-use swarmer_core::plan::volumes::{
-    self as plan, Failure, Holdings, IdleRound, Job, Kind, Node, PINS, Pins, RecordIndexes,
-    Service, StrayTask, Volumes, VolumesInput, groups, misuse, next,
-};
-use swarmer_core::state::State;
-use swarmer_runtime::pki::random;
-use swarmer_runtime::task::{self, AbortOnDrop, Looper, Next, Round, Shutdown, clock};
 
 /// The coordinator polls, because the engine does not announce new services.
 const TICK: Duration = Duration::from_secs(2);

@@ -9,6 +9,13 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use swarmer_core::model::NodeId;
+use swarmer_core::plan::spec::pins::Service;
+use swarmer_core::plan::volumes::{
+    Home, ImportPosition, Node, VolumesInput, check_unused, import_target,
+};
+use swarmer_runtime::pki::{DataKey, random};
+use swarmer_runtime::task::clock;
 
 use super::copier::{Change, Sender};
 use super::error::{Result, refused};
@@ -17,12 +24,6 @@ use super::orders::{CHANGES, CopierOrder, FolderOrder, Order};
 use super::{pinning, record, survey};
 use crate::docker::LocalEngine;
 use crate::store::Store;
-use swarmer_core::model::NodeId;
-use swarmer_core::plan::volumes::{
-    Home, ImportPosition, Node, Service, VolumesInput, check_unused, import_target,
-};
-use swarmer_runtime::pki::{DataKey, random};
-use swarmer_runtime::task::clock;
 
 /// A part is uploaded when it has reached this size. The node syncs its disk after each part.
 const PART_BYTES: usize = 8 * 1024 * 1024;

@@ -3,18 +3,17 @@
 use std::collections::BTreeSet;
 
 use serde_json::Value;
+use swarmer_core::model::{NewEvent, Requester, Subject};
+use swarmer_core::plan::spec::pins::{HERE, Service, label};
+use swarmer_core::plan::volumes::{Kind, PINS, PinProgress, Pins, Review, VolumesInput, review};
+use swarmer_runtime::pki::DataKey;
+use swarmer_runtime::task::{Chain, clock};
 
 use super::error::{Result, VolumeError, refused};
 use super::jobs::Context;
 use super::record;
 use crate::docker::LocalEngine;
 use crate::store::Store;
-use swarmer_core::model::{NewEvent, Requester, Subject};
-use swarmer_core::plan::volumes::{
-    HERE, Kind, PINS, PinProgress, Pins, Review, Service, VolumesInput, label, review,
-};
-use swarmer_runtime::pki::DataKey;
-use swarmer_runtime::task::{Chain, clock};
 
 pub(crate) async fn read(store: &Store) -> Result<Pins> {
     store.linearize().await?;

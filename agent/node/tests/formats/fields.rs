@@ -7,13 +7,11 @@ use std::net::{IpAddr, SocketAddr};
 use serde_reflection::{
     ContainerFormat, Format, Named, Registry, Samples, Tracer, TracerConfig, VariantFormat,
 };
-
-use super::path;
 use swarmer_core::model::*;
 use swarmer_core::plan::membership::bootstrap::BootstrapState;
 use swarmer_core::plan::services::checks::{Probe, Reach};
-use swarmer_core::plan::services::registrator::Protocol;
 use swarmer_core::plan::services::sync::LocalRows;
+use swarmer_core::plan::spec::container::Protocol;
 use swarmer_core::plan::swarm::{
     Intent, LocalRecord, Managers, Nodes, Origin, Progress, Revival, Source, Stopping, SwarmCopy,
     SwarmId, SwarmServices, Tokens,
@@ -24,6 +22,8 @@ use swarmer_node::membership::join_messages::{FounderBundle, JoinCall, JoinReply
 use swarmer_node::peers::messages::*;
 use swarmer_node::raft::format;
 use swarmer_node::store::{Answer, Question, StoreError};
+
+use super::path;
 
 /// The newest format that a released version writes. The records of it and of all before it are never
 /// written again; the next one's has what is new.

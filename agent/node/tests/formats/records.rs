@@ -2,10 +2,13 @@
 //! are private to their module, so `src/volumes/test_format_2.rs` checks them.
 
 use swarmer_core::model::facts;
-use swarmer_core::plan::docker::stack_changes::StackPlan;
 use swarmer_core::plan::services::failures;
+use swarmer_core::plan::spec::replicas::{Replicas, TEMPORARY_REPLICAS};
+use swarmer_core::plan::stacks::stack_changes::StackPlan;
 use swarmer_core::plan::upgrade::{self, rolling, settings};
 use swarmer_core::plan::{deploys, proxy, swarm, volumes};
+use swarmer_core::proxy::names::DOMAIN;
+use swarmer_core::proxy::protocol::{AgentMessage, PORT, ProxyMessage};
 
 use super::samples::{is_unchanged, round_trips, samples};
 
@@ -31,13 +34,13 @@ fn released_internal_keys_are_unchanged() {
 /// The labels that users set or see are in `labels.txt`, which an integration test checks.
 #[test]
 fn released_internal_labels_are_unchanged() {
-    is_unchanged("label of temporary replicas", swarm::TEMPORARY_REPLICAS);
+    is_unchanged("label of temporary replicas", TEMPORARY_REPLICAS);
     is_unchanged("label of service creation time", proxy::CREATED);
     is_unchanged("label of desired replicas", proxy::REPLICAS);
     is_unchanged("label of Swarm generation", swarm::LABEL);
     is_unchanged(
         "label value of 2 replicas and 1 temporary replica",
-        swarm::Replicas::read(3, Some("2+1")).label(),
+        Replicas::read(3, Some("2+1")).label(),
     );
 }
 
@@ -100,15 +103,15 @@ fn released_proxy_formats_are_unchanged() {
     round_trips::<proxy::Certificate>("certificate");
     round_trips::<proxy::Ask>("route request to a server");
     round_trips::<proxy::News>("route response of a server");
-    round_trips::<proxy::AgentMessage>("message to the proxy");
-    round_trips::<proxy::ProxyMessage>("message from the proxy");
+    round_trips::<AgentMessage>("message to the proxy");
+    round_trips::<ProxyMessage>("message from the proxy");
     is_unchanged(
         "encryption context of the key of a.example.com",
         proxy::key_context("a.example.com"),
     );
     is_unchanged("issuer of uploaded certificates", proxy::BY_HAND);
-    is_unchanged("TLS domain of proxies", proxy::DOMAIN);
-    is_unchanged("port between proxies", proxy::PORT);
+    is_unchanged("TLS domain of proxies", DOMAIN);
+    is_unchanged("port between proxies", PORT);
 }
 
 #[test]

@@ -12,6 +12,14 @@ use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use parking_lot::Mutex;
 use rustls::ServerConfig;
+use swarmer_core::model::{ClusterId, Name, NodeId};
+use swarmer_core::proxy::names::Place;
+use swarmer_core::proxy::protocol::{AgentMessage, Credentials, Keys, PORT, Peer, Trouble};
+use swarmer_core::proxy::site::Site;
+use swarmer_runtime::pki::proxy::web_config;
+use swarmer_runtime::pki::tls::any_server_config;
+use swarmer_runtime::pki::{Ca, Csr, Lifetime, NodeKey};
+use swarmer_runtime::task::{Shutdown, clock, spawn};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsConnector;
@@ -26,14 +34,6 @@ use crate::stream::{Duplex, Stream};
 use crate::upstream::Upstreams;
 use crate::web::Web;
 use crate::workers::Workers;
-use swarmer_core::model::{ClusterId, Name, NodeId};
-use swarmer_core::plan::proxy::{
-    AgentMessage, Credentials, Keys, PORT, Peer, Place, Site, Trouble,
-};
-use swarmer_runtime::pki::proxy::web_config;
-use swarmer_runtime::pki::tls::any_server_config;
-use swarmer_runtime::pki::{Ca, Csr, Lifetime, NodeKey};
-use swarmer_runtime::task::{Shutdown, clock, spawn};
 
 pub(super) const OK: &str = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok";
 /// The name in the TLS handshake of all test clients. Requests may name any host.

@@ -6,9 +6,11 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use http_body_util::{BodyExt as _, StreamBody};
 use hyper::body::Frame;
 use hyper::{HeaderMap, Request};
+use swarmer_core::proxy::names::Place;
+use swarmer_core::proxy::protocol::AgentMessage;
+use swarmer_core::proxy::site::{BackendProtocol, ForwardAuth, Login, Site};
 
 use super::harness::*;
-use swarmer_core::plan::proxy::{AgentMessage, BackendProtocol, ForwardAuth, Login, Place, Site};
 
 const ALLOWED: &str = "HTTP/1.1 202 Accepted\r\nRemote-User: ann\r\nX-Tenant: a\r\nX-Internal: 1\r\nSet-Cookie: session=new\r\nContent-Length: 2\r\n\r\nok";
 const DENIED: &str =

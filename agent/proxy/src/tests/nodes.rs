@@ -5,6 +5,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarmer_core::proxy::protocol::{AgentMessage, HEALTH_PATH, LEAVE_NOTICE};
+use swarmer_runtime::task::{clock, spawn};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::{Instant, timeout};
 
@@ -13,8 +15,6 @@ use crate::health::close_when_leaving;
 use crate::peers::Peers;
 use crate::routing_table::{RoutingTable, Shared};
 use crate::upstream::{NoTask, Upstreams};
-use swarmer_core::plan::proxy::{AgentMessage, HEALTH_PATH, LEAVE_NOTICE};
-use swarmer_runtime::task::{clock, spawn};
 
 const POST: &str = "POST / HTTP/1.1\r\nHost: a.test\r\nContent-Length: 1\r\n\r\nx";
 

@@ -10,12 +10,12 @@ use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
 use hyper::{HeaderMap, Request, Response};
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use swarmer_core::proxy::site::BackendProtocol::{self, H2c, Http, Https};
+use swarmer_core::proxy::site::Site;
 use tokio_rustls::TlsAcceptor;
 
 use super::harness::*;
 use crate::stream::Stream;
-use swarmer_core::plan::proxy::BackendProtocol::{self, H2c, Http, Https};
-use swarmer_core::plan::proxy::Site;
 
 /// Streams the request's body and trailers back, and describes the request in a header.
 pub(super) async fn echo(protocol: BackendProtocol) -> SocketAddr {

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarmer_core::proxy::protocol::HEALTH_PATH;
+use swarmer_runtime::task::Shutdown;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
@@ -13,8 +15,6 @@ use crate::idle_timeout::HEAD_TIMEOUT;
 use crate::routing_table::Shared;
 use crate::upstream::Upstreams;
 use crate::web::Web;
-use swarmer_core::plan::proxy::HEALTH_PATH;
-use swarmer_runtime::task::Shutdown;
 
 #[tokio::test]
 async fn a_new_connection_may_send_its_first_request_but_does_not_delay_the_shutdown() {

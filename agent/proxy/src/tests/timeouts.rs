@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use swarmer_core::proxy::site::Site;
+
 use super::harness::*;
-use swarmer_core::plan::proxy::Site;
 
 const TIMEOUT: Duration = Duration::from_secs(1);
 

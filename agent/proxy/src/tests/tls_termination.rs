@@ -1,12 +1,13 @@
 //! Requests through load balancers and CDNs, and the challenges of a CA that follows their redirects.
 
 use rustls::pki_types::{CertificateDer, ServerName};
+use swarmer_core::proxy::protocol::AgentMessage;
+use swarmer_core::proxy::site::Site;
+use swarmer_runtime::pki::tls::any_server_config;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 use super::harness::*;
-use swarmer_core::plan::proxy::{AgentMessage, Site};
-use swarmer_runtime::pki::tls::any_server_config;
 
 const HTTPS: &str = "X-Forwarded-Proto: https\r\n";
 

@@ -16,6 +16,8 @@ use rustls::server::{NoServerSessionStorage, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use rustls::version::{TLS12, TLS13};
 use rustls::{ClientConfig, ServerConfig};
+use swarmer_core::model::NodeId;
+use swarmer_core::proxy::names::DOMAIN;
 
 use super::ca::{Ca, CaError, Lifetime, params, uri};
 use super::identity::{entry_node, entry_uri, host_names, key_of};
@@ -23,8 +25,6 @@ use super::node_key::{Csr, NodeKey};
 use super::tls::{TlsError, WallClock, provider};
 use super::trust::Trust;
 use super::{CertStoreError, PkiError};
-use swarmer_core::model::NodeId;
-use swarmer_core::plan::proxy::DOMAIN;
 
 const ALPN: &[u8] = b"h2";
 /// The lifetime of a service's certificate.

@@ -4,12 +4,12 @@ use std::fmt;
 
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
+use swarmer_core::model::TokenId;
+use swarmer_core::model::grant::RestrictedRole;
 
 use super::derive::{hkdf, sha256};
 use super::token::{CHECKSUM, FINGERPRINT, PREFIX, SECRET, TokenError, VERSION, checksum};
 use super::{base32, random};
-use swarmer_core::model::TokenId;
-use swarmer_core::plan::access::RestrictedRole;
 
 /// `swarmer-<role>-<base 32 of version, secret, fingerprint of the CA, checksum>`.
 #[derive(Clone)]

@@ -2,14 +2,15 @@
 
 use std::fmt;
 
+use swarmer_core::model::grant::RestrictedRole;
+use swarmer_core::model::{Role, TokenId};
+
 use super::base32::{self, DecodeError};
 use super::derive::{hkdf, sha256};
 use super::join_key::{JoinFingerprint, JoinKey};
 use super::proof::ProofKey;
 use super::seal::{self, DataKey};
 use super::{PkiError, random};
-use swarmer_core::model::{Role, TokenId};
-use swarmer_core::plan::access::RestrictedRole;
 
 pub(super) const PREFIX: &str = "swarmer-";
 pub(super) const VERSION: u8 = 1;

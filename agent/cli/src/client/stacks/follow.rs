@@ -3,17 +3,18 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use swarmer_core::plan::deploys::DeploySummary;
+use swarmer_core::plan::deploys::verdict::{DeployResult, rollback_timeout};
+use swarmer_core::plan::stacks::stack_changes::StackPlan;
+use swarmer_runtime::http_client::{AgentClient, Target, escape_path};
+use swarmer_runtime::task::clock;
+
 use super::StackClient;
 use crate::client::poll::{self, Poll};
 use crate::client::{connect, other_servers};
 use crate::failure::Failure;
 use crate::terminal::output;
 use crate::terminal::table::clean;
-use swarmer_core::plan::deploys::DeploySummary;
-use swarmer_core::plan::deploys::verdict::{DeployResult, rollback_timeout};
-use swarmer_core::plan::docker::stack_changes::StackPlan;
-use swarmer_runtime::http_client::{AgentClient, Target, escape_path};
-use swarmer_runtime::task::clock;
 
 /// The cluster may need this long after the deadline to store the result, for example during an election.
 const AFTER_DEADLINE: Duration = Duration::from_secs(45);

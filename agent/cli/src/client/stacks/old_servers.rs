@@ -4,18 +4,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use serde_json::json;
+use swarmer_core::plan::deploys::DeploySummary;
+use swarmer_core::plan::spec::job_labels;
+use swarmer_core::plan::spec::stack::Stack;
+use swarmer_core::plan::stacks::stack_changes::{Act, StackPlan, StackProblem};
+use swarmer_node::http::responses::{SwarmServiceStatus, TaskError};
+use swarmer_runtime::http_client::AgentClient;
+use swarmer_runtime::task::clock;
 
 use super::StackClient;
 use crate::client::connect;
 use crate::client::poll::{self, Poll};
 use crate::failure::Failure;
 use crate::terminal::output;
-use swarmer_core::config::{Stack, job_labels};
-use swarmer_core::plan::deploys::DeploySummary;
-use swarmer_core::plan::docker::stack_changes::{Act, StackPlan, StackProblem};
-use swarmer_node::http::responses::{SwarmServiceStatus, TaskError};
-use swarmer_runtime::http_client::AgentClient;
-use swarmer_runtime::task::clock;
 
 /// All replicas must run for this long.
 const STABLE: Duration = Duration::from_secs(5);

@@ -8,18 +8,19 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use clap::Args;
 use serde_json::{Value, json};
+use swarmer_core::config::{ComposeFile, name_in_compose_file};
+use swarmer_core::plan::deploys::project::Command;
+use swarmer_core::plan::spec::stack::Stack;
+use swarmer_core::plan::stacks::stack_changes::Act;
 
-use super::{deploy_pins, up, volume_pins};
+use super::volume::pins;
+use super::{deploy_pins, up};
 use crate::client::connect::Connect;
 use crate::client::poll;
 use crate::client::stacks::{Options, StackClient};
 use crate::failure::Failure;
-use crate::terminal::consent;
-use crate::terminal::output;
+use crate::terminal::{consent, output};
 use crate::text_file;
-use swarmer_core::config::{ComposeFile, Stack, name_in_compose_file};
-use swarmer_core::plan::deploys::project::Command;
-use swarmer_core::plan::docker::stack_changes::Act;
 
 /// These file names do not identify an application.
 const COMMON_NAMES: [&str; 4] = ["compose", "docker-compose", "stack", "docker-stack"];
@@ -111,7 +112,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     }
     // For a deployer, the cluster pins the volumes when it sees the constraints.
     if !pinned.is_empty() && connect.restricted()?.is_none() {
-        volume_pins::pin_in_use(&connect.operator()?, &pinned).await?;
+        pins::pin_in_use(&connect.operator()?, &pinned).await?;
     }
     if let Some(text) = &edited {
         let saved = deploy_pins::save(&arguments.file, text);

@@ -5,12 +5,15 @@ use std::io::{self, IsTerminal as _};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
+use swarmer_core::config::encode_like;
+use swarmer_core::plan::spec::pins::Service;
+use swarmer_core::plan::spec::stack::Stack;
+use swarmer_core::plan::stacks::stack_changes::name_in_file;
+use swarmer_core::plan::volumes::{missing_pins, with_pins};
+use swarmer_runtime::disk;
+
 use crate::failure::Failure;
 use crate::terminal::consent;
-use swarmer_core::config::{Stack, encode_like};
-use swarmer_core::plan::docker::stack_changes::name_in_file;
-use swarmer_core::plan::volumes::{Service, missing_pins, with_pins};
-use swarmer_runtime::disk;
 
 /// The file's text with all pins that it lacks, if these are `wanted`, or somebody says so when `asked`.
 pub(crate) fn offer(

@@ -15,7 +15,3 @@ pub(crate) mod registry;
 pub(crate) mod stack;
 pub(crate) mod up;
 pub(crate) mod volume;
-mod volume_adopt;
-mod volume_backups;
-mod volume_pins;
-mod volume_restore;

@@ -6,6 +6,12 @@ use std::process::ExitCode;
 use clap::{Args, Subcommand};
 use ipnet::IpNet;
 use serde_json::{Value, json};
+use swarmer_core::config::{Log, LogFormat, LogLevel};
+use swarmer_core::plan::proxy::{Setting, is_public};
+use swarmer_core::plan::spec::address::network;
+use swarmer_node::machine::log;
+use swarmer_runtime::http_client::{AgentClient, Request};
+use swarmer_runtime::task::{self, Chain};
 
 use super::ca_options::{self, CaOptions};
 use super::certificate::{self, CERTIFICATES, PROXY};
@@ -14,11 +20,6 @@ use crate::failure::Failure;
 use crate::terminal::consent::Yes;
 use crate::terminal::output;
 use crate::terminal::table::Table;
-use swarmer_core::config::{Log, LogFormat, LogLevel};
-use swarmer_core::plan::proxy::{Setting, is_public, network};
-use swarmer_node::machine::log;
-use swarmer_runtime::http_client::{AgentClient, Request};
-use swarmer_runtime::task::{self, Chain};
 
 #[derive(Args)]
 #[command(args_conflicts_with_subcommands = true)]

@@ -7,6 +7,12 @@ use clap::Args;
 use serde::Serialize;
 use serde::de::IgnoredAny;
 use serde_json::Value;
+use swarmer_core::model::duration::age;
+use swarmer_core::plan::health::service_health::{Health, Mode};
+use swarmer_core::plan::spec::json::{items, string};
+use swarmer_node::http::responses::{ServiceOverview, TaskOverview};
+use swarmer_runtime::http_client::{AgentClient, escape_path};
+use swarmer_runtime::task::clock;
 
 use super::docker::is_cluster;
 use super::registry::size;
@@ -15,12 +21,6 @@ use crate::failure::Failure;
 use crate::terminal::colour::{BAD, GOOD, PLAIN, WARNING};
 use crate::terminal::output;
 use crate::terminal::table::{Table, clean};
-use swarmer_core::model::duration::age;
-use swarmer_core::plan::docker::json::{items, string};
-use swarmer_core::plan::health::service_health::{Health, Mode};
-use swarmer_node::http::responses::{ServiceOverview, TaskOverview};
-use swarmer_runtime::http_client::{AgentClient, escape_path};
-use swarmer_runtime::task::clock;
 
 /// A list in a table cell or in an error names this many items, and counts the rest.
 const LISTED: usize = 5;
@@ -255,8 +255,9 @@ fn task_table(tasks: &[TaskOverview], now: u64) -> Table {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use serde_json::json;
+
+    use super::*;
 
     fn services() -> Vec<ServiceOverview> {
         let service = |name: &str, stack: Option<&str>| json!({ "name": name, "stack": stack });

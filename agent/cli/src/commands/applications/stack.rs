@@ -4,20 +4,19 @@ use std::collections::BTreeMap;
 
 use clap::{Args, Subcommand};
 use serde_json::json;
+use swarmer_core::plan::deploys::DeploySummary;
+use swarmer_core::plan::deploys::verdict::DeployResult;
+use swarmer_core::plan::spec::stack::Stack;
+use swarmer_node::http::responses::StackSummary;
+use swarmer_runtime::http_client::{Request, escape_path};
+use swarmer_runtime::task::clock;
 
 use crate::client::connect::{self, Connect};
 use crate::client::poll;
 use crate::client::stacks::{Options, StackClient, explain};
 use crate::failure::Failure;
-use crate::terminal::consent;
-use crate::terminal::output;
 use crate::terminal::table::{Table, clean};
-use swarmer_core::config::Stack;
-use swarmer_core::plan::deploys::DeploySummary;
-use swarmer_core::plan::deploys::verdict::DeployResult;
-use swarmer_node::http::responses::StackSummary;
-use swarmer_runtime::http_client::{Request, escape_path};
-use swarmer_runtime::task::clock;
+use crate::terminal::{consent, output};
 
 #[derive(Subcommand)]
 pub(crate) enum StackCommand {

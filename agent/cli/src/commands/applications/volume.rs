@@ -1,24 +1,27 @@
 //! `swarmer volume`.
 
-use clap::{Args, Subcommand};
-use serde_json::{Value, json};
+mod adopt;
+mod backups;
+pub(crate) mod pins;
+mod restore;
 
-use super::registry::size;
-use super::volume_adopt::{self, AdoptArguments};
-use super::volume_backups::{self, companions, names};
-use super::volume_pins;
-use super::volume_restore::{self, RestoreArguments};
-use crate::client::connect::{self, Connect};
-use crate::client::volumes::{environment, path, wait_for_job};
-use crate::failure::Failure;
-use crate::terminal::consent;
-use crate::terminal::output;
-use crate::terminal::table::Table;
+use adopt::AdoptArguments;
+use backups::{companions, names};
+use clap::{Args, Subcommand};
+use restore::RestoreArguments;
+use serde_json::{Value, json};
 use swarmer_core::model::duration;
 use swarmer_core::plan::volumes::{Kind, Summary};
 use swarmer_node::http::responses::VolumeDetails;
 use swarmer_runtime::http_client::{AgentClient, Request, escape};
 use swarmer_runtime::task::clock;
+
+use super::registry::size;
+use crate::client::connect::{self, Connect};
+use crate::client::volumes::{environment, path, wait_for_job};
+use crate::failure::Failure;
+use crate::terminal::table::Table;
+use crate::terminal::{consent, output};
 
 #[derive(Subcommand)]
 pub(crate) enum VolumeCommand {
@@ -120,13 +123,13 @@ pub(crate) async fn run(command: &VolumeCommand, connect: &Connect<'_>) -> Resul
             };
         }
         VolumeCommand::Release { volume, yes } => {
-            return volume_backups::release(&client, volume, *yes, json).await;
+            return backups::release(&client, volume, *yes, json).await;
         }
         VolumeCommand::Forget { volume, yes } => return forget(&client, volume, *yes, json).await,
-        VolumeCommand::Adopt(arguments) => return volume_adopt::run(client, arguments, json).await,
-        VolumeCommand::Pin { volume } => return volume_pins::pin(&client, volume, json).await,
+        VolumeCommand::Adopt(arguments) => return adopt::run(client, arguments, json).await,
+        VolumeCommand::Pin { volume } => return pins::pin(&client, volume, json).await,
         VolumeCommand::Unpin { volume, yes } => {
-            return volume_pins::unpin(&client, volume, *yes, json).await;
+            return pins::unpin(&client, volume, *yes, json).await;
         }
         VolumeCommand::Move {
             volume,
@@ -145,7 +148,7 @@ pub(crate) async fn run(command: &VolumeCommand, connect: &Connect<'_>) -> Resul
             schedule(backup)?,
         ),
         VolumeCommand::Restore(restore) => {
-            return volume_restore::run(&client, restore, json).await;
+            return restore::run(&client, restore, json).await;
         }
     };
     connect::ask(&client, Request::put(&path, body)).await?;
@@ -252,7 +255,7 @@ fn schedule(arguments: &BackupArguments) -> Result<String, Failure> {
 
 async fn forget(client: &AgentClient, volume: &str, yes: bool, json: bool) -> Result<(), Failure> {
     let details: VolumeDetails = connect::read(client, &path("", volume)).await?;
-    let (mut costs, found) = (volume_backups::forget_effects(&details), details.summary);
+    let (mut costs, found) = (backups::forget_effects(&details), details.summary);
     let waiting = found.services.iter().filter(|_| found.blocked.is_some());
     costs.extend(waiting.map(|service| format!("{service} will start with an empty volume.")));
     consent::confirm(&format!("Forget {volume}"), &costs, yes, json)?;
@@ -271,7 +274,7 @@ async fn list(client: &AgentClient, volume: Option<&str>, json: bool) -> Result<
     let answer = connect::ask_anyway(client, &path("", volume.unwrap_or_default())).await?;
     let text = match volume {
         _ if json => output::pretty(&connect::parse::<Value>(&answer)?)?,
-        Some(_) => volume_backups::table(&connect::parse(&answer)?),
+        Some(_) => backups::table(&connect::parse(&answer)?),
         None => volumes(&connect::parse::<Vec<Summary>>(&answer)?),
     };
     output::raw(text.as_bytes())

@@ -4,17 +4,16 @@ use std::time::Duration;
 
 use clap::Subcommand;
 use serde_json::json;
+use swarmer_core::model::{MemberSummary, facts};
+use swarmer_core::plan::network::NetworkSettings;
+use swarmer_core::plan::spec::swarm::EngineRole;
+use swarmer_runtime::http_client::{Request, escape_path};
 
 use crate::client::cluster_status;
 use crate::client::connect::{self, Connect};
 use crate::client::poll::{self, Poll};
 use crate::failure::Failure;
-use crate::terminal::consent;
-use crate::terminal::output;
-use swarmer_core::model::{MemberSummary, facts};
-use swarmer_core::plan::network::NetworkSettings;
-use swarmer_core::plan::swarm::EngineRole;
-use swarmer_runtime::http_client::{Request, escape_path};
+use crate::terminal::{consent, output};
 
 const ADOPTED_WITHIN: Duration = Duration::from_secs(60);
 

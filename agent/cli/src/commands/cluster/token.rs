@@ -5,6 +5,12 @@ use std::time::Duration;
 
 use clap::Subcommand;
 use serde_json::{Value, json};
+use swarmer_core::model::grant::Grant;
+use swarmer_core::model::{Role, duration};
+use swarmer_node::http::responses::{CreatedToken, TokenRole, TokenSummary};
+use swarmer_runtime::http_client::{Request, escape_path};
+use swarmer_runtime::pki::Token;
+use swarmer_runtime::task::clock;
 
 use crate::client::connect::{self, Connect, TOKEN};
 use crate::commands::applications::registry::age;
@@ -13,12 +19,6 @@ use crate::terminal::consent::Yes;
 use crate::terminal::output;
 use crate::terminal::table::Table;
 use crate::text_file;
-use swarmer_core::model::{Role, duration};
-use swarmer_core::plan::access::Grant;
-use swarmer_node::http::responses::{CreatedToken, TokenRole, TokenSummary};
-use swarmer_runtime::http_client::{Request, escape_path};
-use swarmer_runtime::pki::Token;
-use swarmer_runtime::task::clock;
 
 const TOKENS: &str = "/v1/swarmer/tokens";
 /// Also lists viewer and deployer tokens.

@@ -11,7 +11,9 @@ use super::super::field::Field;
 use super::deploy::{self, Deploy};
 use super::keys::{Keys, assignments};
 use super::sections::{Kind, Sections};
-use super::{Dialect, IMAGE_LABEL, KeyPath, mounts, ports};
+use super::{Dialect, mounts, ports};
+use crate::plan::spec::labels::IMAGE_LABEL;
+use crate::plan::spec::stack::KeyPath;
 
 /// Adds to `external` the variables that the service takes from an env file or from the environment.
 pub(super) fn service(

@@ -3,7 +3,6 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::super::diagnostics::Diagnostics;
@@ -11,23 +10,12 @@ use super::super::error::Problem;
 use super::super::field::Field;
 use super::keys::Keys;
 use super::sections::Sections;
+use crate::plan::spec::stack::Condition;
 
 const CONDITIONS: &str = "service_started, service_healthy or service_completed_successfully";
 const NO_CONDITION: &str = "without a condition, services start in any order. To make a deploy wait, write `depends_on: {SERVICE: {condition: service_healthy}}`";
 const NO_RESTART: &str = "Swarm does not restart a service when one of its dependencies is updated";
 const ALWAYS_REQUIRED: &str = "the dependency is in this file, so the deploy waits for it and fails if it fails. Remove the dependency to deploy without waiting";
-
-/// What must be true of a dependency before the dependent service is created or updated.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Condition {
-    /// `service_started`
-    Started,
-    /// `service_healthy`
-    Healthy,
-    /// `service_completed_successfully`
-    Completed,
-}
 
 struct Dependency<'t> {
     condition: Condition,

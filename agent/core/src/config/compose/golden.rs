@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use super::{ComposeFile, Stack};
+use super::ComposeFile;
+use crate::plan::spec::stack::Stack;
 
 const ANSWERS: &str = include_str!("../../../../../tests/fixtures/compose/golden.jsonl");
 const FILE: &[u8] = b"A=1\nQ=\"x\"\n#c\n";

@@ -2,10 +2,11 @@
 //! and that of `docker compose up` (see `project` and `translate`). What a Swarm cannot do is refused with its line,
 //! or ignored with a note.
 
+pub mod builds;
 mod container;
 mod depends_on;
 mod deploy;
-pub mod job_labels;
+pub mod export;
 mod keys;
 mod mounts;
 mod paths;
@@ -21,36 +22,20 @@ mod golden;
 mod tests;
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
-
-use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use std::collections::BTreeMap;
 
 use self::keys::Keys;
+pub use self::project::{LoadedProject, Project, ReadFile};
 use self::sections::Sections;
+pub use self::translate::{
+    Build, Inputs, LocalData, LocalEntry, LocalFiles, MountQuestion, Note, PinnedVolume,
+    PortQuestion, Translation, mount_key, set_image, withhold_declined_ports,
+};
 use super::diagnostics::Diagnostics;
 use super::error::{ConfigError, ConfigErrors, Problem};
 use super::field::Field;
 use super::yaml::{self, Node};
-
-pub use self::depends_on::Condition;
-pub use self::project::{LoadedProject, Project, ReadFile};
-pub use self::translate::{
-    Build, Choices, Host, ImageFacts, Inputs, LocalData, LocalEntry, LocalFiles, MountKind,
-    MountQuestion, Note, PinnedVolume, PortQuestion, Translation, mount_key, set_image,
-};
-
-/// A key with the keys above it, such as `environment`, `DATABASE_URL`.
-pub type KeyPath = Vec<String>;
-
-/// The label by which Docker finds a stack's services, networks, configs and secrets.
-pub const STACK_LABEL: &str = "com.docker.stack.namespace";
-/// The image as the file names it; the service's own has a digest.
-pub const IMAGE_LABEL: &str = "com.docker.stack.image";
-/// Marks a volume whose content need not be kept, so that it is neither pinned nor backed up.
-pub const CACHE_LABEL: &str = "swarmer.cache";
-/// Marks a volume to which the project gives several writers on purpose.
-pub const SHARED_LABEL: &str = "swarmer.shared";
+use crate::plan::spec::stack::{KeyPath, Stack};
 
 /// The command whose rules apply to a file.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -73,55 +58,6 @@ pub struct ComposeFile<'a> {
     pub variable: &'a dyn Fn(&str) -> Option<String>,
     /// The content of the file at this path.
     pub file: &'a dyn Fn(&str) -> Option<Vec<u8>>,
-}
-
-/// The objects that a Compose file defines, by their names in Docker, as specifications for Docker's API.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Stack {
-    pub name: String,
-    pub services: BTreeMap<String, Value>,
-    pub networks: BTreeMap<String, Value>,
-    /// The networks that must already exist.
-    pub external_networks: BTreeSet<String>,
-    pub configs: BTreeMap<String, StackFile>,
-    pub secrets: BTreeMap<String, StackFile>,
-    /// Warnings about keys that have no effect.
-    pub notes: Vec<String>,
-    /// For each dependent service, its dependencies and their conditions. Names are as in `services`.
-    #[serde(default)]
-    pub depends_on: BTreeMap<String, BTreeMap<String, Condition>>,
-    /// For each service, the keys whose values come from a variable or an env file. A service is missing if
-    /// that is unknown, as in a stack that version 0.2.0 stored.
-    #[serde(default)]
-    pub from_environment: BTreeMap<String, BTreeSet<KeyPath>>,
-}
-
-/// The content of a config or secret, and the rest of its specification.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct StackFile {
-    pub spec: Value,
-    #[serde(with = "content")]
-    pub content: Vec<u8>,
-    /// The version that is in the Swarm is kept, whatever its content.
-    #[serde(default)]
-    pub keeps: bool,
-}
-
-/// Serializes the content in base64, as Docker's API does.
-mod content {
-    use base64::Engine as _;
-    use base64::engine::general_purpose::STANDARD;
-    use serde::de::Error as _;
-    use serde::{Deserialize as _, Deserializer, Serializer};
-
-    pub(super) fn serialize<S: Serializer>(content: &[u8], to: S) -> Result<S::Ok, S::Error> {
-        to.serialize_str(&STANDARD.encode(content))
-    }
-
-    pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<u8>, D::Error> {
-        let text = String::deserialize(from)?;
-        STANDARD.decode(text).map_err(D::Error::custom)
-    }
 }
 
 /// Returns the file's top-level `name`.

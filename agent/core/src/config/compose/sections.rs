@@ -9,7 +9,9 @@ use super::super::diagnostics::Diagnostics;
 use super::super::error::Problem;
 use super::super::field::Field;
 use super::keys::Keys;
-use super::{ComposeFile, Dialect, STACK_LABEL, Stack, StackFile};
+use super::{ComposeFile, Dialect};
+use crate::plan::spec::labels::STACK_LABEL;
+use crate::plan::spec::stack::{Stack, StackFile};
 
 type Texts = BTreeMap<String, String>;
 

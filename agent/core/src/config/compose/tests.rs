@@ -1,7 +1,8 @@
 use serde_json::{Value, json};
 
+use super::ComposeFile;
 use super::keys::bytes;
-use super::{ComposeFile, Stack};
+use crate::plan::spec::stack::Stack;
 
 fn read_with(text: &str, variables: &[(&str, &str)]) -> Result<Stack, String> {
     let variable = |name: &str| {

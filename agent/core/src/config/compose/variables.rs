@@ -7,7 +7,7 @@ use std::mem;
 use super::super::diagnostics::Diagnostics;
 use super::super::error::Problem;
 use super::super::yaml::{Node, Value};
-use super::KeyPath;
+use crate::plan::spec::stack::KeyPath;
 
 type Lookup<'a> = &'a dyn Fn(&str) -> Option<String>;
 

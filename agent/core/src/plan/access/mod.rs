@@ -3,11 +3,9 @@
 //! A restricted token is never exchanged for a certificate, is not in the state's token table, and has no
 //! [`Role`](crate::model::Role). An older node therefore cannot mistake it for an operator's token (T10).
 
-mod grant;
 mod tokens;
 pub mod visibility;
 
-pub use grant::{Grant, RestrictedRole, StackName};
 pub use tokens::{
     INTRODUCED, RESTRICTED_TOKENS, RestrictedTokenRow, TokenRefusal, restricted_token,
     restricted_tokens, tokens_to_delete,

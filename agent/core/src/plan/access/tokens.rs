@@ -3,8 +3,8 @@
 use semver::Version;
 use serde::{Deserialize, Serialize};
 
-use super::grant::Grant;
 use crate::model::TokenId;
+use crate::model::grant::Grant;
 use crate::state::{RESTRICTED_TOKEN_PREFIX, Record, State};
 
 /// One record per token, named after its ID.

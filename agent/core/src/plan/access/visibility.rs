@@ -7,12 +7,12 @@ use std::sync::LazyLock;
 use regex::Regex;
 use serde_json::Value;
 
-use super::grant::Grant;
-use crate::config::{IMAGE_LABEL, STACK_LABEL};
+use crate::model::grant::Grant;
 use crate::model::{ClusterStatus, facts};
-use crate::plan::docker::json::{container_spec, items, string};
-use crate::plan::docker::masking::{HIDDEN, is_credential};
-use crate::plan::docker::one_off::RUN_STACK_LABEL;
+use crate::plan::spec::json::{container_spec, items, string};
+use crate::plan::spec::labels::{IMAGE_LABEL, STACK_LABEL};
+use crate::plan::spec::one_off::RUN_STACK_LABEL;
+use crate::plan::stacks::masking::{HIDDEN, is_credential};
 
 /// A shorter value may be an ordinary word, so it is masked only after its variable's name.
 const SHORTEST_SECRET: usize = 6;

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use super::problems::{AVAILABILITY, Key, Level, SERVICE, VOTERS, WORKERS};
 use crate::model::ClusterStatus;
 use crate::plan::deploys::Deploy;
-use crate::plan::docker::stack_changes::Act;
+use crate::plan::stacks::stack_changes::Act;
 use crate::plan::upgrade::rolling::{RollingUpgrade, UpgradeState};
 use crate::plan::volumes::{Kind, pinned};
 

@@ -10,8 +10,9 @@ use super::targets::Targets;
 use crate::model::{ClusterStatus, Finding, Member, MemberStatus, NodeId, Role};
 use crate::plan::deploys::verdict::{DeployResult, Verdicts, verdict_of};
 use crate::plan::deploys::{History, histories};
-use crate::plan::swarm::EngineRole;
-use crate::plan::upgrade::rolling::{ROLL, in_place::IN_PLACE};
+use crate::plan::spec::swarm::EngineRole;
+use crate::plan::upgrade::rolling::ROLL;
+use crate::plan::upgrade::rolling::in_place::IN_PLACE;
 use crate::state::State;
 
 /// The first version that sends alerts.

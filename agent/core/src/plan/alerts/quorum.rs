@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 use super::message::{Kind, Message, incident_id};
 use super::records::Alerts;
 use crate::model::{ClusterStatus, Finding, duration};
-use crate::plan::recovery::epoch_of;
 use crate::state::State;
+use crate::state::epoch::epoch_of;
 
 /// A server reports the loss when it has had no leader for this long.
 pub const QUORUM_WAIT: Duration = Duration::from_secs(30);

@@ -12,7 +12,7 @@ use super::{Alerts, Kind, Message, Observation, QuorumLoss, responsible_server};
 use crate::model::{Command, FailingInstance, FailingService, NodeId, Op, facts};
 use crate::plan::deploys::verdict::{Outcome, VERDICTS, Verdict};
 use crate::plan::deploys::{DEPLOYS, Deploy, History};
-use crate::plan::docker::stack_changes::Act;
+use crate::plan::stacks::stack_changes::Act;
 use crate::plan::upgrade::rolling::{RollingUpgrade, UpgradeState};
 use crate::plan::volumes::{Failure, Kind as Job, Summary};
 use crate::state::State;

@@ -5,8 +5,9 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
+use crate::model::grant::RestrictedRole;
 use crate::model::{NodeId, Operator, Requester, Role, TokenId};
-use crate::plan::access::{RestrictedRole, restricted_token};
+use crate::plan::access::restricted_token;
 use crate::state::State;
 
 /// In bytes.

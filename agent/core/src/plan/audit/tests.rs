@@ -1,10 +1,11 @@
 use super::storage::{self, Filter};
 use super::*;
+use crate::model::grant::Grant;
 use crate::model::{
     Amounts, CaRow, ClusterId, ClusterTime, Command, Genesis, Name, NodeId, Op, Operator, Reply,
     TokenId,
 };
-use crate::plan::access::{Grant, RESTRICTED_TOKENS, RestrictedTokenRow};
+use crate::plan::access::{RESTRICTED_TOKENS, RestrictedTokenRow};
 use crate::state::State;
 
 fn entry(role: ActorRole, api: Interface, request: &str, status: u16, time: u64) -> Entry {

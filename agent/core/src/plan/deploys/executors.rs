@@ -7,8 +7,8 @@ use semver::Version;
 
 use super::verdict::{DEFAULT_TIMEOUT, Verdict};
 use super::{Deploy, History, Progress};
+use crate::model::version_of;
 use crate::model::{Member, MemberStatus, NodeId, Role, duration};
-use crate::plan::upgrade::version_of;
 
 /// This many servers have a deploy's content before it begins, if there are as many.
 const COPIES: usize = 2;

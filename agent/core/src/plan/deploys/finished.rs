@@ -8,10 +8,10 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
-use super::observation::Observation;
-use crate::config::{Condition, Stack};
-use crate::plan::docker::json::items;
-use crate::plan::docker::stack_changes::StackPlan;
+use super::super::stacks::observation::Observation;
+use crate::plan::spec::json::items;
+use crate::plan::spec::stack::{Condition, Stack};
+use crate::plan::stacks::stack_changes::StackPlan;
 
 const LABEL: &str = "swarmer:finished";
 /// A task that has run for this many milliseconds before a deploy belongs to a server.
@@ -86,7 +86,7 @@ pub fn after_plan(stack: &mut Stack, plan: &mut StackPlan) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::plan::docker::stack_changes::{Act, service_changes};
+    use crate::plan::stacks::stack_changes::{Act, service_changes};
 
     fn spec(image: &str) -> Value {
         json!({

@@ -6,11 +6,13 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::config::{Choices, ImageFacts, STACK_LABEL, Stack};
 use crate::model::REGISTRY_SERVICE;
-use crate::plan::docker::json::{container_spec, items, string};
-use crate::plan::docker::stack_changes::{Act, StackPlan, StackProblem, name_in_file};
-use crate::plan::volumes::Service;
+use crate::plan::spec::choices::{Choices, ImageFacts};
+use crate::plan::spec::json::{container_spec, items, string};
+use crate::plan::spec::labels::STACK_LABEL;
+use crate::plan::spec::pins::Service;
+use crate::plan::spec::stack::Stack;
+use crate::plan::stacks::stack_changes::{Act, StackPlan, StackProblem, name_in_file};
 use crate::state::Record;
 
 /// One record per stack, named after the stack. It outlives the stack's services, as the stack's data does.

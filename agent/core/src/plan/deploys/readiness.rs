@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-use super::observation::{Observation, Task};
-use crate::config::job_labels::is_template;
-use crate::plan::docker::json::{string, unix_millis};
-use crate::plan::docker::rollback::is_one_shot;
+use super::super::stacks::observation::{Observation, Task};
+use crate::plan::spec::job_labels::is_template;
+use crate::plan::spec::json::{string, unix_millis};
+use crate::plan::spec::one_off::is_one_shot;
 
 /// How long a replica must run before it counts as stable, in milliseconds.
 pub(super) const STABLE: u64 = 5000;

@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
+use super::super::stacks::observation::{Observation, Task};
 use super::finished;
-use super::observation::{Observation, Task};
 use super::readiness::{Check, Readiness, STABLE, Stage};
-use crate::config::{Condition, Stack};
-use crate::plan::docker::json::string;
+use crate::plan::spec::json::string;
+use crate::plan::spec::stack::{Condition, Stack};
 
 /// A failure must last this long, in milliseconds. Services and tasks are listed by separate requests, so
 /// one observation can be inconsistent.

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use super::verdict::Verdicts;
 use super::{Changed, Deploy, History, Progress};
-use crate::config::Stack;
-use crate::plan::docker::rollback::lasting;
-use crate::plan::docker::stack_changes::{Act, StackPlan};
+use crate::plan::spec::stack::Stack;
+use crate::plan::stacks::rollback::lasting;
+use crate::plan::stacks::stack_changes::{Act, StackPlan};
 
 #[derive(Debug, PartialEq, Eq)]
 pub struct Undo {

@@ -1,6 +1,6 @@
 //! Findings about alert targets that keep failing, as the server that sends the alerts reports them.
 
-use super::is_alive;
+use crate::model::is_alive;
 use crate::model::{ClusterStatus, Finding, facts};
 
 pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {

@@ -54,8 +54,8 @@ mod tests {
     use super::super::{findings, in_the_way, summary};
     use super::*;
     use crate::model::NodeId;
-    use crate::plan::proxy::Trouble;
     use crate::plan::volumes::Summary;
+    use crate::proxy::protocol::Trouble;
 
     /// `CAUSE > CONSEQUENCE > CONSEQUENCE` for each cause.
     fn grouped(status: &ClusterStatus) -> Vec<String> {

@@ -1,6 +1,6 @@
 //! Servers that still run the cluster's history from before a recovery.
 
-use super::list;
+use crate::model::list;
 use crate::model::{ClusterStatus, Finding, facts};
 
 pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {

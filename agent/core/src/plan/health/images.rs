@@ -1,6 +1,6 @@
 //! Findings about the replicas of images: servers or a bucket that lack some, and what a recovery has lost.
 
-use super::is_alive;
+use crate::model::is_alive;
 use crate::model::{ClusterStatus, Finding, MemberSummary, facts};
 
 pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {

@@ -1,7 +1,8 @@
 //! Clocks, disks, certificates and firewalls of the reachable nodes.
 
-use super::is_alive;
-use crate::model::{ClusterStatus, Finding, MemberSummary, duration::age, facts};
+use crate::model::duration::age;
+use crate::model::is_alive;
+use crate::model::{ClusterStatus, Finding, MemberSummary, facts};
 
 /// A larger clock offset causes a warning, in milliseconds.
 const CLOCK_WARNS: u64 = 5_000;

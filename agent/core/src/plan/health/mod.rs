@@ -19,6 +19,7 @@ mod swarm;
 mod volume_versions;
 mod volumes;
 
+use crate::model::is_alive;
 use crate::model::{ClusterStatus, Finding, MemberSummary, Severity};
 
 pub use causes::by_cause;
@@ -99,10 +100,6 @@ pub fn summary(findings: &[Finding]) -> String {
     }
 }
 
-pub(super) fn is_alive(member: &MemberSummary) -> bool {
-    member.status == "alive" && !member.restarting
-}
-
 /// Whether the leader has heard it since it leads. A node that died with the old leader, or is it,
 /// still counts as alive for the length of a lease.
 fn is_heard(member: &MemberSummary) -> bool {
@@ -111,21 +108,6 @@ fn is_heard(member: &MemberSummary) -> bool {
 
 fn is_silent(member: &MemberSummary) -> bool {
     matches!(member.status.as_str(), "lapsed" | "failed")
-}
-
-/// `a`, `a and b`, `a, b and c`; after ten, the rest is counted.
-#[must_use]
-pub fn list(names: &[&str]) -> String {
-    const SHOWN: usize = 10;
-    match names {
-        [] => String::new(),
-        [one] => (*one).to_owned(),
-        [.., _] if names.len() > SHOWN => {
-            let shown = names.get(..SHOWN).unwrap_or(names).join(", ");
-            format!("{shown} and {} more", names.len() - SHOWN)
-        }
-        [most @ .., last] => format!("{} and {last}", most.join(", ")),
-    }
 }
 
 #[cfg(test)]

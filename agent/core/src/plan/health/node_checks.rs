@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use super::{is_alive, list};
+use crate::model::is_alive;
+use crate::model::list;
 use crate::model::{ClusterStatus, Finding, MemberSummary, NodeId, facts};
 use crate::plan::node_checks::{Bridge, DnsSource, EngineDns, Firewall, Port, Problem};
-use crate::plan::swarm::EngineRole;
+use crate::plan::spec::swarm::EngineRole;
 
 /// A fix lists at most this many addresses. In a larger cluster it has a placeholder for the nodes' network.
 const MAX_ADDRESSES: usize = 10;

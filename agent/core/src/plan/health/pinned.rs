@@ -1,6 +1,7 @@
 //! Findings about pinned volumes: lost owners, failed backups, and services that endanger the data.
 
-use super::{is_silent, list, servers};
+use super::{is_silent, servers};
+use crate::model::list;
 use crate::model::{ClusterStatus, Finding};
 use crate::plan::volumes::{AWAITS_RESTORE, Kind, PIN_FINDINGS, Summary, backup_health, pinned};
 

@@ -3,9 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use super::{is_alive, list};
+use crate::model::is_alive;
+use crate::model::list;
 use crate::model::{ClusterStatus, Finding, facts};
-use crate::plan::proxy::{PORT, Trouble, Unreachable};
+use crate::plan::proxy::Unreachable;
+use crate::proxy::protocol::{PORT, Trouble};
 
 pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
     let leaders = status.members.iter().filter(|member| member.leader);

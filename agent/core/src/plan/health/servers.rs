@@ -1,11 +1,10 @@
 //! Findings about the leader, the voters, and unreachable nodes.
 
-use super::{is_alive, is_heard, is_silent, list, spare_servers};
-use crate::model::{
-    ClusterStatus, Finding, MemberSummary,
-    duration::{NEVER, age},
-    facts,
-};
+use super::{is_heard, is_silent, spare_servers};
+use crate::model::duration::{NEVER, age};
+use crate::model::is_alive;
+use crate::model::list;
+use crate::model::{ClusterStatus, Finding, MemberSummary, facts};
 
 /// If more workers than this are unreachable, they probably share a cause and get one finding.
 const SEVERAL: usize = 3;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::list;
+use crate::model::list;
 use crate::model::{ClusterStatus, FailingInstance, FailingService, Finding, facts};
 use crate::plan::services::failures::Begun;
 

@@ -2,9 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use super::{is_alive, is_heard, list};
+use super::is_heard;
+use crate::model::is_alive;
+use crate::model::list;
 use crate::model::{ClusterStatus, Finding, MemberSummary, facts};
-use crate::plan::swarm::{EngineRole, Waiting, host};
+use crate::plan::spec::swarm::{EngineRole, host};
+use crate::plan::swarm::Waiting;
 
 /// The milliseconds that the servers get to replicate a new snapshot of the Swarm's state.
 const COPY_TAKES: u64 = 60_000;

@@ -4,7 +4,7 @@
 
 use semver::Version;
 
-use super::list;
+use crate::model::list;
 use crate::model::{ClusterStatus, Finding, MemberSummary};
 use crate::plan::volumes::pinned;
 

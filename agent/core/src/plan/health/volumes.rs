@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use super::{is_alive, list};
+use crate::model::is_alive;
+use crate::model::list;
 use crate::model::{ClusterStatus, Finding, MemberSummary, facts};
-use crate::plan::services::volumes::{InUse, in_use, places};
+use crate::plan::volumes::local::{InUse, in_use, places};
 use crate::plan::volumes::{ImmovableMount, Summary, pinned};
 
 pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {

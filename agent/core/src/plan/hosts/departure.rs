@@ -3,8 +3,8 @@
 use super::candidate::{Candidate, error, warning};
 use super::host_problems::Problem;
 use super::node_config;
+use crate::model::list;
 use crate::model::{ClusterStatus, MemberSummary};
-use crate::plan::health::list;
 use crate::plan::membership::removal::{self, Removal};
 
 #[derive(Clone, Debug, PartialEq, Eq)]

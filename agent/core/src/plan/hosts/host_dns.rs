@@ -2,11 +2,11 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::super::node_checks::resolved::{RESOLVED_DROP_IN, has_global_servers};
 use super::facts::{Facts, Resolver};
 use super::protocol::Setup;
 
 pub const RESOLV_CONF: &str = "/etc/resolv.conf";
-pub const RESOLVED_DROP_IN: &str = "/etc/systemd/resolved.conf.d/swarmer.conf";
 pub const PATH_UNIT: &str = "/etc/systemd/system/swarmer-resolv-conf.path";
 pub const SERVICE_UNIT: &str = "/etc/systemd/system/swarmer-resolv-conf.service";
 
@@ -110,21 +110,6 @@ pub fn domains(stack: &str, dc: &str) -> Vec<String> {
         .into_iter()
         .chain(below)
         .collect()
-}
-
-/// Whether resolved.conf has settings that the agent would share if it were added there.
-/// systemd-resolved treats all global servers as equivalent, and asks only one of them.
-pub(crate) fn has_global_servers(conf: &str) -> bool {
-    let last = |key: &str| {
-        let settings = conf.lines().filter_map(|line| line.split_once('='));
-        let mut values = settings.filter(|(name, _)| name.trim() == key);
-        values.next_back().map_or("", |(_, value)| value.trim())
-    };
-    let is_on = |key: &str| ["yes", "true", "on", "1"].contains(&last(key));
-    !last("DNS").is_empty()
-        || !last("FallbackDNS").is_empty()
-        || is_on("DNSSEC")
-        || is_on("DNSOverTLS")
 }
 
 fn nameservers(resolv_conf: &str) -> Vec<&str> {

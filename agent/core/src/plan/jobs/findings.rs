@@ -1,8 +1,8 @@
 //! The findings about scheduled jobs. Servers report them as a fact, because workers have no copy of the jobs.
 
 use super::records::{Job, Run, RunState, all};
-use crate::config::job_labels::TIMEOUT_LABEL;
 use crate::model::{ClusterStatus, Finding, facts};
+use crate::plan::spec::job_labels::TIMEOUT_LABEL;
 use crate::state::State;
 
 /// The most findings in one report.

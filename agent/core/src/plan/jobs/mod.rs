@@ -16,9 +16,6 @@ mod simulation;
 #[cfg(test)]
 mod tests;
 
-pub use crate::config::job_labels::{
-    CRON_LABEL, LABELS, TIME_ZONE_LABEL, TIMEOUT_LABEL, is_template, move_labels,
-};
 pub use executor::{EXECUTOR, Executor, Schedulers};
 pub use findings::{finding, report, reported};
 pub use records::{

@@ -5,13 +5,13 @@
 
 use serde_json::{Value, json};
 
-use crate::config::STACK_LABEL;
-use crate::plan::docker::json::{items, string};
-use crate::plan::docker::one_off::{
+use crate::plan::spec::json::{items, string};
+use crate::plan::spec::labels::STACK_LABEL;
+use crate::plan::spec::one_off::{
     LONGEST_PREFIX, RUN_LABEL, RUN_STACK_LABEL, SCHEDULED, run_name_with,
 };
-use crate::plan::swarm::FAILOVER_LABEL;
-use crate::plan::volumes::{Service, constraint, set_pin};
+use crate::plan::spec::pins::{Service, constraint, set_pin};
+use crate::plan::spec::replicas::FAILOVER_LABEL;
 
 /// The name of the run's template.
 pub const JOB_LABEL: &str = "swarmer:job";

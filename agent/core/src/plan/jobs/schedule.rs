@@ -9,8 +9,8 @@ use jiff::{Timestamp, ZonedDateTime};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::config::job_labels::{CRON_LABEL, TIME_ZONE_LABEL, TIMEOUT_LABEL};
 use crate::model::duration;
+use crate::plan::spec::job_labels::{CRON_LABEL, TIME_ZONE_LABEL, TIMEOUT_LABEL};
 
 /// Longer label values are cut, so that they cannot fill the job's record. No valid value is that long.
 const LONGEST_VALUE: usize = 500;

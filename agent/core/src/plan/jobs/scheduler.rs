@@ -12,11 +12,12 @@ use super::records::{Job, Run, RunState};
 use super::run_spec::{is_enabled, job_of};
 use super::schedule::{Settings, run_id};
 use super::template;
-use crate::config::STACK_LABEL;
-use crate::config::job_labels::TIMEOUT_LABEL;
 use crate::model::duration;
-use crate::plan::docker::json::{container_spec, string, unix_millis};
-use crate::plan::volumes::{Kind, Service, VolumeRequest, Volumes};
+use crate::plan::spec::job_labels::TIMEOUT_LABEL;
+use crate::plan::spec::json::{container_spec, string, unix_millis};
+use crate::plan::spec::labels::STACK_LABEL;
+use crate::plan::spec::pins::Service;
+use crate::plan::volumes::{Kind, VolumeRequest, Volumes};
 
 const MINUTE: u64 = 60_000;
 /// A run fails if no node has accepted it after this long. It would otherwise block all later runs.

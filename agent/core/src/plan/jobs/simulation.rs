@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 
 use super::run_spec::is_enabled;
 use super::*;
+use crate::plan::spec::job_labels::CRON_LABEL;
 
 pub(super) const NAME: &str = "shop_report";
 pub(super) const SECOND: u64 = 1000;

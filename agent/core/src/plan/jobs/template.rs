@@ -3,10 +3,11 @@
 use serde_json::{Value, json};
 
 use super::schedule::Settings;
-use crate::config::job_labels::{CRON_LABEL, LABELS, is_template, move_labels};
-use crate::config::{Condition, Stack, distance};
-use crate::plan::docker::json::items;
-use crate::plan::docker::stack_changes::{Act, StackPlan, StackProblem};
+use crate::config::distance;
+use crate::plan::spec::job_labels::{CRON_LABEL, LABELS, is_template, move_labels};
+use crate::plan::spec::json::items;
+use crate::plan::spec::stack::{Condition, Stack};
+use crate::plan::stacks::stack_changes::{Act, StackPlan, StackProblem};
 
 /// Turns the stack's scheduled jobs into templates that run no task, and returns their problems.
 pub fn prepare(stack: &mut Stack) -> Vec<StackProblem> {

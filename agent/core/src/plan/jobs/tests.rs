@@ -2,12 +2,15 @@ use serde_json::{Value, json};
 
 use super::simulation::{DAY, HOUR, MINUTE, NAME, SECOND, World, at};
 use super::*;
-use crate::config::{ComposeFile, Stack};
+use crate::config::ComposeFile;
 use crate::model::{NodeId, Severity};
-use crate::plan::docker::one_off::is_run;
-use crate::plan::docker::rollback;
 use crate::plan::operations::run::is_abandoned;
-use crate::plan::volumes::{Kind, Service, Volume, VolumeRequest, Volumes, pre_backup_services};
+use crate::plan::spec::job_labels::{CRON_LABEL, TIME_ZONE_LABEL, TIMEOUT_LABEL, is_template};
+use crate::plan::spec::one_off::is_run;
+use crate::plan::spec::pins::Service;
+use crate::plan::spec::stack::Stack;
+use crate::plan::stacks::rollback;
+use crate::plan::volumes::{Kind, Volume, VolumeRequest, Volumes, pre_backup_services};
 
 const NIGHTLY: (&str, &str) = (CRON_LABEL, "0 3 * * *");
 const EVERY_MINUTE: (&str, &str) = (CRON_LABEL, "* * * * *");

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use crate::plan::recovery::{Epoch, RECOVERY};
 use crate::plan::volumes::{Volumes, backup_group};
+use crate::state::epoch::{Epoch, RECOVERY};
 use crate::state::{Record, State};
 
 pub const AFTER_RECOVERY: Record<AfterRecovery> = Record::new("after-recovery");

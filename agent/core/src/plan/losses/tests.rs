@@ -1,9 +1,9 @@
 use super::*;
 use crate::model::Operator;
 use crate::plan::deploys::{Deploy, Progress};
-use crate::plan::recovery::Epoch;
 use crate::plan::registry::{Algorithm, ManifestRecord, TagRecord};
 use crate::plan::volumes::{Home, Volume};
+use crate::state::epoch::Epoch;
 
 const SURVIVOR: NodeId = NodeId::from_u128(1);
 const LOST: NodeId = NodeId::from_u128(2);

@@ -8,7 +8,7 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::plan::health::list;
+use crate::model::list;
 
 /// The security parameter index and the sequence number, which make the packet look like real ESP to routers.
 const HEADER: [u8; 8] = *b"swrm\0\0\0\x01";

@@ -10,8 +10,8 @@ use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::plan::docker::json::{items, string};
-use crate::plan::proxy;
+use crate::plan::spec::json::{items, string};
+use crate::proxy::protocol::PORT;
 
 /// The name of the nftables table, in the family `inet`.
 pub const TABLE: &str = "swarmer-firewall";
@@ -130,7 +130,7 @@ impl Rules {
             self.dns_port
         );
         rules.extend(matching("daddr", listening, &dns));
-        rules.push(format!("tcp dport {} counter drop", proxy::PORT));
+        rules.push(format!("tcp dport {} counter drop", PORT));
         let others = self.swarm.nodes.difference(&self.members);
         rules.extend(matching("saddr", hosts(others), "accept"));
         let data_port = self.swarm.data_port.unwrap_or(self.configured_data_port);

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::plan::hosts::host_dns::has_global_servers;
+use crate::plan::node_checks::resolved::has_global_servers;
 
 /// The address of systemd-resolved's stub resolver.
 const STUB: &str = "127.0.0.53";

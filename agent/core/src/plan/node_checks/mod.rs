@@ -3,6 +3,7 @@
 
 mod dns;
 mod iptables;
+pub mod resolved;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

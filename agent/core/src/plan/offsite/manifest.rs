@@ -6,7 +6,7 @@ use semver::Version;
 use serde::{Deserialize, Serialize};
 
 use crate::model::ClusterId;
-use crate::plan::recovery::Epoch;
+use crate::state::epoch::Epoch;
 
 /// The version of the manifest, the files and the tags of a backup.
 pub const FORMAT: u32 = 1;

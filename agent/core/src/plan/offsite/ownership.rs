@@ -7,8 +7,8 @@ use std::fmt;
 
 use super::snapshots::Snapshot;
 use crate::model::ClusterId;
-use crate::plan::recovery::{Epoch, epoch_of};
 use crate::state::State;
+use crate::state::epoch::{Epoch, epoch_of};
 
 /// The host name and the first tag of a claim. Version 0.2.0 ignores the snapshots of other hosts.
 pub const OWNER_HOST: &str = "swarmer-owner";

@@ -6,9 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use super::snapshots::OffsiteBackup;
 use crate::model::{ClusterStatus, facts};
-use crate::plan::recovery::Epoch;
 use crate::plan::volumes::{Failure, Repository, Verification, reported};
 use crate::state::Record;
+use crate::state::epoch::Epoch;
 
 pub const OFFSITE: Record<Offsite> = Record::new("offsite-backup");
 

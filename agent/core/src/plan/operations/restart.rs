@@ -6,11 +6,11 @@ use super::Obstacle;
 use super::selection::name;
 use super::task::{Task, written_data};
 use crate::plan::deploys::finished::is_finished;
-use crate::plan::docker::json::string;
 use crate::plan::health::service_health::Health;
-use crate::plan::jobs::is_template;
-use crate::plan::swarm::Replicas;
-use crate::plan::volumes::Service;
+use crate::plan::spec::job_labels::is_template;
+use crate::plan::spec::json::string;
+use crate::plan::spec::pins::Service;
+use crate::plan::spec::replicas::Replicas;
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Restart {
@@ -155,8 +155,9 @@ pub fn progress(health: Health, reason: Option<&str>, outdated: usize) -> Progre
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use serde_json::json;
+
+    use super::*;
 
     const PIN: &str = "node.labels.volume.db == here";
 

@@ -16,10 +16,11 @@ use super::Obstacle;
 use super::restart::names_node;
 use super::selection::{name, stack};
 use super::task::{Task, written_data};
-use crate::plan::docker::json::{items, string};
-use crate::plan::docker::one_off::{DETACHED, RUN_LABEL, RUN_STACK_LABEL, SCHEDULED, is_run};
-use crate::plan::swarm::FAILOVER_LABEL;
-use crate::plan::volumes::{Service, Summary, constraint, set_pin};
+use crate::plan::spec::json::{items, string};
+use crate::plan::spec::one_off::{DETACHED, RUN_LABEL, RUN_STACK_LABEL, SCHEDULED, is_run};
+use crate::plan::spec::pins::{Service, constraint, set_pin};
+use crate::plan::spec::replicas::FAILOVER_LABEL;
+use crate::plan::volumes::Summary;
 
 pub const SHELL: &str = "/bin/sh";
 /// Waits on a standard input that stays open. When the task is stopped, the command gets 2 s to exit.

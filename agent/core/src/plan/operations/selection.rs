@@ -3,9 +3,10 @@
 use serde_json::Value;
 
 use super::Obstacle;
-use crate::config::{STACK_LABEL, distance};
-use crate::plan::docker::json::string;
-use crate::plan::docker::one_off::is_run;
+use crate::config::distance;
+use crate::plan::spec::json::string;
+use crate::plan::spec::labels::STACK_LABEL;
+use crate::plan::spec::one_off::is_run;
 
 const LIST_ALL: &str = "Run `swarmer ps` to list all services.";
 
@@ -124,8 +125,9 @@ fn unknown(services: &[Value], project: Option<&str>, wanted: &str) -> Obstacle 
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use serde_json::json;
+
+    use super::*;
 
     #[test]
     fn names_select_services_and_typos_get_the_nearest_name() {

@@ -3,8 +3,8 @@
 use serde_json::Value;
 
 use super::Obstacle;
-use crate::config::CACHE_LABEL;
-use crate::plan::docker::json::{container_spec, items, string, unix_millis};
+use crate::plan::spec::json::{container_spec, items, string, unix_millis};
+use crate::plan::spec::labels::CACHE_LABEL;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Task {

@@ -7,9 +7,10 @@ use serde_json::Value;
 
 use super::owners::{Admission, Owners, lasting_uses};
 use super::resources::{Kind, Resource, claims, driver_volumes, stack_claims, uses};
-use crate::config::{STACK_LABEL, Stack};
-use crate::plan::docker::json::string;
-use crate::plan::docker::one_off::RUN_STACK_LABEL;
+use crate::plan::spec::json::string;
+use crate::plan::spec::labels::STACK_LABEL;
+use crate::plan::spec::one_off::RUN_STACK_LABEL;
+use crate::plan::spec::stack::Stack;
 
 /// A named volume on one node.
 #[derive(Clone, Debug, Serialize, Deserialize)]

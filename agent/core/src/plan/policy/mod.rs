@@ -25,11 +25,12 @@ pub use self::specs::host_access;
 
 use self::cluster::Owner;
 use self::resources::{files, uses};
-use super::docker::json::{container_spec, string};
-use super::docker::one_off::is_run;
-use super::docker::stack_changes::{Act, StackPlan};
-use super::volumes::is_name;
-use crate::config::{IMAGE_LABEL, STACK_LABEL, Stack};
+use super::spec::json::{container_spec, string};
+use super::spec::one_off::is_run;
+use super::spec::pins::is_name;
+use super::stacks::stack_changes::{Act, StackPlan};
+use crate::plan::spec::labels::{IMAGE_LABEL, STACK_LABEL};
+use crate::plan::spec::stack::Stack;
 
 /// Programs of the host, such as SSH and the proxy, listen below this port.
 const FIRST_UNPRIVILEGED_PORT: u16 = 1024;

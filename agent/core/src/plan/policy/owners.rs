@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::resources::{Kind, Resource, claims, driver_volumes, stack_claims, uses};
-use crate::config::Stack;
-use crate::plan::docker::stack_changes::StackProblem;
+use crate::plan::spec::stack::Stack;
+use crate::plan::stacks::stack_changes::StackProblem;
 use crate::state::Record;
 
 /// One record for all stacks, so that two deploys cannot claim one name at the same time.

@@ -8,12 +8,15 @@ use serde_json::Value;
 
 use super::images;
 use super::specs::{entries, has_driver_options, is_empty, is_reserved_label};
-use crate::config::{CACHE_LABEL, IMAGE_LABEL, SHARED_LABEL, STACK_LABEL, Stack};
-use crate::plan::docker::json::{container_spec, items, string};
 use crate::plan::proxy::{auth_service_names, misspelled, of_traefik, sites};
-use crate::plan::services::registrator::{ALLOWED_NAMES, given_names};
-use crate::plan::swarm::SwarmService;
-use crate::plan::volumes::pinned_by;
+use crate::plan::services::registrator::given_names;
+use crate::plan::spec::json::{container_spec, items, string};
+use crate::plan::spec::labels::{
+    ALLOWED_NAMES, CACHE_LABEL, IMAGE_LABEL, SHARED_LABEL, STACK_LABEL,
+};
+use crate::plan::spec::pins::pinned_by;
+use crate::plan::spec::stack::Stack;
+use crate::plan::spec::swarm::SwarmService;
 
 /// Separates an alias from its network.
 pub(super) const ON_NETWORK: &str = " on the network ";

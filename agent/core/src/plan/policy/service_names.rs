@@ -3,10 +3,11 @@
 use serde_json::{Value, json};
 
 use super::resources;
-use crate::config::Stack;
-use crate::plan::docker::json::container_spec;
-use crate::plan::docker::stack_changes::StackPlan;
-use crate::plan::services::registrator::{ALLOWED_NAMES, given_names};
+use crate::plan::services::registrator::given_names;
+use crate::plan::spec::json::container_spec;
+use crate::plan::spec::labels::ALLOWED_NAMES;
+use crate::plan::spec::stack::Stack;
+use crate::plan::stacks::stack_changes::StackPlan;
 
 /// An image can set `SERVICE_NAME` too, which the policy does not see. The containers that a deployer starts
 /// therefore get a label with the names in their specification, and the registrator accepts no others.

@@ -6,9 +6,10 @@ use super::cluster::Owner;
 use super::resources::{FILE_REFERENCES, Kind, ON_NETWORK, Resource, files, uses};
 use super::specs::host_access;
 use super::{ONLY_OPERATORS, Policy};
-use crate::config::{STACK_LABEL, Stack};
-use crate::plan::docker::json::{container_spec, items, string};
-use crate::plan::docker::stack_changes::StackPlan;
+use crate::plan::spec::json::{container_spec, items, string};
+use crate::plan::spec::labels::STACK_LABEL;
+use crate::plan::spec::stack::Stack;
+use crate::plan::stacks::stack_changes::StackPlan;
 
 impl Policy<'_> {
     /// On a network that stacks share, a name must not attract another stack's connections.

@@ -2,8 +2,8 @@
 
 use serde_json::Value;
 
-use crate::config::STACK_LABEL;
-use crate::plan::docker::json::{container_spec, items, string};
+use crate::plan::spec::json::{container_spec, items, string};
+use crate::plan::spec::labels::STACK_LABEL;
 
 /// The keys of each object in a service's specification, by the object's path. Lists do not count in a path. The
 /// objects below that are not named here, such as `Resources`, have nothing that reaches the host.

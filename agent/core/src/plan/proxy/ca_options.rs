@@ -6,8 +6,8 @@ use semver::Version;
 use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::config::Secret;
+use crate::model::version_of;
 use crate::model::{Member, Role};
-use crate::plan::upgrade::version_of;
 use crate::state::Record;
 
 /// One record per URL of an ACME directory.

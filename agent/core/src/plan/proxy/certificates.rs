@@ -6,7 +6,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::setting::is_same_ca;
-use super::site::Site;
 use crate::state::Record;
 
 /// The certificates in service: one record per host name.
@@ -101,16 +100,6 @@ pub fn key_context(name: &str) -> String {
 #[must_use]
 pub fn renewal(begins: u64, ends: u64) -> u64 {
     ends - ends.saturating_sub(begins) / 3
-}
-
-/// The host names of `sites`, including those that only redirect.
-#[must_use]
-pub fn wanted(sites: &[Site]) -> BTreeSet<&str> {
-    let names = sites.iter().flat_map(|site| {
-        let hosts = site.places.iter().map(|place| place.host.as_str());
-        hosts.chain(site.redirects.iter().map(String::as_str))
-    });
-    names.collect()
 }
 
 /// Whether a certificate for `name` is valid for `host`.

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::site::{BackendProtocol, Site};
 use super::tasks::{Inspection, Inspections, Probe, Task, site_tasks};
+use crate::proxy::site::{BackendProtocol, Site};
 
 /// A task that listens on no port yet is considered to be starting for this long.
 pub const STARTUP: Duration = Duration::from_secs(30);
@@ -179,8 +179,8 @@ fn not_listening(error: &str, port: u16, inspection: &Inspection) -> Problem {
 
 #[cfg(test)]
 mod tests {
-    use super::BackendProtocol::{H2c, Http, Https};
     use super::*;
+    use crate::proxy::site::BackendProtocol::{H2c, Http, Https};
 
     fn task() -> Task {
         Task {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::plan::docker::json::{items, string, unix_millis};
+use crate::plan::spec::json::{items, string, unix_millis};
 use crate::state::Record;
 
 pub const DRAINING: Record<Draining> = Record::new("entry/draining");

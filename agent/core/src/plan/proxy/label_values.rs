@@ -2,11 +2,9 @@
 
 use std::time::Duration;
 
-use ipnet::IpNet;
-
-use super::names::Place;
-use super::site::{BackendProtocol, Login};
 use crate::model::duration;
+use crate::proxy::names::Place;
+use crate::proxy::site::{BackendProtocol, Login};
 
 /// Each step of bcrypt's cost doubles the time that a password check takes.
 const MAX_BCRYPT_COST: u32 = 14;
@@ -97,14 +95,6 @@ pub(super) fn redirected_host(text: &str) -> Result<String, String> {
             "{text:?} has a path: only entire host names can be redirected"
         )),
     }
-}
-
-/// Parses a network or a single IP address.
-pub fn network(text: &str) -> Result<IpNet, String> {
-    let address = || text.parse::<std::net::IpAddr>().map(IpNet::from);
-    let network = text.parse().or_else(|_| address());
-    network
-        .map_err(|_| format!("{text:?} is not an IP address or a network such as 203.0.113.0/24"))
 }
 
 pub(super) fn login(text: &str) -> Result<Login, String> {

@@ -4,12 +4,14 @@ use std::collections::BTreeMap;
 
 use semver::Version;
 
-use super::label_values::{self as values, AuthEndpoint, boolean, list};
-use super::names::Place;
-use super::site::{BackendProtocol, Site};
+use super::label_values as values;
+use super::label_values::{AuthEndpoint, boolean, list};
 use crate::config::distance;
-use crate::plan::jobs;
-use crate::plan::swarm::FAILOVER_LABEL;
+use crate::plan::spec::address;
+use crate::plan::spec::job_labels::{self, CRON_LABEL, TIME_ZONE_LABEL, TIMEOUT_LABEL};
+use crate::plan::spec::replicas::FAILOVER_LABEL;
+use crate::proxy::names::Place;
+use crate::proxy::site::{BackendProtocol, Site};
 
 const PREFIX: &str = "swarmer.";
 /// Facts that only the Swarm's managers know, and that their agents add to the labels: when the service was
@@ -57,9 +59,9 @@ static LABELS: [(&str, Version); 18] = [
     (COMPRESS, V0_3),
     (HEADERS, V0_3),
     (FAILOVER_LABEL, V0_3),
-    (jobs::CRON_LABEL, V0_3),
-    (jobs::TIME_ZONE_LABEL, V0_3),
-    (jobs::TIMEOUT_LABEL, V0_3),
+    (CRON_LABEL, V0_3),
+    (TIME_ZONE_LABEL, V0_3),
+    (TIMEOUT_LABEL, V0_3),
 ];
 
 /// Words from the configuration of Traefik and nginx, each with the label that does the same.
@@ -87,7 +89,7 @@ const SYNONYMS: [(&str, &str); 18] = [
 /// Whether a service's label is for the proxy. Unknown `swarmer.` labels count, because they may be mistyped ones.
 #[must_use]
 pub fn is_ours(key: &str) -> bool {
-    key.starts_with(PREFIX) && key != FAILOVER_LABEL && !jobs::LABELS.contains(&key)
+    key.starts_with(PREFIX) && key != FAILOVER_LABEL && !job_labels::LABELS.contains(&key)
 }
 
 /// The oldest version that understands this label with this value. `None`: the label is unknown.
@@ -183,7 +185,7 @@ impl ServiceLabels {
             }
             PORT => site.port = Some(values::port(value)?),
             REDIRECT => self.redirects = list(value, values::redirected_host)?,
-            ALLOW => site.allow = list(value, values::network)?,
+            ALLOW => site.allow = list(value, address::network)?,
             LOGIN => site.logins = list(value, values::login)?,
             REMOVE_LOGIN_HEADER => site.remove_login_header = boolean(value)?,
             TIMEOUT => site.timeout = Some(values::timeout(value)?),

@@ -10,12 +10,9 @@ mod diagnosis;
 mod draining;
 mod label_values;
 mod labels;
-mod names;
 mod outlook;
-mod protocol;
 mod retained_certificates;
 mod setting;
-mod site;
 mod sites;
 mod sync;
 mod tasks;
@@ -26,23 +23,16 @@ pub use certificate_commands::{Removal, Renewal};
 pub use certificate_retry::OrderFailure;
 pub use certificates::{
     ACCOUNTS, BY_HAND, CERTIFICATES, CHALLENGES, Certificate, Due, Inventory, covers, is_replaced,
-    key_context, renewal, wanted,
+    key_context, renewal,
 };
 pub use diagnosis::{STARTUP, Unreachable, diagnose};
 pub use draining::{DRAINING, Draining, drain_poll_interval, stopping_containers};
-pub use label_values::network;
 pub(crate) use labels::misspelled;
 pub use labels::{CREATED, REPLICAS, is_ours};
-pub use names::{DOMAIN, Place, Zones};
 pub use outlook::Outlook;
-pub use protocol::{
-    AgentMessage, Answers, Credentials, HEALTH_PATH, Keys, LEAVE_NOTICE, PORT, Peer, ProxyMessage,
-    Trouble,
-};
 pub use retained_certificates::{RETAINED, retained_record};
 pub use setting::{CLUSTER, SETTING, Setting, is_public, is_same_ca};
-pub use site::{BackendProtocol, ForwardAuth, Login, Site};
-pub use sites::{Problem, Sites, auth_service_names, find, find_place, sites};
+pub use sites::{Problem, Sites, auth_service_names, sites};
 pub use sync::{Ask, News};
 pub use tasks::{Inspection, Inspections, Instances, Probe, Task, site_tasks};
 pub use traefik::{file as traefik_file, is_rule, of_traefik};

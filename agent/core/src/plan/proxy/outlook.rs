@@ -8,14 +8,14 @@ use serde_json::Value;
 use super::labels::{
     ALLOW, CREATED, FIRST_VERSION, FORWARD_AUTH, HOST, LOGIN, introduced_in, is_ours, misspelled,
 };
-use super::names::Zones;
 use super::setting::Setting;
 use super::sites::{auth_service_names, sites};
 use crate::model::Member;
-use crate::plan::docker::json::container_spec;
-use crate::plan::docker::stack_changes::StackProblem;
-use crate::plan::swarm::SwarmService;
-use crate::plan::upgrade::version_of;
+use crate::model::version_of;
+use crate::plan::spec::json::container_spec;
+use crate::plan::spec::swarm::SwarmService;
+use crate::plan::stacks::stack_changes::StackProblem;
+use crate::proxy::names::Zones;
 
 /// The ports on which the proxy listens.
 const PORTS: [u64; 2] = [80, 443];
@@ -228,8 +228,8 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::plan::services::registrator::Port;
-    use crate::plan::swarm::SwarmPort;
+    use crate::plan::spec::container::Port;
+    use crate::plan::spec::swarm::SwarmPort;
 
     fn wanted(host: &str, port: u64) -> BTreeMap<String, Value> {
         let ports = json!([{ "PublishedPort": port, "TargetPort": 80 }]);

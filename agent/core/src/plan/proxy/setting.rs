@@ -7,8 +7,8 @@ use semver::Version;
 use serde::{Deserialize, Serialize};
 
 use super::ca_options::CaOptionsChange;
+use crate::model::version_of;
 use crate::model::{Member, NodeId, Role};
-use crate::plan::upgrade::version_of;
 use crate::state::Record;
 
 /// Without this record the proxy is disabled.

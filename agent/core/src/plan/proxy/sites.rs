@@ -6,10 +6,10 @@ use serde::{Deserialize, Serialize};
 
 use super::label_values::auth_endpoint;
 use super::labels::{CREATED, FORWARD_AUTH, REPLICAS, ServiceLabels, is_ours};
-use super::names::{Place, Zones};
-use super::site::{ForwardAuth, Site};
-use crate::config::STACK_LABEL;
-use crate::plan::swarm::SwarmService;
+use crate::plan::spec::labels::STACK_LABEL;
+use crate::plan::spec::swarm::SwarmService;
+use crate::proxy::names::Zones;
+use crate::proxy::site::{ForwardAuth, Site};
 
 /// A problem with a service's labels.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -164,32 +164,11 @@ fn claim(owners: &mut Owners, service: &SwarmService, labels: &mut ServiceLabels
     conflicts
 }
 
-/// The site for a request: among the sites with this host name, or else its wildcard, the one with the longest path.
-#[must_use]
-pub fn find<'s>(sites: &'s [Site], host: &str, path: &str) -> Option<&'s Site> {
-    find_place(sites, host, path).map(|(site, _)| site)
-}
-
-/// Like [`find`], and also returns the place that matches.
-#[must_use]
-pub fn find_place<'s>(sites: &'s [Site], host: &str, path: &str) -> Option<(&'s Site, &'s Place)> {
-    let named = |host: &str| {
-        let places = sites
-            .iter()
-            .flat_map(|site| site.places.iter().map(move |place| (site, place)));
-        let places = places.filter(|(_, place)| place.host == host && place.has(path));
-        places.max_by_key(|(_, place)| place.path.len())
-    };
-    named(host).or_else(|| {
-        let (_, domain) = host.split_once('.')?;
-        named(&format!("*.{domain}"))
-    })
-}
-
 #[cfg(test)]
 mod tests {
-    use super::super::site::BackendProtocol;
     use super::*;
+    use crate::proxy::site::BackendProtocol;
+    use crate::proxy::site::find;
 
     fn service(name: &str, labels: &[(&str, &str)]) -> SwarmService {
         let labels = labels

@@ -6,9 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
-use super::protocol::{Keys, Peer};
-use super::site::Site;
 use crate::model::NodeId;
+use crate::proxy::protocol::{Keys, Peer};
+use crate::proxy::site::Site;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]

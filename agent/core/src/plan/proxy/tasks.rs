@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use super::site::{BackendProtocol, Site};
-use crate::plan::services::registrator::{Container, HealthStatus, Protocol};
+use crate::plan::spec::container::{Container, HealthStatus, Protocol};
+use crate::proxy::site::{BackendProtocol, Site};
 
 /// A Swarm task that runs on this node and has not received its stop signal.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -6,10 +6,10 @@ use std::net::SocketAddr;
 
 use serde_json::{Value, json};
 
-use super::names::{Place, Zones};
-use super::protocol::Keys;
-use super::site::Site;
-use crate::plan::swarm::SwarmService;
+use crate::plan::spec::swarm::SwarmService;
+use crate::proxy::names::{Place, Zones};
+use crate::proxy::protocol::Keys;
+use crate::proxy::site::Site;
 
 /// The router's priority. Traefik reserves higher priorities for itself.
 const FIRST: i64 = i64::MAX - 1000;

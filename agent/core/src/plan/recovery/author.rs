@@ -1,7 +1,7 @@
 //! Whether a recovery was made by a server that had already been removed (safety.md, "Recovery").
 
-use super::Recovery;
 use crate::model::{Change, Event};
+use crate::state::epoch::Recovery;
 
 /// What a node's own history says about the server that made a recovery.
 #[derive(Clone, Debug)]
@@ -44,9 +44,9 @@ pub fn has_removed_author(recovery: &Recovery, author: &AuthorStatus<'_>) -> boo
 mod tests {
     use std::collections::BTreeMap;
 
-    use super::super::Epoch;
     use super::*;
     use crate::model::{Author, NodeId, RemovalReason, Subject};
+    use crate::state::epoch::Epoch;
 
     const REMOVED: Change = Change::Removed(RemovalReason::Asked);
 

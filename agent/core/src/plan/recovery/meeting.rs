@@ -1,7 +1,7 @@
 //! What happens when nodes of different epochs meet (safety.md, E2 and E3).
 
-use super::{Epoch, Recovery};
 use crate::model::{NodeId, Role};
+use crate::state::epoch::{Epoch, Recovery};
 
 /// A node that opens an RPC connection.
 #[derive(Clone, Copy, Debug)]
@@ -86,8 +86,8 @@ pub fn react(me: Position, recovery: &Recovery) -> Reaction {
 
 #[cfg(test)]
 mod tests {
-    use super::super::FormerServer;
     use super::*;
+    use crate::state::epoch::FormerServer;
 
     const KEPT: NodeId = NodeId::from_u128(1);
     const FORMER: NodeId = NodeId::from_u128(2);

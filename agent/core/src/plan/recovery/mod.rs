@@ -4,14 +4,12 @@
 //! nodes of different epochs do not take part in each other's Raft.
 
 mod author;
-mod epoch;
 mod meeting;
 #[cfg(test)]
 mod simulation;
 mod survey;
 
 pub use author::{AuthorStatus, has_removed_author};
-pub use epoch::{Epoch, FormerServer, RECOVERY, Recovery, epoch_of, first_index};
 pub use meeting::{Caller, Position, Reaction, WrongEpoch, admit, react};
 pub use survey::{
     Contact, Log, LostServer, Plan, Refusal, Standing, Surveyed, Survivor, plan_recovery,

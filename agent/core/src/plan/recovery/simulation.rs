@@ -8,6 +8,7 @@ use std::net::SocketAddr;
 
 use super::*;
 use crate::model::{NodeId, Role};
+use crate::state::epoch::{Epoch, FormerServer, Recovery};
 
 const ADDRESS: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 1);
 

@@ -6,8 +6,8 @@ use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
 
-use super::Epoch;
 use crate::model::{NodeId, Role};
+use crate::state::epoch::Epoch;
 
 /// What a node answers when another one asks for its epoch.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

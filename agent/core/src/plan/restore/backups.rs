@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::plan::offsite::OffsiteBackup;
-use crate::plan::volumes::{Service, Volumes, groups};
+use crate::plan::spec::pins::{Service, groups};
+use crate::plan::volumes::Volumes;
 
 /// Returns the backup whose ID begins with `wanted`, or else the newest one. `backups` has the oldest first.
 ///

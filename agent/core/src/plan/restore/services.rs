@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::plan::docker::json::{container_spec, items, string};
-use crate::plan::volumes::Service;
+use crate::plan::spec::json::{container_spec, items, string};
+use crate::plan::spec::pins::Service;
 
 /// No node meets this constraint. It stops global services and jobs, which cannot be scaled to 0.
 const STOPPED: &str = "node.labels.swarmer.data==restored";

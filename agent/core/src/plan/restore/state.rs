@@ -11,13 +11,13 @@ use crate::model::{
 use crate::plan::deploys::verdict::{Outcome, VERDICTS};
 use crate::plan::deploys::{DEPLOYS, History, Progress, histories};
 use crate::plan::jobs::{self, JOBS};
-use crate::plan::recovery::Recovery;
 use crate::plan::swarm::{REVIVAL, Revival, STOPPING};
 use crate::plan::upgrade::rolling::ROLL;
 use crate::plan::upgrade::rolling::in_place::IN_PLACE;
 use crate::plan::volumes::{
     AwaitedRestore, BACKUP_STATES, Backup, PINS, RESTORES, VOLUMES, Volume,
 };
+use crate::state::epoch::Recovery;
 use crate::state::{Record, RecordError, State};
 
 /// The files of the backups inside the cluster. An off-site backup does not contain them.

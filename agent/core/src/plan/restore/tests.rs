@@ -11,9 +11,9 @@ use crate::model::{
 use crate::plan::deploys::verdict::{VERDICTS, Verdict};
 use crate::plan::deploys::{DEPLOYS, Deploy, History, Progress};
 use crate::plan::offsite::OffsiteBackup;
-use crate::plan::recovery::{Epoch, Recovery};
 use crate::plan::volumes::{Backup, Kind, VOLUMES, Volume, VolumeRequest, Volumes};
 use crate::state::State;
+use crate::state::epoch::{Epoch, Recovery};
 
 const PIN: &str = "node.labels.volume.db == here";
 

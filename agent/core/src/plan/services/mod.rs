@@ -5,4 +5,3 @@ pub mod failures;
 pub mod prepared_queries;
 pub mod registrator;
 pub mod sync;
-pub mod volumes;

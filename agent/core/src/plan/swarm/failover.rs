@@ -9,7 +9,6 @@
 
 mod capacity;
 mod image_volumes;
-mod replicas;
 mod service;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,15 +16,16 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::plan::spec::replicas::Replicas;
 pub use capacity::WantedTask;
 pub use image_volumes::{TASK_VOLUMES, task_volumes_fact};
-pub use replicas::{FAILOVER_LABEL, PASSING, Replicas, TEMPORARY_REPLICAS, is_half_way};
 pub use service::{ReplicatedService, UpdateState};
+
+use capacity::{Capacity, Slots};
 
 use super::pausing::is_silent;
 use super::types::{Availability, Nodes, SwarmNode, SwarmView};
 use super::view::{Step, SwarmInput};
-use capacity::{Capacity, Slots};
 
 /// What failover needs to know besides the Swarm's nodes. Only the Swarm leader's agent fills in all of it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

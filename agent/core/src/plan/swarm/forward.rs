@@ -5,7 +5,8 @@
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
-use super::types::{EngineState, JoinOffer, host};
+use super::super::spec::swarm::host;
+use super::types::{EngineState, JoinOffer};
 use super::view::{Step, SwarmInput};
 use crate::model::MemberStatus;
 

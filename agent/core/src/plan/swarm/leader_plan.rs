@@ -4,12 +4,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::failover;
-use super::pausing;
+use super::super::spec::swarm::host;
 use super::types::{
-    Availability, Managers, NodeEntry, Nodes, SwarmNode, SwarmServices, SwarmView, Tokens, host,
+    Availability, Managers, NodeEntry, Nodes, SwarmNode, SwarmServices, SwarmView, Tokens,
 };
 use super::view::{Step, SwarmInput};
+use super::{failover, pausing};
 use crate::model::{Member, MemberStatus, NodeId, Role};
 
 /// How long a leaving leader waits for its containers to stop before it demotes itself.

@@ -15,7 +15,7 @@ mod records;
 mod revival;
 mod revive;
 mod starting;
-mod status;
+pub(crate) mod status;
 mod stopping;
 mod types;
 mod view;
@@ -23,9 +23,8 @@ mod view;
 use std::time::Duration;
 
 pub use failover::{
-    Changing, DeclinedFailover, FAILOVER_LABEL, FailoverReason, FailoverView, Failovers,
-    NoFailover, PASSING, Replicas, ReplicatedService, TASK_VOLUMES, TEMPORARY_REPLICAS,
-    TemporaryReplicas, UpdateState, WantedTask, is_half_way, task_volumes_fact,
+    Changing, DeclinedFailover, FailoverReason, FailoverView, Failovers, NoFailover,
+    ReplicatedService, TASK_VOLUMES, TemporaryReplicas, UpdateState, WantedTask, task_volumes_fact,
 };
 pub use forward::Forwarded;
 pub use leadership::{EngineVersion, Leadership, leadership, may_return};
@@ -38,17 +37,16 @@ pub use records::{
 pub use revival::{LABEL, Progress, Revival, Source};
 pub use revive::{Outlook, Refusal, ReportedEngine, may_revive};
 pub use starting::{Start, is_newest, may_start};
-pub use status::{Blocked, EngineRole, Status, Waiting};
+pub use status::{Blocked, Status, Waiting};
 pub use stopping::{Stopping, must_hand_over};
 pub use types::{
     Availability, EngineInfo, EngineState, Intent, JoinOffer, LocalRecord, Managers, NodeEntry,
-    Nodes, Origin, SwarmCopy, SwarmId, SwarmNode, SwarmPort, SwarmService, SwarmServices,
-    SwarmView, Tokens,
+    Nodes, Origin, SwarmCopy, SwarmId, SwarmNode, SwarmServices, SwarmView, Tokens,
 };
 pub use view::{Plan, Step, SwarmInput};
 
 use crate::model::{MemberStatus, Role};
-pub(crate) use types::host;
+use crate::plan::spec::swarm::host;
 
 /// After this, a join has failed. A slow machine takes more than a minute, and an aborted join
 /// starts from the beginning.

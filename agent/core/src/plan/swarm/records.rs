@@ -5,14 +5,12 @@ use std::net::IpAddr;
 
 use serde::de::DeserializeOwned;
 
+use super::super::spec::swarm::{SwarmService, host};
 use super::failover::{Changing, Failovers};
 use super::pausing::Paused;
 use super::revival::Revival;
 use super::stopping::Stopping;
-use super::types::{
-    Intent, JoinOffer, Managers, Nodes, SwarmCopy, SwarmId, SwarmService, SwarmServices, Tokens,
-    host,
-};
+use super::types::{Intent, JoinOffer, Managers, Nodes, SwarmCopy, SwarmId, SwarmServices, Tokens};
 use crate::model::{NodeId, SwarmSummary};
 use crate::plan::deploys::DEPLOYS;
 use crate::plan::deploys::verdict::VERDICTS;

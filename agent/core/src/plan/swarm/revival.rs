@@ -3,8 +3,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::super::spec::swarm::host;
 use super::records::{Indexed, Records};
-use super::types::host;
 use crate::model::{ClusterTime, Member, NodeId};
 
 /// This label of the Swarm has its generation. Only Swarms that were revived have it.

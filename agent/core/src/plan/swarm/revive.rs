@@ -6,10 +6,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use super::super::spec::swarm::{EngineRole, host};
 use super::leader_plan::quorum;
 use super::revival::Source;
-use super::status::EngineRole;
-use super::types::{EngineState, LocalRecord, Managers, Origin, SwarmView, host};
+use super::types::{EngineState, LocalRecord, Managers, Origin, SwarmView};
 use super::view::SwarmInput;
 use crate::model::{ClusterTime, MemberStatus, NodeId, Role};
 

@@ -1,9 +1,9 @@
 //! Whether a server's engine may start with the Swarm state that is on its disk (safety.md, S4). An old
 //! manager that starts beside a Swarm that was revived since could damage that.
 
+use super::super::spec::swarm::EngineRole;
 use super::records::Records;
 use super::revive::Outlook;
-use super::status::EngineRole;
 use super::types::LocalRecord;
 use crate::model::NodeId;
 

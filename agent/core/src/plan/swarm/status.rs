@@ -1,10 +1,8 @@
 //! The status of the engine in the Swarm, as operators see it.
 
-use std::collections::BTreeMap;
 use std::fmt;
-use std::str::FromStr;
 
-use crate::model::facts;
+use super::super::spec::swarm::EngineRole;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Status {
@@ -16,58 +14,6 @@ pub enum Status {
     Blocked(Blocked),
     /// The node is leaving the cluster, and its engine has left the Swarm.
     Left,
-}
-
-/// What a node reports about its engine, for the verdict on the cluster.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum EngineRole {
-    /// The configuration leaves the engine alone.
-    Off,
-    /// The engine does not answer.
-    Silent,
-    Starting,
-    Manager,
-    /// A manager that can't reach enough others.
-    NoQuorum,
-    Worker,
-    /// An operator has to act.
-    Blocked,
-    Left,
-}
-
-const ENGINE_ROLES: [(&str, EngineRole); 8] = [
-    ("off", EngineRole::Off),
-    ("silent", EngineRole::Silent),
-    ("starting", EngineRole::Starting),
-    ("manager", EngineRole::Manager),
-    ("no-quorum", EngineRole::NoQuorum),
-    ("worker", EngineRole::Worker),
-    ("blocked", EngineRole::Blocked),
-    ("left", EngineRole::Left),
-];
-
-impl EngineRole {
-    /// What a node's report says; `None`: nothing yet.
-    #[must_use]
-    pub fn reported(report: &BTreeMap<String, String>) -> Option<Self> {
-        report.get(facts::ENGINE_ROLE)?.parse().ok()
-    }
-}
-
-impl fmt::Display for EngineRole {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let word = ENGINE_ROLES.iter().find(|(_, role)| role == self);
-        f.write_str(word.map_or("", |(word, _)| word))
-    }
-}
-
-impl FromStr for EngineRole {
-    type Err = ();
-
-    fn from_str(text: &str) -> Result<Self, ()> {
-        let role = ENGINE_ROLES.iter().find(|(word, _)| *word == text);
-        role.map(|(_, role)| *role).ok_or(())
-    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

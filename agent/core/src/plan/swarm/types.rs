@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::failover::FailoverView;
 use crate::model::{Member, NodeId};
-use crate::plan::services::registrator::Port;
+use crate::plan::spec::swarm::SwarmService;
 
 /// As Docker's API has it in `Swarm.LocalNodeState`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -122,20 +122,6 @@ pub struct SwarmView {
     pub nodes: Vec<SwarmNode>,
 }
 
-/// What the registrators on all nodes need to know of a Swarm service. Only managers know it.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SwarmService {
-    pub id: String,
-    pub name: String,
-    /// The service's `SERVICE_*` and `swarmer.*` labels, which its containers do not have.
-    pub labels: BTreeMap<String, String>,
-    /// The ports that Swarm publishes on every node.
-    pub ports: Vec<SwarmPort>,
-    /// After so many seconds a task that was told to stop is killed, if the service says so.
-    #[serde(default)]
-    pub stop_timeout: Option<u64>,
-}
-
 /// The record of the Swarm's services.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SwarmServices {
@@ -159,14 +145,6 @@ impl SwarmServices {
         });
         self.services.into_iter().chain(plain).collect()
     }
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct SwarmPort {
-    /// The port of the tasks.
-    pub target: Port,
-    /// The port of the nodes.
-    pub published: u16,
 }
 
 impl fmt::Debug for SwarmView {
@@ -330,10 +308,4 @@ impl fmt::Debug for JoinOffer {
             .field("node", &self.node)
             .finish_non_exhaustive()
     }
-}
-
-/// `address` of `address:port`, with no brackets around an IPv6 address.
-pub(crate) fn host(remote: &str) -> &str {
-    let host = remote.rsplit_once(':').map_or(remote, |(host, _)| host);
-    host.trim_start_matches('[').trim_end_matches(']')
 }

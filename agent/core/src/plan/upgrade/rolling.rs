@@ -5,14 +5,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use in_place::HostUpdate;
 use serde::{Deserialize, Serialize};
 
-use crate::model::{ClusterStatus, MemberSummary, NodeId};
+use crate::model::{ClusterStatus, MemberSummary, NodeId, cluster_status};
 use crate::plan::health;
 use crate::plan::registry::Digest;
 use crate::plan::swarm::EngineVersion;
 use crate::state::Record;
-use in_place::HostUpdate;
 pub use upgrade_order::UpgradeRequest;
 pub use watcher::Watcher;
 
@@ -244,7 +244,7 @@ impl RollingUpgrade {
             members.find(|member| member.id == machine.id)
         };
         let waiting = self.machines.iter().filter(|one| one.step == Step::Waits);
-        let answering = waiting.filter(|one| member(one).is_some_and(health::is_alive));
+        let answering = waiting.filter(|one| member(one).is_some_and(cluster_status::is_alive));
         let mut answering: Vec<&Machine> = answering.collect();
         let is_local = |one: &Machine| Some(one.id) == self.local_node;
         answering.sort_by_key(|one| {

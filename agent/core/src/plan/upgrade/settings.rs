@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::plan::docker::json::{items, string};
+use crate::plan::spec::json::{items, string};
 use crate::state::Record;
 
 pub const SETTINGS: Record<Settings> = Record::new("upgrade/settings");
@@ -162,8 +162,9 @@ impl From<Compact> for Settings {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use serde_json::json;
+
+    use super::*;
 
     /// As Docker 26.1 answers, shortened.
     fn web(change: impl FnOnce(&mut Value)) -> Settings {

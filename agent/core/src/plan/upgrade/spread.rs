@@ -3,7 +3,7 @@
 
 use serde_json::Value;
 
-use crate::plan::docker::json::{container_spec, items};
+use crate::plan::spec::json::{container_spec, items};
 
 /// The names of those that may, of Docker's own list: replicated ones that keep nothing on their node, and of
 /// which an instance runs all the time.
@@ -35,8 +35,9 @@ fn stays_up(update: &Value, replicas: u64) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use serde_json::json;
+
+    use super::*;
 
     #[test]
     fn only_what_goes_on_running_and_keeps_nothing_gets_new_tasks() {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::plan::docker::json::string;
+use crate::plan::spec::json::string;
 
 /// Docker's defaults for health checks.
 const RETRIES: u64 = 3;

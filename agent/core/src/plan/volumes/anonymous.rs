@@ -4,10 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-use super::pins::Service;
-use crate::config::{CACHE_LABEL, Stack};
-use crate::plan::docker::json::{container_spec, items, string};
-use crate::plan::docker::stack_changes::{StackProblem, name_in_file};
+use super::super::spec::pins::Service;
+use crate::plan::spec::json::{container_spec, items, string};
+use crate::plan::spec::labels::CACHE_LABEL;
+use crate::plan::spec::stack::Stack;
+use crate::plan::stacks::stack_changes::{StackProblem, name_in_file};
 
 /// The paths of each image's `VOLUME` instructions, by the image's name in a service's specification.
 pub type ImageVolumes = BTreeMap<String, BTreeSet<String>>;
@@ -29,7 +30,7 @@ fn normalized(path: &str) -> String {
 fn long_running(stack: &Stack) -> impl Iterator<Item = (&String, &Value)> {
     let services = stack.services.iter();
     services.filter(|(name, spec)| {
-        !Service::of(name, spec).is_job && !crate::config::job_labels::is_template(spec)
+        !Service::of(name, spec).is_job && !crate::plan::spec::job_labels::is_template(spec)
     })
 }
 

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
+use super::super::spec::pins::groups;
 use super::next::{Job, Next};
 use super::pin_records::Pins;
-use super::pins::groups;
 use super::records::{Kind, Repository, Volume};
 use super::view::{Node, VolumesInput};
 use crate::model::size;
@@ -132,9 +132,10 @@ fn lack_of_space(server: &Node, target: &Node, bytes: u64) -> Option<String> {
 mod tests {
     use serde_json::json;
 
-    use super::super::{Failure, Holdings, Home, Service, Volumes};
+    use super::super::{Failure, Holdings, Home, Volumes};
     use super::*;
     use crate::model::NodeId;
+    use crate::plan::spec::pins::Service;
 
     const GB: u64 = 1_000_000_000;
 

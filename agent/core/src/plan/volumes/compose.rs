@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use serde_yaml::Value;
 
-use super::pins::{Service, constraint, misuse};
+use super::super::spec::pins::{Service, constraint, misuse};
 
 const PATH: [&str; 3] = ["deploy", "placement", "constraints"];
 

@@ -3,11 +3,11 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::super::spec::pins::Service;
 use super::pin_records::{Pins, StrayTask};
-use super::pins::Service;
 use super::records::{Volume, VolumeRequest, Volumes};
 use crate::model::NodeId;
-use crate::plan::docker::one_off::is_run;
+use crate::plan::spec::one_off::is_run;
 
 /// An unpinned directory that is older than this many milliseconds may have data that its service needs.
 const NEW: u64 = 300_000;

@@ -1,9 +1,10 @@
+use Verdict::{Allowed, Contested, Pinned, Undecided, Wrong};
 use serde_json::json;
 
 use super::*;
-use crate::config::STACK_LABEL;
 use crate::model::NodeId;
-use Verdict::{Allowed, Contested, Pinned, Undecided, Wrong};
+use crate::plan::spec::labels::STACK_LABEL;
+use crate::plan::spec::pins::{Service, constraint};
 
 const W1: NodeId = NodeId::from_u128(1);
 const W2: NodeId = NodeId::from_u128(2);

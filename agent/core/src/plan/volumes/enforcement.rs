@@ -5,12 +5,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::super::spec::pins::{Service, constraint};
 use super::pin_records::{PinState, StrayTask};
-use super::pins::{Service, constraint};
 use super::records::Volume;
 use super::view::{Node, VolumesInput};
 use crate::model::Finding;
-use crate::plan::health::list;
+use crate::model::list;
 
 /// For this long, status fails because a task wrote to another directory, unless an operator acknowledges it.
 const STRAY_REPORTED: u64 = 3_600_000;

@@ -5,8 +5,8 @@
 
 use serde_json::Value;
 
+use super::super::spec::pins::Service;
 use super::backup_schedule::is_backup_due;
-use super::pins::Service;
 use super::records::Volume;
 use super::view::{Node, VolumesInput};
 

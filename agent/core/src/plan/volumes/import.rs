@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::pins::groups;
+use super::super::spec::pins::groups;
 use super::view::{Node, VolumesInput};
 use crate::model::NodeId;
 
@@ -61,8 +61,9 @@ pub fn import_target(view: &VolumesInput<'_>, name: &str) -> Result<NodeId, Stri
 mod tests {
     use serde_json::json;
 
-    use super::super::{Holding, Holdings, Pins, Service, Volumes};
+    use super::super::{Holding, Holdings, Pins, Volumes};
     use super::*;
+    use crate::plan::spec::pins::Service;
 
     /// A node with data in these volumes. `None`: the node is unreachable.
     fn node(number: u128, volumes: Option<&[&str]>) -> Node {

@@ -2,8 +2,8 @@
 
 use std::fmt;
 
+use super::super::spec::pins::Service;
 use super::holdings::ImmovableMount;
-use super::pins::Service;
 use super::view::Node;
 
 #[derive(Debug, PartialEq, Eq)]

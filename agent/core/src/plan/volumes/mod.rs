@@ -18,12 +18,12 @@ mod holdings;
 mod idle;
 mod import;
 mod left_behind;
+pub mod local;
 mod lost_packs;
 mod move_result;
 mod next;
 mod passes;
 mod pin_records;
-mod pins;
 mod records;
 mod restores;
 mod separate_restore;
@@ -60,9 +60,6 @@ pub use move_result::{LONGEST_START, TaskStart, prevents_start, required_host_pa
 pub use next::{Job, Next, backup_that_delays_start, next};
 pub use passes::{LONGEST_STOP, WriteActivity, final_pass_refusal, is_last_live_pass};
 pub use pin_records::{NOT_PINNABLE, PIN_FINDINGS, PINS, PinProgress, PinState, Pins, StrayTask};
-pub use pins::{
-    HERE, Service, Tasks, constraint, groups, is_name, label, misuse, pinned_by, set_pin,
-};
 pub use records::{
     Backup, Failure, Home, Kind, Repository, VOLUMES, Volume, VolumeRequest, Volumes,
     pre_backup_services,

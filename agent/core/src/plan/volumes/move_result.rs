@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::plan::docker::json::{container_spec, items, string};
+use crate::plan::spec::json::{container_spec, items, string};
 
 /// The longest wait for a task that is still being prepared, or whose health check has not passed yet.
 pub const LONGEST_START: Duration = Duration::from_mins(10);

@@ -10,8 +10,8 @@ use super::records::{Kind, Volume, VolumeRequest};
 use super::restores::undone_by;
 use super::view::{Node, VolumesInput};
 use crate::model::NodeId;
-use crate::plan::docker::one_off::is_run;
-use crate::plan::health::list;
+use crate::model::list;
+use crate::plan::spec::one_off::is_run;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Job {

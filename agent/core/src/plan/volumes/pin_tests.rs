@@ -1,10 +1,11 @@
 use serde_json::{Value, json};
 
 use super::*;
-use crate::config::Stack;
 use crate::model::NodeId;
-use crate::plan::deploys::observation::Observation;
-use crate::plan::docker::stack_changes::{Act, StackPlan, service_changes};
+use crate::plan::spec::pins::Service;
+use crate::plan::spec::stack::Stack;
+use crate::plan::stacks::observation::Observation;
+use crate::plan::stacks::stack_changes::{Act, StackPlan, service_changes};
 
 const W1: NodeId = NodeId::from_u128(1);
 const W2: NodeId = NodeId::from_u128(2);

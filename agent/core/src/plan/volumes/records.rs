@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use super::super::spec::pins::Service;
 use super::backup_schedule::Schedule;
-use super::pins::Service;
 use crate::model::NodeId;
-use crate::plan::docker::one_off::is_run;
+use crate::plan::spec::one_off::is_run;
 use crate::state::Record;
 
 pub const VOLUMES: Record<Volumes> = Record::new("volumes");

@@ -3,7 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::pins::is_name;
+use super::super::spec::pins::is_name;
 use super::records::Volumes;
 use super::view::{Node, VolumesInput};
 use crate::model::NodeId;

@@ -4,14 +4,14 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
+use super::super::spec::pins::{Service, Tasks, constraint, label, pinned_by, set_pin};
 use super::pin_records::Pins;
-use super::pins::{Service, Tasks, constraint, label, pinned_by, set_pin};
 use super::records::Volumes;
-use crate::config::Stack;
-use crate::plan::deploys::observation::Observation;
-use crate::plan::docker::json::{items, string};
-use crate::plan::docker::rollback::jobs;
-use crate::plan::docker::stack_changes::{Change, StackPlan, StackProblem};
+use crate::plan::spec::json::{items, string};
+use crate::plan::spec::stack::Stack;
+use crate::plan::stacks::observation::Observation;
+use crate::plan::stacks::rollback::jobs;
+use crate::plan::stacks::stack_changes::{Change, StackPlan, StackProblem};
 
 pub struct StackPins<'a> {
     pub volumes: &'a Volumes,

@@ -5,6 +5,7 @@ use serde_json::json;
 
 use super::*;
 use crate::model::NodeId;
+use crate::plan::spec::pins::{Service, groups, misuse};
 
 const S1: NodeId = NodeId::from_u128(1);
 const W1: NodeId = NodeId::from_u128(2);

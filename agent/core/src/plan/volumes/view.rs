@@ -5,14 +5,14 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
+use super::super::spec::pins::{HERE, Service, label};
 use super::directory_check::mistaken_mounts;
 use super::holdings::{Holding, Holdings, ImmovableMount};
 use super::pin_records::Pins;
-use super::pins::{HERE, Service, label};
 use super::records::{Kind, Volume, Volumes};
 use crate::model::NodeId;
-use crate::plan::docker::json::string;
-use crate::plan::docker::placement::meets;
+use crate::plan::spec::json::string;
+use crate::plan::spec::placement::meets;
 
 /// A member whose engine is in the Swarm.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

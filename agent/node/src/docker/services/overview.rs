@@ -8,23 +8,24 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use bollard::models::{Node, NodeSpecAvailabilityEnum, NodeState as DockerNodeState};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use swarmer_core::model::MemberStatus;
+use swarmer_core::plan::deploys::finished::is_finished;
+use swarmer_core::plan::health::service_health::{Health, Mode, NodeState, Service, Task};
+use swarmer_core::plan::jobs::job_of;
+use swarmer_core::plan::spec::job_labels::CRON_LABEL;
+use swarmer_core::plan::spec::json::{TasksByService, items, string, unix_millis};
+use swarmer_core::plan::spec::labels::STACK_LABEL;
+use swarmer_core::plan::stacks::observation::is_current;
+use swarmer_core::plan::swarm::Records;
+use swarmer_core::state::State;
+use swarmer_runtime::http_client::{escape, escape_path};
+use swarmer_runtime::task::clock;
 
 use super::usage::Usage;
 use super::{SwarmServiceStatus, names, statuses};
 use crate::docker::failover::as_json;
 use crate::docker::specs::typed;
 use crate::docker::{EngineError, LocalEngine};
-use swarmer_core::config::STACK_LABEL;
-use swarmer_core::model::MemberStatus;
-use swarmer_core::plan::deploys::finished::is_finished;
-use swarmer_core::plan::deploys::observation::is_current;
-use swarmer_core::plan::docker::json::{TasksByService, items, string, unix_millis};
-use swarmer_core::plan::health::service_health::{Health, Mode, NodeState, Service, Task};
-use swarmer_core::plan::jobs::{CRON_LABEL, job_of};
-use swarmer_core::plan::swarm::Records;
-use swarmer_core::state::State;
-use swarmer_runtime::http_client::{escape, escape_path};
-use swarmer_runtime::task::clock;
 
 /// Servers of version 0.2.0 and older send only `status`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

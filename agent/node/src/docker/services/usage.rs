@@ -10,11 +10,11 @@ use futures_util::future::join_all;
 use rustls::ClientConfig;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use swarmer_core::plan::spec::json::{items, string};
+use swarmer_runtime::http_client::{AgentClient, Request, Target, escape_path};
 
 use crate::docker::specs::with_label;
 use crate::docker::{EngineError, LocalEngine};
-use swarmer_core::plan::docker::json::{items, string};
-use swarmer_runtime::http_client::{AgentClient, Request, Target, escape_path};
 
 const SERVICE_ID: &str = "com.docker.swarm.service.id";
 const TASK_ID: &str = "com.docker.swarm.task.id";
@@ -107,9 +107,10 @@ fn cpu_percent(before: &Value, after: &Value) -> Option<f64> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use serde_json::json;
     use swarmer_runtime::pki::tls::client_builder;
+
+    use super::*;
 
     #[test]
     fn usage_is_computed_as_in_docker_stats() {

@@ -1,10 +1,12 @@
 //! Who sent a request, and which endpoints they may use.
 
-use super::reply::Problem;
 use swarmer_core::config::ContainerAccess;
+use swarmer_core::model::grant::Grant;
 use swarmer_core::model::{NodeId, Operator, Role, TokenId};
-use swarmer_core::plan::access::{Grant, TokenRefusal};
+use swarmer_core::plan::access::TokenRefusal;
 use swarmer_core::plan::services::checks::Reach;
+
+use super::reply::Problem;
 
 /// The way that a request came.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

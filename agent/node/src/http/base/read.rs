@@ -3,13 +3,13 @@
 use std::pin::pin;
 use std::time::Duration;
 
+use swarmer_core::model::{Topic, duration};
+use swarmer_core::state::State;
+use swarmer_core::state::epoch::first_index;
+
 use super::api::Api;
 use super::reply::{Outcome, Problem, Reply};
 use super::request::{Request, parse_uint};
-use swarmer_core::model::Topic;
-use swarmer_core::model::duration;
-use swarmer_core::plan::recovery::first_index;
-use swarmer_core::state::State;
 
 /// How long a blocking query waits when the client does not say.
 const WAIT_DEFAULT: Duration = Duration::from_secs(300);

@@ -8,13 +8,13 @@ use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use axum::response::{IntoResponse as _, Response};
 use parking_lot::Mutex;
 use serde_json::Value;
+use swarmer_core::model::grant::Grant;
+use swarmer_core::plan::access::visibility::{Mask, stack_of};
+use swarmer_runtime::task::clock;
 
 use super::api::Api;
 use super::reply::{JSON, Problem, Reply};
 use super::request::Request;
-use swarmer_core::plan::access::Grant;
-use swarmer_core::plan::access::visibility::{Mask, stack_of};
-use swarmer_runtime::task::clock;
 
 /// A manager without a quorum does not answer, and the status is needed most then.
 const ENGINE_TIMEOUT: Duration = Duration::from_secs(2);

@@ -1,9 +1,8 @@
 //! The routes for pinned volumes and the off-site backup.
 
 use crate::http::endpoint::{Endpoint, STALE, operator};
-use crate::http::swarmer::{
-    losses, offsite, volume_backups, volume_pins, volume_restores, volumes,
-};
+use crate::http::swarmer::volumes::{self, backups, pins, restores};
+use crate::http::swarmer::{losses, offsite};
 
 #[rustfmt::skip]
 pub(super) fn pinned_volumes() -> Vec<Endpoint> {
@@ -13,11 +12,11 @@ pub(super) fn pinned_volumes() -> Vec<Endpoint> {
             .on("DELETE", volumes::forget).says("Removes an unused or lost volume from the cluster's records, and deletes its backups that are stored in the cluster")
             .lists("Lists the pinned volumes"),
         operator("/v1/swarmer/volumes-pin/{name}")
-            .on("GET", volume_pins::show).says("Returns whether a volume is pinned, or is being pinned or unpinned")
-            .on("PUT", volume_pins::pin).says("Starts pinning a volume to the node that has its data").query(&[
+            .on("GET", pins::show).says("Returns whether a volume is pinned, or is being pinned or unpinned")
+            .on("PUT", pins::pin).says("Starts pinning a volume to the node that has its data").query(&[
                 ("if_in_use", "Do nothing unless a task uses the volume and it is not pinned yet"),
             ])
-            .on("DELETE", volume_pins::unpin).says("Starts unpinning a volume, which keeps its data and its backups"),
+            .on("DELETE", pins::unpin).says("Starts unpinning a volume, which keeps its data and its backups"),
         operator("/v1/swarmer/volumes-move/{name}")
             .on("PUT", volumes::move_to).says("Starts moving a volume to another node").query(&[
                 ("to", "Destination node (default: any other node)"),
@@ -26,31 +25,31 @@ pub(super) fn pinned_volumes() -> Vec<Endpoint> {
                 ("force", "Move even if a service leaves such data behind"),
             ]),
         operator("/v1/swarmer/volumes-copy/{name}")
-            .on("PUT", volume_backups::back_up).says("Starts a backup of a volume, and updates its backup schedule and destination")
+            .on("PUT", backups::back_up).says("Starts a backup of a volume, and updates its backup schedule and destination")
             .body(r#"{"every": 900000, "before": "", "to": "cluster", "env": {}}"#),
         operator("/v1/swarmer/volumes-restore/{name}")
-            .on("PUT", volume_restores::in_place).says("Starts restoring a volume from a backup, which replaces its current data").query(&[
+            .on("PUT", restores::in_place).says("Starts restoring a volume from a backup, which replaces its current data").query(&[
                 ("to", "Node to restore to (default: the volume's node, or any node if that one is unavailable)"),
                 ("time", "Time of the backup to restore, in Unix milliseconds (default: the newest complete backup)"),
             ]),
         operator("/v1/swarmer/volumes-restore-as/{name}")
-            .on("GET", volume_restores::show_separate).says("Returns the progress of a restore into a separate volume").query(&[
+            .on("GET", restores::show_separate).says("Returns the progress of a restore into a separate volume").query(&[
                 ("as", "Name of the new volume"),
             ])
-            .on("PUT", volume_restores::separate).says("Starts restoring a backup into a separate Docker volume, without changing the pinned volume").query(&[
+            .on("PUT", restores::separate).says("Starts restoring a backup into a separate Docker volume, without changing the pinned volume").query(&[
                 ("as", "Name of the new volume"),
                 ("to", "Node of the new volume (default: the pinned volume's node, or a server if that one is unavailable)"),
                 ("time", "Time of the backup to restore, in Unix milliseconds (default: the newest complete backup)"),
             ]),
         operator("/v1/swarmer/volumes-undo/{name}")
-            .on("GET", volume_restores::show_undo).says("Returns the restore of a volume that can be undone")
-            .on("PUT", volume_restores::undo).says("Starts undoing the latest restore of a volume, and sets its current data aside").query(&[
+            .on("GET", restores::show_undo).says("Returns the restore of a volume that can be undone")
+            .on("PUT", restores::undo).says("Starts undoing the latest restore of a volume, and sets its current data aside").query(&[
                 ("time", "Refuse unless the latest restore was made at this time, in Unix milliseconds"),
             ]),
         operator("/v1/swarmer/volumes-release/{name}")
-            .on("PUT", volume_backups::release).says("Lets a volume's held backups expire, and deletes its incomplete backups"),
+            .on("PUT", backups::release).says("Lets a volume's held backups expire, and deletes its incomplete backups"),
         operator("/v1/swarmer/volumes-adopt/{name}")
-            .on("PUT", volume_backups::adopt).says("Takes over the restic repository that a volume had in another cluster, and lists its snapshots as the volume's backups")
+            .on("PUT", backups::adopt).says("Takes over the restic repository that a volume had in another cluster, and lists its snapshots as the volume's backups")
             .body(r#"{"to": "s3:HOST/BUCKET/NAME", "env": {}, "key": "the repository's password"}"#),
         operator("/v1/swarmer/volumes-key/{name}")
             .on("GET", volumes::key).says("Returns the password that encrypts a volume's backups").query(STALE),

@@ -26,7 +26,4 @@ pub(crate) mod this_agent;
 pub(crate) mod tokens;
 pub(crate) mod ui;
 pub(crate) mod upgrades;
-pub(crate) mod volume_backups;
-pub(crate) mod volume_pins;
-pub(crate) mod volume_restores;
 pub(crate) mod volumes;

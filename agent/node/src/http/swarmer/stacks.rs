@@ -12,20 +12,20 @@ use base64::engine::general_purpose::STANDARD;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
+use swarmer_core::config::{self, ComposeFile, ConfigErrors};
+use swarmer_core::model::{Subject, duration};
+use swarmer_core::plan::deploys::project::orphan_problems;
+use swarmer_core::plan::deploys::verdict::{DEFAULT_TIMEOUT, Verdict};
+use swarmer_core::plan::deploys::{DeploySummary, Progress};
+use swarmer_core::plan::stacks::stack_changes::{StackPlan, name_in_file};
+use swarmer_core::state::RecordError;
+use swarmer_runtime::task::clock;
 
 use super::swarm_services::tell;
 use crate::deploys::{Content, DeployError};
 use crate::docker::EngineError;
 use crate::http::base::{Api, Outcome, Problem, Reply, Request, parse_uint};
 use crate::http::responses::StackSummary;
-use swarmer_core::config::{self, ComposeFile, ConfigErrors};
-use swarmer_core::model::{Subject, duration};
-use swarmer_core::plan::deploys::project::orphan_problems;
-use swarmer_core::plan::deploys::verdict::{DEFAULT_TIMEOUT, Verdict};
-use swarmer_core::plan::deploys::{DeploySummary, Progress};
-use swarmer_core::plan::docker::stack_changes::{StackPlan, name_in_file};
-use swarmer_core::state::RecordError;
-use swarmer_runtime::task::clock;
 
 const ON_ITS_WAY: Duration = Duration::from_secs(1);
 const MAX_REQUEST_ID: usize = 64;

@@ -1,13 +1,13 @@
 //! `/v1/swarmer/swarm/`: the Swarm's services with their logs, and its nodes.
 
 use serde_json::json;
+use swarmer_core::config::compose::builds::platform;
+use swarmer_core::model::{NewEvent, Requester, Subject};
 
 use super::swarm_tasks;
 use crate::docker::{Availability, EngineError, NewService, ServiceChange};
 use crate::http::base::{Api, Outcome, Problem, Reply, Request, parse_uint, restricted};
 use crate::swarm::{EngineUnit, HandOverError, Seat, forget_pause, swarm_node_named};
-use swarmer_core::model::{NewEvent, Requester, Subject};
-use swarmer_core::plan::builds::platform;
 
 /// Unless `?lines=` says more.
 const LINES: u64 = 200;

@@ -4,12 +4,12 @@
 use std::collections::BTreeSet;
 
 use futures_util::future::join_all;
+use swarmer_core::model::{Member, MemberStatus};
+use swarmer_core::proxy::site::Site;
 
 use crate::docker::services::{TaskOverview, UsageByTask, cluster_nodes};
 use crate::http::base::{Api, Outcome, Problem, Reply, Request, restricted};
 use crate::proxy;
-use swarmer_core::model::{Member, MemberStatus};
-use swarmer_core::plan::proxy::Site;
 
 pub(super) async fn list_services(api: &Api, request: &Request) -> Outcome {
     let engine = api.parts().manager()?;

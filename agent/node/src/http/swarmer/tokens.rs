@@ -2,14 +2,16 @@
 
 use std::time::Duration;
 
+use swarmer_core::model::grant::Grant;
+use swarmer_core::model::{Role, TokenId, TokenRow, duration};
+use swarmer_core::plan::access::{self, RestrictedTokenRow};
+use swarmer_core::state::State;
+use swarmer_runtime::pki::Token;
+
 use crate::http::base::{Api, Object, Outcome, Problem, Reply, Request};
 use crate::http::responses::{CreatedToken, TokenRole, TokenSummary};
 use crate::membership::authority::AuthorityError;
 use crate::membership::restricted_tokens::{self, RestrictedTokenError};
-use swarmer_core::model::{Role, TokenId, TokenRow, duration};
-use swarmer_core::plan::access::{self, Grant, RestrictedTokenRow};
-use swarmer_core::state::State;
-use swarmer_runtime::pki::Token;
 
 impl From<AuthorityError> for Problem {
     fn from(error: AuthorityError) -> Self {

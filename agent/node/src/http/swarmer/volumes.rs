@@ -1,6 +1,10 @@
 //! `/v1/swarmer/volumes`, for `swarmer volume`. Requests are recorded and answered at once. The volume's fields
 //! `doing` and `failures` report their progress.
 
+pub(crate) mod backups;
+pub(crate) mod pins;
+pub(crate) mod restores;
+
 use serde_json::json;
 
 use crate::http::base::{Api, Outcome, Problem, Reply, Request, prepare_read, stamp_contact};

@@ -2,14 +2,15 @@
 
 use axum::http::StatusCode;
 use serde_json::json;
+use swarmer_core::model::TokenId;
+use swarmer_core::model::grant::Grant;
+use swarmer_core::plan::access::{RESTRICTED_TOKENS, TokenRefusal, restricted_token};
+use swarmer_core::plan::upgrade::READERS;
+use swarmer_runtime::pki::RestrictedToken;
 
 use super::*;
 use crate::docker::test_engine;
 use crate::membership::restricted_tokens::check;
-use swarmer_core::model::TokenId;
-use swarmer_core::plan::access::{Grant, RESTRICTED_TOKENS, TokenRefusal, restricted_token};
-use swarmer_core::plan::upgrade::READERS;
-use swarmer_runtime::pki::RestrictedToken;
 
 /// Every secret in these tests contains this word.
 const CANARY: &str = "canary";

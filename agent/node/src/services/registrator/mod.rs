@@ -12,19 +12,20 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt as _, StreamExt as _};
+use swarmer_core::config::Registrator;
+use swarmer_core::plan::proxy::Task;
+use swarmer_core::plan::services::registrator::{
+    Desired, RegistratorInput, Step, Stopping, desired, plan, suspend,
+};
+use swarmer_core::plan::spec::container::Container;
+use swarmer_core::plan::spec::swarm::SwarmService;
+use swarmer_runtime::disk::DiskError;
+use swarmer_runtime::task::{Backoff, Chain, Looper, Next, RepeatedLog, Round, Shutdown, clock};
 use tokio::sync::watch;
 
 use super::local::LocalServices;
 use crate::docker::{Containers, EngineError, Event, Events};
 use crate::swarm::{JoinInfo, JoinInfoError};
-use swarmer_core::config::Registrator;
-use swarmer_core::plan::proxy::Task;
-use swarmer_core::plan::services::registrator::{
-    Container, Desired, RegistratorInput, Step, Stopping, desired, plan, suspend,
-};
-use swarmer_core::plan::swarm::SwarmService;
-use swarmer_runtime::disk::DiskError;
-use swarmer_runtime::task::{Backoff, Chain, Looper, Next, RepeatedLog, Round, Shutdown, clock};
 
 const FULL_INSPECTION: Duration = Duration::from_secs(60);
 /// Services of an engine that is down are out of DNS, and deregistered after so long. With live-restore

@@ -2,16 +2,16 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures_util::StreamExt as _;
+use swarmer_core::model::{CheckStatus, NodeId, NodeRow};
+use swarmer_core::plan::services::registrator::engine_check_id;
+use swarmer_core::plan::spec::container::{Binding, Health, HealthStatus, Port};
+use swarmer_core::plan::spec::swarm::SwarmPort;
+use swarmer_core::plan::swarm::JoinOffer;
+use swarmer_runtime::task;
 use tokio::sync::mpsc;
 
 use super::*;
 use crate::docker::Ended;
-use swarmer_core::model::{CheckStatus, NodeId, NodeRow};
-use swarmer_core::plan::services::registrator::{
-    Binding, Health, HealthStatus, Port, engine_check_id,
-};
-use swarmer_core::plan::swarm::{JoinOffer, SwarmPort};
-use swarmer_runtime::task;
 
 const SOON: Duration = Duration::from_secs(10);
 

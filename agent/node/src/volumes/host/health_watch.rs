@@ -7,14 +7,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use swarmer_core::plan::spec::json::string;
+use swarmer_core::plan::volumes::{AfterPause, after_pause};
+use swarmer_runtime::task::{Next, Round, clock};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 use tokio::sync::Notify;
 
 use crate::docker::{EngineError, LocalEngine};
-use swarmer_core::plan::docker::json::string;
-use swarmer_core::plan::volumes::{AfterPause, after_pause};
-use swarmer_runtime::task::{Next, Round, clock};
 
 const POLL: Duration = Duration::from_secs(2);
 /// Docker's default, in seconds. Only managers can read a service's own stop grace period.

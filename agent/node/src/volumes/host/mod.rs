@@ -22,6 +22,13 @@ use parking_lot::Mutex;
 use pause::Pauses;
 use protection::Protection;
 pub(crate) use restic::{Restic, host_name};
+use swarmer_core::model::NodeId;
+use swarmer_core::plan::spec::pins::is_name;
+use swarmer_core::plan::volumes::{Holdings, Home, VOLUMES};
+use swarmer_core::state::State;
+use swarmer_runtime::disk::DataDir;
+use swarmer_runtime::pki::random;
+use swarmer_runtime::task::{Chain, Looper, Next, Round, Shutdown, clock};
 use task_guard::TaskGuard;
 use tokio::sync::Notify;
 use volume_dir::VolumeDir;
@@ -31,12 +38,6 @@ use crate::docker::{Engine as _, LocalEngine};
 use crate::local_node::LocalNode;
 use crate::registry::Images;
 use crate::store::Store;
-use swarmer_core::model::NodeId;
-use swarmer_core::plan::volumes::{Holdings, Home, VOLUMES, is_name};
-use swarmer_core::state::State;
-use swarmer_runtime::disk::DataDir;
-use swarmer_runtime::pki::random;
-use swarmer_runtime::task::{Chain, Looper, Next, Round, Shutdown, clock};
 
 /// How long a job waits for the previous one. If that job's server has died, its connection ends after 11 s.
 const LOCKED_WITHIN: Duration = Duration::from_secs(60);

@@ -2,14 +2,16 @@
 
 use std::time::Duration;
 
+use swarmer_core::plan::spec::one_off::is_run;
+use swarmer_core::plan::spec::pins::Service;
+use swarmer_core::plan::volumes::Node;
+use swarmer_runtime::task::clock;
+
 use super::Work;
 use crate::docker::{ServiceChange, in_sequence};
 use crate::volumes::error::{Result, refused};
 use crate::volumes::link::Link;
 use crate::volumes::orders::{ContainerOrder, FolderOrder};
-use swarmer_core::plan::docker::one_off::is_run;
-use swarmer_core::plan::volumes::{Node, Service};
-use swarmer_runtime::task::clock;
 
 const POLL: Duration = Duration::from_millis(40);
 /// The wait in addition to a service's grace period. An engine syncs its disk when a container ends.

@@ -15,6 +15,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use rustls::ClientConfig;
+use swarmer_core::model::{NewEvent, NodeId, Requester, Subject};
+use swarmer_core::plan::spec::pins::Service;
+use swarmer_core::plan::volumes::{Failure, Home, Job, Kind, Node, Volume};
+use swarmer_runtime::pki::{DataKey, random};
+use swarmer_runtime::task::{Chain, clock};
 
 use super::error::{Result, VolumeError, refused};
 use super::link::Link;
@@ -23,10 +28,6 @@ use super::{pinning, record};
 use crate::docker::LocalEngine;
 use crate::registry::Images;
 use crate::store::Store;
-use swarmer_core::model::{NewEvent, NodeId, Requester, Subject};
-use swarmer_core::plan::volumes::{Failure, Home, Job, Kind, Node, Service, Volume};
-use swarmer_runtime::pki::{DataKey, random};
-use swarmer_runtime::task::{Chain, clock};
 
 /// The parts of this server that jobs use.
 pub(crate) struct Context {

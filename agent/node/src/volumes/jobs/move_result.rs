@@ -4,20 +4,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use swarmer_core::model::NodeId;
+use swarmer_core::plan::spec::json::string;
+use swarmer_core::plan::spec::one_off::is_run;
+use swarmer_core::plan::spec::pins::Service;
+use swarmer_core::plan::volumes::{
+    LONGEST_START, Node, TaskStart, Volume, prevents_start, required_host_paths, task_start,
+};
+use swarmer_runtime::task::clock;
+
 use super::Work;
 use super::transfer::{Transfer, check_space};
 use crate::docker::EngineError;
 use crate::volumes::error::{Result, VolumeError, refused};
 use crate::volumes::link::Link;
 use crate::volumes::orders::{ContainerOrder, FolderOrder};
-use swarmer_core::model::NodeId;
-use swarmer_core::plan::docker::json::string;
-use swarmer_core::plan::docker::one_off::is_run;
-use swarmer_core::plan::volumes::{
-    LONGEST_START, Node, Service, TaskStart, Volume, prevents_start, required_host_paths,
-    task_start,
-};
-use swarmer_runtime::task::clock;
 
 const POLL: Duration = Duration::from_millis(200);
 /// Swarm reports a task without a health check as running even if its process exits at once.

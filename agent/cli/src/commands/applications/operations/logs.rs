@@ -10,20 +10,20 @@ use std::io;
 
 use clap::Args;
 use futures_util::future::join_all;
+use printer::{Printer, Source};
 use serde_json::Value;
+use swarmer_core::plan::deploys::finished::is_finished;
+use swarmer_core::plan::operations::logs::{Line, keep_tails, parse_time};
+use swarmer_core::plan::operations::selection::{display_name, name};
+use swarmer_core::plan::spec::job_labels::is_template;
+use swarmer_core::plan::spec::json::string;
+use swarmer_runtime::task::clock;
 
 use super::log_streams::{LogStream, Range};
 use super::services::Services;
 use crate::client::connect::Connect;
 use crate::client::project::ProjectOptions;
 use crate::failure::Failure;
-use printer::{Printer, Source};
-use swarmer_core::plan::deploys::finished::is_finished;
-use swarmer_core::plan::docker::json::string;
-use swarmer_core::plan::jobs::is_template;
-use swarmer_core::plan::operations::logs::{Line, keep_tails, parse_time};
-use swarmer_core::plan::operations::selection::{display_name, name};
-use swarmer_runtime::task::clock;
 
 #[derive(Args)]
 #[command(mut_arg("files", |file| file.short(None)))]

@@ -4,6 +4,16 @@ use std::time::Duration;
 
 use clap::Args;
 use serde_json::{Value, json};
+use swarmer_core::plan::deploys::finished::is_finished;
+use swarmer_core::plan::operations::restart::{Progress, plan_restart, plan_scale, progress};
+use swarmer_core::plan::operations::selection::{self, display_name, name};
+use swarmer_core::plan::operations::task::Task;
+use swarmer_core::plan::spec::job_labels::is_template;
+use swarmer_core::plan::spec::json::string;
+use swarmer_core::plan::spec::one_off::is_run_of;
+use swarmer_core::plan::spec::pins::Service;
+use swarmer_node::http::responses::ServiceOverview;
+use swarmer_runtime::http_client::{Request, escape_path};
 
 use super::services::Services;
 use super::signals::{Signals, ended_by};
@@ -12,16 +22,6 @@ use crate::client::poll::{self, Poll};
 use crate::client::project::ProjectOptions;
 use crate::failure::Failure;
 use crate::terminal::{consent, output};
-use swarmer_core::plan::deploys::finished::is_finished;
-use swarmer_core::plan::docker::json::string;
-use swarmer_core::plan::docker::one_off::is_run_of;
-use swarmer_core::plan::jobs::is_template;
-use swarmer_core::plan::operations::restart::{Progress, plan_restart, plan_scale, progress};
-use swarmer_core::plan::operations::selection::{self, display_name, name};
-use swarmer_core::plan::operations::task::Task;
-use swarmer_core::plan::volumes::Service;
-use swarmer_node::http::responses::ServiceOverview;
-use swarmer_runtime::http_client::{Request, escape_path};
 
 const SERVICES: &str = "/v1/swarmer/swarm/services/";
 

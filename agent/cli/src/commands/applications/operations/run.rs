@@ -5,6 +5,14 @@ use std::time::Duration;
 use clap::Args;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
+use swarmer_core::plan::operations::run::{MainProcess, Overrides, Run, SHELL, Start, start};
+use swarmer_core::plan::operations::selection::name;
+use swarmer_core::plan::spec::json::string;
+use swarmer_core::plan::spec::one_off::{DETACHED, run_name};
+use swarmer_core::plan::volumes::Summary;
+use swarmer_runtime::http_client::Request;
+use swarmer_runtime::pki::random;
+use swarmer_runtime::task::clock;
 use tokio::signal::unix::SignalKind;
 
 use super::attach::{self, ProcessOptions};
@@ -18,14 +26,6 @@ use crate::client::project::ProjectOptions;
 use crate::client::volumes::VOLUMES;
 use crate::failure::Failure;
 use crate::terminal::{consent, output, progress};
-use swarmer_core::plan::docker::json::string;
-use swarmer_core::plan::docker::one_off::{DETACHED, run_name};
-use swarmer_core::plan::operations::run::{MainProcess, Overrides, Run, SHELL, Start, start};
-use swarmer_core::plan::operations::selection::name;
-use swarmer_core::plan::volumes::Summary;
-use swarmer_runtime::http_client::Request;
-use swarmer_runtime::pki::random;
-use swarmer_runtime::task::clock;
 
 /// The time that the command has to exit after a signal. A second signal ends it at once.
 const GRACE: Duration = Duration::from_secs(10);

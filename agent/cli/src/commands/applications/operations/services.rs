@@ -1,15 +1,15 @@
 //! Finds services and their tasks by the names on the command line.
 
 use serde_json::{Value, json};
+use swarmer_core::plan::operations::task::{Task, choose_replica};
+use swarmer_core::plan::operations::{Obstacle, selection};
+use swarmer_core::plan::spec::one_off::RUN_STACK_LABEL;
+use swarmer_runtime::http_client::{Request, escape};
 
 use crate::client::connect::Connect;
 use crate::client::engines::{Engine, Engines};
 use crate::client::project::ProjectOptions;
 use crate::failure::Failure;
-use swarmer_core::plan::docker::one_off::RUN_STACK_LABEL;
-use swarmer_core::plan::operations::task::{Task, choose_replica};
-use swarmer_core::plan::operations::{Obstacle, selection};
-use swarmer_runtime::http_client::{Request, escape};
 
 impl From<Obstacle> for Failure {
     fn from(obstacle: Obstacle) -> Self {

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use swarmer_core::plan::spec::json::string;
+use swarmer_runtime::http_client::{AgentClient, Request};
 
 use crate::client::connect;
 use crate::failure::Failure;
-use swarmer_core::plan::docker::json::string;
-use swarmer_runtime::http_client::{AgentClient, Request};
 
 /// A session expires after twice this time.
 const TTL: &str = "15s";

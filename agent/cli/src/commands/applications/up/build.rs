@@ -14,6 +14,12 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use serde_json::Value;
+use swarmer_core::config::compose::builds::identity::is_remote;
+use swarmer_core::config::compose::builds::platform;
+use swarmer_core::config::{Build, Translation};
+use swarmer_core::plan::policy::host_access;
+use swarmer_core::plan::spec::choices::{ImageFacts, MountKind};
+use swarmer_runtime::http_client::Request;
 
 use self::builder::Builder;
 use self::context::Context;
@@ -24,11 +30,6 @@ use crate::client::connect::{self, Connect};
 use crate::client::engines::{Engine, Engines};
 use crate::failure::Failure;
 use crate::terminal::{output, progress};
-use swarmer_core::config::{Build, ImageFacts, MountKind, Translation};
-use swarmer_core::plan::builds::identity::is_remote;
-use swarmer_core::plan::builds::platform;
-use swarmer_core::plan::policy::host_access;
-use swarmer_runtime::http_client::Request;
 
 #[derive(Args, Default)]
 pub(crate) struct BuildOptions {

@@ -5,6 +5,12 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use serde_json::json;
+use swarmer_core::config::{Note, Translation, set_image};
+use swarmer_core::plan::deploys::project::{ImageAnswer, ImageRequest, is_in_cluster_registry};
+use swarmer_core::plan::spec::choices::ImageFacts;
+use swarmer_core::plan::spec::json::{items, string};
+use swarmer_core::plan::spec::labels::IMAGE_LABEL;
+use swarmer_runtime::http_client::{AgentClient, Request};
 
 use super::build::{self, BuildOptions, BuiltImage};
 use super::session::Session;
@@ -12,10 +18,6 @@ use crate::client::connect::{self, Connect};
 use crate::client::docker_logins;
 use crate::failure::Failure;
 use crate::terminal::progress;
-use swarmer_core::config::{IMAGE_LABEL, ImageFacts, Note, Translation, set_image};
-use swarmer_core::plan::deploys::project::{ImageAnswer, ImageRequest, is_in_cluster_registry};
-use swarmer_core::plan::docker::json::{items, string};
-use swarmer_runtime::http_client::{AgentClient, Request};
 
 /// The server may have to pull the image.
 const TIMEOUT: Duration = Duration::from_mins(31);

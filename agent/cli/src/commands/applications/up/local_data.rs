@@ -5,6 +5,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use swarmer_core::config::{Note, PinnedVolume, Translation};
+use swarmer_core::model::size;
+use swarmer_core::plan::spec::stack::Stack;
+use swarmer_core::plan::volumes::ImportPosition;
+use swarmer_node::volumes::import::read_parts;
+use swarmer_runtime::http_client::{AgentClient, Request, Target, escape, escape_path};
 use tokio::sync::mpsc;
 
 use super::session::Session;
@@ -12,11 +18,6 @@ use crate::client::connect::{self, LocalAgent};
 use crate::client::volumes;
 use crate::failure::Failure;
 use crate::terminal::{consent, output, progress};
-use swarmer_core::config::{Note, PinnedVolume, Stack, Translation};
-use swarmer_core::model::size;
-use swarmer_core::plan::volumes::ImportPosition;
-use swarmer_node::volumes::import::read_parts;
-use swarmer_runtime::http_client::{AgentClient, Request, Target, escape, escape_path};
 
 const LOCAL_ENGINE_TIMEOUT: Duration = Duration::from_secs(3);
 const PART_TIMEOUT: Duration = Duration::from_mins(5);

@@ -15,12 +15,17 @@ use std::path::Path;
 
 use clap::Args;
 use serde_json::json;
+use swarmer_core::config::{LoadedProject, Note, Translation};
+use swarmer_core::plan::deploys::project::{Command, UpRequest};
+use swarmer_core::plan::spec::stack::Stack;
+use swarmer_core::plan::stacks::stack_changes::{StackPlan, name_in_file};
 
 use self::build::BuildOptions;
 use self::local_data::LocalData;
 use self::questions::ChoiceOptions;
 use self::session::Session;
-use super::{deploy_pins, volume_pins};
+use super::deploy_pins;
+use super::volume::pins;
 use crate::client::connect::Connect;
 use crate::client::poll;
 use crate::client::project::ProjectOptions;
@@ -29,9 +34,6 @@ use crate::failure::Failure;
 use crate::terminal::colour::{WARNING, paint};
 use crate::terminal::table::clean;
 use crate::terminal::{consent, output};
-use swarmer_core::config::{LoadedProject, Note, Stack, Translation};
-use swarmer_core::plan::deploys::project::{Command, UpRequest};
-use swarmer_core::plan::docker::stack_changes::{StackPlan, name_in_file};
 
 #[derive(Args)]
 pub(crate) struct Arguments {
@@ -206,7 +208,7 @@ async fn prepare_volumes(
     let mut unpinned = deploy_pins::pinned_volumes(&translation.stack);
     unpinned
         .retain(|name| !session.state.services.is_empty() && !session.state.pinned.contains(name));
-    volume_pins::pin_in_use(&client, &unpinned).await
+    pins::pin_in_use(&client, &unpinned).await
 }
 
 /// With `--json`, standard output has only the plan.

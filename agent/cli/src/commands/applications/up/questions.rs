@@ -4,16 +4,16 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
+use swarmer_core::config::{MountQuestion, PortQuestion, Translation, mount_key};
+use swarmer_core::plan::proxy::{Setting, is_same_ca};
+use swarmer_core::plan::spec::choices::{Choices, Host, MountKind};
+use swarmer_core::plan::stacks::stack_changes::name_in_file;
+use swarmer_core::proxy::names::Place;
 
 use super::session::Session;
 use crate::failure::Failure;
 use crate::terminal::table::clean;
 use crate::terminal::{consent, output};
-use swarmer_core::config::{
-    Choices, Host, MountKind, MountQuestion, PortQuestion, Translation, mount_key,
-};
-use swarmer_core::plan::docker::stack_changes::name_in_file;
-use swarmer_core::plan::proxy::{Place, Setting, is_same_ca};
 
 const EVERY_PORT: &str = "*";
 const NOTHING_CHANGED: &str = "Nothing was changed.";

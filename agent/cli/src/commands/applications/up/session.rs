@@ -2,15 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use swarmer_core::config::{Inputs, LoadedProject, Note, Translation};
+use swarmer_core::model::{MemberSummary, facts};
+use swarmer_core::plan::deploys::project::{ProjectState, Settings, UpRequest};
+use swarmer_core::plan::spec::choices::ImageFacts;
+use swarmer_core::plan::stacks::stack_changes::name_in_file;
+
 use super::local_files::Disk;
 use crate::client::connect::Connect;
 use crate::client::{cluster_status, projects};
 use crate::failure::Failure;
 use crate::terminal::progress;
-use swarmer_core::config::{ImageFacts, Inputs, LoadedProject, Note, Translation};
-use swarmer_core::model::{MemberSummary, facts};
-use swarmer_core::plan::deploys::project::{ProjectState, Settings, UpRequest};
-use swarmer_core::plan::docker::stack_changes::name_in_file;
 
 pub(super) struct Session {
     pub(super) project: LoadedProject,

@@ -1,5 +1,5 @@
 use super::super::tests::read;
-use super::Condition::{Completed, Healthy, Started};
+use crate::plan::spec::stack::Condition::{Completed, Healthy, Started};
 
 /// A file in which `web`, on line 4, has these dependencies.
 fn with_web(depends_on: &str) -> String {

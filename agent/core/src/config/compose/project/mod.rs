@@ -23,7 +23,8 @@ use super::super::diagnostics::Diagnostics;
 use super::super::error::ConfigErrors;
 use super::super::field::Field;
 use super::super::yaml::Node;
-use super::{KeyPath, paths};
+use super::paths;
+use crate::plan::spec::stack::KeyPath;
 
 /// Reads the file at an absolute path. It returns `None` if the file does not exist, and otherwise fails with the cause.
 pub type ReadFile<'a> = &'a dyn Fn(&str) -> Result<Option<Vec<u8>>, String>;

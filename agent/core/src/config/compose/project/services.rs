@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::super::super::error::ConfigErrors;
 use super::super::super::yaml::{Node, Value};
-use super::super::KeyPath;
 use super::dotenv::{EnvFile, Variables};
 use super::interpolation::Lookup;
 use super::loader::Loader;
 use super::{normalization, tree};
+use crate::plan::spec::stack::KeyPath;
 
 /// Removes the services that have profiles, of which none is active.
 pub(super) fn select(

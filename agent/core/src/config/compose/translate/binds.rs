@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::classify::{self, is_source_code, names_a_file};
 use super::context::Context;
-use super::inputs::{Choices, MountKind};
 use super::mounts::ServiceMount;
 use super::names::below;
 use super::survey::Survey;
+use crate::plan::spec::choices::{Choices, MountKind};
 
 /// A bind mount that may be data or configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]

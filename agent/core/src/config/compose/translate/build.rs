@@ -5,10 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::json;
 
 use super::super::keys::Keys;
-use super::super::{IMAGE_LABEL, Stack};
 use super::context::Context;
 use super::names;
 use crate::config::field::Field;
+use crate::plan::spec::labels::IMAGE_LABEL;
+use crate::plan::spec::stack::Stack;
 
 /// One image to build.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -1,9 +1,9 @@
 //! Recognizes whether a bind mount holds data, configuration or source code. What is not clear is left to the
 //! operator.
 
-use super::inputs::MountKind;
 use super::names::{below, file_name};
 use super::survey::{LocalFile, Survey, is_placeholder};
+use crate::plan::spec::choices::MountKind;
 
 const CONFIG_EXTENSIONS: &str =
     "cfg cnf conf config env hcl ini json properties template toml xml yaml yml";

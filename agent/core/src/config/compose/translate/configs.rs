@@ -2,7 +2,6 @@
 
 use serde_json::{Value, json};
 
-use super::super::{Stack, StackFile};
 use super::classify::is_confidential;
 use super::context::{Context, Service, items, push};
 use super::inputs::{LocalEntry, LocalFiles};
@@ -11,6 +10,7 @@ use super::names::{self, below, join};
 use super::survey::{LocalFile, Survey};
 use crate::config::field::Field;
 use crate::model::size;
+use crate::plan::spec::stack::{Stack, StackFile};
 
 const MAX_CONFIG: u64 = 1_023_999;
 const MAX_SECRET: u64 = 511_999;

@@ -1,8 +1,8 @@
 //! What a translation needs besides the project: local files, the stack's choices, and facts about the cluster.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
+use crate::plan::spec::choices::{Choices, ImageFacts};
 
 pub struct Inputs<'a> {
     pub files: &'a dyn LocalFiles,
@@ -16,14 +16,6 @@ pub struct Inputs<'a> {
     pub reserved_ports: &'a BTreeMap<u16, String>,
     /// The images that are known, by the service's name in Docker.
     pub images: &'a BTreeMap<String, ImageFacts>,
-}
-
-/// An image's `VOLUME` and `EXPOSE` instructions.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ImageFacts {
-    pub volumes: Vec<String>,
-    /// Empty if the ports are unknown.
-    pub exposed_ports: Vec<u16>,
 }
 
 /// The files on the operator's machine. Paths are absolute, and symbolic links are followed.
@@ -49,48 +41,4 @@ pub enum LocalEntry {
     Directory,
     /// A socket, device or pipe.
     Other,
-}
-
-/// The decisions that a stack remembers between deploys. Services have the names that the file gives them.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Choices {
-    /// The names that the proxy routes to each service.
-    pub hosts: BTreeMap<String, Vec<Host>>,
-    /// Whether a port is published, by the key of its question.
-    pub ports: BTreeMap<String, bool>,
-    /// What each bind mount becomes, by the result of `mount_key`.
-    pub mounts: BTreeMap<String, MountKind>,
-    /// The keys of the mounts that were read-only when they became configuration.
-    pub read_only_mounts: BTreeSet<String>,
-    /// The `VOLUME` paths of each service's image. They keep the service's volumes mounted when a later deploy
-    /// cannot inspect the image.
-    pub image_volumes: BTreeMap<String, BTreeSet<String>>,
-}
-
-impl Choices {
-    /// Records the operator's decision about a bind mount.
-    pub fn choose_mount(&mut self, key: &str, kind: MountKind) {
-        self.read_only_mounts.remove(key);
-        self.mounts.insert(key.to_owned(), kind);
-    }
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Host {
-    /// A host name, optionally with a path.
-    pub name: String,
-    /// The container's port. `None`: it is taken from the file or the image.
-    pub port: Option<u16>,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum MountKind {
-    /// The mount becomes a pinned volume.
-    Data,
-    /// The local files are shipped as configs.
-    Config,
-    /// The mount is left out.
-    Omit,
 }

@@ -4,10 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
+use super::super::deploy;
 use super::super::keys::Keys;
-use super::super::{Condition, deploy, job_labels};
 use super::context::{Context, Service, items};
 use crate::config::diagnostics::Diagnostics;
+use crate::plan::spec::job_labels;
+use crate::plan::spec::stack::Condition;
 
 const SECOND: i64 = 1_000_000_000;
 /// Swarm kills an unhealthy task, whereas Compose only marks it. Failed checks do not count during this period,

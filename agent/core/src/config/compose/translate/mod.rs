@@ -34,18 +34,21 @@ use self::volumes::Volumes;
 use super::keys::Keys;
 use super::project::LoadedProject;
 use super::sections::Sections;
-use super::{ComposeFile, Dialect, Stack, depends_on};
+use super::{ComposeFile, Dialect, depends_on};
 use crate::config::diagnostics::Diagnostics;
 use crate::config::error::ConfigErrors;
 use crate::config::field::Field;
+use crate::plan::spec::stack::Stack;
 
 pub use self::binds::MountQuestion;
 pub use self::build::{Build, set_image};
-pub use self::inputs::{Choices, Host, ImageFacts, Inputs, LocalEntry, LocalFiles, MountKind};
+pub use self::inputs::{Inputs, LocalEntry, LocalFiles};
 pub use self::names::mount_key;
 pub use self::notes::Note;
 pub use self::ports::PortQuestion;
+pub use self::ports::withhold_declined_ports;
 pub use self::volumes::{LocalData, PinnedVolume};
+use crate::plan::spec::choices::Choices;
 
 #[derive(Clone, Debug, Default)]
 pub struct Translation {

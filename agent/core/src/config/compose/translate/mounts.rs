@@ -4,13 +4,14 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
+use super::super::Dialect;
 use super::super::keys::Keys;
 use super::super::mounts::{self, Mount};
-use super::super::{CACHE_LABEL, Dialect};
 use super::context::{Context, Service, items, texts_at};
-use super::inputs::Choices;
 use super::names::{self, mount_key, normalized};
 use crate::config::field::Field;
+use crate::plan::spec::choices::Choices;
+use crate::plan::spec::labels::CACHE_LABEL;
 
 /// One mount of one service.
 #[derive(Clone)]

@@ -2,9 +2,9 @@
 
 use serde_json::{Value, json};
 
-use super::super::Stack;
 use super::context::{Context, Service, items, texts_at};
 use super::ports::PortQuestion;
+use crate::plan::spec::stack::Stack;
 
 /// Returns a question for each service that asks for the node's network.
 pub(super) fn translate(context: &Context<'_>, services: &mut [Service<'_>]) -> Vec<PortQuestion> {

@@ -4,12 +4,12 @@ use std::net::IpAddr;
 
 use serde_json::{Value, json};
 
-use super::super::Stack;
 use super::super::keys::Keys;
 use super::super::ports::{PROTOCOLS, bounds};
 use super::context::{Context, Service, push};
-use super::inputs::Choices;
 use crate::config::field::Field;
+use crate::plan::spec::choices::Choices;
+use crate::plan::spec::stack::Stack;
 
 const SYNTAX: &str = "[[ADDRESS:]PUBLISHED:]PORT[/PROTOCOL], where a range of ports needs a published range of the same length";
 const PROXY_PORTS: [u16; 2] = [80, 443];
@@ -107,26 +107,23 @@ impl Port {
     }
 }
 
-impl Choices {
-    /// Removes the ports that the operator has declined from an earlier version of the stack, so that a rollback
-    /// does not publish them again.
-    pub fn withhold_declined_ports(&self, stack: &mut Stack) {
-        let declined = self
-            .ports
-            .iter()
-            .filter(|(_, is_published)| !**is_published);
-        for (service, text) in declined.filter_map(|(key, _)| key.split_once(' ')) {
-            let spec = stack.services.get_mut(&format!("{}_{service}", stack.name));
-            let ports =
-                spec.and_then(|spec| spec.pointer_mut("/EndpointSpec/Ports")?.as_array_mut());
-            let (Some(ports), Some(entry)) = (ports, Port::short(text)) else {
-                continue;
-            };
-            if ports.extract_if(.., |port| entry.produces(port)).count() > 0 {
-                stack.notes.push(format!(
-                    "port {text} of {service} stays unpublished, as you chose: `swarmer up --publish {service}` changes that"
-                ));
-            }
+/// Removes the ports that the operator has declined from an earlier version of the stack, so that a rollback
+/// does not publish them again.
+pub fn withhold_declined_ports(choices: &Choices, stack: &mut Stack) {
+    let declined = choices
+        .ports
+        .iter()
+        .filter(|(_, is_published)| !**is_published);
+    for (service, text) in declined.filter_map(|(key, _)| key.split_once(' ')) {
+        let spec = stack.services.get_mut(&format!("{}_{service}", stack.name));
+        let ports = spec.and_then(|spec| spec.pointer_mut("/EndpointSpec/Ports")?.as_array_mut());
+        let (Some(ports), Some(entry)) = (ports, Port::short(text)) else {
+            continue;
+        };
+        if ports.extract_if(.., |port| entry.produces(port)).count() > 0 {
+            stack.notes.push(format!(
+                "port {text} of {service} stays unpublished, as you chose: `swarmer up --publish {service}` changes that"
+            ));
         }
     }
 }

@@ -5,14 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 
 use super::super::keys::Keys;
-use super::super::{CACHE_LABEL, SHARED_LABEL, Stack, mounts};
+use super::super::mounts;
 use super::binds::{Bind, Binds};
 use super::classify::{holds_data, may_be_database};
-use super::configs;
 use super::context::{Context, Service, items, push};
-use super::inputs::MountKind;
 use super::mounts::ServiceMount;
-use super::names;
+use super::{configs, names};
+use crate::plan::spec::choices::MountKind;
+use crate::plan::spec::labels::{CACHE_LABEL, SHARED_LABEL};
+use crate::plan::spec::stack::Stack;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PinnedVolume {

@@ -3,8 +3,8 @@ use std::collections::BTreeMap;
 use serde_json::json;
 
 use super::*;
+use crate::config::compose::export::compose_file;
 use crate::model::{FailingService, Finding, MemberSummary};
-use crate::plan::docker::stack_changes::compose_file;
 
 fn spec(stack: &str, name: &str, variables: &[&str]) -> Value {
     json!({

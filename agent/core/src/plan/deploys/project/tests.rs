@@ -1,8 +1,8 @@
 use serde_json::json;
 
 use super::*;
-use crate::config::{Condition, StackFile};
-use crate::plan::docker::stack_changes::{ServiceChanges, service_changes};
+use crate::plan::spec::stack::{Condition, StackFile};
+use crate::plan::stacks::stack_changes::{ServiceChanges, service_changes};
 
 fn volume(name: &str, is_own: bool) -> Value {
     let labels = is_own.then(|| json!({ STACK_LABEL: "shop" }));

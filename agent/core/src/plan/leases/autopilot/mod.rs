@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use crate::model::{ClusterTime, Member, MemberStatus, NodeId, Role};
-use crate::plan::swarm::EngineRole;
+use crate::plan::spec::swarm::EngineRole;
 
 /// A learner whose log is at most this many entries behind has caught up.
 pub const CAUGHT_UP: u64 = 100;

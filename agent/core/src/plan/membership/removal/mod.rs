@@ -1,10 +1,10 @@
 //! What it costs the others when a node leaves the cluster or is removed from it.
 
+use crate::model::is_alive;
+use crate::model::list;
 use crate::model::{ClusterStatus, MemberSummary, Price, facts};
-use crate::plan::health::{is_alive, list};
-use crate::plan::services::volumes;
-use crate::plan::swarm::EngineRole;
-use crate::plan::volumes::pinned;
+use crate::plan::spec::swarm::EngineRole;
+use crate::plan::volumes::{local, pinned};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Removal {
@@ -40,7 +40,7 @@ pub fn price(status: &ClusterStatus, node: &str, only_there: &[&str], how: Remov
             let services = list(only_there);
             costs.push(Cost::small(format!("No other node runs {services}.")));
         }
-        let volumes = volumes::only_on(status, node);
+        let volumes = local::only_on(status, node);
         if !volumes.is_empty() {
             let volumes: Vec<&str> = volumes.iter().map(String::as_str).collect();
             let volumes = list(&volumes);

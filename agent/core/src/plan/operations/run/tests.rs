@@ -1,5 +1,5 @@
 use super::*;
-use crate::config::STACK_LABEL;
+use crate::plan::spec::labels::STACK_LABEL;
 use crate::plan::volumes::Kind;
 
 const NAME: &str = "shop_web-run-0123456789ab";

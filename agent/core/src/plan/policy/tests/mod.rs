@@ -5,7 +5,7 @@ use serde_json::json;
 
 use super::*;
 use crate::config::ComposeFile;
-use crate::plan::docker::stack_changes::service_changes;
+use crate::plan::stacks::stack_changes::service_changes;
 
 const BANK: &str = "
 services:

@@ -1,7 +1,7 @@
 //! Sequences of deploys by operators and deployers.
 
 use super::*;
-use crate::plan::services::registrator::ALLOWED_NAMES;
+use crate::plan::spec::labels::ALLOWED_NAMES;
 
 #[test]
 fn t13_a_prefix_does_not_prove_ownership() {

@@ -5,12 +5,10 @@ use std::time::Duration;
 
 use super::Warnings;
 use super::metadata::Metadata;
-use super::types::Container;
-use super::types::{Health, HealthStatus};
-use crate::model::duration;
-use crate::model::{CheckDefinition, CheckRow, CheckStatus, ServiceRow};
+use crate::model::{CheckDefinition, CheckRow, CheckStatus, ServiceRow, duration};
 use crate::plan::services::checks::{CheckSpec, HttpProbe, Probe, Reach};
 use crate::plan::services::sync::LocalCheck;
+use crate::plan::spec::container::{Container, Health, HealthStatus};
 
 const INTERVAL: Duration = Duration::from_secs(10);
 const INTERVAL_MIN: Duration = Duration::from_secs(1);

@@ -10,9 +10,6 @@ const PREFIX: &str = "SERVICE_";
 const CONSUMED: [&str; 3] = ["name", "id", "tags"];
 /// Longer keys and values are left out: all services of a node must fit into one message.
 const LONGEST: usize = 8192;
-/// The label of a container that a deployer has started. It lists the names and IDs that its specification gives
-/// it, separated by commas. Any others come from the image, and are ignored.
-pub const ALLOWED_NAMES: &str = "swarmer:service-names";
 
 /// Keys are in lower case and without prefixes.
 #[derive(Clone, Debug, Default)]

@@ -14,16 +14,9 @@ mod naming;
 mod plan;
 mod ports;
 mod stopping;
-mod types;
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
-
-pub use checks::engine_check_id;
-pub use metadata::{ALLOWED_NAMES, given_names, is_ours};
-pub use plan::{Step, plan, suspend};
-pub use stopping::{Stopping, signal_number};
-pub use types::{Binding, Container, Health, HealthStatus, Port, Protocol};
 
 use self::checks::Subject;
 use self::metadata::Metadata;
@@ -31,7 +24,13 @@ use self::ports::ReachablePort;
 use super::sync::{LocalCheck, Managed};
 use crate::config::Registrator;
 use crate::model::{ServiceAddress, ServiceRow, Weights, is_reserved};
-use crate::plan::swarm::SwarmService;
+use crate::plan::spec::container::{Container, Health, Port};
+use crate::plan::spec::labels::ALLOWED_NAMES;
+use crate::plan::spec::swarm::SwarmService;
+pub use checks::engine_check_id;
+pub use metadata::{given_names, is_ours};
+pub use plan::{Step, plan, suspend};
+pub use stopping::{Stopping, signal_number};
 
 #[derive(Clone, Copy, Debug)]
 pub struct RegistratorInput<'a> {

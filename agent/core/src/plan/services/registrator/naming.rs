@@ -3,10 +3,9 @@
 use serde_json::Value;
 
 use super::Warnings;
-use super::types::Container;
-use super::types::Port;
 use crate::config::{Part, Template};
 use crate::model::is_reserved;
+use crate::plan::spec::container::{Container, Port};
 
 /// The default name of a service: the last part of the image's name, without tag and digest.
 pub(super) fn name_of_image(image: &str) -> &str {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use super::types::{Binding, Container, Port};
+use crate::plan::spec::container::{Binding, Container, Port};
 
 /// The network through which Swarm routes published ports. Tasks are not reached there directly.
 const INGRESS: &str = "ingress";

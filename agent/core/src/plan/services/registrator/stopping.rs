@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::types::Container;
-use crate::plan::swarm::SwarmService;
+use crate::plan::spec::container::Container;
+use crate::plan::spec::swarm::SwarmService;
 
 /// As in Docker.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);

@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 
 use super::service::ReplicatedService;
-use crate::plan::docker::json::{items, string};
-use crate::plan::docker::placement::{has_platform, meets};
+use crate::plan::spec::json::{items, string};
+use crate::plan::spec::placement::{has_platform, meets};
 use crate::plan::swarm::SwarmNode;
 
 /// What one task takes from its node.

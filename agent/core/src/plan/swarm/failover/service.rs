@@ -5,8 +5,10 @@ use serde_json::Value;
 use super::NoFailover;
 use super::capacity::Demand;
 use super::image_volumes::image_key;
-use super::replicas::{FAILOVER_LABEL, PASSING, Replicas, TEMPORARY_REPLICAS, is_half_way};
-use crate::plan::docker::json::{container_spec, items, string};
+use crate::plan::spec::json::{container_spec, items, string};
+use crate::plan::spec::replicas::{
+    FAILOVER_LABEL, PASSING, Replicas, TEMPORARY_REPLICAS, is_half_way,
+};
 
 /// The state of a service's rolling update or rollback.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,7 +1,8 @@
+use FailoverReason::{ForgottenTask, HalfWay, NoLongerNeeded, NodeUnreachable, Scaled, Surplus};
 use serde_json::{Value, json};
 
 use super::*;
-use FailoverReason::{ForgottenTask, HalfWay, NoLongerNeeded, NodeUnreachable, Scaled, Surplus};
+use crate::plan::spec::replicas::{FAILOVER_LABEL, PASSING, Replicas, TEMPORARY_REPLICAS};
 
 /// Services that get no temporary replicas, or fewer.
 mod obstacles;

@@ -1,4 +1,5 @@
 use super::*;
+use crate::plan::spec::swarm::SwarmService;
 
 pub(super) fn worker(id: &str, last: u8) -> SwarmNode {
     SwarmNode {

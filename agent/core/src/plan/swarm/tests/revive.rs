@@ -1,5 +1,6 @@
 use super::*;
 use crate::model::ClusterTime;
+use crate::plan::spec::swarm::EngineRole;
 
 /// The servers a, b and c managed the Swarm; a's engine has lost its quorum, and nobody else answers.
 pub(super) fn lost() -> Scenario {

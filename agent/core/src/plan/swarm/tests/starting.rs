@@ -1,5 +1,6 @@
 use super::revive::lost;
 use super::*;
+use crate::plan::spec::swarm::EngineRole;
 
 #[test]
 fn s4_an_engine_of_an_older_generation_starts_without_its_state() {

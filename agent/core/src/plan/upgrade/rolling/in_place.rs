@@ -11,10 +11,9 @@ use semver::Version;
 use serde::{Deserialize, Serialize};
 
 use super::{RollingUpgrade, Step, UpgradeState};
-use crate::model::{ClusterStatus, MemberSummary, NodeId, facts};
-use crate::plan::health;
-use crate::plan::services::volumes;
-use crate::plan::swarm::EngineRole;
+use crate::model::{ClusterStatus, MemberSummary, NodeId, cluster_status, facts};
+use crate::plan::spec::swarm::EngineRole;
+use crate::plan::volumes::local;
 use crate::state::Record;
 
 /// The state has a key of its own, because version 0.2.0 would take it for an upgrade that replaces machines.
@@ -202,7 +201,7 @@ pub(super) fn reason_to_skip(
             member.version
         ));
     }
-    let at_risk = volumes::left_behind_by_drain(status, member.id);
+    let at_risk = local::left_behind_by_drain(status, member.id);
     let volume = at_risk.first().filter(|_| !accepted)?;
     Some(format!(
         "a service would start on another node without its volume {volume}. Run `swarmer volume pin {volume}`, or add --accept-loss {name}"
@@ -219,7 +218,7 @@ pub fn can_drain(status: &ClusterStatus, node: NodeId) -> bool {
     };
     let members = || status.members.iter().filter(|one| may_be_in_swarm(one));
     members().any(|one| one.id == node)
-        && members().any(|one| one.id != node && health::is_alive(one))
+        && members().any(|one| one.id != node && cluster_status::is_alive(one))
 }
 
 /// The availability that a node gets back after the upgrade. It is `current`, unless the agents paused the node.

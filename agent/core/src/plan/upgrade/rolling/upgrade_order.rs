@@ -7,10 +7,9 @@ use std::time::Duration;
 
 use super::in_place::{self, HostUpdate};
 use super::{Driver, Machine, RollingUpgrade, Step, UpgradeState, in_the_way};
-use crate::model::{ClusterStatus, MemberSummary, NodeId};
-use crate::plan::health;
+use crate::model::{ClusterStatus, MemberSummary, NodeId, text};
 use crate::plan::registry::Digest;
-use crate::plan::services::volumes;
+use crate::plan::volumes::local;
 
 /// The options of a new upgrade.
 #[derive(Clone, Debug, Default)]
@@ -119,7 +118,7 @@ impl RollingUpgrade {
             let mut machines = self.machines.iter();
             machines.any(|one| one.id == node.id && one.step == Step::Waits)
         };
-        let places = volumes::places(status);
+        let places = local::places(status);
         let pinned = crate::plan::volumes::pinned(status);
         let stays = |name: &str| pinned.iter().all(|volume| volume.name != name);
         let data = places
@@ -144,13 +143,13 @@ fn left_out(status: &ClusterStatus, member: &MemberSummary, accepted: bool) -> O
             "it is the only server: keys, tokens and the CA would be lost with it".to_owned(),
         );
     }
-    let volumes = volumes::only_on(status, &member.name);
+    let volumes = local::only_on(status, &member.name);
     if volumes.is_empty() {
         return None;
     }
     let volumes: Vec<&str> = volumes.iter().map(String::as_str).collect();
     Some(format!(
         "no other node has the data in its Docker volumes: {}",
-        health::list(&volumes)
+        text::list(&volumes)
     ))
 }

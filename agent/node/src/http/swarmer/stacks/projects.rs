@@ -6,30 +6,33 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use serde_json::json;
-
-use super::super::swarm_services::tell;
-use super::{Source, carry_out, name, parsed};
-use crate::deploys::Content;
-use crate::docker::StackOptions;
-use crate::docker::stack_images::facts;
-use crate::http::base::{Api, Outcome, Problem, Reply, Request, parse_uint};
-use crate::peers::inventory;
-use crate::proxy::{self, ProxyCommands};
-use crate::volumes::discard;
-use crate::volumes::import::Import;
-use swarmer_core::config::{Choices, IMAGE_LABEL, ImageFacts, Stack};
 use swarmer_core::model::{Requester, Subject};
 use swarmer_core::plan::deploys::executors::old_servers;
 use swarmer_core::plan::deploys::project::{
     Command, DiscardedVolume, ImageAnswer, ImageRequest, PROJECTS, ProjectState, Settings,
     UpRequest, own_volumes, validate,
 };
-use swarmer_core::plan::docker::json::string;
-use swarmer_core::plan::docker::rollback::volumes;
 use swarmer_core::plan::proxy::{CaOptionsChange, Setting};
-use swarmer_core::plan::volumes::{ImportPosition, Service, VOLUMES, is_name};
+use swarmer_core::plan::spec::choices::{Choices, ImageFacts};
+use swarmer_core::plan::spec::json::string;
+use swarmer_core::plan::spec::labels::IMAGE_LABEL;
+use swarmer_core::plan::spec::pins::{Service, is_name};
+use swarmer_core::plan::spec::stack::Stack;
+use swarmer_core::plan::stacks::rollback::volumes;
+use swarmer_core::plan::volumes::{ImportPosition, VOLUMES};
 use swarmer_core::state::State;
 use swarmer_runtime::task::Chain;
+
+use super::super::swarm_services::tell;
+use super::{Source, carry_out, name, parsed};
+use crate::deploys::Content;
+use crate::docker::StackOptions;
+use crate::docker::stacks::images::facts;
+use crate::http::base::{Api, Outcome, Problem, Reply, Request, parse_uint};
+use crate::peers::inventory;
+use crate::proxy::{self, ProxyCommands};
+use crate::volumes::discard;
+use crate::volumes::import::Import;
 
 /// How long the nodes have to say whether they have an image.
 const INVENTORY_TIMEOUT: Duration = Duration::from_secs(2);

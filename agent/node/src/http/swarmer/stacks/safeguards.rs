@@ -4,21 +4,21 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde_json::Value;
-
-use crate::deploys::Content;
-use crate::docker::stack_images::missing;
-use crate::http::base::{Api, Problem};
-use crate::peers::inventory::{self, Inventory};
-use crate::proxy;
-use swarmer_core::config::Stack;
 use swarmer_core::model::{NodeId, Ports};
-use swarmer_core::plan::docker::agent_ports::UsedPorts;
-use swarmer_core::plan::docker::masking;
-use swarmer_core::plan::docker::stack_changes::{Act, StackPlan, StackProblem};
 use swarmer_core::plan::proxy::Setting;
+use swarmer_core::plan::spec::stack::Stack;
+use swarmer_core::plan::stacks::agent_ports::UsedPorts;
+use swarmer_core::plan::stacks::masking;
+use swarmer_core::plan::stacks::stack_changes::{Act, StackPlan, StackProblem};
 use swarmer_core::plan::volumes::{
     ImageVolumes, anonymous_volume_warnings, declared_volumes, images_to_inspect,
 };
+
+use crate::deploys::Content;
+use crate::docker::stacks::images::missing;
+use crate::http::base::{Api, Problem};
+use crate::peers::inventory::{self, Inventory};
+use crate::proxy;
 
 /// An image's `VOLUME` only leads to a warning, so a deploy waits no longer than this for each lookup.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);

@@ -6,19 +6,19 @@ use std::io;
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use swarmer_core::plan::operations::logs::{Line, keep_tails, parse_time};
+use swarmer_core::plan::operations::selection::{self, display_name, name};
+use swarmer_core::plan::operations::stream::Channel;
+use swarmer_core::plan::operations::task::Task;
+use swarmer_core::plan::spec::job_labels::{CRON_LABEL, is_template};
+use swarmer_core::plan::spec::labels::STACK_LABEL;
+use swarmer_node::http::responses::{LogLine, MAX_LOG_LINES, ServiceLog, ServiceOverview};
+use swarmer_runtime::http_client::{AgentClient, escape_path};
 
 use super::printer::{Printer, Source};
 use super::{Arguments, Cursors, Tail};
 use crate::client::connect::{self, Connect};
 use crate::failure::Failure;
-use swarmer_core::config::STACK_LABEL;
-use swarmer_core::plan::jobs::{CRON_LABEL, is_template};
-use swarmer_core::plan::operations::logs::{Line, keep_tails, parse_time};
-use swarmer_core::plan::operations::selection::{self, display_name, name};
-use swarmer_core::plan::operations::stream::Channel;
-use swarmer_core::plan::operations::task::Task;
-use swarmer_node::http::responses::{LogLine, MAX_LOG_LINES, ServiceLog, ServiceOverview};
-use swarmer_runtime::http_client::{AgentClient, escape_path};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 const SECOND: i128 = 1_000_000_000;

@@ -5,16 +5,16 @@ use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
 use serde_json::json;
+use swarmer_core::config::Build;
+use swarmer_core::plan::deploys::project::is_in_cluster_registry;
+use swarmer_core::plan::spec::json::{items, string};
+use swarmer_runtime::http_client::{Request, escape, escape_path};
 
 use super::context::Context;
 use super::docker_cli::{DockerCli, succeeds};
 use crate::client::engines::Engine;
 use crate::failure::Failure;
 use crate::terminal::{output, progress};
-use swarmer_core::config::Build;
-use swarmer_core::plan::deploys::project::is_in_cluster_registry;
-use swarmer_core::plan::docker::json::{items, string};
-use swarmer_runtime::http_client::{Request, escape, escape_path};
 
 pub(super) struct Builder<'b> {
     pub(super) docker: DockerCli,

@@ -9,14 +9,14 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use ring::digest::{self, SHA256};
+use swarmer_core::config::Build;
+use swarmer_core::config::compose::builds::dockerfile::Dockerfile;
+use swarmer_core::config::compose::builds::dockerignore::{self, Dockerignore};
+use swarmer_core::config::compose::builds::identity::{is_remote, settings};
+use swarmer_core::model::size;
+use swarmer_core::plan::registry::{Algorithm, Digest};
 
 use crate::failure::Failure;
-use swarmer_core::config::Build;
-use swarmer_core::model::size;
-use swarmer_core::plan::builds::dockerfile::Dockerfile;
-use swarmer_core::plan::builds::dockerignore::{self, Dockerignore};
-use swarmer_core::plan::builds::identity::{is_remote, settings};
-use swarmer_core::plan::registry::{Algorithm, Digest};
 
 /// Every `swarmer up` reads the whole context, so a larger one is refused before any file is opened.
 const MAX_FILES: usize = 200_000;

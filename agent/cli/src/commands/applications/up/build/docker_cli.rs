@@ -12,6 +12,9 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
+use swarmer_core::config::Build;
+use swarmer_core::config::compose::builds::identity::is_remote;
+use swarmer_runtime::http_client::Request;
 use tempfile::TempDir;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::net::{UnixListener, UnixStream};
@@ -22,9 +25,6 @@ use super::context::Context;
 use crate::client::engines::Engine;
 use crate::failure::Failure;
 use crate::terminal::output;
-use swarmer_core::config::Build;
-use swarmer_core::plan::builds::identity::is_remote;
-use swarmer_runtime::http_client::Request;
 
 const INSTALL: &str = "Install the Docker CLI and buildx: `apt install docker-cli docker-buildx` on Debian 13, `docker.io` on Debian 12, `docker.io docker-buildx` on Ubuntu, or `docker-ce-cli docker-buildx-plugin` from Docker's repository.";
 /// From this version on, the Docker CLI needs the buildx plugin to use BuildKit.

@@ -6,18 +6,18 @@ use std::time::Duration;
 use bytes::Bytes;
 use hyper::header::LOCATION;
 use serde_json::{Value, json};
+use swarmer_core::config::compose::builds::identity;
+use swarmer_core::model::REGISTRY_SERVICE;
+use swarmer_core::plan::deploys::project::ImageAnswer;
+use swarmer_core::plan::registry::ImageSummary;
+use swarmer_core::plan::spec::choices::ImageFacts;
+use swarmer_runtime::http_client::{AgentClient, Request, Target};
 
 use super::archive::Blob;
 use crate::client::cluster_status;
 use crate::client::connect::{self, Connect};
 use crate::failure::Failure;
 use crate::terminal::progress;
-use swarmer_core::config::ImageFacts;
-use swarmer_core::model::REGISTRY_SERVICE;
-use swarmer_core::plan::builds::identity;
-use swarmer_core::plan::deploys::project::ImageAnswer;
-use swarmer_core::plan::registry::ImageSummary;
-use swarmer_runtime::http_client::{AgentClient, Request, Target};
 
 const IMAGES: &str = "/v1/swarmer/images";
 const FACTS: &str = "/v1/swarmer/projects-image";

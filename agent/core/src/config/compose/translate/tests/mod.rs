@@ -9,6 +9,7 @@ use serde_json::Value;
 
 use super::*;
 use crate::config::Project;
+use crate::plan::spec::choices::ImageFacts;
 
 const HOME: &str = "/home/ann";
 

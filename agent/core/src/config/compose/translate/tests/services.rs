@@ -3,8 +3,9 @@
 use serde_json::json;
 
 use super::*;
-use crate::config::Condition;
-use crate::plan::docker::stack_changes::{Act, service_changes};
+use crate::plan::spec::choices::Host;
+use crate::plan::spec::stack::Condition;
+use crate::plan::stacks::stack_changes::{Act, service_changes};
 
 /// The keys of `web`, a place in its specification, and the value there as JSON.
 #[rustfmt::skip]
@@ -358,7 +359,7 @@ fn a_rollback_does_not_publish_a_port_that_was_declined_since() {
     case.choices
         .ports
         .insert("web 8080-8081:80-81/tcp".into(), false);
-    case.choices.withhold_declined_ports(&mut earlier.stack);
+    withhold_declined_ports(&case.choices, &mut earlier.stack);
     let ports = earlier.at("web", "/EndpointSpec/Ports");
     let ports = ports.as_array().unwrap().iter();
     let ports = ports.map(|port| format!("{} {}", port["PublishedPort"], port["Protocol"]));

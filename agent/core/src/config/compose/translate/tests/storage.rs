@@ -3,7 +3,9 @@
 use serde_json::json;
 
 use super::*;
-use crate::plan::volumes::{Service, constraint, warnings};
+use crate::plan::spec::choices::{ImageFacts, MountKind};
+use crate::plan::spec::pins::{Service, constraint};
+use crate::plan::volumes::warnings;
 
 fn volume_names(done: &Translation) -> Vec<&str> {
     done.volumes.iter().map(|one| one.name.as_str()).collect()

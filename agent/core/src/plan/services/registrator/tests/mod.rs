@@ -8,6 +8,7 @@ use crate::config::Template;
 use crate::model::CheckStatus;
 use crate::plan::services::checks::{CheckSpec, Probe};
 use crate::plan::services::sync::LocalRows;
+use crate::plan::spec::container::{Binding, HealthStatus};
 
 pub(super) const NODE: &str = "n1";
 

@@ -4,6 +4,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::plan::services::sync::Managed;
+use crate::plan::spec::container::HealthStatus;
 
 /// Carries out the steps, as `LocalServices` does.
 fn act(rows: &mut LocalRows, steps: Vec<Step>) {

@@ -1,7 +1,8 @@
 //! Swarm's tasks.
 
 use super::*;
-use crate::plan::swarm::SwarmPort;
+use crate::plan::spec::container::HealthStatus;
+use crate::plan::spec::swarm::SwarmPort;
 
 /// A task of the service `web`.
 fn task(slot: u32, ports: &[&str]) -> Container {

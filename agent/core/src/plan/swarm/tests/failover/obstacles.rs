@@ -1,4 +1,5 @@
 use super::*;
+use crate::plan::spec::replicas::FAILOVER_LABEL;
 
 /// Each change leaves `api` with a temporary replica (`None`), or with one event that says why it has none.
 fn check(cases: &[(Option<NoFailover>, Change)]) {

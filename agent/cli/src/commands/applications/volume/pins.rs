@@ -1,0 +1,109 @@
+//! `swarmer volume pin` and `unpin`.
+
+use std::time::Duration;
+
+use serde_json::Value;
+
+use crate::client::connect;
+use crate::client::poll::{self, Poll};
+use crate::client::volumes::path;
+use crate::failure::Failure;
+use crate::terminal::{consent, output};
+use swarmer_core::plan::volumes::{NOT_PINNABLE, PinProgress, Summary};
+use swarmer_runtime::http_client::{AgentClient, Request};
+
+const TIMEOUT: Duration = Duration::from_mins(5);
+const OLD_SERVERS: &str = "This command needs a version later than 0.2.0 on all servers.";
+
+pub(super) async fn pin(client: &AgentClient, volume: &str, json: bool) -> Result<(), Failure> {
+    let asked = connect::ask(client, Request::put(&path("-pin", volume), String::new())).await;
+    if let Err(Failure::Refused { status: 404, .. }) = asked {
+        return Err(Failure::not(
+            format!("{volume} was not pinned"),
+            OLD_SERVERS,
+        ));
+    }
+    asked?;
+    match pinned(client, volume).await? {
+        PinProgress::Pinned { node } if !json => {
+            output::line(&format!("{volume} is pinned to {node}"))
+        }
+        done @ PinProgress::Pinned { .. } => output::json(&done),
+        _ => Err(Failure::not(
+            format!("{volume} was not pinned"),
+            OLD_SERVERS,
+        )),
+    }
+}
+
+/// Pins those of these volumes that tasks use, before a deploy adds their constraints. The node then has its
+/// label first, so the tasks keep running. Version 0.2.0 cannot do that, and restarts them.
+pub(crate) async fn pin_in_use(client: &AgentClient, volumes: &[String]) -> Result<(), Failure> {
+    for volume in volumes {
+        let path = format!("{}?if_in_use", path("-pin", volume));
+        let answer = match connect::ask(client, Request::put(&path, String::new())).await {
+            Err(Failure::Refused { status: 404, .. }) => return Ok(()),
+            answer => answer?,
+        };
+        if connect::parse::<Value>(&answer)?["new"] == true {
+            pinned(client, volume).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Waits for the pin. A leader of version 0.2.0 drops the request, which leaves the volume unpinned.
+async fn pinned(client: &AgentClient, volume: &str) -> Result<PinProgress, Failure> {
+    match settled(client, volume).await? {
+        PinProgress::Blocked { reason } => {
+            if reason.contains(NOT_PINNABLE) {
+                connect::ask(client, Request::delete(&path("-pin", volume))).await?;
+                settled(client, volume).await?;
+            }
+            let next = "Run `swarmer volume ls` to see the state of the pinned volumes.";
+            Err(Failure::not(format!("cannot pin {volume}: {reason}"), next))
+        }
+        done => Ok(done),
+    }
+}
+
+pub(super) async fn unpin(
+    client: &AgentClient,
+    volume: &str,
+    yes: bool,
+    json: bool,
+) -> Result<(), Failure> {
+    let found: Summary = connect::read(client, &path("", volume)).await?;
+    let mut costs = vec![format!(
+        "{volume} is no longer moved or backed up. Its data, its backups and their password are kept."
+    )];
+    costs.extend(found.services.iter().map(|service| {
+        format!("{service} loses the volume's constraint, so its next task may start on another node with an empty volume.")
+    }));
+    consent::confirm(&format!("Unpin {volume}"), &costs, yes, json)?;
+    connect::ask(client, Request::delete(&path("-pin", volume))).await?;
+    let done = settled(client, volume).await?;
+    match json {
+        true => output::json(&done),
+        false => output::line(&format!(
+            "{volume} is no longer pinned. Deploying a file that has its constraint pins it again."
+        )),
+    }
+}
+
+async fn settled(client: &AgentClient, volume: &str) -> Result<PinProgress, Failure> {
+    let poll = async || {
+        let progress: PinProgress = connect::read(client, &path("-pin", volume)).await?;
+        Ok(match progress {
+            PinProgress::Pinning => Poll::Waiting(format!("{volume} is being pinned")),
+            PinProgress::Unpinning => Poll::Waiting(format!("{volume} is being unpinned")),
+            done => Poll::Done(done),
+        })
+    };
+    let timed_out = |missing| {
+        let next =
+            format!("The cluster continues in the background; see `swarmer status`. {OLD_SERVERS}");
+        Failure::not(format!("timed out: {missing}"), next)
+    };
+    poll::until(Some(TIMEOUT), poll, timed_out).await
+}

@@ -1,0 +1,270 @@
+//! `swarmer volume restore`: in place, into a separate volume, and the undo.
+
+use std::collections::BTreeSet;
+
+use clap::Args;
+use serde_json::json;
+use swarmer_core::model::duration;
+use swarmer_core::plan::volumes::{
+    Kind, RestoreProgress, SeparateRestore, Summary, UndoPoint, UndoState,
+};
+use swarmer_node::http::responses::VolumeDetails;
+use swarmer_runtime::http_client::{AgentClient, Request, escape};
+use swarmer_runtime::task::clock;
+
+use super::backups;
+use super::backups::{companions, names};
+use crate::client::connect;
+use crate::client::poll::{self, Poll};
+use crate::client::volumes::{path, wait_for_job};
+use crate::failure::Failure;
+use crate::terminal::{consent, output};
+
+const OLD_SERVERS: &str = "This option needs a version later than 0.2.0 on all servers.";
+/// How a leader of version 0.2.0 refuses an undo.
+const OLD_LEADER: &str = "that copy is gone";
+
+#[derive(Args)]
+pub(crate) struct RestoreArguments {
+    /// The name of the volume
+    volume: String,
+    /// The node to restore to. Default: the volume's current node, or any node if that one is lost
+    node: Option<String>,
+    /// Restore this backup instead of the newest complete one. `swarmer volume ls VOLUME` lists the IDs
+    #[arg(long, alias = "copy", value_name = "ID")]
+    backup: Option<String>,
+    /// Restore into a new Docker volume with this name. The pinned volume and its services are not touched
+    #[arg(long = "as", value_name = "NEW")]
+    new_name: Option<String>,
+    /// Bring back the data from just before the latest restore. The current data is set aside
+    #[arg(long, conflicts_with_all = ["node", "backup", "new_name"])]
+    undo: bool,
+    /// Do not ask for confirmation. Required when there is no terminal
+    #[arg(long)]
+    yes: bool,
+}
+
+pub(super) async fn run(
+    client: &AgentClient,
+    arguments: &RestoreArguments,
+    json: bool,
+) -> Result<(), Failure> {
+    let RestoreArguments { volume, yes, .. } = arguments;
+    let details: VolumeDetails = connect::read(client, &path("", volume)).await?;
+    if arguments.undo {
+        return undo(client, &details.summary, *yes, json).await;
+    }
+    let time = backup_time(&details, arguments.backup.as_deref())?;
+    let node = escape(arguments.node.as_deref().unwrap_or_default());
+    let query = format!("?to={node}&time={time}");
+    if let Some(new) = &arguments.new_name {
+        let route = format!("{}{query}&as={}", path("-restore-as", volume), escape(new));
+        return separate(client, &route, volume, new, json).await;
+    }
+    let mut costs = vec![format!("The backup was made at {}.", when(time))];
+    costs.extend(backups::restore_effects(client, volume, time).await?);
+    consent::confirm(&format!("Restore {volume}"), &costs, *yes, json)?;
+    let earlier = undo_state(client, volume).await.unwrap_or_default().next;
+    connect::ask(
+        client,
+        Request::put(&(path("-restore", volume) + &query), String::new()),
+    )
+    .await?;
+    let done = wait_for_job(client, volume, Kind::Restore).await?;
+    if json {
+        return output::json(&done);
+    }
+    print_nodes(client, &done).await?;
+    match undo_state(client, volume).await.unwrap_or_default().next {
+        Some(point) if Some(point.time) != earlier.map(|earlier| earlier.time) => {
+            output::line(&format!(
+                "To bring back the data from before this restore, run `swarmer volume restore {volume} --undo`."
+            ))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn when(time: u64) -> String {
+    let ago = duration::ago(clock::unix_millis().saturating_sub(time));
+    format!("{} UTC, {ago}", clock::utc(time))
+}
+
+/// The time of the backup with this ID, or of the newest complete one.
+fn backup_time(details: &VolumeDetails, id: Option<&str>) -> Result<u64, Failure> {
+    let (volume, mut backups) = (&details.summary.name, details.backups.iter());
+    let found = match id {
+        None => details.default_backup(),
+        Some(id) => backups
+            .rfind(|backup| backup.snapshot.starts_with(id))
+            .ok_or_else(|| format!("{volume} has no backup {id}")),
+    };
+    let next = format!("Run `swarmer volume ls {volume}` to list its backups.");
+    found
+        .map(|backup| backup.time)
+        .map_err(|why| Failure::not(why, next))
+}
+
+async fn print_nodes(client: &AgentClient, done: &Summary) -> Result<(), Failure> {
+    // The operation has succeeded, even if the list cannot be read now.
+    let others = companions(client, &done.name).await.unwrap_or_default();
+    let mut all = [done].into_iter().chain(&others);
+    all.try_for_each(|one| output::line(&format!("{} is on {}", one.name, one.home)))
+}
+
+/// Explains the answer of a server that does not have the route. Other answers with 404 are about a node or a volume.
+fn explain_old_server(failure: Failure) -> Failure {
+    match &failure {
+        Failure::Refused {
+            status: 404, text, ..
+        } if !text.contains('"') && !text.contains('`') => Failure::not(
+            "nothing was changed: the server does not know this request",
+            OLD_SERVERS,
+        ),
+        _ => failure,
+    }
+}
+
+async fn separate(
+    client: &AgentClient,
+    route: &str,
+    volume: &str,
+    new: &str,
+    json: bool,
+) -> Result<(), Failure> {
+    let asked = connect::ask(client, Request::put(route, String::new())).await;
+    asked.map_err(explain_old_server)?;
+    let poll = async || {
+        let found: SeparateRestore = connect::read(client, route).await?;
+        match found.progress {
+            RestoreProgress::Done { node, path } => Ok(Poll::Done((found.backup, node, path))),
+            RestoreProgress::Failed { reason } => Err(Failure::not(
+                format!("{volume} was not restored as {new}: {reason}"),
+                format!("{volume} and its services are unchanged."),
+            )),
+            _ => Ok(Poll::Waiting(format!(
+                "{volume} is being restored as {new}"
+            ))),
+        }
+    };
+    let lost = |why| {
+        let next = "The cluster continues the restore in the background. Repeat the command to wait for it.";
+        Failure::not(format!("lost contact with the cluster: {why}"), next)
+    };
+    let (backup, node, path) = poll::until(None, poll, lost).await?;
+    if json {
+        return output::json(
+            &json!({ "name": new, "node": node, "path": path, "volume": volume, "backup": backup }),
+        );
+    }
+    output::line(&format!(
+        "{new} is on {node}, and contains the backup of {volume} from {}.\n\
+         It is not pinned or backed up. On {node}:\n  \
+         look at it:  sudo ls -l {path}\n  \
+         mount it:    docker run --rm -it -v {new}:/data IMAGE sh\n  \
+         remove it:   docker volume rm {new}",
+        when(backup)
+    ))
+}
+
+async fn undo_state(client: &AgentClient, volume: &str) -> Result<UndoState, Failure> {
+    let state = connect::read(client, &path("-undo", volume)).await;
+    state.map_err(explain_old_server)
+}
+
+/// Describes what the undo does to each volume of the group.
+fn undo_effects(point: &UndoPoint, group: &[Summary]) -> Vec<String> {
+    let (affected, others): (Vec<_>, Vec<_>) = group
+        .iter()
+        .partition(|one| point.previous.contains_key(&one.name));
+    let mut lines = vec![
+        format!("The restore was made at {}.", when(point.time)),
+        format!(
+            "The data from just before it returns to: {}.",
+            names(affected.iter().map(|one| &one.name))
+        ),
+        "Everything written since then is set aside, and is no longer in these volumes.".to_owned(),
+    ];
+    for Summary { name, home, .. } in affected {
+        if let Some(owner) = point.previous.get(name).filter(|owner| owner.name != *home) {
+            lines.push(format!(
+                "{name} returns from {home} to {}, which has that data.",
+                owner.name
+            ));
+        }
+    }
+    let services: BTreeSet<&String> = group.iter().flat_map(|one| &one.services).collect();
+    if !services.is_empty() {
+        lines.push(format!(
+            "These services are restarted: {}.",
+            names(services)
+        ));
+    }
+    lines.extend(others.iter().map(|one| {
+        format!(
+            "{} has no data from before that restore, and stays as it is.",
+            one.name
+        )
+    }));
+    lines
+}
+
+async fn undo(
+    client: &AgentClient,
+    summary: &Summary,
+    yes: bool,
+    json: bool,
+) -> Result<(), Failure> {
+    let volume = &summary.name;
+    let state = undo_state(client, volume).await?;
+    let Some(point) = state.next else {
+        let reason = state.undone.map(|point| {
+            format!(
+                ": it already has the data from before the restore at {}",
+                when(point.time)
+            )
+        });
+        return Err(Failure::not(
+            format!(
+                "{volume} has no restore to undo{}",
+                reason.unwrap_or_default()
+            ),
+            format!("Run `swarmer volume ls {volume}` to list its backups."),
+        ));
+    };
+    let mut group = vec![summary.clone()];
+    group.extend(companions(client, volume).await?);
+    consent::confirm(
+        &format!("Undo the restore of {volume}"),
+        &undo_effects(&point, &group),
+        yes,
+        json,
+    )?;
+    let route = format!("{}?time={}", path("-undo", volume), point.time);
+    connect::ask(client, Request::put(&route, String::new())).await?;
+    let done = match wait_for_job(client, volume, Kind::Restore).await {
+        Err(failure) if failure.to_string().contains(OLD_LEADER) => {
+            return Err(Failure::not(
+                "nothing was changed: the Swarm leader cannot undo a restore",
+                OLD_SERVERS,
+            ));
+        }
+        done => done?,
+    };
+    if json {
+        return output::json(&done);
+    }
+    print_nodes(client, &done).await?;
+    let state = undo_state(client, volume).await.unwrap_or_default();
+    for place in state.undone.iter().flat_map(|point| &point.set_aside) {
+        output::line(&format!(
+            "The replaced data stays in {place} until you delete it."
+        ))?;
+    }
+    state.next.map_or(Ok(()), |earlier| {
+        output::line(&format!(
+            "Another --undo would also undo the restore at {}.",
+            when(earlier.time)
+        ))
+    })
+}

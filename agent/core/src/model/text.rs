@@ -1,0 +1,16 @@
+//! Lists of names in messages.
+
+/// `a`, `a and b`, `a, b and c`; after ten, the rest is counted.
+#[must_use]
+pub fn list(names: &[&str]) -> String {
+    const SHOWN: usize = 10;
+    match names {
+        [] => String::new(),
+        [one] => (*one).to_owned(),
+        [.., _] if names.len() > SHOWN => {
+            let shown = names.get(..SHOWN).unwrap_or(names).join(", ");
+            format!("{shown} and {} more", names.len() - SHOWN)
+        }
+        [most @ .., last] => format!("{} and {last}", most.join(", ")),
+    }
+}

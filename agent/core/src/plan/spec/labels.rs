@@ -1,0 +1,17 @@
+//! The labels that several features read.
+
+/// The label by which Docker finds a stack's services, networks, configs and secrets.
+pub const STACK_LABEL: &str = "com.docker.stack.namespace";
+
+/// The image as the file names it; the service's own has a digest.
+pub const IMAGE_LABEL: &str = "com.docker.stack.image";
+
+/// Marks a volume whose content need not be kept, so that it is neither pinned nor backed up.
+pub const CACHE_LABEL: &str = "swarmer.cache";
+
+/// Marks a volume to which the project gives several writers on purpose.
+pub const SHARED_LABEL: &str = "swarmer.shared";
+
+/// The label of a container that a deployer has started. It lists the names and IDs that its specification gives
+/// it, separated by commas. Any others come from the image, and are ignored.
+pub const ALLOWED_NAMES: &str = "swarmer:service-names";

@@ -1,0 +1,15 @@
+//! Reads Swarm's objects and Swarmer's labels. All other decisions build on this module.
+
+pub mod address;
+pub mod choices;
+pub mod container;
+pub mod job_labels;
+pub mod json;
+pub mod labels;
+pub mod latency;
+pub mod one_off;
+pub mod pins;
+pub mod placement;
+pub mod replicas;
+pub mod stack;
+pub mod swarm;

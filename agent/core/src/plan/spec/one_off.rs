@@ -1,0 +1,77 @@
+//! The names and labels of the Swarm services that `swarmer run` and scheduled jobs create.
+
+use serde_json::Value;
+
+use super::job_labels::is_template;
+use super::json::{container_spec, items};
+
+/// The ID of the session that keeps the service alive, [`DETACHED`] or [`SCHEDULED`].
+pub const RUN_LABEL: &str = "swarmer:run";
+pub const DETACHED: &str = "detached";
+pub const SCHEDULED: &str = "job";
+/// The stack of the original service. Docker's own stack label would make deploys prune the run.
+pub const RUN_STACK_LABEL: &str = "swarmer:run-stack";
+
+const INFIX: &str = "-run-";
+const DIGITS: usize = 12;
+/// Swarm's limit for the name of a service.
+const LONGEST_NAME: usize = 63;
+pub const LONGEST_PREFIX: usize = LONGEST_NAME - INFIX.len() - DIGITS;
+
+#[must_use]
+pub fn run_name(service: &str, random: u64) -> String {
+    run_name_with(service, &format!("{:0DIGITS$x}", random >> 16))
+}
+
+/// `id` must have 12 hexadecimal digits.
+#[must_use]
+pub fn run_name_with(service: &str, id: &str) -> String {
+    let prefix: String = service.chars().take(LONGEST_PREFIX).collect();
+    format!("{prefix}{INFIX}{id}")
+}
+
+/// Whether the service belongs to a `swarmer run` or is a run of a scheduled job. The name decides, because nodes
+/// report no service labels.
+#[must_use]
+pub fn is_run(service: &str) -> bool {
+    service.rsplit_once(INFIX).is_some_and(|(_, suffix)| {
+        suffix.len() == DIGITS && suffix.bytes().all(|byte| byte.is_ascii_hexdigit())
+    })
+}
+
+#[must_use]
+pub fn is_run_of(run: &str, service: &str) -> bool {
+    let prefix = |name: &str| name.rsplit_once(INFIX).map(|(prefix, _)| prefix.to_owned());
+    is_run(run) && prefix(run) == prefix(&run_name(service, 0))
+}
+
+/// Whether a service may be meant to run once: Docker never restarts it, and nothing shows that it is a server.
+#[must_use]
+pub fn is_one_shot(spec: &Value) -> bool {
+    let check = &container_spec(spec)["Healthcheck"]["Test"][0];
+    let is_server = items(&spec["EndpointSpec"]["Ports"]).next().is_some()
+        || check.is_string() && check != "NONE"
+        || spec["Labels"]["swarmer.host"].is_string();
+    is_never_restarted(spec) && !is_server
+}
+
+/// Writing the template of a scheduled job runs nothing, so it does not count.
+pub(crate) fn is_never_restarted(spec: &Value) -> bool {
+    spec["TaskTemplate"]["RestartPolicy"]["Condition"] == "none" && !is_template(spec)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_name_of_a_run_is_recognised_and_fits_swarm_s_limit() {
+        assert_eq!(run_name("shop_web", 1 << 16), "shop_web-run-000000000001");
+        let long = run_name(&"a".repeat(63), u64::MAX);
+        assert_eq!((long.len(), is_run(&long)), (63, true));
+        assert!(is_run_of(&long, &"a".repeat(63)) && !is_run_of(&long, "a"));
+        for other in ["shop_web", "shop_dry-run-1", "shop_test-run-nightlybuild"] {
+            assert!(!is_run(other), "{other}");
+        }
+    }
+}

@@ -1,0 +1,7 @@
+//! What a deploy would change in a stack, and what it observes.
+
+pub mod agent_ports;
+pub mod masking;
+pub mod observation;
+pub mod rollback;
+pub mod stack_changes;

@@ -1,0 +1,5 @@
+//! What the agent and the reverse proxy process both know: sites, names and the messages between the two.
+
+pub mod names;
+pub mod protocol;
+pub mod site;

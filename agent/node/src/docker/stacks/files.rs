@@ -1,0 +1,206 @@
+//! A stack's configs and secrets. Docker can't change one: another content gets another name, and the
+//! services that use it are updated. `docker stack deploy` fails there.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+use swarmer_core::plan::spec::json::items;
+use swarmer_core::plan::spec::labels::STACK_LABEL;
+use swarmer_core::plan::spec::stack::StackFile;
+use swarmer_runtime::http_client::Request;
+
+use super::super::error::EngineError;
+use super::super::local::LocalEngine;
+use super::super::sequence::Outdated as _;
+use super::super::specs::with_label;
+
+/// On a later version: the name in the Compose file.
+pub(in crate::docker) const VERSION_OF: &str = "swarmer.version-of";
+
+#[derive(Clone, Copy)]
+pub(in crate::docker) enum FileKind {
+    Config,
+    Secret,
+}
+
+/// What services call it now, and its id; without one it is yet to be made.
+#[derive(Clone, Debug, PartialEq)]
+pub(in crate::docker) struct PlacedFile {
+    pub(in crate::docker) name: String,
+    pub(in crate::docker) id: Option<String>,
+}
+
+impl FileKind {
+    fn path(self) -> &'static str {
+        match self {
+            Self::Config => "/configs",
+            Self::Secret => "/secrets",
+        }
+    }
+
+    /// Where a service's specification lists them, and how it names one.
+    pub(in crate::docker) fn keys(self) -> (&'static str, &'static str, &'static str) {
+        match self {
+            Self::Config => ("Configs", "ConfigName", "ConfigID"),
+            Self::Secret => ("Secrets", "SecretName", "SecretID"),
+        }
+    }
+}
+
+impl LocalEngine {
+    /// Finds each of `files` in the Swarm, by the name in the Compose file, and external ones too.
+    pub(in crate::docker) async fn find_files(
+        &self,
+        kind: FileKind,
+        files: &BTreeMap<String, StackFile>,
+    ) -> Result<BTreeMap<String, PlacedFile>, EngineError> {
+        let all = self.get("config ls", kind.path()).await?;
+        let all: Vec<&Value> = items(&all).collect();
+        let mut found = BTreeMap::new();
+        for one in &all {
+            let name = text(&one["Spec"]["Name"]);
+            let id = Some(text(&one["ID"]));
+            found.insert(name.clone(), PlacedFile { name, id });
+        }
+        for (name, file) in files {
+            let versions = versions(&all, name);
+            let placed = match versions.last() {
+                None => PlacedFile {
+                    name: name.clone(),
+                    id: None,
+                },
+                Some((_, newest)) if file.keeps || self.has_content(kind, newest, file).await? => {
+                    PlacedFile {
+                        name: text(&newest["Spec"]["Name"]),
+                        id: Some(text(&newest["ID"])),
+                    }
+                }
+                Some((version, _)) => PlacedFile {
+                    name: format!("{name}_{}", version + 1),
+                    id: None,
+                },
+            };
+            found.insert(name.clone(), placed);
+        }
+        Ok(found)
+    }
+
+    /// Docker shows a config, and never a secret. But it refuses an update with another content, and then one
+    /// of an old version: the latter writes nothing.
+    async fn has_content(
+        &self,
+        kind: FileKind,
+        present: &Value,
+        file: &StackFile,
+    ) -> Result<bool, EngineError> {
+        let content = base64(&file.content);
+        if let (FileKind::Config, Some(known)) = (kind, present["Spec"]["Data"].as_str()) {
+            return Ok(known == content);
+        }
+        let mut spec = present["Spec"].clone();
+        spec["Data"] = json!(content);
+        let id = text(&present["ID"]);
+        let path = format!("{}/{id}/update?version=1", kind.path());
+        match self.post("secret inspect", &path, &spec).await {
+            Ok(_) => Ok(true),
+            Err(error @ EngineError::Api { .. }) => Ok(error.is_outdated()),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Makes what is yet to be made.
+    pub(in crate::docker) async fn create_files(
+        &self,
+        kind: FileKind,
+        files: &BTreeMap<String, StackFile>,
+        placed: &mut BTreeMap<String, PlacedFile>,
+    ) -> Result<(), EngineError> {
+        for (name, file) in files {
+            let Some(place) = placed.get_mut(name).filter(|place| place.id.is_none()) else {
+                continue;
+            };
+            let mut spec = file.spec.clone();
+            spec["Data"] = json!(base64(&file.content));
+            if place.name != *name {
+                spec["Name"] = json!(place.name);
+                spec["Labels"][VERSION_OF] = json!(name);
+            }
+            let path = format!("{}/create", kind.path());
+            let made = self.post("config create", &path, &spec).await?;
+            place.id = Some(text(&made["ID"]));
+        }
+        Ok(())
+    }
+
+    /// Removes versions that no service has, apart from the last two: a rollback needs the older one.
+    pub(in crate::docker) async fn remove_old_files(
+        &self,
+        kind: FileKind,
+        stack: &str,
+    ) -> Result<(), EngineError> {
+        let path = format!("{}?filters={}", kind.path(), with_label(STACK_LABEL, stack));
+        let all = self.get("config ls", &path).await?;
+        let all: Vec<&Value> = items(&all).collect();
+        let names = all.iter().map(|one| &one["Spec"]["Labels"][VERSION_OF]);
+        let mut names: Vec<String> = names.map(text).filter(|name| !name.is_empty()).collect();
+        names.sort();
+        names.dedup();
+        for name in names {
+            let mut versions = versions(&all, &name);
+            versions.truncate(versions.len().saturating_sub(2));
+            for (_, old) in versions {
+                let path = format!("{}/{}", kind.path(), text(&old["ID"]));
+                match self.ask("config rm", Request::delete(&path)).await {
+                    // A service has it.
+                    Ok(_) | Err(EngineError::Api { .. }) => {}
+                    Err(error) => return Err(error),
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// With their numbers, the newest last.
+fn versions<'v>(all: &[&'v Value], name: &str) -> Vec<(u64, &'v Value)> {
+    let number = |one: &Value| {
+        let (own, of) = (&one["Spec"]["Name"], &one["Spec"]["Labels"][VERSION_OF]);
+        match of.as_str() {
+            Some(of) if of == name => own.as_str()?.rsplit_once('_')?.1.parse().ok(),
+            _ => (own == name).then_some(1),
+        }
+    };
+    let numbered = all.iter().filter_map(|one| Some((number(one)?, *one)));
+    let mut versions: Vec<_> = numbered.collect();
+    versions.sort_by_key(|(number, _)| *number);
+    versions
+}
+
+pub(in crate::docker) fn text(value: &Value) -> String {
+    value.as_str().unwrap_or_default().to_owned()
+}
+
+fn base64(content: &[u8]) -> String {
+    use base64::Engine as _;
+    base64::engine::general_purpose::STANDARD.encode(content)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn later_versions_of_a_config_are_numbered() {
+        let of = |name: &str, labels: Value| json!({ "Spec": { "Name": name, "Labels": labels } });
+        let all = [
+            of("shop_conf_10", json!({ VERSION_OF: "shop_conf" })),
+            of("shop_conf", json!({})),
+            of("shop_conf_2", json!({ VERSION_OF: "shop_conf" })),
+            of("shop_conf_3", json!({})),
+        ];
+        let all: Vec<&Value> = all.iter().collect();
+        let numbers = versions(&all, "shop_conf");
+        let numbers: Vec<u64> = numbers.into_iter().map(|(number, _)| number).collect();
+        assert_eq!(numbers, [1, 2, 10]);
+    }
+}

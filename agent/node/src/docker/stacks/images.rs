@@ -1,0 +1,221 @@
+//! Resolves the images of a stack to digests, and reports those that a registry does not provide.
+
+pub mod facts;
+pub mod missing;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures_util::future::join_all;
+use serde_json::Value;
+use swarmer_core::plan::deploys::project::{Command, is_in_cluster_registry};
+use swarmer_core::plan::spec::json::{container_spec, string};
+use swarmer_core::plan::spec::labels::IMAGE_LABEL;
+use swarmer_core::plan::spec::stack::Stack;
+use swarmer_core::plan::stacks::stack_changes::{StackPlan, StackProblem};
+use swarmer_core::plan::volumes::declared_volumes;
+use swarmer_runtime::http_client::escape_path;
+
+use super::super::error::EngineError;
+use super::super::local::LocalEngine;
+use super::super::specs::registry_of;
+use super::files::text;
+use super::{Found, StackOptions};
+
+impl LocalEngine {
+    /// Resolves the image of each changed service to a digest.
+    pub(in crate::docker) async fn pin_images(
+        &self,
+        stack: &mut Stack,
+        found: &Found,
+        options: &StackOptions,
+        plan: &mut StackPlan,
+    ) {
+        let is_asked = |(name, spec): &(&String, &mut Value)| {
+            let stays = found.service(name).is_some_and(|one| one["Spec"] == **spec);
+            let image = &container_spec(spec)["Image"];
+            // The executor of a deploy keeps the digest that the plan has resolved.
+            let is_known = options.go_on.is_some() && text(image).contains('@');
+            !stays && !is_known && !options.unbuilt.contains(*name)
+        };
+        let asked = stack.services.iter_mut().filter(is_asked);
+        let pinned = asked.map(async |(name, spec)| {
+            let present = found.service(name).map(|one| &one["Spec"]);
+            if keeps_image(name, spec, present, options) {
+                keep_digest(spec, present);
+                return (name, spec, None);
+            }
+            let failure = self.resolve(spec, present, options.login(spec)).await;
+            (name, spec, failure)
+        });
+        let pinned = join_all(pinned).await;
+        for (name, spec, failure) in pinned {
+            let host = registry_of(string(&spec["Labels"][IMAGE_LABEL]));
+            if options.logins.contains_key(host) {
+                plan.logins.insert(host.to_owned());
+            }
+            let Some(failure) = failure else { continue };
+            if is_refused(&failure.why) {
+                plan.want_login.insert(host.to_owned());
+            }
+            let problem = failure.problem(name, spec, options);
+            // Several services may use the same image.
+            if !plan.problems.contains(&problem) {
+                plan.problems.push(problem);
+            }
+        }
+    }
+
+    /// Pins the image to its digest. If the registry does not provide it, the running service's digest stays.
+    async fn resolve(
+        &self,
+        spec: &mut Value,
+        present: Option<&Value>,
+        login: Option<&str>,
+    ) -> Option<Failure> {
+        let why = self.pin_image(spec, login).await?.reason();
+        let image = text(&container_spec(spec)["Image"]);
+        let mut is_missing = is_missing(&image, &why, login.is_some());
+        keep_digest(spec, present);
+        if is_missing && container_spec(spec)["Image"] != image {
+            // The tag was deleted, but nodes pull by digest, which the registry may still have.
+            is_missing = self.pin_image(&mut spec.clone(), login).await.is_some();
+        }
+        Some(Failure {
+            image,
+            why,
+            is_missing,
+        })
+    }
+
+    /// The `VOLUME` paths of each image, or `None` if this engine lacks the image. An image is left out if the
+    /// engine does not answer.
+    pub async fn local_images(
+        &self,
+        images: Vec<String>,
+    ) -> BTreeMap<String, Option<BTreeSet<String>>> {
+        let mut answers = BTreeMap::new();
+        for image in images {
+            let path = format!("/images/{}/json", escape_path(&image));
+            match self.get("image inspect", &path).await {
+                Ok(found) => answers.insert(image, Some(declared_volumes(&found["Config"]))),
+                Err(EngineError::Api { status: 404, .. }) => answers.insert(image, None),
+                Err(_) => continue,
+            };
+        }
+        answers
+    }
+
+    /// This engine's node ID in the Swarm.
+    pub async fn swarm_node_id(&self) -> Result<String, EngineError> {
+        Ok(text(&self.get("info", "/info").await?["Swarm"]["NodeID"]))
+    }
+
+    /// The Swarm's nodes as Docker lists them, and the Swarm as Docker inspects it.
+    pub async fn nodes_and_swarm(&self) -> Result<(Value, Value), EngineError> {
+        tokio::try_join!(
+            self.get("node ls", "/nodes"),
+            self.get("swarm inspect", "/swarm"),
+        )
+    }
+}
+
+/// Why a registry did not provide an image.
+struct Failure {
+    image: String,
+    /// Docker's message.
+    why: String,
+    /// Whether it is certain that no node can pull the image.
+    is_missing: bool,
+}
+
+impl Failure {
+    fn problem(&self, service: &str, spec: &Value, options: &StackOptions) -> StackProblem {
+        let Self { image, why, .. } = self;
+        let has_login = options.login(spec).is_some();
+        if self.is_missing && options.back.is_none() {
+            let what = match is_refused(why) && has_login {
+                true => format!(
+                    "{}, or your login may not pull it ({why})",
+                    missing::headline(spec)
+                ),
+                false => missing::headline(spec),
+            };
+            return StackProblem {
+                service: Some(service.to_owned()),
+                ..StackProblem::warning(what)
+            };
+        }
+        let host = registry_of(image);
+        let hint = match is_refused(why) && !has_login {
+            true => format!("; check the image's name, or run `docker login {host}`"),
+            false => String::new(),
+        };
+        let is_checked_rollback = options.back.is_some() && options.go_on.is_none();
+        StackProblem {
+            fails: is_checked_rollback && (is_refused(why) || is_unknown(why)),
+            ..StackProblem::warning(format!(
+                "cannot find image {image} in registry {host}: {why}{hint}"
+            ))
+        }
+    }
+}
+
+/// Whether a registry has refused the request for lack of a valid login.
+fn is_refused(why: &str) -> bool {
+    let why = why.to_lowercase();
+    let words = [
+        "unauthorized",
+        "authentication required",
+        "no basic auth",
+        "denied",
+    ];
+    // A local firewall gives "connect: permission denied".
+    words.iter().any(|word| why.contains(word)) && !why.contains("dial tcp")
+}
+
+/// Whether a registry has answered that it does not have the image.
+fn is_unknown(why: &str) -> bool {
+    let why = why.to_lowercase();
+    // Harbor has its own wording. A bare "404 page not found" may come from a load balancer instead.
+    let is_harbor = ["unknown: artifact ", "unknown: repository "]
+        .iter()
+        .any(|start| why.starts_with(start) && why.ends_with("not found"));
+    is_harbor || why.contains("manifest unknown") || why.contains("name unknown")
+}
+
+/// Whether the registry's answer proves that nodes cannot pull the image.
+///
+/// Docker Hub denies access to a missing repository as it does to a private one, and Swarm may hold a login from
+/// an earlier deploy. So a denial counts only with a login, or for an official image, which is never private.
+fn is_missing(image: &str, why: &str, has_login: bool) -> bool {
+    let is_official = !image.contains('/') && why.contains("access to the resource is denied");
+    match is_refused(why) {
+        true => has_login || is_official,
+        false => is_unknown(why),
+    }
+}
+
+/// Like `docker compose up`, `swarmer up` does not look up a tag that a service already runs, so it needs no
+/// Internet. The cluster's own registry corresponds to Compose's local images, and is always asked.
+fn keeps_image(name: &str, spec: &Value, present: Option<&Value>, options: &StackOptions) -> bool {
+    let image = &spec["Labels"][IMAGE_LABEL];
+    options.command == Command::Up
+        && options.back.is_none()
+        && !options.pull.contains(name)
+        && !is_in_cluster_registry(string(image))
+        && present.is_some_and(|present| present["Labels"][IMAGE_LABEL] == *image)
+}
+
+/// Keeps the digest and platforms of the running service, if its image name has not changed.
+fn keep_digest(spec: &mut Value, present: Option<&Value>) {
+    let Some(present) = present else { return };
+    if present["Labels"][IMAGE_LABEL] == spec["Labels"][IMAGE_LABEL] {
+        let image = &container_spec(present)["Image"];
+        spec["TaskTemplate"]["ContainerSpec"]["Image"] = image.clone();
+        let platforms = &present["TaskTemplate"]["Placement"]["Platforms"];
+        spec["TaskTemplate"]["Placement"]["Platforms"] = platforms.clone();
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,87 @@
+//! Reads the `VOLUME` paths and exposed ports of an image, which `swarmer up` needs before the first deploy.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use swarmer_core::plan::deploys::project::ImageAnswer;
+use swarmer_core::plan::spec::choices::ImageFacts;
+use swarmer_core::plan::spec::json::{container_spec, string};
+use swarmer_core::plan::volumes::declared_volumes;
+use swarmer_runtime::http_client::{AgentClient, Request, Target, escape, escape_path};
+
+use crate::docker::error::EngineError;
+use crate::docker::local::LocalEngine;
+use crate::docker::specs::registry_of;
+
+const PULL_TIMEOUT: Duration = Duration::from_mins(30);
+
+/// `config` has the container settings of an image's configuration.
+#[must_use]
+pub fn of_config(config: &Value) -> ImageFacts {
+    let ports = config["ExposedPorts"].as_object().into_iter().flatten();
+    let ports = ports.filter_map(|(port, _)| port.trim_end_matches("/tcp").parse().ok());
+    ImageFacts {
+        volumes: declared_volumes(config).into_iter().collect(),
+        exposed_ports: ports.collect(),
+    }
+}
+
+impl LocalEngine {
+    /// Returns `None` if this engine lacks the image.
+    pub async fn image_facts(&self, image: &str) -> Option<ImageFacts> {
+        let path = format!("/images/{}/json", escape_path(image));
+        let found = self.get("image inspect", &path).await.ok()?;
+        Some(of_config(&found["Config"]))
+    }
+
+    /// Reads the image that the tag names in its registry now. The engine pulls the image if it lacks it, because
+    /// only the engine knows the node's mirrors, proxies and certificates.
+    pub async fn fetch_image_facts(
+        &self,
+        image: &str,
+        logins: &BTreeMap<String, String>,
+    ) -> ImageAnswer {
+        let registry = registry_of(image);
+        let login = logins.get(registry).map(String::as_str);
+        match self.resolve_and_pull(image, login).await {
+            Ok(facts) => ImageAnswer::Found(facts),
+            Err(reason) => ImageAnswer::Unknown {
+                wants_login: super::is_refused(&reason).then(|| registry.to_owned()),
+                reason,
+            },
+        }
+    }
+
+    async fn resolve_and_pull(
+        &self,
+        image: &str,
+        login: Option<&str>,
+    ) -> Result<ImageFacts, String> {
+        let mut spec = json!({ "TaskTemplate": { "ContainerSpec": { "Image": image } } });
+        if let Some(error) = self.pin_image(&mut spec, login).await {
+            return Err(error.reason());
+        }
+        let image = string(&container_spec(&spec)["Image"]);
+        if let Some(facts) = self.image_facts(image).await {
+            return Ok(facts);
+        }
+        let path = format!("/images/create?fromImage={}", escape(image));
+        let request = Request {
+            login,
+            ..Request::new("POST", &path, bytes::Bytes::new())
+        };
+        let client = AgentClient::new(Target::Socket(self.socket.clone()));
+        let answer = client.with_timeout(PULL_TIMEOUT).send(request).await;
+        let answer =
+            answer.map_err(|cause| EngineError::of_client("pull", &self.socket, cause).reason())?;
+        // Docker reports an error during the download in the last line of a successful response.
+        self.image_facts(image).await.ok_or_else(|| {
+            let text = answer.text();
+            let last: Value =
+                serde_json::from_str(text.lines().last().unwrap_or_default()).unwrap_or_default();
+            let reason = last["error"].as_str().or_else(|| last["message"].as_str());
+            reason.unwrap_or("Docker did not pull the image").to_owned()
+        })
+    }
+}

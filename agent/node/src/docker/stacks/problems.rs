@@ -1,0 +1,162 @@
+//! Finds the problems of a stack that can be seen without asking Docker to validate it.
+
+use serde_json::Value;
+use swarmer_core::plan::spec::json::{container_spec, items, string};
+use swarmer_core::plan::spec::pins::Service;
+use swarmer_core::plan::spec::placement::unmet;
+use swarmer_core::plan::spec::stack::Stack;
+use swarmer_core::plan::stacks::stack_changes::StackProblem;
+use swarmer_core::plan::volumes;
+
+use super::files::text;
+use super::validation::{PublishedPort, published};
+use super::{FILES, Found, StackOptions};
+
+/// Docker makes a stack's network with these drivers, and then refuses its services.
+const OF_ONE_NODE: [&str; 3] = ["bridge", "host", "none"];
+
+pub(in crate::docker) fn problems(
+    stack: &Stack,
+    found: &Found,
+    options: &StackOptions,
+) -> Vec<StackProblem> {
+    let mut fails = Vec::new();
+    let absent = |name: &&String| !found.networks.contains(*name);
+    for name in stack.external_networks.iter().filter(absent) {
+        fails.push(format!(
+            "the external network {name} does not exist: create it with `docker network create --driver \
+             overlay {name}`"
+        ));
+    }
+    for (name, spec) in &stack.services {
+        for (kind, placed) in FILES.into_iter().zip(&found.files) {
+            let (list, key, _) = kind.keys();
+            let wanted = items(&container_spec(spec)[list]).map(|one| text(&one[key]));
+            for file in wanted.filter(|file| !placed.contains_key(file)) {
+                let kind = list.trim_end_matches('s').to_lowercase();
+                fails.push(format!(
+                    "service {name} needs the {kind} {file}, which does not exist in the Swarm"
+                ));
+            }
+        }
+        for port in wanted_ports(spec) {
+            let mut others = stack.services.iter().filter(|(other, _)| *other > name);
+            let takes = |other: &Value| {
+                let mut ports = wanted_ports(other).into_iter();
+                ports.any(|theirs| theirs.0 == port.0 && !(theirs.1 && port.1))
+            };
+            if let Some((other, _)) = others.find(|(_, other)| takes(other)) {
+                let number = port.0.0;
+                fails.push(format!(
+                    "services {name} and {other} cannot both publish port {number}"
+                ));
+            }
+        }
+    }
+    for (name, spec) in &stack.networks {
+        let driver = string(&spec["Driver"]);
+        if OF_ONE_NODE.contains(&driver) {
+            fails.push(format!(
+                "the network {name} has the driver {driver}, which only connects containers of one node: use overlay"
+            ));
+        }
+    }
+    for (kind, files) in [("config", &stack.configs), ("secret", &stack.secrets)] {
+        let empty = files
+            .iter()
+            .filter(|(_, file)| file.content.is_empty() && file.spec["Driver"].is_null());
+        fails.extend(empty.map(|(name, _)| format!("Docker refuses the empty {kind} {name}")));
+    }
+    let services = stack
+        .services
+        .iter()
+        .map(|(name, spec)| Service::of(name, spec));
+    let of_volumes = volumes::warnings(&services.collect::<Vec<_>>()).into_iter();
+    let notes = of_volumes
+        .chain(stack.notes.clone())
+        .map(StackProblem::warning);
+    let fails = fails.into_iter().map(StackProblem::failure);
+    let unmet = stack.services.iter().filter_map(|(name, spec)| {
+        let unmet = unmet(spec, &found.nodes)?;
+        Some(StackProblem {
+            fails: options.back.is_some(),
+            ..StackProblem::warning(format!(
+                "service {name} cannot start, because no available node meets its placement constraints: {unmet}"
+            ))
+        })
+    });
+    let all = fails
+        .chain(late_ports(stack, found))
+        .chain(unmet)
+        .chain(memory(stack, found));
+    all.chain(notes).collect()
+}
+
+/// A service that waits for a dependency keeps its ingress ports until then, so no earlier service can take them.
+fn late_ports(stack: &Stack, found: &Found) -> Vec<StackProblem> {
+    let mut problems = Vec::new();
+    for (giver, conditions) in &stack.depends_on {
+        let held = found.service(giver).map(|one| wanted_ports(&one["Spec"]));
+        let takers = stack.services.iter().filter(|(taker, _)| {
+            let own = stack.depends_on.get(*taker);
+            !conditions.is_empty()
+                && own.is_none_or(|own| own != conditions && !own.contains_key(giver))
+        });
+        for (taker, spec) in takers {
+            let mut held = held.iter().flatten().filter(|(_, on_host)| !on_host);
+            if let Some(((port, _), _)) = held.find(|(port, _)| ports(spec).contains(port)) {
+                problems.push(StackProblem {
+                    service: Some(taker.clone()),
+                    ..StackProblem::failure(format!(
+                        "service {taker} needs port {port}, but {giver} keeps it until its depends_on conditions \
+                         hold: make {taker} depend on {giver} with `condition: service_started`"
+                    ))
+                });
+            }
+        }
+    }
+    problems
+}
+
+/// What it publishes, and whether only on the nodes that run it: then the scheduler keeps services apart.
+fn wanted_ports(spec: &Value) -> Vec<(PublishedPort, bool)> {
+    let ports = items(&spec["EndpointSpec"]["Ports"])
+        .filter_map(|port| Some((published(port)?, port["PublishMode"] == "host")));
+    ports.collect()
+}
+
+pub(in crate::docker) fn ports(spec: &Value) -> Vec<PublishedPort> {
+    let ports = wanted_ports(spec).into_iter();
+    ports.map(|(port, _)| port).collect()
+}
+
+/// Swarm starts a task only where the memory that it reserves is free.
+fn memory(stack: &Stack, found: &Found) -> Option<StackProblem> {
+    let active = items(&found.nodes).filter(|node| {
+        node["Status"]["State"] == "ready" && node["Spec"]["Availability"] == "active"
+    });
+    let sizes = active.filter_map(|node| node["Description"]["Resources"]["MemoryBytes"].as_u64());
+    let sizes: Vec<u64> = sizes.collect();
+    let reserved = |spec: &Value| {
+        let task = &spec["TaskTemplate"]["Resources"]["Reservations"]["MemoryBytes"];
+        let count = match &spec["Mode"]["Replicated"] {
+            Value::Null => u64::try_from(sizes.len()).unwrap_or(u64::MAX),
+            mode => mode["Replicas"].as_u64().unwrap_or(1),
+        };
+        task.as_u64().unwrap_or(0).saturating_mul(count)
+    };
+    let others = found.services.iter().map(|one| &one["Spec"]);
+    let others = others.filter(|spec| !stack.services.contains_key(&text(&spec["Name"])));
+    let needed: u64 = others.chain(stack.services.values()).map(reserved).sum();
+    let has: u64 = sizes.iter().sum();
+    let own: u64 = stack.services.values().map(reserved).sum();
+    let mib = |bytes: u64| bytes / (1024 * 1024);
+    (own > 0 && needed > has).then(|| {
+        StackProblem::warning(format!(
+            "the services would together reserve {} MiB of memory, but the nodes have only {} MiB: some replicas \
+             will not start",
+            mib(needed),
+            mib(has)
+        ))
+    })
+}

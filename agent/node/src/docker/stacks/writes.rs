@@ -1,0 +1,258 @@
+//! Writes a stack into the Swarm, in an order in which each step is possible.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use swarmer_core::plan::deploys::finished::set_finished;
+use swarmer_core::plan::deploys::project::Command;
+use swarmer_core::plan::policy::repository;
+use swarmer_core::plan::spec::json::{container_spec, items, string};
+use swarmer_core::plan::spec::labels::STACK_LABEL;
+use swarmer_core::plan::spec::stack::Stack;
+use swarmer_core::plan::stacks::rollback::{jobs, volumes};
+use swarmer_core::plan::stacks::stack_changes::Act;
+use swarmer_runtime::http_client::{Request, escape_path};
+use swarmer_runtime::task::clock;
+
+use super::super::error::EngineError;
+use super::super::local::LocalEngine;
+use super::super::sequence::{Outdated as _, in_sequence};
+use super::super::specs::{update_path, with_label};
+use super::files::{FileKind, text};
+use super::problems::ports;
+use super::{FILES, Found, StackOptions, refer};
+
+const POLL: Duration = Duration::from_millis(100);
+/// A port is not free at once after the update that gives it up.
+const PORT_IS_FREE: Duration = Duration::from_secs(5);
+/// The network of a stack that was removed is in the way until its last container has stopped.
+const NETWORK_IS_GONE: Duration = Duration::from_secs(40);
+/// Docker's default time between the stop signal and SIGKILL.
+const DEFAULT_GRACE: Duration = Duration::from_secs(10);
+const AFTER_GRACE: Duration = Duration::from_secs(10);
+/// An empty registry login: `{}` in base64.
+const NO_LOGIN: &str = "e30=";
+
+impl StackOptions {
+    /// Rule D1: fails unless this is still the stack's newest deploy, and this server its executor.
+    async fn may_write(&self) -> Result<(), EngineError> {
+        match &self.go_on {
+            Some(may_go_on) if !may_go_on().await => Err(EngineError::Stopped),
+            _ => Ok(()),
+        }
+    }
+}
+
+impl LocalEngine {
+    /// Writes these services of a stack unless the Swarm has them already, and does not wait for their tasks.
+    /// `is_last`: no other service remains to be written, so obsolete services are removed now.
+    pub async fn apply_services(
+        &self,
+        stack: &Stack,
+        options: &StackOptions,
+        services: &BTreeSet<String>,
+        is_last: bool,
+    ) -> Result<(), EngineError> {
+        let mut found = Box::pin(self.find(stack)).await?;
+        options.may_write().await?;
+        for name in stack.networks.keys() {
+            if !found.networks.contains(name) {
+                self.make_network(stack, name, options).await?;
+            }
+        }
+        let [configs, secrets] = &mut found.files;
+        self.create_files(FileKind::Config, &stack.configs, configs)
+            .await?;
+        self.create_files(FileKind::Secret, &stack.secrets, secrets)
+            .await?;
+        for obsolete in found.of_stack(&stack.name) {
+            let name = string(&obsolete["Spec"]["Name"]);
+            let is_due = is_last || is_in_the_way(&obsolete["Spec"], stack, services);
+            if is_due && options.removes(name) && !stack.services.contains_key(name) {
+                self.remove_listed(obsolete, options).await?;
+            }
+        }
+        for name in in_order(stack, &found, services, options) {
+            in_sequence(|| Box::pin(self.write_service(stack, &found, name, options))).await?;
+        }
+        if is_last {
+            options.may_write().await?;
+            for kind in FILES {
+                self.remove_old_files(kind, &stack.name).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes a service by its ID, because a newer deploy may have created another service of the same name.
+    async fn remove_listed(
+        &self,
+        service: &Value,
+        options: &StackOptions,
+    ) -> Result<(), EngineError> {
+        options.may_write().await?;
+        let path = format!("/services/{}", escape_path(string(&service["ID"])));
+        match self.ask("service rm", Request::delete(&path)).await {
+            Ok(_) | Err(EngineError::Api { status: 404, .. }) => {}
+            Err(error) => return Err(error),
+        }
+        // A renamed database must not start on the volume while its former container still writes to it.
+        if options.command == Command::Up && volumes(&service["Spec"]).next().is_some() {
+            let stack = string(&service["Spec"]["Labels"][STACK_LABEL]);
+            self.wait_for_removed_tasks(stack, service["ID"].as_str())
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Waits until the tasks of a removed stack, or of one removed service, have stopped. The wait ends shortly
+    /// after their grace periods, because a task on a dead node is never reported as stopped.
+    pub async fn wait_for_removed_tasks(
+        &self,
+        stack: &str,
+        service: Option<&str>,
+    ) -> Result<(), EngineError> {
+        let (path, begun) = (
+            format!("/tasks?filters={}", with_label(STACK_LABEL, stack)),
+            clock::now(),
+        );
+        loop {
+            let tasks = self.get("service ps", &path).await?;
+            let may_run = |task: &Value| {
+                let grace = task["Spec"]["ContainerSpec"]["StopGracePeriod"].as_u64();
+                service.is_none_or(|id| task["ServiceID"] == id)
+                    && ["starting", "running"].contains(&string(&task["Status"]["State"]))
+                    && begun.elapsed()
+                        < grace.map_or(DEFAULT_GRACE, Duration::from_nanos) + AFTER_GRACE
+            };
+            if !items(&tasks).any(may_run) {
+                return Ok(());
+            }
+            tokio::time::sleep(POLL).await;
+        }
+    }
+
+    /// Marks an observed service as finished. Nothing happens if the service has changed since the observation.
+    pub async fn finish_service(&self, service: &Value) -> Result<(), EngineError> {
+        let mut spec = service["Spec"].clone();
+        set_finished(&mut spec);
+        match self.update_spec(service, &spec).await {
+            Err(error) if error.is_outdated() => Ok(()),
+            result => result,
+        }
+    }
+
+    async fn make_network(
+        &self,
+        stack: &Stack,
+        name: &str,
+        options: &StackOptions,
+    ) -> Result<(), EngineError> {
+        let mut spec = stack.networks.get(name).cloned().unwrap_or_default();
+        spec["Name"] = json!(name);
+        options.overlay.apply(&mut spec);
+        match self.post("network create", "/networks/create", &spec).await {
+            // Another deploy has just created the network, or it is being removed.
+            Ok(_) | Err(EngineError::Api { status: 409, .. }) => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Retries while a port or network that this or the last deploy has released is not free yet.
+    async fn write_service(
+        &self,
+        stack: &Stack,
+        found: &Found,
+        name: &str,
+        options: &StackOptions,
+    ) -> Result<(), EngineError> {
+        let mut spec = stack.services.get(name).cloned().unwrap_or_default();
+        refer(&mut spec, &found.files);
+        let mut planned = found.service(name);
+        if let Some(old) = planned.take_if(|one| options.recreates(Some(&one["Spec"]), &spec)) {
+            self.remove_listed(old, options).await?;
+        }
+        let (act, path) = match planned {
+            None => ("service create", "/services/create".to_owned()),
+            Some(planned) => {
+                let path = format!("/services/{}", escape_path(&text(&planned["ID"])));
+                let present = self.get("service inspect", &path).await?;
+                let forced = present["Spec"]["TaskTemplate"]["ForceUpdate"].as_u64();
+                let (forced, retry) = (forced.unwrap_or(0), options.retries.get(name));
+                let wanted = forced.max(retry.copied().unwrap_or(0));
+                // Any update runs a job again, and an earlier attempt may have been written after all.
+                if wanted == forced && found.changes(stack, name, &present).act == Act::Keep {
+                    return Ok(());
+                }
+                spec["TaskTemplate"]["ForceUpdate"] = json!(wanted);
+                ("service update", update_path(&present, ""))
+            }
+        };
+        // Asked after the version was read, so that Swarm refuses this write if a newer deploy gets in first (D1).
+        options.may_write().await?;
+        // Swarm would send the stored login, which may be an operator's, to whichever registry the image names.
+        let source = |spec: &Value| repository(string(&container_spec(spec)["Image"]));
+        let drops_login =
+            options.by_deployer && planned.is_some_and(|one| source(&one["Spec"]) != source(&spec));
+        let begun = clock::now();
+        loop {
+            let request = Request {
+                login: options.login(&spec).or(drops_login.then_some(NO_LOGIN)),
+                ..Request::json("POST", &path, &spec)
+            };
+            let written = self.ask(act, request).await;
+            let Err(EngineError::Api { message, .. }) = &written else {
+                return written.map(drop);
+            };
+            let lost = stack
+                .networks
+                .keys()
+                .find(|network| message.contains(&format!("network {network} not found")));
+            let patience = match lost {
+                Some(_) => NETWORK_IS_GONE,
+                None if message.contains("already in use by service") => PORT_IS_FREE,
+                None => return written.map(drop),
+            };
+            if clock::now().duration_since(begun) > patience {
+                return written.map(drop);
+            }
+            tokio::time::sleep(POLL).await;
+            options.may_write().await?;
+            if let Some(network) = lost {
+                self.make_network(stack, network, options).await?;
+            }
+        }
+    }
+}
+
+/// Whether an obsolete service holds a port that one of `services` needs, or a volume that one of them takes over.
+fn is_in_the_way(obsolete: &Value, stack: &Stack, services: &BTreeSet<String>) -> bool {
+    let (held, jobs) = (ports(obsolete), jobs(stack));
+    let mut written = stack
+        .services
+        .iter()
+        .filter(|(name, _)| services.contains(*name));
+    written.any(|(name, spec)| {
+        let is_shared = |volume: &str| volumes(obsolete).any(|other| other == volume);
+        ports(spec).iter().any(|port| held.contains(port))
+            || !jobs.contains(name) && volumes(spec).any(is_shared)
+    })
+}
+
+/// First the updates that give up a port, then the others, then new services.
+fn in_order<'s>(
+    stack: &Stack,
+    found: &Found,
+    services: &'s BTreeSet<String>,
+    options: &StackOptions,
+) -> Vec<&'s str> {
+    let freed = found.freed(stack, options);
+    let mut names: Vec<&str> = services.iter().map(String::as_str).collect();
+    names.sort_by_cached_key(|name| match found.service(name) {
+        Some(one) if ports(&one["Spec"]).iter().any(|port| freed.contains(port)) => 0,
+        Some(_) => 1,
+        None => 2,
+    });
+    names
+}

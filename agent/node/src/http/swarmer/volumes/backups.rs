@@ -1,0 +1,154 @@
+//! `/v1/swarmer/volumes-copy`, `volumes-adopt` and `volumes-release`: backup settings, repositories and held backups.
+
+use std::collections::BTreeMap;
+
+use serde::Deserialize;
+use swarmer_core::plan::volumes::{Kind, Summary, Volume, VolumeRequest, backup_group};
+use swarmer_runtime::task::clock;
+
+use super::{details, named, tell};
+use crate::http::base::{Api, Outcome, Problem, Reply, Request};
+use crate::volumes::record::{self, Environment};
+use crate::volumes::{LocalRestic, VolumeError, backup_state};
+
+/// In milliseconds. Each backup may pause containers.
+const SHORTEST_INTERVAL: u64 = 10_000;
+
+/// A setting that is left out stays as it is.
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct ScheduleChange {
+    every: Option<u64>,
+    before: Option<String>,
+    to: Option<String>,
+    env: Environment,
+}
+
+/// The volumes that are backed up together with `name`, including itself.
+async fn group(api: &Api, name: &str) -> Result<BTreeMap<String, Volume>, Problem> {
+    let mut all = record::read(api.store()).await?;
+    let group = backup_group(name, &all.summaries());
+    all.volumes.retain(|name, _| group.contains(name));
+    Ok(all.volumes)
+}
+
+/// The interval applies to the whole group. The command and the repository belong to the named volume.
+pub(crate) async fn back_up(api: Api, request: Request) -> Outcome {
+    let (name, before) = named(&api, &request).await?;
+    let change = match request.body.is_empty() {
+        true => ScheduleChange::default(),
+        false => serde_json::from_slice(&request.body)
+            .map_err(|error| Problem::Bad(format!("invalid backup schedule: {error}")))?,
+    };
+    if matches!(change.every, Some(1..SHORTEST_INTERVAL)) {
+        return Err(Problem::bad("the minimum interval is 10 s"));
+    }
+    let key = api.parts().authority()?.data_key();
+    // The same address alone keeps its login.
+    let is_new = |address: &String| *address != before.schedule.to.shown || !change.env.is_empty();
+    let to = change.to.filter(is_new);
+    let to = to.map(|address| record::repository(&key, &address, change.env));
+    let to = to.transpose()?;
+    let held = backup_state::read(api.store())?
+        .of(name, &before)
+        .health
+        .held;
+    if !held.is_empty()
+        && to
+            .as_ref()
+            .is_some_and(|to| to.shown != before.repository.shown)
+    {
+        return Err(Problem::Bad(format!(
+            "volume {name} has a held backup, which would not move to another repository: restore it, or run `swarmer volume release {name}` first"
+        )));
+    }
+    let group = group(&api, name).await?;
+    if change.every.is_some() || change.before.is_some() || to.is_some() {
+        backup_state::change(api.store(), &group, |_, volume, state| match change.every {
+            // No backup follows that could confirm the settings, and a later failure must not enable the schedule.
+            Some(0) => state.confirm_settings(),
+            _ => state.remember_settings(volume),
+        })
+        .await?;
+    }
+    record::change(api.store(), |all| {
+        let volume = record::find(all, name)?;
+        if Summary::of(name, volume).is_moving() {
+            return Err(VolumeError::Refused(format!(
+                "volume {name} is being moved or restored: try again when that has finished"
+            )));
+        }
+        let schedule = &mut volume.schedule;
+        schedule.before = change.before.as_ref().unwrap_or(&schedule.before).clone();
+        schedule.to = to.as_ref().unwrap_or(&schedule.to).clone();
+        // A new login also applies to the existing backups.
+        if !volume.changes_repository() {
+            volume.repository = volume.schedule.to.clone();
+        }
+        for (_, volume) in all
+            .volumes
+            .iter_mut()
+            .filter(|(other, _)| group.contains_key(*other))
+        {
+            volume.schedule.every = change.every.unwrap_or(volume.schedule.every);
+            if change.every == Some(0) {
+                volume.failures.remove(&Kind::Backup);
+            }
+        }
+        if change.every != Some(0) {
+            all.ask(name, &VolumeRequest::Backup, clock::unix_millis());
+        }
+        Ok(())
+    })
+    .await?;
+    Ok(Reply::empty())
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Adoption {
+    to: String,
+    #[serde(default)]
+    env: Environment,
+    key: String,
+}
+
+/// Answers with the volume and its adopted backups.
+pub(crate) async fn adopt(api: Api, request: Request) -> Outcome {
+    let (name, _) = named(&api, &request).await?;
+    let adoption: Adoption = serde_json::from_slice(&request.body)
+        .map_err(|error| Problem::Bad(format!("invalid request to adopt a repository: {error}")))?;
+    let restic = LocalRestic {
+        node: api.node().id,
+        store: api.shared_store(),
+        key: api.parts().authority()?.data_key(),
+    };
+    let repository = record::repository(&restic.key, &adoption.to, adoption.env)?;
+    Box::pin(restic.adopt(name, &repository, &adoption.key)).await?;
+    let adopted = details(&api.store().state(), name)?;
+    let what = format!(
+        "volume {name} adopted the backup repository {}",
+        repository.shown
+    );
+    tell(&api, &request, what).await;
+    Ok(Reply::json(request.pretty(), &adopted))
+}
+
+/// Lets the held backups of the volume's group expire, and deletes the volume's incomplete backups.
+pub(crate) async fn release(api: Api, request: Request) -> Outcome {
+    let (name, volume) = named(&api, &request).await?;
+    let health = backup_state::read(api.store())?.of(name, &volume).health;
+    backup_state::change(api.store(), &group(&api, name).await?, |_, _, state| {
+        state.health.held.retain(|held| !health.held.contains(held));
+    })
+    .await?;
+    record::change(api.store(), |all| {
+        let backups = &mut record::find(all, name)?.copies;
+        backups.retain(|backup| !health.incomplete.contains(&backup.time));
+        Ok(())
+    })
+    .await?;
+    let what = format!("the held and incomplete backups of volume {name} were released");
+    tell(&api, &request, what).await;
+    Ok(Reply::empty())
+}

@@ -1,0 +1,31 @@
+//! `/v1/swarmer/volumes-pin`, for `swarmer volume pin` and `unpin`. Requests are answered at once, and the
+//! agent on the Swarm leader's node carries them out.
+
+use serde_json::json;
+use swarmer_core::model::Subject;
+
+use super::super::swarm_services::tell;
+use crate::http::base::{Api, Outcome, Reply, Request};
+use crate::volumes::pinning;
+
+pub(crate) async fn show(api: Api, request: Request) -> Outcome {
+    let name = request.argument("Missing volume name")?;
+    let progress = pinning::progress(api.store(), api.parts().manager()?, name).await?;
+    Ok(Reply::json(request.pretty(), &progress))
+}
+
+pub(crate) async fn pin(api: Api, request: Request) -> Outcome {
+    let name = request.argument("Missing volume name")?;
+    let (engine, key) = (api.parts().manager()?, api.parts().authority()?.data_key());
+    let only_new = request.query.has("if_in_use");
+    let new = pinning::pin(api.store(), engine, &key, name, only_new).await?;
+    Ok(Reply::json(request.pretty(), &json!({ "new": new })))
+}
+
+pub(crate) async fn unpin(api: Api, request: Request) -> Outcome {
+    let name = request.argument("Missing volume name")?;
+    pinning::unpin(api.store(), api.parts().manager()?, name).await?;
+    let what = format!("unpinning volume {name}");
+    tell(&api, &request, Subject::Cluster, what, String::new()).await;
+    Ok(Reply::empty())
+}

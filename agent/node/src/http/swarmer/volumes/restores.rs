@@ -1,0 +1,125 @@
+//! The routes of `swarmer volume restore`: in place, into a separate volume, and the undo. They are separate
+//! routes, so that a server of version 0.2.0 refuses the newer two instead of restoring in place.
+
+use swarmer_core::model::MemberStatus;
+use swarmer_core::plan::volumes::{
+    RestoreProgress, SeparateRestore, Volume, VolumeRequest, check_separate_name,
+};
+use swarmer_runtime::task::clock;
+
+use super::{ask, details, named, target, tell};
+use crate::http::base::{Api, Outcome, Problem, Reply, Request, parse_uint};
+use crate::volumes::record;
+
+fn requested_time(request: &Request) -> Result<Option<u64>, Problem> {
+    request.query.some("time").map(parse_uint).transpose()
+}
+
+/// The time of the requested backup, or of the newest complete one.
+fn backup_time(api: &Api, request: &Request, name: &str, volume: &Volume) -> Result<u64, Problem> {
+    let wanted = requested_time(request)?;
+    if wanted.is_none() && !volume.copies.is_empty() {
+        let details = details(&api.store().state(), name)?;
+        return Ok(details.default_backup().map_err(Problem::Bad)?.time);
+    }
+    let mut times = volume.copies.iter().map(|backup| backup.time);
+    let time = times.find(|time| wanted == Some(*time));
+    time.ok_or_else(|| {
+        Problem::Missing(format!(
+            "volume {name} has no such backup: list its backups with `swarmer volume ls {name}`"
+        ))
+    })
+}
+
+pub(crate) async fn in_place(api: Api, request: Request) -> Outcome {
+    let (name, volume) = named(&api, &request).await?;
+    let time = backup_time(&api, &request, name, &volume)?;
+    let state = api.store().state();
+    let home = volume.home.and_then(|home| state.member(home.node));
+    let lost = home.is_none_or(|home| home.status != MemberStatus::Alive);
+    let to = target(&api, &request)?;
+    tell(&api, &request, format!("restoring volume {name}")).await;
+    ask(&api, name, &VolumeRequest::Restore { time, to, lost }).await
+}
+
+pub(crate) async fn show_undo(api: Api, request: Request) -> Outcome {
+    let (name, volume) = named(&api, &request).await?;
+    let state = record::restores(api.store())
+        .await?
+        .undo_state(name, &volume);
+    Ok(Reply::json(request.pretty(), &state))
+}
+
+pub(crate) async fn undo(api: Api, request: Request) -> Outcome {
+    let (name, volume) = named(&api, &request).await?;
+    let wanted = requested_time(&request)?;
+    let point = record::restores(api.store())
+        .await?
+        .undo_state(name, &volume)
+        .next;
+    let point = point.filter(|point| wanted.is_none_or(|time| time == point.time));
+    let point = point.ok_or_else(|| {
+        Problem::Bad(format!("volume {name} has no such restore to undo: only its latest restore can be undone, and only once"))
+    })?;
+    // A repeated request must not cancel the undo that is running.
+    if volume.wish == Some(point.request()) {
+        return Ok(Reply::empty());
+    }
+    tell(
+        &api,
+        &request,
+        format!("undoing the restore of volume {name}"),
+    )
+    .await;
+    ask(&api, name, &point.request()).await
+}
+
+fn new_name(request: &Request) -> Result<&str, Problem> {
+    let name = request.query.get("as");
+    name.ok_or_else(|| Problem::bad("the parameter `as` must name the new volume"))
+}
+
+pub(crate) async fn show_separate(api: Api, request: Request) -> Outcome {
+    api.parts().authority()?;
+    let (name, new) = (
+        request.argument("Missing volume name")?,
+        new_name(&request)?,
+    );
+    let found = record::restores(api.store()).await?.separate.remove(new);
+    let mut found = found.filter(|found| found.volume == name).ok_or_else(|| {
+        Problem::Missing(format!("no restore of volume {name} as {new} is recorded"))
+    })?;
+    found.progress = found.progress_at(clock::unix_millis());
+    Ok(Reply::json(request.pretty(), &found))
+}
+
+pub(crate) async fn separate(api: Api, request: Request) -> Outcome {
+    let ((name, volume), new) = (named(&api, &request).await?, new_name(&request)?);
+    check_separate_name(new, &record::read(api.store()).await?).map_err(Problem::Bad)?;
+    let wanted = SeparateRestore {
+        volume: name.to_owned(),
+        backup: backup_time(&api, &request, name, &volume)?,
+        to: target(&api, &request)?,
+        requested: clock::unix_millis(),
+        progress: RestoreProgress::Requested,
+    };
+    record::change_restores(api.store(), |all| {
+        all.separate
+            .retain(|_, one| !one.has_expired(wanted.requested));
+        if !all
+            .separate
+            .get(new)
+            .is_some_and(|one| one.is_repeated_by(&wanted))
+        {
+            all.separate.insert(new.to_owned(), wanted.clone());
+        }
+    })
+    .await?;
+    tell(
+        &api,
+        &request,
+        format!("restoring a backup of volume {name} as {new}"),
+    )
+    .await;
+    Ok(Reply::empty())
+}
