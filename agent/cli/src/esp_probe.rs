@@ -8,8 +8,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use socket2::{Domain, Protocol, Socket, Type};
-
-use swarmer_core::plan::network::esp::{EspReport, EspRequest, Exchange};
+use swarmer_plan::network::esp::{EspReport, EspRequest, Exchange};
 use swarmer_runtime::task::clock;
 
 const ESP: i32 = 50;

@@ -8,6 +8,7 @@ mod demo;
 mod esp_probe;
 mod failure;
 mod host;
+mod hosts;
 mod setup;
 mod systemd;
 mod terminal;

@@ -19,11 +19,11 @@ use swarmer_core::model::{
     BootId, ClusterTime, Member, MemberStatus, Name, NodeId, NodeRow, Op, Ports, Registration,
     RequestId, Requester, Role, ServiceRow,
 };
-use swarmer_core::plan::registry::tag_key;
 use swarmer_node::membership::credentials::NodeCredentials;
 use swarmer_node::membership::join_client::JoinChannel;
 use swarmer_node::peers::connections::Peers;
 use swarmer_node::peers::messages::Call;
+use swarmer_plan::registry::tag_key;
 use swarmer_runtime::pki::{CertStore, Csr, NodeKey, Token, tls};
 
 mod demo_cluster;

@@ -9,7 +9,7 @@ use swarmer_core::model::{
     BootId, ClusterTime, Member, MemberStatus, Name, NodeId, NodeRow, Ports, Role,
     tagged_addresses_of,
 };
-use swarmer_core::plan::leases::table::Timing;
+use swarmer_plan::leases::table::Timing;
 use swarmer_runtime::pki::NodeKey;
 
 /// This node, from its config and its data directory.

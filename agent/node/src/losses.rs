@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use swarmer_core::model::{MemberStatus, REGISTRY_SERVICE, Role, Topic, facts};
-use swarmer_core::plan::deploys::histories;
-use swarmer_core::plan::losses::{AFTER_RECOVERY, AfterRecovery, Losses, LossesInput, losses};
-use swarmer_core::plan::volumes::{BACKUP_STATES, VOLUMES};
 use swarmer_core::state::State;
 use swarmer_core::state::epoch::RECOVERY;
+use swarmer_plan::deploys::histories;
+use swarmer_plan::losses::{AFTER_RECOVERY, AfterRecovery, Losses, LossesInput, losses};
+use swarmer_plan::volumes::{BACKUP_STATES, VOLUMES};
 use swarmer_runtime::task::{Looper, Next, Round, Shutdown};
 
 use crate::registry::Images;

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use swarmer_core::model::SessionId;
-use swarmer_core::plan::operations::run::is_abandoned;
-use swarmer_core::plan::operations::selection::name;
-use swarmer_core::plan::operations::task::Task;
-use swarmer_core::plan::spec::json::string;
+use swarmer_plan::operations::run::is_abandoned;
+use swarmer_plan::operations::selection::name;
+use swarmer_plan::operations::task::Task;
+use swarmer_plan::spec::json::string;
 use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
 
 use crate::docker::{EngineError, LocalEngine};

@@ -11,6 +11,12 @@ use openraft::storage::RaftLogReader as _;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use swarmer_core::model::{JsonVersion, NodeId, Role};
+use swarmer_core::state::{Record, State};
+use swarmer_plan::services::sync::LocalRows;
+use swarmer_plan::{registry, swarm};
+use swarmer_runtime::disk::DataDir;
+use swarmer_runtime::pki::{DataKey, JoinKey, NodeKey, Token, Validity, open};
 
 use crate::local_node::LocalNode;
 use crate::membership::authority::sign_own;
@@ -18,12 +24,6 @@ use crate::membership::credentials::{self, NODE_KEY};
 use crate::raft::log::LogStore;
 use crate::raft::snapshot::{self, Snapshots};
 use crate::services::local::LocalServices;
-use swarmer_core::model::{JsonVersion, NodeId, Role};
-use swarmer_core::plan::services::sync::LocalRows;
-use swarmer_core::plan::{registry, swarm};
-use swarmer_core::state::{Record, State};
-use swarmer_runtime::disk::DataDir;
-use swarmer_runtime::pki::{DataKey, JoinKey, NodeKey, Token, Validity, open};
 
 const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/formats/1.data");
 /// When its certificates were made.

@@ -4,14 +4,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::store::{Store, StoreError, Watch};
 use swarmer_core::model::{Member, Requester, Topic};
-use swarmer_core::plan::upgrade::rolling::in_place::IN_PLACE;
-use swarmer_core::plan::upgrade::rolling::{ROLL, RollingUpgrade, UpgradeState};
-use swarmer_core::plan::upgrade::settings::{SETTINGS, Settings};
-use swarmer_core::plan::upgrade::{OLDEST_READER, READERS, Readers, Version};
 use swarmer_core::state::{Record, RecordError, State};
+use swarmer_plan::upgrade::rolling::in_place::IN_PLACE;
+use swarmer_plan::upgrade::rolling::{ROLL, RollingUpgrade, UpgradeState};
+use swarmer_plan::upgrade::settings::{SETTINGS, Settings};
+use swarmer_plan::upgrade::{OLDEST_READER, READERS, Readers, Version};
 use swarmer_runtime::task::{Looper, Next, Round, Shutdown};
+
+use crate::store::{Store, StoreError, Watch};
 
 const TICK: Duration = Duration::from_secs(60);
 

@@ -43,7 +43,7 @@ mod request_body;
 mod response_body;
 mod retry;
 mod routing_table;
-mod run;
+pub mod run;
 mod sticky;
 mod stream;
 #[cfg(test)]

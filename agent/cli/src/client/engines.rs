@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use rustls::ClientConfig;
 use serde_json::Value;
 use swarmer_core::model::{ClusterStatus, MemberSummary, facts};
-use swarmer_core::plan::spec::json::string;
+use swarmer_plan::spec::json::string;
 use swarmer_runtime::http_client::{AgentClient, ClientError, Request, Target};
 use swarmer_runtime::pki::{CertStore, Csr, NodeKey, tls};
 

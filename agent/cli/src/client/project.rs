@@ -5,9 +5,9 @@ use std::io::{self, ErrorKind, Read as _};
 use std::path::Path;
 
 use clap::Args;
+use swarmer_compose::{LoadedProject, Project};
 
 use crate::failure::Failure;
-use swarmer_core::config::{LoadedProject, Project};
 
 /// The limit for Compose files and env files.
 const MAX_BYTES: u64 = 1024 * 1024;

@@ -1,9 +1,10 @@
 //! Requests about the stack of a Compose project.
 
+use swarmer_plan::deploys::project::ProjectState;
+use swarmer_runtime::http_client::{AgentClient, escape_path};
+
 use super::connect;
 use crate::failure::Failure;
-use swarmer_core::plan::deploys::project::ProjectState;
-use swarmer_runtime::http_client::{AgentClient, escape_path};
 
 pub(crate) fn path(stack: &str) -> String {
     format!("/v1/swarmer/projects/{}", escape_path(stack))

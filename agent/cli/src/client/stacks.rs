@@ -11,10 +11,10 @@ use serde_json::{Value, json};
 pub(crate) use self::follow::explain;
 pub(crate) use self::old_servers::update_has_failed;
 use swarmer_core::model::duration;
-use swarmer_core::plan::deploys::project::Command;
-use swarmer_core::plan::spec::stack::Stack;
-use swarmer_core::plan::stacks::masking::mask;
-use swarmer_core::plan::stacks::stack_changes::{Act, StackPlan, StackProblem};
+use swarmer_plan::deploys::project::Command;
+use swarmer_plan::spec::stack::Stack;
+use swarmer_plan::stacks::masking::mask;
+use swarmer_plan::stacks::stack_changes::{Act, StackPlan, StackProblem};
 use swarmer_runtime::http_client::{AgentClient, ClientError, Request, escape, escape_path};
 use swarmer_runtime::task::clock;
 

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use swarmer_core::model::size;
+use swarmer_plan::volumes::{Kind, Summary};
+use swarmer_runtime::http_client::{AgentClient, escape_path};
+
 use super::connect;
 use super::poll::{self, Poll};
 use crate::failure::Failure;
-use swarmer_core::model::size;
-use swarmer_core::plan::volumes::{Kind, Summary};
-use swarmer_runtime::http_client::{AgentClient, escape_path};
 
 pub(crate) const VOLUMES: &str = "/v1/swarmer/volumes/";
 

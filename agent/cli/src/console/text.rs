@@ -2,12 +2,13 @@
 
 use std::fmt::Write as _;
 
+use swarmer_core::config::Config;
+use swarmer_core::model::ClusterStatus;
+use swarmer_plan::health;
+
 use super::{Addresses, Stage};
 use crate::terminal::status_text::state;
 use crate::terminal::table::Table;
-use swarmer_core::config::Config;
-use swarmer_core::model::ClusterStatus;
-use swarmer_core::plan::health;
 
 const COLUMNS: usize = 80;
 /// Where the values begin.
@@ -148,8 +149,9 @@ fn field(text: &mut String, name: &str, value: &str) {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use swarmer_core::model::MemberSummary;
+
+    use super::*;
 
     const FILE: &str = "/etc/swarmer/swarmer.yaml";
     const GOOD: &str = "stack: vagrant\ndc: dev\nrole: server\nexpect: 3\nname: s1\nadmin_network: 10.0.0.0/8\ntoken: x\n";

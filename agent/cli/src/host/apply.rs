@@ -1,5 +1,6 @@
 //! Makes the changes that the operator agreed to. Each change can be repeated safely.
 
+use swarmer_core::config::Config;
 use tokio::runtime::Runtime;
 
 use super::inspect::{AGENT_UNIT, OTHER_UNITS};
@@ -7,10 +8,9 @@ use super::record::{self, Record};
 use super::{apt, docker, files, program, report, resolver, ufw};
 use crate::client::connect::NODE_CONFIG;
 use crate::failure::Failure;
-use swarmer_core::config::Config;
-use swarmer_core::plan::hosts::changes::{self, Change, DATA_ROOT_DROP_IN};
-use swarmer_core::plan::hosts::daemon_json;
-use swarmer_core::plan::hosts::protocol::{Apply, Setup};
+use crate::hosts::changes::{self, Change, DATA_ROOT_DROP_IN};
+use crate::hosts::daemon_json;
+use crate::hosts::protocol::{Apply, Setup};
 
 pub(super) fn run(request: &Apply, runtime: &Runtime) -> Result<(), Failure> {
     Config::parse(NODE_CONFIG, &request.setup.config).map_err(Failure::Config)?;

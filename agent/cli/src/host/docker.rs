@@ -4,18 +4,18 @@ use std::net::IpAddr;
 use std::path::Path;
 
 use serde_json::Value;
+use swarmer_core::config::encode_like;
+use swarmer_runtime::http_client::{AgentClient, Answer, Request, Target};
+use swarmer_runtime::task;
 use tokio::runtime::Runtime;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::record::{DaemonJsonEdit, Record};
 use super::{apt, files, program, report};
 use crate::failure::Failure;
-use swarmer_core::config::encode_like;
-use swarmer_core::plan::hosts::changes::needs_start;
-use swarmer_core::plan::hosts::daemon_json::{self, DaemonJson};
-use swarmer_core::plan::hosts::facts::{Container, Docker, Engine, Swarm};
-use swarmer_runtime::http_client::{AgentClient, Answer, Request, Target};
-use swarmer_runtime::task;
+use crate::hosts::changes::needs_start;
+use crate::hosts::daemon_json::{self, DaemonJson};
+use crate::hosts::facts::{Container, Docker, Engine, Swarm};
 
 const UNIT: &str = "docker.service";
 const SOCKET: &str = "/var/run/docker.sock";

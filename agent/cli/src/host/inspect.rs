@@ -5,11 +5,7 @@ use std::path::Path;
 
 use if_addrs::IfAddr;
 use ipnet::IpNet;
-use swarmer_core::plan::hosts::changes::DATA_ROOT_DROP_IN;
-use swarmer_core::plan::hosts::daemon_json;
-use swarmer_core::plan::hosts::facts::{Address, Facts, Port, Socket, System};
-use swarmer_core::plan::hosts::host_dns::{PATH_UNIT, SERVICE_UNIT};
-use swarmer_core::plan::node_checks::resolved::RESOLVED_DROP_IN;
+use swarmer_plan::node_checks::resolved::RESOLVED_DROP_IN;
 use swarmer_runtime::task::clock;
 use tokio::runtime::Runtime;
 
@@ -17,6 +13,10 @@ use super::record::{self, Record};
 use super::{apt, docker, files, program, resolver, ufw};
 use crate::client::connect::NODE_CONFIG;
 use crate::failure::Failure;
+use crate::hosts::changes::DATA_ROOT_DROP_IN;
+use crate::hosts::daemon_json;
+use crate::hosts::facts::{Address, Facts, Port, Socket, System};
+use crate::hosts::host_dns::{PATH_UNIT, SERVICE_UNIT};
 
 pub(super) const DATA_DIR: &str = "/var/lib/swarmer";
 pub(super) const AGENT_UNIT: &str = "swarmer.service";

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use super::report;
 use crate::failure::Failure;
-use swarmer_core::plan::hosts::facts::Port;
-use swarmer_core::plan::hosts::protocol::{Listen, Listening, Probe, Reach};
+use crate::hosts::facts::Port;
+use crate::hosts::protocol::{Listen, Listening, Probe, Reach};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(2500);
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{files, report};
 use crate::failure::Failure;
-use swarmer_core::plan::hosts::facts::Container;
+use crate::hosts::facts::Container;
 
 pub(super) const PATH: &str = "/etc/swarmer/host-changes.json";
 const LOCK: &str = "/run/swarmer-host.lock";

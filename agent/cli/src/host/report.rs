@@ -3,8 +3,8 @@
 use serde::Serialize;
 
 use crate::failure::Failure;
+use crate::hosts::protocol::Progress;
 use crate::terminal::output;
-use swarmer_core::plan::hosts::protocol::Progress;
 
 pub(super) fn line(value: &impl Serialize) -> Result<(), Failure> {
     let text = serde_json::to_string(value)

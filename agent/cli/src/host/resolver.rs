@@ -4,14 +4,14 @@ use std::path::Path;
 
 use rustix::fs::{Access, access};
 use rustix::io::Errno;
-use swarmer_core::plan::hosts::facts::Resolver;
-use swarmer_core::plan::hosts::host_dns::{self, HostDns, PATH_UNIT, RESOLV_CONF, SERVICE_UNIT};
-use swarmer_core::plan::hosts::protocol::Setup;
-use swarmer_core::plan::node_checks::resolved::RESOLVED_DROP_IN;
+use swarmer_plan::node_checks::resolved::RESOLVED_DROP_IN;
 
 use super::files;
 use super::program::{self, systemctl};
 use crate::failure::Failure;
+use crate::hosts::facts::Resolver;
+use crate::hosts::host_dns::{self, HostDns, PATH_UNIT, RESOLV_CONF, SERVICE_UNIT};
+use crate::hosts::protocol::Setup;
 
 const RESOLVED: &str = "systemd-resolved.service";
 const WATCHER: &str = "swarmer-resolv-conf.path";

@@ -2,8 +2,8 @@
 
 use super::program;
 use crate::failure::Failure;
-use swarmer_core::plan::hosts::facts::HostFirewall;
-use swarmer_core::plan::hosts::ufw::{COMMENT, action, own_rules};
+use crate::hosts::facts::HostFirewall;
+use crate::hosts::ufw::{COMMENT, action, own_rules};
 
 pub(super) fn inspect() -> HostFirewall {
     let status = program::output("ufw", &["status"]).unwrap_or_default();

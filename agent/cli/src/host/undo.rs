@@ -3,6 +3,8 @@
 
 use std::path::Path;
 
+use swarmer_core::config::Config;
+use swarmer_runtime::task::{self, Chain};
 use tokio::runtime::Runtime;
 
 use super::inspect::{AGENT_UNIT, DATA_DIR, OTHER_UNITS};
@@ -10,11 +12,9 @@ use super::record::{self, Record};
 use super::{apt, docker, files, program, report, resolver, ufw};
 use crate::client::connect::NODE_CONFIG;
 use crate::failure::Failure;
-use swarmer_core::config::Config;
-use swarmer_core::plan::hosts::changes::{DATA_ROOT_DROP_IN, restart_text};
-use swarmer_core::plan::hosts::facts::Container;
-use swarmer_core::plan::hosts::protocol::Undo;
-use swarmer_runtime::task::{self, Chain};
+use crate::hosts::changes::{DATA_ROOT_DROP_IN, restart_text};
+use crate::hosts::facts::Container;
+use crate::hosts::protocol::Undo;
 
 /// Where a configuration file that the user wrote is kept.
 const KEPT_CONFIG: &str = "/etc/swarmer/swarmer.yaml.uninstalled";

@@ -3,16 +3,16 @@
 use std::net::IpAddr;
 
 use futures_util::future::join_all;
+use swarmer_plan::network::esp::{self, EspReport, EspRequest};
+use swarmer_plan::network::is_public;
+use swarmer_runtime::pki::random;
 
 use super::plan::Plan;
 use super::report;
 use crate::failure::Failure;
+use crate::hosts::changes::Change;
+use crate::hosts::node_config::DEFAULT_DATA_PORT;
 use crate::terminal::{consent, output};
-use swarmer_core::plan::hosts::changes::Change;
-use swarmer_core::plan::hosts::node_config::DEFAULT_DATA_PORT;
-use swarmer_core::plan::network::esp::{self, EspReport, EspRequest};
-use swarmer_core::plan::network::is_public;
-use swarmer_runtime::pki::random;
 
 const PROBE_SECONDS: u64 = 10;
 const NEXT: &str = "Allow IP protocol 50 (ESP) between the hosts, and check that their kernels have the module esp4.";

@@ -6,18 +6,18 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use swarmer_core::model::ClusterStatus;
+use swarmer_runtime::task::clock;
 
 use super::program::{INSTALLED, Program};
 use super::report;
 use super::shell::{Process, Shell};
 use super::ssh::SshOptions;
 use crate::failure::Failure;
+use crate::hosts::candidate::Candidate;
+use crate::hosts::facts::Facts;
+use crate::hosts::protocol::Progress;
 use crate::terminal::{consent, output, table};
-use swarmer_core::model::ClusterStatus;
-use swarmer_core::plan::hosts::candidate::Candidate;
-use swarmer_core::plan::hosts::facts::Facts;
-use swarmer_core::plan::hosts::protocol::Progress;
-use swarmer_runtime::task::clock;
 
 /// Creates a private directory, and removes it when standard input is closed. /tmp and /run often
 /// forbid running programs. The first command removes what a power failure has left behind.

@@ -1,6 +1,8 @@
 //! `swarmer init`.
 
 use clap::Args;
+use swarmer_core::model::{Name, Role};
+use swarmer_runtime::pki::Token;
 
 use super::encryption::Encryption;
 use super::host::Host;
@@ -10,10 +12,8 @@ use super::plan::{Existing, Plan, Survey};
 use super::ssh::SshOptions;
 use super::{report, wait};
 use crate::failure::Failure;
+use crate::hosts::layout::{self, Options};
 use crate::terminal::output;
-use swarmer_core::model::{Name, Role};
-use swarmer_core::plan::hosts::layout::{self, Options};
-use swarmer_runtime::pki::Token;
 
 #[derive(Args)]
 pub(crate) struct Arguments {

@@ -4,19 +4,19 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use swarmer_core::config::DEFAULT_RPC_PORT;
 use tokio::net::TcpStream;
 
 use super::host::Host;
 use super::report;
 use super::shell::Process;
 use crate::failure::Failure;
-use swarmer_core::config::DEFAULT_RPC_PORT;
-use swarmer_core::plan::hosts::candidate::{self, Candidate};
-use swarmer_core::plan::hosts::facts::{HostFirewall, Port};
-use swarmer_core::plan::hosts::host_problems::Problem;
-use swarmer_core::plan::hosts::layout;
-use swarmer_core::plan::hosts::protocol::{Listen, Listening, Probe, Reach};
-use swarmer_core::plan::hosts::reachability::{self, RPC, Target};
+use crate::hosts::candidate::{self, Candidate};
+use crate::hosts::facts::{HostFirewall, Port};
+use crate::hosts::host_problems::Problem;
+use crate::hosts::layout;
+use crate::hosts::protocol::{Listen, Listening, Probe, Reach};
+use crate::hosts::reachability::{self, RPC, Target};
 
 const LISTEN_SECONDS: u64 = 120;
 const CONNECT_LIMIT: Duration = Duration::from_secs(3);

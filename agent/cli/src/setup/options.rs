@@ -7,10 +7,10 @@ use std::str::FromStr;
 
 use clap::Args;
 use ipnet::IpNet;
+use swarmer_core::model::Name;
 
 use crate::failure::Failure;
-use swarmer_core::model::Name;
-use swarmer_core::plan::hosts::candidate::Candidate;
+use crate::hosts::candidate::Candidate;
 
 #[derive(Args)]
 pub(super) struct SetupOptions {

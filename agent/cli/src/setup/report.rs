@@ -1,8 +1,8 @@
 //! Reports the problems of several hosts together.
 
 use crate::failure::Failure;
+use crate::hosts::host_problems::Problem;
 use crate::terminal::output;
-use swarmer_core::plan::hosts::host_problems::Problem;
 
 /// Returns all results, or one failure that lists every error.
 pub(super) fn all<T>(

@@ -4,6 +4,9 @@ use std::time::Duration;
 
 use clap::Args;
 use futures_util::future::join_all;
+use swarmer_core::model::ClusterStatus;
+use swarmer_plan::health;
+use swarmer_plan::membership::removal::{self, Removal};
 
 use super::host::{self, Host};
 use super::operator::Operator;
@@ -12,13 +15,10 @@ use super::ssh::SshOptions;
 use super::{report, wait};
 use crate::client::poll;
 use crate::failure::Failure;
+use crate::hosts::candidate::Candidate;
+use crate::hosts::departure::{self, Departure, Departures};
+use crate::hosts::protocol::Undo;
 use crate::terminal::{consent, output};
-use swarmer_core::model::ClusterStatus;
-use swarmer_core::plan::health;
-use swarmer_core::plan::hosts::candidate::Candidate;
-use swarmer_core::plan::hosts::departure::{self, Departure, Departures};
-use swarmer_core::plan::hosts::protocol::Undo;
-use swarmer_core::plan::membership::removal::{self, Removal};
 
 const LEAVES_SWARM: Departure = Departure::Stop { leaves_swarm: true };
 const REQUIRE_CLI: &str = "command -v docker || { echo 'leaving the Swarm requires the docker command: install docker-cli' >&2; false; }";

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use swarmer_core::model::{ClusterStatus, duration, text};
-use swarmer_core::plan::health;
+use swarmer_plan::health;
 use swarmer_runtime::task::clock;
 
 use super::host::Host;

@@ -2,12 +2,13 @@
 
 use std::fmt::Write as _;
 
-use super::colour::{BAD, GOOD, PLAIN, WARNING, paint};
-use super::table::Table;
 use swarmer_core::model::duration::{age, ago};
 use swarmer_core::model::{ClusterStatus, Finding, MemberSummary, Severity, facts};
-use swarmer_core::plan::health;
+use swarmer_plan::health;
 use swarmer_runtime::task::clock;
+
+use super::colour::{BAD, GOOD, PLAIN, WARNING, paint};
+use super::table::Table;
 
 /// `answering`: without a leader, which of the members answer from here, in their order.
 pub(crate) fn render(status: &ClusterStatus, answering: Option<&[bool]>) -> String {
@@ -207,8 +208,9 @@ fn without_leader(text: &mut String, status: &ClusterStatus, answering: &[bool])
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use swarmer_core::model::MemberSummary;
+
+    use super::*;
 
     fn member(name: &str, leader: bool) -> MemberSummary {
         MemberSummary {

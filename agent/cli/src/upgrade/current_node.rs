@@ -4,12 +4,12 @@ use std::process::{ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
+use swarmer_plan::upgrade::rolling::Watcher;
+use swarmer_plan::upgrade::rolling::in_place::{CommandState, HostState, Progress};
+use swarmer_runtime::task::clock;
 use tokio::process::{Child, Command};
 
 use crate::failure::Failure;
-use swarmer_core::plan::upgrade::rolling::Watcher;
-use swarmer_core::plan::upgrade::rolling::in_place::{CommandState, HostState, Progress};
-use swarmer_runtime::task::clock;
 
 /// How long a `--replace` command may outlive the `swarmer upgrade` that started it.
 const LAST_COMMAND: Duration = Duration::from_secs(60);

@@ -16,25 +16,24 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use clap::{Args, Subcommand};
+use node_actions::NodeActions;
+use rolling::Orchestrator;
+use state_store::StateStore;
+use swarmer_core::model::{ClusterStatus, MemberSummary};
+use swarmer_node::http::responses::UpgradeFinished;
+use swarmer_plan::upgrade::rolling::{
+    Driver, Machine, RollingUpgrade, Step, UpgradeRequest, UpgradeState,
+};
+use swarmer_runtime::http_client::Request;
+use swarmer_runtime::pki::random;
+use swarmer_runtime::task::clock;
 
 use crate::client::cluster_status;
 use crate::client::connect::{self, Connect};
 use crate::client::poll::timeout as duration;
 use crate::failure::Failure;
 use crate::terminal::consent::confirm;
-use crate::terminal::output;
-use crate::terminal::progress;
-use node_actions::NodeActions;
-use rolling::Orchestrator;
-use state_store::StateStore;
-use swarmer_core::model::{ClusterStatus, MemberSummary};
-use swarmer_core::plan::upgrade::rolling::{
-    Driver, Machine, RollingUpgrade, Step, UpgradeRequest, UpgradeState,
-};
-use swarmer_node::http::responses::UpgradeFinished;
-use swarmer_runtime::http_client::Request;
-use swarmer_runtime::pki::random;
-use swarmer_runtime::task::clock;
+use crate::terminal::{output, progress};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 

@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use swarmer_core::model::{ClusterStatus, MemberSummary, NodeId, Price, facts};
-use swarmer_core::plan::spec::swarm::EngineRole;
-use swarmer_core::plan::swarm::EngineVersion;
-use swarmer_core::plan::upgrade::drain::{self, Moving, Next};
-use swarmer_core::plan::upgrade::rolling::{Machine, RollingUpgrade, Step};
-use swarmer_core::plan::volumes::local::Volume;
 use swarmer_node::http::responses::{SwarmNode, SwarmServiceStatus};
+use swarmer_plan::spec::swarm::EngineRole;
+use swarmer_plan::swarm::EngineVersion;
+use swarmer_plan::upgrade::drain::{self, Moving, Next};
+use swarmer_plan::upgrade::rolling::{Machine, RollingUpgrade, Step};
+use swarmer_plan::volumes::local::Volume;
 use swarmer_runtime::http_client::{AgentClient, Request, escape_path};
 
 use super::state_store::keeps_rolls;

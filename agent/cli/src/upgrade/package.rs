@@ -5,18 +5,18 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use serde_json::json;
+use swarmer_core::model::{ClusterStatus, MemberSummary};
+use swarmer_node::http::responses::PackageStatus;
+use swarmer_node::registry::digest_of;
+use swarmer_plan::registry::{Algorithm, Digest};
+use swarmer_plan::upgrade::rolling::Step;
+use swarmer_runtime::http_client::{AgentClient, Request, escape};
 
 use super::node_actions::client_of;
 use super::rolling::Led;
 use crate::client::connect::{self, Connect};
 use crate::failure::Failure;
 use crate::terminal::progress;
-use swarmer_core::model::{ClusterStatus, MemberSummary};
-use swarmer_core::plan::registry::{Algorithm, Digest};
-use swarmer_core::plan::upgrade::rolling::Step;
-use swarmer_node::http::responses::PackageStatus;
-use swarmer_node::registry::digest_of;
-use swarmer_runtime::http_client::{AgentClient, Request, escape};
 
 const REPOSITORY: &str = "/v2/swarmer/package";
 const PACKAGE: &str = "/v1/swarmer/upgrade/package";

@@ -3,7 +3,7 @@
 use std::net::{IpAddr, UdpSocket};
 
 use swarmer_core::model::{ClusterStatus, MemberSummary, NodeId, text};
-use swarmer_core::plan::upgrade::rolling::{RollingUpgrade, UpgradeState, in_place};
+use swarmer_plan::upgrade::rolling::{RollingUpgrade, UpgradeState, in_place};
 
 use super::{Begins, Wanted, package};
 use crate::client::connect::LocalAgent;

@@ -8,6 +8,12 @@ mod volumes;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use swarmer_core::model::{ClusterStatus, MemberSummary, NodeId};
+use swarmer_plan::health::spare_servers;
+use swarmer_plan::membership::removal::may_have_last_copies;
+use swarmer_plan::upgrade::rolling::{Machine, RollingUpgrade, Step, UpgradeState};
+use swarmer_runtime::task::clock;
+
 use super::current_node::CurrentNode;
 use super::node_actions::NodeActions;
 use super::package::Host;
@@ -18,11 +24,6 @@ use crate::client::cluster_status;
 use crate::client::connect::Connect;
 use crate::failure::Failure;
 use crate::terminal::output;
-use swarmer_core::model::{ClusterStatus, MemberSummary, NodeId};
-use swarmer_core::plan::health::spare_servers;
-use swarmer_core::plan::membership::removal::may_have_last_copies;
-use swarmer_core::plan::upgrade::rolling::{Machine, RollingUpgrade, Step, UpgradeState};
-use swarmer_runtime::task::clock;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The milliseconds between the heartbeats that show other terminals that this one runs the upgrade.

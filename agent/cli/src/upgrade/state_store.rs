@@ -6,15 +6,15 @@ use std::path::{Path, PathBuf};
 use semver::Version;
 use serde::Serialize;
 use serde_json::json;
+use swarmer_core::model::ClusterStatus;
+use swarmer_node::http::responses::StoredUpgrade;
+use swarmer_plan::upgrade::rolling::{RollingUpgrade, UpgradeState, in_place};
+use swarmer_plan::upgrade::settings::Settings;
+use swarmer_runtime::disk;
+use swarmer_runtime::http_client::{AgentClient, Request};
 
 use crate::client::connect::{self, Connect};
 use crate::failure::Failure;
-use swarmer_core::model::ClusterStatus;
-use swarmer_core::plan::upgrade::rolling::{RollingUpgrade, UpgradeState, in_place};
-use swarmer_core::plan::upgrade::settings::Settings;
-use swarmer_node::http::responses::StoredUpgrade;
-use swarmer_runtime::disk;
-use swarmer_runtime::http_client::{AgentClient, Request};
 
 /// The fields that the services had before the upgrade.
 const SETTINGS: &str = "/v1/swarmer/upgrade/settings";

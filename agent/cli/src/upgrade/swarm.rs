@@ -5,19 +5,19 @@ use std::time::{Duration, Instant};
 
 use serde::Deserialize;
 use serde_json::Value;
+use swarmer_core::model::ClusterStatus;
+use swarmer_node::http::responses::SwarmServiceStatus;
+use swarmer_plan::upgrade::rolling::RollingUpgrade;
+use swarmer_plan::upgrade::settings::Settings;
+use swarmer_plan::upgrade::spread::may_spread;
+use swarmer_runtime::http_client::Request;
+use swarmer_runtime::task::clock;
 
 use super::node_actions::{self, NodeActions};
 use super::state_store::keeps_rolls;
 use crate::client::connect::{self, Connect};
 use crate::client::stacks::update_has_failed;
 use crate::failure::Failure;
-use swarmer_core::model::ClusterStatus;
-use swarmer_core::plan::upgrade::rolling::RollingUpgrade;
-use swarmer_core::plan::upgrade::settings::Settings;
-use swarmer_core::plan::upgrade::spread::may_spread;
-use swarmer_node::http::responses::SwarmServiceStatus;
-use swarmer_runtime::http_client::Request;
-use swarmer_runtime::task::clock;
 
 const LEADER: &str = "/v1/swarmer/swarm/leader";
 /// Docker begins an update within this time.

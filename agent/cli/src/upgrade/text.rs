@@ -3,10 +3,11 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use crate::terminal::table::Table;
 use swarmer_core::model::duration::{self, age};
 use swarmer_core::model::{ClusterStatus, MemberSummary};
-use swarmer_core::plan::upgrade::rolling::{RollingUpgrade, Step, UpgradeState};
+use swarmer_plan::upgrade::rolling::{RollingUpgrade, Step, UpgradeState};
+
+use crate::terminal::table::Table;
 
 /// What to do after an error has stopped the upgrade.
 pub(super) fn next_step(roll: &RollingUpgrade) -> String {

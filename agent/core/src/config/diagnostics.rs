@@ -11,22 +11,22 @@ const MAX_ERRORS: usize = 20;
 type Found = Vec<(u32, String, Problem)>;
 
 #[derive(Default)]
-pub(super) struct Diagnostics {
+pub struct Diagnostics {
     errors: Found,
     /// What the file says in vain.
     notes: Found,
 }
 
 impl Diagnostics {
-    pub(super) fn add(&mut self, at: u32, path: impl Into<String>, problem: Problem) {
+    pub fn add(&mut self, at: u32, path: impl Into<String>, problem: Problem) {
         self.errors.push((at, path.into(), problem));
     }
 
-    pub(super) fn note(&mut self, at: u32, path: impl Into<String>, problem: Problem) {
+    pub fn note(&mut self, at: u32, path: impl Into<String>, problem: Problem) {
         self.notes.push((at, path.into(), problem));
     }
 
-    pub(super) fn take_notes(&mut self) -> Self {
+    pub fn take_notes(&mut self) -> Self {
         Self {
             errors: std::mem::take(&mut self.notes),
             notes: Found::new(),
@@ -35,38 +35,38 @@ impl Diagnostics {
 
     /// Reports a wrong value, unless there is an error in it already: a check of several keys sees
     /// the default in its place.
-    pub(super) fn wrong(&mut self, field: &Field<'_>, expected: impl Into<String>) {
+    pub fn wrong(&mut self, field: &Field<'_>, expected: impl Into<String>) {
         if !self.has(&field.path) {
             let problem = Problem::wrong(field.found(), expected);
             self.add(field.place(), &field.path, problem);
         }
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.errors.is_empty()
     }
 
     /// Whether there is an error at this key or below it.
-    pub(super) fn has(&self, path: &str) -> bool {
+    pub fn has(&self, path: &str) -> bool {
         let rest_of = |other: &str| other.strip_prefix(path).map(|rest| rest.chars().next());
         let mut paths = self.errors.iter().map(|(_, other, _)| rest_of(other));
         paths.any(|rest| matches!(rest, Some(None | Some('.' | '['))))
     }
 
     /// The errors in the file's order, with line numbers and without secrets.
-    pub(super) fn finish(self, file: &str, text: &str, root: &Node) -> ConfigErrors {
+    pub fn finish(self, file: &str, text: &str, root: &Node) -> ConfigErrors {
         let mut secrets = Vec::new();
         collect_secrets(root, false, &mut secrets);
         self.locate(file, text, &secrets)
     }
 
     /// The same, but only these texts are secrets.
-    pub(super) fn locate(self, file: &str, text: &str, secrets: &[&str]) -> ConfigErrors {
+    pub fn locate(self, file: &str, text: &str, secrets: &[&str]) -> ConfigErrors {
         self.locate_with(&|at| (file.to_owned(), yaml::locate(text, at)), secrets)
     }
 
     /// Returns the errors of a tree that comes from several files. `find` returns a node's file and place.
-    pub(super) fn locate_with(
+    pub fn locate_with(
         mut self,
         find: &dyn Fn(u32) -> (String, Option<Place>),
         secrets: &[&str],

@@ -58,7 +58,7 @@ pub enum Problem {
 }
 
 impl Problem {
-    pub(super) fn wrong(found: impl Into<String>, expected: impl Into<String>) -> Self {
+    pub fn wrong(found: impl Into<String>, expected: impl Into<String>) -> Self {
         Self::Wrong {
             found: found.into(),
             expected: expected.into(),

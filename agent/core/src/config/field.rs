@@ -9,15 +9,15 @@ use super::yaml::{Node, Value};
 const MAX_QUOTE: usize = 40;
 
 #[derive(Clone)]
-pub(super) struct Field<'t> {
+pub struct Field<'t> {
     /// `listen.rpc`, `join[2]`; empty for the file itself.
-    pub(super) path: String,
+    pub path: String,
     key: u32,
     node: &'t Node,
 }
 
 impl<'t> Field<'t> {
-    pub(super) fn root(node: &'t Node) -> Self {
+    pub fn root(node: &'t Node) -> Self {
         Self {
             path: String::new(),
             key: node.number,
@@ -26,7 +26,7 @@ impl<'t> Field<'t> {
     }
 
     /// The node to name in errors: the value, or its key if the value has several lines or none.
-    pub(super) fn place(&self) -> u32 {
+    pub fn place(&self) -> u32 {
         match self.node.value {
             Value::Null | Value::List(_) | Value::Map(_) => self.key,
             _ => self.node.number,
@@ -34,12 +34,12 @@ impl<'t> Field<'t> {
     }
 
     /// The node of its key.
-    pub(super) fn key(&self) -> u32 {
+    pub fn key(&self) -> u32 {
         self.key
     }
 
     /// Any single value as text, with numbers as Go prints them.
-    pub(super) fn scalar(&self) -> Option<String> {
+    pub fn scalar(&self) -> Option<String> {
         match &self.node.value {
             Value::Bool(value) => Some(value.to_string()),
             Value::Whole(value) => Some(value.to_string()),
@@ -50,7 +50,7 @@ impl<'t> Field<'t> {
     }
 
     /// The value as errors quote it.
-    pub(super) fn found(&self) -> String {
+    pub fn found(&self) -> String {
         match &self.node.value {
             Value::Bool(value) => value.to_string(),
             Value::Whole(value) => value.to_string(),
@@ -64,7 +64,7 @@ impl<'t> Field<'t> {
     }
 
     /// What errors say instead if the value may be a secret.
-    pub(super) fn kind(&self) -> &'static str {
+    pub fn kind(&self) -> &'static str {
         match &self.node.value {
             Value::Null => "nothing",
             Value::Bool(_) => "true or false",
@@ -78,7 +78,7 @@ impl<'t> Field<'t> {
     }
 
     /// The value with quotes if it has none, or without them.
-    pub(super) fn quoted_otherwise(&self) -> Option<(Node, &'static str)> {
+    pub(crate) fn quoted_otherwise(&self) -> Option<(Node, &'static str)> {
         let (value, advice) = match &self.node.value {
             Value::Text(text) => {
                 let whole = text.parse().map(Value::Whole);
@@ -95,7 +95,7 @@ impl<'t> Field<'t> {
     }
 
     /// The same key with another value.
-    pub(super) fn with<'o>(&self, node: &'o Node) -> Field<'o> {
+    pub fn with<'o>(&self, node: &'o Node) -> Field<'o> {
         Field {
             path: self.path.clone(),
             key: self.key,
@@ -103,38 +103,38 @@ impl<'t> Field<'t> {
         }
     }
 
-    pub(super) fn text(&self) -> Option<&'t str> {
+    pub fn text(&self) -> Option<&'t str> {
         match &self.node.value {
             Value::Text(text) => Some(text),
             _ => None,
         }
     }
 
-    pub(super) fn flag(&self) -> Option<bool> {
+    pub fn flag(&self) -> Option<bool> {
         match self.node.value {
             Value::Bool(value) => Some(value),
             _ => None,
         }
     }
 
-    pub(super) fn whole<T: TryFrom<i128>>(&self) -> Option<T> {
+    pub(crate) fn whole<T: TryFrom<i128>>(&self) -> Option<T> {
         match self.node.value {
             Value::Whole(value) => T::try_from(value).ok(),
             _ => None,
         }
     }
 
-    pub(super) fn is_null(&self) -> bool {
+    pub fn is_null(&self) -> bool {
         matches!(self.node.value, Value::Null)
     }
 
     /// Whether the value is missing, or a map without entries.
-    pub(super) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.is_null() || matches!(&self.node.value, Value::Map(entries) if entries.is_empty())
     }
 
     /// A list's items, each with its own path.
-    pub(super) fn items(&self) -> Option<Vec<Self>> {
+    pub fn items(&self) -> Option<Vec<Self>> {
         let Value::List(items) = &self.node.value else {
             return None;
         };
@@ -148,7 +148,7 @@ impl<'t> Field<'t> {
 
     /// A map's entries. Reports other types, keys that are there twice and, unless any will do,
     /// keys that are not `known`.
-    pub(super) fn entries(
+    pub fn entries(
         &self,
         known: Option<&[&str]>,
         errors: &mut Diagnostics,
@@ -192,7 +192,7 @@ impl<'t> Field<'t> {
     }
 
     /// The value of one key of a map.
-    pub(super) fn get(&self, name: &str) -> Option<Self> {
+    pub fn get(&self, name: &str) -> Option<Self> {
         let Value::Map(entries) = &self.node.value else {
             return None;
         };
@@ -219,12 +219,7 @@ impl<'t> Field<'t> {
     }
 
     /// Reports that the value of a key is wrong, or missing.
-    pub(super) fn wrong_key(
-        &self,
-        name: &str,
-        expected: impl Into<String>,
-        errors: &mut Diagnostics,
-    ) {
+    pub fn wrong_key(&self, name: &str, expected: impl Into<String>, errors: &mut Diagnostics) {
         match self.get(name) {
             Some(field) => errors.wrong(&field, expected),
             None => {

@@ -1,5 +1,4 @@
-//! `swarmer.yaml`, which configures a node, `servers.yml`, which lists a cluster's machines, and
-//! Compose files.
+//! `swarmer.yaml`, which configures a node, and `servers.yml`, which lists a cluster's machines.
 //!
 //! Each section of a file is one table (`section!`) that makes its struct, its reader and its JSON
 //! Schema. Reading reports all errors at once, each with its line and key, what was found and what
@@ -8,11 +7,10 @@
 //! Nothing here reads files, the environment or the host's interfaces: see
 //! [`SecretSource::resolve`] and [`AdminNetwork::pick`].
 
-pub mod compose;
-mod diagnostics;
-mod encoding;
-mod error;
-mod field;
+pub mod diagnostics;
+pub mod encoding;
+pub mod error;
+pub mod field;
 mod join;
 mod key;
 mod network;
@@ -24,18 +22,12 @@ mod storage;
 mod swarmer_yaml;
 mod template;
 mod unknown_key;
-mod yaml;
+pub mod yaml;
 mod yaml_errors;
 
 #[cfg(test)]
 mod tests;
 
-pub use compose::{
-    Build, Inputs, LocalData, LocalEntry, LocalFiles, MountQuestion, Note, PinnedVolume,
-    PortQuestion, Translation, mount_key, set_image, withhold_declined_ports,
-};
-pub use compose::{ComposeFile, name_in_compose_file};
-pub use compose::{LoadedProject, Project, ReadFile};
 pub use encoding::{NotText, decode, encode_like};
 pub use error::{ConfigError, ConfigErrors, Place, Problem};
 pub use join::{DEFAULT_RPC_PORT, JoinSource};
@@ -49,7 +41,7 @@ pub use swarmer_yaml::{
     MAX_EXPECT, Recursors, Registrator, Registry, SwarmMode, Timing, schema,
 };
 pub use template::{Part, Template};
-pub(crate) use unknown_key::distance;
+pub use unknown_key::distance;
 
 pub use yaml::write as write_yaml;
 

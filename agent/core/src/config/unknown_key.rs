@@ -3,7 +3,7 @@
 use super::error::Problem;
 
 /// `a, b or c`.
-pub(super) fn one_of(words: &[&str]) -> String {
+pub(crate) fn one_of(words: &[&str]) -> String {
     match words {
         [] => String::new(),
         [one] => (*one).to_owned(),
@@ -14,7 +14,7 @@ pub(super) fn one_of(words: &[&str]) -> String {
 /// The error for a key that is not among the `known`. After a typing mistake (a comma in `{ token:
 /// a,b }`) a key may be part of a secret: it is quoted only if it resembles a known one, or is a
 /// plain word that `has_value`.
-pub(super) fn unknown_key(name: &str, known: &[&str], has_value: bool) -> Problem {
+pub(crate) fn unknown_key(name: &str, known: &[&str], has_value: bool) -> Problem {
     let folded = name.to_ascii_lowercase().replace('-', "_");
     let nearest = known.iter().map(|key| (distance(&folded, key), *key)).min();
     let near = nearest.filter(|(distance, key)| *distance <= 1 + key.len() / 5);
@@ -29,7 +29,7 @@ pub(super) fn unknown_key(name: &str, known: &[&str], has_value: bool) -> Proble
 }
 
 /// Whether errors can quote this key as part of a path.
-pub(super) fn is_showable(name: &str) -> bool {
+pub(crate) fn is_showable(name: &str) -> bool {
     (1..=24).contains(&name.len())
         && name.starts_with(|c: char| c.is_ascii_alphabetic())
         && name
@@ -38,7 +38,7 @@ pub(super) fn is_showable(name: &str) -> bool {
 }
 
 /// The Levenshtein distance, over bytes, except that swapped letters count as one edit.
-pub(crate) fn distance(a: &str, b: &str) -> usize {
+pub fn distance(a: &str, b: &str) -> usize {
     let sorted = |text: &str| {
         let mut bytes = text.as_bytes().to_vec();
         bytes.sort_unstable();

@@ -14,7 +14,7 @@ use super::error::{Place, Problem};
 use super::yaml_errors as syntax;
 
 /// More than any real file has. Aliases of aliases can expand to billions.
-pub(super) const MAX_NODES: u32 = 10_000;
+pub const MAX_NODES: u32 = 10_000;
 /// Of all texts together, aliases expanded.
 const MAX_TEXT: usize = 1024 * 1024;
 const MAX_DEPTH: u32 = 16;
@@ -26,13 +26,13 @@ const MAX_BYTES: usize = 256 * 1024;
 
 /// One value, or a key.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Node {
-    pub(super) number: u32,
-    pub(super) value: Value,
+pub struct Node {
+    pub number: u32,
+    pub value: Value,
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub(super) enum Value {
+pub enum Value {
     Null,
     Bool(bool),
     Whole(i128),
@@ -44,20 +44,20 @@ pub(super) enum Value {
 }
 
 impl Value {
-    pub(super) fn is(&self, wanted: &str) -> bool {
+    pub fn is(&self, wanted: &str) -> bool {
         matches!(self, Self::Text(text) if text == wanted)
     }
 }
 
 /// The YAML tags with which a Compose file controls how a value is merged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Tag {
+pub enum Tag {
     Reset,
     Override,
 }
 
 /// The tags of a file, by the numbers of their nodes.
-pub(super) type Tags = BTreeMap<u32, Tag>;
+pub type Tags = BTreeMap<u32, Tag>;
 type SyntaxError = (Option<Place>, Problem);
 
 /// The text of a file with this content, whose keys are texts: nothing else fails.
@@ -66,12 +66,12 @@ pub fn write(content: &impl Serialize) -> String {
 }
 
 /// Reads a whole file. Errors do not quote it.
-pub(super) fn read(text: &str) -> Result<Node, SyntaxError> {
+pub fn read(text: &str) -> Result<Node, SyntaxError> {
     read_with(text, &mut Parser::default())
 }
 
 /// Reads a file that may have Compose's tags. The numbers of its nodes start at `first`.
-pub(super) fn read_with_tags(text: &str, first: u32) -> Result<(Node, Tags), SyntaxError> {
+pub fn read_with_tags(text: &str, first: u32) -> Result<(Node, Tags), SyntaxError> {
     let mut parser = Parser {
         first,
         tags: Some(Tags::new()),
@@ -98,7 +98,7 @@ fn read_with(text: &str, parser: &mut Parser) -> Result<Node, SyntaxError> {
 }
 
 /// Where the node with this number is.
-pub(super) fn locate(text: &str, number: u32) -> Option<Place> {
+pub fn locate(text: &str, number: u32) -> Option<Place> {
     let mut parser = Parser {
         fail_at: Some(number),
         tags: Some(Tags::new()),

@@ -9,7 +9,7 @@ pub mod text;
 
 mod amounts;
 mod catalog;
-pub(crate) mod cluster_status;
+pub mod cluster_status;
 mod command;
 mod event;
 mod finding;

@@ -37,7 +37,7 @@ impl Name {
     }
 
     /// Stands for a name that is wrong while the rest of a configuration is checked.
-    pub(crate) const fn placeholder() -> Self {
+    pub const fn placeholder() -> Self {
         Self(String::new())
     }
 

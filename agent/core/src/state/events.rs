@@ -16,7 +16,7 @@ use crate::model::{
 };
 
 /// The prefix of the records of viewer and deployer tokens. Of those, only a deployer can cause an event.
-pub(crate) const RESTRICTED_TOKEN_PREFIX: &str = "access/tokens/";
+pub const RESTRICTED_TOKEN_PREFIX: &str = "access/tokens/";
 
 /// How many are kept, in all and of each subject: a node that comes and goes all the time leaves
 /// the others theirs.

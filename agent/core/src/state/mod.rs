@@ -29,6 +29,8 @@ mod registrations;
 mod requests;
 mod restore;
 mod sessions;
+#[cfg(any(test, feature = "test-support"))]
+pub mod test_harness;
 mod tombstones;
 mod trust;
 mod txn;
@@ -45,7 +47,7 @@ use serde::{Deserialize, Serialize};
 
 pub use catalog::{Catalog, CatalogRow, Counters, Instance};
 pub use events::Events;
-pub(crate) use events::RESTRICTED_TOKEN_PREFIX;
+pub use events::RESTRICTED_TOKEN_PREFIX;
 pub use follow::Row;
 pub use genesis::ClusterInfo;
 pub use kv::Kv;

@@ -4,17 +4,18 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarmer_core::model::{ClusterStatus, facts};
+use swarmer_plan::alerts::targets::{Target, Targets};
+use swarmer_plan::alerts::{
+    ALERTS, HEARTBEAT_NAME, Observation, TaskFailure, add_task_failures, needs_task_failures,
+};
+use swarmer_runtime::task::{self, AbortOnDrop, Looper, Next, Round, clock};
+
 use super::context::{AlertError, Context};
 use super::delivery::Delivery;
 use crate::docker::LocalEngine;
 use crate::docker::services::cluster_nodes;
 use crate::store::report::Report;
-use swarmer_core::model::{ClusterStatus, facts};
-use swarmer_core::plan::alerts::targets::{Target, Targets};
-use swarmer_core::plan::alerts::{
-    ALERTS, HEARTBEAT_NAME, Observation, TaskFailure, add_task_failures, needs_task_failures,
-};
-use swarmer_runtime::task::{self, AbortOnDrop, Looper, Next, Round, clock};
 
 const TICK: Duration = Duration::from_secs(2);
 /// An engine that does not answer delays an alert by this long.

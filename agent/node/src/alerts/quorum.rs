@@ -5,16 +5,16 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use swarmer_core::model::JsonVersion;
+use swarmer_plan::alerts::targets::Target;
+use swarmer_plan::alerts::{ALERTS, Message, QUORUM_WAIT, QuorumLoss};
+use swarmer_runtime::disk::DataDir;
+use swarmer_runtime::pki::DataKey;
+use swarmer_runtime::task::{self, AbortOnDrop, Looper, Next, Round, clock};
 
 use super::context::{AlertError, Context};
 use super::delivery::Retries;
 use super::send::send;
-use swarmer_core::model::JsonVersion;
-use swarmer_core::plan::alerts::targets::Target;
-use swarmer_core::plan::alerts::{ALERTS, Message, QUORUM_WAIT, QuorumLoss};
-use swarmer_runtime::disk::DataDir;
-use swarmer_runtime::pki::DataKey;
-use swarmer_runtime::task::{self, AbortOnDrop, Looper, Next, Round, clock};
 
 const TICK: Duration = Duration::from_secs(2);
 /// The loss is kept on disk, so that its resolution is sent after a restart or `swarmer recover` too.

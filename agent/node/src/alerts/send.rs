@@ -9,6 +9,11 @@ use http_body_util::{BodyExt as _, Limited};
 use hyper::header::{CONTENT_TYPE, RETRY_AFTER, USER_AGENT};
 use hyper::http::request::Builder;
 use hyper::{Request, StatusCode};
+use swarmer_plan::alerts::targets::Target;
+use swarmer_plan::alerts::{Message, formats};
+use swarmer_runtime::http_client::{Cause, HttpClient, Proxies};
+use swarmer_runtime::pki::DataKey;
+use swarmer_runtime::task::clock;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc2822;
 use tokio::time::timeout;
@@ -16,11 +21,6 @@ use tokio::time::timeout;
 use super::smtp;
 use super::target_url::{Protocol, TargetUrl};
 use super::targets::decrypt_url;
-use swarmer_core::plan::alerts::targets::Target;
-use swarmer_core::plan::alerts::{Message, formats};
-use swarmer_runtime::http_client::{Cause, HttpClient, Proxies};
-use swarmer_runtime::pki::DataKey;
-use swarmer_runtime::task::clock;
 
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(20);
 /// Leaves time for the resolver to give up on one name server, which takes five seconds.

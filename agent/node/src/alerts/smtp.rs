@@ -8,9 +8,9 @@ use lettre::transport::smtp::Error as SmtpError;
 use lettre::transport::smtp::authentication::Credentials;
 use lettre::transport::smtp::extension::ClientId;
 use lettre::{AsyncSmtpTransport, AsyncTransport as _, Tokio1Executor};
+use swarmer_plan::alerts::{Kind, Message, formats};
 
 use super::target_url::MailSettings;
-use swarmer_core::plan::alerts::{Kind, Message, formats};
 
 type Transport = AsyncSmtpTransport<Tokio1Executor>;
 

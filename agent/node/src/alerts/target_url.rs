@@ -2,8 +2,7 @@
 
 use hyper::Uri;
 use lettre::Address;
-
-use swarmer_core::plan::alerts::targets::Format;
+use swarmer_plan::alerts::targets::Format;
 use swarmer_runtime::http_client::{host_and_port, unescape};
 
 const MAX_LENGTH: usize = 2048;

@@ -1,11 +1,11 @@
 //! Encrypts and decrypts the URLs of alert targets.
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-
-use super::target_url::{TargetUrl, UrlError};
-use swarmer_core::plan::alerts::targets::{Format, Target};
+use swarmer_plan::alerts::targets::{Format, Target};
 use swarmer_runtime::pki::{DataKey, PkiError, open, seal};
 use swarmer_runtime::task::clock;
+
+use super::target_url::{TargetUrl, UrlError};
 
 const ENCRYPTION_CONTEXT: &str = "alert-target-url";
 

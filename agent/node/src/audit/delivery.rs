@@ -4,15 +4,15 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
+use swarmer_core::model::{JsonVersion, NodeId, Role};
+use swarmer_core::state::{RecordError, State};
+use swarmer_plan::audit::{Backlog, Class, Entry, storage};
+use swarmer_runtime::disk::{DataDir, DiskError};
+use swarmer_runtime::task::{Chain, Looper, Next, Round, Shutdown, clock};
 use tokio::time::timeout;
 
 use super::recorder::Recorder;
 use crate::store::{Answer, Question, Store, StoreError};
-use swarmer_core::model::{JsonVersion, NodeId, Role};
-use swarmer_core::plan::audit::{Backlog, Class, Entry, storage};
-use swarmer_core::state::{RecordError, State};
-use swarmer_runtime::disk::{DataDir, DiskError};
-use swarmer_runtime::task::{Chain, Looper, Next, Round, Shutdown, clock};
 
 const FILE: &str = "audit-backlog.json";
 const FILE_VERSION: JsonVersion = JsonVersion::FIRST;

@@ -5,12 +5,12 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
+use swarmer_plan::audit::Interface;
+use swarmer_plan::audit::docker_requests::{Exchange, Observer};
+use swarmer_runtime::task::clock;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::recorder::{Client, Recorder};
-use swarmer_core::plan::audit::Interface;
-use swarmer_core::plan::audit::docker_requests::{Exchange, Observer};
-use swarmer_runtime::task::clock;
 
 /// Wraps the client's side of the connection.
 pub(crate) struct AuditedStream<S> {

@@ -5,15 +5,15 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use rustls::pki_types::CertificateDer;
-use tokio::sync::Notify;
-
-use crate::store::Store;
 use swarmer_core::model::{NodeId, TokenId};
-use swarmer_core::plan::audit::{
+use swarmer_plan::audit::{
     Actor, ActorRole, Backlog, Class, Entry, Interface, is_read, without_secrets,
 };
 use swarmer_runtime::pki::PeerIdentity;
 use swarmer_runtime::task::clock;
+use tokio::sync::Notify;
+
+use crate::store::Store;
 
 pub struct Recorder {
     pub(super) node: String,

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use swarmer_core::config::Config;
+use swarmer_plan::network::firewall::Rules;
+use swarmer_runtime::task::Chain;
+
 use super::agent::Agent;
 use crate::firewall::{self, Firewall};
-use swarmer_core::config::Config;
-use swarmer_core::plan::network::firewall::Rules;
-use swarmer_runtime::task::Chain;
 
 /// Runs before the agent listens on any port, and before it waits for its address.
 pub(super) async fn prepare(config: &Config) {

@@ -2,14 +2,15 @@
 
 use std::net::IpAddr;
 
+use swarmer_core::config::Config;
+use swarmer_core::model::{BootId, Name, Ports};
+use swarmer_plan::leases::table::Timing;
+use swarmer_runtime::disk::DataDir;
+use swarmer_runtime::pki::{NodeKey, random};
+
 use super::error::AgentError;
 use crate::local_node::LocalNode;
 use crate::membership::credentials;
-use swarmer_core::config::Config;
-use swarmer_core::model::{BootId, Name, Ports};
-use swarmer_core::plan::leases::table::Timing;
-use swarmer_runtime::disk::DataDir;
-use swarmer_runtime::pki::{NodeKey, random};
 
 const PRIVATE: u32 = 0o600;
 

@@ -20,7 +20,7 @@ mod member;
 mod offsite_setup;
 mod raft_setup;
 mod recovery_setup;
-mod run;
+pub mod run;
 mod termination;
 mod volume_setup;
 

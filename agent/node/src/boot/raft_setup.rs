@@ -6,6 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
+use swarmer_core::model::{Member, NodeId, Role};
+use swarmer_plan::upgrade::are_current;
+use swarmer_runtime::pki::{DataKey, tls};
+use swarmer_runtime::task::{self, clock};
 
 use super::agent::Agent;
 use super::docker_setup;
@@ -33,13 +37,8 @@ use crate::rpc_server::Services;
 use crate::rpc_server::raft_calls::RaftCalls;
 use crate::services::failures;
 use crate::store::{Answer, Leader, Question};
-use crate::swarm;
 use crate::swarm::copies::StoredCopies;
-use crate::upgrade;
-use swarmer_core::model::{Member, NodeId, Role};
-use swarmer_core::plan::upgrade::are_current;
-use swarmer_runtime::pki::{DataKey, tls};
-use swarmer_runtime::task::{self, clock};
+use crate::{swarm, upgrade};
 
 /// How often the proposer of a new cluster starts an election before it leaves that to raft's
 /// timers, and the pause after the first; each pause is twice as long as the one before, since a
@@ -232,7 +231,7 @@ pub(super) fn serve_members(joined: &Joined<'_>, server: &RaftServer) {
             let state = store.state();
             match question {
                 Question::SwarmServices => {
-                    Answer::SwarmServices(swarm::services(&state).unwrap_or_default())
+                    Answer::SwarmServices(swarmer_plan::swarm::services(&state).unwrap_or_default())
                 }
                 _ => Answer::SwarmJoin(swarm::offer_to(&state, node).ok().flatten()),
             }

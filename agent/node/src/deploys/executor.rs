@@ -6,15 +6,15 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use swarmer_core::model::Topic;
+use swarmer_plan::deploys::executors::{Executors, Turn};
+use swarmer_plan::deploys::rollout::Failure;
+use swarmer_plan::deploys::verdict::{DEFAULT_TIMEOUT, VERDICTS, Verdict, verdict_of};
+use swarmer_plan::deploys::{DEPLOYS, Deploy, History};
+use swarmer_runtime::task::{self, Chain, Looper, Next, RepeatedLog, Round, Shutdown, clock};
 
 use super::{DeployError, Deploys};
 use crate::store::Watch;
-use swarmer_core::model::Topic;
-use swarmer_core::plan::deploys::executors::{Executors, Turn};
-use swarmer_core::plan::deploys::rollout::Failure;
-use swarmer_core::plan::deploys::verdict::{DEFAULT_TIMEOUT, VERDICTS, Verdict, verdict_of};
-use swarmer_core::plan::deploys::{DEPLOYS, Deploy, History};
-use swarmer_runtime::task::{self, Chain, Looper, Next, RepeatedLog, Round, Shutdown, clock};
 
 const TICK: Duration = Duration::from_secs(1);
 const SWEEP: Duration = Duration::from_mins(10);

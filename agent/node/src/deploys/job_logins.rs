@@ -1,8 +1,8 @@
 //! The registry logins for the runs of scheduled jobs. Docker does not reveal the login of a job's template.
 
 use serde_json::Value;
-use swarmer_core::plan::spec::job_labels::is_template;
-use swarmer_core::plan::spec::labels::STACK_LABEL;
+use swarmer_plan::spec::job_labels::is_template;
+use swarmer_plan::spec::labels::STACK_LABEL;
 
 use super::{Content, Deploys};
 

@@ -25,13 +25,13 @@ pub use policy::protected_images;
 pub use projects::PresentStack;
 
 use swarmer_core::model::{NodeId, Operator, Topic};
-use swarmer_core::plan::audit::deploy_author;
-use swarmer_core::plan::deploys::verdict::{VERDICTS, Verdict, Verdicts};
-use swarmer_core::plan::deploys::{DEPLOYS, Deploy, History, Progress, changed, histories};
-use swarmer_core::plan::spec::json::{container_spec, string};
-use swarmer_core::plan::stacks::rollback::jobs;
-use swarmer_core::plan::stacks::stack_changes::StackPlan;
 use swarmer_core::state::RecordError;
+use swarmer_plan::audit::deploy_author;
+use swarmer_plan::deploys::verdict::{VERDICTS, Verdict, Verdicts};
+use swarmer_plan::deploys::{DEPLOYS, Deploy, History, Progress, changed, histories};
+use swarmer_plan::spec::json::{container_spec, string};
+use swarmer_plan::stacks::rollback::jobs;
+use swarmer_plan::stacks::stack_changes::StackPlan;
 use swarmer_runtime::task::clock;
 
 use crate::docker::{EngineError, LocalEngine};

@@ -4,8 +4,8 @@ use std::fs;
 use std::net::IpAddr;
 
 use swarmer_core::model::NodeId;
-use swarmer_core::plan::network::encryption::{ENCRYPTION, OverlayDefaults};
 use swarmer_core::state::{RecordError, State};
+use swarmer_plan::network::encryption::{ENCRYPTION, OverlayDefaults};
 
 /// `node` is this node.
 pub(super) fn defaults(state: &State, node: NodeId) -> Result<OverlayDefaults, RecordError> {

@@ -4,16 +4,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use swarmer_core::model::{Member, MemberStatus};
-use swarmer_core::plan::deploys::executors::mixed_versions_warning;
-use swarmer_core::plan::deploys::finished;
-use swarmer_core::plan::deploys::rollout::Goal;
-use swarmer_core::plan::jobs;
-use swarmer_core::plan::policy::limit_service_names;
-use swarmer_core::plan::spec::json::string;
-use swarmer_core::plan::stacks::observation::Observation;
-use swarmer_core::plan::stacks::rollback::lasting;
-use swarmer_core::plan::stacks::stack_changes::{StackPlan, StackProblem};
-use swarmer_core::plan::volumes::{PINS, StackPins, VOLUMES};
+use swarmer_plan::deploys::executors::mixed_versions_warning;
+use swarmer_plan::deploys::finished;
+use swarmer_plan::deploys::rollout::Goal;
+use swarmer_plan::jobs;
+use swarmer_plan::policy::limit_service_names;
+use swarmer_plan::spec::json::string;
+use swarmer_plan::stacks::observation::Observation;
+use swarmer_plan::stacks::rollback::lasting;
+use swarmer_plan::stacks::stack_changes::{StackPlan, StackProblem};
+use swarmer_plan::volumes::{PINS, StackPins, VOLUMES};
 use swarmer_runtime::task::clock;
 
 use super::{Content, DeployError, Deploys};

@@ -4,15 +4,13 @@ use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
 use serde_json::Value;
-use swarmer_core::plan::deploys::project::PROJECTS;
-use swarmer_core::plan::policy::{
-    Cluster, ImageCheck, Kind, OWNERS, Object, Owners, Policy, Resource,
-};
-use swarmer_core::plan::spec::json::{container_spec, string};
-use swarmer_core::plan::spec::labels::IMAGE_LABEL;
-use swarmer_core::plan::stacks::stack_changes::StackPlan;
-use swarmer_core::plan::volumes::VOLUMES;
 use swarmer_core::state::{RecordError, State};
+use swarmer_plan::deploys::project::PROJECTS;
+use swarmer_plan::policy::{Cluster, ImageCheck, Kind, OWNERS, Object, Owners, Policy, Resource};
+use swarmer_plan::spec::json::{container_spec, string};
+use swarmer_plan::spec::labels::IMAGE_LABEL;
+use swarmer_plan::stacks::stack_changes::StackPlan;
+use swarmer_plan::volumes::VOLUMES;
 
 use super::{Content, DeployError, Deploys};
 use crate::docker::LocalEngine;

@@ -3,13 +3,11 @@
 use std::collections::BTreeMap;
 
 use serde_json::Value;
-use swarmer_core::plan::deploys::Progress;
-use swarmer_core::plan::deploys::project::{
-    Command, PROJECTS, ProjectRecord, Settings, own_volumes,
-};
-use swarmer_core::plan::deploys::verdict::verdict_of;
-use swarmer_core::plan::spec::json::string;
-use swarmer_core::plan::stacks::rollback::volumes;
+use swarmer_plan::deploys::Progress;
+use swarmer_plan::deploys::project::{Command, PROJECTS, ProjectRecord, Settings, own_volumes};
+use swarmer_plan::deploys::verdict::verdict_of;
+use swarmer_plan::spec::json::string;
+use swarmer_plan::stacks::rollback::volumes;
 
 use super::{DeployError, Deploys};
 

@@ -1,11 +1,11 @@
 //! Builds the stack definition for a rollback to an earlier deploy, and rolls a failed deploy back automatically.
 
 use swarmer_core::model::duration;
-use swarmer_core::plan::deploys::project::{Command, PROJECTS};
-use swarmer_core::plan::deploys::undo::{self, Undo};
-use swarmer_core::plan::deploys::verdict::{Verdict, Verdicts, rollback_timeout};
-use swarmer_core::plan::deploys::{Deploy, History};
-use swarmer_core::plan::stacks::rollback::{is_same_version, jobs};
+use swarmer_plan::deploys::project::{Command, PROJECTS};
+use swarmer_plan::deploys::undo::{self, Undo};
+use swarmer_plan::deploys::verdict::{Verdict, Verdicts, rollback_timeout};
+use swarmer_plan::deploys::{Deploy, History};
+use swarmer_plan::stacks::rollback::{is_same_version, jobs};
 use swarmer_runtime::task::clock;
 
 use super::{Content, DeployError, Deploys};
@@ -128,7 +128,7 @@ impl Deploys {
         if content.options.command == Command::Up {
             let (project, _) = PROJECTS.named(stack).read_or_default(&self.store.state())?;
             let choices = project.settings.choices;
-            swarmer_core::config::compose::withhold_declined_ports(&choices, &mut content.stack);
+            swarmer_compose::withhold_declined_ports(&choices, &mut content.stack);
         }
         let newest = history.deploys.last();
         let newest = newest.filter(|newest| newest.number != found.number);

@@ -7,10 +7,10 @@ use base64::engine::general_purpose::STANDARD;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use swarmer_core::model::{NewEvent, Requester, Subject, duration};
-use swarmer_core::plan::deploys::rollout::Failure;
-use swarmer_core::plan::deploys::verdict::{Outcome, VERDICTS, Verdict, Verdicts, verdict_of};
-use swarmer_core::plan::deploys::{DEPLOYS, Deploy, DeploySummary, History};
-use swarmer_core::plan::stacks::masking::mask_texts;
+use swarmer_plan::deploys::rollout::Failure;
+use swarmer_plan::deploys::verdict::{Outcome, VERDICTS, Verdict, Verdicts, verdict_of};
+use swarmer_plan::deploys::{DEPLOYS, Deploy, DeploySummary, History};
+use swarmer_plan::stacks::masking::mask_texts;
 use swarmer_runtime::task::clock;
 
 use super::{DeployError, Deploys};

@@ -5,8 +5,7 @@ use std::time::{Duration, Instant};
 
 use ipnet::Ipv4Net;
 use parking_lot::Mutex;
-
-use swarmer_core::plan::node_checks::Bridge;
+use swarmer_plan::node_checks::Bridge;
 use swarmer_runtime::task::clock;
 
 /// The list of bridges is read again when it is older than this.

@@ -4,8 +4,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use swarmer_core::model::{MemberStatus, NodeRow, Role, ServiceRow, duration};
-use swarmer_core::plan::services::prepared_queries;
 use swarmer_core::state::{Instance, State};
+use swarmer_plan::services::prepared_queries;
 
 use super::health::{Health, alive, health};
 use super::name::WireName;

@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use swarmer_core::plan::spec::json::items;
-use swarmer_core::plan::swarm::Availability;
+use swarmer_plan::spec::json::items;
+use swarmer_plan::swarm::Availability;
 use swarmer_runtime::http_client::{escape, escape_path};
 
 use super::error::EngineError;

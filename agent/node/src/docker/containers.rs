@@ -11,11 +11,11 @@ use bollard::query_parameters::{
 use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
-use swarmer_core::plan::services::checks::Tail;
-use swarmer_core::plan::services::registrator::signal_number;
-use swarmer_core::plan::spec::container::Container;
-use swarmer_core::plan::spec::latency::Latency;
-use swarmer_core::plan::spec::swarm::SwarmService;
+use swarmer_plan::services::checks::Tail;
+use swarmer_plan::services::registrator::signal_number;
+use swarmer_plan::spec::container::Container;
+use swarmer_plan::spec::latency::Latency;
+use swarmer_plan::spec::swarm::SwarmService;
 use swarmer_runtime::task::clock;
 
 use super::error::EngineError;

@@ -3,8 +3,8 @@
 use std::net::{IpAddr, SocketAddr};
 
 use futures_util::future::BoxFuture;
-use swarmer_core::plan::spec::latency::Latency;
-use swarmer_core::plan::swarm::{
+use swarmer_plan::spec::latency::Latency;
+use swarmer_plan::swarm::{
     EngineInfo, JoinOffer, Networks, ReplicatedService, SwarmView, TemporaryReplicas, WantedTask,
 };
 

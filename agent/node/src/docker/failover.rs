@@ -9,9 +9,9 @@ use std::time::Duration;
 use bollard::models::Service;
 use serde::Serialize;
 use serde_json::{Value, json};
-use swarmer_core::plan::spec::json::{items, string};
-use swarmer_core::plan::spec::replicas::{PASSING, Replicas, TEMPORARY_REPLICAS, is_half_way};
-use swarmer_core::plan::swarm::{
+use swarmer_plan::spec::json::{items, string};
+use swarmer_plan::spec::replicas::{PASSING, Replicas, TEMPORARY_REPLICAS, is_half_way};
+use swarmer_plan::swarm::{
     FailoverReason, ReplicatedService, TemporaryReplicas, WantedTask, task_volumes_fact,
 };
 use swarmer_runtime::http_client::{Request, escape, escape_path};

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use bollard::models::{ContainerSummary, VolumeListResponse};
 use serde_json::Value;
-use swarmer_core::plan::spec::json::items;
+use swarmer_plan::spec::json::items;
 
 use super::error::EngineError;
 use super::local::LocalEngine;

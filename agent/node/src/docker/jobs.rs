@@ -1,10 +1,10 @@
 //! The engine calls for scheduled jobs. Only a manager can answer them.
 
 use serde_json::{Value, json};
-use swarmer_core::plan::jobs::{JOB_LABEL, Observation, enable};
-use swarmer_core::plan::policy::repository;
-use swarmer_core::plan::spec::job_labels::CRON_LABEL;
-use swarmer_core::plan::spec::json::{container_spec, string};
+use swarmer_plan::jobs::{JOB_LABEL, Observation, enable};
+use swarmer_plan::policy::repository;
+use swarmer_plan::spec::job_labels::CRON_LABEL;
+use swarmer_plan::spec::json::{container_spec, string};
 use swarmer_runtime::http_client::{Request, escape};
 
 use super::error::EngineError;

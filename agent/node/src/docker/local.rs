@@ -18,12 +18,12 @@ use bollard::{API_DEFAULT_VERSION, Docker};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use serde_json::Value;
-use swarmer_core::plan::spec::latency::{Latency, MAX_EXTRA_TIME};
-use swarmer_core::plan::swarm::{
+use swarmer_core::proxy::protocol::PORT;
+use swarmer_plan::spec::latency::{Latency, MAX_EXTRA_TIME};
+use swarmer_plan::swarm::{
     Availability, EngineInfo, JoinOffer, LABEL, Networks, ReplicatedService, SwarmView,
     TemporaryReplicas, WantedTask,
 };
-use swarmer_core::proxy::protocol::PORT;
 use swarmer_runtime::http_client::Request;
 use swarmer_runtime::task::clock;
 

@@ -52,5 +52,3 @@ pub use stacks::{GoOn, RollbackOptions, StackOptions};
 pub use task_volumes::VolumeEvent;
 pub use updates::Updated;
 pub use volumes::LocalVolume;
-
-pub use swarmer_core::plan::swarm::Availability;

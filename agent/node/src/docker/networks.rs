@@ -5,8 +5,8 @@ use std::net::IpAddr;
 
 use ipnet::Ipv4Net;
 use serde_json::{Value, json};
-use swarmer_core::plan::network::firewall::Observation;
-use swarmer_core::plan::spec::json::items;
+use swarmer_plan::network::firewall::Observation;
+use swarmer_plan::spec::json::items;
 use swarmer_runtime::http_client::escape;
 use swarmer_runtime::task_network::GATEWAY_BRIDGE;
 

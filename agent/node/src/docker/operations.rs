@@ -3,8 +3,8 @@
 use std::net::{IpAddr, Ipv4Addr};
 
 use serde_json::{Value, json};
-use swarmer_core::plan::spec::json::string;
-use swarmer_core::plan::spec::one_off::{RUN_LABEL, RUN_STACK_LABEL};
+use swarmer_plan::spec::json::string;
+use swarmer_plan::spec::one_off::{RUN_LABEL, RUN_STACK_LABEL};
 use swarmer_runtime::http_client::{escape, escape_path};
 
 use super::error::EngineError;

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
-use swarmer_core::plan::policy::{Kind, NodeVolume, Object, Resource, host_access};
-use swarmer_core::plan::spec::json::{container_spec, items, string};
-use swarmer_core::plan::spec::labels::{IMAGE_LABEL, STACK_LABEL};
+use swarmer_plan::policy::{Kind, NodeVolume, Object, Resource, host_access};
+use swarmer_plan::spec::json::{container_spec, items, string};
+use swarmer_plan::spec::labels::{IMAGE_LABEL, STACK_LABEL};
 
 use super::error::EngineError;
 use super::local::LocalEngine;

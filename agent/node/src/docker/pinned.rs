@@ -7,8 +7,8 @@ use std::time::Duration;
 use bollard::query_parameters::{CreateImageOptionsBuilder, StopContainerOptionsBuilder};
 use futures_util::TryStreamExt as _;
 use serde_json::{Value, json};
-use swarmer_core::plan::spec::json::{TasksByService, unix_millis};
-use swarmer_core::plan::spec::pins::{HERE, Service, Tasks, constraint, label, set_pin};
+use swarmer_plan::spec::json::{TasksByService, unix_millis};
+use swarmer_plan::spec::pins::{HERE, Service, Tasks, constraint, label, set_pin};
 use swarmer_runtime::http_client::{Request, escape, escape_path};
 
 use super::error::EngineError;

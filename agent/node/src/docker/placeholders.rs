@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use serde_json::json;
-use swarmer_core::plan::spec::json::{items, string};
+use swarmer_plan::spec::json::{items, string};
 use swarmer_runtime::http_client::{Request, escape, escape_path};
 
 use super::error::EngineError;

@@ -9,7 +9,7 @@ use bollard::models::Service;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use serde_json::Value;
-use swarmer_core::plan::spec::pins;
+use swarmer_plan::spec::pins;
 
 use super::error::EngineError;
 use super::failover::ReplicatedServices;

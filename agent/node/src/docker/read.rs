@@ -11,14 +11,12 @@ use bollard::models::{
     ServiceSpec, Swarm, SystemInfo, Task, TaskSpecRestartPolicyConditionEnum, TaskState,
 };
 use serde_json::Value;
-use swarmer_core::plan::proxy;
-use swarmer_core::plan::services::registrator::is_ours;
-use swarmer_core::plan::spec::container::{
-    Binding, Container, Health, HealthStatus, Port, Protocol,
-};
-use swarmer_core::plan::spec::labels::STACK_LABEL;
-use swarmer_core::plan::spec::swarm::{SwarmPort, SwarmService};
-use swarmer_core::plan::swarm::{
+use swarmer_plan::proxy;
+use swarmer_plan::services::registrator::is_ours;
+use swarmer_plan::spec::container::{Binding, Container, Health, HealthStatus, Port, Protocol};
+use swarmer_plan::spec::labels::STACK_LABEL;
+use swarmer_plan::spec::swarm::{SwarmPort, SwarmService};
+use swarmer_plan::swarm::{
     Availability, EngineInfo, EngineState, FailoverView, LABEL, SwarmNode, SwarmView,
 };
 

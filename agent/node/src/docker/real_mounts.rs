@@ -7,8 +7,8 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use serde_json::Value;
-use swarmer_core::plan::spec::json::{items, string};
-use swarmer_core::plan::volumes::ImmovableMount;
+use swarmer_plan::spec::json::{items, string};
+use swarmer_plan::volumes::ImmovableMount;
 
 use super::volumes::{SERVICE, is_anonymous};
 

@@ -1,8 +1,8 @@
 //! The calls with which `swarmer restore` prepares a Swarm that it has recovered from a snapshot.
 
 use serde_json::{Value, json};
-use swarmer_core::plan::spec::json::string;
-use swarmer_core::plan::swarm::Availability;
+use swarmer_plan::spec::json::string;
+use swarmer_plan::swarm::Availability;
 use swarmer_runtime::http_client::escape_path;
 
 use super::error::EngineError;

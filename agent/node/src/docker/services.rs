@@ -9,7 +9,7 @@ use bollard::models::{Node, Service, Task, TaskState};
 use bollard::query_parameters::{ListNodesOptions, ListServicesOptionsBuilder, ListTasksOptions};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use swarmer_core::plan::spec::job_labels::is_template;
+use swarmer_plan::spec::job_labels::is_template;
 use swarmer_runtime::http_client::escape_path;
 
 use super::error::EngineError;

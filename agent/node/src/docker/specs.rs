@@ -4,8 +4,8 @@
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
-use swarmer_core::plan::spec::json::{items, string};
-use swarmer_core::plan::spec::latency::MAX_EXTRA_TIME;
+use swarmer_plan::spec::json::{items, string};
+use swarmer_plan::spec::latency::MAX_EXTRA_TIME;
 use swarmer_runtime::http_client::{AgentClient, Request, Target, escape, escape_path};
 use swarmer_runtime::task::clock;
 

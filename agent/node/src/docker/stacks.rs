@@ -15,19 +15,19 @@ use futures_util::future::{BoxFuture, try_join_all};
 use problems::{ports, problems};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use swarmer_core::config::compose::export::compose_file;
-use swarmer_core::plan::access::visibility::mask_spec;
-use swarmer_core::plan::deploys::project::Command;
-use swarmer_core::plan::network::encryption::OverlayDefaults;
-use swarmer_core::plan::policy::Admission;
-use swarmer_core::plan::spec::job_labels::is_template;
-use swarmer_core::plan::spec::json::{items, string};
-use swarmer_core::plan::spec::labels::STACK_LABEL;
-use swarmer_core::plan::spec::replicas::is_half_way;
-use swarmer_core::plan::spec::stack::Stack;
-use swarmer_core::plan::stacks::observation::Observation;
-use swarmer_core::plan::stacks::rollback::as_today;
-use swarmer_core::plan::stacks::stack_changes::{
+use swarmer_compose::export::compose_file;
+use swarmer_plan::access::visibility::mask_spec;
+use swarmer_plan::deploys::project::Command;
+use swarmer_plan::network::encryption::OverlayDefaults;
+use swarmer_plan::policy::Admission;
+use swarmer_plan::spec::job_labels::is_template;
+use swarmer_plan::spec::json::{items, string};
+use swarmer_plan::spec::labels::STACK_LABEL;
+use swarmer_plan::spec::replicas::is_half_way;
+use swarmer_plan::spec::stack::Stack;
+use swarmer_plan::stacks::observation::Observation;
+use swarmer_plan::stacks::rollback::as_today;
+use swarmer_plan::stacks::stack_changes::{
     Act, ServiceChanges, StackPlan, StackProblem, changes_mode, service_changes,
 };
 use swarmer_runtime::http_client::escape_path;

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 
 use bollard::models::{Service, Task, TaskState};
 use bollard::query_parameters::ListTasksOptions;
+use swarmer_plan::swarm::ReplicatedService;
 
 use super::error::EngineError;
 use super::local::{LocalEngine, QUORUM_TIMEOUT};
-use swarmer_core::plan::swarm::ReplicatedService;
 
 impl LocalEngine {
     /// Sets [`ReplicatedService::surplus`]. Lists tasks only for services that Docker shows with more than their replicas.
@@ -65,12 +65,12 @@ mod tests {
 
     use axum::http::StatusCode;
     use serde_json::{Value, json};
+    use swarmer_runtime::task::clock;
     use time::OffsetDateTime;
     use time::format_description::well_known::Rfc3339;
 
     use super::*;
     use crate::docker::{failover, test_engine};
-    use swarmer_runtime::task::clock;
 
     /// Whether a service of two replicas, of which three run, has too many.
     async fn has_surplus(changed_ago: u64, tasks: &[(u64, &str)]) -> bool {

@@ -7,8 +7,8 @@ use bollard::models::EventMessage;
 use bollard::query_parameters::EventsOptionsBuilder;
 use futures_util::StreamExt as _;
 use futures_util::stream::BoxStream;
-use swarmer_core::plan::spec::json::items;
-use swarmer_core::plan::spec::pins::is_name;
+use swarmer_plan::spec::json::items;
+use swarmer_plan::spec::pins::is_name;
 use swarmer_runtime::http_client::{Request, escape_path};
 use swarmer_runtime::task::clock;
 

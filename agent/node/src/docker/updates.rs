@@ -8,7 +8,7 @@ use bollard::query_parameters::EventsOptionsBuilder;
 use futures_util::StreamExt as _;
 use futures_util::stream::BoxStream;
 use serde_json::{Value, json};
-use swarmer_core::plan::spec::json::string;
+use swarmer_plan::spec::json::string;
 use swarmer_runtime::http_client::escape;
 use swarmer_runtime::task::clock;
 

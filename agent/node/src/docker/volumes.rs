@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::path::PathBuf;
 
 use bollard::models::{ContainerSummary, MountType, Node, Service, Volume};
-use swarmer_core::plan::spec::labels::CACHE_LABEL;
+use swarmer_plan::spec::labels::CACHE_LABEL;
 
 pub(super) const SERVICE: &str = "com.docker.swarm.service.name";
 /// The length of the name that Docker generates for an anonymous volume.

@@ -5,15 +5,15 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use swarmer_core::model::Topic;
+use swarmer_plan::network::NetworkSettings;
+use swarmer_plan::network::firewall::{Observation, SwarmPeers};
+use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
 use tokio::sync::watch;
 
 use super::member_addresses;
 use crate::docker::LocalEngine;
 use crate::store::{HttpCall, Store, Watch};
-use swarmer_core::model::Topic;
-use swarmer_core::plan::network::NetworkSettings;
-use swarmer_core::plan::network::firewall::{Observation, SwarmPeers};
-use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
 
 const TICK: Duration = Duration::from_secs(30);
 /// The interval while the Swarm's nodes differ from the members, as after a removal.

@@ -13,7 +13,7 @@ use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, Map, ready};
 use swarmer_core::config::ContainerAccess;
 use swarmer_core::model::grant::{Grant, RestrictedRole};
-use swarmer_core::plan::access::TokenRefusal;
+use swarmer_plan::access::TokenRefusal;
 use tower_service::Service;
 
 use super::base::body::{self, BodyError};

@@ -8,12 +8,12 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 use swarmer_core::model::Role;
 use swarmer_core::model::grant::RestrictedRole;
-use swarmer_core::plan::alerts::DeliveryStatus;
-use swarmer_core::plan::alerts::targets::Format;
-use swarmer_core::plan::deploys::DeploySummary;
-use swarmer_core::plan::jobs::{Run, Settings as JobSettings};
-use swarmer_core::plan::upgrade::rolling::RollingUpgrade;
-use swarmer_core::plan::volumes::{Backup, BackupSize, Summary};
+use swarmer_plan::alerts::DeliveryStatus;
+use swarmer_plan::alerts::targets::Format;
+use swarmer_plan::deploys::DeploySummary;
+use swarmer_plan::jobs::{Run, Settings as JobSettings};
+use swarmer_plan::upgrade::rolling::RollingUpgrade;
+use swarmer_plan::volumes::{Backup, BackupSize, Summary};
 
 pub use crate::docker::services::{ServiceOverview, TaskOverview};
 pub use crate::docker::{

@@ -11,15 +11,16 @@ use std::time::{Duration, Instant};
 
 pub(crate) use runner::Runner;
 
+use swarmer_core::model::{NodeId, Topic, facts};
+use swarmer_core::state::{RecordError, State};
+use swarmer_plan::deploys::DEPLOYS;
+use swarmer_plan::deploys::executors::Executors;
+use swarmer_plan::jobs::{self, EXECUTOR, JOBS, Schedulers};
+use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
+
 use crate::docker::EngineError;
 use crate::store::report::Report;
 use crate::store::{StoreError, Watch};
-use swarmer_core::model::{NodeId, Topic, facts};
-use swarmer_core::plan::deploys::DEPLOYS;
-use swarmer_core::plan::deploys::executors::Executors;
-use swarmer_core::plan::jobs::{self, EXECUTOR, JOBS, Schedulers};
-use swarmer_core::state::{RecordError, State};
-use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
 
 /// The tick while there are no jobs. It finds the templates that plain Docker commands have created.
 const IDLE: Duration = Duration::from_secs(15);

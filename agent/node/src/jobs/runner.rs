@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use serde_json::Value;
-use swarmer_core::plan::jobs::{
+use swarmer_core::state::State;
+use swarmer_plan::jobs::{
     self, Action, EncryptedOutput, Ended, JOBS, OUTPUTS, Observation, Output,
 };
-use swarmer_core::plan::spec::json::string;
-use swarmer_core::plan::volumes::{PINS, VOLUMES};
-use swarmer_core::state::State;
+use swarmer_plan::spec::json::string;
+use swarmer_plan::volumes::{PINS, VOLUMES};
 use swarmer_runtime::task::{Chain, clock};
 
 use super::JobError;

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use swarmer_core::model::{Genesis, Member, MemberStatus, NodeId, Op, Topic};
-use swarmer_core::plan::leases::autopilot::{AutopilotInput, Step, keeps_vote, plan};
-use swarmer_core::plan::spec::swarm::EngineRole;
+use swarmer_plan::leases::autopilot::{AutopilotInput, Step, keeps_vote, plan};
+use swarmer_plan::spec::swarm::EngineRole;
 use swarmer_runtime::task::{Looper, Next, Round, Shutdown};
 
 use super::leader_context::{LeaderContext, LeaderError, unless_deposed};

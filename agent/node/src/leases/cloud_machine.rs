@@ -4,11 +4,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::services::local::LocalServices;
 use swarmer_clouds::Sources;
 use swarmer_core::model::BootId;
-use swarmer_core::plan::leases::silent_members;
+use swarmer_plan::leases::silent_members;
 use swarmer_runtime::task::{Backoff, Shutdown};
+
+use crate::services::local::LocalServices;
 
 const FIRST: Duration = Duration::from_secs(2);
 const LONGEST_PAUSE: Duration = Duration::from_secs(60);

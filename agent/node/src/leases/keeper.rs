@@ -4,14 +4,14 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use swarmer_core::model::{LeaseEvent, NewEvent, Op, RemovalReason, Subject};
+use swarmer_core::state::State;
+use swarmer_plan::leases::table::Timing;
+use swarmer_plan::upgrade::rolling::in_place::IN_PLACE;
+use swarmer_runtime::task::{Looper, Next, Round, Shutdown};
 
 use super::leader_context::{LeaderContext, LeaderError, unless_deposed};
 use crate::raft::handle::ViewWatch;
-use swarmer_core::model::{LeaseEvent, NewEvent, Op, RemovalReason, Subject};
-use swarmer_core::plan::leases::table::Timing;
-use swarmer_core::plan::upgrade::rolling::in_place::IN_PLACE;
-use swarmer_core::state::State;
-use swarmer_runtime::task::{Looper, Next, Round, Shutdown};
 
 /// A round runs at least this often, and when a lease expires.
 const TICK: Duration = Duration::from_millis(200);

@@ -5,15 +5,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarmer_core::model::{BootId, NodeId};
+use swarmer_plan::leases::table::{Renewal, StreamId};
+use swarmer_runtime::rpc::{FrameStream, RpcError};
+use swarmer_runtime::task::{self, clock};
+
 use crate::peers::leader_client::LeaderClient;
 use crate::peers::messages::{Call, CallReply, LeaseReply, LeaseRequest, LeaseUpdate};
 use crate::raft::handle::Raft;
 use crate::raft::leader_memory::LeaderMemory;
 use crate::store::Store;
-use swarmer_core::model::{BootId, NodeId};
-use swarmer_core::plan::leases::table::{Renewal, StreamId};
-use swarmer_runtime::rpc::{FrameStream, RpcError};
-use swarmer_runtime::task::{self, clock};
 
 /// Between two attempts to reach the leader.
 const PAUSE: Duration = Duration::from_millis(30);

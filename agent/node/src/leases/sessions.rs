@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::leader_context::{LeaderContext, LeaderError, unless_deposed};
 use swarmer_core::model::Op;
-use swarmer_core::plan::leases::sessions::plan;
+use swarmer_plan::leases::sessions::plan;
 use swarmer_runtime::task::{Looper, Next, Round, Shutdown};
+
+use super::leader_context::{LeaderContext, LeaderError, unless_deposed};
 
 const TICK: Duration = Duration::from_millis(500);
 

@@ -6,13 +6,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
+use swarmer_clouds::{MachineStatus, Provider, ProviderError};
+use swarmer_core::model::{NodeId, Op, RemovalReason, Topic};
+use swarmer_plan::leases::silent_members::{CloudQuery, SilentMember, is_gone, next_query};
+use swarmer_runtime::task::{Backoff, Looper, Next, RepeatedLog, Round, Shutdown, clock};
 
 use super::leader_context::{LeaderContext, LeaderError, unless_deposed};
 use crate::store::Watch;
-use swarmer_clouds::{MachineStatus, Provider, ProviderError};
-use swarmer_core::model::{NodeId, Op, RemovalReason, Topic};
-use swarmer_core::plan::leases::silent_members::{CloudQuery, SilentMember, is_gone, next_query};
-use swarmer_runtime::task::{Backoff, Looper, Next, RepeatedLog, Round, Shutdown, clock};
 
 const TICK: Duration = Duration::from_secs(1);
 /// A cloud that takes longer has not answered. Shorter than an agent may take to stop.

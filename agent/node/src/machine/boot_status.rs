@@ -2,8 +2,9 @@
 
 use std::path::Path;
 
+use swarmer_plan::upgrade::rolling::in_place::BootStatus;
+
 use super::systemd;
-use swarmer_core::plan::upgrade::rolling::in_place::BootStatus;
 
 /// systemd-logind keeps this file while a shutdown is scheduled, as by `shutdown -r +1`.
 const SCHEDULED: &str = "/run/systemd/shutdown/scheduled";

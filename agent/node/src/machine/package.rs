@@ -5,10 +5,10 @@ use std::io;
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
+use swarmer_plan::registry::Digest;
+use swarmer_runtime::disk::{DataDir, DiskError};
 
 use crate::registry::Serves;
-use swarmer_core::plan::registry::Digest;
-use swarmer_runtime::disk::{DataDir, DiskError};
 
 const INSTALLER: &str = "/usr/lib/swarmer/install-package";
 /// Only machines made from Swarmer's image have it.

@@ -8,6 +8,15 @@ use std::time::SystemTime;
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
+use swarmer_core::model::{
+    CaRow, ClusterId, Member, MemberStatus, NodeId, Op, Operator, Reply, Requester, Role, TokenId,
+    TokenRow,
+};
+use swarmer_plan::membership::bootstrap::{BootstrapState, Proposal, ServerInfo};
+use swarmer_runtime::pki::{
+    Ca, Csr, DataKey, JoinKey, Lifetime, PkiError, ProofKey, Subject, Token, open, proof, random,
+};
+use swarmer_runtime::task::{self, clock};
 
 use super::credentials::{NodeCredentials, ServerSecrets};
 use super::join_messages::{Description, FounderBundle, JoinReply, Login};
@@ -18,15 +27,6 @@ use super::refused_joins::RefusedJoins;
 use crate::local_node::LocalNode;
 use crate::store::{Store, StoreError};
 use crate::upgrade;
-use swarmer_core::model::{
-    CaRow, ClusterId, Member, MemberStatus, NodeId, Op, Operator, Reply, Requester, Role, TokenId,
-    TokenRow,
-};
-use swarmer_core::plan::membership::bootstrap::{BootstrapState, Proposal, ServerInfo};
-use swarmer_runtime::pki::{
-    Ca, Csr, DataKey, JoinKey, Lifetime, PkiError, ProofKey, Subject, Token, open, proof, random,
-};
-use swarmer_runtime::task::{self, clock};
 
 const STILL_FORMING: &str = "the cluster is still forming: try again in a moment";
 

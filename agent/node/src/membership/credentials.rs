@@ -6,11 +6,11 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
+use swarmer_core::model::{CaRow, ClusterId, Genesis, JsonVersion, Name, NodeId};
+use swarmer_plan::membership::bootstrap::BootstrapState;
+use swarmer_runtime::disk::{DataDir, DiskError};
 
 use super::join_messages::FounderBundle;
-use swarmer_core::model::{CaRow, ClusterId, Genesis, JsonVersion, Name, NodeId};
-use swarmer_core::plan::membership::bootstrap::BootstrapState;
-use swarmer_runtime::disk::{DataDir, DiskError};
 
 /// The node's private key, PKCS#8 DER.
 pub const NODE_KEY: &str = "node.key";

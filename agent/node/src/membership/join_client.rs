@@ -4,14 +4,15 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::credentials::NodeCredentials;
-use super::join_messages::{Description, FounderBundle, JoinCall, JoinReply, Login, VERSION};
-use super::worker_join_server;
 use swarmer_core::model::{Member, Role};
-use swarmer_core::plan::membership::bootstrap::{Proposal, ServerInfo};
+use swarmer_plan::membership::bootstrap::{Proposal, ServerInfo};
 use swarmer_runtime::pki::proof::{self, Binding};
 use swarmer_runtime::pki::{Csr, Token, join_client_config};
 use swarmer_runtime::rpc::{self, Calls, RpcError};
+
+use super::credentials::NodeCredentials;
+use super::join_messages::{Description, FounderBundle, JoinCall, JoinReply, Login, VERSION};
+use super::worker_join_server;
 
 const DIAL: Duration = Duration::from_secs(2);
 const ANSWER: Duration = Duration::from_secs(5);

@@ -2,10 +2,10 @@
 //! "Formats" in `docs/architecture.md` before changing them.
 
 use serde::{Deserialize, Serialize};
+use swarmer_core::model::{Genesis, Member, Role, TokenId};
+use swarmer_plan::membership::bootstrap::{Proposal, ServerInfo};
 
 use super::credentials::NodeCredentials;
-use swarmer_core::model::{Genesis, Member, Role, TokenId};
-use swarmer_core::plan::membership::bootstrap::{Proposal, ServerInfo};
 
 /// The version of the token's proof and of these messages. Every MAC covers it.
 pub const VERSION: u16 = 1;

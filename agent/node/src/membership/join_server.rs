@@ -8,15 +8,15 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use tokio::sync::Notify;
-
-use super::join_messages::{FounderBundle, JoinCall, JoinReply, VERSION};
 use swarmer_core::model::{Member, Role, TokenId};
-use swarmer_core::plan::membership::bootstrap::{Proposal, ServerInfo};
+use swarmer_plan::membership::bootstrap::{Proposal, ServerInfo};
 use swarmer_runtime::pki::proof::{self, Binding};
 use swarmer_runtime::pki::{Csr, JoinKey, ProofKey};
 use swarmer_runtime::rpc::{Incoming, Peer};
 use swarmer_runtime::task::PeerLog;
+use tokio::sync::Notify;
+
+use super::join_messages::{FounderBundle, JoinCall, JoinReply, VERSION};
 
 /// Unauthenticated connections are closed after this, so that they cannot use up the limit.
 const PROOF: Duration = Duration::from_secs(10);

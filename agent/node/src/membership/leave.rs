@@ -4,6 +4,10 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use swarmer_core::model::{LeaseEvent, MemberStatus, NodeId, Op, RemovalReason, Role};
+use swarmer_plan::swarm::Status;
+use swarmer_runtime::disk::{DataDir, DiskError};
+use swarmer_runtime::task::clock;
 use tokio::sync::{Notify, watch};
 
 use super::credentials;
@@ -11,10 +15,6 @@ use crate::local_node::LocalNode;
 use crate::raft::handle::Raft;
 use crate::store::{Answer, Question, Store};
 use crate::swarm::SwarmStatus;
-use swarmer_core::model::{LeaseEvent, MemberStatus, NodeId, Op, RemovalReason, Role};
-use swarmer_core::plan::swarm::Status;
-use swarmer_runtime::disk::{DataDir, DiskError};
-use swarmer_runtime::task::clock;
 
 /// After this long a step is given up, and the next one begins.
 const STEP: Duration = Duration::from_secs(25);

@@ -5,6 +5,12 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarmer_core::model::{KeyFingerprint, Member, NodeId, Op, Reply, Topic};
+use swarmer_plan::membership::new_address::{AddressInput, Verdict, judge, updated};
+use swarmer_runtime::pki::{PkiError, addresses_of_pem, join_client_config, key_of};
+use swarmer_runtime::rpc;
+use swarmer_runtime::task::{Backoff, RepeatedLog, Shutdown};
+
 use super::credentials::NodeCredentials;
 use super::wait_reasons::WaitReasons;
 use crate::local_node::LocalNode;
@@ -12,11 +18,6 @@ use crate::peers::connections::{Peers, PeersError};
 use crate::peers::leader_client::LeaderClient;
 use crate::peers::messages::{Call, CallReply, Moved};
 use crate::store::{Store, StoreError};
-use swarmer_core::model::{KeyFingerprint, Member, NodeId, Op, Reply, Topic};
-use swarmer_core::plan::membership::new_address::{AddressInput, Verdict, judge, updated};
-use swarmer_runtime::pki::{PkiError, addresses_of_pem, join_client_config, key_of};
-use swarmer_runtime::rpc;
-use swarmer_runtime::task::{Backoff, RepeatedLog, Shutdown};
 
 const DIAL: Duration = Duration::from_millis(1500);
 /// A server asks at two addresses, and commits.

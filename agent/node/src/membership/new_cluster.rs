@@ -3,14 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
 
-use super::authority::sign_with;
-use super::join_messages::FounderBundle;
-use crate::local_node::LocalNode;
 use swarmer_core::model::{
     Amounts, CaRow, ClusterId, ClusterTime, Genesis, NodeId, Role, TokenId, TokenRow,
 };
-use swarmer_core::plan::membership::bootstrap::{BootstrapState, Proposal, ServerInfo};
+use swarmer_plan::membership::bootstrap::{BootstrapState, Proposal, ServerInfo};
 use swarmer_runtime::pki::{Ca, Csr, DataKey, PkiError, ProofKey, Token, open, random, seal};
+
+use super::authority::sign_with;
+use super::join_messages::FounderBundle;
+use crate::local_node::LocalNode;
 
 /// What a secret was encrypted for: it cannot be decrypted as another kind.
 pub const CA_KEY: &str = "ca key";

@@ -4,18 +4,16 @@ use std::time::Duration;
 
 use swarmer_core::model::grant::Grant;
 use swarmer_core::model::{NewEvent, Operator, Requester, Subject, TokenId, duration};
-use swarmer_core::plan::access::{
-    INTRODUCED, RESTRICTED_TOKENS, RestrictedTokenRow, restricted_token, restricted_tokens,
-    tokens_to_delete,
-};
 use swarmer_core::state::RecordError;
+use swarmer_plan::access::{
+    INTRODUCED, RESTRICTED_TOKENS, RestrictedTokenRow, TokenRefusal, restricted_token,
+    restricted_tokens, tokens_to_delete,
+};
 use swarmer_runtime::pki::RestrictedToken;
 use swarmer_runtime::task::clock;
 
 use crate::store::{Store, StoreError};
 use crate::upgrade::{self, UpgradeError};
-
-pub use swarmer_core::plan::access::TokenRefusal;
 
 const MAX_DESCRIPTION: usize = 200;
 

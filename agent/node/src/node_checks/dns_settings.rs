@@ -3,8 +3,8 @@
 use std::fs;
 use std::time::SystemTime;
 
-use swarmer_core::plan::node_checks::resolved::RESOLVED_DROP_IN;
-use swarmer_core::plan::node_checks::{self, EngineDns, config_file};
+use swarmer_plan::node_checks::resolved::RESOLVED_DROP_IN;
+use swarmer_plan::node_checks::{self, EngineDns, config_file};
 
 const PID_FILE: &str = "/run/docker.pid";
 

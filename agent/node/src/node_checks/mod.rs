@@ -12,19 +12,19 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use dns_settings::EngineDnsReader;
 use futures_util::future::join_all;
+use swarmer_core::config::{Config, ContainerAccess, SwarmMode};
+use swarmer_core::model::{Member, facts};
+use swarmer_plan::node_checks::{
+    self, Bridge, Confirmations, Packet, Port, Problem, Rules, swarm_tcp_ports,
+};
+use swarmer_runtime::task::{Looper, Next, Round, Shutdown};
 
 use crate::dns::bridges::{self, BridgeInterface};
 use crate::local_node::LocalNode;
 use crate::store::Store;
 use crate::store::report::Report;
-use dns_settings::EngineDnsReader;
-use swarmer_core::config::{Config, ContainerAccess, SwarmMode};
-use swarmer_core::model::{Member, facts};
-use swarmer_core::plan::node_checks::{
-    self, Bridge, Confirmations, Packet, Port, Problem, Rules, swarm_tcp_ports,
-};
-use swarmer_runtime::task::{Looper, Next, Round, Shutdown};
 
 /// The time between rounds while nothing is wrong.
 const INTERVAL: Duration = Duration::from_secs(120);

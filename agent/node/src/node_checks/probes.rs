@@ -8,12 +8,11 @@ use std::time::Duration;
 use hickory_proto::op::{Message, Query};
 use hickory_proto::rr::{Name, RecordType};
 use socket2::SockRef;
+use swarmer_plan::node_checks::Rules;
 use tokio::net::{TcpSocket, UdpSocket};
 use tokio::process::Command;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
-
-use swarmer_core::plan::node_checks::Rules;
 
 /// Long enough for two retransmissions of a SYN.
 const TIMEOUT: Duration = Duration::from_secs(4);

@@ -2,6 +2,16 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
+use swarmer_core::model::size;
+use swarmer_core::state::State;
+use swarmer_plan::deploys::histories;
+use swarmer_plan::offsite::{
+    CLUSTER_HOST, FORMAT, IMAGES_TAG, ImagesPart, Manifest, Snapshot, cluster_tags,
+};
+use swarmer_plan::registry::PREFIX;
+use swarmer_plan::swarm::{self, CLUSTER, COPY};
+use swarmer_runtime::task::clock;
+
 use super::cluster_files::{DIRECTORY, Files};
 use super::job::Job;
 use super::repository::IMAGES;
@@ -11,15 +21,6 @@ use crate::registry::Exported;
 use crate::swarm::copies::{self, StoredCopies};
 use crate::volumes::blocking;
 use crate::volumes::error::{Result, refused};
-use swarmer_core::model::size;
-use swarmer_core::plan::deploys::histories;
-use swarmer_core::plan::offsite::{
-    CLUSTER_HOST, FORMAT, IMAGES_TAG, ImagesPart, Manifest, Snapshot, cluster_tags,
-};
-use swarmer_core::plan::registry::PREFIX;
-use swarmer_core::plan::swarm::{self, CLUSTER, COPY};
-use swarmer_core::state::State;
-use swarmer_runtime::task::clock;
 
 /// A Swarm snapshot is made at most 30 s after a change.
 const SWARM_SNAPSHOT_WITHIN: Duration = Duration::from_secs(40);

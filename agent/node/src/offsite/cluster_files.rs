@@ -8,6 +8,11 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use ring::digest::{SHA256, digest};
 use serde_json::{Value, json};
+use swarmer_core::state::State;
+use swarmer_plan::offsite::{FileSum, Manifest};
+use swarmer_runtime::disk;
+use swarmer_runtime::pki::{self, Ca, DataKey};
+use swarmer_runtime::task::Chain;
 
 use crate::VERSION;
 use crate::membership::credentials::ServerSecrets;
@@ -16,11 +21,6 @@ use crate::raft::snapshot;
 use crate::raft::types::SnapshotMeta;
 use crate::swarm::copies::{DEPLOY_FILES, SWARM_FILES};
 use crate::volumes::error::{Result, refused};
-use swarmer_core::plan::offsite::{FileSum, Manifest};
-use swarmer_core::state::State;
-use swarmer_runtime::disk;
-use swarmer_runtime::pki::{self, Ca, DataKey};
-use swarmer_runtime::task::Chain;
 
 /// The only directory of a cluster snapshot.
 pub(super) const DIRECTORY: &str = "cluster";

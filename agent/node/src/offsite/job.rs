@@ -3,6 +3,15 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use swarmer_core::model::{NewEvent, Requester, Subject};
+use swarmer_plan::offsite::{
+    Answer, OFFSITE, Offsite, Owner, Progress, Purpose, Request, Setting, Snapshot, Task, backups,
+};
+use swarmer_plan::volumes::Failure;
+use swarmer_runtime::disk::DataDir;
+use swarmer_runtime::pki::DataKey;
+use swarmer_runtime::task::{Chain, clock};
+
 use super::repository::Repository;
 use super::setting::{NOT_SET_UP, recovery_key};
 use crate::deploys::Deploys;
@@ -13,14 +22,6 @@ use crate::store::Store;
 use crate::swarm::copies::StoredCopies;
 use crate::volumes::error::{Result, VolumeError, refused};
 use crate::volumes::{blocking, host_name, record, remove_all};
-use swarmer_core::model::{NewEvent, Requester, Subject};
-use swarmer_core::plan::offsite::{
-    Answer, OFFSITE, Offsite, Owner, Progress, Purpose, Request, Setting, Snapshot, Task, backups,
-};
-use swarmer_core::plan::volumes::Failure;
-use swarmer_runtime::disk::DataDir;
-use swarmer_runtime::pki::DataKey;
-use swarmer_runtime::task::{Chain, clock};
 
 /// The directory in the data directory for restic's cache and for temporary files.
 const WORK: &str = "offsite";

@@ -1,11 +1,12 @@
 //! Retention, scheduled verification and repair of the off-site repository. A failure after a backup does not fail
 //! the backup. It is recorded, and `swarmer status` reports it.
 
+use swarmer_plan::offsite::{Snapshot, expired, repair_may_forget};
+use swarmer_plan::volumes::{PINS, PRUNE_EVERY, REPAIR_EVERY, Slice, VOLUMES};
+use swarmer_runtime::task::{Chain, clock};
+
 use super::job::{Job, failure};
 use crate::volumes::error::Result;
-use swarmer_core::plan::offsite::{Snapshot, expired, repair_may_forget};
-use swarmer_core::plan::volumes::{PINS, PRUNE_EVERY, REPAIR_EVERY, Slice, VOLUMES};
-use swarmer_runtime::task::{Chain, clock};
 
 impl Job<'_> {
     /// Follows a backup. The owner was checked when `snapshots` was read.

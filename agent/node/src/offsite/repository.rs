@@ -2,17 +2,18 @@
 
 use std::path::{Path, PathBuf};
 
+use swarmer_plan::offsite::{
+    Claim, FORMAT, ImagesPart, Manifest, OffsiteBackup, Owner, Purpose, Snapshot, VolumePart,
+    advice, backups, normal_key, restorable,
+};
+use swarmer_plan::registry::Digest;
+use swarmer_runtime::task::Chain;
+
 use super::cluster_files::{self, Contents, DIRECTORY, MANIFEST};
 use crate::registry::checked_blobs;
 use crate::volumes::error::{Result, VolumeError, refused};
 use crate::volumes::record::{ADDRESS, Environment, PASSWORD};
 use crate::volumes::{Restic, blocking};
-use swarmer_core::plan::offsite::{
-    Claim, FORMAT, ImagesPart, Manifest, OffsiteBackup, Owner, Purpose, Snapshot, VolumePart,
-    advice, backups, normal_key, restorable,
-};
-use swarmer_core::plan::registry::Digest;
-use swarmer_runtime::task::Chain;
 
 /// The only directory of a snapshot of the images.
 pub(super) const IMAGES: &str = "images";

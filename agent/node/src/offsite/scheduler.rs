@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use serde_json::json;
 use swarmer_core::model::{Topic, facts};
-use swarmer_core::plan::offsite::{OFFSITE, Offsite};
 use swarmer_core::state::State;
 use swarmer_core::state::epoch::epoch_of;
+use swarmer_plan::offsite::{OFFSITE, Offsite};
 use swarmer_runtime::task::{self, AbortOnDrop, Looper, Next, Round, Shutdown, clock};
 
 use super::job::{self, Context};

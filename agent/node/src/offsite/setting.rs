@@ -1,12 +1,13 @@
 //! The setting of the off-site backup, whose credentials and key are encrypted in the cluster's state.
 
-use crate::volumes::error::{Result, refused};
-use crate::volumes::record::{self, Environment};
-use swarmer_core::plan::offsite::{OFFSITE, Offsite, Progress, Setting};
-use swarmer_core::plan::volumes::Repository;
 use swarmer_core::state::State;
+use swarmer_plan::offsite::{OFFSITE, Offsite, Progress, Setting};
+use swarmer_plan::volumes::Repository;
 use swarmer_runtime::pki::DataKey;
 use swarmer_runtime::task::clock;
+
+use crate::volumes::error::{Result, refused};
+use crate::volumes::record::{self, Environment};
 
 pub(crate) const NOT_SET_UP: &str =
     "the cluster has no off-site backup: set it up with `swarmer backup to URL`";

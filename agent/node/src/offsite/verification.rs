@@ -1,11 +1,12 @@
 //! `swarmer backup verify`: reads all data of the repository, and validates the newest backup as a restore would.
 
+use swarmer_core::model::size;
+use swarmer_plan::offsite::backups;
+use swarmer_runtime::task::{Chain, clock};
+
 use super::job::Job;
 use super::volume_backups::VolumeBackups;
 use crate::volumes::error::{Result, refused};
-use swarmer_core::model::size;
-use swarmer_core::plan::offsite::backups;
-use swarmer_runtime::task::{Chain, clock};
 
 impl Job<'_> {
     /// Returns sentences that describe what was checked.

@@ -4,14 +4,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
+use swarmer_plan::offsite::{VolumePart, is_same_server};
+use swarmer_plan::restore::{Listing, choose_for_group, recorded_groups};
+use swarmer_plan::volumes::VOLUMES;
+use swarmer_runtime::task::clock;
+
 use super::cluster_files::Contents;
 use super::repository::Repository;
 use crate::volumes::error::{Result, VolumeError, refused};
 use crate::volumes::record::{ADDRESS, Environment, PASSWORD};
-use swarmer_core::plan::offsite::{VolumePart, is_same_server};
-use swarmer_core::plan::restore::{Listing, choose_for_group, recorded_groups};
-use swarmer_core::plan::volumes::VOLUMES;
-use swarmer_runtime::task::clock;
 
 #[derive(Default)]
 pub(crate) struct VolumeBackups {

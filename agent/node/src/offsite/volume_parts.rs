@@ -4,16 +4,17 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use swarmer_core::state::State;
+use swarmer_plan::offsite::{
+    FORMAT, Snapshot, VolumePart, backups, carry_over, copy_of, newest_backups, refresh,
+};
+use swarmer_plan::volumes::{AwaitedRestore, BACKUP_STATES, PINS, VOLUMES, VolumeRequest};
+use swarmer_runtime::task::{Chain, clock};
+
 use super::backup::Draft;
 use super::job::Job;
 use crate::volumes::error::{Result, refused};
 use crate::volumes::record;
-use swarmer_core::plan::offsite::{
-    FORMAT, Snapshot, VolumePart, backups, carry_over, copy_of, newest_backups, refresh,
-};
-use swarmer_core::plan::volumes::{AwaitedRestore, BACKUP_STATES, PINS, VOLUMES, VolumeRequest};
-use swarmer_core::state::State;
-use swarmer_runtime::task::{Chain, clock};
 
 const POLL: Duration = Duration::from_millis(250);
 /// A requested backup is given up when no volume job has run for this long.

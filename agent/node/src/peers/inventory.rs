@@ -7,13 +7,13 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use rustls::ClientConfig;
 use serde::{Deserialize, Serialize};
+use swarmer_core::model::{Member, MemberStatus, NodeId};
+use swarmer_plan::policy::NodeVolume;
+use swarmer_runtime::pki::PeerIdentity;
+use swarmer_runtime::rpc::{self, FrameStream};
 
 use super::messages::Open;
 use crate::store::Store;
-use swarmer_core::model::{Member, MemberStatus, NodeId};
-use swarmer_core::plan::policy::NodeVolume;
-use swarmer_runtime::pki::PeerIdentity;
-use swarmer_runtime::rpc::{self, FrameStream};
 
 /// A member that has not answered within this time is left out.
 const TIMEOUT: Duration = Duration::from_secs(4);

@@ -11,6 +11,11 @@ use std::time::{Duration, Instant};
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use parking_lot::{Mutex, RwLock};
+use servers::Servers;
+use swarmer_core::model::{BootId, NodeId, Op, Reply, RequestId, Requester};
+use swarmer_plan::swarm;
+use swarmer_plan::write_access::{self, Denial};
+use swarmer_runtime::task::clock;
 
 use super::connections::{Peers, PeersError};
 use super::messages::{Call, CallError, CallReply, ServerList};
@@ -20,11 +25,6 @@ use crate::raft::leader_memory::LeaderMemory;
 use crate::store::{
     Answer, Contact, HOLD, HttpCall, HttpReply, Leader, Question, StatusReport, Store, StoreError,
 };
-use servers::Servers;
-use swarmer_core::model::{BootId, NodeId, Op, Reply, RequestId, Requester};
-use swarmer_core::plan::swarm;
-use swarmer_core::plan::write_access::{self, Denial};
-use swarmer_runtime::task::clock;
 
 /// Between two attempts.
 const PAUSE: Duration = Duration::from_millis(40);

@@ -11,15 +11,15 @@ use instant_acme::{
 };
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
+use swarmer_core::model::Op;
+use swarmer_plan::proxy::{CHALLENGES, Certificate, OrderFailure};
+use swarmer_runtime::pki::NodeKey;
+use swarmer_runtime::pki::proxy::{certified, site_request};
+use swarmer_runtime::task::clock;
 
 use super::acme_account::{AcmeAccount, is_account_gone};
 use super::acme_client::{describe, is_busy, is_temporary};
 use super::records::{self, ProxyError};
-use swarmer_core::model::Op;
-use swarmer_core::plan::proxy::{CHALLENGES, Certificate, OrderFailure};
-use swarmer_runtime::pki::NodeKey;
-use swarmer_runtime::pki::proxy::{certified, site_request};
-use swarmer_runtime::task::clock;
 
 /// How long one attempt waits for the validation, and then for the certificate. Let's Encrypt tries IPv6 and
 /// IPv4 for 10 s each. A slower order is resumed by the next attempt.

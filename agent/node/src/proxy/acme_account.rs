@@ -2,16 +2,16 @@
 
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine as _};
 use instant_acme::{Account, AccountCredentials, Error, ExternalAccountKey, NewAccount, Problem};
+use swarmer_core::model::Op;
+use swarmer_plan::proxy::{
+    ACCOUNTS, CA_OPTIONS, CaOptions, CaOptionsChange, REGISTRATIONS, Registration,
+};
+use swarmer_runtime::pki::{open, seal};
 
 use super::acme_client::{AcmeClient, failure, has_type, is_temporary, parse_roots};
 use super::records::ProxyError;
 use crate::membership::authority::Authority;
 use crate::store::Store;
-use swarmer_core::model::Op;
-use swarmer_core::plan::proxy::{
-    ACCOUNTS, CA_OPTIONS, CaOptions, CaOptionsChange, REGISTRATIONS, Registration,
-};
-use swarmer_runtime::pki::{open, seal};
 
 pub(super) struct AcmeAccount<'a> {
     pub(super) store: &'a Store,

@@ -14,14 +14,14 @@ use parking_lot::Mutex;
 use rustls::RootCertStore;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
+use swarmer_plan::proxy::OrderFailure;
+use swarmer_runtime::http_client::{Cause, HttpClient, HttpError, Proxies, host_authorities};
+use swarmer_runtime::pki::tls::client_builder;
+use swarmer_runtime::task::clock;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc2822;
 
 use super::records::ProxyError;
-use swarmer_core::plan::proxy::OrderFailure;
-use swarmer_runtime::http_client::{Cause, HttpClient, HttpError, Proxies, host_authorities};
-use swarmer_runtime::pki::tls::client_builder;
-use swarmer_runtime::task::clock;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);

@@ -4,6 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use swarmer_core::model::{Op, Topic, facts};
+use swarmer_core::state::State;
+use swarmer_plan::proxy::{
+    CHALLENGES, Certificate, Due, Inventory, OrderFailure, Setting, Sites, retained_record,
+};
+use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
+
 use super::acme::{Acme, Attempt, FailedAttempt};
 use super::acme_account::AcmeAccount;
 use super::acme_client::failure;
@@ -12,12 +19,6 @@ use crate::local_node::LocalNode;
 use crate::membership::authority::Authority;
 use crate::store::report::Report;
 use crate::store::{Store, Watch};
-use swarmer_core::model::{Op, Topic, facts};
-use swarmer_core::plan::proxy::{
-    CHALLENGES, Certificate, Due, Inventory, OrderFailure, Setting, Sites, retained_record,
-};
-use swarmer_core::state::State;
-use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
 
 const TICK: Duration = Duration::from_secs(60);
 /// How often a server checks whether it has become the leader, or has stopped being it.

@@ -1,14 +1,15 @@
 //! Carries out `swarmer proxy on`, `swarmer certificate renew` and `swarmer certificate remove`.
 
+use swarmer_core::model::{Member, Requester};
+use swarmer_plan::proxy::{
+    CaOptionsChange, Removal, Renewal, Setting, is_same_ca, retained_record,
+};
+
 use super::acme_account::change_options;
 use super::records::{self, ProxyError};
 use crate::local_node::LocalNode;
 use crate::membership::authority::Authority;
 use crate::store::Store;
-use swarmer_core::model::{Member, Requester};
-use swarmer_core::plan::proxy::{
-    CaOptionsChange, Removal, Renewal, Setting, is_same_ca, retained_record,
-};
 
 pub struct ProxyCommands<'a> {
     pub node: &'a LocalNode,

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use swarmer_core::model::{NodeId, Topic};
-use swarmer_core::plan::proxy::{Ask, CHALLENGES, DRAINING, News, Setting, is_replaced};
 use swarmer_core::proxy::protocol::{Keys, Peer};
 use swarmer_core::state::State;
+use swarmer_plan::proxy::{Ask, CHALLENGES, DRAINING, News, Setting, is_replaced};
 use swarmer_runtime::pki::{Csr, Lifetime, PkiError};
 use swarmer_runtime::task::clock;
 

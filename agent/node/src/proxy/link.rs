@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use swarmer_core::model::facts;
-use swarmer_core::plan::proxy::{Ask, Inspections, Instances, News, Task, Unreachable, diagnose};
 use swarmer_core::proxy::protocol::{AgentMessage, Credentials, Keys, ProxyMessage, Trouble};
 use swarmer_core::proxy::site::Site;
+use swarmer_plan::proxy::{Ask, Inspections, Instances, News, Task, Unreachable, diagnose};
 use swarmer_runtime::pki::{Csr, NodeKey, Validity};
 use swarmer_runtime::task::{Chain, RepeatedLog, Shutdown, clock, spawn};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};

@@ -7,21 +7,20 @@ use std::time::SystemTime;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::Value;
 use swarmer_core::model::Requester;
-use swarmer_core::plan::proxy::{
-    CERTIFICATES, CLUSTER, Certificate, Inventory, Outlook, RETAINED, SETTING, Setting, Sites,
-    key_context, of_traefik, renewal, retained_record, sites as decide,
-};
-use swarmer_core::plan::swarm::SERVICES;
 use swarmer_core::proxy::names::Zones;
 use swarmer_core::proxy::site::wanted;
 use swarmer_core::state::{RecordError, State};
+use swarmer_plan::proxy::{
+    CERTIFICATES, CLUSTER, Certificate, Inventory, Outlook, RETAINED, SETTING, Setting, Sites,
+    key_context, of_traefik, renewal, retained_record, sites as decide,
+};
+use swarmer_plan::swarm::SERVICES;
 use swarmer_runtime::pki::{PkiError, Validity, open, seal};
 use swarmer_runtime::task::clock;
 
 use crate::local_node::LocalNode;
 use crate::membership::authority::Authority;
 use crate::store::{Store, StoreError};
-use crate::swarm;
 
 #[derive(Debug, thiserror::Error)]
 pub enum ProxyError {
@@ -63,7 +62,7 @@ pub async fn set(
 pub fn sites(state: &State, setting: &Setting, node: &LocalNode) -> Result<Sites, RecordError> {
     let zones = Zones::new(node.stack.as_str(), node.dc.as_str());
     let zones = (setting.ca == CLUSTER).then_some(&zones);
-    let services = swarm::services(state)?;
+    let services = swarmer_plan::swarm::services(state)?;
     let mut found = decide(&services, zones);
     if setting.certificates_only {
         found.sites.extend(of_traefik(&services, zones));

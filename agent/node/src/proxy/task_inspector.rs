@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::{BoxFuture, join_all};
-use swarmer_core::plan::proxy::{Inspection, Inspections, Probe, STARTUP, Task, site_tasks};
 use swarmer_core::proxy::site::Site;
+use swarmer_plan::proxy::{Inspection, Inspections, Probe, STARTUP, Task, site_tasks};
 use swarmer_runtime::task::{Looper, Next, RepeatedLog, Round, Shutdown, clock};
 use tokio::sync::watch;
 

@@ -6,8 +6,8 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use rustls::ClientConnection;
-use swarmer_core::plan::proxy::{Probe, Task};
 use swarmer_core::proxy::site::BackendProtocol;
+use swarmer_plan::proxy::{Probe, Task};
 use swarmer_runtime::pki::tls::any_server_config;
 use swarmer_runtime::task_network;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};

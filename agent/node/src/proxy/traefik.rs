@@ -4,8 +4,8 @@
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 
-use swarmer_core::plan::proxy::traefik_file;
 use swarmer_core::proxy::protocol::Keys;
+use swarmer_plan::proxy::traefik_file;
 use swarmer_runtime::disk::{DiskError, make_folder, remove, replace};
 
 /// The file is on a tmpfs, so that private keys are never written to disk unencrypted.

@@ -1,8 +1,8 @@
 //! Certificates that an operator has uploaded. A week before one expires, the cluster starts trying to
 //! obtain its own.
 
-use swarmer_core::plan::proxy::BY_HAND;
 use swarmer_core::proxy::names::Place;
+use swarmer_plan::proxy::BY_HAND;
 use swarmer_runtime::pki::proxy::{certified, names_of};
 
 use super::records::{self, ProxyError};

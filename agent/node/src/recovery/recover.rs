@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use swarmer_core::model::{Member, NodeId, Role};
-use swarmer_core::plan::recovery::{Contact, Plan, Refusal, Surveyed, plan_recovery};
 use swarmer_core::state::State;
 use swarmer_core::state::epoch::Recovery;
+use swarmer_plan::recovery::{Contact, Plan, Refusal, Surveyed, plan_recovery};
 use swarmer_runtime::pki::random;
 use swarmer_runtime::task::clock;
 

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use swarmer_core::model::{Member, MemberStatus, Role, facts};
-use swarmer_core::plan::recovery::Contact;
 use swarmer_core::state::epoch::{Recovery, first_index};
+use swarmer_plan::recovery::Contact;
 use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
 
 use super::Recoveries;

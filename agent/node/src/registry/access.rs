@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use swarmer_core::model::grant::Grant;
 use swarmer_core::model::{Role, TokenId};
-use swarmer_core::plan::access::TokenRefusal;
+use swarmer_plan::access::TokenRefusal;
 
 #[derive(Clone, Copy)]
 pub enum Credential<'a> {

@@ -6,12 +6,12 @@ use hyper::body::Incoming;
 use hyper::header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderValue, LINK};
 use hyper::{Method, Request, Response, StatusCode, Uri};
 use serde_json::{Value, json};
+use swarmer_plan::registry::{Digest, Target, is_repository};
+use swarmer_runtime::http_client::unescape;
 
 use super::answer::{API_VERSION, Answer, Body, CONTENT_DIGEST, Refusal, full, head};
 use super::deployers::Deployer;
 use super::images::Images;
-use swarmer_core::plan::registry::{Digest, Target, is_repository};
-use swarmer_runtime::http_client::unescape;
 
 pub(super) type Query = HashMap<String, String>;
 

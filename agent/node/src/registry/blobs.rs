@@ -14,12 +14,12 @@ use std::time::{Duration, SystemTime};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use rustix::fs::{FlockOperation, flock};
+use swarmer_plan::registry::{Algorithm, Digest};
+use swarmer_runtime::task::clock;
 use tokio::sync::mpsc::Receiver;
 use uuid::Uuid;
 
 use super::upload::{Upload, hash};
-use swarmer_core::plan::registry::{Algorithm, Digest};
-use swarmer_runtime::task::clock;
 
 const BLOBS: &str = "blobs";
 const UPLOADS: &str = "uploads";

@@ -22,12 +22,12 @@ use object_store::path::Path;
 use object_store::{ObjectStore as _, ObjectStoreExt as _, WriteMultipart};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-
-use super::takeover::{self, OldImage};
 use swarmer_core::config::{S3, Secret, SecretError, SecretSource};
 use swarmer_core::model::ClusterId;
-use swarmer_core::plan::registry::{Digest, OldFile, Repository, blob_path};
+use swarmer_plan::registry::{Digest, OldFile, Repository, blob_path};
 use swarmer_runtime::http_client::{HttpClient, Proxies};
+
+use super::takeover::{self, OldImage};
 
 const INDEX: &str = "images.json";
 /// The size of an upload's parts, unless there would be too many. So much of each is in memory.
@@ -292,8 +292,9 @@ impl HttpService for Service {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use swarmer_core::config::{Config, Storage};
+
+    use super::*;
 
     fn s3(keys: &str) -> S3 {
         let text = format!(

@@ -7,6 +7,8 @@ use std::time::Duration;
 use futures_util::{Stream, StreamExt as _, TryStreamExt as _};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
+use swarmer_plan::registry::Digest;
+use swarmer_runtime::task::clock;
 use tokio::sync::mpsc::{self, Sender};
 use uuid::Uuid;
 
@@ -14,8 +16,6 @@ use super::answer::Refusal;
 use super::blobs::{Piece, Purpose};
 use super::images::Images;
 use super::peers::Peer;
-use swarmer_core::plan::registry::Digest;
-use swarmer_runtime::task::clock;
 
 /// Pieces of a body that wait for a disk or another server.
 pub(super) const WAITING: usize = 32;

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use hyper::body::Incoming;
 use hyper::{Request, StatusCode};
 use swarmer_core::model::grant::StackName;
-use swarmer_core::plan::policy::is_in_another_registry;
-use swarmer_core::plan::registry::{
+use swarmer_plan::policy::is_in_another_registry;
+use swarmer_plan::registry::{
     Digest, ImageName, ProtectedService, StackContent, Target, UPLOADED_BLOBS, UploadedBlobs,
     check_push, check_request,
 };
-use swarmer_core::plan::spec::json::{container_spec, items, string};
-use swarmer_core::plan::spec::labels::{IMAGE_LABEL, STACK_LABEL};
-use swarmer_core::plan::spec::one_off::RUN_STACK_LABEL;
+use swarmer_plan::spec::json::{container_spec, items, string};
+use swarmer_plan::spec::labels::{IMAGE_LABEL, STACK_LABEL};
+use swarmer_plan::spec::one_off::RUN_STACK_LABEL;
 
 use super::answer::{Answer, CONTENT_DIGEST, Refusal};
 use super::api::Query;

@@ -10,15 +10,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use serde_json::{Value, json};
+use swarmer_core::state::State;
+use swarmer_plan::registry::{Algorithm, Digest, ImageRecord, ManifestRecord, PREFIX, TagRecord};
 
 use super::blobs::{Purpose, blocking};
 use super::images::Images;
 use super::index::{RESTIC, ResticFile};
 use super::upload::hash;
-use swarmer_core::plan::registry::{
-    Algorithm, Digest, ImageRecord, ManifestRecord, PREFIX, TagRecord,
-};
-use swarmer_core::state::State;
 
 #[derive(Default)]
 pub(crate) struct Exported {

@@ -11,6 +11,8 @@ use hyper::header::{
 };
 use hyper::http::request::Parts;
 use hyper::{Method, Request, Response};
+use swarmer_plan::registry::{Digest, Target};
+use swarmer_runtime::task::clock;
 
 use super::access::Admission;
 use super::answer::{Answer, Body, BoxError, Refusal, full};
@@ -18,8 +20,6 @@ use super::api::path;
 use super::front::{AUTHENTICATED, PASSED, UNAUTHENTICATED};
 use super::manifests::MOST_BYTES;
 use super::peers::{Peer, Peers};
-use swarmer_core::plan::registry::{Digest, Target};
-use swarmer_runtime::task::clock;
 
 /// So long a request that can be repeated is repeated.
 const PATIENCE: Duration = Duration::from_secs(20);

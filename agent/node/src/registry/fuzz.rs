@@ -1,12 +1,10 @@
 //! Whoever may pull can send all of this.
 
 use hyper::header::{CONTENT_RANGE, HeaderMap, HeaderValue, RANGE};
+use swarmer_plan::registry::{Digest, ImageName, ImageRecord, Manifest, OldFile, Target, is_tag};
 
 use super::reading::part;
 use super::uploads::{Upload, fits};
-use swarmer_core::plan::registry::{
-    Digest, ImageName, ImageRecord, Manifest, OldFile, Target, is_tag,
-};
 
 #[test]
 fn fuzz_manifests_ranges_and_names() {

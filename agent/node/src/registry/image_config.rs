@@ -1,9 +1,9 @@
 //! Reads the configuration of a stored image.
 
 use serde_json::Value;
-use swarmer_core::plan::deploys::project::is_in_cluster_registry;
-use swarmer_core::plan::registry::{Digest, ImageName};
-use swarmer_core::plan::spec::json::{items, string};
+use swarmer_plan::deploys::project::is_in_cluster_registry;
+use swarmer_plan::registry::{Digest, ImageName};
+use swarmer_plan::spec::json::{items, string};
 
 use super::images::Images;
 

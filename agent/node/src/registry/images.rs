@@ -4,11 +4,12 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use swarmer_plan::registry::Digest;
+
 use super::blobs::Blobs;
 use super::bucket::Bucket;
 use super::index::Index;
 use super::peers::Peers;
-use swarmer_core::plan::registry::Digest;
 
 /// Clones share everything.
 #[derive(Clone)]

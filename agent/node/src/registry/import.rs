@@ -4,9 +4,10 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::blobs::Blobs;
-use swarmer_core::plan::registry::Digest;
+use swarmer_plan::registry::Digest;
 use swarmer_runtime::task::clock;
+
+use super::blobs::Blobs;
 
 /// Moves the files into the image directory `root`. They are on disk when this returns. Blocks.
 pub(crate) fn import_blobs(root: &Path, files: &[(Digest, PathBuf)]) -> io::Result<()> {

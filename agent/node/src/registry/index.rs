@@ -7,15 +7,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-
-use super::answer::Refusal;
-use crate::store::{Store, StoreError, Watch};
 use swarmer_core::model::{Op, Topic};
-use swarmer_core::plan::registry::{
+use swarmer_plan::registry::{
     Digest, ImageRecord, ManifestRecord, PREFIX, Repository, TagRecord, manifest_key, short_name,
     tag_key,
 };
 use swarmer_runtime::task::clock;
+
+use super::answer::Refusal;
+use crate::store::{Store, StoreError, Watch};
 
 /// How long a read waits for the newest state before it uses this server's own.
 pub(super) const FRESH_WITHIN: Duration = Duration::from_secs(1);

@@ -4,14 +4,14 @@ use std::collections::BTreeSet;
 use std::io;
 
 use futures_util::StreamExt as _;
+use swarmer_core::model::Role;
+use swarmer_plan::losses::lost_images;
+use swarmer_plan::registry::Digest;
 
 use super::blobs::Purpose;
 use super::images::Images;
 use super::index::RESTIC;
 use crate::store::StoreError;
-use swarmer_core::model::Role;
-use swarmer_core::plan::losses::lost_images;
-use swarmer_core::plan::registry::Digest;
 
 /// The number of digests in one request to another server, which limits the size of a request's body.
 const DIGESTS_PER_REQUEST: usize = 10_000;

@@ -5,6 +5,8 @@ use hyper::body::Incoming;
 use hyper::header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderName, HeaderValue};
 use hyper::{Method, Request, Response, StatusCode};
 use serde_json::{Value, json};
+use swarmer_plan::registry::{Algorithm, Digest, Manifest, ManifestRecord, TagRecord, is_tag};
+use swarmer_runtime::task::clock;
 
 use super::answer::{Answer, CONTENT_DIGEST, Refusal, full, head};
 use super::api::Query;
@@ -12,10 +14,6 @@ use super::deployers::Deployer;
 use super::images::Images;
 use super::upload::digest_of;
 use super::uploads::created;
-use swarmer_core::plan::registry::{
-    Algorithm, Digest, Manifest, ManifestRecord, TagRecord, is_tag,
-};
-use swarmer_runtime::task::clock;
 
 /// The specification's own limit.
 pub(super) const MOST_BYTES: usize = 4 * 1024 * 1024;

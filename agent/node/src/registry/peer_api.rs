@@ -14,6 +14,8 @@ use std::collections::BTreeMap;
 use http_body_util::{BodyExt as _, Limited};
 use hyper::body::Incoming;
 use hyper::{Method, Request, Response};
+use swarmer_core::model::Role;
+use swarmer_plan::registry::Digest;
 use tokio::sync::mpsc;
 use uuid::Uuid;
 
@@ -23,8 +25,6 @@ use super::blobs::Purpose;
 use super::copies::{WAITING, pieces, send};
 use super::images::Images;
 use super::manifests::MOST_BYTES;
-use swarmer_core::model::Role;
-use swarmer_core::plan::registry::Digest;
 
 impl Images {
     /// Answers a node's request to a path under `/peer/`.

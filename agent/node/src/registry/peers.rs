@@ -18,6 +18,11 @@ use parking_lot::Mutex;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use socket2::{SockRef, TcpKeepalive};
+use swarmer_core::model::{Member, MemberStatus, NodeId, REGISTRY_SERVICE, Role, Topic};
+use swarmer_core::state::State;
+use swarmer_plan::losses::AfterRecovery;
+use swarmer_plan::registry::Digest;
+use swarmer_runtime::http_client;
 use tokio::net::TcpStream;
 use tokio::sync::mpsc::Receiver;
 use tokio_rustls::TlsConnector;
@@ -26,11 +31,6 @@ use uuid::Uuid;
 use super::answer::{Body, BoxError, full};
 use super::blobs::Piece;
 use crate::store::Store;
-use swarmer_core::model::{Member, MemberStatus, NodeId, REGISTRY_SERVICE, Role, Topic};
-use swarmer_core::plan::losses::AfterRecovery;
-use swarmer_core::plan::registry::Digest;
-use swarmer_core::state::State;
-use swarmer_runtime::http_client;
 
 const CONNECT: Duration = Duration::from_secs(2);
 /// A connection to a machine that is gone fails after this, also in the middle of a body.

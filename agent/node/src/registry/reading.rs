@@ -13,12 +13,12 @@ use http_body_util::{BodyExt as _, StreamBody};
 use hyper::body::{Frame, Incoming};
 use hyper::header::{CONTENT_LENGTH, CONTENT_RANGE, HeaderMap, RANGE};
 use hyper::{Response, StatusCode};
+use swarmer_plan::registry::Digest;
 
 use super::answer::{Answer, Body, BoxError, Refusal, head};
 use super::blobs::{Purpose, blocking};
 use super::images::Images;
 use super::peers::{Peer, Peers};
-use swarmer_core::plan::registry::Digest;
 
 /// Read from the disk at once.
 const PIECE: u64 = 512 * 1024;

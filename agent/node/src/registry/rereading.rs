@@ -7,11 +7,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use swarmer_plan::registry::Digest;
+use swarmer_runtime::task::{Looper, Next, Round, Shutdown};
 
 use super::blobs::{Purpose, blocking};
 use super::images::Images;
-use swarmer_core::plan::registry::Digest;
-use swarmer_runtime::task::{Looper, Next, Round, Shutdown};
 
 /// Bytes a second: 100 GB take a day.
 const RATE: u32 = 1024 * 1024;

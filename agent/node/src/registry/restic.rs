@@ -7,8 +7,8 @@ use hyper::body::Incoming;
 use hyper::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use hyper::{Method, Request, Response, StatusCode};
 use serde_json::{Value, json};
-use swarmer_core::plan::registry::{Algorithm, Digest};
-use swarmer_core::plan::spec::pins::is_name;
+use swarmer_plan::registry::{Algorithm, Digest};
+use swarmer_plan::spec::pins::is_name;
 
 use super::answer::{Answer, Body, Refusal, full, head};
 use super::blobs::Purpose;

@@ -6,17 +6,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-
-use super::images::Images;
-use crate::docker::{EngineError, LocalEngine};
-use crate::store::{Store, StoreError};
 use swarmer_core::model::{NewEvent, Op, REGISTRY_SERVICE, Requester, Subject};
-use swarmer_core::plan::deploys::histories;
-use swarmer_core::plan::registry::{
+use swarmer_plan::deploys::histories;
+use swarmer_plan::registry::{
     Digest, ImageName, ImageSummary, Repository, Retention, Unwanted, removed, under_short_names,
     unwanted,
 };
 use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
+
+use super::images::Images;
+use crate::docker::{EngineError, LocalEngine};
+use crate::store::{Store, StoreError};
 
 /// The internal entry with the policy: a list of [`Retention`].
 const POLICY: &str = "registry/retention";

@@ -6,11 +6,11 @@ use std::path::PathBuf;
 use futures_util::TryStreamExt as _;
 use http_body_util::BodyExt as _;
 use hyper::header::HeaderMap;
+use swarmer_plan::registry::Digest;
 
 use super::blobs::blocking;
 use super::front::Serves;
 use super::upload::Upload;
-use swarmer_core::plan::registry::Digest;
 
 impl Serves {
     /// Returns when the file is on the disk and has this digest.

@@ -1,11 +1,12 @@
 //! Finds what version 0.1.0 stored under a short name: `v2web` as `web`.
 
+use swarmer_plan::registry::{
+    Digest, ManifestRecord, Repository, TagRecord, manifest_key, short_name, tag_key, wanted,
+};
+
 use super::answer::Refusal;
 use super::images::Images;
 use super::index::{FRESH_WITHIN, Index};
-use swarmer_core::plan::registry::{
-    Digest, ManifestRecord, Repository, TagRecord, manifest_key, short_name, tag_key, wanted,
-};
 
 impl Images {
     /// The manifest that a tag or digest names.
@@ -114,12 +115,12 @@ mod tests {
     use std::sync::atomic::Ordering;
 
     use rustls::{ClientConfig, RootCertStore};
+    use swarmer_core::model::{NodeId, Op, Role};
+    use swarmer_plan::registry::Algorithm;
 
     use super::*;
     use crate::registry::Peers;
     use crate::store::test_leader::{Cluster, member};
-    use swarmer_core::model::{NodeId, Op, Role};
-    use swarmer_core::plan::registry::Algorithm;
 
     fn digest(byte: u8) -> Digest {
         Digest::new(Algorithm::Sha256, &[byte; 32])

@@ -1,13 +1,13 @@
 //! Takes over what CNCF Distribution has stored, in a folder or in a bucket.
 
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use swarmer_plan::registry::{Digest, Manifest, ManifestRecord, OldFile, TagRecord};
+use swarmer_runtime::task::clock;
 
 use super::answer::Refusal;
 use super::images::Images;
-use swarmer_core::plan::registry::{Digest, Manifest, ManifestRecord, OldFile, TagRecord};
-use swarmer_runtime::task::clock;
 
 /// In the folder of the images.
 const OLD: &str = "docker";
@@ -120,11 +120,12 @@ fn walk(folder: &Path) -> io::Result<Vec<PathBuf>> {
 mod tests {
     use std::sync::atomic::Ordering;
 
+    use swarmer_core::model::NodeId;
+    use swarmer_runtime::pki::tls;
+
     use super::super::peers::Peers;
     use super::*;
     use crate::store::test_leader::Cluster;
-    use swarmer_core::model::NodeId;
-    use swarmer_runtime::pki::tls;
 
     #[tokio::test(start_paused = true)]
     async fn an_import_without_a_leader_loses_no_tag() {

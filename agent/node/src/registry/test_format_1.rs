@@ -3,6 +3,7 @@
 use std::fs::File;
 use std::time::SystemTime;
 
+use swarmer_plan::registry::{Digest, Retention};
 use uuid::Uuid;
 
 use super::blobs::Blobs;
@@ -12,7 +13,6 @@ use super::index::Index;
 use super::policy;
 use crate::store::Store;
 use crate::test_format_1::{data_folder, state};
-use swarmer_core::plan::registry::{Digest, Retention};
 
 const HEX: &str = "3b4821fd4001bd6152e4647d9997192fe50f7d552a7edd9aafbc50ba0fcf4235";
 

@@ -6,10 +6,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::BoxFuture;
-use swarmer_core::model::facts;
-use swarmer_core::model::list;
-use swarmer_core::plan::losses::{AfterRecovery, lost_images};
-use swarmer_core::plan::registry::Digest;
+use swarmer_core::model::{facts, list};
+use swarmer_plan::losses::{AfterRecovery, lost_images};
+use swarmer_plan::registry::Digest;
 use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
 
 use super::blobs::{Purpose, blocking};

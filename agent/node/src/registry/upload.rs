@@ -8,8 +8,7 @@ use std::path::Path;
 use bytes::Bytes;
 use ring::digest::{Context, SHA256, SHA512};
 use rustix::fs::{Advice, fadvise};
-
-use swarmer_core::plan::registry::{Algorithm, Digest};
+use swarmer_plan::registry::{Algorithm, Digest};
 
 /// After so much, the kernel is asked to begin writing it to the disk. Otherwise the last request of a
 /// large upload would wait for all of it.

@@ -1,13 +1,14 @@
 //! An upload is streamed to two servers while it arrives. Its URL names those servers, so that any server
 //! can continue it, and the offset at which it continues, so that a client can repeat an interrupted PUT.
 
-use std::fmt;
-use std::io;
+use std::{fmt, io};
 
 use futures_util::future::join_all;
 use hyper::body::{Body as _, Incoming};
 use hyper::header::{CONTENT_RANGE, HeaderMap, HeaderName, LOCATION, RANGE};
 use hyper::{Method, Request, StatusCode};
+use swarmer_core::model::NodeId;
+use swarmer_plan::registry::Digest;
 use tokio::sync::mpsc::{self, Receiver};
 use uuid::Uuid;
 
@@ -17,8 +18,6 @@ use super::blobs::{Piece, Purpose};
 use super::copies::{WAITING, pieces, send};
 use super::images::Images;
 use super::peers::Peer;
-use swarmer_core::model::NodeId;
-use swarmer_core::plan::registry::Digest;
 
 const UPLOAD_ID: HeaderName = HeaderName::from_static("docker-upload-uuid");
 

@@ -3,19 +3,20 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use swarmer_core::model::{Role, size};
+use swarmer_core::state::{ClusterInfo, State};
+use swarmer_plan::offsite::{Manifest, OffsiteBackup};
+use swarmer_plan::registry::Digest;
+use swarmer_plan::restore::choose_backup;
+use swarmer_plan::swarm::{COPY, SwarmCopy};
+use swarmer_runtime::pki::{DataKey, JoinKey, Token, open};
+
 use super::OnStep;
 use super::error::{Result, refused};
 use super::machine::{Machine, WorkDirectory};
 use super::volumes::{refusal, unreadable, verify};
 use crate::membership::new_cluster::JOIN_KEY;
 use crate::offsite::{Contents, Repository, VolumeBackups};
-use swarmer_core::model::{Role, size};
-use swarmer_core::plan::offsite::{Manifest, OffsiteBackup};
-use swarmer_core::plan::registry::Digest;
-use swarmer_core::plan::restore::choose_backup;
-use swarmer_core::plan::swarm::{COPY, SwarmCopy};
-use swarmer_core::state::{ClusterInfo, State};
-use swarmer_runtime::pki::{DataKey, JoinKey, Token, open};
 
 /// Where the backup is. It contains secrets.
 pub struct Source {

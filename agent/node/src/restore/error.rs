@@ -3,15 +3,16 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use swarmer_core::state::RecordError;
+use swarmer_plan::restore::StateError;
+use swarmer_runtime::disk::DiskError;
+use swarmer_runtime::pki::PkiError;
+
 use crate::boot::AgentError;
 use crate::docker::EngineError;
 use crate::raft::snapshot::SnapshotError;
 use crate::swarm::copies::CopyError;
 use crate::volumes::VolumeError;
-use swarmer_core::plan::restore::StateError;
-use swarmer_core::state::RecordError;
-use swarmer_runtime::disk::DiskError;
-use swarmer_runtime::pki::PkiError;
 
 pub(super) type Result<T = ()> = std::result::Result<T, RestoreError>;
 

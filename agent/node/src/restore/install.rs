@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
 
-use swarmer_core::plan::offsite::{OFFSITE, Owner};
-use swarmer_core::plan::restore::{NewCluster, StoppedService};
-use swarmer_core::plan::swarm::{Progress, Records, Revival, Source};
-use swarmer_core::plan::volumes::{AwaitedRestore, VOLUMES, Volumes};
 use swarmer_core::state::epoch::{Recovery, epoch_of};
+use swarmer_plan::offsite::{OFFSITE, Owner};
+use swarmer_plan::restore::{NewCluster, StoppedService};
+use swarmer_plan::swarm::{Progress, Records, Revival, Source};
+use swarmer_plan::volumes::{AwaitedRestore, VOLUMES, Volumes};
 use swarmer_runtime::disk::DataDir;
 use swarmer_runtime::pki::{DataKey, random};
 use swarmer_runtime::task::clock;

@@ -5,15 +5,16 @@ use std::net::SocketAddr;
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
-
-use super::error::{Result, cannot};
-use crate::docker::{Availability, LocalEngine};
-use crate::membership::credentials::{CREDENTIALS, RESTORING};
 use swarmer_core::config::Config;
 use swarmer_core::model::{NodeId, Role};
-use swarmer_core::plan::restore::StoppedService;
 use swarmer_core::state::Record;
+use swarmer_plan::restore::StoppedService;
+use swarmer_plan::swarm::Availability;
 use swarmer_runtime::disk;
+
+use super::error::{Result, cannot};
+use crate::docker::LocalEngine;
+use crate::membership::credentials::{CREDENTIALS, RESTORING};
 
 const FILE: &str = "restore.json";
 /// The file is encoded like a record of the state, with its format version.

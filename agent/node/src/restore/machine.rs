@@ -6,6 +6,12 @@ use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{FlockOperation, flock};
+use swarmer_core::config::{AdminNetwork, Config};
+use swarmer_core::model::{Role, size};
+use swarmer_core::state::ClusterInfo;
+use swarmer_plan::swarm::EngineState;
+use swarmer_runtime::disk;
+use swarmer_runtime::pki::random;
 
 use super::error::{Result, cannot, refused};
 use super::swarm::has_containers;
@@ -13,12 +19,6 @@ use crate::boot::{SOCKET, host_addresses};
 use crate::docker::{Engine as _, LocalEngine};
 use crate::membership::credentials::{CREDENTIALS, RESTORING};
 use crate::volumes::disk_space;
-use swarmer_core::config::{AdminNetwork, Config};
-use swarmer_core::model::{Role, size};
-use swarmer_core::plan::swarm::EngineState;
-use swarmer_core::state::ClusterInfo;
-use swarmer_runtime::disk;
-use swarmer_runtime::pki::random;
 
 const WORK: &str = "restore";
 /// The space for Raft's log and snapshots.

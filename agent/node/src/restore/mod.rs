@@ -9,7 +9,7 @@
 
 mod download;
 mod error;
-mod install;
+pub mod install;
 mod installed;
 mod machine;
 mod swarm;

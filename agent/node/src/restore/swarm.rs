@@ -12,9 +12,9 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
-use swarmer_core::plan::restore::{StoppedService, is_at_rest, prepare_service};
-use swarmer_core::plan::spec::json::string;
-use swarmer_core::plan::swarm::{EngineState, LocalRecord, Origin, SwarmCopy};
+use swarmer_plan::restore::{StoppedService, is_at_rest, prepare_service};
+use swarmer_plan::spec::json::string;
+use swarmer_plan::swarm::{EngineState, LocalRecord, Origin, SwarmCopy};
 use swarmer_runtime::task::clock;
 
 use super::error::{Result, cannot, refused};

@@ -2,15 +2,16 @@
 
 use std::collections::BTreeMap;
 
+use swarmer_core::model::size;
+use swarmer_plan::volumes::{AwaitedRestore, Volumes};
+use swarmer_runtime::pki::DataKey;
+use swarmer_runtime::task::Chain;
+
 use super::OnStep;
 use super::error::{RestoreError, Result, refused};
 use crate::offsite::{Repository, VolumeBackups};
 use crate::volumes::VolumeError;
 use crate::volumes::record::{self, ADDRESS};
-use swarmer_core::model::size;
-use swarmer_core::plan::volumes::{AwaitedRestore, Volumes};
-use swarmer_runtime::pki::DataKey;
-use swarmer_runtime::task::Chain;
 
 pub(super) fn unreadable(name: &str, error: &VolumeError) -> String {
     format!("cannot read the backup of volume {name}: {}", Chain(error))

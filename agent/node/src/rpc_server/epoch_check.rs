@@ -3,14 +3,15 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use swarmer_plan::recovery::{Caller, admit};
+use swarmer_runtime::pki::PeerIdentity;
+use swarmer_runtime::rpc::{Incoming, Peer};
+
 use super::RpcServer;
 use crate::peers::epoch;
 use crate::peers::messages::Open;
 use crate::recovery::Recoveries;
 use crate::store::Store;
-use swarmer_core::plan::recovery::{Caller, admit};
-use swarmer_runtime::pki::PeerIdentity;
-use swarmer_runtime::rpc::{Incoming, Peer};
 
 impl RpcServer {
     /// No member is served before this is called.

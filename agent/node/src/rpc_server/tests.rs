@@ -1,3 +1,8 @@
+use swarmer_core::model::{Member, TokenId};
+use swarmer_plan::membership::bootstrap::{Proposal, ServerInfo};
+use swarmer_runtime::pki::{Csr, JoinKey, NodeKey, ProofKey, tls};
+use swarmer_runtime::rpc::{self, PickConfig};
+use swarmer_runtime::task::{self, Shutdown};
 use tokio::net::TcpListener;
 
 use super::*;
@@ -5,11 +10,6 @@ use crate::membership::join_client::JoinChannel;
 use crate::membership::join_messages::{FounderBundle, JoinReply};
 use crate::membership::join_server::Joiner;
 use crate::store::test_leader::member;
-use swarmer_core::model::{Member, TokenId};
-use swarmer_core::plan::membership::bootstrap::{Proposal, ServerInfo};
-use swarmer_runtime::pki::{Csr, JoinKey, NodeKey, ProofKey, tls};
-use swarmer_runtime::rpc::{self, PickConfig};
-use swarmer_runtime::task::{self, Shutdown};
 
 /// Accepts the token, and refuses every request with its own name.
 struct NamedHost {

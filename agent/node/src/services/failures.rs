@@ -5,11 +5,12 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use swarmer_core::model::{FailingService, NewEvent, NodeId, Requester, Topic, facts};
+use swarmer_plan::services::failures::{failing, news, to_fact};
+use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
+
 use crate::store::report::Report;
 use crate::store::{Store, Watch};
-use swarmer_core::model::{FailingService, NewEvent, NodeId, Requester, Topic, facts};
-use swarmer_core::plan::services::failures::{failing, news, to_fact};
-use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
 
 const TICK: Duration = Duration::from_secs(5);
 /// Between two looks, however often the catalog changes.

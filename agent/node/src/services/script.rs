@@ -5,13 +5,13 @@ use std::os::fd::OwnedFd;
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process_group};
+use swarmer_core::model::{CheckStatus, duration};
+use swarmer_plan::services::checks::{OUTPUT_MAX, Tail};
 use tokio::io::AsyncReadExt as _;
 use tokio::net::unix::pipe::Receiver;
 use tokio::process::{Child, Command};
 
 use super::probe::{Finding, critical};
-use swarmer_core::model::{CheckStatus, duration};
-use swarmer_core::plan::services::checks::{OUTPUT_MAX, Tail};
 
 /// As systemd has it. Commands get nothing else of the agent's environment, where its token may be.
 const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";

@@ -8,8 +8,7 @@ use std::time::{Duration, SystemTime};
 
 use serde_json::json;
 use swarmer_core::model::facts;
-use swarmer_core::plan::volumes::local;
-use swarmer_core::plan::volumes::local::Volume;
+use swarmer_plan::volumes::local::{self, Volume};
 use swarmer_runtime::task::Shutdown;
 
 use crate::docker::{Inventory, LocalEngine, LocalVolume};

@@ -10,8 +10,8 @@ use swarmer_core::model::{
     Amounts, ClusterTime, NodeId, Op, Reply, Requester, Session, SessionId, SwarmSummary, TokenId,
     duration,
 };
-use swarmer_core::plan::spec::swarm::SwarmService;
-use swarmer_core::plan::swarm::JoinOffer;
+use swarmer_plan::spec::swarm::SwarmService;
+use swarmer_plan::swarm::JoinOffer;
 
 /// Why the leader did not do what was asked.
 #[derive(Debug, Clone, thiserror::Error, Serialize, Deserialize)]

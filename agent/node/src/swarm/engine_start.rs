@@ -1,22 +1,21 @@
 //! An engine whose Swarm was revived elsewhere while it was off must not start with its old state
 //! (safety.md, S4).
 
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use std::{fs, io};
 
 use serde_json::Value;
+use swarmer_core::model::Role;
+use swarmer_core::state::RecordError;
+use swarmer_plan::swarm::{LocalRecord, Records, Start, is_newest, may_start};
+use swarmer_runtime::disk::DiskError;
+use swarmer_runtime::pki::organization_of_pem;
+use swarmer_runtime::task::clock;
 
 use super::engine_unit::EngineUnit;
 use super::{MEMORY, MEMORY_VERSION, SwarmLoop, WorkError, revive};
 use crate::store::StoreError;
-use swarmer_core::model::Role;
-use swarmer_core::plan::swarm::{LocalRecord, Records, Start, is_newest, may_start};
-use swarmer_core::state::RecordError;
-use swarmer_runtime::disk::DiskError;
-use swarmer_runtime::pki::organization_of_pem;
-use swarmer_runtime::task::clock;
 
 /// Docker's defaults, for an engine that no agent has seen.
 const CONFIG: &str = "/etc/docker/daemon.json";

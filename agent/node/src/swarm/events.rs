@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use swarmer_core::model::{NewEvent, Subject};
-use swarmer_core::plan::swarm::{FailoverReason, Records, Source, Step};
 use swarmer_core::state::State;
+use swarmer_plan::swarm::{FailoverReason, Records, Source, Step};
 
 /// What this step does, if people want to know it. `silence`: for how long no engine has worked as a
 /// manager.

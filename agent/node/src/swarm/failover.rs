@@ -6,15 +6,15 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
+use swarmer_core::model::MemberStatus;
+use swarmer_core::state::State;
+use swarmer_plan::swarm::{FailoverView, Records, SwarmView, TASK_VOLUMES};
+use swarmer_runtime::task::{Shutdown, clock};
 
 use super::revive;
 use crate::docker::Engine;
 use crate::store::Store;
 use crate::store::report::Report;
-use swarmer_core::model::MemberStatus;
-use swarmer_core::plan::swarm::{FailoverView, Records, SwarmView, TASK_VOLUMES};
-use swarmer_core::state::State;
-use swarmer_runtime::task::{Shutdown, clock};
 
 /// How often a node looks at the volumes of its containers.
 const REPORT_INTERVAL: Duration = Duration::from_secs(3);

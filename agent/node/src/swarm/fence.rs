@@ -4,9 +4,9 @@ use std::fmt::Write as _;
 use std::path::PathBuf;
 
 use parking_lot::Mutex;
+use swarmer_plan::swarm::Forwarded;
 
 use crate::firewall::nft::{Nft, NftError};
-use swarmer_core::plan::swarm::Forwarded;
 
 /// Blocks the ports on which managers talk to each other and to workers, for established connections
 /// too: a single message of a paused manager can destroy a newer Swarm.

@@ -4,9 +4,9 @@ use std::fs;
 use std::path::Path;
 
 use serde_json::Value;
+use swarmer_plan::swarm::{Leadership, Records, leadership, may_return};
 
 use super::{EngineUnit, WorkError};
-use swarmer_core::plan::swarm::{Leadership, Records, leadership, may_return};
 
 /// Where the engine keeps through which manager it has joined.
 const STATE: &str = "swarm/docker-state.json";

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use swarmer_core::model::{Member, NodeId};
-use swarmer_core::plan::spec::swarm::SwarmService;
-use swarmer_core::plan::swarm::{COPY, JoinOffer, PAUSED, Records, SwarmCopy, services};
 use swarmer_core::state::{RecordError, State};
+use swarmer_plan::spec::swarm::SwarmService;
+use swarmer_plan::swarm::{COPY, JoinOffer, PAUSED, Records, SwarmCopy, services};
 
 use crate::store::{Answer, Question, Store, StoreError};
 

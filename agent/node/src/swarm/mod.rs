@@ -25,8 +25,10 @@ use std::time::{Duration, Instant};
 use futures_util::future::{BoxFuture, FutureExt as _, join};
 use tokio::sync::watch;
 
+use changes::Changes;
 pub use engine_start::{StartError, swarm_on_disk};
 pub use engine_unit::EngineUnit;
+use fence::Firewall;
 pub use fence::shut_ports;
 pub use hand_over::{HandOverError, Seat};
 pub use join_info::{
@@ -35,26 +37,22 @@ pub use join_info::{
 };
 pub use networks::{networks, report_hidden};
 pub use report::{SwarmStatus, WorkError};
+use revive::Silence;
 pub use revive::{AdoptError, adopt};
 pub use server_parts::{BeforeRestore, ServerParts};
-pub use swarmer_core::plan::swarm::services;
-
-use changes::Changes;
-use fence::Firewall;
-use revive::Silence;
+use swarmer_core::model::{JsonVersion, Member, MemberStatus, NodeId, Requester, Role, Topic};
+use swarmer_core::state::RecordError;
+use swarmer_plan::swarm::{
+    COPY, EngineInfo, EngineState, Forwarded, JoinOffer, LocalRecord, Outlook, Plan, Records,
+    SwarmCopy, SwarmInput, SwarmView, may_revive, plan,
+};
+use swarmer_runtime::disk::DataDir;
+use swarmer_runtime::task::{Backoff, Looper, Next, Round, Shutdown, clock};
 
 use crate::docker::{Engine, EngineError};
 use crate::local_node::LocalNode;
 use crate::store::Store;
 use crate::store::report::Report as NodeReport;
-use swarmer_core::model::{JsonVersion, Member, MemberStatus, NodeId, Requester, Role, Topic};
-use swarmer_core::plan::swarm::{
-    COPY, EngineInfo, EngineState, Forwarded, JoinOffer, LocalRecord, Outlook, Plan, Records,
-    SwarmCopy, SwarmInput, SwarmView, may_revive, plan,
-};
-use swarmer_core::state::RecordError;
-use swarmer_runtime::disk::DataDir;
-use swarmer_runtime::task::{Backoff, Looper, Next, Round, Shutdown, clock};
 
 /// In this file the node remembers how its engine got into its Swarm.
 pub(crate) const MEMORY: &str = "swarm.json";

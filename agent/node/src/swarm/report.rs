@@ -4,9 +4,9 @@ use std::fmt;
 use std::sync::Arc;
 
 use swarmer_core::model::facts;
-use swarmer_core::plan::spec::swarm::EngineRole;
-use swarmer_core::plan::swarm::{EngineInfo, EngineState, Records, Refusal, Status, SwarmView};
 use swarmer_core::state::RecordError;
+use swarmer_plan::spec::swarm::EngineRole;
+use swarmer_plan::swarm::{EngineInfo, EngineState, Records, Refusal, Status, SwarmView};
 use swarmer_runtime::disk::DiskError;
 use swarmer_runtime::task::{Chain, RepeatedLog};
 use tokio::sync::watch;
@@ -158,7 +158,7 @@ impl Report {
 
 #[cfg(test)]
 mod tests {
-    use swarmer_core::plan::swarm::Waiting;
+    use swarmer_plan::swarm::Waiting;
 
     use super::*;
 

@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 use swarmer_core::model::{
     MemberStatus, NewEvent, NodeId, Operator, Requester, Role, Subject, facts,
 };
-use swarmer_core::plan::spec::swarm::EngineRole;
-use swarmer_core::plan::swarm::{Outlook, REVIVAL, Records, ReportedEngine, Source};
 use swarmer_core::state::{RecordError, State};
+use swarmer_plan::spec::swarm::EngineRole;
+use swarmer_plan::swarm::{Outlook, REVIVAL, Records, ReportedEngine, Source};
 use swarmer_runtime::task::clock;
 
 use crate::store::{Answer, Question, StatusReport, Store, StoreError};

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use futures_util::future::BoxFuture;
+use swarmer_core::model::NodeId;
+use swarmer_plan::swarm::Networks;
 
 use super::copies::StoredCopies;
-use swarmer_core::model::NodeId;
-use swarmer_core::plan::swarm::Networks;
 
 pub type BeforeRestore = Box<dyn Fn() -> BoxFuture<'static, Result<(), String>> + Send + Sync>;
 

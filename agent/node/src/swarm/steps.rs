@@ -1,15 +1,16 @@
 //! Carries out the steps of the Swarm's plan.
 
-use super::copies::{restore, snapshot};
-use super::{MEMORY, MEMORY_VERSION, SwarmLoop, WorkError};
-use crate::docker::{EngineError, NodeChange};
 use swarmer_core::model::Op;
-use swarmer_core::plan::swarm::{
+use swarmer_core::state::Record;
+use swarmer_plan::swarm::{
     CHANGING, CLUSTER, COPY, FAILOVERS, INTENT, Indexed, Intent, LocalRecord, MANAGERS, NODES,
     PAUSED, REVIVAL, Records, SERVICES, STOPPING, Source, Step, TOKENS,
 };
-use swarmer_core::state::Record;
 use swarmer_runtime::task::Chain;
+
+use super::copies::{restore, snapshot};
+use super::{MEMORY, MEMORY_VERSION, SwarmLoop, WorkError};
+use crate::docker::{EngineError, NodeChange};
 
 /// Docker's error for a manager that its raft no longer has.
 const NOT_IN_RAFT: &str = "can't find manager in raft memberlist";

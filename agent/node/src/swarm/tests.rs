@@ -1,16 +1,17 @@
 use std::sync::Mutex;
 
-use super::copies::StoredCopies;
-use super::*;
-use crate::docker::{Availability, EngineError, NodeChange};
-use crate::store::test_leader::{Cluster, member};
 use swarmer_core::model::{Op, RemovalReason};
-use swarmer_core::plan::swarm::Networks;
-use swarmer_core::plan::swarm::{
-    NODES, Origin, ReplicatedService, SwarmNode, TemporaryReplicas, WantedTask,
+use swarmer_plan::swarm::{
+    Availability, NODES, Networks, Origin, ReplicatedService, SwarmNode, TemporaryReplicas,
+    WantedTask,
 };
 use swarmer_runtime::pki::DataKey;
 use swarmer_runtime::task;
+
+use super::copies::StoredCopies;
+use super::*;
+use crate::docker::{EngineError, NodeChange};
+use crate::store::test_leader::{Cluster, member};
 
 /// The Swarms that the test's engines have made.
 #[derive(Default)]

@@ -8,14 +8,14 @@ use std::time::{Duration, Instant};
 use futures_util::{StreamExt as _, stream};
 use serde_json::{Value, json};
 use swarmer_core::model::{NodeId, Topic, facts};
-use swarmer_core::plan::spec::pins::{Service, groups, misuse};
-use swarmer_core::plan::swarm::{NODES, Nodes};
-use swarmer_core::plan::volumes as plan;
-use swarmer_core::plan::volumes::{
+use swarmer_core::state::State;
+use swarmer_plan::spec::pins::{Service, groups, misuse};
+use swarmer_plan::swarm::{NODES, Nodes};
+use swarmer_plan::volumes as plan;
+use swarmer_plan::volumes::{
     Failure, Holdings, IdleRound, Job, Kind, Node, PINS, Pins, RecordIndexes, StrayTask, Volumes,
     VolumesInput, next,
 };
-use swarmer_core::state::State;
 use swarmer_runtime::pki::random;
 use swarmer_runtime::task::{self, AbortOnDrop, Looper, Next, Round, Shutdown, clock};
 

@@ -10,8 +10,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use swarmer_core::model::NodeId;
-use swarmer_core::plan::spec::pins::Service;
-use swarmer_core::plan::volumes::{
+use swarmer_plan::spec::pins::Service;
+use swarmer_plan::volumes::{
     Home, ImportPosition, Node, VolumesInput, check_unused, import_target,
 };
 use swarmer_runtime::pki::{DataKey, random};

@@ -5,6 +5,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde::de::DeserializeOwned;
+use swarmer_core::model::{NewEvent, NodeId, Requester, Subject};
+use swarmer_plan::losses::can_be_opened;
+use swarmer_plan::volumes::{
+    BACKUP_STATES, Backup, Failure, PINS, Repository, Volume, adopt, adoption_refusal,
+};
+use swarmer_runtime::pki::{DataKey, random};
+use swarmer_runtime::task::clock;
 
 use super::error::{Result, VolumeError, refused};
 use super::link::Link;
@@ -13,13 +20,6 @@ use super::record::{self, Environment};
 use super::{backup_state, pinning};
 use crate::registry::Images;
 use crate::store::Store;
-use swarmer_core::model::{NewEvent, NodeId, Requester, Subject};
-use swarmer_core::plan::losses::can_be_opened;
-use swarmer_core::plan::volumes::{
-    BACKUP_STATES, Backup, Failure, PINS, Repository, Volume, adopt, adoption_refusal,
-};
-use swarmer_runtime::pki::{DataKey, random};
-use swarmer_runtime::task::clock;
 
 const LOST_FILES: &str = "Some of its files were only on servers that were lost";
 

@@ -5,9 +5,9 @@
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
+use swarmer_plan::volumes::{Backup, Slice};
 
 use super::record::Environment;
-use swarmer_core::plan::volumes::{Backup, Slice};
 
 pub(super) const JSON: u8 = b'j';
 pub(super) const CHANGES: u8 = b'c';

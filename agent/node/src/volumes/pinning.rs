@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 use swarmer_core::model::{NewEvent, Requester, Subject};
-use swarmer_core::plan::spec::pins::{HERE, Service, label};
-use swarmer_core::plan::volumes::{Kind, PINS, PinProgress, Pins, Review, VolumesInput, review};
+use swarmer_plan::spec::pins::{HERE, Service, label};
+use swarmer_plan::volumes::{Kind, PINS, PinProgress, Pins, Review, VolumesInput, review};
 use swarmer_runtime::pki::DataKey;
 use swarmer_runtime::task::{Chain, clock};
 

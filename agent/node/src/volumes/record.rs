@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use swarmer_plan::volumes::{RESTORES, Repository, Restores, VOLUMES, Volume, Volumes};
+use swarmer_runtime::pki::{self, DataKey, random};
+
 use super::error::{Result, VolumeError, refused};
 use crate::store::Store;
-use swarmer_core::plan::volumes::{RESTORES, Repository, Restores, VOLUMES, Volume, Volumes};
-use swarmer_runtime::pki::{self, DataKey, random};
 
 const SEALED: &str = "a volume's secret";
 pub(crate) const ADDRESS: &str = "RESTIC_REPOSITORY";

@@ -6,16 +6,16 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use rustls::ClientConfig;
 use serde_json::Value;
+use swarmer_core::model::{MemberStatus, NodeId, Role};
+use swarmer_core::state::State;
+use swarmer_plan::swarm::{NODES, Nodes};
+use swarmer_plan::volumes::{Holdings, Node};
 
 use super::error::{Result, refused};
 use super::link::Link;
 use super::orders::Order;
 use crate::docker::LocalEngine;
 use crate::store::Store;
-use swarmer_core::model::{MemberStatus, NodeId, Role};
-use swarmer_core::plan::swarm::{NODES, Nodes};
-use swarmer_core::plan::volumes::{Holdings, Node};
-use swarmer_core::state::State;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 

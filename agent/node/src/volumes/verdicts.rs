@@ -1,15 +1,16 @@
 //! Asks the cluster whether this node's directories are the right ones, and answers that question on servers.
 
+use swarmer_core::model::{NewEvent, NodeId, Requester, Role, Subject};
+use swarmer_plan::swarm::NODES;
+use swarmer_plan::volumes::{
+    DirectoryCheck, DirectoryRequest, PINS, StoppedTask, VOLUMES, Verdict,
+};
+use swarmer_runtime::task::clock;
+
 use super::error::{Result, refused};
 use super::pinning;
 use crate::docker::LocalEngine;
 use crate::store::{Answer, Question, Store};
-use swarmer_core::model::{NewEvent, NodeId, Requester, Role, Subject};
-use swarmer_core::plan::swarm::NODES;
-use swarmer_core::plan::volumes::{
-    DirectoryCheck, DirectoryRequest, PINS, StoppedTask, VOLUMES, Verdict,
-};
-use swarmer_runtime::task::clock;
 
 /// Whether any server knows the question. A worker would otherwise try one server after another in vain.
 pub(super) fn are_available(store: &Store) -> bool {

@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use swarmer_plan::volumes::VolumesInput;
+use swarmer_runtime::task::clock;
+
 use super::error::Result;
 use crate::docker::{LocalEngine, ServiceChange};
-use swarmer_core::plan::volumes::VolumesInput;
-use swarmer_runtime::task::clock;
 
 const PATIENCE: Duration = Duration::from_secs(6);
 

@@ -8,20 +8,20 @@ use serde_reflection::{
     ContainerFormat, Format, Named, Registry, Samples, Tracer, TracerConfig, VariantFormat,
 };
 use swarmer_core::model::*;
-use swarmer_core::plan::membership::bootstrap::BootstrapState;
-use swarmer_core::plan::services::checks::{Probe, Reach};
-use swarmer_core::plan::services::sync::LocalRows;
-use swarmer_core::plan::spec::container::Protocol;
-use swarmer_core::plan::swarm::{
-    Intent, LocalRecord, Managers, Nodes, Origin, Progress, Revival, Source, Stopping, SwarmCopy,
-    SwarmId, SwarmServices, Tokens,
-};
 use swarmer_core::state::{CatalogRow, Row, State};
 use swarmer_node::membership::credentials::{NodeCredentials, Record};
 use swarmer_node::membership::join_messages::{FounderBundle, JoinCall, JoinReply};
 use swarmer_node::peers::messages::*;
 use swarmer_node::raft::format;
 use swarmer_node::store::{Answer, Question, StoreError};
+use swarmer_plan::membership::bootstrap::BootstrapState;
+use swarmer_plan::services::checks::{Probe, Reach};
+use swarmer_plan::services::sync::LocalRows;
+use swarmer_plan::spec::container::Protocol;
+use swarmer_plan::swarm::{
+    Intent, LocalRecord, Managers, Nodes, Origin, Progress, Revival, Source, Stopping, SwarmCopy,
+    SwarmId, SwarmServices, Tokens,
+};
 
 use super::path;
 

@@ -2,13 +2,13 @@
 //! are private to their module, so `src/volumes/test_format_2.rs` checks them.
 
 use swarmer_core::model::facts;
-use swarmer_core::plan::services::failures;
-use swarmer_core::plan::spec::replicas::{Replicas, TEMPORARY_REPLICAS};
-use swarmer_core::plan::stacks::stack_changes::StackPlan;
-use swarmer_core::plan::upgrade::{self, rolling, settings};
-use swarmer_core::plan::{deploys, proxy, swarm, volumes};
 use swarmer_core::proxy::names::DOMAIN;
 use swarmer_core::proxy::protocol::{AgentMessage, PORT, ProxyMessage};
+use swarmer_plan::services::failures;
+use swarmer_plan::spec::replicas::{Replicas, TEMPORARY_REPLICAS};
+use swarmer_plan::stacks::stack_changes::StackPlan;
+use swarmer_plan::upgrade::{self, rolling, settings};
+use swarmer_plan::{deploys, proxy, swarm, volumes};
 
 use super::samples::{is_unchanged, round_trips, samples};
 

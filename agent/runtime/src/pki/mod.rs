@@ -18,7 +18,7 @@ pub mod proof;
 pub mod proxy;
 pub mod random;
 mod restricted_token;
-mod seal;
+pub mod seal;
 pub mod tls;
 mod token;
 mod trust;

@@ -9,11 +9,11 @@
 //! their number, on the length of their frames, and on their calls.
 
 mod calls;
-mod dial;
+pub mod dial;
 mod frame;
 mod peer_limits;
 mod send_timeout;
-mod serve;
+pub mod serve;
 mod stream;
 
 #[cfg(test)]

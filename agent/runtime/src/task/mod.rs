@@ -18,7 +18,7 @@ mod repeated_log;
 mod set;
 mod shared_call;
 mod shares;
-mod spawn;
+pub mod spawn;
 
 pub use accept::AcceptLoop;
 pub use backoff::Backoff;

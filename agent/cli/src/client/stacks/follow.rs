@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use swarmer_core::plan::deploys::DeploySummary;
-use swarmer_core::plan::deploys::verdict::{DeployResult, rollback_timeout};
-use swarmer_core::plan::stacks::stack_changes::StackPlan;
+use swarmer_plan::deploys::DeploySummary;
+use swarmer_plan::deploys::verdict::{DeployResult, rollback_timeout};
+use swarmer_plan::stacks::stack_changes::StackPlan;
 use swarmer_runtime::http_client::{AgentClient, Target, escape_path};
 use swarmer_runtime::task::clock;
 

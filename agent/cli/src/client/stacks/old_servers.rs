@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use serde_json::json;
-use swarmer_core::plan::deploys::DeploySummary;
-use swarmer_core::plan::spec::job_labels;
-use swarmer_core::plan::spec::stack::Stack;
-use swarmer_core::plan::stacks::stack_changes::{Act, StackPlan, StackProblem};
 use swarmer_node::http::responses::{SwarmServiceStatus, TaskError};
+use swarmer_plan::deploys::DeploySummary;
+use swarmer_plan::spec::job_labels;
+use swarmer_plan::spec::stack::Stack;
+use swarmer_plan::stacks::stack_changes::{Act, StackPlan, StackProblem};
 use swarmer_runtime::http_client::AgentClient;
 use swarmer_runtime::task::clock;
 

@@ -5,6 +5,9 @@ use std::path::PathBuf;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use clap::Subcommand;
 use serde_json::{Value, json};
+use swarmer_plan::proxy::{BY_HAND, is_public, is_same_ca};
+use swarmer_runtime::http_client::{AgentClient, Request, escape_path};
+use swarmer_runtime::task::clock;
 
 use super::certificate_renew;
 use crate::client::connect::{self, Connect};
@@ -13,9 +16,6 @@ use crate::terminal::consent::Yes;
 use crate::terminal::output;
 use crate::terminal::table::Table;
 use crate::text_file;
-use swarmer_core::plan::proxy::{BY_HAND, is_public, is_same_ca};
-use swarmer_runtime::http_client::{AgentClient, Request, escape_path};
-use swarmer_runtime::task::clock;
 
 pub(super) const CERTIFICATES: &str = "/v1/swarmer/certificates/";
 pub(super) const PROXY: &str = "/v1/swarmer/entry";

@@ -8,10 +8,10 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use clap::Args;
 use serde_json::{Value, json};
-use swarmer_core::config::{ComposeFile, name_in_compose_file};
-use swarmer_core::plan::deploys::project::Command;
-use swarmer_core::plan::spec::stack::Stack;
-use swarmer_core::plan::stacks::stack_changes::Act;
+use swarmer_compose::{ComposeFile, name_in_compose_file};
+use swarmer_plan::deploys::project::Command;
+use swarmer_plan::spec::stack::Stack;
+use swarmer_plan::stacks::stack_changes::Act;
 
 use super::volume::pins;
 use super::{deploy_pins, up};

@@ -6,10 +6,10 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 use swarmer_core::config::encode_like;
-use swarmer_core::plan::spec::pins::Service;
-use swarmer_core::plan::spec::stack::Stack;
-use swarmer_core::plan::stacks::stack_changes::name_in_file;
-use swarmer_core::plan::volumes::{missing_pins, with_pins};
+use swarmer_plan::spec::pins::Service;
+use swarmer_plan::spec::stack::Stack;
+use swarmer_plan::stacks::stack_changes::name_in_file;
+use swarmer_plan::volumes::{missing_pins, with_pins};
 use swarmer_runtime::disk;
 
 use crate::failure::Failure;

@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use clap::Args;
 use serde_json::json;
+use swarmer_plan::deploys::project::DiscardedVolume;
+use swarmer_runtime::http_client::{AgentClient, Request, escape_path};
 
 use crate::client::connect::{self, Connect};
 use crate::client::project::ProjectOptions;
 use crate::client::projects;
 use crate::failure::Failure;
 use crate::terminal::{consent, output, progress};
-use swarmer_core::plan::deploys::project::DiscardedVolume;
-use swarmer_runtime::http_client::{AgentClient, Request, escape_path};
 
 /// The server waits for running backups, and for containers to stop.
 const TIMEOUT: Duration = Duration::from_mins(15);

@@ -5,17 +5,17 @@ mod text;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use swarmer_node::http::responses::{JobOverview, RunOutput, ServiceOverview};
+use swarmer_plan::jobs::{Run, RunState};
+use swarmer_runtime::http_client::{AgentClient, Request, escape, escape_path};
+use swarmer_runtime::pki::random;
+use swarmer_runtime::task::clock;
 
 use crate::client::connect::{self, Connect};
 use crate::client::poll::{self, Poll};
 use crate::client::project::ProjectOptions;
 use crate::failure::Failure;
 use crate::terminal::output;
-use swarmer_core::plan::jobs::{Run, RunState};
-use swarmer_node::http::responses::{JobOverview, RunOutput, ServiceOverview};
-use swarmer_runtime::http_client::{AgentClient, Request, escape, escape_path};
-use swarmer_runtime::pki::random;
-use swarmer_runtime::task::clock;
 
 const JOBS: &str = "/v1/swarmer/jobs/";
 /// How long to wait for a leader to record a new job, or to accept a request.

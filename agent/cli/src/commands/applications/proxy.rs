@@ -7,9 +7,9 @@ use clap::{Args, Subcommand};
 use ipnet::IpNet;
 use serde_json::{Value, json};
 use swarmer_core::config::{Log, LogFormat, LogLevel};
-use swarmer_core::plan::proxy::{Setting, is_public};
-use swarmer_core::plan::spec::address::network;
 use swarmer_node::machine::log;
+use swarmer_plan::proxy::{Setting, is_public};
+use swarmer_plan::spec::address::network;
 use swarmer_runtime::http_client::{AgentClient, Request};
 use swarmer_runtime::task::{self, Chain};
 

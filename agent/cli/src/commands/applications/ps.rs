@@ -8,9 +8,9 @@ use serde::Serialize;
 use serde::de::IgnoredAny;
 use serde_json::Value;
 use swarmer_core::model::duration::age;
-use swarmer_core::plan::health::service_health::{Health, Mode};
-use swarmer_core::plan::spec::json::{items, string};
 use swarmer_node::http::responses::{ServiceOverview, TaskOverview};
+use swarmer_plan::health::service_health::{Health, Mode};
+use swarmer_plan::spec::json::{items, string};
 use swarmer_runtime::http_client::{AgentClient, escape_path};
 use swarmer_runtime::task::clock;
 

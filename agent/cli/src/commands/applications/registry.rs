@@ -5,15 +5,15 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use serde::Deserialize;
 use serde_json::{Value, json};
+use swarmer_core::model::duration;
 
 use crate::client::connect::{self, Connect};
 use crate::failure::Failure;
 use crate::terminal::consent::Yes;
 use crate::terminal::output;
 use crate::terminal::table::Table;
-use swarmer_core::model::duration;
 pub(crate) use swarmer_core::model::size;
-use swarmer_core::plan::registry::{ImageName, ImageSummary, Retention};
+use swarmer_plan::registry::{ImageName, ImageSummary, Retention};
 use swarmer_runtime::http_client::{Request, escape, escape_path};
 use swarmer_runtime::task::clock;
 

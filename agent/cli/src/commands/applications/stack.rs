@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use clap::{Args, Subcommand};
 use serde_json::json;
-use swarmer_core::plan::deploys::DeploySummary;
-use swarmer_core::plan::deploys::verdict::DeployResult;
-use swarmer_core::plan::spec::stack::Stack;
 use swarmer_node::http::responses::StackSummary;
+use swarmer_plan::deploys::DeploySummary;
+use swarmer_plan::deploys::verdict::DeployResult;
+use swarmer_plan::spec::stack::Stack;
 use swarmer_runtime::http_client::{Request, escape_path};
 use swarmer_runtime::task::clock;
 

@@ -11,8 +11,8 @@ use clap::{Args, Subcommand};
 use restore::RestoreArguments;
 use serde_json::{Value, json};
 use swarmer_core::model::duration;
-use swarmer_core::plan::volumes::{Kind, Summary};
 use swarmer_node::http::responses::VolumeDetails;
+use swarmer_plan::volumes::{Kind, Summary};
 use swarmer_runtime::http_client::{AgentClient, Request, escape};
 use swarmer_runtime::task::clock;
 

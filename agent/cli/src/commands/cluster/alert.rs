@@ -5,18 +5,18 @@ use std::time::Duration;
 use clap::Subcommand;
 use futures_util::future::try_join_all;
 use serde_json::json;
+use swarmer_core::model::duration;
+use swarmer_node::http::responses::{AlertSettings, AlertTarget, AlertTest};
+use swarmer_plan::alerts::HEARTBEAT_NAME;
+use swarmer_plan::alerts::targets::check_name;
+use swarmer_runtime::http_client::{AgentClient, Request};
+use swarmer_runtime::task::clock;
 
 use crate::client::connect::{self, Connect};
 use crate::commands::applications::registry::age;
 use crate::failure::Failure;
 use crate::terminal::table::{Table, clean};
 use crate::terminal::{consent, output};
-use swarmer_core::model::duration;
-use swarmer_core::plan::alerts::HEARTBEAT_NAME;
-use swarmer_core::plan::alerts::targets::check_name;
-use swarmer_node::http::responses::{AlertSettings, AlertTarget, AlertTest};
-use swarmer_runtime::http_client::{AgentClient, Request};
-use swarmer_runtime::task::clock;
 
 const ALERTS: &str = "/v1/swarmer/alerts";
 const ADD_A_TARGET: &str = "Add one with `swarmer alert add NAME URL`.";

@@ -3,15 +3,15 @@
 use std::time::Duration;
 
 use clap::Args;
+use swarmer_plan::audit::Entry;
+use swarmer_runtime::http_client::escape;
+use swarmer_runtime::task::clock;
 
 use crate::client::connect::{self, Connect};
 use crate::commands::applications::registry::age;
 use crate::failure::Failure;
 use crate::terminal::output;
 use crate::terminal::table::Table;
-use swarmer_core::plan::audit::Entry;
-use swarmer_runtime::http_client::escape;
-use swarmer_runtime::task::clock;
 
 #[derive(Args)]
 pub(crate) struct Arguments {

@@ -3,6 +3,10 @@
 use clap::Subcommand;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use swarmer_core::model::{duration, size};
+use swarmer_plan::offsite::Details;
+use swarmer_runtime::http_client::{AgentClient, Request};
+use swarmer_runtime::task::clock;
 
 use crate::client::connect::{self, Connect};
 use crate::client::poll::{self, Poll};
@@ -10,10 +14,6 @@ use crate::client::volumes::environment;
 use crate::failure::Failure;
 use crate::terminal::table::Table;
 use crate::terminal::{consent, output};
-use swarmer_core::model::{duration, size};
-use swarmer_core::plan::offsite::Details;
-use swarmer_runtime::http_client::{AgentClient, Request};
-use swarmer_runtime::task::clock;
 
 const BACKUP: &str = "/v1/swarmer/backup";
 

@@ -4,6 +4,11 @@ use std::time::Duration;
 
 use clap::Args;
 use serde_json::json;
+use swarmer_core::model::ClusterStatus;
+use swarmer_node::http::responses::Recovered;
+use swarmer_plan::recovery::Plan;
+use swarmer_runtime::http_client::{AgentClient, Request};
+use swarmer_runtime::task::clock;
 
 use super::recovery_losses;
 use crate::client::connect::{self, Connect};
@@ -12,11 +17,6 @@ use crate::failure::Failure;
 use crate::terminal::consent::confirm;
 use crate::terminal::output;
 use crate::terminal::table::Table;
-use swarmer_core::model::ClusterStatus;
-use swarmer_core::plan::recovery::Plan;
-use swarmer_node::http::responses::Recovered;
-use swarmer_runtime::http_client::{AgentClient, Request};
-use swarmer_runtime::task::clock;
 
 const PATH: &str = "/v1/swarmer/recover";
 const NEWEST: &str = "/v1/swarmer/recovery/newest";

@@ -2,14 +2,15 @@
 
 use std::time::Duration;
 
+use swarmer_core::model::duration;
+use swarmer_plan::losses::{Losses, LostVolume};
+use swarmer_runtime::http_client::AgentClient;
+use swarmer_runtime::task::clock;
+
 use crate::client::connect;
 use crate::client::poll::{self, Poll};
 use crate::failure::Failure;
 use crate::terminal::output;
-use swarmer_core::model::duration;
-use swarmer_core::plan::losses::{Losses, LostVolume};
-use swarmer_runtime::http_client::AgentClient;
-use swarmer_runtime::task::clock;
 
 const PATH: &str = "/v1/swarmer/recovery/losses";
 /// After this the list is printed although the backups are still being checked.
@@ -103,8 +104,9 @@ fn text(losses: &Losses, now: u64) -> String {
 
 #[cfg(test)]
 mod tests {
+    use swarmer_plan::volumes::Backup;
+
     use super::*;
-    use swarmer_core::plan::volumes::Backup;
 
     #[test]
     fn only_a_checked_backup_is_named_in_the_restore_command() {

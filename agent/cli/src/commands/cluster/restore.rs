@@ -7,22 +7,22 @@ mod secrets;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use swarmer_core::config::{AdminNetwork, Config};
+use swarmer_core::model::Role;
+use swarmer_node::restore::{
+    Download, Installed, Machine, RestoreError, Source, WorkDirectory, install,
+    local_address_towards,
+};
+use swarmer_plan::network::is_public;
+use swarmer_plan::offsite::normal_address;
+use swarmer_plan::restore::NewConfiguration;
+use swarmer_runtime::http_client::{AgentClient, Target};
+use swarmer_runtime::task::Chain;
 
 use crate::client::connect::{Connect, DATA_FOLDER, NODE_CONFIG};
 use crate::failure::Failure;
 use crate::terminal::{consent, output, progress};
 use crate::text_file;
-use swarmer_core::config::{AdminNetwork, Config};
-use swarmer_core::model::Role;
-use swarmer_core::plan::network::is_public;
-use swarmer_core::plan::offsite::normal_address;
-use swarmer_core::plan::restore::NewConfiguration;
-use swarmer_node::restore::{
-    Download, Installed, Machine, RestoreError, Source, WorkDirectory, install,
-    local_address_towards,
-};
-use swarmer_runtime::http_client::{AgentClient, Target};
-use swarmer_runtime::task::Chain;
 
 const CONTINUE: &str = "Run the same command again to continue the restore.";
 

@@ -3,16 +3,15 @@
 use std::time::Duration;
 
 use clap::Args;
+use swarmer_core::model::{ClusterStatus, Finding, Severity};
+use swarmer_node::peers::reach;
+use swarmer_plan::health;
 
 use crate::client::cluster_status::{self, has_leader};
 use crate::client::connect::Connect;
 use crate::client::poll::{self, Poll};
 use crate::failure::Failure;
-use crate::terminal::output;
-use crate::terminal::status_text;
-use swarmer_core::model::{ClusterStatus, Finding, Severity};
-use swarmer_core::plan::health;
-use swarmer_node::peers::reach;
+use crate::terminal::{output, status_text};
 
 #[derive(Args)]
 pub(crate) struct Arguments {

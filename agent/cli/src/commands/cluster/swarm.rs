@@ -5,8 +5,8 @@ use std::time::Duration;
 use clap::Subcommand;
 use serde_json::json;
 use swarmer_core::model::{MemberSummary, facts};
-use swarmer_core::plan::network::NetworkSettings;
-use swarmer_core::plan::spec::swarm::EngineRole;
+use swarmer_plan::network::NetworkSettings;
+use swarmer_plan::spec::swarm::EngineRole;
 use swarmer_runtime::http_client::{Request, escape_path};
 
 use crate::client::cluster_status;

@@ -7,19 +7,18 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use ipnet::IpNet;
 use serde_json::json;
+use swarmer_core::model::Name;
+use swarmer_node::dns::{Dns, DnsConfig, DnsError, Nodes, resolv_conf};
+use swarmer_plan::network::NetworkSettings;
+use swarmer_runtime::http_client::Request;
+use swarmer_runtime::task::{self, Shutdown};
 
-use super::dns_explain;
-use super::dns_snippet;
+use super::{dns_explain, dns_snippet};
 use crate::client::cluster_status;
 use crate::client::connect::{self, Connect};
 use crate::client::operator_files::{ClusterFile, OperatorFiles};
 use crate::failure::Failure;
 use crate::terminal::output;
-use swarmer_core::model::Name;
-use swarmer_core::plan::network::NetworkSettings;
-use swarmer_node::dns::{Dns, DnsConfig, DnsError, Nodes, resolv_conf};
-use swarmer_runtime::http_client::Request;
-use swarmer_runtime::task::{self, Shutdown};
 
 /// How often the list of nodes is fetched.
 const REFRESH: Duration = Duration::from_secs(30);

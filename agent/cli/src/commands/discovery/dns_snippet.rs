@@ -4,14 +4,14 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use clap::{Args, ValueEnum};
 use serde_json::json;
+use swarmer_core::model::Name;
 
 use super::dns::names;
 use crate::client::connect::Connect;
 use crate::client::operator_files::OperatorFiles;
 use crate::failure::Failure;
+use crate::hosts::host_dns::domains;
 use crate::terminal::output;
-use swarmer_core::model::Name;
-use swarmer_core::plan::hosts::host_dns::domains;
 
 /// Where `swarmer dns serve` answers.
 pub(crate) const LISTEN: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 5354);

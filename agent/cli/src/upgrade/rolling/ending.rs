@@ -2,15 +2,16 @@
 
 use std::time::Duration;
 
+use swarmer_core::model::ClusterStatus;
+use swarmer_plan::upgrade::rolling::{Machine, Step, UpgradeState};
+use swarmer_runtime::task::clock;
+
 use super::Orchestrator;
 use crate::failure::Failure;
 use crate::terminal::output;
 use crate::upgrade::node_actions::NodeActions;
 use crate::upgrade::swarm::{self, Leader, Spreading};
 use crate::upgrade::text;
-use swarmer_core::model::ClusterStatus;
-use swarmer_core::plan::upgrade::rolling::{Machine, Step, UpgradeState};
-use swarmer_runtime::task::clock;
 
 /// So long the roll waits for a newer engine to lead the Swarm. It is right without that, too.
 const LEADS_WITHIN: Duration = Duration::from_secs(180);

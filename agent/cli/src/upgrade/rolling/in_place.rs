@@ -2,16 +2,17 @@
 
 use std::time::Duration;
 
+use swarmer_core::model::{ClusterStatus, MemberSummary};
+use swarmer_plan::upgrade::rolling::in_place::{
+    self, BootStatus, CommandState, Decision, HostState, Progress,
+};
+use swarmer_plan::upgrade::rolling::{Machine, Step, UpgradeState};
+use swarmer_runtime::task::clock;
+
 use super::{Led, Orchestrator};
 use crate::client::connect;
 use crate::failure::Failure;
 use crate::upgrade::node_actions::{NodeActions, client_of};
-use swarmer_core::model::{ClusterStatus, MemberSummary};
-use swarmer_core::plan::upgrade::rolling::in_place::{
-    self, BootStatus, CommandState, Decision, HostState, Progress,
-};
-use swarmer_core::plan::upgrade::rolling::{Machine, Step, UpgradeState};
-use swarmer_runtime::task::clock;
 
 const BOOT_STATUS: &str = "/v1/swarmer/upgrade/boot";
 const ANSWERS_WITHIN: Duration = Duration::from_secs(5);

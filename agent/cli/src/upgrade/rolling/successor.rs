@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
+use swarmer_core::model::{ClusterStatus, MemberSummary};
+use swarmer_plan::upgrade::rolling::{Machine, Step};
+use swarmer_runtime::task::clock;
+
 use super::{Led, Orchestrator};
 use crate::failure::Failure;
 use crate::upgrade::node_actions::NodeActions;
 use crate::upgrade::{check, text};
-use swarmer_core::model::{ClusterStatus, MemberSummary};
-use swarmer_core::plan::upgrade::rolling::{Machine, Step};
-use swarmer_runtime::task::clock;
 
 /// This many consecutive failures of `--check` stop the upgrade.
 const MISSES: u32 = 3;

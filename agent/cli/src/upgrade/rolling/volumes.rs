@@ -1,14 +1,15 @@
 //! A machine's pinned volumes move before it is drained, since that would stop their services for the whole copy.
 
+use swarmer_core::model::{ClusterStatus, NodeId};
+use swarmer_plan::volumes::{Kind, Summary, pinned};
+use swarmer_runtime::http_client::Request;
+use swarmer_runtime::task::clock;
+
 use super::{Led, Orchestrator};
 use crate::client::connect;
 use crate::client::volumes::{VOLUMES, path};
 use crate::failure::Failure;
 use crate::upgrade::node_actions::NodeActions;
-use swarmer_core::model::{ClusterStatus, NodeId};
-use swarmer_core::plan::volumes::{Kind, Summary, pinned};
-use swarmer_runtime::http_client::Request;
-use swarmer_runtime::task::clock;
 
 impl Orchestrator<'_> {
     /// `None`: it has none.

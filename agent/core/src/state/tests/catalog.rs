@@ -1,6 +1,8 @@
 //! The catalog by example: rows, look-ups, indexes and refusals.
 
-use super::harness::{TestState, check, deregister, node, put, register, service, update};
+use super::super::test_harness::{
+    TestState, check, deregister, node, put, register, service, update,
+};
 use crate::model::{CheckStatus, NodeRow, Op, Refusal, Registration, Reply, Topic};
 
 fn web(test: &mut TestState, node_name: &str, id: &str, tags: &[&str]) {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use proptest::prelude::*;
 
-use super::harness::TestState;
+use super::super::test_harness::TestState;
 use super::random_ops::{NODES, SERVICES, quiet, script};
 use crate::model::{CheckRow, NodeId, NodeRow, ServiceRow, Topic};
 use crate::state::catalog::{Catalog, Instance};

@@ -1,6 +1,8 @@
 //! States that another node has sent.
 
-use super::harness::{TestState, acquire, create, delete, node, put, register, service, session};
+use super::super::test_harness::{
+    TestState, acquire, create, delete, node, put, register, service, session,
+};
 use crate::state::State;
 
 /// 2^40, as postcard writes it.

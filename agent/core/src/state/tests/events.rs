@@ -1,6 +1,6 @@
 //! What `swarmer why` tells.
 
-use super::harness::{TestState, create, join, member, put, session};
+use super::super::test_harness::{TestState, create, join, member, put, session};
 use crate::model::{
     Author, BootId, Change, Event, LeaseEvent, NewEvent, NodeId, Op, Operator, RemovalReason,
     Reply, RequestId, Requester, Role, Subject, TokenId, TokenRow, Topic,

@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 
 use proptest::prelude::*;
 
-use super::harness::{TestState, acquire, create, node, put, register, service, session};
+use super::super::test_harness::{
+    TestState, acquire, create, node, put, register, service, session,
+};
 use super::random_ops::{NODES, SERVICES, TOKEN, quiet, script};
 use crate::model::Topic;
 use crate::state::State;

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::harness::{TestState, acquire, create, delete, put, put_if, session};
+use super::super::test_harness::{TestState, acquire, create, delete, put, put_if, session};
 use crate::model::{KvOp, Op, Refusal, Reply, SessionId, Topic};
 
 #[test]

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use proptest::prelude::*;
 use proptest::sample::select;
 
-use super::harness::{TestState, session};
+use super::super::test_harness::{TestState, session};
 use super::random_ops::quiet;
 use super::reference_kv::Reference;
 use crate::model::{ClusterTime, KvOp, Op, SessionBehavior, SessionId, Topic};

@@ -1,6 +1,6 @@
 //! The three time-outs of a lease (safety.md L1, L2).
 
-use super::harness::{TestState, check, create, own_node, register, session};
+use super::super::test_harness::{TestState, check, create, own_node, register, session};
 use crate::model::{
     BootId, CheckStatus, ClusterTime, LeaseEvent, MemberStatus, NodeId, Refusal, Reply, Topic,
 };
@@ -100,7 +100,7 @@ fn l1_an_event_about_another_process_is_ignored() {
 #[test]
 fn l1_a_member_that_never_held_its_lease_can_fail() {
     let mut test = TestState::default();
-    test.does(super::harness::init(1));
+    test.does(super::super::test_harness::init(1));
     test.lease(1, 0, LeaseEvent::Failed);
     assert_eq!(test.status(1), MemberStatus::Failed);
 }

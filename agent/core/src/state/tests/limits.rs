@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use proptest::prelude::*;
 
-use super::harness::{
+use super::super::test_harness::{
     TestState, acquire, check, create, delete, deregister, node, own_node, put, register, service,
     session, update,
 };

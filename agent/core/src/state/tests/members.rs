@@ -1,6 +1,6 @@
 //! Joining and removing members, and who can have a name.
 
-use super::harness::{
+use super::super::test_harness::{
     TestState, create, init, join, lease, member, own_node, put, register, service, session,
 };
 use crate::model::{
@@ -175,7 +175,7 @@ fn a_member_that_joins_under_another_name_is_gone_under_the_old_one() {
 fn a_member_takes_over_the_node_that_was_registered_under_its_name() {
     let mut test = TestState::formed();
     test.does(register(
-        super::harness::node("n4", "192.0.2.4"),
+        super::super::test_harness::node("n4", "192.0.2.4"),
         vec![],
         vec![],
     ));

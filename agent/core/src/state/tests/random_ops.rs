@@ -4,7 +4,7 @@ use bytes::Bytes;
 use proptest::prelude::*;
 use proptest::sample::select;
 
-use super::harness::{
+use super::super::test_harness::{
     acquire, check, create, deregister, join, lease, member, node, own_node, put, register,
     service, session, update,
 };

@@ -1,6 +1,6 @@
 //! A request takes effect once, however often it comes (safety.md R8).
 
-use super::harness::{TestState, create, init, put, put_if, session};
+use super::super::test_harness::{TestState, create, init, put, put_if, session};
 use crate::model::{BootId, LeaseEvent, NodeId, Op, Refusal, RemovalReason, Reply, RequestId};
 
 fn request(number: u128, boot: u64, seq: u64, settled: u64) -> Option<RequestId> {
@@ -45,8 +45,8 @@ fn r8_a_retry_of_a_refused_request_is_refused_too() {
     let op = create(session(1, "ext", &[]));
     let refused = Reply::Refused(Refusal::MissingNode);
     assert_eq!(test.asks(request(1, 1, 1, 0), op.clone()), refused);
-    test.does(super::harness::register(
-        super::harness::node("ext", "192.0.2.1"),
+    test.does(super::super::test_harness::register(
+        super::super::test_harness::node("ext", "192.0.2.1"),
         vec![],
         vec![],
     ));

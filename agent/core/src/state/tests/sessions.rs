@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::harness::{
+use super::super::test_harness::{
     TestState, acquire, check, create, deregister, node, put, register, service, session, update,
 };
 use crate::model::{

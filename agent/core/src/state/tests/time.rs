@@ -1,6 +1,6 @@
 //! The cluster's time (safety.md R9).
 
-use super::harness::{TestState, acquire, create, put, session};
+use super::super::test_harness::{TestState, acquire, create, put, session};
 use crate::model::{ClusterTime, Op, Reply, SessionId};
 
 #[test]

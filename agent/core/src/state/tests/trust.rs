@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::harness::{TestState, create, put, session};
+use super::super::test_harness::{TestState, create, put, session};
 use crate::model::{ClusterTime, Op, Refusal, Reply, Role, TokenId, TokenRow, Topic};
 
 fn token() -> TokenRow {

@@ -1,4 +1,4 @@
-use super::harness::TestState;
+use super::super::test_harness::TestState;
 use crate::model::{Op, Reply, Topic, UserEvent};
 
 fn fire(name: &str) -> Op {

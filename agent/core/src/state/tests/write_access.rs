@@ -1,6 +1,6 @@
 //! Who can write which rows of the catalog.
 
-use super::harness::{
+use super::super::test_harness::{
     TestState, check, create, deregister, join, member, node, own_node, register, service, session,
     update,
 };

@@ -9,15 +9,15 @@ use bollard::models::{Node, NodeSpecAvailabilityEnum, NodeState as DockerNodeSta
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use swarmer_core::model::MemberStatus;
-use swarmer_core::plan::deploys::finished::is_finished;
-use swarmer_core::plan::health::service_health::{Health, Mode, NodeState, Service, Task};
-use swarmer_core::plan::jobs::job_of;
-use swarmer_core::plan::spec::job_labels::CRON_LABEL;
-use swarmer_core::plan::spec::json::{TasksByService, items, string, unix_millis};
-use swarmer_core::plan::spec::labels::STACK_LABEL;
-use swarmer_core::plan::stacks::observation::is_current;
-use swarmer_core::plan::swarm::Records;
 use swarmer_core::state::State;
+use swarmer_plan::deploys::finished::is_finished;
+use swarmer_plan::health::service_health::{Health, Mode, NodeState, Service, Task};
+use swarmer_plan::jobs::job_of;
+use swarmer_plan::spec::job_labels::CRON_LABEL;
+use swarmer_plan::spec::json::{TasksByService, items, string, unix_millis};
+use swarmer_plan::spec::labels::STACK_LABEL;
+use swarmer_plan::stacks::observation::is_current;
+use swarmer_plan::swarm::Records;
 use swarmer_runtime::http_client::{escape, escape_path};
 use swarmer_runtime::task::clock;
 

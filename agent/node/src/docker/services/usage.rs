@@ -10,7 +10,7 @@ use futures_util::future::join_all;
 use rustls::ClientConfig;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use swarmer_core::plan::spec::json::{items, string};
+use swarmer_plan::spec::json::{items, string};
 use swarmer_runtime::http_client::{AgentClient, Request, Target, escape_path};
 
 use crate::docker::specs::with_label;

@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
-use swarmer_core::plan::spec::json::items;
-use swarmer_core::plan::spec::labels::STACK_LABEL;
-use swarmer_core::plan::spec::stack::StackFile;
+use swarmer_plan::spec::json::items;
+use swarmer_plan::spec::labels::STACK_LABEL;
+use swarmer_plan::spec::stack::StackFile;
 use swarmer_runtime::http_client::Request;
 
 use super::super::error::EngineError;

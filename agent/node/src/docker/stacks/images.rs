@@ -7,12 +7,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join_all;
 use serde_json::Value;
-use swarmer_core::plan::deploys::project::{Command, is_in_cluster_registry};
-use swarmer_core::plan::spec::json::{container_spec, string};
-use swarmer_core::plan::spec::labels::IMAGE_LABEL;
-use swarmer_core::plan::spec::stack::Stack;
-use swarmer_core::plan::stacks::stack_changes::{StackPlan, StackProblem};
-use swarmer_core::plan::volumes::declared_volumes;
+use swarmer_plan::deploys::project::{Command, is_in_cluster_registry};
+use swarmer_plan::spec::json::{container_spec, string};
+use swarmer_plan::spec::labels::IMAGE_LABEL;
+use swarmer_plan::spec::stack::Stack;
+use swarmer_plan::stacks::stack_changes::{StackPlan, StackProblem};
+use swarmer_plan::volumes::declared_volumes;
 use swarmer_runtime::http_client::escape_path;
 
 use super::super::error::EngineError;

@@ -1,12 +1,12 @@
 //! Finds the problems of a stack that can be seen without asking Docker to validate it.
 
 use serde_json::Value;
-use swarmer_core::plan::spec::json::{container_spec, items, string};
-use swarmer_core::plan::spec::pins::Service;
-use swarmer_core::plan::spec::placement::unmet;
-use swarmer_core::plan::spec::stack::Stack;
-use swarmer_core::plan::stacks::stack_changes::StackProblem;
-use swarmer_core::plan::volumes;
+use swarmer_plan::spec::json::{container_spec, items, string};
+use swarmer_plan::spec::pins::Service;
+use swarmer_plan::spec::placement::unmet;
+use swarmer_plan::spec::stack::Stack;
+use swarmer_plan::stacks::stack_changes::StackProblem;
+use swarmer_plan::volumes;
 
 use super::files::text;
 use super::validation::{PublishedPort, published};

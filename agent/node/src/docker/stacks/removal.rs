@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use swarmer_core::plan::spec::json::items;
-use swarmer_core::plan::spec::labels::STACK_LABEL;
+use swarmer_plan::spec::json::items;
+use swarmer_plan::spec::labels::STACK_LABEL;
 use swarmer_runtime::http_client::{Request, escape_path};
 use swarmer_runtime::task::clock;
 

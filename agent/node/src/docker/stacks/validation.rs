@@ -1,7 +1,7 @@
 //! Asks the engine whether a service is possible, without effect: Docker knows best what it refuses.
 
 use serde_json::{Value, json};
-use swarmer_core::plan::spec::json::string;
+use swarmer_plan::spec::json::string;
 use swarmer_runtime::http_client::{Request, escape_path};
 
 use super::super::error::EngineError;

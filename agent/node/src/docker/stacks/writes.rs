@@ -4,14 +4,14 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use swarmer_core::plan::deploys::finished::set_finished;
-use swarmer_core::plan::deploys::project::Command;
-use swarmer_core::plan::policy::repository;
-use swarmer_core::plan::spec::json::{container_spec, items, string};
-use swarmer_core::plan::spec::labels::STACK_LABEL;
-use swarmer_core::plan::spec::stack::Stack;
-use swarmer_core::plan::stacks::rollback::{jobs, volumes};
-use swarmer_core::plan::stacks::stack_changes::Act;
+use swarmer_plan::deploys::finished::set_finished;
+use swarmer_plan::deploys::project::Command;
+use swarmer_plan::policy::repository;
+use swarmer_plan::spec::json::{container_spec, items, string};
+use swarmer_plan::spec::labels::STACK_LABEL;
+use swarmer_plan::spec::stack::Stack;
+use swarmer_plan::stacks::rollback::{jobs, volumes};
+use swarmer_plan::stacks::stack_changes::Act;
 use swarmer_runtime::http_client::{Request, escape_path};
 use swarmer_runtime::task::clock;
 

@@ -3,8 +3,8 @@
 use swarmer_core::config::ContainerAccess;
 use swarmer_core::model::grant::Grant;
 use swarmer_core::model::{NodeId, Operator, Role, TokenId};
-use swarmer_core::plan::access::TokenRefusal;
-use swarmer_core::plan::services::checks::Reach;
+use swarmer_plan::access::TokenRefusal;
+use swarmer_plan::services::checks::Reach;
 
 use super::reply::Problem;
 

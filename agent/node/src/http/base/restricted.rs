@@ -9,7 +9,7 @@ use axum::response::{IntoResponse as _, Response};
 use parking_lot::Mutex;
 use serde_json::Value;
 use swarmer_core::model::grant::Grant;
-use swarmer_core::plan::access::visibility::{Mask, stack_of};
+use swarmer_plan::access::visibility::{Mask, stack_of};
 use swarmer_runtime::task::clock;
 
 use super::api::Api;

@@ -4,15 +4,16 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use swarmer_core::config::unknown_check_keys;
+use swarmer_core::model::{CheckDefinition, CheckStatus, NODE_MAINTENANCE, ServiceRow};
+use swarmer_plan::services::checks::{CheckSpec, Probe, cut_output};
+use swarmer_plan::services::sync::LocalCheck;
+
 use super::check_input::{CheckInput, check_id, parse_status};
 use super::filter::{Shape, keep_by};
 use super::room;
 use super::views::CheckView;
 use crate::http::base::{Api, Object, Outcome, Problem, Reply, Request, parse_bool};
-use swarmer_core::config::unknown_check_keys;
-use swarmer_core::model::{CheckDefinition, CheckStatus, NODE_MAINTENANCE, ServiceRow};
-use swarmer_core::plan::services::checks::{CheckSpec, Probe, cut_output};
-use swarmer_core::plan::services::sync::LocalCheck;
 
 /// How long a registration waits until it is in the catalog. It succeeds in any case.
 const PUBLISH_TIMEOUT: Duration = Duration::from_secs(8);

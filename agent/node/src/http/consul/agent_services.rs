@@ -8,6 +8,9 @@ use std::time::Duration;
 use ring::digest;
 use serde::Serialize;
 use serde_json::Value;
+use swarmer_core::config::unknown_service_keys;
+use swarmer_core::model::{CheckRow, SERVICE_MAINTENANCE, ServiceRow, duration, is_reserved};
+use swarmer_plan::services::sync::{LocalCheck, LocalRows};
 
 use super::agent_checks::{publish, turn_maintenance};
 use super::check_input::{CheckInput, check_id};
@@ -16,10 +19,6 @@ use super::room;
 use super::service_input::{parse_agent_service, tag_own_address};
 use super::views::{CheckView, ServiceView, aggregate};
 use crate::http::base::{Api, Caller, Object, Outcome, Problem, Reply, Request};
-use swarmer_core::config::unknown_service_keys;
-use swarmer_core::model::{CheckRow, ServiceRow, is_reserved};
-use swarmer_core::model::{SERVICE_MAINTENANCE, duration};
-use swarmer_core::plan::services::sync::{LocalCheck, LocalRows};
 
 const WRONG_STATUS: &str = "Status for checks must 'passing', 'warning', 'critical'";
 const HASH_WAIT: Duration = Duration::from_secs(300);

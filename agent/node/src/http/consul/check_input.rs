@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
-use super::probe_input::probe_of;
-use crate::http::base::{Caller, Object, Problem};
 use swarmer_core::model::{
     CheckDefinition, CheckRow, CheckStatus, ServiceRow, duration, is_reserved,
 };
-use swarmer_core::plan::services::checks::{ALIAS, CheckSpec, OUTPUT_MAX, Probe};
-use swarmer_core::plan::services::sync::LocalCheck;
+use swarmer_plan::services::checks::{ALIAS, CheckSpec, OUTPUT_MAX, Probe};
+use swarmer_plan::services::sync::LocalCheck;
+
+use super::probe_input::probe_of;
+use crate::http::base::{Caller, Object, Problem};
 
 /// Shorter intervals are raised to this, as in Consul.
 const INTERVAL_MIN: Duration = Duration::from_secs(1);

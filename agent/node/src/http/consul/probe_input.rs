@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use swarmer_core::model::CheckDefinition;
+use swarmer_plan::services::checks::{HttpProbe, Probe};
+
 use super::check_input::invalid;
 use crate::http::base::{Access, Caller, Object, Problem};
-use swarmer_core::model::CheckDefinition;
-use swarmer_core::plan::services::checks::{HttpProbe, Probe};
 
 /// Checks that this agent does not run: it speaks no HTTP/2.
 const UNSUPPORTED: [&str; 2] = ["GRPC", "H2PING"];
@@ -96,11 +97,12 @@ fn http(shown: &CheckDefinition) -> HttpProbe {
 
 #[cfg(test)]
 mod tests {
+    use swarmer_core::config::ContainerAccess;
+    use swarmer_core::model::{NodeId, Role};
+
     use super::super::check_input::CheckInput;
     use super::*;
     use crate::http::base::caller::Via;
-    use swarmer_core::config::ContainerAccess;
-    use swarmer_core::model::{NodeId, Role};
 
     fn parse(body: &str, caller: &Caller) -> Result<CheckInput, Problem> {
         let input = Object::parse(body.as_bytes()).unwrap();

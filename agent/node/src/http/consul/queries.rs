@@ -1,6 +1,11 @@
 //! `/v1/query/*` (<https://developer.hashicorp.com/consul/api-docs/query>).
 
 use serde_json::{Value, json};
+use swarmer_core::model::{
+    Op, PreparedQuery, QueryId, QueryTemplate, ServiceQuery, Topic, duration,
+};
+use swarmer_core::state::State;
+use swarmer_plan::services::prepared_queries::{fill_in, find, resolve};
 
 use super::catalog::put_first;
 use super::health::InstanceView;
@@ -9,11 +14,6 @@ use crate::http::base::{
     Api, Object, Outcome, Problem, ReadOptions, Reply, Request, done, linearize, parse_uint, read,
     stamp_contact,
 };
-use swarmer_core::model::{
-    Op, PreparedQuery, QueryId, QueryTemplate, ServiceQuery, Topic, duration,
-};
-use swarmer_core::plan::services::prepared_queries::{fill_in, find, resolve};
-use swarmer_core::state::State;
 
 const TEMPLATE: &str = "name_prefix_match";
 

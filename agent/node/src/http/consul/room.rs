@@ -1,9 +1,10 @@
 //! Limits what clients register with this agent. The state accepts whatever an agent writes of its own
 //! node, so the agent refuses here what the state would refuse from a client.
 
-use crate::http::base::{Api, Problem};
 use swarmer_core::model::{NodeRow, Op, Registration, ServiceRow};
-use swarmer_core::plan::services::sync::{LocalCheck, LocalRows};
+use swarmer_plan::services::sync::{LocalCheck, LocalRows};
+
+use crate::http::base::{Api, Problem};
 
 /// Services and checks that clients may register with one agent: each registration writes them all to
 /// its disk.

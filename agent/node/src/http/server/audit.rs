@@ -3,10 +3,10 @@
 use std::net::IpAddr;
 
 use axum::extract::Request as HttpRequest;
+use swarmer_plan::audit::{ActorRole, Interface};
 
 use crate::audit::{Client, Recording};
 use crate::http::base::{Api, Caller, Via};
-use swarmer_core::plan::audit::{ActorRole, Interface};
 
 /// `address` is that of the connection. Headers such as `X-Forwarded-For` are ignored, because any client can set them.
 pub(super) fn begin(

@@ -1,10 +1,11 @@
 //! `/v1/swarmer/audit`: lists the audit log.
 
+use swarmer_core::model::duration;
+use swarmer_plan::audit::storage::{self, Filter};
+use swarmer_runtime::task::clock;
+
 use crate::http::base::read::Mode;
 use crate::http::base::{Api, Outcome, Problem, Reply, Request, parse_uint, stamp_contact};
-use swarmer_core::model::duration;
-use swarmer_core::plan::audit::storage::{self, Filter};
-use swarmer_runtime::task::clock;
 
 const DEFAULT_LIMIT: u64 = 200;
 

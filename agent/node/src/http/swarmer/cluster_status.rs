@@ -3,20 +3,20 @@
 use std::time::Duration;
 
 use serde::Serialize;
+use swarmer_core::model::{
+    CheckStatus, ClusterStatus, Member, MemberSummary, NodeId, Topic, facts, is_reserved,
+};
+use swarmer_core::state::State;
+use swarmer_plan::access::visibility::limit_status;
+use swarmer_plan::health;
+use swarmer_plan::services::failures;
+use swarmer_plan::volumes::{VOLUMES, refresh_pinned};
+use swarmer_runtime::task::clock;
 
 use crate::http::base::{Api, Outcome, Problem, Reply, Request, parse_uint, read, restricted};
 use crate::http::consul::status::lease_check;
 use crate::http::responses::Ca;
 use crate::store::{Answer, NO_LEADER, Question, StatusReport};
-use swarmer_core::model::{
-    CheckStatus, ClusterStatus, Member, MemberSummary, NodeId, Topic, facts, is_reserved,
-};
-use swarmer_core::plan::access::visibility::limit_status;
-use swarmer_core::plan::health;
-use swarmer_core::plan::services::failures;
-use swarmer_core::plan::volumes::{VOLUMES, refresh_pinned};
-use swarmer_core::state::State;
-use swarmer_runtime::task::clock;
 
 /// After this the reply contains only what this node knows itself.
 const PATIENCE: Duration = Duration::from_secs(3);

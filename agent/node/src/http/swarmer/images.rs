@@ -1,11 +1,11 @@
 //! `/v1/swarmer/images` and what removes some of them, for `swarmer registry`.
 
 use serde_json::{Value, json};
+use swarmer_core::model::Requester;
+use swarmer_plan::registry::{ImageName, ImageSummary, Retention, belongs_to_stack};
 
 use crate::http::base::{Api, Outcome, Problem, Reply, Request, parse_uint};
 use crate::registry::{self, RemoveError, removal, set_policy};
-use swarmer_core::model::Requester;
-use swarmer_core::plan::registry::{ImageName, ImageSummary, Retention, belongs_to_stack};
 
 impl From<RemoveError> for Problem {
     fn from(error: RemoveError) -> Self {

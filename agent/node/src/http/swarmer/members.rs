@@ -1,11 +1,12 @@
 //! Operators' acts on the cluster as a whole. `GET` says what each costs.
 
+use swarmer_core::config::MAX_EXPECT;
+use swarmer_core::model::{NodeId, Op, RemovalReason, Resource};
+use swarmer_plan::membership::removal::Removal;
+
 use super::price;
 use crate::http::base::{Api, Outcome, Problem, Reply, Request, parse_uint};
 use crate::swarm::{self, AdoptError};
-use swarmer_core::config::MAX_EXPECT;
-use swarmer_core::model::{NodeId, Op, RemovalReason, Resource};
-use swarmer_core::plan::membership::removal::Removal;
 
 /// The member whose name or id ends the path.
 fn member(api: &Api, request: &Request) -> Result<NodeId, Problem> {

@@ -3,6 +3,8 @@
 
 use serde::Deserialize;
 use serde_json::json;
+use swarmer_plan::offsite::{self, OFFSITE, Offsite, Setting, Task, can_run_job, normal_address};
+use swarmer_runtime::pki::random;
 
 use super::volumes::tell;
 use crate::http::base::{Api, Outcome, Problem, Reply, Request};
@@ -10,10 +12,6 @@ use crate::offsite::setting::{NOT_SET_UP, destination, recovery_key};
 use crate::volumes::VolumeError;
 use crate::volumes::error::refused;
 use crate::volumes::record::{self, Environment};
-use swarmer_core::plan::offsite::{
-    self, OFFSITE, Offsite, Setting, Task, can_run_job, normal_address,
-};
-use swarmer_runtime::pki::random;
 
 /// In milliseconds.
 const SHORTEST_INTERVAL: u64 = 60_000;

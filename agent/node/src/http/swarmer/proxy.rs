@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use serde::Deserialize;
 use serde_json::{Value, json};
+use swarmer_core::model::{Member, Requester, Topic};
+use swarmer_plan::proxy::{CA_OPTIONS, CHALLENGES, Inventory, Removal, Setting};
 
 use crate::http::base::{Api, Outcome, Problem, Reply, Request};
 use crate::proxy::{self, ProxyCommands, ProxyError};
-use swarmer_core::model::{Member, Requester, Topic};
-use swarmer_core::plan::proxy::{CA_OPTIONS, CHALLENGES, Inventory, Removal, Setting};
 
 /// How long a request for an unknown challenge token waits for the token to be replicated.
 const TOKEN_WAIT: Duration = Duration::from_secs(5);

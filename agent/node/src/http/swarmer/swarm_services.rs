@@ -1,11 +1,12 @@
 //! `/v1/swarmer/swarm/`: the Swarm's services with their logs, and its nodes.
 
 use serde_json::json;
-use swarmer_core::config::compose::builds::platform;
+use swarmer_compose::builds::platform;
 use swarmer_core::model::{NewEvent, Requester, Subject};
+use swarmer_plan::swarm::Availability;
 
 use super::swarm_tasks;
-use crate::docker::{Availability, EngineError, NewService, ServiceChange};
+use crate::docker::{EngineError, NewService, ServiceChange};
 use crate::http::base::{Api, Outcome, Problem, Reply, Request, parse_uint, restricted};
 use crate::swarm::{EngineUnit, HandOverError, Seat, forget_pause, swarm_node_named};
 

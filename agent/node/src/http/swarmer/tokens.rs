@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use swarmer_core::model::grant::Grant;
 use swarmer_core::model::{Role, TokenId, TokenRow, duration};
-use swarmer_core::plan::access::{self, RestrictedTokenRow};
 use swarmer_core::state::State;
+use swarmer_plan::access::{self, RestrictedTokenRow};
 use swarmer_runtime::pki::Token;
 
 use crate::http::base::{Api, Object, Outcome, Problem, Reply, Request};

@@ -1,17 +1,17 @@
 //! `/v1/swarmer/upgrade/`: the state of rolling upgrades, this host's package and boot ID, and the end of an upgrade.
 
 use serde_json::json;
+use swarmer_core::model::{MemberStatus, Requester};
+use swarmer_plan::registry::Digest;
+use swarmer_plan::upgrade::rolling::in_place::IN_PLACE;
+use swarmer_plan::upgrade::rolling::{ROLL, RollingUpgrade, UpgradeState};
+use swarmer_plan::upgrade::settings::Settings;
 
 use crate::http::base::{Api, Outcome, Problem, Reply, Request, parse_uint};
 use crate::http::responses::{NOT_RESTARTED, PackageStatus, StoredUpgrade, UpgradeFinished};
 use crate::machine::boot_status;
 use crate::machine::package::{PackageError, program_was_replaced};
 use crate::upgrade::{self, UpgradeError};
-use swarmer_core::model::{MemberStatus, Requester};
-use swarmer_core::plan::registry::Digest;
-use swarmer_core::plan::upgrade::rolling::in_place::IN_PLACE;
-use swarmer_core::plan::upgrade::rolling::{ROLL, RollingUpgrade, UpgradeState};
-use swarmer_core::plan::upgrade::settings::Settings;
 
 impl From<UpgradeError> for Problem {
     fn from(error: UpgradeError) -> Self {

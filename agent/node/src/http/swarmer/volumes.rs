@@ -6,18 +6,15 @@ pub(crate) mod pins;
 pub(crate) mod restores;
 
 use serde_json::json;
+use swarmer_core::model::{NodeId, Subject};
+use swarmer_core::state::State;
+use swarmer_plan::losses::AfterRecovery;
+use swarmer_plan::volumes::{BACKUP_STATES, Kind, PINS, Summary, VOLUMES, Volume, VolumeRequest};
+use swarmer_runtime::task::{Chain, clock};
 
 use crate::http::base::{Api, Outcome, Problem, Reply, Request, prepare_read, stamp_contact};
 use crate::http::responses::VolumeDetails;
-use crate::volumes::record;
-use crate::volumes::{VolumeError, backup_state, pinning};
-use swarmer_core::model::{NodeId, Subject};
-use swarmer_core::plan::losses::AfterRecovery;
-use swarmer_core::plan::volumes::{
-    BACKUP_STATES, Kind, PINS, Summary, VOLUMES, Volume, VolumeRequest,
-};
-use swarmer_core::state::State;
-use swarmer_runtime::task::{Chain, clock};
+use crate::volumes::{VolumeError, backup_state, pinning, record};
 
 impl From<VolumeError> for Problem {
     fn from(error: VolumeError) -> Self {

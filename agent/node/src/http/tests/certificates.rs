@@ -1,9 +1,9 @@
 //! The certificate API together with the leader's renewal loop, against a mock CA.
 
 use serde_json::json;
-use swarmer_core::plan::proxy::{CERTIFICATES, CHALLENGES, Certificate, RETAINED};
-use swarmer_core::plan::spec::swarm::SwarmService;
-use swarmer_core::plan::swarm::{SERVICES, SwarmServices};
+use swarmer_plan::proxy::{CERTIFICATES, CHALLENGES, Certificate, RETAINED};
+use swarmer_plan::spec::swarm::SwarmService;
+use swarmer_plan::swarm::{SERVICES, SwarmServices};
 use swarmer_runtime::task::{Shutdown, spawn};
 
 use super::mock_ca::{MockCa, TOKEN, VALIDATION_ERROR};

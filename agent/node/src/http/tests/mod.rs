@@ -34,6 +34,16 @@ use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use serde_json::Value;
+use swarmer_core::model::{
+    Amount, Amounts, BootId, CaRow, ClusterId, ClusterTime, Command, Genesis, KeyFingerprint,
+    LeaseEvent, Member, MemberStatus, Name, NodeId, NodeRow, Op, Ports, Reply, Requester, Resource,
+    Role,
+};
+use swarmer_core::state::State;
+use swarmer_plan::write_access::{self, Denial};
+use swarmer_runtime::pki::{Ca, DataKey, Token, seal};
+use swarmer_runtime::rpc::PeerLimits;
+use swarmer_runtime::task::clock;
 use tempfile::TempDir;
 
 use super::base::Problem;
@@ -48,16 +58,6 @@ use crate::services::local::LocalServices;
 use crate::store::{
     Answer, Contact, HttpCall, HttpReply, Leader, Question, StatusReport, Store, StoreError,
 };
-use swarmer_core::model::{
-    Amount, Amounts, BootId, CaRow, ClusterId, ClusterTime, Command, Genesis, KeyFingerprint,
-    LeaseEvent, Member, MemberStatus, Name, NodeId, NodeRow, Op, Ports, Reply, Requester, Resource,
-    Role,
-};
-use swarmer_core::plan::write_access::{self, Denial};
-use swarmer_core::state::State;
-use swarmer_runtime::pki::{Ca, DataKey, Token, seal};
-use swarmer_runtime::rpc::PeerLimits;
-use swarmer_runtime::task::clock;
 
 pub(super) const NODE: NodeId = NodeId::from_u128(1);
 pub(super) const WORKER: NodeId = NodeId::from_u128(2);

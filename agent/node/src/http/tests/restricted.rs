@@ -4,8 +4,8 @@ use axum::http::StatusCode;
 use serde_json::json;
 use swarmer_core::model::TokenId;
 use swarmer_core::model::grant::Grant;
-use swarmer_core::plan::access::{RESTRICTED_TOKENS, TokenRefusal, restricted_token};
-use swarmer_core::plan::upgrade::READERS;
+use swarmer_plan::access::{RESTRICTED_TOKENS, TokenRefusal, restricted_token};
+use swarmer_plan::upgrade::READERS;
 use swarmer_runtime::pki::RestrictedToken;
 
 use super::*;

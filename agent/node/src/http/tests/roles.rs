@@ -7,7 +7,7 @@ use axum::http::HeaderMap;
 use swarmer_core::config::ContainerAccess;
 use swarmer_core::model::TokenId;
 use swarmer_core::model::grant::Grant;
-use swarmer_core::plan::access::TokenRefusal;
+use swarmer_plan::access::TokenRefusal;
 use tower_service::Service as _;
 
 use super::*;

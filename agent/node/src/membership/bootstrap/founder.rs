@@ -5,16 +5,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 use futures_util::future::join_all;
+use swarmer_core::model::NodeId;
+use swarmer_plan::membership::bootstrap::{Answers, BootstrapState, Proposal, Step, plan};
+use swarmer_runtime::disk::DiskError;
+use swarmer_runtime::task::clock;
 
 use super::{Bootstrap, BootstrapError, Inner, Outcome};
 use crate::membership::credentials::{self, NodeCredentials, ServerSecrets};
 use crate::membership::join_client::JoinChannel;
 use crate::membership::join_messages::FounderBundle;
 use crate::membership::new_cluster;
-use swarmer_core::model::NodeId;
-use swarmer_core::plan::membership::bootstrap::{Answers, BootstrapState, Proposal, Step, plan};
-use swarmer_runtime::disk::DiskError;
-use swarmer_runtime::task::clock;
 
 impl Bootstrap {
     /// Makes the cluster's credentials, once all founders have promised. They are on disk before

@@ -2,17 +2,15 @@
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
+use swarmer_core::model::{Member, Role, TokenId};
+use swarmer_plan::membership::bootstrap::{BootstrapState, Proposal, ServerInfo, may_promise};
+use swarmer_runtime::pki::{JoinKey, ProofKey};
+use swarmer_runtime::task::clock;
 
 use super::Bootstrap;
 use crate::membership::join_messages::{FounderBundle, JoinReply};
 use crate::membership::join_server::{Host, Joiner};
 use crate::membership::new_cluster;
-use swarmer_core::model::{Member, Role, TokenId};
-use swarmer_core::plan::membership::bootstrap::{
-    BootstrapState, Proposal, ServerInfo, may_promise,
-};
-use swarmer_runtime::pki::{JoinKey, ProofKey};
-use swarmer_runtime::task::clock;
 
 impl Host for Bootstrap {
     fn proof_key(&self, token: TokenId, role: Role) -> Result<ProofKey, String> {

@@ -10,6 +10,14 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use parking_lot::Mutex;
+use swarmer_clouds::Sources;
+use swarmer_core::model::{ClusterId, NodeId};
+use swarmer_plan::membership::bootstrap::{
+    Answers, BootstrapInput, BootstrapState, Proposal, ServerInfo, Step, plan,
+};
+use swarmer_runtime::disk::{DataDir, DiskError};
+use swarmer_runtime::pki::{Csr, Token};
+use swarmer_runtime::task::{Backoff, Shutdown, clock};
 use tokio::sync::Notify;
 
 use super::credentials::{self, NodeCredentials, Record};
@@ -18,14 +26,6 @@ use super::join_messages::FounderBundle;
 use super::new_cluster::{self, NewClusterError};
 use super::wait_reasons::{WaitReasons, WaitStatus};
 use crate::local_node::LocalNode;
-use swarmer_clouds::Sources;
-use swarmer_core::model::{ClusterId, NodeId};
-use swarmer_core::plan::membership::bootstrap::{
-    Answers, BootstrapInput, BootstrapState, Proposal, ServerInfo, Step, plan,
-};
-use swarmer_runtime::disk::{DataDir, DiskError};
-use swarmer_runtime::pki::{Csr, Token};
-use swarmer_runtime::task::{Backoff, Shutdown, clock};
 
 mod error;
 mod founder;

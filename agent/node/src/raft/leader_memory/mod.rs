@@ -5,12 +5,12 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use swarmer_core::model::{Member, NodeId, SessionId, facts};
+use swarmer_plan::leases::table::{LeaseTable, Renewal, StreamId};
+use swarmer_runtime::task::clock;
 use tokio::sync::Notify;
 
 use crate::store::LeaseView;
-use swarmer_core::model::{Member, NodeId, SessionId, facts};
-use swarmer_core::plan::leases::table::{LeaseTable, Renewal, StreamId};
-use swarmer_runtime::task::clock;
 
 /// For how long status names a second agent with a node's disk, which reports every minute.
 const SECOND_SEEN: Duration = Duration::from_secs(90);

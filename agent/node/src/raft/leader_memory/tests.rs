@@ -78,7 +78,7 @@ fn l4_silent_nodes_are_reported_only_for_the_requested_term() {
     memory.with_table(|table, now| {
         table.plan(
             now,
-            &swarmer_core::plan::leases::table::Timing {
+            &swarmer_plan::leases::table::Timing {
                 lease: Duration::from_secs(2),
                 session_grace: Duration::from_secs(8),
                 grace: Duration::from_secs(30),

@@ -1,7 +1,7 @@
 use std::fs::{self, File};
 use std::time::Duration;
 
-use swarmer_core::plan::registry::{Algorithm, Digest};
+use swarmer_plan::registry::{Algorithm, Digest};
 use swarmer_runtime::task::clock;
 use uuid::Uuid;
 

@@ -4,6 +4,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarmer_core::model::Ports;
+use swarmer_plan::services::checks::{CheckSpec, Checks, Step};
+use swarmer_plan::services::sync::LocalRows;
+use swarmer_runtime::disk::DiskError;
+use swarmer_runtime::task::{Looper, Next, Round, Shutdown};
 use tokio::sync::watch as signal;
 use tokio::task::JoinSet;
 
@@ -11,11 +16,6 @@ use super::local::LocalServices;
 use super::probe::{self, Finding, Means};
 use crate::docker::Containers;
 use crate::store::Store;
-use swarmer_core::model::Ports;
-use swarmer_core::plan::services::checks::{CheckSpec, Checks, Step};
-use swarmer_core::plan::services::sync::LocalRows;
-use swarmer_runtime::disk::DiskError;
-use swarmer_runtime::task::{Looper, Next, Round, Shutdown};
 
 const TICK: Duration = Duration::from_secs(30);
 

@@ -1,14 +1,14 @@
 use std::collections::BTreeMap;
 use std::future::Future;
 
+use swarmer_core::model::{CheckDefinition, CheckRow, CheckStatus, NodeId, NodeRow, ServiceRow};
+use swarmer_plan::services::checks::{HttpProbe, Probe, Reach};
+use swarmer_plan::services::sync::LocalCheck;
+use swarmer_runtime::task::{self, clock};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
 
 use super::*;
-use swarmer_core::model::{CheckDefinition, CheckRow, CheckStatus, NodeId, NodeRow, ServiceRow};
-use swarmer_core::plan::services::checks::{HttpProbe, Probe, Reach};
-use swarmer_core::plan::services::sync::LocalCheck;
-use swarmer_runtime::task::{self, clock};
 
 fn local() -> Arc<LocalServices> {
     let node = NodeRow {

@@ -2,10 +2,11 @@
 
 use std::time::{Duration, Instant};
 
-use super::LocalServices;
-use swarmer_core::plan::services::registrator::suspend;
+use swarmer_plan::services::registrator::suspend;
 use swarmer_runtime::disk::DiskError;
 use swarmer_runtime::task::clock;
+
+use super::LocalServices;
 
 /// An engine that still runs so long after the announcement was not stopped. systemd kills one that
 /// does not stop within 90 s.

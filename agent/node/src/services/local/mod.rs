@@ -12,18 +12,16 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use swarmer_core::model::{CheckStatus, JsonVersion, NodeRow, Op, Refusal, Reply, ServiceRow};
+use swarmer_plan::services::checks::expired_output;
+use swarmer_plan::services::sync::{CatalogRows, LocalCheck, LocalRows, Step, WrittenIds, plan};
+use swarmer_runtime::disk::{DataDir, DiskError};
+use swarmer_runtime::task::clock;
 use tokio::sync::watch as signal;
 
 use self::engine_stop::EngineStop;
 use crate::machine::boot_status::boot_id;
 use crate::store::{Store, StoreError};
-use swarmer_core::model::{CheckStatus, JsonVersion, NodeRow, Op, Refusal, Reply, ServiceRow};
-use swarmer_core::plan::services::checks::expired_output;
-use swarmer_core::plan::services::sync::{
-    CatalogRows, LocalCheck, LocalRows, Step, WrittenIds, plan,
-};
-use swarmer_runtime::disk::{DataDir, DiskError};
-use swarmer_runtime::task::clock;
 
 const FILE: &str = "services.json";
 const VERSION: JsonVersion = JsonVersion::FIRST;

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use super::{LocalServices, is_of, put_check, set_result};
-use swarmer_core::plan::services::registrator::{DesiredService, Step, engine_check_id, suspend};
-use swarmer_core::plan::services::sync::LocalRows;
+use swarmer_plan::services::registrator::{DesiredService, Step, engine_check_id, suspend};
+use swarmer_plan::services::sync::LocalRows;
 use swarmer_runtime::disk::DiskError;
+
+use super::{LocalServices, is_of, put_check, set_result};
 
 impl LocalServices {
     /// Applies the steps of [`swarmer_core::plan::services::registrator::plan`], all at once.

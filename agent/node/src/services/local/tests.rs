@@ -1,10 +1,11 @@
 use std::collections::BTreeMap;
 
-use super::*;
 use swarmer_core::model::{CheckDefinition, CheckRow, NodeId};
-use swarmer_core::plan::services::checks::{CheckSpec, Probe};
-use swarmer_core::plan::services::registrator::{DesiredService, Step as RegistratorStep};
-use swarmer_core::plan::services::sync::Managed;
+use swarmer_plan::services::checks::{CheckSpec, Probe};
+use swarmer_plan::services::registrator::{DesiredService, Step as RegistratorStep};
+use swarmer_plan::services::sync::Managed;
+
+use super::*;
 
 fn node(id: NodeId) -> NodeRow {
     NodeRow {

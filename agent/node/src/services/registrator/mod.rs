@@ -13,12 +13,12 @@ use std::time::{Duration, Instant};
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt as _, StreamExt as _};
 use swarmer_core::config::Registrator;
-use swarmer_core::plan::proxy::Task;
-use swarmer_core::plan::services::registrator::{
+use swarmer_plan::proxy::Task;
+use swarmer_plan::services::registrator::{
     Desired, RegistratorInput, Step, Stopping, desired, plan, suspend,
 };
-use swarmer_core::plan::spec::container::Container;
-use swarmer_core::plan::spec::swarm::SwarmService;
+use swarmer_plan::spec::container::Container;
+use swarmer_plan::spec::swarm::SwarmService;
 use swarmer_runtime::disk::DiskError;
 use swarmer_runtime::task::{Backoff, Chain, Looper, Next, RepeatedLog, Round, Shutdown, clock};
 use tokio::sync::watch;

@@ -3,10 +3,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures_util::StreamExt as _;
 use swarmer_core::model::{CheckStatus, NodeId, NodeRow};
-use swarmer_core::plan::services::registrator::engine_check_id;
-use swarmer_core::plan::spec::container::{Binding, Health, HealthStatus, Port};
-use swarmer_core::plan::spec::swarm::SwarmPort;
-use swarmer_core::plan::swarm::JoinOffer;
+use swarmer_plan::services::registrator::engine_check_id;
+use swarmer_plan::spec::container::{Binding, Health, HealthStatus, Port};
+use swarmer_plan::spec::swarm::SwarmPort;
+use swarmer_plan::swarm::JoinOffer;
 use swarmer_runtime::task;
 use tokio::sync::mpsc;
 

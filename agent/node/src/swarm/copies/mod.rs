@@ -18,15 +18,16 @@ use futures_util::future::BoxFuture;
 pub use stored::StoredCopies;
 pub(crate) use stored::{DEPLOY_FILES, SWARM_FILES};
 
-use crate::docker::{Engine, EngineError};
-use crate::local_node::LocalNode;
-use crate::store::{Store, StoreError, Watch};
 use swarmer_core::model::{NodeId, Role, Topic, facts};
-use swarmer_core::plan::swarm::{COPY, EngineState, SwarmCopy};
 use swarmer_core::state::RecordError;
+use swarmer_plan::swarm::{COPY, EngineState, SwarmCopy};
 use swarmer_runtime::disk::DiskError;
 use swarmer_runtime::pki::PkiError;
 use swarmer_runtime::task::{Chain, Looper, Next, RepeatedLog, Round, Shutdown, clock};
+
+use crate::docker::{Engine, EngineError};
+use crate::local_node::LocalNode;
+use crate::store::{Store, StoreError, Watch};
 
 const TICK: Duration = Duration::from_secs(5);
 /// Changes come in groups, so a copy waits until nothing has changed for this long.

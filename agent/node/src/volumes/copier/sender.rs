@@ -11,6 +11,9 @@ use bytes::Bytes;
 use rustix::fs::{Dir, OFlags, readlinkat, syncfs};
 use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
+use swarmer_plan::volumes::WriteActivity;
+use swarmer_runtime::pki::random;
+use swarmer_runtime::task::clock;
 use twox_hash::XxHash3_128;
 
 use super::attributes::Attributes;
@@ -18,9 +21,6 @@ use super::blocks::{BLOCK, Blocks, ZEROS};
 use super::change::{Change, FileId, FileKind, RawPath, VERSION};
 use super::scan::{Entry, Stamp, changed_paths};
 use super::tree::{naming, open_in, split_path};
-use swarmer_core::plan::volumes::WriteActivity;
-use swarmer_runtime::pki::random;
-use swarmer_runtime::task::clock;
 
 /// Changes are sent in batches of about this many bytes.
 const BATCH: usize = 512 * 1024;

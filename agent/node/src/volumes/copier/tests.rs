@@ -10,11 +10,11 @@ use std::time::Duration;
 
 use proptest::prelude::*;
 use rustix::fs::{CWD, FileType, Mode, XattrFlags, lgetxattr, mknodat, setxattr};
+use swarmer_plan::volumes::WriteActivity;
 use tempfile::TempDir;
 
 use super::change::FileKind;
 use super::*;
-use swarmer_core::plan::volumes::WriteActivity;
 
 struct Pair {
     disk: TempDir,

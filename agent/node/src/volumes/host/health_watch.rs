@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use swarmer_core::plan::spec::json::string;
-use swarmer_core::plan::volumes::{AfterPause, after_pause};
+use swarmer_plan::spec::json::string;
+use swarmer_plan::volumes::{AfterPause, after_pause};
 use swarmer_runtime::task::{Next, Round, clock};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;

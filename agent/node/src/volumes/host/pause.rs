@@ -7,14 +7,14 @@ use std::fs;
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarmer_plan::volumes::LONGEST_STOP;
+use swarmer_runtime::task::{self, Shutdown, TaskHandle};
 use tokio::sync::{RwLock, oneshot};
 
 use super::health_watch::HealthWatch;
 use super::volume_dir::{PAUSED, VolumeDir};
 use crate::docker::LocalEngine;
 use crate::volumes::error::{Result, VolumeError, refused};
-use swarmer_core::plan::volumes::LONGEST_STOP;
-use swarmer_runtime::task::{self, Shutdown, TaskHandle};
 
 /// How often the engine is asked whether a container has started on a volume that had none.
 const UNUSED_POLL: Duration = Duration::from_millis(500);

@@ -5,14 +5,15 @@ use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::time::Duration;
 
+use swarmer_plan::volumes::{Directory, DirectoryRequest, Verdict};
+use swarmer_runtime::pki::random;
+use swarmer_runtime::task::{Chain, Next, Round};
+
 use super::volume_dir::VolumeDir;
 use super::{Host, blocking};
 use crate::store::Store;
 use crate::volumes::error::Result;
 use crate::volumes::verdicts;
-use swarmer_core::plan::volumes::{Directory, DirectoryRequest, Verdict};
-use swarmer_runtime::pki::random;
-use swarmer_runtime::task::{Chain, Next, Round};
 
 /// Workers are not notified of an unpin, so they ask this often while they have a placeholder or a quarantine.
 const POLL: Duration = Duration::from_secs(3);

@@ -29,7 +29,7 @@ use crate::volumes::orders::{ResticOrder, Stored, Unlocked};
 use crate::volumes::record::{ADDRESS, Environment};
 pub(crate) use locks::host_name;
 use process::{Finished, Weight};
-use swarmer_core::plan::offsite::{Owner, VOLUME_HOST};
+use swarmer_plan::offsite::{Owner, VOLUME_HOST};
 use swarmer_runtime::disk;
 use swarmer_runtime::task::clock;
 

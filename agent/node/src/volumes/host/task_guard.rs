@@ -8,6 +8,9 @@ use std::time::Duration;
 use futures_util::StreamExt as _;
 use futures_util::future::join_all;
 use futures_util::stream::BoxStream;
+use swarmer_plan::volumes::{Directory, DirectoryRequest, StoppedTask, Verdict};
+use swarmer_runtime::pki::random;
+use swarmer_runtime::task::{Chain, Next, Round};
 
 use super::volume_dir::VolumeDir;
 use super::{Host, blocking};
@@ -15,9 +18,6 @@ use crate::docker::{Containers as _, VolumeEvent};
 use crate::store::Store;
 use crate::volumes::error::Result;
 use crate::volumes::verdicts;
-use swarmer_core::plan::volumes::{Directory, DirectoryRequest, StoppedTask, Verdict};
-use swarmer_runtime::pki::random;
-use swarmer_runtime::task::{Chain, Next, Round};
 
 const RETRY: Duration = Duration::from_millis(500);
 /// The pause while the engine is unreachable, or while all servers are too old to give verdicts.

@@ -6,18 +6,19 @@ mod repository;
 
 use std::collections::BTreeMap;
 
+use maintenance::Attempt;
+use swarmer_core::model::{NodeId, duration, size};
+use swarmer_plan::volumes::{
+    Backup, BackupSize, BackupState, Shrinkage, Volume, kept_or_held, pre_backup_services,
+};
+use swarmer_runtime::pki::random;
+use swarmer_runtime::task::{Chain, clock};
+
 use super::Work;
 use super::transfer::{Transfer, catch_up};
 use crate::volumes::backup_state;
 use crate::volumes::error::{Result, VolumeError, refused};
 use crate::volumes::orders::{ContainerOrder, CopierOrder, ResticOrder};
-use maintenance::Attempt;
-use swarmer_core::model::{NodeId, duration, size};
-use swarmer_core::plan::volumes::{
-    Backup, BackupSize, BackupState, Shrinkage, Volume, kept_or_held, pre_backup_services,
-};
-use swarmer_runtime::pki::random;
-use swarmer_runtime::task::{Chain, clock};
 
 /// The new backup of each volume.
 type NewBackups = BTreeMap<String, (Backup, BackupSize)>;

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use swarmer_core::plan::spec::one_off::is_run;
-use swarmer_core::plan::spec::pins::Service;
-use swarmer_core::plan::volumes::Node;
+use swarmer_plan::spec::one_off::is_run;
+use swarmer_plan::spec::pins::Service;
+use swarmer_plan::volumes::Node;
 use swarmer_runtime::task::clock;
 
 use super::Work;

@@ -16,8 +16,8 @@ use std::sync::Arc;
 
 use rustls::ClientConfig;
 use swarmer_core::model::{NewEvent, NodeId, Requester, Subject};
-use swarmer_core::plan::spec::pins::Service;
-use swarmer_core::plan::volumes::{Failure, Home, Job, Kind, Node, Volume};
+use swarmer_plan::spec::pins::Service;
+use swarmer_plan::volumes::{Failure, Home, Job, Kind, Node, Volume};
 use swarmer_runtime::pki::{DataKey, random};
 use swarmer_runtime::task::{Chain, clock};
 

@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use swarmer_core::model::NodeId;
-use swarmer_core::plan::spec::json::string;
-use swarmer_core::plan::spec::one_off::is_run;
-use swarmer_core::plan::spec::pins::Service;
-use swarmer_core::plan::volumes::{
+use swarmer_plan::spec::json::string;
+use swarmer_plan::spec::one_off::is_run;
+use swarmer_plan::spec::pins::Service;
+use swarmer_plan::volumes::{
     LONGEST_START, Node, TaskStart, Volume, prevents_start, required_host_paths, task_start,
 };
 use swarmer_runtime::task::clock;

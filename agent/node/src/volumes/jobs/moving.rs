@@ -2,6 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use swarmer_core::model::{NodeId, duration};
+use swarmer_plan::volumes::{Home, Kind, Node, Volume, left_behind};
+use swarmer_runtime::pki::random;
+use swarmer_runtime::task::{Chain, clock};
+
 use super::Work;
 use super::move_result::RunningServices;
 use super::transfer::{Transfer, catch_up_for_move};
@@ -9,10 +14,6 @@ use crate::volumes::error::{Result, refused};
 use crate::volumes::link::Link;
 use crate::volumes::orders::{ContainerOrder, FolderOrder};
 use crate::volumes::pinning;
-use swarmer_core::model::{NodeId, duration};
-use swarmer_core::plan::volumes::{Home, Kind, Node, Volume, left_behind};
-use swarmer_runtime::pki::random;
-use swarmer_runtime::task::{Chain, clock};
 
 /// Sets aside the directories of former owners. If that fails, another job does it when the node is back.
 async fn retire(owners: Vec<&mut Link>) {

@@ -3,6 +3,10 @@
 
 use std::collections::BTreeMap;
 
+use swarmer_core::model::{MemberStatus, NodeId};
+use swarmer_plan::volumes::{Home, Kind, PINS, Pins, RESTORES, UndoPoint, Volumes, VolumesInput};
+use swarmer_runtime::task::clock;
+
 use super::Work;
 use super::transfer::Transfer;
 use crate::volumes::error::{Result, VolumeError, refused};
@@ -10,11 +14,6 @@ use crate::volumes::link::Link;
 use crate::volumes::orders::{FolderOrder, Order, ResticOrder};
 use crate::volumes::pinning;
 use crate::volumes::record::{self, Environment};
-use swarmer_core::model::{MemberStatus, NodeId};
-use swarmer_core::plan::volumes::{
-    Home, Kind, PINS, Pins, RESTORES, UndoPoint, Volumes, VolumesInput,
-};
-use swarmer_runtime::task::clock;
 
 impl Work {
     /// Restores the backup of this `time` on the node `to`. `server` runs restic. `lost` means that the owner was

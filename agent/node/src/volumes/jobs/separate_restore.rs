@@ -4,19 +4,20 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use swarmer_core::model::NodeId;
+use swarmer_core::state::State;
+use swarmer_plan::volumes::{
+    RESTORES, RestorePlan, RestoreProgress, SeparateRestore, VolumesInput,
+};
+use swarmer_runtime::pki::random;
+use swarmer_runtime::task::{self, AbortOnDrop, Chain, clock};
+
 use super::Context;
 use super::transfer::{Transfer, check_space};
 use crate::volumes::error::{Result, refused};
 use crate::volumes::link::Link;
 use crate::volumes::orders::{NewVolume, Order, ResticOrder};
 use crate::volumes::record::{self, Environment};
-use swarmer_core::model::NodeId;
-use swarmer_core::plan::volumes::{
-    RESTORES, RestorePlan, RestoreProgress, SeparateRestore, VolumesInput,
-};
-use swarmer_core::state::State;
-use swarmer_runtime::pki::random;
-use swarmer_runtime::task::{self, AbortOnDrop, Chain, clock};
 
 /// The separate restores that this server runs, by job ID.
 #[derive(Default)]

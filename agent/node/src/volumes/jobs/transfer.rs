@@ -2,16 +2,15 @@
 
 use std::time::{Duration, Instant};
 
+use swarmer_core::model::size;
+use swarmer_plan::volumes::{LONGEST_STOP, WriteActivity, final_pass_refusal, is_last_live_pass};
+use swarmer_runtime::pki::random;
+use swarmer_runtime::task::clock;
+
 use crate::volumes::copier::Pass;
 use crate::volumes::error::{Result, refused};
 use crate::volumes::link::Link;
 use crate::volumes::orders::{ContainerOrder, CopierOrder};
-use swarmer_core::model::size;
-use swarmer_core::plan::volumes::{
-    LONGEST_STOP, WriteActivity, final_pass_refusal, is_last_live_pass,
-};
-use swarmer_runtime::pki::random;
-use swarmer_runtime::task::clock;
 
 pub(super) struct Transfer {
     pub(super) volume: String,

@@ -3,14 +3,14 @@
 use std::fmt::Write as _;
 
 use clap::builder::styling::Style;
+use swarmer_core::model::duration::{age, ago};
+use swarmer_node::http::responses::JobOverview;
+use swarmer_plan::jobs::{Run, RunState};
+use swarmer_runtime::task::clock;
 
 use crate::failure::Failure;
 use crate::terminal::colour::{BAD, GOOD, PLAIN, WARNING};
 use crate::terminal::table::{Table, clean};
-use swarmer_core::model::duration::{age, ago};
-use swarmer_core::plan::jobs::{Run, RunState};
-use swarmer_node::http::responses::JobOverview;
-use swarmer_runtime::task::clock;
 
 pub(super) const HOW_TO_SCHEDULE: &str =
     "To schedule a service, deploy it with a label such as `swarmer.cron: \"0 3 * * *\"`.";
@@ -147,8 +147,9 @@ pub(super) fn unknown(jobs: &[JobOverview], wanted: &str) -> Failure {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use serde_json::json;
+
+    use super::*;
 
     const NOW: u64 = 300_000;
 

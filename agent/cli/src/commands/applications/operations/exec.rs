@@ -2,6 +2,7 @@
 
 use clap::Args;
 use serde_json::json;
+use swarmer_plan::operations::selection::name;
 
 use super::attach::{self, ProcessOptions};
 use super::services::Services;
@@ -9,7 +10,6 @@ use super::signals::{Signals, ended_by};
 use crate::client::connect::Connect;
 use crate::client::project::ProjectOptions;
 use crate::failure::Failure;
-use swarmer_core::plan::operations::selection::name;
 
 #[derive(Args)]
 pub(crate) struct Arguments {

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
+use swarmer_plan::operations::logs::{Decoder, Line, query_time};
+use swarmer_runtime::http_client::Request;
 
 use super::services::Container;
 use crate::failure::Failure;
-use swarmer_core::plan::operations::logs::{Decoder, Line, query_time};
-use swarmer_runtime::http_client::Request;
 
 /// The longest wait for a part of a log that is not followed. Docker may have to skip many lines first.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(20);

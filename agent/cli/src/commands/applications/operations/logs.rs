@@ -12,11 +12,11 @@ use clap::Args;
 use futures_util::future::join_all;
 use printer::{Printer, Source};
 use serde_json::Value;
-use swarmer_core::plan::deploys::finished::is_finished;
-use swarmer_core::plan::operations::logs::{Line, keep_tails, parse_time};
-use swarmer_core::plan::operations::selection::{display_name, name};
-use swarmer_core::plan::spec::job_labels::is_template;
-use swarmer_core::plan::spec::json::string;
+use swarmer_plan::deploys::finished::is_finished;
+use swarmer_plan::operations::logs::{Line, keep_tails, parse_time};
+use swarmer_plan::operations::selection::{display_name, name};
+use swarmer_plan::spec::job_labels::is_template;
+use swarmer_plan::spec::json::string;
 use swarmer_runtime::task::clock;
 
 use super::log_streams::{LogStream, Range};

@@ -9,6 +9,7 @@ use futures_util::stream::FuturesUnordered;
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
 use serde_json::json;
+use swarmer_plan::operations::selection::name;
 use tokio::net::{TcpListener, TcpStream};
 
 use super::attach::lose_contact;
@@ -18,7 +19,6 @@ use crate::client::engines::Engine;
 use crate::client::project::ProjectOptions;
 use crate::failure::Failure;
 use crate::terminal::output;
-use swarmer_core::plan::operations::selection::name;
 
 /// A node admits 256 connections to its engine port, and other operators need some.
 const MAX_CONNECTIONS: usize = 128;

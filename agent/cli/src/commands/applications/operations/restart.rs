@@ -4,15 +4,15 @@ use std::time::Duration;
 
 use clap::Args;
 use serde_json::{Value, json};
-use swarmer_core::plan::deploys::finished::is_finished;
-use swarmer_core::plan::operations::restart::{Progress, plan_restart, plan_scale, progress};
-use swarmer_core::plan::operations::selection::{self, display_name, name};
-use swarmer_core::plan::operations::task::Task;
-use swarmer_core::plan::spec::job_labels::is_template;
-use swarmer_core::plan::spec::json::string;
-use swarmer_core::plan::spec::one_off::is_run_of;
-use swarmer_core::plan::spec::pins::Service;
 use swarmer_node::http::responses::ServiceOverview;
+use swarmer_plan::deploys::finished::is_finished;
+use swarmer_plan::operations::restart::{Progress, plan_restart, plan_scale, progress};
+use swarmer_plan::operations::selection::{self, display_name, name};
+use swarmer_plan::operations::task::Task;
+use swarmer_plan::spec::job_labels::is_template;
+use swarmer_plan::spec::json::string;
+use swarmer_plan::spec::one_off::is_run_of;
+use swarmer_plan::spec::pins::Service;
 use swarmer_runtime::http_client::{Request, escape_path};
 
 use super::services::Services;

@@ -1,9 +1,9 @@
 //! Finds services and their tasks by the names on the command line.
 
 use serde_json::{Value, json};
-use swarmer_core::plan::operations::task::{Task, choose_replica};
-use swarmer_core::plan::operations::{Obstacle, selection};
-use swarmer_core::plan::spec::one_off::RUN_STACK_LABEL;
+use swarmer_plan::operations::task::{Task, choose_replica};
+use swarmer_plan::operations::{Obstacle, selection};
+use swarmer_plan::spec::one_off::RUN_STACK_LABEL;
 use swarmer_runtime::http_client::{Request, escape};
 
 use crate::client::connect::Connect;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use swarmer_core::plan::spec::json::string;
+use swarmer_plan::spec::json::string;
 use swarmer_runtime::http_client::{AgentClient, Request};
 
 use crate::client::connect;

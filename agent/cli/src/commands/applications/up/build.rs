@@ -14,11 +14,11 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use serde_json::Value;
-use swarmer_core::config::compose::builds::identity::is_remote;
-use swarmer_core::config::compose::builds::platform;
-use swarmer_core::config::{Build, Translation};
-use swarmer_core::plan::policy::host_access;
-use swarmer_core::plan::spec::choices::{ImageFacts, MountKind};
+use swarmer_compose::builds::identity::is_remote;
+use swarmer_compose::builds::platform;
+use swarmer_compose::{Build, Translation};
+use swarmer_plan::policy::host_access;
+use swarmer_plan::spec::choices::{ImageFacts, MountKind};
 use swarmer_runtime::http_client::Request;
 
 use self::builder::Builder;

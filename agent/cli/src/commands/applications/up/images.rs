@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use serde_json::json;
-use swarmer_core::config::{Note, Translation, set_image};
-use swarmer_core::plan::deploys::project::{ImageAnswer, ImageRequest, is_in_cluster_registry};
-use swarmer_core::plan::spec::choices::ImageFacts;
-use swarmer_core::plan::spec::json::{items, string};
-use swarmer_core::plan::spec::labels::IMAGE_LABEL;
+use swarmer_compose::{Note, Translation, set_image};
+use swarmer_plan::deploys::project::{ImageAnswer, ImageRequest, is_in_cluster_registry};
+use swarmer_plan::spec::choices::ImageFacts;
+use swarmer_plan::spec::json::{items, string};
+use swarmer_plan::spec::labels::IMAGE_LABEL;
 use swarmer_runtime::http_client::{AgentClient, Request};
 
 use super::build::{self, BuildOptions, BuiltImage};

@@ -5,11 +5,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use swarmer_core::config::{Note, PinnedVolume, Translation};
+use swarmer_compose::{Note, PinnedVolume, Translation};
 use swarmer_core::model::size;
-use swarmer_core::plan::spec::stack::Stack;
-use swarmer_core::plan::volumes::ImportPosition;
 use swarmer_node::volumes::import::read_parts;
+use swarmer_plan::spec::stack::Stack;
+use swarmer_plan::volumes::ImportPosition;
 use swarmer_runtime::http_client::{AgentClient, Request, Target, escape, escape_path};
 use tokio::sync::mpsc;
 

@@ -4,7 +4,7 @@ use std::fs;
 use std::io::ErrorKind;
 use std::os::unix::fs::PermissionsExt as _;
 
-use swarmer_core::config::{LocalEntry, LocalFiles};
+use swarmer_compose::{LocalEntry, LocalFiles};
 
 pub(super) struct Disk;
 

@@ -15,10 +15,10 @@ use std::path::Path;
 
 use clap::Args;
 use serde_json::json;
-use swarmer_core::config::{LoadedProject, Note, Translation};
-use swarmer_core::plan::deploys::project::{Command, UpRequest};
-use swarmer_core::plan::spec::stack::Stack;
-use swarmer_core::plan::stacks::stack_changes::{StackPlan, name_in_file};
+use swarmer_compose::{LoadedProject, Note, Translation};
+use swarmer_plan::deploys::project::{Command, UpRequest};
+use swarmer_plan::spec::stack::Stack;
+use swarmer_plan::stacks::stack_changes::{StackPlan, name_in_file};
 
 use self::build::BuildOptions;
 use self::local_data::LocalData;

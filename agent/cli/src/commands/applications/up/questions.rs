@@ -4,11 +4,11 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
-use swarmer_core::config::{MountQuestion, PortQuestion, Translation, mount_key};
-use swarmer_core::plan::proxy::{Setting, is_same_ca};
-use swarmer_core::plan::spec::choices::{Choices, Host, MountKind};
-use swarmer_core::plan::stacks::stack_changes::name_in_file;
+use swarmer_compose::{MountQuestion, PortQuestion, Translation, mount_key};
 use swarmer_core::proxy::names::Place;
+use swarmer_plan::proxy::{Setting, is_same_ca};
+use swarmer_plan::spec::choices::{Choices, Host, MountKind};
+use swarmer_plan::stacks::stack_changes::name_in_file;
 
 use super::session::Session;
 use crate::failure::Failure;

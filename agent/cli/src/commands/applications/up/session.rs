@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use swarmer_core::config::{Inputs, LoadedProject, Note, Translation};
+use swarmer_compose::{Inputs, LoadedProject, Note, Translation};
 use swarmer_core::model::{MemberSummary, facts};
-use swarmer_core::plan::deploys::project::{ProjectState, Settings, UpRequest};
-use swarmer_core::plan::spec::choices::ImageFacts;
-use swarmer_core::plan::stacks::stack_changes::name_in_file;
+use swarmer_plan::deploys::project::{ProjectState, Settings, UpRequest};
+use swarmer_plan::spec::choices::ImageFacts;
+use swarmer_plan::stacks::stack_changes::name_in_file;
 
 use super::local_files::Disk;
 use crate::client::connect::Connect;

@@ -4,17 +4,17 @@
 use std::collections::BTreeSet;
 
 use serde_json::json;
+use swarmer_core::model::size;
+use swarmer_node::http::responses::VolumeDetails;
+use swarmer_plan::volumes::{Backup, Summary, backup_group};
+use swarmer_runtime::http_client::{AgentClient, Request};
+use swarmer_runtime::task::clock;
 
 use crate::client::connect;
 use crate::client::volumes::{VOLUMES, path};
 use crate::failure::Failure;
 use crate::terminal::table::Table;
 use crate::terminal::{consent, output};
-use swarmer_core::model::size;
-use swarmer_core::plan::volumes::{Backup, Summary, backup_group};
-use swarmer_node::http::responses::VolumeDetails;
-use swarmer_runtime::http_client::{AgentClient, Request};
-use swarmer_runtime::task::clock;
 
 /// The other volumes that are moved, backed up and restored together with `volume`.
 pub(super) async fn companions(

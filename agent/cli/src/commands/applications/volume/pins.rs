@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use serde_json::Value;
+use swarmer_plan::volumes::{NOT_PINNABLE, PinProgress, Summary};
+use swarmer_runtime::http_client::{AgentClient, Request};
 
 use crate::client::connect;
 use crate::client::poll::{self, Poll};
 use crate::client::volumes::path;
 use crate::failure::Failure;
 use crate::terminal::{consent, output};
-use swarmer_core::plan::volumes::{NOT_PINNABLE, PinProgress, Summary};
-use swarmer_runtime::http_client::{AgentClient, Request};
 
 const TIMEOUT: Duration = Duration::from_mins(5);
 const OLD_SERVERS: &str = "This command needs a version later than 0.2.0 on all servers.";

@@ -5,15 +5,14 @@ use std::collections::BTreeSet;
 use clap::Args;
 use serde_json::json;
 use swarmer_core::model::duration;
-use swarmer_core::plan::volumes::{
+use swarmer_node::http::responses::VolumeDetails;
+use swarmer_plan::volumes::{
     Kind, RestoreProgress, SeparateRestore, Summary, UndoPoint, UndoState,
 };
-use swarmer_node::http::responses::VolumeDetails;
 use swarmer_runtime::http_client::{AgentClient, Request, escape};
 use swarmer_runtime::task::clock;
 
-use super::backups;
-use super::backups::{companions, names};
+use super::backups::{self, companions, names};
 use crate::client::connect;
 use crate::client::poll::{self, Poll};
 use crate::client::volumes::{path, wait_for_job};

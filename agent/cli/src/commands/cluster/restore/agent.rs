@@ -5,6 +5,9 @@ use std::process::Command;
 use std::time::Duration;
 
 use serde::Serialize;
+use swarmer_node::restore::{AwaitedVolume, Installed};
+use swarmer_plan::volumes::{AWAITS_RESTORE, Kind, Summary};
+use swarmer_runtime::http_client::AgentClient;
 
 use super::{CONTINUE, show_step};
 use crate::client::connect::{self, NODE_CONFIG};
@@ -12,9 +15,6 @@ use crate::client::poll::{self, Poll};
 use crate::client::volumes::VOLUMES;
 use crate::failure::Failure;
 use crate::terminal::output;
-use swarmer_core::plan::volumes::{AWAITS_RESTORE, Kind, Summary};
-use swarmer_node::restore::{AwaitedVolume, Installed};
-use swarmer_runtime::http_client::AgentClient;
 
 /// It exists on machines that systemd has started.
 const SYSTEMD: &str = "/run/systemd/system";

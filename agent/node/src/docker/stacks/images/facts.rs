@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use swarmer_core::plan::deploys::project::ImageAnswer;
-use swarmer_core::plan::spec::choices::ImageFacts;
-use swarmer_core::plan::spec::json::{container_spec, string};
-use swarmer_core::plan::volumes::declared_volumes;
+use swarmer_plan::deploys::project::ImageAnswer;
+use swarmer_plan::spec::choices::ImageFacts;
+use swarmer_plan::spec::json::{container_spec, string};
+use swarmer_plan::volumes::declared_volumes;
 use swarmer_runtime::http_client::{AgentClient, Request, Target, escape, escape_path};
 
 use crate::docker::error::EngineError;

@@ -6,10 +6,10 @@
 use std::collections::BTreeSet;
 
 use serde_json::Value;
-use swarmer_core::plan::spec::json::{container_spec, string};
-use swarmer_core::plan::spec::stack::Stack;
-use swarmer_core::plan::stacks::agent_ports::{allowed_nodes, node_list};
-use swarmer_core::plan::stacks::stack_changes::{StackPlan, StackProblem};
+use swarmer_plan::spec::json::{container_spec, string};
+use swarmer_plan::spec::stack::Stack;
+use swarmer_plan::stacks::agent_ports::{allowed_nodes, node_list};
+use swarmer_plan::stacks::stack_changes::{StackPlan, StackProblem};
 
 use crate::docker::specs::registry_of;
 
@@ -99,7 +99,7 @@ fn eligible_nodes<'n>(spec: &Value, nodes: &'n Value) -> Vec<&'n Value> {
 #[cfg(test)]
 mod tests {
     use serde_json::json;
-    use swarmer_core::plan::stacks::stack_changes::service_changes;
+    use swarmer_plan::stacks::stack_changes::service_changes;
 
     use super::*;
 

@@ -7,20 +7,20 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use serde_json::json;
 use swarmer_core::model::{Requester, Subject};
-use swarmer_core::plan::deploys::executors::old_servers;
-use swarmer_core::plan::deploys::project::{
+use swarmer_core::state::State;
+use swarmer_plan::deploys::executors::old_servers;
+use swarmer_plan::deploys::project::{
     Command, DiscardedVolume, ImageAnswer, ImageRequest, PROJECTS, ProjectState, Settings,
     UpRequest, own_volumes, validate,
 };
-use swarmer_core::plan::proxy::{CaOptionsChange, Setting};
-use swarmer_core::plan::spec::choices::{Choices, ImageFacts};
-use swarmer_core::plan::spec::json::string;
-use swarmer_core::plan::spec::labels::IMAGE_LABEL;
-use swarmer_core::plan::spec::pins::{Service, is_name};
-use swarmer_core::plan::spec::stack::Stack;
-use swarmer_core::plan::stacks::rollback::volumes;
-use swarmer_core::plan::volumes::{ImportPosition, VOLUMES};
-use swarmer_core::state::State;
+use swarmer_plan::proxy::{CaOptionsChange, Setting};
+use swarmer_plan::spec::choices::{Choices, ImageFacts};
+use swarmer_plan::spec::json::string;
+use swarmer_plan::spec::labels::IMAGE_LABEL;
+use swarmer_plan::spec::pins::{Service, is_name};
+use swarmer_plan::spec::stack::Stack;
+use swarmer_plan::stacks::rollback::volumes;
+use swarmer_plan::volumes::{ImportPosition, VOLUMES};
 use swarmer_runtime::task::Chain;
 
 use super::super::swarm_services::tell;

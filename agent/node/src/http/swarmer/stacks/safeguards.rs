@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use serde_json::Value;
 use swarmer_core::model::{NodeId, Ports};
-use swarmer_core::plan::proxy::Setting;
-use swarmer_core::plan::spec::stack::Stack;
-use swarmer_core::plan::stacks::agent_ports::UsedPorts;
-use swarmer_core::plan::stacks::masking;
-use swarmer_core::plan::stacks::stack_changes::{Act, StackPlan, StackProblem};
-use swarmer_core::plan::volumes::{
+use swarmer_plan::proxy::Setting;
+use swarmer_plan::spec::stack::Stack;
+use swarmer_plan::stacks::agent_ports::UsedPorts;
+use swarmer_plan::stacks::masking;
+use swarmer_plan::stacks::stack_changes::{Act, StackPlan, StackProblem};
+use swarmer_plan::volumes::{
     ImageVolumes, anonymous_volume_warnings, declared_volumes, images_to_inspect,
 };
 

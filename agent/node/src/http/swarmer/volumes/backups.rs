@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde::Deserialize;
-use swarmer_core::plan::volumes::{Kind, Summary, Volume, VolumeRequest, backup_group};
+use swarmer_plan::volumes::{Kind, Summary, Volume, VolumeRequest, backup_group};
 use swarmer_runtime::task::clock;
 
 use super::{details, named, tell};

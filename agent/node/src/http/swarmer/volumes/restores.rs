@@ -2,7 +2,7 @@
 //! routes, so that a server of version 0.2.0 refuses the newer two instead of restoring in place.
 
 use swarmer_core::model::MemberStatus;
-use swarmer_core::plan::volumes::{
+use swarmer_plan::volumes::{
     RestoreProgress, SeparateRestore, Volume, VolumeRequest, check_separate_name,
 };
 use swarmer_runtime::task::clock;

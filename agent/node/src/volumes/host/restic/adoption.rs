@@ -1,15 +1,15 @@
 //! Lists the backups in a repository that another cluster has written, and gives this cluster a key to it.
 
 use serde::Deserialize;
+use swarmer_plan::offsite::{Snapshot, VOLUME_HOST};
+use swarmer_plan::volumes::Backup;
+use swarmer_runtime::disk;
 
 use super::ownership::only_of_volume;
 use super::process::Weight;
 use super::{ENDS_WITHIN, Restic, timeout};
 use crate::volumes::error::{Result, refused};
 use crate::volumes::orders::Listing;
-use swarmer_core::plan::offsite::{Snapshot, VOLUME_HOST};
-use swarmer_core::plan::volumes::Backup;
-use swarmer_runtime::disk;
 
 #[derive(Deserialize)]
 struct Statistics {

@@ -2,11 +2,10 @@
 
 use std::fs;
 
+use swarmer_plan::offsite::{Claim, OWNER_HOST, Owner, Ownership, Snapshot, backups, ownership};
+
 use super::Restic;
 use crate::volumes::error::{Result, VolumeError, refused};
-use swarmer_core::plan::offsite::{
-    Claim, OWNER_HOST, Owner, Ownership, Snapshot, backups, ownership,
-};
 
 const FILE: &str = "owner.txt";
 /// 2000-01-01 in Unix milliseconds. With this date, `restic restore latest` never picks a claim.

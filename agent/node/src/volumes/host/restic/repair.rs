@@ -5,13 +5,14 @@ use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
 
+use swarmer_plan::volumes::Slice;
+use swarmer_runtime::disk;
+
 use super::process::Weight;
 use super::{ENDS_WITHIN, Restic, output, timeout};
 use crate::volumes::error::Result;
 use crate::volumes::host::blocking;
 use crate::volumes::orders::Damage;
-use swarmer_core::plan::volumes::Slice;
-use swarmer_runtime::disk;
 
 /// The first version of restic that can remove a corrupt pack.
 const REMOVES_PACKS: (u32, u32) = (0, 17);

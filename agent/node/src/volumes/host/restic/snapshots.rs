@@ -6,13 +6,13 @@ use std::process::Stdio;
 use std::sync::Arc;
 
 use serde_json::Value;
+use swarmer_plan::offsite::Snapshot;
+use swarmer_runtime::task::clock;
 
 use super::process::{self, Weight};
 use super::{ENDS_WITHIN, Restic, timeout};
 use crate::volumes::error::{Result, refused};
 use crate::volumes::orders::Stored;
-use swarmer_core::plan::offsite::Snapshot;
-use swarmer_runtime::task::clock;
 
 /// Reads the summary of `restic backup --json`.
 pub(super) fn stored(printed: &str) -> Result<Stored> {

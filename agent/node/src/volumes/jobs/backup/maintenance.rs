@@ -3,12 +3,13 @@
 
 use std::collections::BTreeSet;
 
+use swarmer_core::model::NodeId;
+use swarmer_plan::volumes::{Backup, Failure, PRUNE_EVERY, REPAIR_EVERY, Slice};
+use swarmer_runtime::task::{Chain, clock};
+
 use super::Work;
 use crate::volumes::error::{Result, refused};
 use crate::volumes::orders::{Damage, FolderOrder, ResticOrder, Stored};
-use swarmer_core::model::NodeId;
-use swarmer_core::plan::volumes::{Backup, Failure, PRUNE_EVERY, REPAIR_EVERY, Slice};
-use swarmer_runtime::task::{Chain, clock};
 
 /// The cluster's own repository is deleted when another one has a history of this many milliseconds.
 const REPLACED_AFTER: u64 = 5 * 24 * 3_600_000;

@@ -1,13 +1,13 @@
 //! A backup job's access to the restic repositories of its volumes, and to their recorded state.
 
 use serde::de::DeserializeOwned;
+use swarmer_plan::volumes::{BackupState, Volume};
 
 use super::Work;
 use super::maintenance::Attempt;
 use crate::volumes::error::{Result, VolumeError, refused};
 use crate::volumes::orders::{Order, ResticOrder, Stored, Unlocked};
 use crate::volumes::{backup_state, record};
-use swarmer_core::plan::volumes::{BackupState, Volume};
 
 const OLD_SERVER: &str = "the backup server runs an older version of Swarmer: finish the upgrade";
 

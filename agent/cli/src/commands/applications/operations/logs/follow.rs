@@ -7,14 +7,14 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::{self, AbortHandle, LocalBoxStream, SelectAll};
+use swarmer_plan::operations::logs::Line;
+use swarmer_plan::operations::selection;
 
 use super::super::log_streams::{LogStream, Range};
 use super::super::services::{Container, Services};
 use super::printer::{Printer, Source};
 use super::{Arguments, Cursors, sources};
 use crate::failure::Failure;
-use swarmer_core::plan::operations::logs::Line;
-use swarmer_core::plan::operations::selection;
 
 /// Docker announces no new tasks.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

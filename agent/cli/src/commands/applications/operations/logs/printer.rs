@@ -6,12 +6,12 @@ use std::io::{self, BufWriter, Stdout, Write as _};
 use clap::Args;
 use clap::builder::styling::{AnsiColor, Style};
 use serde_json::json;
+use swarmer_plan::operations::logs::Line;
+use swarmer_plan::operations::stream::Channel;
+use swarmer_plan::operations::task::Task;
 
 use crate::failure::Failure;
 use crate::terminal::{colour, output};
-use swarmer_core::plan::operations::logs::Line;
-use swarmer_core::plan::operations::stream::Channel;
-use swarmer_core::plan::operations::task::Task;
 
 const COLOURS: [AnsiColor; 5] = [
     AnsiColor::Cyan,

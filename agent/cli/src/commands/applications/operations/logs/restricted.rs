@@ -6,13 +6,13 @@ use std::io;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use swarmer_core::plan::operations::logs::{Line, keep_tails, parse_time};
-use swarmer_core::plan::operations::selection::{self, display_name, name};
-use swarmer_core::plan::operations::stream::Channel;
-use swarmer_core::plan::operations::task::Task;
-use swarmer_core::plan::spec::job_labels::{CRON_LABEL, is_template};
-use swarmer_core::plan::spec::labels::STACK_LABEL;
 use swarmer_node::http::responses::{LogLine, MAX_LOG_LINES, ServiceLog, ServiceOverview};
+use swarmer_plan::operations::logs::{Line, keep_tails, parse_time};
+use swarmer_plan::operations::selection::{self, display_name, name};
+use swarmer_plan::operations::stream::Channel;
+use swarmer_plan::operations::task::Task;
+use swarmer_plan::spec::job_labels::{CRON_LABEL, is_template};
+use swarmer_plan::spec::labels::STACK_LABEL;
 use swarmer_runtime::http_client::{AgentClient, escape_path};
 
 use super::printer::{Printer, Source};

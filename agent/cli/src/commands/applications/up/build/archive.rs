@@ -11,9 +11,9 @@ use std::path::{Component, Path, PathBuf};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use serde::Deserialize;
+use swarmer_plan::registry::Digest;
 
 use super::context::sha256;
-use swarmer_core::plan::registry::Digest;
 
 const CONFIG: &str = "application/vnd.oci.image.config.v1+json";
 const GZIP: &str = "application/vnd.oci.image.layer.v1.tar+gzip";

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
 use serde_json::json;
-use swarmer_core::config::Build;
-use swarmer_core::plan::deploys::project::is_in_cluster_registry;
-use swarmer_core::plan::spec::json::{items, string};
+use swarmer_compose::Build;
+use swarmer_plan::deploys::project::is_in_cluster_registry;
+use swarmer_plan::spec::json::{items, string};
 use swarmer_runtime::http_client::{Request, escape, escape_path};
 
 use super::context::Context;

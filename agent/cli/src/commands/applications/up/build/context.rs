@@ -9,12 +9,12 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use ring::digest::{self, SHA256};
-use swarmer_core::config::Build;
-use swarmer_core::config::compose::builds::dockerfile::Dockerfile;
-use swarmer_core::config::compose::builds::dockerignore::{self, Dockerignore};
-use swarmer_core::config::compose::builds::identity::{is_remote, settings};
+use swarmer_compose::Build;
+use swarmer_compose::builds::dockerfile::Dockerfile;
+use swarmer_compose::builds::dockerignore::{self, Dockerignore};
+use swarmer_compose::builds::identity::{is_remote, settings};
 use swarmer_core::model::size;
-use swarmer_core::plan::registry::{Algorithm, Digest};
+use swarmer_plan::registry::{Algorithm, Digest};
 
 use crate::failure::Failure;
 

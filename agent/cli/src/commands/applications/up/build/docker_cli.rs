@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use swarmer_core::config::Build;
-use swarmer_core::config::compose::builds::identity::is_remote;
+use swarmer_compose::Build;
+use swarmer_compose::builds::identity::is_remote;
 use swarmer_runtime::http_client::Request;
 use tempfile::TempDir;
 use tokio::io::{AsyncBufReadExt as _, BufReader};

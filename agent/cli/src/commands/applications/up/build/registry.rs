@@ -6,11 +6,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use hyper::header::LOCATION;
 use serde_json::{Value, json};
-use swarmer_core::config::compose::builds::identity;
+use swarmer_compose::builds::identity;
 use swarmer_core::model::REGISTRY_SERVICE;
-use swarmer_core::plan::deploys::project::ImageAnswer;
-use swarmer_core::plan::registry::ImageSummary;
-use swarmer_core::plan::spec::choices::ImageFacts;
+use swarmer_plan::deploys::project::ImageAnswer;
+use swarmer_plan::registry::ImageSummary;
+use swarmer_plan::spec::choices::ImageFacts;
 use swarmer_runtime::http_client::{AgentClient, Request, Target};
 
 use super::archive::Blob;

@@ -1,0 +1,291 @@
+//! The changes that turn one host into a node. A finished host needs none.
+
+use std::fmt;
+use std::net::{IpAddr, Ipv4Addr};
+
+use ipnet::IpNet;
+use serde::{Deserialize, Serialize};
+
+use super::daemon_json::{self, DaemonJson};
+use super::facts::{Container, Docker, Engine, Facts, HostFirewall};
+use super::host_dns::{self, HostDns};
+use super::node_config;
+use super::protocol::Setup;
+use super::ufw;
+
+pub(crate) const DATA_ROOT_DROP_IN: &str =
+    "/etc/systemd/system/swarmer.service.d/docker-data-root.conf";
+const DEFAULT_DATA_ROOT: &str = "/var/lib/docker";
+const DEFAULT_BRIDGE: IpAddr = IpAddr::V4(Ipv4Addr::new(172, 17, 0, 1));
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Change {
+    /// Adds ufw rules before anything else.
+    OpenUfw {
+        rules: Vec<String>,
+    },
+    InstallTools {
+        packages: Vec<String>,
+    },
+    /// Makes `dns` the containers' first DNS server in daemon.json.
+    ConfigureDocker {
+        dns: IpAddr,
+    },
+    InstallDocker,
+    StartDocker,
+    InstallPackage {
+        version: String,
+    },
+    /// Lets the agent's unit write to a data directory of Docker that is not the default one.
+    AllowDataRoot {
+        path: String,
+    },
+    /// `containers` has the names of the running containers.
+    RestartDocker {
+        containers: Vec<String>,
+    },
+    /// Writes swarmer.yaml and starts the agent.
+    StartAgent,
+    /// Starts the containers that Docker does not start by itself after a restart.
+    StartContainers,
+    /// Adds ufw rules for the ports of a running Swarm, once the agent's firewall protects them.
+    OpenUfwForSwarm {
+        rules: Vec<String>,
+    },
+    HostDns(HostDns),
+}
+
+impl Change {
+    #[must_use]
+    pub(crate) fn needs_package(&self) -> bool {
+        matches!(self, Self::InstallPackage { .. })
+    }
+
+    /// Whether other hosts cannot reach this one before the change.
+    #[must_use]
+    pub(crate) fn is_firewall(&self) -> bool {
+        matches!(self, Self::OpenUfw { .. })
+    }
+}
+
+/// Returns the position of the first change that belongs to starting the agent. Containers have no DNS between
+/// Docker's restart and the agent's start, so one `apply` must make all these changes.
+#[must_use]
+pub(crate) fn agent_start(changes: &[Change]) -> Option<usize> {
+    (0..changes.len()).find(|index| {
+        matches!(
+            changes[*index..],
+            [
+                Change::ConfigureDocker { .. },
+                Change::RestartDocker { .. },
+                ..
+            ] | [Change::RestartDocker { .. } | Change::StartAgent, ..]
+        )
+    })
+}
+
+impl fmt::Display for Change {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::OpenUfw { rules } | Self::OpenUfwForSwarm { rules } => {
+                write!(f, "Allow in ufw: {}", ufw::summary(rules))
+            }
+            Self::InstallTools { packages } => write!(f, "Install {}", packages.join(" and ")),
+            Self::ConfigureDocker { dns } => write!(
+                f,
+                "Add {dns} as the containers' DNS server to {}",
+                daemon_json::PATH
+            ),
+            Self::InstallDocker => f.write_str("Install Docker from the distribution's packages"),
+            Self::StartDocker => f.write_str("Start Docker, and enable it at boot"),
+            Self::InstallPackage { version } => write!(f, "Install the package swarmer {version}"),
+            Self::AllowDataRoot { path } => {
+                write!(f, "Let the agent write to Docker's data directory {path}")
+            }
+            Self::RestartDocker { containers } => f.write_str(&restart_text(containers)),
+            Self::StartAgent => f.write_str("Write /etc/swarmer/swarmer.yaml and start the agent"),
+            Self::StartContainers => {
+                f.write_str("Start the containers that were running before Docker's restart")
+            }
+            Self::HostDns(HostDns::Resolved) => {
+                f.write_str("Route the cluster's domains to the agent in systemd-resolved")
+            }
+            Self::HostDns(HostDns::ResolvConf) => {
+                f.write_str("Keep the agent as the first nameserver in /etc/resolv.conf")
+            }
+        }
+    }
+}
+
+/// Announces a restart of Docker with the containers that it interrupts.
+#[must_use]
+pub(crate) fn restart_text(containers: &[String]) -> String {
+    const SHOWN: usize = 8;
+    let names: Vec<&str> = containers.iter().take(SHOWN).map(String::as_str).collect();
+    let names = names.join(", ");
+    match containers.len() {
+        0 => "Restart Docker (no containers are running)".to_owned(),
+        1 => format!("Restart Docker, which interrupts the container {names}"),
+        count @ 2..=SHOWN => {
+            format!("Restart Docker, which interrupts {count} containers: {names}")
+        }
+        count => format!(
+            "Restart Docker, which interrupts {count} containers: {names} and {} more",
+            count - SHOWN
+        ),
+    }
+}
+
+/// The changes in the order in which they must be made.
+#[must_use]
+pub(crate) fn changes(facts: &Facts, setup: &Setup) -> Vec<Change> {
+    let mut changes = Vec::new();
+    let (early, late) = ufw_rules(facts, setup);
+    changes.extend((!early.is_empty()).then_some(Change::OpenUfw { rules: early }));
+    let packages = facts.missing_packages.clone();
+    changes.extend((!packages.is_empty()).then_some(Change::InstallTools { packages }));
+    // An engine that is started after this change needs no restart. A running engine is changed as late as
+    // possible, so that a failed installation does not leave its containers with a DNS server that never starts.
+    let mut dns = container_dns(facts, setup).map(|dns| Change::ConfigureDocker { dns });
+    changes.extend(dns.take_if(|_| facts.engine().is_none()));
+    changes.extend(match facts.docker {
+        Docker::Missing => Some(Change::InstallDocker),
+        Docker::Stopped => Some(Change::StartDocker),
+        _ => None,
+    });
+    // A configured node keeps its version: `swarmer upgrade` changes that, one node at a time.
+    let has_package = match &facts.package {
+        Some(version) => facts.config.is_some() || *version == setup.version,
+        None => false,
+    };
+    let version = setup.version.clone();
+    changes.extend((!has_package).then_some(Change::InstallPackage { version }));
+    let path = data_root(facts);
+    let path = path.filter(|path| !facts.has_file(DATA_ROOT_DROP_IN, &data_root_drop_in(path)));
+    let is_unit_changed = path.is_some();
+    changes.extend(path.map(|path| Change::AllowDataRoot { path }));
+
+    changes.extend(dns);
+    let restarted = restarted_engine(facts, setup);
+    let containers = restarted.map(|engine| engine.containers.as_slice());
+    changes.extend(containers.map(|containers| Change::RestartDocker {
+        containers: containers.iter().map(|one| one.name.clone()).collect(),
+    }));
+    let config = config_text(setup, facts.daemon_json.as_deref());
+    if facts.config.as_ref() != Some(&config) || !facts.agent_running || is_unit_changed {
+        changes.push(Change::StartAgent);
+    }
+    let mut stopped = containers.unwrap_or_default().iter();
+    if stopped.any(needs_start) || !facts.stopped_containers.is_empty() {
+        changes.push(Change::StartContainers);
+    }
+    changes.extend((!late.is_empty()).then_some(Change::OpenUfwForSwarm { rules: late }));
+    changes.extend(host_dns::needed(facts, setup).map(Change::HostDns));
+    changes
+}
+
+/// Whether a container may have to be started after Docker's restart. Swarm replaces its tasks.
+#[must_use]
+pub(crate) fn needs_start(container: &Container) -> bool {
+    !container.is_task && !container.auto_remove
+}
+
+/// The missing rules: those to add at once, and those to add after the agent has started.
+fn ufw_rules(facts: &Facts, setup: &Setup) -> (Vec<String>, Vec<String>) {
+    let HostFirewall::Ufw { rules: added } = &facts.firewall else {
+        return (Vec::new(), Vec::new());
+    };
+    let (mut early, mut late) = (ufw::agent_rules(setup), ufw::swarm_rules(setup));
+    if facts.swarm().is_none() {
+        early.append(&mut late);
+    }
+    early.retain(|rule| ufw::action(added, rule).is_none());
+    late.retain(|rule| ufw::action(added, rule).is_none());
+    (early, late)
+}
+
+pub(super) fn restarted_engine<'a>(facts: &'a Facts, setup: &Setup) -> Option<&'a Engine> {
+    let engine = facts.engine()?;
+    (engine.restart_pending || container_dns(facts, setup).is_some()).then_some(engine)
+}
+
+/// The flag of dockerd that keeps `dns` in daemon.json from working. Docker does not start if a
+/// setting is both a flag and in the file.
+pub(super) fn overriding_flag(engine: &Engine) -> Option<&'static str> {
+    let words = engine.arguments.iter();
+    let words: Vec<&str> = words.flat_map(|word| word.splitn(2, '=')).collect();
+    let is_other_file =
+        |pair: &[&str]| matches!(pair, ["--config-file", path] if *path != daemon_json::PATH);
+    match words.contains(&"--dns") {
+        true => Some("--dns"),
+        false => words
+            .windows(2)
+            .any(is_other_file)
+            .then_some("--config-file"),
+    }
+}
+
+/// The DNS server to add to daemon.json, if one must be added and can be.
+fn container_dns(facts: &Facts, setup: &Setup) -> Option<IpAddr> {
+    if facts.engine().and_then(overriding_flag).is_some() {
+        return None;
+    }
+    let file = DaemonJson::parse(facts.daemon_json.as_deref()).ok()?;
+    let first = file.dns().first().copied();
+    let is_set = first.is_some_and(|first| [setup.address, bridge(&file)].contains(&first));
+    // Most containers have no IPv6.
+    let address = match setup.address {
+        IpAddr::V4(_) => setup.address,
+        IpAddr::V6(_) => bridge(&file),
+    };
+    (!is_set).then_some(address)
+}
+
+pub(super) fn bridge(file: &DaemonJson) -> IpAddr {
+    let network = file.get("bip");
+    let network = network.and_then(|bip| bip.as_str()?.parse::<IpNet>().ok());
+    network.map_or(DEFAULT_BRIDGE, |network| network.addr())
+}
+
+/// The text of swarmer.yaml. If daemon.json names DNS servers of the user, the agent forwards the
+/// containers' queries to them, because they may know names that the host's servers do not.
+#[must_use]
+pub(crate) fn config_text(setup: &Setup, daemon_json: Option<&str>) -> String {
+    let has_dns = setup.config.lines().any(|line| line.starts_with("dns:"));
+    // A file that the user wrote may belong to an older agent, which would refuse the key.
+    let may_append = !has_dns && node_config::is_generated(&setup.config);
+    let file = DaemonJson::parse(daemon_json).ok().filter(|_| may_append);
+    let mut servers = Vec::new();
+    if let Some(file) = file {
+        let own = [setup.address, bridge(&file)];
+        let others = file.dns().into_iter().filter(|one| !own.contains(one));
+        servers.extend(others.map(|server| format!("\"{server}\"")));
+    }
+    match servers.is_empty() {
+        true => setup.config.clone(),
+        false => format!(
+            "{}\ndns:\n  container_recursors: [{}]\n",
+            setup.config.trim_end(),
+            servers.join(", ")
+        ),
+    }
+}
+
+/// Docker's data directory, if it is not the default one.
+fn data_root(facts: &Facts) -> Option<String> {
+    let path = match facts.engine() {
+        Some(engine) => engine.data_root.clone(),
+        None => {
+            let file = DaemonJson::parse(facts.daemon_json.as_deref()).ok()?;
+            file.get("data-root")?.as_str()?.to_owned()
+        }
+    };
+    (!["", DEFAULT_DATA_ROOT].contains(&path.trim_end_matches('/'))).then_some(path)
+}
+
+#[must_use]
+pub(crate) fn data_root_drop_in(path: &str) -> String {
+    let path = path.replace('\\', "\\\\").replace('"', "\\\"");
+    let path = path.replace('%', "%%");
+    format!("[Unit]\nRequiresMountsFor=\"{path}\"\n\n[Service]\nReadWritePaths=\"-{path}\"\n")
+}

@@ -1,0 +1,20 @@
+//! Decisions of `swarmer init`, `members add`, `join` and `uninstall`: what is wrong with the hosts,
+//! and what must change on each of them.
+
+pub(crate) mod addresses;
+pub(crate) mod candidate;
+pub(crate) mod changes;
+pub(crate) mod daemon_json;
+pub(crate) mod departure;
+pub(crate) mod facts;
+pub(crate) mod host_dns;
+pub(crate) mod host_problems;
+pub(crate) mod layout;
+#[cfg(test)]
+mod layout_tests;
+pub(crate) mod node_config;
+pub(crate) mod protocol;
+pub(crate) mod reachability;
+#[cfg(test)]
+mod test_one_host;
+pub(crate) mod ufw;

@@ -1,0 +1,96 @@
+//! The ufw rules that a node needs. A rule is written as `ufw show added` prints it, without the
+//! action and the comment.
+
+use ipnet::IpNet;
+
+use super::protocol::Setup;
+
+/// The comment on every rule that Swarmer adds. `undo` deletes the rules that have it.
+pub(crate) const COMMENT: &str = "swarmer";
+/// Docker's default bridge, the bridge of Swarm tasks, and the bridges of user-defined networks.
+const BRIDGES: [&str; 3] = ["docker0", "docker_gwbridge", "br-+"];
+
+/// The rules for the agent and the proxy.
+pub(super) fn agent_rules(setup: &Setup) -> Vec<String> {
+    let mut rules = vec!["2376,5000,8300,8501/tcp".to_owned()];
+    rules.extend(["80/tcp", "443/tcp"].map(str::to_owned));
+    rules.extend(for_members(setup, &[(Some("8303".to_owned()), "tcp")]));
+    for bridge in BRIDGES {
+        rules.push(format!("in on {bridge} to any port 53"));
+        rules.push(format!("in on {bridge} to any port 8500 proto tcp"));
+    }
+    rules
+}
+
+/// The rules for Docker's Swarm.
+pub(super) fn swarm_rules(setup: &Setup) -> Vec<String> {
+    let ports = [
+        (Some("2377,7946".to_owned()), "tcp"),
+        (Some("7946".to_owned()), "udp"),
+        (Some(setup.data_port.to_string()), "udp"),
+        (None, "esp"),
+    ];
+    for_members(setup, &ports)
+}
+
+fn for_members(setup: &Setup, ports: &[(Option<String>, &str)]) -> Vec<String> {
+    let mut rules = Vec::new();
+    for (port, protocol) in ports {
+        if setup.member_networks.is_empty() {
+            rules.push(match port {
+                Some(port) => format!("{port}/{protocol}"),
+                None => format!("to any proto {protocol}"),
+            });
+        }
+        let to = port.as_ref().map(|port| format!(" to any port {port}"));
+        let to = to.unwrap_or_default();
+        let networks = setup.member_networks.iter().map(source);
+        rules.extend(networks.map(|from| format!("from {from}{to} proto {protocol}")));
+    }
+    rules
+}
+
+fn source(network: &IpNet) -> String {
+    match network.prefix_len() == network.max_prefix_len() {
+        true => network.addr().to_string(),
+        false => network.trunc().to_string(),
+    }
+}
+
+/// Lists the rules for the operator. The rules for Docker's bridges are named once, and last.
+pub(super) fn summary(rules: &[String]) -> String {
+    let others = rules.iter().filter(|rule| !rule.starts_with("in on "));
+    let mut texts: Vec<String> = others
+        .map(|rule| rule.replace("to any proto ", ""))
+        .collect();
+    if texts.len() < rules.len() {
+        texts.push("53 and 8500/tcp from containers".to_owned());
+    }
+    texts.join("; ")
+}
+
+/// Splits a line of `ufw show added` into its action, its rule and its comment.
+fn parts(line: &str) -> Option<(&str, String, &str)> {
+    let (action, rest) = line.strip_prefix("ufw ")?.split_once(' ')?;
+    let (rule, comment) = rest.split_once(" comment ").unwrap_or((rest, ""));
+    let words = rule.split_whitespace();
+    let words: Vec<&str> = words.filter(|word| !word.starts_with("log")).collect();
+    Some((action, words.join(" "), comment.trim_matches('\'')))
+}
+
+/// The action that the host already has for `rule`. Adding the rule again would replace that action,
+/// even if it is `deny`.
+#[must_use]
+pub(crate) fn action<'a>(added: &'a [String], rule: &str) -> Option<&'a str> {
+    let mut lines = added.iter().filter_map(|line| parts(line));
+    let found = lines.find(|(_, present, _)| present == rule);
+    found.map(|(action, ..)| action)
+}
+
+/// The rules that Swarmer added.
+#[must_use]
+pub(crate) fn own_rules(added: &[String]) -> Vec<String> {
+    let lines = added.iter().filter_map(|line| parts(line));
+    let own = lines.filter(|(action, _, comment)| *action == "allow" && *comment == COMMENT);
+    own.map(|(_, rule, _)| rule).collect()
+}

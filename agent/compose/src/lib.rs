@@ -1,0 +1,160 @@
+//! Reads Compose files into the specifications of Docker's API, in two dialects: that of `docker stack deploy`,
+//! and that of `docker compose up` (see `project` and `translate`). What a Swarm cannot do is refused with its line,
+//! or ignored with a note.
+#![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
+
+#[cfg(test)]
+mod plan_tests;
+
+pub mod builds;
+mod container;
+mod depends_on;
+mod deploy;
+pub mod export;
+mod keys;
+mod mounts;
+mod paths;
+mod ports;
+mod project;
+mod sections;
+mod translate;
+mod variables;
+
+#[cfg(test)]
+mod golden;
+#[cfg(test)]
+mod tests;
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+
+use self::keys::Keys;
+pub use self::project::{LoadedProject, Project, ReadFile};
+use self::sections::Sections;
+pub use self::translate::{
+    Build, Inputs, LocalData, LocalEntry, LocalFiles, MountQuestion, Note, PinnedVolume,
+    PortQuestion, Translation, mount_key, set_image, withhold_declined_ports,
+};
+use swarmer_core::config::diagnostics::Diagnostics;
+use swarmer_core::config::error::{ConfigError, ConfigErrors, Problem};
+use swarmer_core::config::field::Field;
+use swarmer_core::config::yaml::{self, Node};
+use swarmer_plan::spec::stack::{KeyPath, Stack};
+
+/// The command whose rules apply to a file.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Dialect {
+    /// `docker stack deploy`
+    Stack,
+    /// `docker compose up`
+    Compose,
+}
+
+/// A Compose file, and what it refers to.
+pub struct ComposeFile<'a> {
+    /// The file's name in error messages.
+    pub name: &'a str,
+    pub text: &'a str,
+    /// The stack's name. It is the prefix of every name in Docker.
+    pub stack: &'a str,
+    /// The directory against which the relative paths of bind mounts are resolved.
+    pub folder: Option<&'a str>,
+    pub variable: &'a dyn Fn(&str) -> Option<String>,
+    /// The content of the file at this path.
+    pub file: &'a dyn Fn(&str) -> Option<Vec<u8>>,
+}
+
+/// Returns the file's top-level `name`.
+#[must_use]
+pub fn name_in_compose_file(text: &str) -> Option<String> {
+    let root = yaml::read(text).ok()?;
+    Field::root(&root).get("name")?.scalar()
+}
+
+impl ComposeFile<'_> {
+    pub fn read(&self) -> Result<Stack, ConfigErrors> {
+        let mut root = self.parse()?;
+        let mut errors = Diagnostics::default();
+        let filled = variables::fill_in(&mut root, self.variable, &mut errors);
+        let errors = RefCell::new(errors);
+        let mut stack = self.stack(&root, &filled, &errors);
+        let mut errors = errors.into_inner();
+        stack.notes = self.notes(errors.take_notes());
+        match errors.is_empty() {
+            true => Ok(stack),
+            false => Err(errors.locate(self.name, self.text, &[])),
+        }
+    }
+
+    /// Returns one note for each ignored key, with all its lines.
+    fn notes(&self, found: Diagnostics) -> Vec<String> {
+        let mut lines: BTreeMap<(String, String), Vec<String>> = BTreeMap::new();
+        for note in found.locate(self.name, self.text, &[]).0 {
+            let key = note.key.rsplit('.').next().unwrap_or_default().to_owned();
+            let line = note.place.map(|place| place.line.to_string());
+            let all = lines.entry((key, note.problem.to_string())).or_default();
+            all.extend(line);
+        }
+        let notes = lines.into_iter().map(|((key, what), lines)| {
+            let name = if lines.len() == 1 { "line" } else { "lines" };
+            format!("{key} ({name} {}) is {what}", lines.join(", "))
+        });
+        notes.collect()
+    }
+
+    fn parse(&self) -> Result<Node, ConfigErrors> {
+        yaml::read(self.text).map_err(|(place, problem)| {
+            ConfigErrors(vec![ConfigError {
+                file: self.name.to_owned(),
+                place,
+                key: String::new(),
+                problem,
+            }])
+        })
+    }
+
+    fn stack(&self, root: &Node, filled: &[KeyPath], errors: &RefCell<Diagnostics>) -> Stack {
+        let mut keys = Keys::new(Field::root(root), errors);
+        // `version` is obsolete, and the caller has already chosen the stack's name.
+        keys.skip(&["version", "name"]);
+        let sections = Sections::read(self, Dialect::Stack, &mut keys);
+        let mut services = BTreeMap::new();
+        let mut from_environment = BTreeMap::new();
+        let entries = keys.entries("services");
+        for (name, field) in &entries {
+            let mut external = variables::of_service(filled, name);
+            let spec = container::service(name, field.clone(), &sections, &mut external, errors);
+            services.insert(sections.full_name(name), spec);
+            from_environment.insert(sections.full_name(name), external);
+        }
+        if services.is_empty() {
+            let missing = Problem::Missing {
+                expected: "at least one service".to_owned(),
+            };
+            errors.borrow_mut().add(root.number, "services", missing);
+        }
+        Stack {
+            depends_on: depends_on::read(&entries, &services, &sections, errors),
+            from_environment,
+            ..sections.stack(services)
+        }
+    }
+
+    /// Finds the line of a key, or of the nearest one above it that the file has.
+    pub fn lines(&self) -> impl Fn(&[&str]) -> Option<usize> {
+        let root = self.parse().ok();
+        move |path| {
+            let mut field = Field::root(root.as_ref()?);
+            for name in path {
+                match field.get(name) {
+                    Some(inner) => field = inner,
+                    None => break,
+                }
+            }
+            if field.path.is_empty() {
+                return None;
+            }
+            Some(yaml::locate(self.text, field.place())?.line)
+        }
+    }
+}

@@ -1,0 +1,151 @@
+//! Reads `.env` and `env_file` by Compose's rules. Single quotes are literal, double quotes have escape sequences,
+//! and variables are filled in everywhere but in single quotes. Errors never quote a value.
+
+use std::collections::BTreeMap;
+
+use swarmer_core::config::error::{ConfigErrors, Place, Problem};
+
+use super::interpolation::{Lookup, fill};
+use super::sources::file_error;
+
+pub(super) type Variables = BTreeMap<String, String>;
+
+pub(super) struct EnvFile<'a> {
+    /// The file as messages name it.
+    pub(super) name: &'a str,
+    pub(super) text: &'a str,
+}
+
+impl EnvFile<'_> {
+    /// A file whose lines end with a carriage return alone would otherwise be read as one line.
+    fn with_line_feeds(&self) -> String {
+        match self.text.contains('\n') {
+            true => self.text.replace("\r\n", "\n"),
+            false => self.text.replace('\r', "\n"),
+        }
+    }
+
+    /// Adds the file's variables, and returns warnings. In values, `outer` takes precedence over `variables`.
+    pub(super) fn read(
+        &self,
+        outer: Lookup<'_>,
+        variables: &mut Variables,
+    ) -> Result<Vec<String>, ConfigErrors> {
+        let text = self.with_line_feeds();
+        let (mut rest, mut warnings) = (text.trim_start(), Vec::new());
+        while !rest.is_empty() {
+            let before = &text[..text.len() - rest.len()];
+            let line = || 1 + before.matches('\n').count();
+            let error = |problem| {
+                let place = Place {
+                    line: line(),
+                    column: 1,
+                };
+                file_error(self.name.to_owned(), Some(place), problem)
+            };
+            let (statement, after) = statement(rest).map_err(error)?;
+            rest = after.trim_start();
+            let (name, value) = match statement {
+                Statement::Comment => continue,
+                Statement::Inherited(name) => (name, outer(name)),
+                Statement::Literal(name, value) => (name, Some(value)),
+                Statement::Template(name, template) => {
+                    let lookup = |name: &str| outer(name).or_else(|| variables.get(name).cloned());
+                    let filled = fill(&template, &lookup).map_err(error)?;
+                    // The unset name is not shown, because it may be the rest of a password.
+                    if !filled.unset.is_empty() {
+                        warnings.push(format!(
+                            "{}:{}: the value of {name} uses a variable that is not set, and becomes empty. For a literal dollar sign, put the value in single quotes",
+                            self.name,
+                            line()
+                        ));
+                    }
+                    (name, Some(filled.text))
+                }
+            };
+            variables.extend(value.map(|value| (name.to_owned(), value)));
+        }
+        Ok(warnings)
+    }
+
+    /// Adds the variables of a file with `format: raw`, whose values are taken as they are.
+    pub(super) fn read_raw(&self, outer: Lookup<'_>, variables: &mut Variables) {
+        let text = self.with_line_feeds();
+        let lines = text.lines().map(str::trim_start);
+        for line in lines.filter(|line| !line.is_empty() && !line.starts_with('#')) {
+            variables.extend(match line.split_once('=') {
+                Some((name, value)) => Some((name.to_owned(), value.to_owned())),
+                None => outer(line).map(|value| (line.to_owned(), value)),
+            });
+        }
+    }
+}
+
+enum Statement<'t> {
+    Comment,
+    /// A name without a value takes that of the shell.
+    Inherited(&'t str),
+    Literal(&'t str, String),
+    Template(&'t str, String),
+}
+
+/// Returns the first statement of the text, and the text after it.
+fn statement(text: &str) -> Result<(Statement<'_>, &str), Problem> {
+    let first_line = |text| str::split_once(text, '\n').unwrap_or((text, ""));
+    if text.starts_with('#') {
+        return Ok((Statement::Comment, first_line(text).1));
+    }
+    let exported = text.strip_prefix("export");
+    let exported = exported.filter(|rest| rest.starts_with([' ', '\t']));
+    let text = exported.unwrap_or(text);
+    let (name, rest) = text.split_at(text.find(['=', ':', '\n']).unwrap_or(text.len()));
+    let name = name.trim();
+    let is_allowed = |c: char| c.is_alphanumeric() || "_.-[]".contains(c);
+    if name.is_empty() || !name.chars().all(is_allowed) {
+        return Err(Problem::wrong("an invalid variable name", "NAME=value"));
+    }
+    let Some(value) = rest.strip_prefix(['=', ':']) else {
+        return Ok((Statement::Inherited(name), rest));
+    };
+    let value = value.trim_start_matches([' ', '\t']);
+    if let Some(inside) = value.strip_prefix('\'') {
+        let (value, rest) = quoted(inside, '\'')?;
+        return Ok((Statement::Literal(name, value), rest));
+    }
+    if let Some(inside) = value.strip_prefix('"') {
+        let (value, rest) = quoted(inside, '"')?;
+        return Ok((Statement::Template(name, value), rest));
+    }
+    let (line, rest) = first_line(value);
+    let value = line.split_once(" #").map_or(line, |(value, _)| value);
+    Ok((Statement::Template(name, value.trim_end().to_owned()), rest))
+}
+
+/// Reads up to the closing quote, which may be on a later line.
+fn quoted(text: &str, quote: char) -> Result<(String, &str), Problem> {
+    let (mut characters, mut value) = (text.chars(), String::new());
+    while let Some(character) = characters.next() {
+        if character == quote {
+            return Ok((value, characters.as_str()));
+        }
+        if character != '\\' {
+            value.push(character);
+            continue;
+        }
+        match (quote, characters.next()) {
+            (_, None) => break,
+            (_, Some(next)) if next == quote => value.push(next),
+            ('"', Some('n')) => value.push('\n'),
+            ('"', Some('r')) => value.push('\r'),
+            ('"', Some('t')) => value.push('\t'),
+            ('"', Some('a')) => value.push('\x07'),
+            ('"', Some('b')) => value.push('\x08'),
+            ('"', Some('f')) => value.push('\x0c'),
+            ('"', Some('v')) => value.push('\x0b'),
+            ('"', Some('\\')) => value.push('\\'),
+            ('"', Some('$')) => value.push_str("$$"),
+            (_, Some(next)) => value.extend(['\\', next]),
+        }
+    }
+    Err(Problem::wrong("an unclosed quote", "a closing quote"))
+}

@@ -1,0 +1,144 @@
+//! Loads a project as `docker compose` does: it finds the files, fills in variables, and merges everything into one
+//! tree, whose nodes still know their file and line.
+
+mod dotenv;
+mod interpolation;
+mod loader;
+mod merging;
+mod normalization;
+mod selection;
+mod services;
+mod sources;
+mod tree;
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use swarmer_core::config::diagnostics::Diagnostics;
+use swarmer_core::config::error::ConfigErrors;
+use swarmer_core::config::field::Field;
+use swarmer_core::config::yaml::Node;
+use swarmer_plan::spec::stack::KeyPath;
+
+use self::loader::Loader;
+use self::selection::Selection;
+use self::sources::Sources;
+use super::paths;
+
+/// Reads the file at an absolute path. It returns `None` if the file does not exist, and otherwise fails with the cause.
+pub type ReadFile<'a> = &'a dyn Fn(&str) -> Result<Option<Vec<u8>>, String>;
+
+/// The options of the command line that choose a project, and access to the machine that has its files.
+pub struct Project<'a> {
+    /// An absolute path.
+    pub working_directory: &'a str,
+    /// Without files, `COMPOSE_FILE` or the default file names apply.
+    pub files: &'a [String],
+    pub env_files: &'a [String],
+    pub profiles: &'a [String],
+    pub name: Option<&'a str>,
+    pub project_directory: Option<&'a str>,
+    /// The shell's environment.
+    pub variable: &'a dyn Fn(&str) -> Option<String>,
+    pub file: ReadFile<'a>,
+}
+
+/// A project whose files are merged into one tree.
+///
+/// The tree has only the services of active profiles, and the networks, volumes, configs and secrets that they use.
+/// It has no `include`, `extends`, `profiles`, `env_file` or `label_file`. Keys that have several forms are in
+/// the long form, and paths are absolute. A bind mount whose source was relative is marked with `x-relative`.
+#[derive(Debug)]
+pub struct LoadedProject {
+    pub name: String,
+    /// An absolute path.
+    pub directory: String,
+    /// The Compose files that were chosen, as errors name them.
+    pub files: Vec<String>,
+    pub warnings: Vec<String>,
+    /// The services that were left out because none of their profiles is active.
+    pub inactive_services: BTreeSet<String>,
+    pub(super) root: Node,
+    /// For each service, the keys whose values come from a variable or an env file.
+    pub(super) from_environment: BTreeMap<String, BTreeSet<KeyPath>>,
+    variables: BTreeMap<String, String>,
+    sources: Sources,
+}
+
+impl Project<'_> {
+    pub fn load(&self) -> Result<LoadedProject, ConfigErrors> {
+        let mut selection = Selection::of(self)?;
+        let name = selection.name(self)?;
+        selection.set_name(&name);
+        let variable = |name: &str| selection.variable(self, name);
+        let mut loader = Loader::new(self);
+        let mut root = loader.project(&selection.files, &selection.directory, &variable)?;
+        let inactive_services = services::select(&mut root, &selection.profiles(self), &loader)?;
+        services::read_env_files(&mut root, &variable, &mut loader)?;
+        services::drop_unused(&mut root);
+        let shown = |path: &String| paths::shown(self.working_directory, path);
+        let mut warnings = selection.warnings;
+        for warning in loader.warnings() {
+            // `.env` is often also an `env_file`, and is then read twice.
+            if !warnings.contains(&warning) {
+                warnings.push(warning);
+            }
+        }
+        Ok(LoadedProject {
+            name,
+            files: selection.files.iter().map(shown).collect(),
+            directory: selection.directory,
+            warnings,
+            inactive_services,
+            from_environment: services::from_environment(&root, &loader.filled),
+            root,
+            variables: selection.variables,
+            sources: loader.sources,
+        })
+    }
+
+    /// Returns the project's name without loading its services, or `None` outside a project.
+    #[must_use]
+    pub fn find_name(&self) -> Option<String> {
+        Selection::of(self).ok()?.name(self).ok()
+    }
+}
+
+impl LoadedProject {
+    pub(super) fn errors(&self, found: Diagnostics) -> ConfigErrors {
+        found.locate_with(&|number| self.sources.locate(number), &[])
+    }
+
+    /// Returns the file and the line of a node. Each call parses that file again.
+    pub(super) fn position(&self, number: u32) -> Option<(String, usize)> {
+        let (file, place) = self.sources.locate(number);
+        Some((file, place?.line))
+    }
+
+    /// Returns the file and the line of a key, or of the nearest key above it that exists.
+    #[must_use]
+    pub fn line(&self, path: &[&str]) -> Option<(String, usize)> {
+        let mut field = Field::root(&self.root).get(path.first()?)?;
+        for name in path.iter().skip(1) {
+            match field.get(name) {
+                Some(inner) => field = inner,
+                None => break,
+            }
+        }
+        self.position(field.place())
+    }
+
+    /// Returns a variable from the shell, or else from the project's `.env`.
+    #[must_use]
+    pub fn variable(&self, name: &str, shell: &dyn Fn(&str) -> Option<String>) -> Option<String> {
+        shell(name).or_else(|| self.variables.get(name).cloned())
+    }
+
+    /// Returns the merged tree, which corresponds to the output of `docker compose config`.
+    #[must_use]
+    pub fn to_json(&self) -> serde_json::Value {
+        tree::to_json(&self.root)
+    }
+}

@@ -1,0 +1,234 @@
+//! The steps that follow the merge: choosing services by profile, reading their env files, and dropping what no
+//! service uses.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use swarmer_core::config::error::ConfigErrors;
+use swarmer_core::config::yaml::{Node, Value};
+use swarmer_plan::spec::stack::KeyPath;
+
+use super::dotenv::{EnvFile, Variables};
+use super::interpolation::Lookup;
+use super::loader::Loader;
+use super::{normalization, tree};
+
+/// Removes the services that have profiles, of which none is active.
+pub(super) fn select(
+    root: &mut Node,
+    active: &[String],
+    loader: &Loader<'_>,
+) -> Result<BTreeSet<String>, ConfigErrors> {
+    let mut inactive = BTreeMap::new();
+    for (name, service) in tree::section_mut(root, "services") {
+        let profiles = tree::take(service, "profiles").unwrap_or(tree::null(0));
+        let profiles: Vec<String> = tree::items(&profiles)
+            .iter()
+            .filter_map(tree::scalar)
+            .collect();
+        let is_active = active
+            .iter()
+            .any(|profile| profile == "*" || profiles.contains(profile));
+        if let Some(first) = profiles.into_iter().next().filter(|_| !is_active) {
+            inactive.insert(name.to_owned(), first);
+        }
+    }
+    if let Some(services) = tree::get_mut(root, "services") {
+        tree::retain(services, |name, _| {
+            !inactive.contains_key(name) && !name.starts_with("x-")
+        });
+    }
+    for (name, service) in tree::section_mut(root, "services") {
+        depend_on_links(service);
+        let Some(dependencies) = tree::get_mut(service, "depends_on") else {
+            continue;
+        };
+        tree::retain(dependencies, |other, options| {
+            !(inactive.contains_key(other) && is_optional(options))
+        });
+        for (other, options) in tree::entries(dependencies) {
+            if let Some(profile) = inactive.get(other) {
+                let why = format!(
+                    "{other} is in the profile {profile}, which is not active. Add --profile {profile}, or set `required: false`"
+                );
+                return Err(loader.error(
+                    options,
+                    &format!("services.{name}.depends_on.{other}"),
+                    why,
+                ));
+            }
+        }
+    }
+    Ok(inactive.into_keys().collect())
+}
+
+fn is_optional(options: &Node) -> bool {
+    tree::get_text(options, "required")
+        .is_some_and(|required| required.eq_ignore_ascii_case("false"))
+}
+
+/// A link also orders the start.
+fn depend_on_links(service: &mut Node) {
+    let Some(links) = tree::get(service, "links").cloned() else {
+        return;
+    };
+    let mut dependencies = tree::get(service, "depends_on")
+        .cloned()
+        .unwrap_or(tree::null(links.number));
+    for link in tree::items(&links) {
+        let text = tree::scalar(link).unwrap_or_default();
+        let other = text.split(':').next().unwrap_or_default();
+        if !other.is_empty() && tree::get(&dependencies, other).is_none() {
+            tree::set(
+                &mut dependencies,
+                other,
+                normalization::started(link.number),
+            );
+        }
+    }
+    tree::set(service, "depends_on", dependencies);
+}
+
+/// Merges `env_file` into `environment`, and `label_file` into `labels`. What the Compose file itself says wins.
+pub(super) fn read_env_files(
+    root: &mut Node,
+    variable: Lookup<'_>,
+    loader: &mut Loader<'_>,
+) -> Result<(), ConfigErrors> {
+    for (name, service) in tree::section_mut(root, "services") {
+        for (source, target) in [("env_file", "environment"), ("label_file", "labels")] {
+            let Some(files) = tree::take(service, source) else {
+                continue;
+            };
+            let mut own = tree::get(service, target)
+                .cloned()
+                .unwrap_or(tree::null(files.number));
+            let outer = |name: &str| variable(name).or_else(|| tree::get_text(&own, name));
+            let mut variables = Variables::new();
+            for file in tree::items(&files) {
+                read_env_file(
+                    file,
+                    &format!("services.{name}.{source}"),
+                    &outer,
+                    &mut variables,
+                    loader,
+                )?;
+            }
+            // The values get the number of an entry, so that they are masked without the keys beside them.
+            let number = tree::items(&files)
+                .first()
+                .map_or(files.number, |file| file.number);
+            loader.filled.insert(number);
+            for (name, value) in variables {
+                if tree::get(&own, &name).is_none() {
+                    tree::set(&mut own, &name, tree::text(number, value));
+                }
+            }
+            tree::set(service, target, own);
+        }
+        // A variable that has no value anywhere leaves the image its own.
+        let drop_unset =
+            |pairs: &mut Node| tree::retain(pairs, |_, value| value.value != Value::Null);
+        tree::get_mut(service, "environment")
+            .into_iter()
+            .for_each(drop_unset);
+        let arguments =
+            tree::get_mut(service, "build").and_then(|build| tree::get_mut(build, "args"));
+        arguments.into_iter().for_each(drop_unset);
+    }
+    Ok(())
+}
+
+fn read_env_file(
+    entry: &Node,
+    key: &str,
+    outer: Lookup<'_>,
+    variables: &mut Variables,
+    loader: &mut Loader<'_>,
+) -> Result<(), ConfigErrors> {
+    let error = |why: String| loader.error(entry, key, why);
+    let path = tree::get_text(entry, "path").ok_or_else(|| error("expected a path".to_owned()))?;
+    let name = loader.project.shown(&path);
+    let text = match loader.project.text(&path)? {
+        Some(text) => text,
+        None if is_optional(entry) => return Ok(()),
+        None => {
+            return Err(error(format!(
+                "the file {name} does not exist. Create it, or set `required: false`"
+            )));
+        }
+    };
+    let file = EnvFile {
+        name: &name,
+        text: &text,
+    };
+    match tree::get_text(entry, "format").as_deref() {
+        None => loader
+            .env_file_warnings
+            .extend(file.read(outer, variables)?),
+        Some("raw") => file.read_raw(outer, variables),
+        Some(other) => return Err(error(format!("unknown format {other:?}, expected raw"))),
+    }
+    Ok(())
+}
+
+/// Removes the networks, volumes, configs and secrets that no service uses. Their files need not exist.
+pub(super) fn drop_unused(root: &mut Node) {
+    for section in ["networks", "volumes", "configs", "secrets"] {
+        let services = tree::section(root, "services").map(|(_, service)| service);
+        let users = services.flat_map(|service| [Some(service), tree::get(service, "build")]);
+        let mut used = BTreeSet::new();
+        for references in users.flatten().filter_map(|user| tree::get(user, section)) {
+            used.extend(tree::entries(references).map(|(name, _)| name.to_owned()));
+            let items = tree::items(references).iter();
+            used.extend(
+                items.filter_map(|item| {
+                    tree::get_text(item, "source").or_else(|| tree::scalar(item))
+                }),
+            );
+        }
+        used.extend((section == "networks").then(|| "default".to_owned()));
+        if let Some(resources) = tree::get_mut(root, section) {
+            tree::retain(resources, |name, _| used.contains(name));
+        }
+    }
+}
+
+/// Returns, for each service, the keys whose values are among the `filled` nodes.
+pub(super) fn from_environment(
+    root: &Node,
+    filled: &BTreeSet<u32>,
+) -> BTreeMap<String, BTreeSet<KeyPath>> {
+    // The options of a volume become part of each service that mounts it.
+    let volumes =
+        tree::get(root, "volumes").filter(|volumes| !filled_keys(volumes, filled).is_empty());
+    let services = tree::section(root, "services").map(|(name, service)| {
+        let mut keys = filled_keys(service, filled);
+        keys.extend(volumes.map(|_| vec!["volumes".to_owned()]));
+        (name.to_owned(), keys)
+    });
+    services.collect()
+}
+
+fn filled_keys(node: &Node, filled: &BTreeSet<u32>) -> BTreeSet<KeyPath> {
+    match &node.value {
+        Value::Map(_) => {
+            let below = tree::entries(node).flat_map(|(name, value)| {
+                let keys = filled_keys(value, filled).into_iter();
+                keys.map(move |key| [vec![name.to_owned()], key].concat())
+            });
+            below.collect()
+        }
+        // A list's items have no keys of their own in a plan.
+        Value::List(items) => {
+            let is_filled = items
+                .iter()
+                .any(|item| !filled_keys(item, filled).is_empty());
+            is_filled.then(KeyPath::new).into_iter().collect()
+        }
+        _ => filled
+            .contains(&node.number)
+            .then(KeyPath::new)
+            .into_iter()
+            .collect(),
+    }
+}

@@ -1,0 +1,137 @@
+//! Recognizes whether a bind mount holds data, configuration or source code. What is not clear is left to the
+//! operator.
+
+use swarmer_plan::spec::choices::MountKind;
+
+use super::names::{below, file_name};
+use super::survey::{LocalFile, Survey, is_placeholder};
+
+const CONFIG_EXTENSIONS: &str =
+    "cfg cnf conf config env hcl ini json properties template toml xml yaml yml";
+const CODE_EXTENSIONS: &str = "c cpp cs ex go java js jsx kt mjs php py rb rs svelte ts tsx vue";
+const DATABASE_EXTENSIONS: &str = "aof db rdb sqlite sqlite3 wt";
+/// Other extensions that a directory is unlikely to have.
+const FILE_EXTENSIONS: &str = "crt html key lock log pem sh sql txt";
+/// Files that only a running program creates.
+const STATE_FILES: &str = "PG_VERSION ibdata1 WiredTiger acme.json";
+const CODE_DIRECTORIES: &str = "src app lib";
+const DATA_DIRECTORIES: &str = "uploads storage media logs backups";
+
+fn is_one_of(words: &str, word: &str) -> bool {
+    words.split(' ').any(|known| known == word)
+}
+
+fn has_extension(path: &str, extensions: &str) -> bool {
+    let extension = file_name(path).rsplit_once('.');
+    extension.is_some_and(|(_, extension)| is_one_of(extensions, extension))
+}
+
+fn is_state_file(path: &str) -> bool {
+    is_one_of(STATE_FILES, file_name(path)) || has_extension(path, DATABASE_EXTENSIONS)
+}
+
+/// Whether a path that does not exist was meant to be a file. Compose would create a directory there.
+pub(super) fn names_a_file(path: &str) -> bool {
+    let all = [
+        CONFIG_EXTENSIONS,
+        CODE_EXTENSIONS,
+        DATABASE_EXTENSIONS,
+        FILE_EXTENSIONS,
+    ];
+    // `.config` and `.cache` are directories.
+    let is_hidden = file_name(path).starts_with('.') && file_name(path) != ".env";
+    !is_hidden && all.iter().any(|list| has_extension(path, list))
+}
+
+/// Whether a file's name suggests credentials.
+pub(super) fn is_confidential(path: &str) -> bool {
+    let name = file_name(path).to_ascii_lowercase();
+    name.starts_with(".env")
+        || has_extension(&name, "env key")
+        || ["secret", "credential", "passw"]
+            .iter()
+            .any(|word| name.contains(word))
+}
+
+/// Whether a volume's name or mount point suggests a database, which must never have a second writer.
+pub(super) fn may_be_database(name: &str, target: &str) -> bool {
+    let has_name = |text: &str| text.ends_with("data") || text.ends_with("db");
+    has_name(name) || has_name(target) || below(target, "/var/lib").is_some()
+}
+
+pub(super) fn holds_data(key: &str, target: &str, survey: &Survey) -> bool {
+    let name = file_name(key).to_ascii_lowercase();
+    name.ends_with("data")
+        || is_one_of(DATA_DIRECTORIES, &name)
+        || below(target, "/var/lib").is_some()
+        || survey.files().iter().any(|file| is_state_file(&file.path))
+}
+
+/// Whether a service that is built from `build_context` mounts the local path `source` to edit its code live.
+pub(super) fn is_source_code(
+    source: &str,
+    target: &str,
+    survey: &Survey,
+    build_context: &str,
+) -> bool {
+    if !matches!(survey, Survey::Directory { .. } | Survey::Unreadable(_))
+        || ["/etc", "/var/lib", "/data"]
+            .iter()
+            .any(|directory| below(target, directory).is_some())
+        || is_init_directory(target)
+    {
+        return false;
+    }
+    if below(build_context, source).is_some() {
+        return true;
+    }
+    let is_code = |file: &LocalFile| has_extension(&file.path, CODE_EXTENSIONS);
+    let has_code =
+        is_one_of(CODE_DIRECTORIES, file_name(source)) || survey.files().iter().any(is_code);
+    below(source, build_context).is_some()
+        && has_code
+        && !survey.is_empty()
+        && !holds_data(source, target, survey)
+}
+
+/// Database images run the scripts in this directory at their first start.
+fn is_init_directory(target: &str) -> bool {
+    target.starts_with("/docker-entrypoint")
+}
+
+/// Decides what the mount with this key becomes. `written` has the container paths at which it is writable.
+/// Returns `None` if the operator must choose.
+pub(super) fn kind(key: &str, written: &[&str], survey: &Survey) -> Option<MountKind> {
+    if written.is_empty() {
+        // Databases and personal files, such as ~/.ssh, are uploaded only on request.
+        let is_hidden = |part: &str| part.starts_with('.') && part != "..";
+        let is_personal =
+            key.starts_with('~') || key.starts_with("..") && key.split('/').any(is_hidden);
+        let has_state =
+            is_state_file(key) || survey.files().iter().any(|file| is_state_file(&file.path));
+        return (survey.is_empty() || !(is_personal || has_state)).then_some(MountKind::Config);
+    }
+    let is_configuration =
+        |file: &LocalFile| is_placeholder(file) || has_extension(&file.path, CONFIG_EXTENSIONS);
+    let is_data = match survey {
+        Survey::Missing if names_a_file(key) => false,
+        Survey::Special => false,
+        // A program is likely to fill a file that is mounted empty.
+        Survey::File(file) if file.bytes == 0 || is_state_file(key) => return None,
+        Survey::File(_) => false,
+        _ if written.iter().all(|target| is_init_directory(target)) => false,
+        Survey::Unreadable(_) => true,
+        _ if survey.is_empty() => true,
+        _ if written.iter().any(|target| holds_data(key, target, survey)) => true,
+        _ if written.iter().all(|target| below(target, "/etc").is_some())
+            && survey.files().iter().all(is_configuration) =>
+        {
+            false
+        }
+        _ => return None,
+    };
+    match is_data {
+        true => Some(MountKind::Data),
+        false => kind(key, &[], survey),
+    }
+}

@@ -1,0 +1,214 @@
+//! Translates a project that was written for `docker compose up` into a stack that behaves the same on a Swarm.
+//!
+//! The reader of stack files reads the keys that both dialects share. The modules here add what only Compose has,
+//! and describe each translation in a note. `docs/compose.md` lists the translations.
+
+mod binds;
+mod build;
+mod classify;
+mod configs;
+mod container;
+mod context;
+mod hosts;
+mod inputs;
+mod lifecycle;
+mod mounts;
+mod names;
+mod networks;
+mod notes;
+mod ports;
+mod survey;
+mod tmpfs;
+mod unsupported;
+mod volumes;
+
+#[cfg(test)]
+mod tests;
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+
+use swarmer_core::config::diagnostics::Diagnostics;
+use swarmer_core::config::error::ConfigErrors;
+use swarmer_core::config::field::Field;
+use swarmer_plan::spec::stack::Stack;
+
+use self::context::{Context, Service};
+use self::notes::Notes;
+use self::volumes::Volumes;
+use super::keys::Keys;
+use super::project::LoadedProject;
+use super::sections::Sections;
+use super::{ComposeFile, Dialect, depends_on};
+
+pub use self::binds::MountQuestion;
+pub use self::build::{Build, set_image};
+pub use self::inputs::{Inputs, LocalEntry, LocalFiles};
+pub use self::names::mount_key;
+pub use self::notes::Note;
+pub use self::ports::PortQuestion;
+pub use self::ports::withhold_declined_ports;
+pub use self::volumes::{LocalData, PinnedVolume};
+use swarmer_plan::spec::choices::Choices;
+
+#[derive(Clone, Debug, Default)]
+pub struct Translation {
+    /// Ports and mounts with an open question are left out, so that the stack can be planned without answers.
+    pub stack: Stack,
+    pub builds: Vec<Build>,
+    pub volumes: Vec<PinnedVolume>,
+    /// Every port that can be published, with or without an answer.
+    pub ports: Vec<PortQuestion>,
+    /// The stack must not be deployed before these questions are answered.
+    pub mounts: Vec<MountQuestion>,
+    /// The keys of all bind mounts.
+    pub mount_keys: BTreeSet<String>,
+    /// The choices to remember: those of the input, and the automatic decisions.
+    pub choices: Choices,
+    /// The services that have finished if they exit with 0 during their first deploy, by their names in Docker.
+    pub may_finish: BTreeSet<String>,
+    pub notes: Vec<Note>,
+}
+
+impl LoadedProject {
+    pub fn translate(&self, inputs: &Inputs<'_>) -> Result<Translation, ConfigErrors> {
+        let (mut root, notes) = (self.root.clone(), Notes::default());
+        let errors = RefCell::new(Diagnostics::default());
+        unsupported::remove(&mut root, &notes, &mut errors.borrow_mut());
+        // The sections use only the stack's name and the two functions, because the project is already parsed.
+        let file = ComposeFile {
+            name: "",
+            text: "",
+            stack: &self.name,
+            folder: Some(&self.directory),
+            variable: &|name| self.variable(name, inputs.variable),
+            file: &|path| configs::read(inputs.files, path),
+        };
+        let mut keys = Keys::new(Field::root(&root), &errors);
+        let sections = Sections::read(&file, Dialect::Compose, &mut keys);
+        let entries = keys.entries("services");
+        drop(keys);
+        let context = Context {
+            stack: &self.name,
+            directory: &self.directory,
+            inputs,
+            sections: &sections,
+            errors: &errors,
+            notes: &notes,
+        };
+        if entries.is_empty() {
+            let message =
+                "the project has no active service: add one, or select a profile with --profile";
+            context.refuse(&Field::root(&root), message);
+        }
+        let mut translation = translate_services(&context, &entries);
+        let stack = &mut translation.stack;
+        networks::make_overlays(&context, stack);
+        configs::fit(&context, &Field::root(&root), stack);
+        for (name, _) in &entries {
+            let mut keys = self
+                .from_environment
+                .get(*name)
+                .cloned()
+                .unwrap_or_default();
+            // The command may have become the entrypoint, and must stay masked there.
+            if keys
+                .iter()
+                .any(|path| path.first().is_some_and(|key| key == "command"))
+            {
+                keys.insert(vec!["entrypoint".to_owned()]);
+            }
+            stack
+                .from_environment
+                .insert(sections.full_name(name), keys);
+        }
+        let mut errors = errors.take();
+        for note in self.errors(errors.take_notes()).0 {
+            let key = note.key.trim_start_matches("services.");
+            let (service, key) = key.split_once('.').unwrap_or(("", key));
+            notes.warn(service, format!("{key} is {}", note.problem));
+        }
+        translation.notes = notes.take();
+        match errors.is_empty() {
+            true => Ok(translation),
+            false => Err(self.errors(errors)),
+        }
+    }
+}
+
+fn translate_services(context: &Context<'_>, entries: &[(&str, Field<'_>)]) -> Translation {
+    let builds = build::read(context, entries);
+    let services = entries
+        .iter()
+        .map(|(name, field)| container::read(context, name, field, &builds));
+    let mut services: Vec<Service<'_>> = services.collect();
+    let mut ports = networks::translate(context, &mut services);
+    let awaited = lifecycle::awaited(&services);
+    for service in &mut services {
+        lifecycle::translate(context, service, awaited.contains(service.name));
+        tmpfs::translate(context, service);
+    }
+    ports.extend(translate_ports(context, &mut services));
+
+    let mut choices = context.inputs.choices.clone();
+    let mut mounts = mounts::read(context, &mut services, &mut choices);
+    let binds = binds::decide(context, &mut mounts, &mut choices);
+    let volumes = Volumes::mount(context, &mut services, &mounts, &binds);
+    let pinned = volumes.pin(context, &mut services);
+    let jobs = services.iter().filter(|one| one.is_job());
+    let jobs: BTreeSet<&str> = jobs.map(|one| one.name).collect();
+    for service in &mut services {
+        let has_exclusive_data = volumes.has_exclusive_data(service, &jobs);
+        lifecycle::update_order(context, service, has_exclusive_data);
+    }
+
+    let mut stack = assemble(context, entries, &services);
+    stack.configs.extend(volumes.shipped.configs);
+    stack.secrets.extend(volumes.shipped.secrets);
+    let may_finish = services.iter().filter(|one| lifecycle::may_finish(one));
+    Translation {
+        stack,
+        builds,
+        volumes: pinned,
+        ports,
+        mounts: binds.questions,
+        mount_keys: binds.keys,
+        choices,
+        may_finish: may_finish.map(Service::full_name).collect(),
+        notes: Vec::new(),
+    }
+}
+
+fn translate_ports(context: &Context<'_>, services: &mut [Service<'_>]) -> Vec<PortQuestion> {
+    let mut all = Vec::new();
+    for service in services.iter_mut() {
+        let ports = ports::read(context, &service.field);
+        let routed = hosts::route(context, service, &ports);
+        all.push((ports, routed));
+    }
+    let uses_proxy = services.iter().any(Service::is_behind_proxy);
+    let questions = services
+        .iter_mut()
+        .zip(all)
+        .flat_map(|(service, (ports, routed))| {
+            ports::publish(context, service, &ports, &routed, uses_proxy)
+        });
+    questions.collect()
+}
+
+fn assemble(
+    context: &Context<'_>,
+    entries: &[(&str, Field<'_>)],
+    services: &[Service<'_>],
+) -> Stack {
+    let specs = services
+        .iter()
+        .map(|one| (one.full_name(), one.spec.clone()));
+    let specs: BTreeMap<_, _> = specs.collect();
+    let mut depends_on = depends_on::read(entries, &specs, context.sections, context.errors);
+    lifecycle::await_resolvable_names(context, services, &mut depends_on);
+    Stack {
+        depends_on,
+        ..context.sections.stack(specs)
+    }
+}

@@ -1,0 +1,314 @@
+//! Gives each service its mounts, and pins every volume that holds data.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::{Value, json};
+use swarmer_plan::spec::choices::MountKind;
+use swarmer_plan::spec::labels::{CACHE_LABEL, SHARED_LABEL};
+use swarmer_plan::spec::stack::Stack;
+
+use super::super::keys::Keys;
+use super::super::mounts;
+use super::binds::{Bind, Binds};
+use super::classify::{holds_data, may_be_database};
+use super::context::{Context, Service, items, push};
+use super::mounts::ServiceMount;
+use super::{configs, names};
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PinnedVolume {
+    /// The name in Docker.
+    pub name: String,
+    /// The services that mount the volume, by their names in Docker.
+    pub services: BTreeSet<String>,
+    /// The content of the local directory that the volume replaces, if there is any.
+    pub local: Option<LocalData>,
+    /// The file names the volume, so `docker compose up` may have created one with this name on this machine.
+    pub is_named: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LocalData {
+    /// The directory as the stack remembers it, such as `./data`.
+    pub key: String,
+    /// The absolute path on this machine.
+    pub path: String,
+    /// The content, such as `3 files, 12 kB`.
+    pub summary: String,
+}
+
+/// A named volume of the `local` driver.
+#[derive(Default)]
+struct Volume {
+    /// What the volume is in the Compose file.
+    origin: String,
+    is_named: bool,
+    has_cache_label: bool,
+    /// A service writes to the volume without marking it as a cache.
+    has_data_writer: bool,
+    local: Option<LocalData>,
+    /// Services by their names in the file.
+    users: BTreeSet<String>,
+    writers: BTreeSet<String>,
+}
+
+impl Volume {
+    fn is_cache(&self) -> bool {
+        self.has_cache_label || !(self.writers.is_empty() || self.has_data_writer)
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Volumes {
+    by_name: BTreeMap<String, Volume>,
+    /// Holds the configs and secrets that replace bind mounts.
+    pub(super) shipped: Stack,
+}
+
+impl Volumes {
+    pub(super) fn mount(
+        context: &Context<'_>,
+        services: &mut [Service<'_>],
+        all: &[ServiceMount<'_>],
+        binds: &Binds,
+    ) -> Self {
+        let mut volumes = Self::default();
+        let is_inherited = |one: &ServiceMount<'_>| {
+            let mut others = all.iter().filter(|other| other.service != other.owner);
+            others.any(|other| other.owner == one.owner && other.mount.target == one.mount.target)
+        };
+        for one in all {
+            let Some(service) = services
+                .iter_mut()
+                .find(|service| service.name == one.service)
+            else {
+                continue;
+            };
+            match one.key.as_ref().and_then(|key| binds.decided.get(key)) {
+                Some(bind) if bind.kind == MountKind::Config => {
+                    configs::ship(
+                        context,
+                        service,
+                        one,
+                        &bind.survey,
+                        all,
+                        &mut volumes.shipped,
+                    );
+                }
+                Some(bind) => volumes.mount_directory(context, service, one, bind),
+                None if one.is_anonymous() => {
+                    volumes.mount_anonymous(context, service, one, is_inherited(one));
+                }
+                None => volumes.mount_as_written(context, service, one),
+            }
+        }
+        volumes
+    }
+
+    fn add(
+        &mut self,
+        service: &mut Service<'_>,
+        one: &ServiceMount<'_>,
+        spec: Value,
+        origin: String,
+    ) -> &mut Volume {
+        let name = spec["Source"].as_str().unwrap_or_default().to_owned();
+        let volume = self.by_name.entry(name).or_default();
+        volume.origin = origin;
+        volume.has_cache_label |= spec["VolumeOptions"]["Labels"][CACHE_LABEL] == "true";
+        volume.users.insert(service.name.to_owned());
+        if !one.mount.read_only {
+            volume.writers.insert(service.name.to_owned());
+            volume.has_data_writer |= !one.is_cache;
+        }
+        push(&mut service.container()["Mounts"], spec);
+        volume
+    }
+
+    fn mount_directory(
+        &mut self,
+        context: &Context<'_>,
+        service: &mut Service<'_>,
+        one: &ServiceMount<'_>,
+        bind: &Bind,
+    ) {
+        let key = one.key.clone().unwrap_or_default();
+        let spec = generated(context, &names::directory_volume(context.stack, &key), one);
+        if !bind.survey.is_empty() && !holds_data(&key, &one.mount.target, &bind.survey) {
+            let text = format!(
+                "{key} is data, so changes to its local files are not deployed. If it is configuration, use `--config {key}`"
+            );
+            context.notes.add(service.name, text);
+        }
+        let volume = self.add(service, one, spec, key.clone());
+        volume.local = (!bind.survey.is_empty()).then(|| LocalData {
+            key,
+            path: one.mount.source.clone(),
+            summary: bind.survey.summary(),
+        });
+    }
+
+    fn mount_anonymous(
+        &mut self,
+        context: &Context<'_>,
+        service: &mut Service<'_>,
+        one: &ServiceMount<'_>,
+        is_inherited: bool,
+    ) {
+        let target = &one.mount.target;
+        // Under Compose each replica has its own anonymous volume, so replicas must not share a named one.
+        if !is_inherited && (service.is_job() || service.has_several_tasks()) {
+            let mut spec = generated(context, "", one);
+            if one.is_cache {
+                spec["VolumeOptions"]["Labels"][CACHE_LABEL] = json!("true");
+            } else if !service.is_job() {
+                context.notes.warn(service.name, format!(
+                    "each replica has its own volume at {target}, which is not backed up and starts empty after an update"
+                ));
+            }
+            return push(&mut service.container()["Mounts"], spec);
+        }
+        let name = names::anonymous_volume(context.stack, one.owner, target);
+        let origin = format!("the anonymous volume at {target}");
+        self.add(service, one, generated(context, &name, one), origin);
+    }
+
+    fn mount_as_written(
+        &mut self,
+        context: &Context<'_>,
+        service: &mut Service<'_>,
+        one: &ServiceMount<'_>,
+    ) {
+        let keys = Keys::only(&one.field, &[], context.errors);
+        let Some(spec) = mounts::spec(one.mount.clone(), &one.field, &keys, context.sections)
+        else {
+            return;
+        };
+        let (source, options) = (&one.mount.source, &spec["VolumeOptions"]);
+        let driver = &options["DriverConfig"];
+        let is_local = matches!(driver["Name"].as_str(), None | Some("" | "local"))
+            && driver["Options"]
+                .as_object()
+                .is_none_or(|all| all.is_empty());
+        match one.mount.kind.as_str() {
+            "bind" if one.mount.read_only || source.ends_with(".sock") => context.notes.warn(service.name, format!(
+                "{source} is a path on whichever node runs the container, and must exist there"
+            )),
+            "bind" => context.notes.warn(service.name, format!(
+                "{source} is a path on whichever node runs the container, and must exist there. It is not backed up or moved; for a pinned volume, use `--data {source}`"
+            )),
+            "volume" if is_local => {
+                // The reader gives labels to every volume that is not external.
+                if options["Labels"].is_null() {
+                    context.notes.warn(service.name, format!(
+                        "the external volume {source} is created empty if no node has it"
+                    ));
+                }
+                self.add(service, one, spec, format!("the volume {source}")).is_named = true;
+                return;
+            }
+            "volume" => context.notes.warn(service.name, format!(
+                "the volume {source} has a driver or options, so it is not pinned or backed up. Its storage must be available on every node"
+            )),
+            _ => {}
+        }
+        push(&mut service.container()["Mounts"], spec);
+    }
+
+    /// Constrains the services to the nodes of their volumes.
+    pub(super) fn pin(
+        &self,
+        context: &Context<'_>,
+        services: &mut [Service<'_>],
+    ) -> Vec<PinnedVolume> {
+        let mut pinned = Vec::new();
+        for (name, volume) in &self.by_name {
+            let users = services
+                .iter_mut()
+                .filter(|one| volume.users.contains(one.name));
+            let mut users: Vec<_> = users.collect();
+            let is_per_node = users.iter().all(|one| one.is_global());
+            let origin = &volume.origin;
+            for service in &mut users {
+                if volume.is_cache() {
+                    label_mounts(service, name, CACHE_LABEL);
+                    let text = format!(
+                        "{origin} is a cache: each node has its own volume {name}, without backups"
+                    );
+                    context.notes.add(service.name, text);
+                } else if is_per_node {
+                    let text = format!(
+                        "the service is global, so each node has its own volume {name}, without backups"
+                    );
+                    context.notes.warn(service.name, text);
+                } else {
+                    if volume.writers.len() > 1 {
+                        label_mounts(service, name, SHARED_LABEL);
+                    }
+                    service.constrain(format!("node.labels.volume.{name} == here"));
+                    let together = match volume.users.len() {
+                        1 => "",
+                        _ => ". These services run on its node",
+                    };
+                    let text = format!(
+                        "{origin} becomes the pinned volume {name}, with backups{together}"
+                    );
+                    context.notes.add(service.name, text);
+                }
+            }
+            if !volume.is_cache() && !is_per_node {
+                pinned.push(PinnedVolume {
+                    name: name.clone(),
+                    services: users.iter().map(|one| one.full_name()).collect(),
+                    local: volume.local.clone(),
+                    is_named: volume.is_named,
+                });
+            }
+        }
+        pinned
+    }
+
+    /// Whether the service writes to storage that no other running service writes to. Storage that the file
+    /// already gives several writers is taken to tolerate one more during an update, unless it may be a database.
+    pub(super) fn has_exclusive_data(&self, service: &Service<'_>, jobs: &BTreeSet<&str>) -> bool {
+        let mut mounts = items(&service.spec["TaskTemplate"]["ContainerSpec"]["Mounts"]);
+        mounts.any(|mount| {
+            let source = mount["Source"].as_str().unwrap_or_default();
+            let is_shared = self.by_name.get(source).is_some_and(|volume| {
+                let running = volume
+                    .writers
+                    .iter()
+                    .filter(|name| !jobs.contains(name.as_str()));
+                let target = mount["Target"].as_str().unwrap_or_default();
+                volume.is_cache() || running.count() > 1 && !may_be_database(source, target)
+            });
+            mount["ReadOnly"] != true
+                && !source.is_empty()
+                && !source.ends_with(".sock")
+                && !is_shared
+        })
+    }
+}
+
+/// The mount of a volume that the file does not name. Unlike a bind mount, a new volume receives the files and the
+/// owner of the image's directory. Without that owner, a container that is not root could not write to it.
+fn generated(context: &Context<'_>, name: &str, one: &ServiceMount<'_>) -> Value {
+    json!({
+        "Type": "volume",
+        "Source": name,
+        "Target": one.mount.target,
+        "ReadOnly": one.mount.read_only,
+        "VolumeOptions": { "Labels": context.sections.labels(None), "NoCopy": one.mount.no_copy },
+    })
+}
+
+fn label_mounts(service: &mut Service<'_>, volume: &str, label: &str) {
+    let mounts = service.container()["Mounts"].as_array_mut();
+    for mount in mounts
+        .into_iter()
+        .flatten()
+        .filter(|mount| mount["Source"] == volume)
+    {
+        mount["VolumeOptions"]["Labels"][label] = json!("true");
+    }
+}

@@ -1,0 +1,309 @@
+//! What viewers and deployers see of responses, service specifications and the cluster's status (T11).
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+use std::sync::LazyLock;
+
+use regex::Regex;
+use serde_json::Value;
+use swarmer_core::model::grant::Grant;
+use swarmer_core::model::{ClusterStatus, facts};
+
+use crate::spec::json::{container_spec, items, string};
+use crate::spec::labels::{IMAGE_LABEL, STACK_LABEL};
+use crate::spec::one_off::RUN_STACK_LABEL;
+use crate::stacks::masking::{HIDDEN, is_credential};
+
+/// A shorter value may be an ordinary word, so it is masked only after its variable's name.
+const SHORTEST_SECRET: usize = 6;
+
+/// Fields of responses whose text comes from containers, checks or Docker, and may quote a secret.
+const FREE_TEXT_FIELDS: &str = "Output Notes What output evidence problem cause seen what decided error reason \
+    message why blocked misuse text log unread waiting warnings rollback";
+/// The free text that is hidden completely while the services' secrets are unknown.
+const OUTPUT_FIELDS: &str = "Output output evidence seen text log";
+/// Fields of responses that are never shown: check definitions, metadata (which comes from `SERVICE_*`
+/// variables), a backup's hook, and the ACME account.
+const HIDDEN_FIELDS: &str = "Definition Meta ServiceMeta before EabKeyId";
+/// The parts of a service's specification that are never shown, below its `TaskTemplate`.
+const HIDDEN_IN_SPEC: [&str; 4] = [
+    "/ContainerSpec/Command",
+    "/ContainerSpec/Args",
+    "/ContainerSpec/Healthcheck/Test",
+    "/LogDriver/Options",
+];
+/// The labels whose values are shown. Any other label may hold a password.
+const PUBLIC_LABELS: [&str; 7] = [
+    STACK_LABEL,
+    IMAGE_LABEL,
+    "swarmer.host",
+    "swarmer.port",
+    "swarmer.cron",
+    "swarmer.cron.timezone",
+    "swarmer.cron.timeout",
+];
+/// What a deployer sees of a node's report. The other facts name services and volumes of other stacks.
+const DEPLOYER_FACTS: [&str; 6] = [
+    facts::CERTIFICATE_EXPIRES,
+    facts::ENGINE_NAME,
+    facts::ENGINE_ROLE,
+    facts::IPVS,
+    facts::SWARM,
+    facts::SWARM_NODE,
+];
+
+/// Matches the user and password of a URL.
+static URL_USER: LazyLock<Option<Regex>> = LazyLock::new(|| Regex::new(r#"://[^\s"/]+@"#).ok());
+/// Matches a URL with its query.
+static URL_QUERY: LazyLock<Option<Regex>> =
+    LazyLock::new(|| Regex::new(r#"(://[^\s"?]+)\?[^\s"]*[^\s":,.)]"#).ok());
+
+/// The stack of a service or of a run, from its labels.
+#[must_use]
+pub fn stack_of(spec: &Value) -> Option<&str> {
+    let labels = &spec["Labels"];
+    labels[STACK_LABEL]
+        .as_str()
+        .or_else(|| labels[RUN_STACK_LABEL].as_str())
+}
+
+fn variables(spec: &Value) -> impl Iterator<Item = (&str, &str)> {
+    items(&container_spec(spec)["Env"]).filter_map(|entry| string(entry).split_once('='))
+}
+
+/// Masks the values of the services that one caller may see.
+#[derive(Debug, Default)]
+pub struct Mask {
+    /// `NAME=value` for each environment variable.
+    assignments: BTreeSet<String>,
+    /// The values that look like credentials, the longest first.
+    secrets: Vec<String>,
+    /// Docker has not listed the services, so any output could contain a secret.
+    hides_output: bool,
+}
+
+impl Mask {
+    /// `services` is Docker's list of services. A deployer's mask has only its own stack's values, because it
+    /// could otherwise print guesses and watch which ones are masked.
+    #[must_use]
+    pub fn new(grant: &Grant, services: &Value) -> Self {
+        let specs = items(services).flat_map(|one| [&one["Spec"], &one["PreviousSpec"]]);
+        let mut mask = Self {
+            hides_output: !services.is_array(),
+            ..Self::default()
+        };
+        for spec in specs.filter(|spec| grant.sees_stack(stack_of(spec))) {
+            mask.add(spec);
+        }
+        // One secret may contain another, as a URL contains its password.
+        mask.secrets
+            .sort_by(|a, b| (Reverse(a.len()), a).cmp(&(Reverse(b.len()), b)));
+        mask.secrets.dedup();
+        mask
+    }
+
+    fn add(&mut self, spec: &Value) {
+        let container = container_spec(spec);
+        let assigned = variables(spec).filter(|(_, value)| !value.is_empty());
+        self.assignments
+            .extend(assigned.map(|(name, value)| format!("{name}={value}")));
+        let labels = [&spec["Labels"], &container["Labels"]];
+        let labels = labels.into_iter().filter_map(Value::as_object).flatten();
+        let labels = labels.map(|(name, value)| (name.as_str(), string(value)));
+        let labels = labels.filter(|(name, _)| !PUBLIC_LABELS.contains(name));
+        let values = variables(spec).chain(labels);
+        let credentials = values.filter(|(name, value)| is_credential(name, value));
+        let parts = credentials.flat_map(|(_, value)| value.lines().chain(url_password(value)));
+        // Masking a part of the service's name or image would reveal the value.
+        let public = [string(&spec["Name"]), string(&container["Image"])];
+        let parts = parts.filter(|part| {
+            part.len() >= SHORTEST_SECRET && !public.iter().any(|name| name.contains(part))
+        });
+        self.secrets.extend(parts.map(str::to_owned));
+    }
+
+    /// Masks a JSON response of the API.
+    pub fn response(&self, value: &mut Value) {
+        self.field("", value);
+    }
+
+    fn field(&self, name: &str, value: &mut Value) {
+        let is_in = |names: &str| names.split(' ').any(|one| one == name);
+        match value {
+            _ if is_in(HIDDEN_FIELDS) => hide(value),
+            Value::String(_) if self.hides_output && is_in(OUTPUT_FIELDS) => hide(value),
+            Value::Array(list) => list.iter_mut().for_each(|one| self.field(name, one)),
+            Value::Object(facts) if name == "report" => {
+                facts.values_mut().for_each(|one| self.fact(one))
+            }
+            Value::Object(fields) => {
+                for (name, value) in fields {
+                    self.field(name, value);
+                }
+            }
+            Value::String(text) if is_in(FREE_TEXT_FIELDS) => *text = self.text(text),
+            Value::String(text) => *text = mask_setting(text),
+            _ => {}
+        }
+    }
+
+    /// Masks a fact in a node's report. Some facts are JSON documents in a string.
+    fn fact(&self, fact: &mut Value) {
+        match serde_json::from_str(string(fact)) {
+            Ok(mut document @ (Value::Array(_) | Value::Object(_))) => {
+                each_string(&mut document, &|text| *text = self.text(text));
+                *fact = document.to_string().into();
+            }
+            _ => self.field("", fact),
+        }
+    }
+
+    fn text(&self, text: &str) -> String {
+        let mut text = text.to_owned();
+        for secret in &self.secrets {
+            if text.contains(secret) {
+                text = text.replace(secret, HIDDEN);
+            }
+        }
+        if text.contains('=') {
+            // Of two values that begin alike, the longer one comes first.
+            for assignment in self.assignments.iter().rev() {
+                mask_assignment(&mut text, assignment);
+            }
+        }
+        mask_urls(&text)
+    }
+}
+
+fn url_password(value: &str) -> Option<&str> {
+    let (user, _) = value.split_once("://")?.1.rsplit_once('@')?;
+    Some(user.split_once(':')?.1)
+}
+
+/// Masks the value wherever the text has `NAME=value` as a whole word.
+fn mask_assignment(text: &mut String, assignment: &str) {
+    let is_word = |c: char| c.is_alphanumeric() || c == '_';
+    let value_at = assignment.find('=').map_or(0, |at| at + 1);
+    let starts: Vec<usize> = text.match_indices(assignment).map(|(at, _)| at).collect();
+    for start in starts.into_iter().rev() {
+        let end = start + assignment.len();
+        if !text[..start].ends_with(is_word) && !text[end..].starts_with(is_word) {
+            text.replace_range(start + value_at..end, HIDDEN);
+        }
+    }
+}
+
+/// Masks a text that is not free text, such as a service's tag `NAME=VALUE` or a repository's address.
+fn mask_setting(text: &str) -> String {
+    match text.split_once('=') {
+        Some((name, value)) if !name.contains([' ', '\n', '/']) && is_credential(name, value) => {
+            format!("{name}={HIDDEN}")
+        }
+        _ => mask_urls(text),
+    }
+}
+
+fn mask_urls(text: &str) -> String {
+    if !text.contains("://") {
+        return text.to_owned();
+    }
+    let (Some(user), Some(query)) = (URL_USER.as_ref(), URL_QUERY.as_ref()) else {
+        return HIDDEN.to_owned();
+    };
+    let text = user.replace_all(text, format!("://{HIDDEN}@"));
+    // The parenthesis of a value that is masked already would be left behind.
+    let text = query.replace_all(&text, format!("${{1}}?{HIDDEN}"));
+    text.replace(&format!("?{HIDDEN})"), &format!("?{HIDDEN}"))
+}
+
+fn each_string(value: &mut Value, change: &dyn Fn(&mut String)) {
+    match value {
+        Value::String(text) => change(text),
+        Value::Array(list) => list.iter_mut().for_each(|one| each_string(one, change)),
+        Value::Object(fields) => fields.values_mut().for_each(|one| each_string(one, change)),
+        _ => {}
+    }
+}
+
+fn hide(value: &mut Value) {
+    each_string(value, &|text| {
+        if !text.is_empty() {
+            HIDDEN.clone_into(text);
+        }
+    });
+}
+
+/// Masks all environment values, commands, options and most labels in a service's specification.
+pub fn mask_spec(spec: &mut Value) {
+    for path in ["/Labels", "/TaskTemplate/ContainerSpec/Labels"] {
+        let labels = spec.pointer_mut(path).and_then(Value::as_object_mut);
+        for (name, value) in labels.into_iter().flatten() {
+            if !PUBLIC_LABELS.contains(&name.as_str()) {
+                hide(value);
+            }
+        }
+    }
+    let Some(task) = spec.get_mut("TaskTemplate") else {
+        return;
+    };
+    for path in HIDDEN_IN_SPEC {
+        match task.pointer_mut(path) {
+            Some(Value::Array(words)) if words.first().is_some_and(|word| word == "NONE") => {}
+            Some(Value::Array(words)) if !words.is_empty() => {
+                // A health check's first word is its kind.
+                words.truncate(usize::from(path.ends_with("Test")));
+                words.push(HIDDEN.into());
+            }
+            Some(options) => hide(options),
+            None => {}
+        }
+    }
+    if let Some(variables) = task.pointer_mut("/ContainerSpec/Env") {
+        each_string(variables, &|entry| {
+            if let Some(at) = entry.find('=') {
+                entry.replace_range(at + 1.., HIDDEN);
+            }
+        });
+    }
+    let mounts = task.pointer_mut("/ContainerSpec/Mounts");
+    for mount in mounts.and_then(Value::as_array_mut).into_iter().flatten() {
+        for path in [
+            "/VolumeOptions/DriverConfig/Options",
+            "/VolumeOptions/Labels",
+        ] {
+            mount.pointer_mut(path).into_iter().for_each(hide);
+        }
+    }
+}
+
+/// Removes from the status what is about other stacks. The findings about nodes and the cluster stay, because they
+/// explain why a deploy fails. `services` is Docker's list of services.
+pub fn limit_status(status: &mut ClusterStatus, stack: &str, services: &Value) {
+    let specs = items(services).map(|one| &one["Spec"]);
+    let mut own = BTreeSet::new();
+    for spec in specs.filter(|spec| stack_of(spec) == Some(stack)) {
+        let registered = variables(spec)
+            .filter(|(name, _)| name.starts_with("SERVICE_") && name.ends_with("_NAME"));
+        own.extend(registered.map(|(_, name)| name));
+        own.insert(string(&spec["Name"]));
+    }
+    status.failing.retain(|one| own.contains(one.name.as_str()));
+    status.findings.retain(|finding| {
+        let subject = finding.subject.as_str();
+        own.contains(subject.strip_prefix("job ").unwrap_or(subject))
+            || matches!(subject, "the cluster" | "the leader" | "the Swarm")
+            || status.members.iter().any(|member| member.name == subject)
+    });
+    let shown: BTreeSet<String> = status.findings.iter().map(ToString::to_string).collect();
+    for finding in &mut status.findings {
+        finding.cause.take_if(|cause| !shown.contains(cause));
+    }
+    for member in &mut status.members {
+        member
+            .report
+            .retain(|key, _| DEPLOYER_FACTS.contains(&key.as_str()));
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,144 @@
+//! An alert message, independent of the target's format.
+
+use serde::{Deserialize, Serialize};
+use swarmer_core::model::{Finding, Severity};
+
+/// The limits of a stored message: the bytes of each text, and the number of consequences.
+const LONGEST_TEXT: usize = 1000;
+const LONGEST_SENTENCE: usize = 300;
+pub(super) const MOST_CONSEQUENCES: usize = 20;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Kind {
+    Firing,
+    Resolved,
+    /// A single failure, such as a failed deploy. No resolution follows.
+    Event,
+    Test,
+}
+
+/// The texts can contain the output of containers and checks, and are not escaped.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Message {
+    /// A repeated delivery has the same ID.
+    pub id: String,
+    /// A firing message and its resolution have the same incident ID.
+    pub incident: String,
+    pub kind: Kind,
+    pub severity: Severity,
+    /// `STACK:DC`.
+    pub cluster: String,
+    /// When the message was created, and when the problem began, in Unix milliseconds.
+    pub time: u64,
+    pub began: u64,
+    pub subject: String,
+    pub problem: String,
+    pub evidence: String,
+    pub cost: String,
+    pub next: String,
+    pub consequences: Vec<String>,
+}
+
+impl Message {
+    pub(super) fn new(
+        kind: Kind,
+        incident: &str,
+        cluster: &str,
+        about: &Finding,
+        now: u64,
+    ) -> Self {
+        let suffix = match kind {
+            Kind::Firing => "firing",
+            Kind::Resolved => "resolved",
+            Kind::Event => "event",
+            Kind::Test => "test",
+        };
+        Self {
+            id: format!("{incident}-{suffix}"),
+            incident: incident.to_owned(),
+            kind,
+            severity: about.severity,
+            cluster: cluster.to_owned(),
+            time: now,
+            began: now.saturating_sub(about.since.unwrap_or_default()),
+            subject: sentence(&about.subject),
+            problem: sentence(&about.problem),
+            evidence: truncated(&about.evidence, LONGEST_TEXT),
+            cost: truncated(&about.cost, LONGEST_TEXT),
+            next: truncated(&about.next, LONGEST_TEXT),
+            consequences: Vec::new(),
+        }
+    }
+
+    /// The message of `swarmer alert test`.
+    #[must_use]
+    pub fn test(cluster: &str, now: u64) -> Self {
+        let about = Finding::warns("this target", "receives the cluster's alerts")
+            .evidence("`swarmer alert test` sent this message. No action is needed.");
+        let incident = incident_id(cluster, "test", now);
+        Self::new(Kind::Test, &incident, cluster, &about, now)
+    }
+
+    pub(super) fn with_consequences(mut self, all: &[String]) -> Self {
+        let shown = all.iter().take(MOST_CONSEQUENCES);
+        self.consequences = shown.map(|text| sentence(text)).collect();
+        if all.len() > MOST_CONSEQUENCES {
+            let more = all.len() - MOST_CONSEQUENCES;
+            self.consequences.push(format!("and {more} more"));
+        }
+        self
+    }
+
+    /// The title without the cluster's name: `Resolved: w1 is unreachable`.
+    pub(super) fn headline(&self) -> String {
+        let prefix = match (self.kind, self.severity) {
+            (Kind::Resolved, _) => "Resolved: ",
+            (Kind::Test, _) => "Test: ",
+            (_, Severity::Warns) => "Warning: ",
+            (_, Severity::Fails) => "",
+        };
+        format!("{prefix}{} {}", self.subject, self.problem)
+    }
+
+    /// `[lab:prod] w1 is unreachable`.
+    #[must_use]
+    pub fn title(&self) -> String {
+        format!("[{}] {}", self.cluster, self.headline())
+    }
+
+    /// The evidence, the consequences, the cost and the next step, as lines of plain text.
+    #[must_use]
+    pub fn body(&self) -> String {
+        let mut lines = vec![self.evidence.clone()];
+        lines.extend(self.consequences.iter().map(|one| format!("- {one}")));
+        lines.push(self.cost.clone());
+        if !self.next.is_empty() {
+            lines.push(format!("Next step: {}", self.next));
+        }
+        lines.retain(|line| !line.is_empty());
+        lines.join("\n")
+    }
+}
+
+/// An ID that every server computes alike: the 64-bit FNV-1a hash of its arguments.
+pub(super) fn incident_id(cluster: &str, key: &str, number: u64) -> String {
+    let text = format!("{cluster}\n{key}\n{number}");
+    let hash = text.bytes().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
+        (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
+    });
+    format!("{hash:016x}")
+}
+
+pub(super) fn sentence(text: &str) -> String {
+    truncated(text, LONGEST_SENTENCE)
+}
+
+fn truncated(text: &str, bytes: usize) -> String {
+    const ELLIPSIS: &str = "…";
+    if text.len() <= bytes {
+        return text.to_owned();
+    }
+    let end = text.floor_char_boundary(bytes - ELLIPSIS.len());
+    format!("{}{ELLIPSIS}", &text[..end])
+}

@@ -1,0 +1,180 @@
+//! The input of the decision: what is wrong now, and who wants to know.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use semver::Version;
+use swarmer_core::model::{ClusterStatus, Finding, Member, MemberStatus, NodeId, Role};
+use swarmer_core::state::State;
+
+use super::maintenance::Maintenance;
+use super::problems::{self, Key, Problem, SERVICE, WORKERS};
+use super::targets::Targets;
+use crate::deploys::verdict::{DeployResult, Verdicts, verdict_of};
+use crate::deploys::{History, histories};
+use crate::spec::swarm::EngineRole;
+use crate::upgrade::rolling::ROLL;
+use crate::upgrade::rolling::in_place::IN_PLACE;
+
+/// The first version that sends alerts.
+const SINCE: Version = Version::new(0, 3, 0);
+
+/// The server that decides and sends alerts: the leader or, if its version has no alerts, the first server that has.
+#[must_use]
+pub fn responsible_server(state: &State, leader: NodeId) -> Option<NodeId> {
+    let has_alerts = |one: &Member| Version::parse(&one.version).is_ok_and(|is| is >= SINCE);
+    if state.member(leader).is_some_and(|one| has_alerts(one)) {
+        return Some(leader);
+    }
+    let servers = state.members().filter(|one| {
+        one.role == Role::Server && one.status == MemberStatus::Alive && has_alerts(one)
+    });
+    servers.map(|one| one.id).min()
+}
+
+/// The deploys of one stack that have ended since the last observation.
+#[derive(Clone, Debug, Default)]
+pub(super) struct EndedDeploys {
+    /// The number up to which all deploys have ended.
+    pub(super) newest: u64,
+    /// The failed deploys, by the time when they began.
+    pub(super) failed: Vec<(u64, Finding)>,
+}
+
+#[derive(Clone, Debug)]
+pub struct Observation {
+    pub(super) cluster: String,
+    /// In Unix milliseconds.
+    pub(super) now: u64,
+    /// Whether each target wants warnings.
+    pub(super) targets: BTreeMap<String, bool>,
+    pub(super) has_heartbeat: bool,
+    pub(super) is_muted: bool,
+    pub(super) problems: BTreeMap<Key, Problem>,
+    pub(super) maintenance: Maintenance,
+    pub(super) deploys: BTreeMap<String, EndedDeploys>,
+    pub(super) members: BTreeSet<String>,
+    /// The unreachable nodes, and [`WORKERS`] if a worker is among them.
+    pub(super) unreachable: BTreeSet<String>,
+    /// Whether a new leader still waits for the report of a node.
+    lacks_reports: bool,
+    /// Only the Swarm's leader reports missing tasks, and the managers may be electing one.
+    lacks_swarm_leader: bool,
+}
+
+impl Observation {
+    /// `status` must come from a leader. `seen` has the newest deploy of each stack that needs no further message.
+    #[must_use]
+    pub fn new(
+        state: &State,
+        status: &ClusterStatus,
+        targets: &Targets,
+        seen: &BTreeMap<String, u64>,
+    ) -> Self {
+        let mut this = Self::of_status(status);
+        let all = targets.targets.iter();
+        this.targets = all
+            .map(|(name, one)| (name.clone(), one.warnings))
+            .collect();
+        this.has_heartbeat = targets.heartbeat.is_some();
+        this.is_muted = status.time < targets.muted_until;
+        for record in [ROLL, IN_PLACE] {
+            if let Ok((Some(upgrade), _)) = record.read(state) {
+                this.maintenance.add_upgrade(&upgrade, status);
+            }
+        }
+        let Some(first_added) = targets.targets.values().map(|one| one.added).min() else {
+            return this;
+        };
+        for (stack, history) in histories(state) {
+            let seen = seen.get(&stack).copied();
+            let mut ended = this.read_deploys(state, &stack, &history, seen.unwrap_or_default());
+            if seen.is_none() {
+                ended.failed.retain(|(begun, _)| *begun >= first_added);
+            }
+            this.deploys.insert(stack, ended);
+        }
+        this
+    }
+
+    pub(super) fn of_status(status: &ClusterStatus) -> Self {
+        let members = || status.members.iter();
+        let mut unreachable = BTreeSet::new();
+        for member in members().filter(|one| matches!(one.status.as_str(), "lapsed" | "failed")) {
+            unreachable.insert(member.name.clone());
+            unreachable.extend((member.role != "server").then(|| WORKERS.to_owned()));
+        }
+        let has_lost_manager = members().any(|one| {
+            one.status == "lapsed" && EngineRole::reported(&one.report) == Some(EngineRole::Manager)
+        });
+        let mut findings = status.findings.iter();
+        Self {
+            cluster: format!("{}:{}", status.stack, status.dc),
+            now: status.time,
+            targets: BTreeMap::new(),
+            has_heartbeat: false,
+            is_muted: false,
+            problems: problems::group(&status.findings),
+            maintenance: Maintenance::default(),
+            deploys: BTreeMap::new(),
+            members: members().map(|one| one.name.clone()).collect(),
+            unreachable,
+            lacks_reports: members().any(|one| one.status == "alive" && one.report.is_empty()),
+            lacks_swarm_leader: has_lost_manager
+                || findings.any(|one| one.to_string() == "the Swarm has no leader"),
+        }
+    }
+
+    /// Whether the problem could still exist although it has no finding.
+    pub(super) fn hides(&self, key: &Key) -> bool {
+        self.lacks_reports
+            || (self.lacks_swarm_leader && key.topic == SERVICE)
+            || key.worse().any(|worse| self.problems.contains_key(&worse))
+    }
+
+    fn read_deploys(
+        &mut self,
+        state: &State,
+        stack: &str,
+        history: &History,
+        seen: u64,
+    ) -> EndedDeploys {
+        // A restored snapshot, or a stack whose history was deleted, starts at a lower number.
+        let mut ended = EndedDeploys {
+            newest: seen.min(history.next() - 1),
+            failed: Vec::new(),
+        };
+        let unseen = history.deploys.iter().filter(|one| one.number > seen);
+        let unseen: Vec<_> = unseen.collect();
+        if unseen.is_empty() {
+            return ended;
+        }
+        let verdicts = Verdicts::read(state, history);
+        for deploy in unseen {
+            let summary = verdicts.summary(history, deploy);
+            let (number, report) = (deploy.number, summary.report);
+            // The message about a failed deploy includes the result of its automatic rollback.
+            let is_rollback = verdict_of(state, deploy).is_some_and(|one| one.undoes.is_some());
+            match report.result {
+                Some(DeployResult::InProgress) => {
+                    self.maintenance.add_deploy(deploy);
+                    break;
+                }
+                None if summary.state == "wanted" => break,
+                Some(DeployResult::Failed | DeployResult::RolledBack) if !is_rollback => {
+                    let reason = report.reason.unwrap_or_default();
+                    let finding = Finding::fails(format!("deploy {number} of stack {stack}"), "failed")
+                        .since(self.now.saturating_sub(deploy.begun))
+                        .evidence(format!("It was started by {}. Reason: {reason}", deploy.by))
+                        .cost(report.rollback.unwrap_or_default())
+                        .next(format!(
+                            "Run `swarmer stack history {stack}` and `swarmer ps {stack}` to see the details and what runs now."
+                        ));
+                    ended.failed.push((deploy.begun, finding));
+                }
+                _ => {}
+            }
+            ended.newest = number;
+        }
+        ended
+    }
+}

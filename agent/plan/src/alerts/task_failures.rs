@@ -1,0 +1,78 @@
+//! Adds what `swarmer ps` knows to the findings before they are sent. A finding about missing tasks has only a
+//! count, and a service whose tasks were all on a dead node has no finding, because the Swarm still counts them.
+
+use swarmer_core::model::Finding;
+
+/// A Swarm service that is not healthy.
+pub struct TaskFailure {
+    pub service: String,
+    pub reason: String,
+    pub has_running_task: bool,
+}
+
+fn lacks_reason(finding: &Finding) -> bool {
+    finding.evidence.is_empty() && finding.problem.ends_with(" tasks running")
+}
+
+/// Whether [`add_task_failures`] could add something.
+#[must_use]
+pub fn needs_task_failures(findings: &[Finding]) -> bool {
+    let mut findings = findings.iter();
+    findings.any(|one| lacks_reason(one) || one.problem == "is unreachable")
+}
+
+pub fn add_task_failures(findings: &mut Vec<Finding>, failures: &[TaskFailure]) {
+    for TaskFailure {
+        service,
+        reason,
+        has_running_task,
+    } in failures
+    {
+        let mut own = findings.iter_mut().filter(|one| one.subject == *service);
+        if let Some(finding) = own.find(|one| lacks_reason(one)) {
+            finding.evidence = format!("Cause: {reason}.");
+        } else if !has_running_task {
+            let mut nodes = findings
+                .iter()
+                .filter(|one| one.problem == "is unreachable");
+            let node = nodes.find(|node| reason.starts_with(&format!("node {node}")));
+            let down =
+                node.map(|node| Finding::fails(service, "has no running task").caused_by(node));
+            findings.extend(down);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::Observation;
+    use super::super::test_cluster::TestCluster;
+    use super::*;
+
+    #[test]
+    fn a_message_names_the_task_error_and_the_services_of_a_dead_node() {
+        let mut cluster = TestCluster::new();
+        cluster.lacks("api=0/1");
+        cluster.set_status("w1", "failed");
+        cluster.run(30);
+        assert!(needs_task_failures(&cluster.status.findings));
+        let failures = [
+            ("api", "task: non-zero exit (7)", false),
+            ("db", "node w1 is unreachable: no suitable node", false),
+            ("web", "node w1 is unreachable", true),
+        ];
+        let failures = failures.map(|(service, reason, has_running_task)| TaskFailure {
+            service: service.to_owned(),
+            reason: reason.to_owned(),
+            has_running_task,
+        });
+        add_task_failures(&mut cluster.status.findings, &failures);
+        let mut seen = Observation::of_status(&cluster.status);
+        seen.targets.insert("ops".to_owned(), false);
+        cluster.alerts.observe(&seen);
+        let messages: Vec<_> = cluster.alerts.outbox.waiting_for("ops").collect();
+        assert_eq!(messages[0].evidence, "Cause: task: non-zero exit (7).");
+        assert_eq!(messages[1].consequences, ["db has no running task"]);
+        assert_eq!(cluster.run(300).len(), 2);
+    }
+}

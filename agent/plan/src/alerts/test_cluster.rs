@@ -1,0 +1,160 @@
+//! A cluster for the tests of alerts. Its findings come from the real rules, so that a reworded finding is noticed.
+
+use swarmer_core::model::{
+    Amounts, BootId, CaRow, ClusterId, ClusterStatus, ClusterTime, Command, Genesis,
+    KeyFingerprint, LeaseEvent, Member, MemberStatus, MemberSummary, Name, NodeId, Op, Ports, Role,
+    facts,
+};
+use swarmer_core::state::State;
+
+use super::{Alerts, Observation};
+use crate::health;
+use crate::upgrade::rolling::RollingUpgrade;
+
+pub(super) const START: u64 = 1_800_000_000_000;
+
+pub(super) struct TestCluster {
+    pub(super) status: ClusterStatus,
+    pub(super) alerts: Alerts,
+    /// The names of the targets, and whether they want warnings.
+    pub(super) targets: Vec<(&'static str, bool)>,
+    pub(super) is_muted: bool,
+    pub(super) upgrade: Option<RollingUpgrade>,
+}
+
+impl TestCluster {
+    /// Servers s1 to s3, workers w1 to w5, and the target `ops`.
+    pub(super) fn new() -> Self {
+        let names = ["s1", "s2", "s3", "w1", "w2", "w3", "w4", "w5"];
+        let members = names.iter().zip(1..).map(|(name, id)| {
+            let is_server = name.starts_with('s');
+            let engine = if is_server { "manager" } else { "worker" };
+            MemberSummary {
+                id: NodeId::from_u128(id),
+                name: (*name).to_owned(),
+                role: if is_server { "server" } else { "worker" }.to_owned(),
+                status: "alive".to_owned(),
+                leader: id == 1,
+                voter: is_server,
+                health: Some("passing".to_owned()),
+                report: [(facts::ENGINE_ROLE, engine), (facts::SWARM_COPY, "copy")]
+                    .map(|(key, value)| (key.to_owned(), value.to_owned()))
+                    .into(),
+                ..MemberSummary::default()
+            }
+        });
+        let mut status = ClusterStatus {
+            cluster: Some("c".to_owned()),
+            stack: "lab".to_owned(),
+            dc: "prod".to_owned(),
+            node: "s1".to_owned(),
+            expect: Some(3),
+            leader: Some("s1".to_owned()),
+            voters: ["s1", "s2", "s3"].map(str::to_owned).into(),
+            members: members.collect(),
+            time: START,
+            ..ClusterStatus::default()
+        };
+        status.swarm.copy = Some(("copy".to_owned(), START));
+        Self {
+            status,
+            alerts: Alerts::default(),
+            targets: vec![("ops", false)],
+            is_muted: false,
+            upgrade: None,
+        }
+    }
+
+    pub(super) fn node(&mut self, name: &str) -> &mut MemberSummary {
+        let mut members = self.status.members.iter_mut();
+        members.find(|one| one.name == name).unwrap()
+    }
+
+    pub(super) fn report(&mut self, node: &str, key: &str, value: &str) {
+        self.node(node)
+            .report
+            .insert(key.to_owned(), value.to_owned());
+    }
+
+    /// Sets the services with missing tasks, as in `web=0/2`.
+    pub(super) fn lacks(&mut self, tasks: &str) {
+        self.report("s1", facts::SWARM_LACKS, tasks);
+    }
+
+    pub(super) fn set_status(&mut self, node: &str, status: &str) {
+        status.clone_into(&mut self.node(node).status);
+    }
+
+    pub(super) fn observation(&mut self) -> Observation {
+        self.status.findings = health::findings(&self.status);
+        let mut seen = Observation::of_status(&self.status);
+        let targets = self.targets.iter();
+        seen.targets = targets
+            .map(|(name, warnings)| ((*name).to_owned(), *warnings))
+            .collect();
+        seen.is_muted = self.is_muted;
+        if let Some(upgrade) = &self.upgrade {
+            seen.maintenance.add_upgrade(upgrade, &self.status);
+        }
+        seen
+    }
+
+    /// Observes the cluster once per second, and returns what `ops` receives.
+    pub(super) fn run(&mut self, seconds: u64) -> Vec<String> {
+        for _ in 0..seconds {
+            let seen = self.observation();
+            self.alerts.observe(&seen);
+            self.status.time += 1000;
+        }
+        self.receive("ops")
+    }
+
+    pub(super) fn receive(&mut self, target: &str) -> Vec<String> {
+        let waiting: Vec<_> = self.alerts.outbox.waiting_for(target).cloned().collect();
+        for message in &waiting {
+            self.alerts
+                .delivered(target, Some(&message.id), self.status.time);
+        }
+        waiting.iter().map(|message| message.headline()).collect()
+    }
+}
+
+/// The state of a new cluster of two servers. The first has this version.
+pub(super) fn state(version: &str) -> State {
+    let server = |number: u8, version: &str| Member {
+        id: NodeId::from_u128(number.into()),
+        name: Name::new(&format!("s{number}")).unwrap(),
+        role: Role::Server,
+        address: [10, 0, 0, number].into(),
+        ports: Ports::default(),
+        key: KeyFingerprint([number; 32]),
+        boot: None,
+        status: MemberStatus::Alive,
+        since: ClusterTime(0),
+        version: version.to_owned(),
+    };
+    let genesis = Genesis {
+        cluster: ClusterId::from_u128(1),
+        stack: Name::new("lab").unwrap(),
+        dc: Name::new("prod").unwrap(),
+        expect: 2,
+        founders: vec![server(1, version), server(2, "0.3.0")],
+        ca: CaRow {
+            cert_pem: String::new(),
+            sealed_key: Vec::new(),
+            sealed_join_key: Vec::new(),
+        },
+        tokens: Vec::new(),
+        limits: Amounts::LIMITS,
+    };
+    let mut state = State::default();
+    let init = Command::new(state.time(), Op::InitCluster(Box::new(genesis)));
+    state.apply(1, &init, &mut Vec::new());
+    let lease = Op::Lease {
+        node: NodeId::from_u128(2),
+        boot: BootId(1),
+        event: LeaseEvent::Held,
+    };
+    state.apply(2, &Command::new(state.time(), lease), &mut Vec::new());
+    state
+}

@@ -1,0 +1,312 @@
+//! The history of each stack's deploys.
+//!
+//! A deploy's content is stored, encrypted, on two servers' disks before anything is written to the Swarm. Its
+//! entry here names those servers and the executor. [`rollout`] decides the deploy's steps and its result, which
+//! is stored in a [`verdict`].
+
+pub mod executors;
+pub mod finished;
+pub mod project;
+mod readiness;
+pub mod rollout;
+pub mod undo;
+pub mod verdict;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use swarmer_core::model::{NodeId, Operator};
+use swarmer_core::state::{Record, State};
+
+use self::verdict::Report;
+use super::stacks::stack_changes::{Act, ServiceChanges, StackPlan};
+
+/// One record per stack, named after the stack.
+pub const DEPLOYS: Record<History> = Record::new("deploys/");
+/// Of each stack.
+const REMEMBERED: usize = 20;
+
+/// The deploys of one stack, the newest last.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct History {
+    pub deploys: Vec<Deploy>,
+    /// When the stack was removed, in Unix milliseconds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub removed: Option<u64>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Deploy {
+    /// Counts from 1 for each stack.
+    pub number: u64,
+    /// In Unix milliseconds.
+    pub begun: u64,
+    /// Who asked for it, as people read it.
+    pub by: String,
+    pub operator: Operator,
+    /// The number of the deploy that this one went back to.
+    pub back_to: Option<u64>,
+    /// The digest of its sealed content, and its size in bytes.
+    pub content: String,
+    pub size: u64,
+    /// The servers that have it.
+    pub kept: BTreeSet<NodeId>,
+    /// The server that carries it out.
+    pub carrier: NodeId,
+    /// By service, with their digests.
+    pub images: BTreeMap<String, String>,
+    pub changes: Vec<Changed>,
+    /// The services that it ran to their end.
+    pub jobs: Vec<String>,
+    pub progress: Progress,
+    /// The deploy has succeeded. Version 0.2.0 sets this by weaker rules, so a verdict overrules it.
+    pub ran: bool,
+}
+
+/// A service that a deploy changed, without values that may be secret.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Changed {
+    pub service: String,
+    pub act: Act,
+    pub keys: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Progress {
+    /// It is being carried out, or is about to be.
+    Wanted,
+    /// All of it is in the Swarm.
+    Done,
+    /// Some of it may be in the Swarm.
+    Failed(String),
+    /// A newer one came before it was done, or the stack was removed.
+    Replaced,
+}
+
+/// A deploy as the API tells it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeploySummary {
+    pub number: u64,
+    /// In Unix milliseconds.
+    pub time: u64,
+    pub by: String,
+    pub back_to: Option<u64>,
+    /// `wanted`, `done`, `running` (all instances ran for a while), `failed` or `replaced`.
+    pub state: String,
+    /// Why it failed.
+    pub error: Option<String>,
+    pub images: BTreeMap<String, String>,
+    pub changes: Vec<String>,
+    #[serde(flatten)]
+    pub report: Report,
+}
+
+/// All that can be read, by the names of their stacks.
+pub fn histories(state: &State) -> impl Iterator<Item = (String, History)> {
+    let entries = DEPLOYS.entries(state);
+    entries.filter_map(|(stack, bytes, _)| Some((stack.to_owned(), DEPLOYS.decode(bytes).ok()?)))
+}
+
+/// Everybody may read events, and commands, variables and labels can have passwords.
+#[must_use]
+pub fn changed(plan: &StackPlan) -> Vec<Changed> {
+    let is_written = |one: &&ServiceChanges| !matches!(one.act, Act::Keep | Act::Leave);
+    let changed = plan.services.iter().filter(is_written).map(|service| {
+        let keys = service.changes.iter().map(|change| {
+            let key: Vec<&str> = change.key.iter().map(String::as_str).collect();
+            match key.as_slice() {
+                ["deploy", "labels", ..] => key.join("."),
+                ["image" | "ports" | "deploy", ..] => change.to_string(),
+                _ => key.join("."),
+            }
+        });
+        Changed {
+            service: service.name.clone(),
+            act: service.act,
+            keys: keys.collect::<Vec<_>>().join(", "),
+        }
+    });
+    changed.collect()
+}
+
+impl Changed {
+    /// As an event says it.
+    #[must_use]
+    pub fn text(&self) -> String {
+        let what = match self.act {
+            Act::Create => "created",
+            Act::Remove => "removed",
+            _ if self.keys.is_empty() => "restarted",
+            _ => "changed",
+        };
+        format!("{} was {what} by a deploy", self.service)
+    }
+}
+
+impl Deploy {
+    #[must_use]
+    pub fn summary(&self) -> DeploySummary {
+        let (state, error) = match &self.progress {
+            Progress::Wanted => ("wanted", None),
+            Progress::Done if self.ran => ("running", None),
+            Progress::Done => ("done", None),
+            Progress::Failed(why) => ("failed", Some(why.clone())),
+            Progress::Replaced => ("replaced", None),
+        };
+        let changes = self.changes.iter().map(|one| match one.act {
+            Act::Create => format!("{} is new", one.service),
+            Act::Remove => format!("{} is gone", one.service),
+            _ if one.keys.is_empty() => format!("{} runs again", one.service),
+            _ => format!("{}: {}", one.service, one.keys),
+        });
+        DeploySummary {
+            number: self.number,
+            time: self.begun,
+            by: self.by.clone(),
+            back_to: self.back_to,
+            state: state.to_owned(),
+            error,
+            images: self.images.clone(),
+            changes: changes.collect(),
+            report: Report::default(),
+        }
+    }
+}
+
+impl History {
+    /// The number of the next deploy.
+    #[must_use]
+    pub fn next(&self) -> u64 {
+        self.deploys.last().map_or(1, |last| last.number + 1)
+    }
+
+    /// What was not carried out yet never will be.
+    pub fn replace_wanted(&mut self) {
+        for older in &mut self.deploys {
+            if older.progress == Progress::Wanted {
+                older.progress = Progress::Replaced;
+            }
+        }
+    }
+
+    pub fn add(&mut self, deploy: Deploy) {
+        self.replace_wanted();
+        self.removed = None;
+        self.deploys.push(deploy);
+        // The last one that worked is worth more than its age.
+        let good = self.ran_before(u64::MAX).map(|deploy| deploy.number);
+        let mut extra = self.deploys.len().saturating_sub(REMEMBERED);
+        self.deploys.retain(|deploy| {
+            let goes = extra > 0 && Some(deploy.number) != good;
+            extra -= usize::from(goes);
+            !goes
+        });
+    }
+
+    #[must_use]
+    pub fn find(&self, number: u64) -> Option<&Deploy> {
+        self.deploys.iter().find(|deploy| deploy.number == number)
+    }
+
+    /// The last successful deploy before the one with this number.
+    #[must_use]
+    pub fn ran_before(&self, number: u64) -> Option<&Deploy> {
+        let mut older = self
+            .deploys
+            .iter()
+            .rev()
+            .filter(|deploy| deploy.number < number);
+        older.find(|deploy| deploy.ran)
+    }
+
+    /// Whether no newer deploy, and no removal of the stack, has followed this deploy.
+    #[must_use]
+    pub fn is_current(&self, deploy: &Deploy) -> bool {
+        let newest = self.deploys.last();
+        self.removed.is_none() && newest.is_some_and(|newest| newest.content == deploy.content)
+    }
+
+    /// The default target of a rollback: the last successful deploy before the version that the Swarm has now.
+    /// A second rollback goes back further.
+    #[must_use]
+    pub fn previous(&self) -> Option<&Deploy> {
+        let mut now = self.deploys.last()?;
+        if self.removed.is_some() || !now.ran {
+            // Repeating a rollback that has not succeeded must not bring back the version that it was leaving.
+            let target = now.back_to.and_then(|number| self.find(number));
+            let target = target.filter(|target| target.ran && self.removed.is_none());
+            return target.or_else(|| self.ran_before(u64::MAX));
+        }
+        while let Some(older) = now.back_to.and_then(|number| self.find(number)) {
+            now = older;
+        }
+        self.ran_before(now.back_to.unwrap_or(now.number))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    pub(super) const A: NodeId = NodeId::from_u128(1);
+    pub(super) const B: NodeId = NodeId::from_u128(2);
+    pub(super) const C: NodeId = NodeId::from_u128(3);
+
+    pub(super) fn deploy(number: u64, progress: Progress) -> Deploy {
+        Deploy {
+            number,
+            begun: 0,
+            by: "root".into(),
+            operator: Operator::Root,
+            back_to: None,
+            content: number.to_string(),
+            size: 1,
+            kept: [B].into(),
+            carrier: B,
+            images: BTreeMap::new(),
+            changes: Vec::new(),
+            jobs: Vec::new(),
+            ran: progress == Progress::Done,
+            progress,
+        }
+    }
+
+    #[test]
+    fn the_last_good_deploy_is_remembered_however_many_failed() {
+        let mut history = History::default();
+        history.add(deploy(1, Progress::Done));
+        for number in 2..50 {
+            assert_eq!(history.next(), number);
+            history.add(deploy(number, Progress::Failed("no".into())));
+        }
+        assert_eq!(history.deploys.len(), REMEMBERED);
+        assert_eq!(history.previous().unwrap().number, 1);
+        history.add(deploy(50, Progress::Wanted));
+        history.add(deploy(51, Progress::Wanted));
+        assert_eq!(history.find(50).unwrap().progress, Progress::Replaced);
+        let read = DEPLOYS.decode(&DEPLOYS.encode(&history).unwrap()).unwrap();
+        assert_eq!(read, history);
+    }
+
+    #[test]
+    fn going_back_twice_goes_back_further() {
+        let mut history = History::default();
+        assert_eq!(history.previous(), None);
+        for number in 1..=3 {
+            history.add(deploy(number, Progress::Done));
+        }
+        let previous = |history: &History| history.previous().map(|deploy| deploy.number);
+        assert_eq!(previous(&history), Some(2));
+        let back = |number, to| Deploy {
+            back_to: Some(to),
+            ..deploy(number, Progress::Done)
+        };
+        history.add(back(4, 2));
+        assert_eq!(previous(&history), Some(1));
+        history.add(back(5, 4));
+        assert_eq!(previous(&history), Some(1), "it is the second one's twin");
+        history.removed = Some(0);
+        assert_eq!(previous(&history), Some(5), "the last that it was");
+    }
+}

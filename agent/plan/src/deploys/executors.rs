@@ -1,0 +1,263 @@
+//! Decides which server does what for the deploys of a stack.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use semver::Version;
+use swarmer_core::model::{Member, MemberStatus, NodeId, Role, duration, version_of};
+
+use super::verdict::{DEFAULT_TIMEOUT, Verdict};
+use super::{Deploy, History, Progress};
+
+/// This many servers have a deploy's content before it begins, if there are as many.
+const COPIES: usize = 2;
+/// The first version whose servers execute deploys.
+const EXECUTES: Version = Version::new(0, 2, 0);
+/// The first version whose servers decide a deploy's result.
+const VERIFIES: Version = Version::new(0, 3, 0);
+/// How long a removed stack is remembered, in milliseconds.
+const AFTER_REMOVAL: u64 = 30 * 24 * 3600 * 1000;
+
+/// The servers that hold their lease and execute deploys.
+#[derive(Clone, Debug, Default)]
+pub struct Executors {
+    pub all: BTreeSet<NodeId>,
+    /// Those of them that also decide results.
+    pub verifying: BTreeSet<NodeId>,
+}
+
+/// What one server does next about the deploys of a stack.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Turn {
+    /// Fetch the content of the deploy with this number, and record that this server has it.
+    Replicate(u64),
+    /// Become the executor of the newest deploy, because the former one is gone.
+    TakeOver,
+    /// Create the verdict of a deploy that a 0.2.0 server has accepted.
+    Adopt,
+    /// Take the next step of the newest deploy.
+    Execute,
+    /// Fail the newest deploy, whose executor has not written it by its deadline.
+    Expire,
+    /// Copy the verdict into the history.
+    Record,
+    /// Start or decline the automatic rollback of the newest deploy.
+    RollBack,
+    /// Delete the history of a stack that was removed long ago.
+    Forget,
+}
+
+impl Executors {
+    pub fn of<'m>(members: impl Iterator<Item = &'m Arc<Member>>) -> Self {
+        let mut executors = Self::default();
+        let is_up =
+            |one: &&Arc<Member>| one.role == Role::Server && one.status == MemberStatus::Alive;
+        for server in members.filter(is_up) {
+            let version = version_of(server);
+            if version >= EXECUTES {
+                executors.all.insert(server.id);
+            }
+            if version >= VERIFIES {
+                executors.verifying.insert(server.id);
+            }
+        }
+        executors
+    }
+
+    /// The server that gets a deploy when the engine of `me` cannot execute it.
+    #[must_use]
+    pub fn after(&self, me: NodeId) -> NodeId {
+        let next = self.verifying.iter().find(|id| **id > me);
+        next.or(self.verifying.first()).copied().unwrap_or(me)
+    }
+
+    /// `verdict` is that of the newest deploy. `now` is in Unix milliseconds.
+    #[must_use]
+    pub fn turn(
+        &self,
+        me: NodeId,
+        history: &History,
+        verdict: Option<&Verdict>,
+        now: u64,
+    ) -> Option<Turn> {
+        if let Some(removed) = history.removed {
+            let is_long_ago = now.saturating_sub(removed) > AFTER_REMOVAL;
+            return (self.all.first() == Some(&me) && is_long_ago).then_some(Turn::Forget);
+        }
+        let newest = history.deploys.last()?;
+        let own = self.is_responsible(me, newest);
+        let own = own.then(|| self.own_turn(me, newest, verdict, now));
+        let is_mine = |deploy: &&Deploy| {
+            let mut others = self.all.difference(&deploy.kept).take(self.lacks(deploy));
+            self.copies(deploy) > 0 && others.any(|id| *id == me)
+        };
+        own.flatten().or_else(|| {
+            let lacking = history.deploys.iter().rev().find(is_mine)?;
+            Some(Turn::Replicate(lacking.number))
+        })
+    }
+
+    /// The executor is responsible for the result, unless it is gone or too old.
+    fn is_responsible(&self, me: NodeId, deploy: &Deploy) -> bool {
+        match self.verifying.contains(&deploy.carrier) {
+            true => deploy.carrier == me,
+            false => self.verifying.first() == Some(&me),
+        }
+    }
+
+    fn own_turn(
+        &self,
+        me: NodeId,
+        newest: &Deploy,
+        verdict: Option<&Verdict>,
+        now: u64,
+    ) -> Option<Turn> {
+        let is_unwritten = newest.progress == Progress::Wanted;
+        let Some(verdict) = verdict else {
+            let is_recent = now.saturating_sub(newest.begun) < duration::millis(DEFAULT_TIMEOUT);
+            let is_open = newest.progress == Progress::Done && !newest.ran && is_recent;
+            return (is_unwritten || is_open).then_some(Turn::Adopt);
+        };
+        if verdict.outcome.is_some() {
+            let mut recorded = newest.clone();
+            verdict.copy_to(&mut recorded);
+            // A 0.2.0 executor may set `ran` again and again, so only a success is worth another write.
+            if recorded.progress != newest.progress || recorded.ran && !newest.ran {
+                return Some(Turn::Record);
+            }
+            return verdict.wants_rollback().then_some(Turn::RollBack);
+        }
+        if !is_unwritten || newest.carrier == me && self.lacks(newest) == 0 {
+            return Some(Turn::Execute);
+        }
+        if !self.all.contains(&newest.carrier) && self.copies(newest) > 0 {
+            return Some(Turn::TakeOver);
+        }
+        (now >= verdict.deadline).then_some(Turn::Expire)
+    }
+
+    fn copies(&self, deploy: &Deploy) -> usize {
+        deploy.kept.intersection(&self.all).count()
+    }
+
+    fn lacks(&self, deploy: &Deploy) -> usize {
+        COPIES
+            .min(self.all.len())
+            .saturating_sub(self.copies(deploy))
+    }
+}
+
+/// The names of the servers that do not decide results yet.
+pub fn old_servers<'m>(members: impl Iterator<Item = &'m Arc<Member>>) -> Vec<String> {
+    let old = members.filter(|one| one.role == Role::Server && version_of(one) < VERIFIES);
+    old.map(|one| one.name.to_string()).collect()
+}
+
+/// Names the guarantees that do not hold while a 0.2.0 server can take a deploy over.
+pub fn mixed_versions_warning<'m>(
+    members: impl Iterator<Item = &'m Arc<Member>>,
+) -> Option<String> {
+    let is_old = |one: &&Arc<Member>| (EXECUTES..VERIFIES).contains(&version_of(one));
+    let old = members
+        .filter(|one| one.role == Role::Server)
+        .filter(is_old);
+    let old: Vec<String> = old.map(|one| one.name.to_string()).collect();
+    (!old.is_empty()).then(|| {
+        format!(
+            "these servers still run Swarmer 0.2.0: {}. If one of them takes over this deploy, it ignores \
+             depends_on, removes services for --prune first, and does not run a failed job again. The result, the \
+             timeout and the automatic rollback need a running server with version {VERIFIES} or later",
+            old.join(", ")
+        )
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::{A, B, C, deploy};
+    use super::super::verdict::Outcome;
+    use super::*;
+
+    fn servers(all: &[NodeId], verifying: &[NodeId]) -> Executors {
+        Executors {
+            all: all.iter().copied().collect(),
+            verifying: verifying.iter().copied().collect(),
+        }
+    }
+
+    fn history(progress: Progress) -> History {
+        let mut history = History::default();
+        history.add(Deploy {
+            ran: false,
+            ..deploy(1, progress)
+        });
+        history
+    }
+
+    #[test]
+    fn d1_a_deploy_begins_when_two_servers_have_it_and_continues_without_the_first() {
+        let (mut history, verdict) = (history(Progress::Wanted), Verdict::new(0, DEFAULT_TIMEOUT));
+        let turn = |history: &History, me, up: &[NodeId]| {
+            servers(up, up).turn(me, history, Some(&verdict), 0)
+        };
+        let (all, without) = ([A, B, C], [A, C]);
+        assert_eq!(turn(&history, B, &all), None, "only it has the content");
+        assert_eq!(turn(&history, A, &all), Some(Turn::Replicate(1)));
+        assert_eq!(turn(&history, C, &all), None, "one more is enough");
+        assert_eq!(turn(&history, A, &without), None, "nobody has it");
+        let late = servers(&without, &without).turn(A, &history, Some(&verdict), verdict.deadline);
+        assert_eq!(late, Some(Turn::Expire));
+        history.deploys[0].kept.insert(C);
+        assert_eq!(turn(&history, B, &all), Some(Turn::Execute));
+        assert_eq!(turn(&history, A, &without), Some(Turn::TakeOver));
+        history.deploys[0].carrier = A;
+        assert_eq!(turn(&history, A, &without), Some(Turn::Replicate(1)));
+        history.deploys[0].kept.insert(A);
+        assert_eq!(turn(&history, A, &without), Some(Turn::Execute));
+        assert_eq!(turn(&history, C, &without), None);
+        history.deploys[0].progress = Progress::Done;
+        assert_eq!(turn(&history, A, &without), Some(Turn::Execute));
+        assert_eq!(turn(&history, C, &[C]), Some(Turn::Execute));
+    }
+
+    #[test]
+    fn a_newer_server_verifies_what_an_older_one_has_written() {
+        let mixed = servers(&[B, C], &[C]);
+        let verdict = Verdict::new(0, DEFAULT_TIMEOUT);
+        let turn = |progress, verdict, now| {
+            let mut history = history(progress);
+            history.deploys[0].kept.insert(C);
+            mixed.turn(C, &history, verdict, now)
+        };
+        assert_eq!(turn(Progress::Wanted, None, 0), Some(Turn::Adopt));
+        assert_eq!(turn(Progress::Wanted, Some(&verdict), 0), None);
+        assert_eq!(turn(Progress::Done, Some(&verdict), 0), Some(Turn::Execute));
+        assert_eq!(turn(Progress::Done, None, verdict.deadline), None);
+        assert_eq!(mixed.after(C), C, "a deploy is never handed to B");
+    }
+
+    #[test]
+    fn a_failed_deploy_is_stopped_first_and_then_rolled_back_once() {
+        let mut verdict = Verdict {
+            rollback_on_failure: true,
+            outcome: Some(Outcome::Failed {
+                reason: "no".into(),
+                timed_out: false,
+                log: None,
+            }),
+            ..Verdict::default()
+        };
+        let mut history = history(Progress::Wanted);
+        let alone = servers(&[B], &[B]);
+        let turn = |history: &History, verdict: &Verdict| alone.turn(B, history, Some(verdict), 0);
+        assert_eq!(turn(&history, &verdict), Some(Turn::Record));
+        verdict.copy_to(&mut history.deploys[0]);
+        assert_eq!(turn(&history, &verdict), Some(Turn::RollBack));
+        verdict.declined = Some("a job has run".into());
+        assert_eq!(turn(&history, &verdict), None);
+        history.removed = Some(0);
+        assert_eq!(alone.turn(B, &history, None, AFTER_REMOVAL), None);
+        let forget = alone.turn(B, &history, None, AFTER_REMOVAL + 1);
+        assert_eq!(forget, Some(Turn::Forget));
+    }
+}

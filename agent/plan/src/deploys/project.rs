@@ -1,0 +1,305 @@
+//! What the cluster remembers about a Compose project between deploys, and the requests of `swarmer up`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use swarmer_core::model::REGISTRY_SERVICE;
+use swarmer_core::state::Record;
+
+use crate::spec::choices::{Choices, ImageFacts};
+use crate::spec::json::{container_spec, items, string};
+use crate::spec::labels::STACK_LABEL;
+use crate::spec::pins::Service;
+use crate::spec::stack::Stack;
+use crate::stacks::stack_changes::{Act, StackPlan, StackProblem, name_in_file};
+
+/// One record per stack, named after the stack. It outlives the stack's services, as the stack's data does.
+pub const PROJECTS: Record<ProjectRecord> = Record::new("projects/");
+
+/// The command that has made a stack, and whose rules the stack follows.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Command {
+    /// This includes the web UI, `docker stack deploy` and version 0.2.0.
+    #[default]
+    Deploy,
+    Up,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ProjectRecord {
+    pub settings: Settings,
+    /// The local volumes that deploys of either command have declared, until `swarmer down --volumes`.
+    pub volumes: BTreeSet<String>,
+}
+
+/// What one `swarmer up` passes on to the next.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Settings {
+    pub choices: Choices,
+    /// By the image's name in the Compose file. An unchanged project then needs no registry.
+    pub images: BTreeMap<String, ImageFacts>,
+    /// The nodes whose kernels lack IPVS. They still count while they are unreachable.
+    pub without_ipvs: BTreeSet<String>,
+    /// The names of the Compose files, without their directories.
+    pub files: Vec<String>,
+    /// The pinned volumes that the project mounts, each with its services.
+    pub mounted: BTreeMap<String, BTreeSet<String>>,
+}
+
+/// The answer of `GET /v1/swarmer/projects/STACK`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ProjectState {
+    pub settings: Settings,
+    /// `None`: the stack does not exist.
+    pub command: Option<Command>,
+    /// The stack's services, each with the name of its image.
+    pub services: BTreeMap<String, String>,
+    /// The volumes that `swarmer down --volumes` would set aside.
+    pub volumes: BTreeSet<String>,
+    /// All pinned volumes of the cluster.
+    pub pinned: BTreeSet<String>,
+    /// `None`: the proxy is disabled.
+    pub proxy_ca: Option<String>,
+    /// The proxy only obtains certificates, so a service such as Traefik may publish ports 80 and 443.
+    pub is_proxy_for_certificates: bool,
+}
+
+/// The body of `PUT /v1/swarmer/projects/STACK`. Services have their names in Docker.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct UpRequest {
+    pub stack: Stack,
+    pub settings: Settings,
+    /// The choices that the command has started from. It is refused if somebody has changed them meanwhile.
+    pub previous: Choices,
+    /// The services that have no restart policy in the Compose file: see [`super::finished`].
+    pub may_finish: BTreeSet<String>,
+    /// The services that are no longer in the project. Those of inactive profiles are not orphans.
+    pub orphans: BTreeSet<String>,
+    pub remove_orphans: bool,
+    /// The services whose image tags are looked up again.
+    pub pull: BTreeSet<String>,
+    /// In a dry run: the services whose images have not been built yet.
+    pub unbuilt: BTreeSet<String>,
+    /// The proxy is enabled with this CA, unless it is enabled already.
+    pub ca: Option<String>,
+    /// By registry host, as Docker's API takes them.
+    pub logins: BTreeMap<String, String>,
+}
+
+/// The body of `PUT /v1/swarmer/projects-image`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ImageRequest {
+    pub image: String,
+    /// Whether the server may contact the image's registry and pull the image.
+    pub fetch: bool,
+    pub logins: BTreeMap<String, String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ImageAnswer {
+    Found(ImageFacts),
+    Unknown {
+        reason: String,
+        /// The host of a registry that requires a login.
+        wants_login: Option<String>,
+    },
+}
+
+/// A volume whose data `swarmer down --volumes` has dealt with.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct DiscardedVolume {
+    pub name: String,
+    /// Where the data is now, each as `NODE:PATH`.
+    pub set_aside: Vec<String>,
+    /// Why the volume may still have data.
+    pub error: Option<String>,
+    /// The volume was not touched, because this other stack has declared it too.
+    pub shared_with: Option<String>,
+}
+
+impl fmt::Display for Command {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Deploy => "swarmer deploy",
+            Self::Up => "swarmer up",
+        })
+    }
+}
+
+impl Command {
+    /// Refuses this command's deploy of a stack that the other command has made, unless it is to `convert` it.
+    pub fn check(self, stack: &str, made_by: Option<Self>, convert: bool, plan: &mut StackPlan) {
+        let Some(other) = made_by.filter(|other| *other != self) else {
+            return;
+        };
+        plan.converts = true;
+        if !convert {
+            let what = format!(
+                "stack {stack} was made by `{other}`, which reads Compose files by other rules: keep using `{other}`, or check the plan and run `{self} --convert`"
+            );
+            plan.problems.insert(0, StackProblem::failure(what));
+        }
+    }
+}
+
+/// Whether an image is in the cluster's own registry, which can be asked without the Internet.
+#[must_use]
+pub fn is_in_cluster_registry(image: &str) -> bool {
+    let host = image.split_once('/').map_or("", |(host, _)| host);
+    host.starts_with(&format!("{REGISTRY_SERVICE}.service."))
+}
+
+/// The local volumes that these services mount and that the stack has declared. External volumes are left out.
+pub fn own_volumes<'s>(stack: &str, specs: impl Iterator<Item = &'s Value>) -> BTreeSet<String> {
+    let mut volumes = BTreeSet::new();
+    for spec in specs {
+        let local = Service::of("", spec).mounts;
+        let mounts = items(&container_spec(spec)["Mounts"]);
+        let own = mounts.filter(|mount| mount["VolumeOptions"]["Labels"][STACK_LABEL] == stack);
+        let own = own.map(|mount| string(&mount["Source"]).to_owned());
+        volumes.extend(own.filter(|name| local.contains(name)));
+    }
+    volumes
+}
+
+/// The problems of the orphans that keep running. A renamed database must not run twice on one volume.
+/// `present`: the specifications of the stack's services in the Swarm.
+#[must_use]
+pub fn orphan_problems(
+    stack: &Stack,
+    orphans: &BTreeSet<String>,
+    present: &BTreeMap<String, Value>,
+    plan: &StackPlan,
+) -> Vec<StackProblem> {
+    let short = |name: &str| name_in_file(name, &stack.name).unwrap_or(name).to_owned();
+    let writes = |spec: Option<&Value>| {
+        spec.map(|spec| Service::of("", spec).writes)
+            .unwrap_or_default()
+    };
+    let left = plan.services.iter().filter(|one| one.act == Act::Leave);
+    let problems = left.filter_map(|planned| {
+        let old = Service::of(&planned.name, present.get(&planned.name)?);
+        let is_running = !old.is_job && old.replicas != Some(0);
+        let shared = stack.services.iter().find_map(|(name, spec)| {
+            let mut added = &writes(Some(spec)) - &writes(present.get(name));
+            added.retain(|volume| is_running && old.writes.contains(volume));
+            Some((short(name), added.pop_first()?))
+        });
+        let name = short(&old.name);
+        match (shared, orphans.contains(&old.name)) {
+            (Some((new, volume)), true) => Some(StackProblem::failure(format!(
+                "service {name} is no longer in the project, but would keep writing to volume {volume} beside {new}: add --remove-orphans to remove {name} first"
+            ))),
+            (Some((new, volume)), false) => Some(StackProblem::failure(format!(
+                "service {name} is in an inactive profile, but would keep writing to volume {volume} beside {new}: activate its profile, or first run `swarmer scale {name}=0`"
+            ))),
+            (None, is_orphan) => is_orphan.then(|| {
+                StackProblem::warning(format!(
+                    "service {name} is no longer in the project: add --remove-orphans to remove it"
+                ))
+            }),
+        }
+    });
+    problems.collect()
+}
+
+/// The parts of a service's specification that the planner writes into.
+const OBJECTS: [&str; 7] = [
+    "/Labels",
+    "/Mode",
+    "/Mode/Replicated",
+    "/TaskTemplate",
+    "/TaskTemplate/ContainerSpec",
+    "/TaskTemplate/Placement",
+    "/EndpointSpec",
+];
+const LISTS_OF_OBJECTS: [&str; 5] = [
+    "/TaskTemplate/Networks",
+    "/TaskTemplate/ContainerSpec/Configs",
+    "/TaskTemplate/ContainerSpec/Secrets",
+    "/TaskTemplate/ContainerSpec/Mounts",
+    "/EndpointSpec/Ports",
+];
+
+/// Checks a stack that a client has translated, as far as the planner relies on it. Docker checks the rest.
+pub fn validate(stack: &Stack, name: &str) -> Result<(), String> {
+    if stack.name != name {
+        return Err(format!("its name is {:?} instead of {name:?}", stack.name));
+    }
+    if stack.services.is_empty() {
+        return Err("it has no services".to_owned());
+    }
+    for (service, spec) in &stack.services {
+        validate_service(service, spec, name).map_err(|why| format!("service {service} {why}"))?;
+    }
+    let files = stack.configs.iter().chain(&stack.secrets);
+    let mut others = files
+        .map(|(name, file)| (name, &file.spec))
+        .chain(&stack.networks);
+    // Only a rollback sets this. It would give a service a secret whose content the client does not know.
+    if let Some((name, _)) =
+        (stack.configs.iter().chain(&stack.secrets)).find(|(_, file)| file.keeps)
+    {
+        return Err(format!(
+            "{name} asks to keep its content, which only a rollback may do"
+        ));
+    }
+    let is_valid =
+        |spec: &Value| spec.is_object() && (spec["Labels"].is_object() || spec["Labels"].is_null());
+    if let Some((name, _)) = others.find(|(_, spec)| !is_valid(spec)) {
+        return Err(format!("the specification of {name} is malformed"));
+    }
+    let mut unordered: BTreeSet<&String> = stack.services.keys().collect();
+    let mut ordered = BTreeSet::new();
+    let needs = |name: &String| {
+        stack
+            .depends_on
+            .get(name)
+            .into_iter()
+            .flat_map(BTreeMap::keys)
+    };
+    while let Some(&first) = unordered.first() {
+        let mut candidates = unordered.iter().copied();
+        let next = candidates.find(|name| needs(name).all(|one| ordered.contains(one)));
+        let next = next.ok_or_else(|| {
+            format!("the dependencies of service {first} have a cycle or an unknown service")
+        })?;
+        unordered.remove(next);
+        ordered.insert(next);
+    }
+    Ok(())
+}
+
+fn validate_service(name: &str, spec: &Value, stack: &str) -> Result<(), String> {
+    if spec["Name"] != name || name_in_file(name, stack).is_none() {
+        return Err(format!("must have the Name {stack}_SERVICE"));
+    }
+    if spec["Labels"][STACK_LABEL] != stack {
+        return Err(format!("lacks the label {STACK_LABEL}={stack}"));
+    }
+    if string(&container_spec(spec)["Image"]).is_empty() {
+        return Err("has no image".to_owned());
+    }
+    let part = |path: &str| spec.pointer(path).filter(|value| !value.is_null());
+    let is_list = |value: &Value| value.is_array() && items(value).all(Value::is_object);
+    let mut objects = OBJECTS.into_iter();
+    let mut lists = LISTS_OF_OBJECTS.into_iter();
+    let malformed = objects.find(|path| part(path).is_some_and(|value| !value.is_object()));
+    match malformed.or_else(|| lists.find(|path| part(path).is_some_and(|value| !is_list(value)))) {
+        Some(path) => Err(format!("has a malformed {path}")),
+        None => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,293 @@
+//! Decides how far the present version of one service has come, from that version's own tasks.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+
+use super::super::stacks::observation::{Observation, Task};
+use crate::spec::job_labels::is_template;
+use crate::spec::json::{string, unix_millis};
+use crate::spec::one_off::is_one_shot;
+
+/// How long a replica must run before it counts as stable, in milliseconds.
+pub(super) const STABLE: u64 = 5000;
+/// The same on a node whose agent is unreachable. If the whole node is dead, Swarm notices within this time.
+const STABLE_IF_SUSPECT: u64 = 20_000;
+/// A container that has spent this long in the state `starting` has started, and awaits its health check.
+const STARTED: u64 = 2000;
+/// A replica that crashed within this time may crash again, so its replacement must outlive it.
+const CRASH_LOOP: u64 = 60_000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Stage {
+    Pending,
+    Started,
+    Healthy,
+    /// All replicas are stable, or the job has completed.
+    Finished,
+}
+
+pub(super) struct Readiness {
+    pub(super) stage: Stage,
+    /// Set if Docker has stopped trying. The text follows the service's name.
+    pub(super) failure: Option<&'static str>,
+    /// Tasks of another version are still meant to run.
+    pub(super) is_outdated: bool,
+    /// Continuing the update would replace working replicas with a version that does not work.
+    pub(super) is_unsafe_to_resume: bool,
+    /// What is still missing.
+    pub(super) missing: String,
+    /// The task that best explains what is missing, and its error.
+    pub(super) cause: Option<(String, String)>,
+}
+
+pub(super) struct Check<'c> {
+    pub(super) service: &'c Value,
+    /// Whether another service waits for this one to complete.
+    pub(super) is_awaited: bool,
+    /// Whether this deploy has written the service.
+    pub(super) is_updated: bool,
+    /// The tasks that had stopped before the deploy began. Their errors are not this deploy's.
+    pub(super) earlier_tasks: &'c BTreeSet<String>,
+    /// How long a task is known to have been in its state, in milliseconds.
+    pub(super) observed_for: &'c dyn Fn(Task<'_>) -> u64,
+    /// In Unix milliseconds.
+    pub(super) now: u64,
+}
+
+/// The tasks that took one slot, or one node of a global service, one after another.
+struct Slot<'o> {
+    stage: Stage,
+    /// The present version's task that Swarm wants to run.
+    task: Option<Task<'o>>,
+    /// The present version's tasks since the last one of another version, newest first.
+    history: Vec<Task<'o>>,
+    /// A task of another version is still meant to run.
+    is_outdated: bool,
+    /// Swarm will start no further task here.
+    is_abandoned: bool,
+}
+
+impl Slot<'_> {
+    /// Whether it has a task that works, of whichever version.
+    fn is_settled(&self) -> bool {
+        self.is_outdated || self.stage == Stage::Finished
+    }
+}
+
+impl<'c> Check<'c> {
+    pub(super) fn is_job(&self) -> bool {
+        let mode = &self.service["Spec"]["Mode"];
+        self.is_awaited || !mode["ReplicatedJob"].is_null() || !mode["GlobalJob"].is_null()
+    }
+
+    pub(super) fn run(&self, observation: &'c Observation) -> Readiness {
+        let slots = self.slots(observation);
+        let wanted = self.replicas().unwrap_or(slots.len().max(1));
+        let count = |stage| slots.iter().filter(|slot| slot.stage >= stage).count();
+        let is_outdated = slots.iter().any(|slot| slot.is_outdated);
+        let update = string(&self.service["UpdateStatus"]["State"]);
+        let is_updating = ["updating", "rollback_started"].contains(&update) && !self.is_job();
+        let is_reached = |stage: &Stage| {
+            count(*stage) >= wanted && !is_outdated && !(*stage == Stage::Finished && is_updating)
+        };
+        let stages = [Stage::Finished, Stage::Healthy, Stage::Started];
+        let stage = stages.into_iter().find(is_reached);
+        let stage = stage.unwrap_or(Stage::Pending);
+        let (healthy, finished) = (count(Stage::Healthy), count(Stage::Finished));
+        let missing = match stage {
+            _ if slots.is_empty() && self.replicas().is_none() => {
+                "no available node meets its placement constraints".to_owned()
+            }
+            _ if self.is_job() && wanted == 1 => "the job has not completed".to_owned(),
+            _ if self.is_job() => format!("{finished} of {wanted} job tasks have completed"),
+            Stage::Healthy if finished >= wanted => "Docker is monitoring the update".to_owned(),
+            Stage::Healthy => "its replicas are running, but not stable yet".to_owned(),
+            _ => format!("{healthy} of {wanted} replicas are healthy"),
+        };
+        let error = self.newest_error(&slots, stage);
+        Readiness {
+            stage,
+            failure: self.failure(&slots, wanted),
+            is_outdated,
+            is_unsafe_to_resume: is_outdated && !slots.iter().all(Slot::is_settled),
+            missing,
+            cause: error.or_else(|| self.slowest(&slots)),
+        }
+    }
+
+    /// `None` for the global modes.
+    fn replicas(&self) -> Option<usize> {
+        let mode = &self.service["Spec"]["Mode"];
+        let (service, job) = (&mode["Replicated"], &mode["ReplicatedJob"]);
+        if service.is_null() && job.is_null() {
+            return None;
+        }
+        let counts = [
+            &service["Replicas"],
+            &job["TotalCompletions"],
+            &job["MaxConcurrent"],
+        ];
+        let count = counts.into_iter().find_map(Value::as_u64).unwrap_or(1);
+        usize::try_from(count).ok()
+    }
+
+    fn slots(&self, observation: &'c Observation) -> Vec<Slot<'c>> {
+        let is_global = self.replicas().is_none();
+        let is_job_mode = !self.service["JobStatus"].is_null();
+        let mut slots: BTreeMap<(Option<u64>, &str), Vec<Task<'_>>> = BTreeMap::new();
+        for task in observation.tasks_of(self.service) {
+            // Swarm neither starts nor updates a global service's task on any other node.
+            let is_eligible = || {
+                task.node["Status"]["State"] != "down"
+                    && task.node["Spec"]["Availability"] == "active"
+                    && task.node_qualifies(self.service)
+            };
+            let is_ignored = task.json["DesiredState"] == "remove"
+                // Somebody has scaled a scheduled job by hand. Such a task says nothing about the job.
+                || task.has_ended() && is_template(&self.service["Spec"])
+                || is_global && !is_eligible()
+                || is_job_mode && !task.is_current(self.service);
+            if !is_ignored {
+                let node = is_global.then(|| string(&task.json["NodeID"]));
+                let key = (task.json["Slot"].as_u64(), node.unwrap_or_default());
+                slots.entry(key).or_default().push(task);
+            }
+        }
+        slots.into_values().map(|tasks| self.slot(tasks)).collect()
+    }
+
+    fn slot(&self, mut tasks: Vec<Task<'c>>) -> Slot<'c> {
+        tasks.sort_by_cached_key(|task| Reverse(task.created()));
+        let is_current = |task: &Task<'_>| task.is_current(self.service);
+        let history: Vec<Task<'_>> = tasks.iter().copied().take_while(is_current).collect();
+        let live = tasks.iter().copied();
+        let live = live.filter(|task| task.is_wanted() && !task.has_ended());
+        let (current, outdated): (Vec<Task<'_>>, Vec<Task<'_>>) =
+            live.partition(|task| is_current(task) && !self.has_old_ports(*task));
+        let task = current.first().copied();
+        let is_complete = |task: &Task<'_>| task.state() == "complete";
+        let has_completed = match self.is_job() {
+            true => history.iter().any(is_complete),
+            false => is_one_shot(&self.service["Spec"]) && history.first().is_some_and(is_complete),
+        };
+        let stage = match task {
+            _ if has_completed => Stage::Finished,
+            Some(task) => self.stage(task, &history),
+            None => Stage::Pending,
+        };
+        let is_wanted = tasks.iter().any(|task| task.is_wanted());
+        Slot {
+            stage,
+            task,
+            history,
+            is_outdated: !outdated.is_empty(),
+            is_abandoned: !has_completed && !is_wanted,
+        }
+    }
+
+    fn stage(&self, task: Task<'_>, history: &[Task<'_>]) -> Stage {
+        let observed = (self.observed_for)(task);
+        let mut crashes = history.iter();
+        let crash = crashes.find(|one| ["failed", "complete"].contains(&one.state()));
+        let crashed_after = crash.map(|crash| crash.lifetime());
+        let to_outlive = crashed_after.filter(|after| *after < CRASH_LOOP);
+        let to_outlive = to_outlive.map_or(0, |after| after + STARTED);
+        let age = observed.max(task.unchanged_for(self.now));
+        let stable = if task.is_suspect {
+            STABLE_IF_SUSPECT
+        } else {
+            STABLE
+        };
+        match task.state() {
+            _ if !task.is_on_ready_node() => Stage::Pending,
+            "running" if self.is_job() || observed < stable || age < to_outlive => Stage::Healthy,
+            "running" => Stage::Finished,
+            "starting" if observed >= STARTED => Stage::Started,
+            _ => Stage::Pending,
+        }
+    }
+
+    /// Docker does not show a task's ports, but a task from before an unfinished change of ports has the old ones.
+    fn has_old_ports(&self, task: Task<'_>) -> bool {
+        let ports = |spec: &str| &self.service[spec]["EndpointSpec"];
+        let update = &self.service["UpdateStatus"];
+        ["updating", "paused"].contains(&string(&update["State"]))
+            && ports("Spec") != ports("PreviousSpec")
+            && task.created() < unix_millis(&update["StartedAt"])
+    }
+
+    fn is_own(&self, task: Task<'_>) -> bool {
+        !self.earlier_tasks.contains(task.id())
+    }
+
+    fn failure(&self, slots: &[Slot<'_>], wanted: usize) -> Option<&'static str> {
+        let update = string(&self.service["UpdateStatus"]["State"]);
+        let is_short = slots.iter().filter(|slot| !slot.is_abandoned).count() < wanted;
+        let mut abandoned = slots.iter().filter(|slot| slot.is_abandoned);
+        let is_own = |slot: &Slot<'_>| slot.history.first().is_some_and(|task| self.is_own(*task));
+        if is_short && abandoned.any(is_own) {
+            return Some("has failed, and Docker will not restart it");
+        }
+        // Docker pauses an update when one new task exits, even with code 0 or because its node has restarted.
+        // That only matters if replicas are left behind, or if the replacement crashes too.
+        let has_crashed = || {
+            let is_crash = |task: &&Task<'_>| task.has_ended() && self.error(**task).is_some();
+            slots
+                .iter()
+                .any(|slot| slot.history.iter().filter(is_crash).count() > 1)
+        };
+        // An earlier deploy's paused update fails this one when it has an error of its own, or nothing to wait for.
+        let is_starting = |slot: &Slot<'_>| slot.task.is_some() && !slot.is_settled();
+        let is_decided = self.is_updated
+            || !slots.iter().any(is_starting)
+            || self.newest_error(slots, Stage::Pending).is_some();
+        let is_stuck = is_decided && (is_short || slots.iter().any(|slot| slot.is_outdated));
+        let has_failed = is_stuck || self.is_updated && !self.is_job() && has_crashed();
+        (update.ends_with("paused") && has_failed)
+            .then_some("failed to update, and Docker paused the update")
+    }
+
+    fn error(&self, task: Task<'_>) -> Option<String> {
+        let error = match (string(&task.json["Status"]["Err"]), task.state()) {
+            _ if !self.is_own(task) => return None,
+            ("", "complete") if !self.is_job() && !is_one_shot(&self.service["Spec"]) => {
+                "the service is not a job, but its container exited with code 0"
+            }
+            ("", _) | (_, "running" | "complete") => return None,
+            (error, _) => error,
+        };
+        Some(task.on_node(error))
+    }
+
+    fn newest_error(&self, slots: &[Slot<'_>], stage: Stage) -> Option<(String, String)> {
+        let is_relevant =
+            |slot: &&Slot<'_>| slot.stage < Stage::Finished || stage == Stage::Finished;
+        let tasks = slots.iter().filter(is_relevant);
+        let tasks = tasks.flat_map(|slot| &slot.history);
+        let errors = tasks.filter_map(|task| Some((*task, self.error(*task)?)));
+        let (task, error) = errors.max_by_key(|(task, _)| task.created())?;
+        Some((task.id().to_owned(), error))
+    }
+
+    /// The task that has come least far, if that needs an explanation.
+    fn slowest(&self, slots: &[Slot<'_>]) -> Option<(String, String)> {
+        let tasks = slots
+            .iter()
+            .filter_map(|slot| Some((slot.stage, slot.task?)));
+        let (stage, task) = tasks.min_by_key(|(stage, _)| *stage)?;
+        let text = match (stage, task.state()) {
+            (Stage::Started, _) => "the container has not passed its health check",
+            (Stage::Healthy, _) if self.is_job() => "the container is still running",
+            _ if !task.node.is_null() && !task.is_on_ready_node() => {
+                "Docker has lost contact with the task"
+            }
+            (_, "preparing") if (self.observed_for)(task) >= STARTED => {
+                "Docker is pulling the image or creating the container"
+            }
+            _ => return None,
+        };
+        Some((task.id().to_owned(), task.on_node(text)))
+    }
+}

@@ -1,0 +1,453 @@
+//! Decides the next step of a deploy, and its result: which services may be written now, what the deploy waits
+//! for, and whether it has succeeded or failed. This is the only place that decides success.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+
+use super::super::stacks::observation::{Observation, Task};
+use super::finished;
+use super::readiness::{Check, Readiness, STABLE, Stage};
+use crate::spec::json::string;
+use crate::spec::stack::{Condition, Stack};
+
+/// A failure must last this long, in milliseconds. Services and tasks are listed by separate requests, so
+/// one observation can be inconsistent.
+const CONFIRMED: u64 = 1000;
+const CHANGED_OUTSIDE: &str = "was changed by somebody else during the deploy";
+const REMOVED_OUTSIDE: &str = "was removed by somebody else during the deploy";
+
+/// What a deploy must achieve.
+#[derive(Clone, Debug, Default)]
+pub struct Goal {
+    /// Each service, with the conditions that must hold before it is written.
+    services: BTreeMap<String, BTreeMap<String, Condition>>,
+    /// The services that the deploy changes.
+    pub updated: BTreeSet<String>,
+    /// The tasks that had stopped before the deploy began. Their errors are not this deploy's.
+    pub earlier_tasks: BTreeSet<String>,
+    /// The services that have finished if they exit with code 0: see [`finished`].
+    pub may_finish: BTreeSet<String>,
+}
+
+/// Why a deploy has failed.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Failure {
+    pub reason: String,
+    pub service: Option<String>,
+    /// The task whose log is most likely to explain it.
+    pub task: Option<String>,
+    pub timed_out: bool,
+    /// Somebody has changed or removed the service directly. A rollback must not undo that.
+    pub is_outside_change: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Step {
+    /// Write these services. If `is_last`, no other service remains to be written.
+    Apply {
+        services: BTreeSet<String>,
+        is_last: bool,
+    },
+    /// This service has exited with code 0, and must not be restarted. The value is the service as observed.
+    Finish(Value),
+    /// With one sentence for each service that is not ready.
+    Wait(Vec<String>),
+    Succeed,
+    Fail(Failure),
+}
+
+/// The time, in milliseconds.
+#[derive(Clone, Copy, Debug)]
+pub struct Time {
+    pub unix: u64,
+    /// Since this server began to follow the rollout, by a monotonic clock.
+    pub elapsed: u64,
+}
+
+/// One server's knowledge of a deploy in progress. A server that takes over starts a new one.
+#[derive(Debug)]
+pub struct Rollout {
+    goal: Goal,
+    /// In Unix milliseconds.
+    deadline: u64,
+    /// The services that have been written, with their task templates as first observed after that.
+    applied: BTreeMap<String, Option<Value>>,
+    /// The state of each task and whether its node is suspect, and when that was first observed.
+    states: BTreeMap<String, ((String, bool), u64)>,
+    failing_since: Option<u64>,
+}
+
+impl Goal {
+    /// `skipped`: the jobs that a rollback does not run. Neither their results nor conditions on them count.
+    #[must_use]
+    pub fn of(stack: &Stack, skipped: &BTreeSet<String>) -> Self {
+        let counts = |name: &String| stack.services.contains_key(name) && !skipped.contains(name);
+        let services = stack.services.keys().filter(|name| counts(name));
+        let services = services.map(|name| {
+            let mut conditions = stack.depends_on.get(name).cloned().unwrap_or_default();
+            conditions.retain(|dependency, _| counts(dependency));
+            (name.clone(), conditions)
+        });
+        Self {
+            services: services.collect(),
+            ..Self::default()
+        }
+    }
+
+    pub fn services(&self) -> impl Iterator<Item = &String> {
+        self.services.keys()
+    }
+
+    /// Such as `shop_migrate has completed`. `None` if the service waits for nothing.
+    #[must_use]
+    pub fn conditions(&self, service: &str) -> Option<String> {
+        let conditions = self.services.get(service)?.iter();
+        let conditions: Vec<String> = conditions.map(describe).collect();
+        (!conditions.is_empty()).then(|| conditions.join(" and "))
+    }
+
+    /// The services that Docker has given up on, and that only a forced update starts again. `replaced`: the
+    /// deploy changes the tasks of these services.
+    #[must_use]
+    pub fn stuck(
+        &self,
+        observation: &Observation,
+        replaced: &BTreeSet<&str>,
+        now: u64,
+    ) -> BTreeSet<String> {
+        let is_stuck = |name: &&String| {
+            self.check_present(name, observation, now)
+                .is_some_and(|one| {
+                    // After a paused update, the replicas that were left behind may have the wanted version already.
+                    let is_replaced = one.is_outdated && replaced.contains(name.as_str());
+                    one.failure.is_some() && !one.is_unsafe_to_resume && !is_replaced
+                })
+        };
+        self.services().filter(is_stuck).cloned().collect()
+    }
+
+    /// Whether all services are stable and all jobs have completed already, by the Swarm's own timestamps.
+    #[must_use]
+    pub fn is_met(&self, observation: &Observation, now: u64) -> bool {
+        self.services().all(|name| {
+            let readiness = self.check_present(name, observation, now);
+            readiness.is_some_and(|one| one.stage == Stage::Finished && one.failure.is_none())
+        })
+    }
+
+    /// Checks a service outside of a rollout.
+    fn check_present(&self, name: &str, observation: &Observation, now: u64) -> Option<Readiness> {
+        let present = Self {
+            services: self.services.clone(),
+            ..Self::default()
+        };
+        let age = |task: Task<'_>| {
+            if task.is_suspect {
+                0
+            } else {
+                task.unchanged_for(now)
+            }
+        };
+        Some(present.check(name, observation, now, &age)?.0)
+    }
+
+    /// Returns the service's readiness and whether it is a job. `None` if the service does not exist.
+    fn check(
+        &self,
+        name: &str,
+        observation: &Observation,
+        now: u64,
+        observed_for: &dyn Fn(Task<'_>) -> u64,
+    ) -> Option<(Readiness, bool)> {
+        let mut conditions = self.services.values().filter_map(|all| all.get(name));
+        let check = Check {
+            service: observation.service(name)?,
+            is_awaited: conditions.any(|condition| *condition == Condition::Completed),
+            is_updated: self.updated.contains(name),
+            earlier_tasks: &self.earlier_tasks,
+            observed_for,
+            now,
+        };
+        Some((check.run(observation), check.is_job()))
+    }
+}
+
+fn describe((service, condition): (&String, &Condition)) -> String {
+    match condition {
+        Condition::Started => format!("{service} has started"),
+        Condition::Healthy => format!("{service} is healthy"),
+        Condition::Completed => format!("{service} has completed"),
+    }
+}
+
+impl Failure {
+    /// For a failure that no single task explains.
+    #[must_use]
+    pub fn new(reason: String) -> Self {
+        Self {
+            reason,
+            ..Self::default()
+        }
+    }
+
+    #[must_use]
+    pub fn timeout(why: &str) -> Self {
+        Self {
+            timed_out: true,
+            ..Self::new(format!("the deploy timed out: {why}"))
+        }
+    }
+}
+
+/// The readiness of each service that has been written, and whether it is a job.
+type Services = BTreeMap<String, (Readiness, bool)>;
+
+impl Rollout {
+    #[must_use]
+    pub fn new(goal: Goal, deadline: u64) -> Self {
+        Self {
+            goal,
+            deadline,
+            applied: BTreeMap::new(),
+            states: BTreeMap::new(),
+            failing_since: None,
+        }
+    }
+
+    /// Records that the Swarm has this deploy's version of a service.
+    pub fn applied(&mut self, service: &str) {
+        self.applied.entry(service.to_owned()).or_default();
+    }
+
+    /// Records that a service was written, but has another version by now.
+    pub fn overwritten(&mut self, service: &str) {
+        self.applied.insert(service.to_owned(), Some(Value::Null));
+    }
+
+    #[must_use]
+    pub fn is_all_applied(&self) -> bool {
+        self.goal
+            .services()
+            .all(|name| self.applied.contains_key(name))
+    }
+
+    /// Whether the deploy has no service to write.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.goal.services.is_empty()
+    }
+
+    pub fn next(&mut self, observation: &Observation, time: Time) -> Step {
+        self.remember(observation, time.elapsed);
+        if let Some(service) = self.newly_finished(observation)
+            && time.unix < self.deadline
+        {
+            return Step::Finish(service.clone());
+        }
+        let observed_for = |task: Task<'_>| {
+            let since = self.states.get(task.id());
+            since.map_or(0, |(_, since)| time.elapsed.saturating_sub(*since))
+        };
+        let written = self.goal.services();
+        let written = written.filter(|name| self.applied.contains_key(*name));
+        let services = written.map(|name| {
+            let found = self.goal.check(name, observation, time.unix, &observed_for);
+            (name.clone(), self.unless_changed(name, found, observation))
+        });
+        let services: Services = services.collect();
+        if let Some(failure) = failure(&services) {
+            let since = *self.failing_since.get_or_insert(time.elapsed);
+            return match time.elapsed.saturating_sub(since) >= CONFIRMED {
+                true => Step::Fail(failure),
+                false => Step::Wait(vec![failure.reason]),
+            };
+        }
+        self.failing_since = None;
+        let unwritten = self.goal.services.iter();
+        let unwritten: Vec<_> = unwritten
+            .filter(|(name, _)| !services.contains_key(*name))
+            .collect();
+        let is_finished = |(one, _): &(Readiness, bool)| one.stage == Stage::Finished;
+        if unwritten.is_empty() && services.values().all(is_finished) {
+            return Step::Succeed;
+        }
+        let mut waiting = missing(&services);
+        let mut ready = BTreeSet::new();
+        for (name, conditions) in &unwritten {
+            match conditions.iter().find(|one| !holds(*one, &services)) {
+                Some(unmet) => waiting.push(format!("{name} waits until {}", describe(unmet))),
+                None => ready.extend([(*name).clone()]),
+            }
+        }
+        if self.is_late(&services, unwritten.is_empty(), time) {
+            return Step::Fail(timeout(&services, &waiting));
+        }
+        match ready.is_empty() {
+            true => Step::Wait(waiting),
+            false => Step::Apply {
+                is_last: ready.len() == unwritten.len(),
+                services: ready,
+            },
+        }
+    }
+
+    /// A service that must be scaled to 0. Swarm does not remove a task that changes at the same moment, and would
+    /// keep restarting it, so the update is repeated until no task is wanted.
+    fn newly_finished<'o>(&self, observation: &'o Observation) -> Option<&'o Value> {
+        let candidates = self.goal.may_finish.iter();
+        let written = candidates.filter(|name| self.applied.contains_key(*name));
+        let mut services = written.filter_map(|name| observation.service(name));
+        services.find(|service| {
+            let mut tasks = observation.tasks_of(service);
+            if finished::is_finished(&service["Spec"]) {
+                return tasks.any(|task| task.is_wanted());
+            }
+            service["Spec"]["Mode"]["Replicated"]["Replicas"] == 1
+                && tasks.any(|task| {
+                    let is_own = !self.goal.earlier_tasks.contains(task.id());
+                    task.state() == "complete" && is_own && task.is_current(service)
+                })
+        })
+    }
+
+    /// Only the time after a service was written counts toward its stability.
+    fn remember(&mut self, observation: &Observation, elapsed: u64) {
+        let before = std::mem::take(&mut self.states);
+        for (name, first) in &mut self.applied {
+            let Some(service) = observation.service(name) else {
+                continue;
+            };
+            first.get_or_insert_with(|| template(service));
+            let tasks = observation.tasks_of(service);
+            for task in tasks.filter(|task| task.is_on_ready_node() && !task.has_ended()) {
+                let state = (task.state().to_owned(), task.is_suspect);
+                let known = before.get(task.id()).filter(|(known, _)| *known == state);
+                let since = known.map_or(elapsed, |(_, since)| *since);
+                self.states.insert(task.id().to_owned(), (state, since));
+            }
+        }
+    }
+
+    /// Healthy tasks of a version that is not this deploy's prove nothing.
+    fn unless_changed(
+        &self,
+        name: &str,
+        found: Option<(Readiness, bool)>,
+        observation: &Observation,
+    ) -> (Readiness, bool) {
+        let failed = |failure, cause| Readiness {
+            stage: Stage::Pending,
+            failure: Some(failure),
+            is_outdated: false,
+            is_unsafe_to_resume: false,
+            missing: String::new(),
+            cause,
+        };
+        let (Some(found), Some(service)) = (found, observation.service(name)) else {
+            return (failed(REMOVED_OUTSIDE, None), false);
+        };
+        let is_rolled_back = string(&service["UpdateStatus"]["State"]).starts_with("rollback");
+        if is_rolled_back && self.goal.updated.contains(name) {
+            // The failed tasks are not of the service's present version any more.
+            let tasks = observation.tasks_of(service);
+            let tasks = tasks.filter(|task| !self.goal.earlier_tasks.contains(task.id()));
+            let tasks = tasks.filter(|task| ["failed", "rejected"].contains(&task.state()));
+            let cause = tasks.max_by_key(|task| task.created()).map(|task| {
+                let error = string(&task.json["Status"]["Err"]);
+                (task.id().to_owned(), task.on_node(error))
+            });
+            return (failed("failed to update and was rolled back", cause), false);
+        }
+        match self.applied.get(name) {
+            Some(Some(first)) if *first != template(service) => {
+                (failed(CHANGED_OUTSIDE, None), false)
+            }
+            _ => found,
+        }
+    }
+
+    /// Replicas that are healthy at the deadline get the time to prove that they are stable.
+    fn is_late(&self, services: &Services, is_all_written: bool, time: Time) -> bool {
+        let is_settling = |(one, is_job): &(Readiness, bool)| {
+            one.stage == Stage::Finished
+                || one.stage == Stage::Healthy && !is_job && one.cause.is_none()
+        };
+        let Some(overdue) = time.unix.checked_sub(self.deadline) else {
+            return false;
+        };
+        let has_grace = is_all_written && services.values().all(is_settling);
+        !has_grace || overdue.min(time.elapsed) > STABLE + CONFIRMED
+    }
+}
+
+/// The task template without what an operator may change harmlessly: a restart, or the placement.
+fn template(service: &Value) -> Value {
+    let mut template = service["Spec"]["TaskTemplate"].clone();
+    if let Some(keys) = template.as_object_mut() {
+        keys.remove("ForceUpdate");
+        keys.remove("Placement");
+    }
+    template
+}
+
+fn holds((dependency, condition): (&String, &Condition), services: &Services) -> bool {
+    let needed = match condition {
+        Condition::Started => Stage::Started,
+        Condition::Healthy => Stage::Healthy,
+        Condition::Completed => Stage::Finished,
+    };
+    let found = services.get(dependency);
+    found.is_some_and(|(one, _)| one.stage >= needed)
+}
+
+fn with_cause(text: String, readiness: &Readiness) -> String {
+    match &readiness.cause {
+        Some((_, cause)) => format!("{text}: {cause}"),
+        None => text,
+    }
+}
+
+fn blame(name: &str, readiness: &Readiness, failure: Failure) -> Failure {
+    Failure {
+        service: Some(name.to_owned()),
+        task: readiness.cause.as_ref().map(|(task, _)| task.clone()),
+        ..failure
+    }
+}
+
+fn failure(services: &Services) -> Option<Failure> {
+    let failures = services.iter().filter_map(|(name, (one, _))| {
+        let what = one.failure?;
+        let failure = Failure {
+            is_outside_change: [CHANGED_OUTSIDE, REMOVED_OUTSIDE].contains(&what),
+            ..Failure::new(with_cause(format!("{name} {what}"), one))
+        };
+        Some(blame(name, one, failure))
+    });
+    failures.min_by_key(|failure| !failure.is_outside_change)
+}
+
+fn missing(services: &Services) -> Vec<String> {
+    let unfinished = services.iter();
+    let unfinished = unfinished.filter(|(_, (one, _))| one.stage < Stage::Finished);
+    let texts =
+        unfinished.map(|(name, (one, _))| with_cause(format!("{name}: {}", one.missing), one));
+    texts.collect()
+}
+
+fn timeout(services: &Services, waiting: &[String]) -> Failure {
+    let failure = match waiting.is_empty() {
+        true => Failure::timeout("not all services had been written to the Swarm"),
+        false => Failure::timeout(&waiting.join("; ")),
+    };
+    let unfinished = services.iter();
+    let unfinished = unfinished.filter(|(_, (one, _))| one.stage < Stage::Finished);
+    match unfinished.min_by_key(|(_, (one, _))| (one.cause.is_none(), one.stage)) {
+        Some((name, (one, _))) => blame(name, one, failure),
+        None => failure,
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,179 @@
+//! Decides whether a failed deploy is rolled back automatically, and what that rollback undoes.
+
+use std::collections::BTreeSet;
+
+use super::verdict::Verdicts;
+use super::{Changed, Deploy, History, Progress};
+use crate::spec::stack::Stack;
+use crate::stacks::rollback::lasting;
+use crate::stacks::stack_changes::{Act, StackPlan};
+
+#[derive(Debug, PartialEq, Eq)]
+pub struct Undo {
+    /// The number of the last deploy that succeeded.
+    pub target: u64,
+    /// The services that the failed deploy, or an earlier attempt at it, created.
+    pub created: BTreeSet<String>,
+    /// The services whose replica count it changed.
+    pub rescaled: BTreeSet<String>,
+}
+
+/// `stack` is the failed deploy's definition. The error completes "The stack was not rolled back, because".
+pub fn plan(
+    history: &History,
+    verdicts: &Verdicts,
+    failed: &Deploy,
+    stack: &Stack,
+) -> Result<Undo, String> {
+    let target = history.ran_before(failed.number);
+    let target = target.ok_or("no earlier deploy has succeeded")?.number;
+    // The user may have repeated the deploy, so all attempts since the target count.
+    let attempts = history.deploys.iter().filter(|one| one.number > target);
+    let mut after_target = verdicts.0.iter().filter(|(number, _)| **number > target);
+    if after_target.any(|(_, verdict)| verdict.follows_removal) {
+        return Err("no deploy has succeeded since the stack was removed".to_owned());
+    }
+    let written = attempts.flat_map(|attempt| {
+        let changes = attempt.changes.iter();
+        changes.filter(move |one| may_have_written(verdicts, attempt, &one.service))
+    });
+    let names: Vec<&str> = written.clone().map(|one| one.service.as_str()).collect();
+    let mut lasting = BTreeSet::from_iter(lasting(stack, &names));
+    let jobs = jobs_since(history, verdicts, target);
+    lasting.extend(jobs.map(|(job, _)| format!("the effects of job {job}")));
+    if !lasting.is_empty() {
+        return Err(cannot_revert(&Vec::from_iter(lasting)));
+    }
+    let services = |fits: fn(&Changed) -> bool| {
+        let found = written.clone().filter(|one| fits(one));
+        found.map(|one| one.service.clone()).collect()
+    };
+    Ok(Undo {
+        target,
+        created: services(|one| one.act == Act::Create),
+        rescaled: services(|one| one.keys.contains("deploy.replicas:")),
+    })
+}
+
+/// Why a rollback with this plan must not start without a person.
+#[must_use]
+pub fn objection(plan: &StackPlan, target: u64) -> Option<String> {
+    if let Some(problem) = plan.problems.iter().find(|problem| problem.fails) {
+        return Some(problem.what.clone());
+    }
+    if !plan.lasting.is_empty() {
+        return Some(cannot_revert(&plan.lasting));
+    }
+    (!plan.changes()).then(|| format!("its services still have the definitions of deploy {target}"))
+}
+
+/// The jobs that ran after the deploy `target`, each with the number of its deploy.
+pub fn jobs_since<'h>(
+    history: &'h History,
+    verdicts: &'h Verdicts,
+    target: u64,
+) -> impl Iterator<Item = (&'h String, u64)> {
+    let later = history
+        .deploys
+        .iter()
+        .filter(move |one| one.number > target);
+    later.flat_map(move |deploy| {
+        let jobs = deploy.jobs.iter();
+        let jobs = jobs.filter(move |job| may_have_written(verdicts, deploy, job));
+        jobs.map(move |job| (job, deploy.number))
+    })
+}
+
+/// A 0.2.0 executor does not record which services it has written.
+fn may_have_written(verdicts: &Verdicts, deploy: &Deploy, service: &str) -> bool {
+    let attempted = verdicts.0.get(&deploy.number).map(|one| &one.attempted);
+    let attempted = attempted.filter(|all| !all.is_empty() && deploy.progress != Progress::Done);
+    attempted.is_none_or(|all| all.contains(service))
+}
+
+fn cannot_revert(lasting: &[String]) -> String {
+    format!("a rollback cannot revert {}", lasting.join(", "))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::super::tests::deploy;
+    use super::super::verdict::Verdict;
+    use super::*;
+
+    /// The second deploy changes a database, a job and a web service, and creates a cache.
+    fn undo(attempted: &[&str], is_retried: bool) -> Result<Undo, String> {
+        let mounts = json!({ "Mounts": [{ "Type": "volume", "Source": "data" }] });
+        let services = [
+            ("db", json!({ "TaskTemplate": { "ContainerSpec": mounts } })),
+            ("migrate", json!({ "Mode": { "ReplicatedJob": {} } })),
+        ];
+        let stack = Stack {
+            services: services.map(|(name, spec)| (name.to_owned(), spec)).into(),
+            ..Stack::default()
+        };
+        let changes = [
+            ("cache", Act::Create, "image: redis"),
+            ("db", Act::Update, "image: a -> b"),
+            ("migrate", Act::Update, "image: a -> b"),
+            ("web", Act::Update, "deploy.replicas: 2 -> 9"),
+        ];
+        let changes = changes.map(|(service, act, keys)| Changed {
+            service: service.to_owned(),
+            act,
+            keys: keys.to_owned(),
+        });
+        let (mut history, failed) = (History::default(), Progress::Failed("no".into()));
+        history.add(deploy(1, Progress::Done));
+        history.add(Deploy {
+            changes: changes.into(),
+            jobs: vec!["migrate".into()],
+            ..deploy(2, failed.clone())
+        });
+        if is_retried {
+            history.add(deploy(3, failed));
+        }
+        let verdict = Verdict {
+            attempted: attempted.iter().map(|name| (*name).to_owned()).collect(),
+            ..Verdict::default()
+        };
+        let verdicts = Verdicts([(2, verdict)].into());
+        plan(&history, &verdicts, history.deploys.last().unwrap(), &stack)
+    }
+
+    #[test]
+    fn a_rollback_is_declined_only_for_jobs_and_volumes_that_were_reached() {
+        let expected = Undo {
+            target: 1,
+            created: ["cache".to_owned()].into(),
+            rescaled: ["web".to_owned()].into(),
+        };
+        assert_eq!(undo(&["cache", "web"], false).as_ref(), Ok(&expected));
+        assert_eq!(undo(&["cache", "web"], true), Ok(expected));
+        for (attempted, is_retried, why) in [
+            (&["db"][..], false, "revert the data in data"),
+            (&["migrate"], false, "revert the effects of job migrate"),
+            (&["migrate"], true, "revert the effects of job migrate"),
+            (&[], false, "data, the effects of job migrate"),
+        ] {
+            let declined = undo(attempted, is_retried).unwrap_err();
+            assert!(declined.ends_with(why), "{declined}");
+        }
+    }
+
+    #[test]
+    fn a_removed_stack_is_not_restored_automatically() {
+        let mut history = History::default();
+        history.add(deploy(1, Progress::Done));
+        history.add(deploy(2, Progress::Failed("no".into())));
+        let verdict = Verdict {
+            follows_removal: true,
+            ..Verdict::default()
+        };
+        let verdicts = Verdicts([(2, verdict)].into());
+        let undo = plan(&history, &verdicts, &history.deploys[1], &Stack::default());
+        assert!(undo.unwrap_err().ends_with("the stack was removed"));
+    }
+}

@@ -1,0 +1,155 @@
+//! Findings about the backups that exist: damaged repositories, failed maintenance, volumes that have shrunk, and
+//! backups that were deleted for lack of space.
+
+use swarmer_core::model::{ClusterStatus, Finding, duration, size};
+
+use crate::volumes::{BackupHealth, BackupSize, Failure, Shrinkage, backup_health};
+
+/// For how many milliseconds a repair or a thinning is reported.
+const REPORTED_FOR: u64 = 24 * 3_600_000;
+
+pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for (name, health) in backup_health(status) {
+        findings.extend(damage(&name, &health, status.time));
+        findings.extend(maintenance(&name, &health, status.time));
+        let own = health.held.iter().filter(|held| held.volume == name);
+        findings.extend(own.map(|held| shrinkage(held, status.time)));
+    }
+    findings
+}
+
+fn repository(name: &str) -> String {
+    format!("the backup repository of volume {name}")
+}
+
+fn with_cause(finding: Finding, failure: &Failure, now: u64) -> Finding {
+    finding
+        .since(now.saturating_sub(failure.time))
+        .evidence(format!("{}.", failure.why))
+}
+
+fn damage(name: &str, health: &BackupHealth, now: u64) -> Option<Finding> {
+    if let Some(damage) = &health.damage {
+        let finding = Finding::fails(repository(name), "is damaged")
+            .set_apart(true)
+            .cost("Its backups may not restore, including new ones.")
+            .next(format!(
+                "The agent tries to repair it, and `swarmer volume backup {name}` tries again now. If the damage remains, start a new repository with `swarmer volume backup {name} --to URL`."
+            ));
+        return Some(with_cause(finding, damage, now));
+    }
+    let finding = Finding::warns(repository(name), "was damaged and has been repaired");
+    let advice = "Check its disk, and that no lifecycle rule deletes its files.";
+    let repaired = health.repaired.as_ref();
+    let finding = match health.incomplete.len() {
+        0 => {
+            repaired.filter(|repaired| now.saturating_sub(repaired.time) < REPORTED_FOR)?;
+            finding.next(advice)
+        }
+        count => finding
+            .cost(format!(
+                "{count} of its backups cannot be restored completely, and restic frees no space while they exist."
+            ))
+            .next(format!(
+                "{advice} `swarmer volume ls {name}` marks the incomplete backups, and `swarmer volume release {name}` deletes them."
+            )),
+    };
+    Some(match repaired {
+        Some(repaired) => with_cause(finding, repaired, now),
+        None => finding,
+    })
+}
+
+fn maintenance(name: &str, health: &BackupHealth, now: u64) -> Vec<Finding> {
+    let retry = format!("Fix the cause, then run `swarmer volume backup {name}` to try again.");
+    let mut findings = Vec::new();
+    if let Some(failure) = &health.check_failure {
+        let finding = Finding::warns(repository(name), "could not be verified")
+            .cost("Damage to its backups would go unnoticed.");
+        findings.push(with_cause(finding.next(&retry), failure, now));
+    }
+    if let Some(failure) = &health.cleanup_failure {
+        let finding = Finding::warns(repository(name), "could not be cleaned up")
+            .cost("Expired backups are not deleted, so the repository keeps growing.");
+        findings.push(with_cause(finding.next(&retry), failure, now));
+    }
+    let thinned = health.thinned;
+    if let Some(thinned) = thinned.filter(|one| now.saturating_sub(one.time) < REPORTED_FOR) {
+        let (deleted, ago) = (
+            thinned.deleted,
+            duration::ago(now.saturating_sub(thinned.time)),
+        );
+        let finding = Finding::warns(format!("volume {name}"), "has fewer backups than usual")
+            .evidence(format!(
+                "The repository's disk was over 80% full {ago}. Backups deleted early: {deleted}."
+            ))
+            .next(format!(
+                "Free space on that disk, or choose another repository with `swarmer volume backup {name} --to URL`."
+            ));
+        findings.push(finding);
+    }
+    findings
+}
+
+fn shrinkage(held: &Shrinkage, now: u64) -> Finding {
+    let name = &held.volume;
+    let amount = |backup: BackupSize| match backup.files {
+        Some(1) => format!("{} in 1 file", size(backup.bytes)),
+        Some(files) => format!("{} in {files} files", size(backup.bytes)),
+        None => size(backup.bytes),
+    };
+    Finding::warns(format!("volume {name}"), "has suddenly shrunk")
+        .since(now.saturating_sub(held.after.time))
+        .evidence(format!(
+            "It went from {} to {} between two backups. The earlier backup is held: it does not expire.",
+            amount(held.before),
+            amount(held.after)
+        ))
+        .next(format!(
+            "If data was lost, find the held backup with `swarmer volume ls {name}`, and run `swarmer volume restore {name} --backup ID`. When you no longer need it, run `swarmer volume release {name}`."
+        ))
+}
+
+#[cfg(test)]
+mod tests {
+    use swarmer_core::model::Severity;
+
+    use super::*;
+    use crate::volumes::Thinning;
+
+    fn failure() -> Failure {
+        let why = "pack 1f does not exist".to_owned();
+        Failure { time: 0, why }
+    }
+
+    #[test]
+    fn damage_fails_and_a_repair_warns_for_a_day_or_while_backups_are_incomplete() {
+        let severity = |health: &BackupHealth, now| Some(damage("db", health, now)?.severity);
+        let mut health = BackupHealth {
+            damage: Some(failure()),
+            ..BackupHealth::default()
+        };
+        assert_eq!(severity(&health, REPORTED_FOR), Some(Severity::Fails));
+        health.repaired = health.damage.take();
+        assert_eq!(severity(&health, 1), Some(Severity::Warns));
+        assert_eq!(severity(&health, REPORTED_FOR), None);
+        health.incomplete.insert(0);
+        assert_eq!(severity(&health, REPORTED_FOR), Some(Severity::Warns));
+    }
+
+    #[test]
+    fn failed_maintenance_warns_until_it_succeeds_and_thinning_for_a_day() {
+        let (time, deleted) = (0, 3);
+        let health = BackupHealth {
+            check_failure: Some(failure()),
+            cleanup_failure: Some(failure()),
+            thinned: Some(Thinning { time, deleted }),
+            ..BackupHealth::default()
+        };
+        assert_eq!(maintenance("db", &health, 1).len(), 3);
+        let later = maintenance("db", &health, REPORTED_FOR);
+        let evidence: Vec<_> = later.iter().map(|finding| &finding.evidence).collect();
+        assert_eq!(evidence, ["pack 1f does not exist."; 2]);
+    }
+}

@@ -1,0 +1,99 @@
+//! Findings about the replicas of images: servers or a bucket that lack some, and what a recovery has lost.
+
+use swarmer_core::model::{ClusterStatus, Finding, MemberSummary, facts, is_alive};
+
+pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
+    let alive = status.members.iter().filter(|member| is_alive(member));
+    let servers = alive.filter_map(|member| {
+        let missing = member.report.get(facts::IMAGES_MISSING)?;
+        Some((member, missing.as_str()))
+    });
+    let (whole, lacking): (Vec<_>, Vec<_>) = servers.partition(|(_, missing)| *missing == "0");
+    let lacking = lacking.into_iter();
+    let mut findings: Vec<Finding> = lacking
+        .map(|(server, missing)| {
+            let finding = copies(status, server, missing);
+            match whole.is_empty() {
+                true => finding.next("If this persists, the missing images are not on any server: push them again, or remove them with `swarmer registry rm`."),
+                false => finding.cost("An image that is stored on only one server is lost if that server fails."),
+            }
+        })
+        .collect();
+    findings.extend(bucket(status));
+    findings.extend(after_recovery(status));
+    findings
+}
+
+/// These are warnings, because waiting does not bring lost images back, and nodes must be able to join meanwhile.
+fn after_recovery(status: &ClusterStatus) -> Vec<Finding> {
+    let Some(leader) = status.members.iter().find(|member| member.leader) else {
+        return Vec::new();
+    };
+    let mut findings = Vec::new();
+    if leader.reported(facts::SINGLE_REPLICA) == "true" && status.expect != Some(1) {
+        findings.push(
+            Finding::warns(
+                "the cluster",
+                "stores images, backups and deploys on only one server",
+            )
+            .evidence("No second server has joined since the cluster was recovered.")
+            .cost(format!("They are lost if {} is lost.", leader.name))
+            .next("Start another server."),
+        );
+    }
+    let lost = leader.reported(facts::IMAGES_LOST);
+    if !lost.is_empty() {
+        findings.push(
+            Finding::warns("the registry", "has lost images")
+                .evidence(format!("No server has all layers of {lost}."))
+                .cost("Nodes cannot pull these images.")
+                .next("Push them again, or remove them with `swarmer registry rm`."),
+        );
+    }
+    findings
+}
+
+fn copies(status: &ClusterStatus, server: &MemberSummary, missing: &str) -> Finding {
+    let finding = Finding::fails(&server.name, "does not have all images yet");
+    let Some(since) = server.number::<u64>(facts::IMAGES_MISSING_SINCE) else {
+        return finding.evidence("The server is still checking which images it has to replicate.");
+    };
+    let bytes: u64 = server.number(facts::IMAGES_MISSING_BYTES).unwrap_or(0);
+    let mib = bytes.div_ceil(1 << 20);
+    finding
+        .since(status.time.saturating_sub(since))
+        .evidence(format!(
+            "The server still has to replicate {missing} layers and manifests, {mib} MiB."
+        ))
+}
+
+fn bucket(status: &ClusterStatus) -> Option<Finding> {
+    let leader = status.members.iter().find(|member| member.leader)?;
+    let why = leader.reported(facts::IMAGES_BUCKET);
+    let finding = Finding::warns("the registry's bucket", "is missing some images");
+    (!why.is_empty()).then(|| {
+        finding
+            .evidence(why)
+            .cost("These images are stored only on the servers' disks.")
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::{report, whole};
+    use super::super::{findings, in_the_way};
+    use super::*;
+
+    #[test]
+    fn lost_images_and_a_single_replica_are_only_warnings() {
+        let mut status = whole();
+        status.members[0].leader = true;
+        report(&mut status.members[0], facts::SINGLE_REPLICA, "true");
+        report(&mut status.members[0], facts::IMAGES_LOST, "shop:2");
+        status.findings = findings(&status);
+        assert_eq!((status.findings.len(), in_the_way(&status).len()), (2, 0));
+        assert!(status.findings[1].evidence.contains("shop:2"));
+        status.expect = Some(1);
+        assert_eq!(after_recovery(&status).len(), 1);
+    }
+}

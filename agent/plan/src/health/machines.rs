@@ -1,0 +1,145 @@
+//! Clocks, disks, certificates and firewalls of the reachable nodes.
+
+use swarmer_core::model::duration::age;
+use swarmer_core::model::{ClusterStatus, Finding, MemberSummary, facts, is_alive};
+
+/// A larger clock offset causes a warning, in milliseconds.
+const CLOCK_WARNS: u64 = 5_000;
+/// With a larger offset, a node may reject new certificates as not yet valid.
+const CLOCK_FAILS: u64 = 60_000;
+const GIB: u64 = 1 << 30;
+/// Raft's log and snapshots need this much.
+const DISK_FAILS: u64 = GIB / 4;
+/// Certificates are valid for 72 h and renewed after 36 h.
+const CERTIFICATE_WARNS: u64 = 24 * 3_600_000;
+
+pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
+    let usual = usual_clock(status);
+    let alive = status.members.iter().filter(|member| is_alive(member));
+    alive
+        .flat_map(|member| {
+            let found = [
+                clock(member, usual),
+                disk(member),
+                firewall(member),
+                certificate(member, status.time),
+            ];
+            found.into_iter().flatten()
+        })
+        .chain(authority(status))
+        .collect()
+}
+
+/// The median of the clocks' offsets from the leader's: the leader's own clock may be the wrong one.
+fn usual_clock(status: &ClusterStatus) -> i64 {
+    let alive = status.members.iter().filter(|member| is_alive(member));
+    let mut offsets: Vec<i64> = alive
+        .filter_map(|m| m.number(facts::CLOCK_OFFSET))
+        .collect();
+    offsets.sort_unstable();
+    offsets.get(offsets.len() / 2).copied().unwrap_or_default()
+}
+
+fn clock(member: &MemberSummary, usual: i64) -> Option<Finding> {
+    let offset: i64 = member.number(facts::CLOCK_OFFSET)?;
+    let wrong = offset.saturating_sub(usual);
+    let by = wrong.unsigned_abs();
+    if by < CLOCK_WARNS {
+        return None;
+    }
+    let direction = if wrong > 0 { "ahead" } else { "behind" };
+    let problem = format!("has a clock that is {} {direction}", age(by));
+    let finding = if by < CLOCK_FAILS {
+        Finding::warns(&member.name, problem)
+    } else {
+        Finding::fails(&member.name, problem)
+            .cost("The node may reject valid certificates as expired or not yet valid.")
+    };
+    Some(finding.next(
+        "Correct the time on the node. `timedatectl` shows whether its clock is synchronized.",
+    ))
+}
+
+/// Warns of a CA that is not valid yet, because its creator's clock was ahead.
+fn authority(status: &ClusterStatus) -> Option<Finding> {
+    let mut begins = status.members.iter().filter(|member| is_alive(member));
+    let begins: u64 = begins.find_map(|member| member.number(facts::CA_BEGINS))?;
+    let left = begins.saturating_mul(1000).saturating_sub(status.time);
+    (left > 0 && status.time > 0).then(|| {
+        let problem = format!("is not valid yet: it becomes valid in {}", age(left));
+        Finding::warns("the cluster's CA", problem)
+            .evidence("The clock of the machine that created the CA was ahead.")
+            .cost("Until then, programs that check the CA's validity period reject the cluster's certificates. The agents are not affected.")
+            .next("Wait until the CA becomes valid. Or, to get a new CA, run `swarmer snapshot save`, create the cluster again with correct clocks, and run `swarmer snapshot restore`.")
+    })
+}
+
+fn disk(member: &MemberSummary) -> Option<Finding> {
+    let free: u64 = member.number(facts::DISK_FREE)?;
+    let size: u64 = member.number(facts::DISK_SIZE)?;
+    if free >= (size / 10).max(2 * GIB) {
+        return None;
+    }
+    let problem = format!("has {} MiB left on its disk", free >> 20);
+    let next = "`swarmer docker -- system df` shows how much space images and containers use.";
+    Some(if free < DISK_FAILS {
+        let finding = Finding::fails(&member.name, problem);
+        finding.cost("A full disk stops the agent.").next(next)
+    } else {
+        Finding::warns(&member.name, problem).next(next)
+    })
+}
+
+fn firewall(member: &MemberSummary) -> Option<Finding> {
+    let error = member.reported(facts::FIREWALL_ERROR);
+    (!error.is_empty()).then(|| {
+        Finding::fails(&member.name, "cannot apply its firewall rules")
+            .evidence(error)
+            .cost("The node's members-only ports may be open to everyone, or closed to new members.")
+            .next("Fix the cause, or set `firewall: { enabled: false }` in the node's swarmer.yaml and restart its agent.")
+    })
+}
+
+/// `now`: Unix time in milliseconds.
+fn certificate(member: &MemberSummary, now: u64) -> Option<Finding> {
+    let expires: u64 = member.number(facts::CERTIFICATE_EXPIRES)?;
+    let left = expires.saturating_mul(1000).saturating_sub(now);
+    if now == 0 || left >= CERTIFICATE_WARNS {
+        return None;
+    }
+    let next = format!(
+        "Run `journalctl -u swarmer` on {} to see why renewal fails.",
+        member.name
+    );
+    Some(if left == 0 {
+        Finding::fails(&member.name, "has an expired certificate").next(next)
+    } else {
+        let problem = format!("has a certificate that expires in {}", age(left));
+        let finding = Finding::warns(&member.name, problem);
+        finding
+            .evidence("The certificate should have been renewed by now.")
+            .next(next)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::{report, whole};
+    use super::*;
+
+    #[test]
+    fn a_firewall_that_cannot_be_applied_is_a_finding() {
+        let mut status = whole();
+        report(&mut status.members[0], facts::FIREWALL_ERROR, "");
+        report(
+            &mut status.members[3],
+            facts::FIREWALL_ERROR,
+            "cannot run nft",
+        );
+        let [finding] = &findings(&status)[..] else {
+            panic!("{:?}", findings(&status));
+        };
+        assert_eq!(finding.to_string(), "w1 cannot apply its firewall rules");
+        assert_eq!(finding.evidence, "cannot run nft");
+    }
+}

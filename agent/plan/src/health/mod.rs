@@ -1,0 +1,113 @@
+//! Whether the cluster is whole, and if not, what is wrong: the one verdict behind `swarmer status`,
+//! `--wait-healthy`, the console and `/metrics`.
+
+mod alerts;
+mod backups;
+mod causes;
+mod epochs;
+mod images;
+mod limits;
+mod machines;
+mod node_checks;
+mod offsite;
+mod pinned;
+mod proxy;
+mod servers;
+pub mod service_health;
+mod services;
+mod swarm;
+mod volume_versions;
+mod volumes;
+
+use swarmer_core::model::{ClusterStatus, Finding, MemberSummary, Severity, is_alive};
+
+pub use causes::by_cause;
+pub use offsite::backups_line;
+
+/// All findings, the worst first; none if the cluster is healthy. A finding that is only a consequence of
+/// another one names it as its `cause`.
+#[must_use]
+pub fn findings(status: &ClusterStatus) -> Vec<Finding> {
+    if let Some(finding) = servers::no_leader(status) {
+        // What the leader knows is missing, so nothing else can be said.
+        return vec![finding];
+    }
+    let mut findings = epochs::findings(status);
+    findings.extend(servers::findings(status));
+    findings.extend(machines::findings(status));
+    findings.extend(swarm::findings(status));
+    findings.extend(node_checks::findings(status));
+    findings.extend(images::findings(status));
+    let mut symptoms = swarm::missing_tasks(status);
+    symptoms.extend(services::findings(status));
+    symptoms.extend(proxy::failing_services(status));
+    findings.extend(causes::group_symptoms(status, symptoms));
+    findings.extend(pinned::findings(status));
+    findings.extend(backups::findings(status));
+    findings.extend(offsite::findings(status));
+    findings.extend(volumes::findings(status));
+    findings.extend(volume_versions::finding(status));
+    findings.extend(proxy::findings(status));
+    findings.extend(super::jobs::reported(status));
+    findings.extend(limits::findings(status));
+    findings.extend(alerts::findings(status));
+    findings.sort_by_key(|finding| finding.severity);
+    findings
+}
+
+/// Whether as many machines are members as somebody expects. The cluster itself can't know: it soon
+/// forgets a removed machine, and the next one may not have started yet.
+#[must_use]
+pub fn missing_machines(status: &ClusterStatus, expected: usize) -> Option<Finding> {
+    let alive = status.members.iter().filter(|member| is_alive(member));
+    let alive = alive.count();
+    (alive < expected).then(|| {
+        Finding::fails("the cluster", format!("has {alive} of {expected} machines"))
+            .next("Start the missing machines, or wait until they have joined.")
+    })
+}
+
+/// How many more servers may fail now before nothing can be written.
+#[must_use]
+pub fn spare_servers(status: &ClusterStatus) -> usize {
+    let voters = status.voters.len();
+    let answering = status.members.iter().filter(|m| m.voter && is_heard(m));
+    answering.count().saturating_sub(voters / 2 + 1)
+}
+
+/// What must be over before the next node may be replaced: what fails, but for services that have
+/// failed for other reasons, which the new nodes may mend. After an election also that the leader has
+/// heard every member: one may have died with the old leader.
+#[must_use]
+pub fn in_the_way(status: &ClusterStatus) -> Vec<Finding> {
+    let fails = |finding: &&Finding| finding.severity == Severity::Fails && !finding.apart;
+    let findings = status.findings.iter().filter(fails).cloned();
+    let unheard = match servers::no_leader(status) {
+        None => servers::unheard(status),
+        Some(_) => None,
+    };
+    findings.chain(unheard).collect()
+}
+
+/// `healthy`, or the worst cause in a sentence and how many more causes there are.
+#[must_use]
+pub fn summary(findings: &[Finding]) -> String {
+    match &by_cause(findings)[..] {
+        [] => "healthy".to_owned(),
+        [(only, _)] => only.to_string(),
+        [(first, _), rest @ ..] => format!("{first}, and {} more", rest.len()),
+    }
+}
+
+/// Whether the leader has heard it since it leads. A node that died with the old leader, or is it,
+/// still counts as alive for the length of a lease.
+fn is_heard(member: &MemberSummary) -> bool {
+    is_alive(member) && !member.report.is_empty()
+}
+
+fn is_silent(member: &MemberSummary) -> bool {
+    matches!(member.status.as_str(), "lapsed" | "failed")
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,406 @@
+//! Warnings from the checks that each node runs on its host, each with the fix for that host.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+
+use swarmer_core::model::{ClusterStatus, Finding, MemberSummary, NodeId, facts, is_alive, list};
+
+use crate::node_checks::{Bridge, DnsSource, EngineDns, Firewall, Port, Problem};
+use crate::spec::swarm::EngineRole;
+
+/// A fix lists at most this many addresses. In a larger cluster it has a placeholder for the nodes' network.
+const MAX_ADDRESSES: usize = 10;
+const NO_CLUSTER_NAMES: &str = "Containers on this node cannot resolve the cluster's names.";
+const NO_NAMES: &str = "Containers on this node cannot resolve cluster names or outside names.";
+
+pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
+    let alive = status.members.iter().filter(|member| is_alive(member));
+    let reports: Vec<(&MemberSummary, Vec<Problem>)> = alive
+        .map(|node| {
+            (
+                node,
+                Problem::parse_all(&node.reported(facts::HOST_PROBLEMS)),
+            )
+        })
+        .collect();
+    // The nodes that cannot connect to each peer and port.
+    let mut failed: BTreeMap<NodeId, BTreeMap<u16, Vec<&str>>> = BTreeMap::new();
+    for (node, problems) in &reports {
+        for problem in problems {
+            if let Problem::PeerPort { peer, port } = problem
+                && is_in_swarm(node)
+            {
+                let ports = failed.entry(*peer).or_default();
+                ports.entry(*port).or_default().push(&node.name);
+            }
+        }
+    }
+    let mut findings = Vec::new();
+    for (node, problems) in &reports {
+        findings.extend(problems.iter().filter_map(|one| dns(status, node, one)));
+        findings.extend(blocked_bridges(node, problems));
+        findings.extend(blocked_ports(status, node, problems));
+        let failed = failed.remove(&node.id).filter(|_| is_in_swarm(node));
+        for (port, from) in failed.unwrap_or_default() {
+            let is_explained = problems.iter().any(|problem| {
+                matches!(problem, Problem::PortBlocked { port: own, .. } if *own == Port::Tcp(port))
+            });
+            findings.extend((!is_explained).then(|| unreachable_port(node, port, &from)));
+        }
+    }
+    findings
+}
+
+fn is_in_swarm(node: &MemberSummary) -> bool {
+    let role = EngineRole::reported(&node.report);
+    !matches!(role, None | Some(EngineRole::Off | EngineRole::Left))
+}
+
+fn dns(status: &ClusterStatus, node: &MemberSummary, problem: &Problem) -> Option<Finding> {
+    let name = &node.name;
+    Some(match *problem {
+        Problem::HostDns { uses_resolved } => host_dns(status, node, uses_resolved),
+        Problem::ContainerDns { found, agent } => container_dns(name, found, agent),
+        Problem::NotListening { address } => Finding::warns(
+            name,
+            format!("does not answer its containers' DNS queries at {address}"),
+        )
+        .evidence("Docker's bridge got this address after the agent had started.")
+        .cost(NO_NAMES)
+        .next(format!("Run `systemctl restart swarmer` on {name}.")),
+        _ => return None,
+    })
+}
+
+fn host_dns(status: &ClusterStatus, node: &MemberSummary, uses_resolved: bool) -> Finding {
+    let (name, zone) = (&node.name, format!("{}.{}", status.dc, status.stack));
+    let next = match (uses_resolved, node.ports.dns) {
+        (true, port) => {
+            let routed = format!("{zone} ~service.{} ~service.{}", status.stack, status.dc);
+            let port = if port == 53 {
+                String::new()
+            } else {
+                format!(":{port}")
+            };
+            format!(
+                "Run this on {name}: `mkdir -p /etc/systemd/resolved.conf.d && \
+                 printf '[Resolve]\\nDNS=127.0.0.1{port}\\nDomains=~{routed}\\n' >/etc/systemd/resolved.conf.d/swarmer.conf && \
+                 systemctl restart systemd-resolved`"
+            )
+        }
+        (false, 53) => format!(
+            "Run `sed -i '1i nameserver 127.0.0.1' /etc/resolv.conf` on {name}. \
+             If NetworkManager, resolvconf or a DHCP client writes that file, add the server to that program's configuration."
+        ),
+        (false, port) => format!(
+            "On {name}, make the host's resolver forward {zone} to 127.0.0.1, port {port}. \
+             Or remove `dns.port` from swarmer.yaml, and add `nameserver 127.0.0.1` at the top of /etc/resolv.conf."
+        ),
+    };
+    let resolver = if uses_resolved {
+        "systemd-resolved"
+    } else {
+        "The host's resolver"
+    };
+    Finding::warns(name, format!("cannot resolve registry.service.{zone}"))
+        .evidence(format!("{resolver} does not forward the cluster's names to the agent."))
+        .cost("Docker on this node cannot pull images from the cluster's registry, so tasks that need them do not start.")
+        .next(next)
+}
+
+fn container_dns(name: &str, found: EngineDns, agent: IpAddr) -> Finding {
+    let source = match found.source {
+        DnsSource::Flag => "the `--dns` option of dockerd",
+        DnsSource::DaemonJson => "the `dns` setting that Docker was started with",
+        DnsSource::ResolvConf => "the host's resolv.conf",
+    };
+    let evidence = match found.server {
+        Some(server) => format!("Containers ask {server}, which comes from {source}."),
+        None => format!("Containers cannot use any name server in {source}."),
+    };
+    let change = match found.source {
+        DnsSource::Flag => {
+            format!("replace the `--dns` options with `--dns {agent}` (see `systemctl cat docker`)")
+        }
+        DnsSource::DaemonJson => {
+            format!("put \"{agent}\" first in the `dns` list of /etc/docker/daemon.json")
+        }
+        DnsSource::ResolvConf => format!("set `\"dns\": [\"{agent}\"]` in /etc/docker/daemon.json"),
+    };
+    let former = match found.source {
+        DnsSource::ResolvConf => "",
+        _ => {
+            " To keep your own DNS servers for other names, list them as `dns.container_recursors` in swarmer.yaml."
+        }
+    };
+    Finding::warns(name, "does not give its containers the cluster's DNS")
+        .evidence(evidence)
+        .cost(NO_CLUSTER_NAMES)
+        .next(format!(
+            "On {name}, {change}. Then run `systemctl restart docker`, which restarts the node's containers.{former}"
+        ))
+}
+
+fn blocked_bridges(node: &MemberSummary, problems: &[Problem]) -> Option<Finding> {
+    let (dns, api) = (node.ports.dns, node.ports.http);
+    let (mut used, mut blocks_dns) = (None, false);
+    let (mut bridges, mut commands) = (BTreeSet::new(), Vec::new());
+    for problem in problems {
+        let (firewall, bridge, ports) = match *problem {
+            Problem::DnsBlocked { firewall, bridge } => {
+                blocks_dns = true;
+                (firewall, bridge, vec![Port::Udp(dns), Port::Tcp(dns)])
+            }
+            Problem::ApiBlocked { firewall, bridge } => (firewall, bridge, vec![Port::Tcp(api)]),
+            _ => continue,
+        };
+        used = Some(firewall);
+        bridges.insert(bridge.pattern());
+        commands.extend(allow_bridge(firewall, bridge, &ports));
+    }
+    let (what, cost) = match blocks_dns {
+        true => ("DNS", NO_NAMES),
+        false => (
+            "the HTTP API",
+            "Containers on this node cannot look up services or keys over HTTP.",
+        ),
+    };
+    let (firewall, bridges) = (used?, Vec::from_iter(bridges));
+    let problem = format!("has a firewall that keeps its containers from {what}");
+    Some(
+        Finding::warns(&node.name, problem)
+            .evidence(format!(
+                "{} drops their packets on {}.",
+                program(firewall),
+                list(&bridges)
+            ))
+            .cost(cost)
+            .next(run(node, firewall, &commands.join(" && "))),
+    )
+}
+
+/// The rules go first, so that they also override a rule that denies the port.
+fn allow_bridge(firewall: Firewall, bridge: Bridge, ports: &[Port]) -> Vec<String> {
+    let bridge = bridge.pattern();
+    let command = |port: &Port| {
+        let (number, protocol) = (port.number(), port.protocol());
+        match firewall {
+            Firewall::Ufw => format!("ufw prepend allow in on {bridge} to any port {number}"),
+            Firewall::Iptables => {
+                format!("iptables -I INPUT -i {bridge} -p {protocol} --dport {number} -j ACCEPT")
+            }
+        }
+    };
+    let mut commands: Vec<String> = ports.iter().map(command).collect();
+    commands.dedup();
+    commands
+}
+
+fn blocked_ports(
+    status: &ClusterStatus,
+    node: &MemberSummary,
+    problems: &[Problem],
+) -> Option<Finding> {
+    let blocked = problems.iter().filter_map(|problem| match *problem {
+        Problem::PortBlocked { firewall, port } => Some((firewall, port)),
+        _ => None,
+    });
+    let (firewalls, ports): (Vec<Firewall>, Vec<Port>) = blocked.unzip();
+    let firewall = *firewalls.first()?;
+    let others = status.members.iter().filter(|other| other.id != node.id);
+    let others: Vec<&str> = others.map(|other| other.address.as_str()).collect();
+    let sources = match others.len() {
+        ..=MAX_ADDRESSES => others.join(" "),
+        _ => "NETWORK_OF_THE_NODES".to_owned(),
+    };
+    let commands = ports.iter().map(|port| {
+        let (number, protocol) = (port.number(), port.protocol());
+        match firewall {
+            Firewall::Ufw => {
+                format!("ufw prepend allow from $node to any port {number} proto {protocol}")
+            }
+            Firewall::Iptables => {
+                format!("iptables -I INPUT -s $node -p {protocol} --dport {number} -j ACCEPT")
+            }
+        }
+    });
+    let commands = commands.collect::<Vec<_>>().join("; ");
+    let names: Vec<String> = ports.iter().map(ToString::to_string).collect();
+    let names: Vec<&str> = names.iter().map(String::as_str).collect();
+    Some(
+        Finding::warns(&node.name, "has a firewall that blocks ports of the Swarm")
+            .evidence(format!(
+                "{} drops packets from other nodes to {}.",
+                program(firewall),
+                list(&names)
+            ))
+            .cost(cost_of(&ports))
+            .next(run(
+                node,
+                firewall,
+                &format!("for node in {sources}; do {commands}; done"),
+            )),
+    )
+}
+
+fn unreachable_port(node: &MemberSummary, port: u16, from: &[&str]) -> Finding {
+    let (name, address, port) = (&node.name, &node.address, Port::Tcp(port));
+    Finding::warns(name, format!("cannot be reached on the Swarm's port {port}"))
+        .evidence(format!(
+            "Connections from {} to this port get no answer, although connections to the agent do.",
+            list(from)
+        ))
+        .cost(cost_of(&[port]))
+        .next(format!(
+            "Allow {port} from all nodes to {address}: in your provider's firewall or security group, \
+             and in the hosts' own rules (`nft list ruleset`). The Swarm also needs 7946/udp and its data port, by default 4789/udp."
+        ))
+}
+
+fn cost_of(ports: &[Port]) -> &'static str {
+    match ports.contains(&Port::Tcp(Port::MANAGER)) {
+        true => {
+            "Other Docker Engines cannot reach this Swarm manager, so the Swarm may lose its quorum."
+        }
+        false => "Containers on this node may not reach containers on other nodes.",
+    }
+}
+
+fn program(firewall: Firewall) -> &'static str {
+    match firewall {
+        Firewall::Ufw => "ufw",
+        Firewall::Iptables => "An iptables rule or policy",
+    }
+}
+
+fn run(node: &MemberSummary, firewall: Firewall, commands: &str) -> String {
+    let name = &node.name;
+    match firewall {
+        Firewall::Ufw => format!("Run this on {name}: `{commands}`"),
+        Firewall::Iptables => format!(
+            "Run this on {name}, and add the rules to those that it loads at boot: `{commands}`"
+        ),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::in_the_way;
+    use super::super::tests::{report, whole};
+    use super::*;
+
+    const W1: usize = 3;
+
+    fn cluster(reports: &[(usize, &[Problem])]) -> ClusterStatus {
+        let mut status = whole();
+        (status.dc, status.stack) = ("dev".into(), "test".into());
+        for (number, member) in (1..).zip(&mut status.members) {
+            member.id = NodeId::from_u128(number);
+            member.address = format!("10.0.0.{number}");
+            (member.ports.dns, member.ports.http) = (53, 8500);
+        }
+        for (at, problems) in reports {
+            let text = serde_json::to_string(problems).unwrap();
+            report(&mut status.members[*at], facts::HOST_PROBLEMS, &text);
+        }
+        status
+    }
+
+    #[test]
+    fn each_problem_is_one_warning_with_the_fix_for_its_host() {
+        let agent = IpAddr::from([172, 18, 0, 1]);
+        let dns = |source| Problem::ContainerDns {
+            found: EngineDns {
+                source,
+                server: None,
+            },
+            agent,
+        };
+        let (firewall, bridge) = (Firewall::Ufw, Bridge::Default);
+        let cases: [(&[Problem], &str); 8] = [
+            (
+                &[Problem::HostDns {
+                    uses_resolved: true,
+                }],
+                r"DNS=127.0.0.1\nDomains=~dev.test ~service.test ~service.dev\n",
+            ),
+            (
+                &[Problem::HostDns {
+                    uses_resolved: false,
+                }],
+                "1i nameserver 127.0.0.1",
+            ),
+            (&[dns(DnsSource::ResolvConf)], r#""dns": ["172.18.0.1"]"#),
+            (&[dns(DnsSource::Flag)], "`--dns 172.18.0.1`"),
+            (
+                &[Problem::NotListening { address: agent }],
+                "restart swarmer",
+            ),
+            (
+                &[
+                    Problem::DnsBlocked { firewall, bridge },
+                    Problem::ApiBlocked { firewall, bridge },
+                ],
+                "`ufw prepend allow in on docker0 to any port 53 && ufw prepend allow in on docker0 to any port 8500`",
+            ),
+            (
+                &[Problem::DnsBlocked {
+                    firewall: Firewall::Iptables,
+                    bridge: Bridge::UserDefined,
+                }],
+                "-i br-+ -p udp --dport 53 -j ACCEPT && iptables -I INPUT -i br-+ -p tcp",
+            ),
+            (
+                &[Problem::PortBlocked {
+                    firewall,
+                    port: Port::Udp(4789),
+                }],
+                "10.0.0.3 10.0.0.5; do ufw prepend allow from $node to any port 4789 proto udp; done",
+            ),
+        ];
+        for (problems, fix) in cases {
+            let mut status = cluster(&[(W1, problems)]);
+            status.findings = super::super::findings(&status);
+            let [finding] = &status.findings[..] else {
+                panic!("{:#?}", status.findings)
+            };
+            assert!(
+                finding.subject == "w1" && finding.next.contains(fix),
+                "{finding:#?}"
+            );
+            assert_eq!(in_the_way(&status), []);
+        }
+    }
+
+    #[test]
+    fn a_closed_port_is_reported_once_for_the_node_that_has_it() {
+        let closed = [Problem::PeerPort {
+            peer: NodeId::from_u128(4),
+            port: 7946,
+        }];
+        let mut status = cluster(&[(0, &closed), (1, &closed)]);
+        let found = findings(&status);
+        assert_eq!(found.len(), 1);
+        assert_eq!(
+            found[0].to_string(),
+            "w1 cannot be reached on the Swarm's port 7946/tcp"
+        );
+        assert!(found[0].evidence.contains("from s1 and s2"));
+
+        report(&mut status.members[W1], facts::ENGINE_ROLE, "off");
+        assert_eq!(findings(&status), []);
+        report(&mut status.members[W1], facts::ENGINE_ROLE, "worker");
+        status.members[W1].status = "lapsed".into();
+        assert_eq!(findings(&status), []);
+
+        let own = [Problem::PortBlocked {
+            firewall: Firewall::Ufw,
+            port: Port::Tcp(7946),
+        }];
+        let found = findings(&cluster(&[(0, &closed), (W1, &own)]));
+        assert!(
+            found.len() == 1 && found[0].next.contains("ufw"),
+            "{found:#?}"
+        );
+    }
+}

@@ -1,0 +1,179 @@
+//! Findings about the off-site backup, and the line of `swarmer status` on backups. The findings are warnings, so
+//! they never block an upgrade. A cluster without an off-site backup has none.
+
+use swarmer_core::model::{ClusterStatus, Finding, duration};
+
+use crate::offsite::{Summary, summary};
+use crate::volumes::{Failure, pinned};
+
+const SUBJECT: &str = "the off-site backup";
+const RETRY: &str = "Fix the cause, then run `swarmer backup now`.";
+/// For how many milliseconds a repair is reported.
+const REPORTED_FOR: u64 = 24 * 3_600_000;
+/// A backup is late when this many milliseconds, or half of its interval, have passed since it was due.
+const GRACE: u64 = 10 * 60_000;
+
+/// Describes where the backups are, and how old. Returns `None` if no server reports on them.
+#[must_use]
+pub fn backups_line(status: &ClusterStatus) -> Option<String> {
+    let offsite = summary(status)?;
+    let age = |time: u64| duration::age(status.time.saturating_sub(time));
+    if !offsite.to.is_empty() {
+        return Some(match offsite.newest {
+            Some(time) => format!("off-site in {}, {} old", offsite.to, age(time)),
+            None => format!("off-site in {}, none yet", offsite.to),
+        });
+    }
+    let volumes = pinned(status);
+    let times = volumes.iter().filter_map(|one| one.newest.as_ref());
+    let of_volumes = match times.map(|backup| backup.time).min() {
+        Some(oldest) => format!("volumes only, at most {} old; ", age(oldest)),
+        None => String::new(),
+    };
+    Some(format!(
+        "{of_volumes}no off-site backup (`swarmer backup to URL`)"
+    ))
+}
+
+pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
+    let offsite = summary(status).filter(|offsite| !offsite.to.is_empty());
+    let found = offsite.map(|offsite| findings_of(&offsite, status.swarm.locked, status.time));
+    let found = found.into_iter().flatten();
+    found.map(|finding| finding.set_apart(true)).collect()
+}
+
+fn findings_of(offsite: &Summary, is_locked: bool, now: u64) -> Vec<Finding> {
+    let health = &offsite.health;
+    let warn = |problem: &str, failure: &Failure| {
+        Finding::warns(SUBJECT, problem)
+            .since(now.saturating_sub(failure.time))
+            .evidence(format!("{}.", failure.why))
+    };
+    let age = now.saturating_sub(offsite.newest.unwrap_or(offsite.since));
+    let cost = match offsite.newest {
+        Some(_) => format!(
+            "The newest backup in {} is {} old.",
+            offsite.to,
+            duration::age(age)
+        ),
+        None => format!("There is no backup in {}.", offsite.to),
+    };
+    let is_late = age > offsite.every.saturating_add(GRACE.max(offsite.every / 2));
+    let mut findings = Vec::new();
+    findings.extend(match &health.failure {
+        Some(failure) if health.taken_over => Some(
+            warn("has stopped, because its repository was taken over", failure)
+                .cost("This cluster is not backed up off-site.")
+                .next("If this cluster was replaced, shut it down. Otherwise run `swarmer backup to URL` with a new address."),
+        ),
+        Some(failure) => Some(warn("fails", failure).cost(cost).next(RETRY)),
+        None => is_late.then(|| {
+            Finding::warns(SUBJECT, "is late")
+                .cost(cost)
+                .next("Run `swarmer backup now` to see why.")
+        }),
+    });
+    if is_locked {
+        let finding = Finding::warns(SUBJECT, "cannot include the Swarm, which is autolocked")
+            .cost("A restore would not bring back services, networks and secrets.")
+            .next("Run `docker swarm update --autolock=false`, then `swarmer backup now`.");
+        findings.push(finding);
+    }
+    if !health.gaps.is_empty() {
+        let finding = Finding::warns(SUBJECT, "is incomplete");
+        findings.push(finding.evidence(health.gaps.join(" ")).next(RETRY));
+    }
+    let repaired = health.repaired.as_ref();
+    if let Some(damage) = &health.damage {
+        let finding = warn("is damaged", damage)
+            .cost("Its backups may not restore, including new ones.")
+            .next("`swarmer backup now` tries to repair it. If the damage remains, run `swarmer backup to URL` with a new address.");
+        findings.push(finding);
+    } else if let Some(repaired) = repaired.filter(|one| now.abs_diff(one.time) < REPORTED_FOR) {
+        let finding = warn("was damaged and has been repaired", repaired)
+            .next("Check its disk, and that no lifecycle rule deletes its files.");
+        findings.push(finding);
+    }
+    if let Some(failure) = &health.maintenance_failure {
+        let finding = warn("could not be verified or cleaned up", failure)
+            .cost("Damage may go unnoticed, and the repository may keep growing.");
+        findings.push(finding.next(RETRY));
+    }
+    findings
+}
+
+#[cfg(test)]
+mod tests {
+    use swarmer_core::model::{MemberSummary, Severity, facts};
+
+    use super::*;
+
+    const MINUTE: u64 = 60_000;
+
+    fn status(change: fn(&mut Summary), locked: bool) -> ClusterStatus {
+        let mut offsite = Summary {
+            to: "/mnt/backup".to_owned(),
+            every: 60 * MINUTE,
+            newest: Some(10 * MINUTE),
+            ..Summary::default()
+        };
+        change(&mut offsite);
+        let fact = serde_json::to_string(&offsite).unwrap();
+        let mut status = ClusterStatus {
+            time: 100 * MINUTE,
+            members: vec![MemberSummary {
+                role: "server".to_owned(),
+                report: [(facts::OFFSITE_BACKUP.to_owned(), fact)].into(),
+                ..MemberSummary::default()
+            }],
+            ..ClusterStatus::default()
+        };
+        status.swarm.locked = locked;
+        status
+    }
+
+    fn fail(offsite: &mut Summary) {
+        let why = "access denied".to_owned();
+        (offsite.newest, offsite.health.failure) = (None, Some(Failure { time: 0, why }));
+    }
+
+    fn lose(offsite: &mut Summary) {
+        fail(offsite);
+        offsite.health.taken_over = true;
+    }
+
+    #[test]
+    fn each_problem_gives_one_warning_that_blocks_nothing() {
+        type Case = (fn(&mut Summary), bool, Option<&'static str>);
+        let cases: [Case; 8] = [
+            (|_| {}, false, None),
+            (|one| *one = Summary::default(), true, None),
+            (|one| one.newest = Some(9 * MINUTE), false, Some("is late")),
+            (|one| one.newest = None, false, Some("is late")),
+            (fail, false, Some("fails")),
+            (lose, false, Some("taken over")),
+            (|_| {}, true, Some("autolocked")),
+            (
+                |one| one.health.gaps.push("A gap.".into()),
+                false,
+                Some("incomplete"),
+            ),
+        ];
+        for (change, locked, expected) in cases {
+            let found = findings(&status(change, locked));
+            assert_eq!(found.len(), expected.iter().len(), "{found:?}");
+            for (finding, expected) in found.iter().zip(expected) {
+                assert!(finding.problem.contains(expected), "{finding}");
+                assert!(finding.severity == Severity::Warns && finding.apart);
+            }
+        }
+    }
+
+    #[test]
+    fn the_status_line_names_the_place_and_the_age() {
+        let line = |change| backups_line(&status(change, false)).unwrap();
+        assert_eq!(line(|_| {}), "off-site in /mnt/backup, 90 min old");
+        assert!(line(|one| one.to.clear()).starts_with("no off-site backup"));
+        assert_eq!(backups_line(&ClusterStatus::default()), None);
+    }
+}

@@ -1,0 +1,110 @@
+//! Findings about pinned volumes: lost owners, failed backups, and services that endanger the data.
+
+use swarmer_core::model::{ClusterStatus, Finding, list};
+
+use super::{is_silent, servers};
+use crate::volumes::{AWAITS_RESTORE, Kind, PIN_FINDINGS, Summary, backup_health, pinned};
+
+const HOUR: u64 = 3_600_000;
+
+pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for volume in pinned(status) {
+        let subject = format!("volume {}", volume.name);
+        match unusable(status, &volume, &subject) {
+            Some(finding) => findings.push(finding),
+            None => findings.extend(uncopied(status, &volume, &subject)),
+        }
+        // An operator's request is not retried, so its failure is reported for an hour.
+        let failures = volume.failures.iter().filter(|(kind, failure)| {
+            **kind != Kind::Backup && status.time.saturating_sub(failure.time) < HOUR
+        });
+        findings.extend(failures.map(|(kind, failure)| {
+            Finding::warns(&subject, format!("was not {}", kind.participle()))
+                .since(status.time.saturating_sub(failure.time))
+                .evidence(format!("{}.", failure.why))
+        }));
+        if !volume.misuse.is_empty() {
+            let finding = Finding::warns(&subject, "is used unsafely")
+                .evidence(format!("{}.", volume.misuse.join("; ")))
+                .cost("Data can be lost or corrupted if a task starts without the volume, or if two tasks write to it at once.");
+            findings.push(finding);
+        }
+    }
+    findings.extend(of_pins(status));
+    findings
+}
+
+/// The findings of the leader's last review of the pins, as the cluster's leader reports them, or another server.
+fn of_pins(status: &ClusterStatus) -> Vec<Finding> {
+    let servers = status.members.iter().filter(|one| one.role == "server");
+    let reports = servers.filter_map(|one| Some((one, one.report.get(PIN_FINDINGS)?)));
+    let best = reports.max_by_key(|(server, _)| (server.leader, server.status == "alive"));
+    let read = best.and_then(|(_, text)| serde_json::from_str(text).ok());
+    read.unwrap_or_default()
+}
+
+fn unusable(status: &ClusterStatus, volume: &Summary, subject: &str) -> Option<Finding> {
+    let (name, home) = (&volume.name, &volume.home);
+    let mut members = status.members.iter();
+    let member = members.find(|member| Some(member.id) == volume.node);
+    let waits = volume.blocked.as_ref();
+    let waits = waits.filter(|why| why.starts_with(AWAITS_RESTORE));
+    if member.is_none() && (waits.is_some() || volume.doing == Some(Kind::Restore)) {
+        let why = waits.map(|why| format!("{why}.")).unwrap_or_default();
+        let finding = Finding::fails(subject, "has not been restored yet").evidence(why);
+        return Some(finding.cost("Its services start when the volume has its data."));
+    }
+    let finding = match (member, &volume.blocked) {
+        (Some(member), _) if is_silent(member) => Finding::fails(
+            subject,
+            format!("is unavailable: node {home} is unreachable"),
+        )
+        .since(member.since)
+        .caused_by(&servers::unreachable(status, member)),
+        (None, _) if volume.node.is_some() => Finding::fails(
+            subject,
+            format!("was on {home}, which has left the cluster"),
+        ),
+        (_, Some(why)) => Finding::fails(subject, "can't be used").evidence(format!("{why}.")),
+        _ => return None,
+    };
+    let services: Vec<&str> = volume.services.iter().map(String::as_str).collect();
+    let finding = match services.is_empty() {
+        true => finding,
+        false => finding.cost(format!(
+            "No task of {} can start without the volume.",
+            list(&services)
+        )),
+    };
+    let health = backup_health(status).remove(name).unwrap_or_default();
+    let loss = match &volume.newest {
+        Some(newest) if health.incomplete.contains(&newest.time) => format!(
+            "The newest backup of {name} is incomplete. `swarmer volume restore {name}` restores the newest complete one, if there is one."
+        ),
+        _ => volume.loss(status.time),
+    };
+    Some(match (volume.node, &volume.newest) {
+        (None, _) => finding.set_apart(true),
+        (_, Some(_)) => finding.next(format!("If possible, start node {home} again with its original disk. {loss}")),
+        (_, None) => finding.next(format!(
+            "Start node {home} again with its original disk. {loss} To abandon the data, run `swarmer volume forget {name}`."
+        )),
+    })
+}
+
+fn uncopied(status: &ClusterStatus, volume: &Summary, subject: &str) -> Option<Finding> {
+    let newest = volume.newest.as_ref().map(|copy| copy.time);
+    let age = status.time.saturating_sub(newest.unwrap_or(volume.since));
+    let failure = volume.failures.get(&Kind::Backup);
+    let is_overdue = volume.every > 0 && age > volume.every.saturating_add(HOUR);
+    let finding = match (is_overdue, failure) {
+        (true, _) => Finding::fails(subject, "is overdue for a backup").set_apart(true),
+        (false, Some(_)) => Finding::warns(subject, "was not backed up"),
+        (false, None) => return None,
+    };
+    let why = failure.map(|failure| format!("{}.", failure.why));
+    let next = format!("Run `swarmer volume backup {}` to try again.", volume.name);
+    let finding = finding.evidence(why.unwrap_or_default()).next(next);
+    Some(finding.cost(volume.loss(status.time)))
+}

@@ -1,0 +1,129 @@
+//! Findings about the reverse proxy: wrong host names, missing certificates, ports that are in use, and
+//! nodes or services that it cannot reach.
+
+use std::collections::BTreeMap;
+
+use swarmer_core::model::{ClusterStatus, Finding, facts, is_alive, list};
+use swarmer_core::proxy::protocol::{PORT, Trouble};
+
+use crate::proxy::Unreachable;
+
+pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
+    let leaders = status.members.iter().filter(|member| member.leader);
+    let problems = leaders.flat_map(|leader| {
+        let problems = leader.reported(facts::ENTRY_WRONG);
+        serde_json::from_str::<Vec<(String, String)>>(&problems).unwrap_or_default()
+    });
+    let problems = problems.map(|(subject, problem)| {
+        Finding::fails(subject, problem)
+            .next("Run `swarmer proxy` to see all host names and certificates.")
+    });
+    let troubles = troubles(status);
+    let own = troubles.iter();
+    let own = own.filter_map(|(node, trouble)| own_problem(node, trouble));
+    let all = problems.chain(own).chain(connections(status, &troubles));
+    without_duplicates(all)
+}
+
+/// The services that do not answer the proxy. Several nodes can report the same service, and the diagnosis from a
+/// task's own node is preferred to the error of a request.
+pub(super) fn failing_services(status: &ClusterStatus) -> Vec<Finding> {
+    let finding = |service: String, node: &str, why: &str| {
+        Finding::warns(service, "fails to answer requests from the proxy")
+            .evidence(format!("On {node}: {why}."))
+    };
+    let alive = status.members.iter().filter(|member| is_alive(member));
+    let diagnosed = alive.flat_map(|member| {
+        let reported = Unreachable::parse(&member.reported(facts::PROXY_UNREACHABLE));
+        let lasting = reported.into_iter().filter(|one| !one.starting);
+        lasting.map(move |one| finding(one.service, member.name.as_str(), &one.error).next(one.fix))
+    });
+    let failed = troubles(status)
+        .into_iter()
+        .filter_map(|(node, problem)| match problem {
+            Trouble::Service(service, why) => Some(finding(service, node, &why)),
+            _ => None,
+        });
+    without_duplicates(diagnosed.chain(failed))
+}
+
+fn without_duplicates(findings: impl Iterator<Item = Finding>) -> Vec<Finding> {
+    let mut findings: Vec<Finding> = findings.map(|one| one.set_apart(true)).collect();
+    findings
+        .sort_by(|one, other| (&one.subject, &one.problem).cmp(&(&other.subject, &other.problem)));
+    findings
+        .dedup_by(|one, other| (&one.subject, &one.problem) == (&other.subject, &other.problem));
+    findings
+}
+
+/// What each node reports about its proxy. The last report of an unreachable node is outdated.
+fn troubles(status: &ClusterStatus) -> Vec<(&str, Trouble)> {
+    let alive = status.members.iter().filter(|member| is_alive(member));
+    alive
+        .flat_map(|member| {
+            let troubles = member.reported(facts::ENTRY_TROUBLES);
+            let troubles = serde_json::from_str::<Vec<Trouble>>(&troubles).unwrap_or_default();
+            let node = member.name.as_str();
+            troubles.into_iter().map(move |trouble| (node, trouble))
+        })
+        .collect()
+}
+
+fn own_problem(node: &str, trouble: &Trouble) -> Option<Finding> {
+    match trouble {
+        Trouble::Port(port, why) => Some(
+            Finding::fails(node, format!("cannot open port {port} for the proxy"))
+                .evidence(why)
+                .next(format!(
+                    "Run `ss -ltnp sport = :{port}` on {node} to see which program uses the port."
+                )),
+        ),
+        Trouble::Stopped => Some(
+            Finding::fails(node, "does not serve web traffic: its proxy is not running").next(
+                format!("Run `systemctl status swarmer-entry.service` on {node} to see why."),
+            ),
+        ),
+        Trouble::Peer(..) | Trouble::Service(..) => None,
+    }
+}
+
+/// Failed connections between proxies. Every proxy reports a node that it cannot reach, so the finding is
+/// about that node, and is left out if the node has a finding that explains it. Only a proxy that alone
+/// fails to reach several nodes is itself the likely cause.
+fn connections(status: &ClusterStatus, troubles: &[(&str, Trouble)]) -> Vec<Finding> {
+    let is_listening = |peer: &str| {
+        let mut own = troubles.iter().filter(|(node, _)| *node == peer);
+        let mut alive = status.members.iter().filter(|member| is_alive(member));
+        alive.any(|member| member.name == peer)
+            && !own.any(|(_, trouble)| matches!(trouble, Trouble::Stopped | Trouble::Port(PORT, _)))
+    };
+    // For each peer, the nodes that cannot reach it, and the first error.
+    let mut by_peer: BTreeMap<&str, (Vec<&str>, &str)> = BTreeMap::new();
+    for (node, trouble) in troubles {
+        if let Trouble::Peer(peer, why) = trouble
+            && is_listening(peer)
+        {
+            let (nodes, _) = by_peer.entry(peer).or_insert((Vec::new(), why));
+            nodes.push(node);
+        }
+    }
+    let finding = |(peer, (nodes, why)): (&&str, &(Vec<&str>, &str))| {
+        let same = by_peer.iter().filter(|(_, (others, _))| others == nodes);
+        let peers: Vec<&str> = same.map(|(peer, _)| *peer).collect();
+        let finding = match (&nodes[..], &peers[..]) {
+            ([node], [_, _, ..]) => Finding::fails(
+                *node,
+                format!("cannot forward requests to the tasks on {}", list(&peers)),
+            ),
+            _ => Finding::fails(
+                *peer,
+                format!("cannot be reached by the proxy on {}", list(nodes)),
+            )
+            .cost("The tasks on this node get no requests from there."),
+        };
+        finding.evidence(*why).next(format!(
+            "Open port {PORT}/tcp between the nodes, and check `systemctl status swarmer-entry` on {peer}."
+        ))
+    };
+    by_peer.iter().map(finding).collect()
+}

@@ -1,0 +1,200 @@
+//! Findings about the leader, the voters, and unreachable nodes.
+
+use swarmer_core::model::duration::{NEVER, age};
+use swarmer_core::model::{ClusterStatus, Finding, MemberSummary, facts, is_alive, list};
+
+use super::{is_heard, is_silent, spare_servers};
+
+/// If more workers than this are unreachable, they probably share a cause and get one finding.
+const SEVERAL: usize = 3;
+
+/// The only finding while there is no leader, because all other findings need the leader's report.
+pub(super) fn no_leader(status: &ClusterStatus) -> Option<Finding> {
+    if status.cluster.is_none() {
+        let waiting = status.waiting.clone().unwrap_or_default();
+        let finding = Finding::fails(&status.node, "is not a member of a cluster yet");
+        return Some(
+            finding
+                .evidence(waiting)
+                .next("Run `journalctl -u swarmer` on the node to see what it is waiting for."),
+        );
+    }
+    if status.leader.is_some() && status.problem.is_none() {
+        return None;
+    }
+    let needed = status.expect.map_or(1, |expect| expect / 2 + 1);
+    let finding = Finding::fails("the cluster", "has no leader");
+    let finding = match status.leader_contact {
+        NEVER => finding,
+        contact => finding.since(contact),
+    };
+    Some(
+        finding
+            .evidence(status.problem.clone().unwrap_or_default())
+            .cost("Nothing can be written. Each node still answers DNS queries and `?stale` reads from its last known state.")
+            .next(format!(
+                "Start the servers that are down, or restore the network between them. Electing a leader needs a quorum of {needed}. \
+                 As a last resort, if most servers are lost for good, run `swarmer recover` as root on a surviving server. Do not empty its data directory."
+            )),
+    )
+}
+
+pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
+    let mut findings: Vec<Finding> = status
+        .members
+        .iter()
+        .filter(|member| member.role == "server" && is_silent(member))
+        .map(|server| silent(server).cost(spare(status)))
+        .collect();
+    findings.extend(silent_workers(status));
+    findings.extend(missing_voters(status));
+    findings.extend(status.members.iter().filter_map(not_serving));
+    findings.extend(status.members.iter().filter_map(runs_twice));
+    findings
+}
+
+/// The finding that reports `member` as unreachable, which may be the finding about several workers.
+pub(super) fn unreachable(status: &ClusterStatus, member: &MemberSummary) -> Finding {
+    match (member.role.as_str(), &silent_workers(status)[..]) {
+        ("server", _) | (_, [] | [_, _, ..]) => silent(member),
+        (_, [workers]) => workers.clone(),
+    }
+}
+
+fn silent(member: &MemberSummary) -> Finding {
+    let mut evidence =
+        "The node has stopped renewing its lease, so its services were removed from DNS."
+            .to_owned();
+    // The Swarm keeps counting these tasks as running, so their services may have no finding of their own.
+    let services = member.reported(facts::SWARM_TASKS);
+    if !services.is_empty() {
+        let services = list(&services.split(',').collect::<Vec<_>>());
+        evidence = format!(
+            "{evidence} It had tasks of {services}: `swarmer ps` shows whether they were replaced."
+        );
+    }
+    Finding::fails(&member.name, "is unreachable")
+        .since(member.since)
+        .evidence(evidence)
+        .next(format!(
+            "Restart or replace the machine. If it will not come back, run `swarmer members remove {}`.",
+            member.name
+        ))
+}
+
+fn silent_workers(status: &ClusterStatus) -> Vec<Finding> {
+    let workers = status.members.iter();
+    let workers: Vec<&MemberSummary> = workers
+        .filter(|member| member.role != "server" && is_silent(member))
+        .collect();
+    if workers.len() <= SEVERAL {
+        return workers.into_iter().map(silent).collect();
+    }
+    let names: Vec<&str> = workers.iter().map(|member| member.name.as_str()).collect();
+    let since = workers.iter().map(|member| member.since).max();
+    vec![
+        Finding::fails(format!("{} workers", workers.len()), "are unreachable")
+            .since(since.unwrap_or_default())
+            .evidence(format!(
+                "{} have stopped renewing their leases, so their services were removed from DNS.",
+                list(&names)
+            ))
+            .next("Look for a common cause, such as a shared switch, rack or availability zone."),
+    ]
+}
+
+/// Names the members that a new leader has not heard from yet. One of them may have died with the old leader.
+pub(super) fn unheard(status: &ClusterStatus) -> Option<Finding> {
+    let members = status.members.iter();
+    let unheard: Vec<&str> = members
+        .filter(|member| is_alive(member) && !is_heard(member))
+        .map(|member| member.name.as_str())
+        .collect();
+    (!unheard.is_empty()).then(|| {
+        let problem = format!("is new, and has not heard from {} yet", list(&unheard));
+        Finding::fails("the leader", problem)
+    })
+}
+
+/// Reports that too few servers vote. An unreachable voter has a finding of its own.
+fn missing_voters(status: &ClusterStatus) -> Option<Finding> {
+    let expect = usize::try_from(status.expect?).ok()?;
+    let voters = status.voters.len();
+    if voters >= expect {
+        return None;
+    }
+    let new = status.members.iter();
+    let new: Vec<&str> = new
+        .filter(|member| member.role == "server" && !member.voter && is_alive(member))
+        .map(|member| member.name.as_str())
+        .collect();
+    let finding = Finding::fails(
+        "the cluster",
+        format!("has {voters} of {expect} voting servers"),
+    );
+    let mut finding = finding.cost(spare(status));
+    let lost = status.members.iter();
+    let lost: Vec<&MemberSummary> = lost
+        .filter(|member| member.role == "server" && !member.voter && is_silent(member))
+        .collect();
+    if let Some(server) = lost.first().filter(|_| voters + lost.len() >= expect) {
+        finding = finding.caused_by(&silent(server));
+    }
+    Some(if new.is_empty() {
+        finding.next(format!(
+            "Add servers ({} missing), or change the expected number of voting servers with `swarmer members expect N`.",
+            expect - voters
+        ))
+    } else {
+        finding.evidence(format!(
+            "{} will vote after catching up with the Raft log.",
+            list(&new)
+        ))
+    })
+}
+
+/// A node that answers, but is not in DNS yet or any more.
+fn not_serving(member: &MemberSummary) -> Option<Finding> {
+    if member.status == "leaving" {
+        return Some(Finding::warns(&member.name, "is leaving the cluster").since(member.since));
+    }
+    if member.status == "alive" && member.restarting {
+        let finding = Finding::fails(&member.name, "is restarting its agent");
+        return Some(finding.next(format!(
+            "If the agent does not come back, check `systemctl status swarmer` on {}.",
+            member.name
+        )));
+    }
+    if !is_alive(member) {
+        return None;
+    }
+    if let Some(left) = member.proving {
+        let finding = Finding::fails(&member.name, "has been unreachable repeatedly");
+        return Some(finding.evidence(format!(
+            "The node is reachable again. It returns to DNS if it stays reachable for another {}.",
+            age(left)
+        )));
+    }
+    (member.health.as_deref() != Some("passing"))
+        .then(|| Finding::fails(&member.name, "is starting").since(member.since))
+}
+
+fn runs_twice(member: &MemberSummary) -> Option<Finding> {
+    let copy = member.reported(facts::SECOND_ADDRESS);
+    let problem = format!("runs twice, at {} and at {copy}", member.address);
+    (!copy.is_empty()).then(|| {
+        Finding::warns(&member.name, problem)
+            .evidence("The agent at the second address uses a copy of this node's data directory. The cluster ignores that agent.")
+            .next(format!(
+                "Stop the agent at {copy}, or start it with an empty data directory."
+            ))
+    })
+}
+
+fn spare(status: &ClusterStatus) -> String {
+    match spare_servers(status) {
+        0 => "If one more server fails, nothing can be written.".to_owned(),
+        1 => "The cluster can tolerate one more server failure.".to_owned(),
+        more => format!("The cluster can tolerate {more} more server failures."),
+    }
+}

@@ -1,0 +1,381 @@
+//! Decides the health of a Swarm service from its tasks, for `swarmer ps` and the web UI.
+//!
+//! Swarm's own count of running tasks is not enough: it includes tasks on dead nodes, and a container
+//! in a crash loop is running for a part of every cycle.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use swarmer_core::model::duration::{age, ago};
+
+/// A restarted task counts as recovered after it has run for at least this many milliseconds.
+const RECOVERED_AFTER: u64 = 15_000;
+/// Two exits in a row within this many milliseconds are a crash loop.
+const CRASH_LOOP_WINDOW: u64 = 600_000;
+/// The same for exits with status 0. Periodic services exit like that, with a longer restart delay.
+const CLEAN_EXIT_WINDOW: u64 = 60_000;
+/// During an update, a new task can wait this many milliseconds for the port or memory of an old one.
+const SCHEDULING_GRACE: u64 = 10_000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Health {
+    Healthy,
+    Starting,
+    Failing,
+    Completed,
+    Stopped,
+    /// A scheduled job whose last run has not failed.
+    Scheduled,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Mode {
+    #[default]
+    Replicated,
+    Global,
+    ReplicatedJob,
+    GlobalJob,
+}
+
+impl Mode {
+    #[must_use]
+    pub fn is_job(self) -> bool {
+        matches!(self, Self::ReplicatedJob | Self::GlobalJob)
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum NodeState {
+    #[default]
+    Ready,
+    Drained,
+    Unreachable,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Task {
+    pub id: String,
+    /// 0 for the tasks of a global service.
+    pub slot: u64,
+    /// Empty until the task is assigned to a node.
+    pub node: String,
+    pub node_state: NodeState,
+    /// Both states are in Docker's words, such as `running`.
+    pub state: String,
+    pub desired_state: String,
+    /// Whether the task belongs to the service's current version, or to a job's current run.
+    pub up_to_date: bool,
+    /// In Unix milliseconds.
+    pub created: u64,
+    /// When the task entered its state, in Unix milliseconds.
+    pub since: u64,
+    pub image: String,
+    pub error: Option<String>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Service {
+    pub mode: Mode,
+    /// The replicas without temporary ones, or a job's completions. Unused in the global modes.
+    pub replicas: u64,
+    /// The state of the last update in Docker's words, such as `paused`.
+    pub update: String,
+    pub tasks: Vec<Task>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Verdict {
+    pub health: Health,
+    /// Why the service is starting, failing or stopped.
+    pub reason: Option<String>,
+}
+
+impl Task {
+    fn is_wanted(&self) -> bool {
+        !matches!(self.desired_state.as_str(), "shutdown" | "remove")
+    }
+
+    fn has_failed(&self) -> bool {
+        matches!(self.state.as_str(), "failed" | "rejected")
+    }
+
+    fn has_completed(&self) -> bool {
+        self.state == "complete"
+    }
+
+    /// Whether the task ended without being told to, in the service's current version.
+    fn has_exited(&self) -> bool {
+        self.up_to_date && (self.has_failed() || self.has_completed())
+    }
+
+    /// Whether the task is running on a reachable node, and is meant to keep running.
+    #[must_use]
+    pub fn is_available(&self) -> bool {
+        self.state == "running" && self.is_wanted() && self.node_state != NodeState::Unreachable
+    }
+
+    fn exit_reason(&self) -> String {
+        let error = match (&self.error, self.has_completed()) {
+            (Some(error), _) => error,
+            (None, true) => "the container exited with status 0",
+            (None, false) => "the task failed",
+        };
+        match self.node.as_str() {
+            "" => error.to_owned(),
+            node => format!("{error} (on {node})"),
+        }
+    }
+}
+
+/// The tasks that have filled one replica's place, one after the other.
+struct Slot<'t> {
+    /// The newest task that Swarm wants to run, or else the newest task.
+    task: &'t Task,
+    /// The tasks before that one, newest first.
+    earlier: Vec<&'t Task>,
+}
+
+enum SlotState {
+    Running,
+    Completed,
+    Starting(String),
+    Failing(String),
+    /// Nothing runs here. That is a failure only if the other slots do not have enough replicas.
+    Vacant(String),
+}
+
+impl Slot<'_> {
+    /// `None`: the service does not use this slot any more.
+    fn state(&self, now: u64) -> Option<SlotState> {
+        let task = self.task;
+        if task.has_completed() {
+            return Some(match self.crash_loop(now).filter(|_| task.is_wanted()) {
+                Some(reason) => SlotState::Failing(reason),
+                None => SlotState::Completed,
+            });
+        }
+        if task.node_state == NodeState::Unreachable {
+            return Some(SlotState::Vacant(unreachable(task)));
+        }
+        if task.has_failed() {
+            let is_relevant = task.up_to_date && task.node_state == NodeState::Ready;
+            return is_relevant.then(|| SlotState::Vacant(task.exit_reason()));
+        }
+        if !task.is_wanted() {
+            return None;
+        }
+        if let Some(reason) = self.crash_loop(now) {
+            return Some(SlotState::Failing(reason));
+        }
+        let previous = self.earlier.first().filter(|task| task.has_exited());
+        let elapsed = now.saturating_sub(task.since);
+        Some(match (task.state.as_str(), previous) {
+            ("running", Some(previous)) if previous.has_failed() && elapsed < RECOVERED_AFTER => {
+                let (when, why) = (ago(elapsed), previous.exit_reason());
+                SlotState::Starting(format!("restarted {when}: {why}"))
+            }
+            ("running", _) => SlotState::Running,
+            ("pending", _) if task.error.is_some() => self.unschedulable(now),
+            (_, Some(previous)) if previous.has_failed() => {
+                SlotState::Failing(previous.exit_reason())
+            }
+            // A periodic service waits for its restart delay.
+            (_, Some(_)) if task.desired_state == "ready" => SlotState::Completed,
+            _ => SlotState::Starting(progress(task)),
+        })
+    }
+
+    fn unschedulable(&self, now: u64) -> SlotState {
+        let error = self.task.error.clone().unwrap_or_default();
+        let lost = self.earlier.first();
+        match lost.filter(|task| task.node_state == NodeState::Unreachable) {
+            Some(lost) => SlotState::Vacant(format!("{}: {error}", unreachable(lost))),
+            None if now.saturating_sub(self.task.created) < SCHEDULING_GRACE => {
+                SlotState::Starting(error)
+            }
+            None => SlotState::Vacant(error),
+        }
+    }
+
+    /// A crash loop is over when the task has run for twice as long as its predecessor lived.
+    fn crash_loop(&self, now: u64) -> Option<String> {
+        let is_recent_exit = |task: &&&Task| {
+            let window = match task.has_failed() {
+                true => CRASH_LOOP_WINDOW,
+                false => CLEAN_EXIT_WINDOW,
+            };
+            task.has_exited() && now.saturating_sub(task.since) < window
+        };
+        let exits: Vec<_> = self.earlier.iter().take_while(is_recent_exit).collect();
+        let [last, .., first] = exits[..] else {
+            return None;
+        };
+        let lifetime = last.since.saturating_sub(last.created);
+        let needed = RECOVERED_AFTER.max(lifetime.saturating_mul(2));
+        if self.task.state == "running" && now.saturating_sub(self.task.since) >= needed {
+            return None;
+        }
+        let (count, period) = (exits.len(), age(now.saturating_sub(first.since)));
+        let why = last.exit_reason();
+        let verb = if last.has_failed() {
+            "failed"
+        } else {
+            "exited"
+        };
+        Some(format!("{verb} {count} times in {period}: {why}"))
+    }
+
+    /// The slot of a job contains only the tasks of the current run.
+    fn job_state(&self, now: u64) -> SlotState {
+        let task = self.task;
+        let mut attempts = [task].into_iter().chain(self.earlier.iter().copied());
+        if task.has_completed() {
+            SlotState::Completed
+        } else if let Some(failed) = attempts.find(|attempt| attempt.has_failed()) {
+            SlotState::Failing(format!("the job failed: {}", failed.exit_reason()))
+        } else if task.node_state == NodeState::Unreachable {
+            SlotState::Vacant(unreachable(task))
+        } else if task.state == "pending" && task.error.is_some() {
+            self.unschedulable(now)
+        } else if task.state == "running" {
+            SlotState::Starting("the job is running".to_owned())
+        } else {
+            SlotState::Starting(progress(task))
+        }
+    }
+}
+
+fn unreachable(task: &Task) -> String {
+    format!("node {} is unreachable", task.node)
+}
+
+fn progress(task: &Task) -> String {
+    let node = &task.node;
+    match task.state.as_str() {
+        _ if node.is_empty() => "a task is waiting to be assigned to a node".to_owned(),
+        "preparing" => format!("{node} is pulling the image or creating the container"),
+        "starting" => format!("a container on {node} is starting, or is not healthy yet"),
+        _ => format!("a task on {node} is waiting to start"),
+    }
+}
+
+impl Service {
+    fn is_global(&self) -> bool {
+        matches!(self.mode, Mode::Global | Mode::GlobalJob)
+    }
+
+    fn slots(&self) -> Vec<Slot<'_>> {
+        let mut slots: BTreeMap<(u64, &str), Vec<&Task>> = BTreeMap::new();
+        let counts = |task: &&Task| task.up_to_date || !self.mode.is_job();
+        for task in self.tasks.iter().filter(counts) {
+            let node = if self.is_global() { &task.node } else { "" };
+            slots.entry((task.slot, node)).or_default().push(task);
+        }
+        let slots = slots.into_values().filter_map(|mut tasks| {
+            tasks.sort_by_key(|task| Reverse(task.created));
+            let wanted = tasks.iter().position(|task| task.is_wanted());
+            let mut tasks = tasks.into_iter().skip(wanted.unwrap_or(0));
+            Some(Slot {
+                task: tasks.next().filter(|task| task.desired_state != "remove")?,
+                earlier: tasks.collect(),
+            })
+        });
+        slots.collect()
+    }
+
+    /// The tasks that are not history: those that Swarm wants to run, and those that ended and were not
+    /// replaced. Each task comes with whether it is one of them, and these come first.
+    #[must_use]
+    pub fn current_first(&self) -> Vec<(&Task, bool)> {
+        let slots = self.slots();
+        let is_current = |task: &Task| {
+            let is_last = || slots.iter().any(|slot| slot.task.id == task.id);
+            match self.mode.is_job() {
+                true => is_last(),
+                false => task.is_wanted() || (task.has_exited() && is_last()),
+            }
+        };
+        let tasks = self.tasks.iter().map(|task| (task, is_current(task)));
+        let mut tasks: Vec<_> = tasks.collect();
+        tasks.sort_by_key(|(task, current)| {
+            let place = current.then_some((task.slot, &task.node));
+            (!current, place, Reverse(task.created))
+        });
+        tasks
+    }
+
+    /// The number of failed tasks of the current version. Swarm keeps only the last few of each slot.
+    #[must_use]
+    pub fn restarts(&self) -> u64 {
+        let is_counted = |task: &&Task| task.up_to_date && task.has_failed();
+        self.tasks.iter().filter(is_counted).count() as u64
+    }
+
+    /// `now` is in Unix milliseconds.
+    #[must_use]
+    pub fn verdict(&self, now: u64) -> Verdict {
+        let (health, reason) = self.decide(now);
+        Verdict { health, reason }
+    }
+
+    fn decide(&self, now: u64) -> (Health, Option<String>) {
+        let slots = self.slots();
+        let (mut running, mut completed, mut on_reachable_nodes) = (0_u64, 0_u64, 0_u64);
+        let (mut starting, mut vacant) = (Vec::new(), None);
+        for slot in &slots {
+            let state = match self.mode.is_job() {
+                true => Some(slot.job_state(now)),
+                false => slot.state(now),
+            };
+            let Some(state) = state else { continue };
+            on_reachable_nodes += u64::from(slot.task.node_state != NodeState::Unreachable);
+            match state {
+                SlotState::Running => running += 1,
+                SlotState::Completed => completed += 1,
+                SlotState::Starting(reason) => starting.push(reason),
+                SlotState::Vacant(reason) => vacant = vacant.or(Some(reason)),
+                SlotState::Failing(reason) => return (Health::Failing, Some(reason)),
+            }
+        }
+        // A global service needs no replica on a dead node, unless that was its only node.
+        let wanted = match self.is_global() {
+            true => on_reachable_nodes.max(u64::from(vacant.is_some() || completed > 0)),
+            false => self.replicas,
+        };
+        let ready = running + completed;
+        let is_outdated = |slot: &Slot<'_>| slot.task.is_wanted() && !slot.task.up_to_date;
+        let update = Some(self.update.as_str()).filter(|_| slots.iter().any(is_outdated));
+        let (health, reason) = match (vacant, update) {
+            _ if wanted == 0 && self.is_global() => (
+                Health::Stopped,
+                "no available node matches its placement constraints".to_owned(),
+            ),
+            _ if wanted == 0 => (Health::Stopped, "scaled to 0 replicas".to_owned()),
+            (Some(reason), _) if ready + (starting.len() as u64) < wanted => {
+                (Health::Failing, reason)
+            }
+            (_, Some("paused" | "rollback_paused")) => (
+                Health::Failing,
+                "Docker paused the update after a task failed, so some tasks run another version"
+                    .to_owned(),
+            ),
+            _ if ready < wanted => {
+                let no_task = || "waiting for the Swarm to create a task".to_owned();
+                (Health::Starting, starting.pop().unwrap_or_else(no_task))
+            }
+            (_, Some("updating")) => (Health::Starting, "an update is in progress".to_owned()),
+            (_, Some("rollback_started")) => {
+                (Health::Starting, "a rollback is in progress".to_owned())
+            }
+            _ if running == 0 => return (Health::Completed, None),
+            _ => return (Health::Healthy, None),
+        };
+        (health, Some(reason))
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,53 @@
+//! Services whose checks fail.
+
+use std::collections::BTreeMap;
+
+use swarmer_core::model::{ClusterStatus, FailingInstance, FailingService, Finding, facts, list};
+
+use crate::services::failures::Begun;
+
+pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
+    let leader = status.members.iter().find(|member| member.leader);
+    let begun = leader.and_then(|leader| leader.report.get(facts::SERVICES_FAIL));
+    // A leader of version 0.1.0 does not tell.
+    let begun: Option<BTreeMap<String, Begun>> =
+        begun.and_then(|text| serde_json::from_str(text).ok());
+    let failing = status.failing.iter();
+    failing
+        .map(|service| {
+            let since = begun.as_ref().map(|begun| begun.get(&service.name));
+            finding(service, status.time, since)
+        })
+        .collect()
+}
+
+/// `begun`: what the leader says of it, `Some(None)` while it has only just noticed.
+fn finding(service: &FailingService, now: u64, begun: Option<Option<&Begun>>) -> Finding {
+    let name = &service.name;
+    let mut nodes: Vec<&str> = service.failing.iter().map(|at| at.node.as_str()).collect();
+    nodes.dedup();
+    let finding = match service.passing {
+        0 => Finding::fails(name, format!("is down: it fails on {}", list(&nodes)))
+            .cost("DNS queries for the service return no addresses."),
+        1 => Finding::warns(name, format!("fails on {}", list(&nodes)))
+            .cost("One instance is healthy."),
+        more => Finding::warns(name, format!("fails on {}", list(&nodes)))
+            .cost(format!("{more} instances are healthy.")),
+    };
+    let seen = service.failing.first().map(FailingInstance::text);
+    let mut seen = seen.unwrap_or_default();
+    let after = begun.flatten().and_then(|begun| begun.after.as_ref());
+    if let Some(lost) = after {
+        seen = format!("{seen}. The failure began soon after {lost} was lost");
+    }
+    let finding = finding
+        .evidence(seen)
+        .next(format!(
+            "Run `swarmer services {name}` to see the output of each health check."
+        ))
+        .set_apart(begun.is_none_or(|begun| begun.is_some() && after.is_none()));
+    match begun.flatten() {
+        Some(begun) => finding.since(now.saturating_sub(begun.since)),
+        None => finding,
+    }
+}

@@ -1,0 +1,246 @@
+//! The Docker Engines, and the Swarm that they form.
+
+use std::collections::BTreeSet;
+
+use swarmer_core::model::{ClusterStatus, Finding, MemberSummary, facts, is_alive, list};
+
+use super::is_heard;
+use crate::spec::swarm::{EngineRole, host};
+use crate::swarm::Waiting;
+
+/// The milliseconds that the servers get to replicate a new snapshot of the Swarm's state.
+const COPY_TAKES: u64 = 60_000;
+/// The milliseconds for which a server may fail to take a snapshot before that is reported.
+const COPY_FAILS: u64 = 300_000;
+
+pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
+    let alive = || status.members.iter().filter(|member| is_heard(member));
+    let managers: Vec<&MemberSummary> = alive()
+        .filter(|member| role_of(member) == EngineRole::Manager)
+        .collect();
+    let cut_off: Vec<&str> = alive()
+        .filter(|member| role_of(member) == EngineRole::NoQuorum && !has_unknown_swarm(member))
+        .map(|member| member.name.as_str())
+        .collect();
+    let not_revived = alive().map(|member| (member, member.reported(facts::NOT_REVIVED)));
+    let not_revived = not_revived.filter(|(_, why)| !why.is_empty());
+    let not_revived: Vec<_> = not_revived.collect();
+    if managers.is_empty() && !(cut_off.is_empty() && not_revived.is_empty()) {
+        return vec![no_leader(&cut_off, &not_revived)];
+    }
+    let mut findings: Vec<Finding> = alive().filter_map(engine).collect();
+    if !managers.is_empty() {
+        findings.extend(copies(status));
+        findings.extend(not_copied(status));
+        findings.extend(locked(status));
+        findings.extend(hides(&managers));
+        findings.extend(alive().filter_map(|member| former_address(status, member)));
+        findings.extend(alive().filter_map(|member| paused(&managers, member)));
+    }
+    findings
+}
+
+/// The services with too few running tasks. Only the Swarm's leader reports them.
+pub(super) fn missing_tasks(status: &ClusterStatus) -> Vec<Finding> {
+    let managers = status.members.iter();
+    let managers = managers.filter(|one| is_heard(one) && role_of(one) == EngineRole::Manager);
+    managers.flat_map(services).collect()
+}
+
+fn services(manager: &MemberSummary) -> Vec<Finding> {
+    let lacking = manager.reported(facts::SWARM_LACKS);
+    let lacking = lacking.split(',').filter_map(|one| one.rsplit_once('='));
+    lacking
+        .map(|(name, tasks)| {
+            let tasks = tasks.replace('/', " of ");
+            Finding::fails(name, format!("has {tasks} tasks running"))
+                .next(format!("Run `swarmer ps {name}` to see why."))
+        })
+        .collect()
+}
+
+/// Warns unless two servers have the newest snapshot of the Swarm's state.
+fn copies(status: &ClusterStatus) -> Option<Finding> {
+    let servers = status.members.iter();
+    let servers = servers.filter(|member| member.role == "server" && is_alive(member));
+    let (newest, made) = status.swarm.copy.clone().unwrap_or_default();
+    let having = servers
+        .clone()
+        .filter(|server| !newest.is_empty() && server.reported(facts::SWARM_COPY) == newest);
+    let having = having.count();
+    if having >= servers.count().min(2) || status.time.saturating_sub(made) < COPY_TAKES {
+        return None;
+    }
+    let problem = match having {
+        0 => "has no snapshot of its state",
+        _ => "has its latest snapshot on only one server",
+    };
+    Some(
+        Finding::warns("the Swarm", problem)
+            .cost("If all Swarm managers are lost, the Swarm's services and secrets are lost with them.")
+            .next("Run `journalctl -u swarmer` on the servers to see why snapshots are missing."),
+    )
+}
+
+/// Warns if the Swarm has changed since its newest snapshot, and no new snapshot can be taken.
+fn not_copied(status: &ClusterStatus) -> Option<Finding> {
+    let newest = status
+        .swarm
+        .copy
+        .as_ref()
+        .map(|(digest, _)| digest.as_str());
+    let mut failing = status.members.iter().filter_map(|server| {
+        let since: u64 = server.number(facts::SWARM_NOT_COPIED)?;
+        let has_newest = Some(server.reported(facts::SWARM_COPY).as_str()) == newest;
+        has_newest.then_some((server, status.time.saturating_sub(since)))
+    });
+    let (server, since) = failing.find(|(_, since)| *since >= COPY_FAILS)?;
+    Some(
+        Finding::warns("the Swarm", "has changed since its latest snapshot")
+            .since(since)
+            .cost("If all Swarm managers are lost, these changes are lost with them.")
+            .next(format!(
+                "Run `journalctl -u swarmer` on {} to see why it cannot take a snapshot of the Swarm's state.",
+                server.name
+            )),
+    )
+}
+
+fn locked(status: &ClusterStatus) -> Option<Finding> {
+    status.swarm.locked.then(|| {
+        Finding::warns("the Swarm", "has locked managers")
+            .cost("A locked Swarm cannot be recovered after it loses its quorum, and each manager that restarts waits for the unlock key.")
+            .next("To disable autolock, run `docker swarm update --autolock=false` on a server.")
+    })
+}
+
+/// The Swarm goes on listing a manager where it was when it joined.
+fn former_address(status: &ClusterStatus, member: &MemberSummary) -> Option<Finding> {
+    let listed = status
+        .swarm
+        .managers
+        .get(&member.reported(facts::SWARM_NODE))?;
+    let listed = host(listed);
+    (listed != member.address).then(|| {
+        let problem = format!("is listed in the Swarm at {listed}, which is not its address");
+        Finding::warns(&member.name, problem)
+            .cost("Other Docker Engines try to reach this manager at the old address.")
+            .next(match status.swarm.managers.len() {
+                1 => "Add another server: Docker can only correct the address when the Swarm has other managers.",
+                _ => "The node's agent corrects the address as soon as the other managers are healthy.",
+            })
+    })
+}
+
+/// Networks of the Swarm with addresses that the site uses, too.
+fn hides(managers: &[&MemberSummary]) -> Option<Finding> {
+    let reported = managers
+        .iter()
+        .map(|manager| manager.reported(facts::SWARM_HIDES));
+    let reported: BTreeSet<String> = reported
+        .flat_map(|hides| hides.split(',').map(str::to_owned).collect::<Vec<_>>())
+        .filter(|one| !one.is_empty())
+        .collect();
+    let named = reported.iter().map(|one| one.replacen('=', " has ", 1));
+    let named: Vec<String> = named.collect();
+    (!named.is_empty()).then(|| {
+        Finding::warns("the Swarm", "has networks that overlap with addresses used outside Docker")
+            .evidence(format!("{}.", list(&named.iter().map(String::as_str).collect::<Vec<_>>())))
+            .cost("Containers in these networks cannot reach outside hosts at these addresses.")
+            .next("Give each of these networks another subnet in its Compose file (`ipam`), and deploy its stack again.")
+    })
+}
+
+/// Warns about a node that is still paused after it was unreachable.
+fn paused(managers: &[&MemberSummary], member: &MemberSummary) -> Option<Finding> {
+    let node = member.reported(facts::SWARM_NODE);
+    let is_paused = |manager: &&MemberSummary| {
+        let paused = manager.reported(facts::SWARM_PAUSED);
+        !node.is_empty() && paused.split(',').any(|paused| paused == node)
+    };
+    managers.iter().any(is_paused).then(|| {
+        Finding::warns(&member.name, "is paused in the Swarm because it was unreachable")
+            .cost("No new container starts on this node until its old containers have stopped. This prevents two containers from writing to the same volume.")
+            .next("No action is needed: the node is resumed automatically.")
+    })
+}
+
+fn has_unknown_swarm(member: &MemberSummary) -> bool {
+    member.reported(facts::SWARM) == Waiting::UnknownSwarm.to_string()
+}
+
+fn unknown_swarm(name: &str) -> Finding {
+    Finding::fails(name, "has an engine that waits for the quorum of an earlier Swarm")
+        .evidence("The engine is a manager of a Swarm that this agent did not create or join, and too few of that Swarm's managers are running.")
+        .next(format!(
+            "Start that Swarm's other managers. If they are lost and you need its services and secrets, run `docker swarm init --force-new-cluster` on {name}, \
+             and then `swarmer swarm adopt {name}` if the cluster has another Swarm. To delete them instead, run `docker swarm leave --force` on {name}."
+        ))
+}
+
+/// The role that a node reports. A node that has not reported one yet is starting.
+fn role_of(member: &MemberSummary) -> EngineRole {
+    EngineRole::reported(&member.report).unwrap_or(EngineRole::Starting)
+}
+
+/// `not_revived` has the servers that could recover the Swarm, each with the reason why it does not.
+fn no_leader(managers: &[&str], not_revived: &[(&MemberSummary, String)]) -> Finding {
+    let evidence = match managers {
+        [] => "None of the Swarm managers responds.".to_owned(),
+        some => format!("{} cannot reach enough other managers.", list(some)),
+    };
+    let why = not_revived.iter();
+    let why: Vec<String> = why
+        .map(|(member, why)| format!("{} is not recovering the Swarm yet: {why}.", member.name))
+        .collect();
+    Finding::fails("the Swarm", "has no leader")
+        .evidence(evidence)
+        .cost("Containers keep running, but none is started, moved or updated.")
+        .next(match &why[..] {
+            [] => "The Swarm is being recovered automatically.".to_owned(),
+            _ => why.join(" "),
+        })
+}
+
+fn engine(member: &MemberSummary) -> Option<Finding> {
+    let said = member.reported(facts::SWARM);
+    let finding = match (role_of(member), member.role.as_str()) {
+        (EngineRole::Off | EngineRole::Manager | EngineRole::Left, _)
+        | (EngineRole::Worker, "worker") => return None,
+        (EngineRole::Silent, _) => {
+            let finding = Finding::fails(&member.name, "has a Docker Engine that does not answer");
+            finding
+                .cost("No container can be started on this node.")
+                .next("Run `systemctl status docker` on the node to see why.")
+        }
+        (EngineRole::NoQuorum, _) if has_unknown_swarm(member) => {
+            return Some(unknown_swarm(&member.name));
+        }
+        (EngineRole::Blocked, _) => {
+            Finding::fails(&member.name, "has an engine that is not in the Swarm")
+        }
+        (_, "server") => Finding::fails(&member.name, "is not a Swarm manager yet"),
+        _ => Finding::fails(&member.name, "is not in the Swarm yet"),
+    };
+    Some(finding.evidence(said))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::{report, whole};
+    use super::*;
+
+    #[test]
+    fn an_engine_that_waits_for_an_earlier_swarm_gets_the_next_step() {
+        for servers in [1, 3] {
+            let mut status = whole();
+            for server in &mut status.members[..servers] {
+                report(server, facts::ENGINE_ROLE, "no-quorum");
+                report(server, facts::SWARM, &Waiting::UnknownSwarm.to_string());
+            }
+            let found = findings(&status);
+            assert_eq!(found.len(), servers);
+            assert!(found[0].next.contains("swarmer swarm adopt s1"));
+        }
+    }
+}

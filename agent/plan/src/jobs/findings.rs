@@ -1,0 +1,103 @@
+//! The findings about scheduled jobs. Servers report them as a fact, because workers have no copy of the jobs.
+
+use swarmer_core::model::{ClusterStatus, Finding, facts};
+use swarmer_core::state::State;
+
+use super::records::{Job, Run, RunState, all};
+use crate::spec::job_labels::TIMEOUT_LABEL;
+
+/// The most findings in one report.
+const REPORTED: usize = 50;
+/// A run that is slow once is no reason for a warning.
+const SKIPPED_BEFORE_WARNING: u64 = 3;
+
+/// What is wrong with a job. The subject and the problem stay the same from run to run.
+#[must_use]
+pub fn finding(name: &str, job: &Job, now: u64) -> Option<Finding> {
+    let (finding, began) = problem(name, job)?;
+    Some(with_age(finding, began, now))
+}
+
+fn with_age(mut finding: Finding, began: Option<u64>, now: u64) -> Finding {
+    finding.since = began.map(|began| now.saturating_sub(began));
+    finding
+}
+
+/// The finding without its age, and the time at which its problem began.
+fn problem(name: &str, job: &Job) -> Option<(Finding, Option<u64>)> {
+    let subject = format!("job {name}");
+    let (finding, began) = if job.is_removed {
+        return None;
+    } else if let Some(error) = &job.error {
+        let finding = Finding::fails(subject, "cannot be scheduled")
+            .evidence(error)
+            .cost("No scheduled run of the job starts.")
+            .next("Correct the service, and deploy it with `swarmer deploy` or `swarmer up`.");
+        (finding, None)
+    } else if let Some(run) = job.last_result().filter(|run| run.state.is_failure()) {
+        let finding = Finding::fails(subject, "has failed")
+            .evidence(failure(job, run))
+            .cost("The run is not retried. The job runs again at its next due time.")
+            .next(format!(
+                "Run `swarmer job logs {name}` to see the output, and `swarmer job run {name}` to try again."
+            ));
+        let newest_first = job.runs.iter().rev();
+        let since_success = newest_first.take_while(|run| run.state != RunState::Succeeded);
+        let first = since_success.filter(|run| run.state.is_failure()).last();
+        (finding, first.and_then(|run| run.ended))
+    } else {
+        let active = job.active()?;
+        let skipped = job.runs.last()?.skipped;
+        if skipped < SKIPPED_BEFORE_WARNING {
+            return None;
+        }
+        let finding = Finding::warns(subject, "is skipping its runs")
+            .evidence(format!(
+                "The run of {} has not ended, so {skipped} due times were skipped.",
+                job.local_time(active.due)
+            ))
+            .cost("No new run starts until that run has ended.")
+            .next(format!(
+                "Run `swarmer job logs {name}` to see the output. If the run hangs, stop it with `docker service rm {}`, and limit later runs with the label {TIMEOUT_LABEL}.",
+ active.service
+            ));
+        (finding, active.started)
+    };
+    // A job's failure says nothing about the nodes, so it holds up neither an upgrade nor `--wait-healthy`.
+    Some((finding.set_apart(true), began))
+}
+
+fn failure(job: &Job, run: &Run) -> String {
+    let node = run.node.as_ref().map(|node| format!(" on {node}"));
+    format!(
+        "The run of {}{} failed: {}.",
+        job.local_time(run.due),
+        node.unwrap_or_default(),
+        run.message.as_deref().unwrap_or(run.state.text())
+    )
+}
+
+/// The value of the fact [`facts::JOB_FINDINGS`].
+#[must_use]
+pub fn report(state: &State) -> String {
+    let mut problems: Vec<_> = all(state)
+        .filter_map(|(name, job)| problem(&name, &job))
+        .collect();
+    problems.sort_by_key(|(finding, _)| finding.severity);
+    problems.truncate(REPORTED);
+    serde_json::to_string(&problems).unwrap_or_default()
+}
+
+/// The findings that the leader has reported, or else another server.
+#[must_use]
+pub fn reported(status: &ClusterStatus) -> Vec<Finding> {
+    let members = status.members.iter();
+    let reports = members.filter_map(|one| Some((one, one.report.get(facts::JOB_FINDINGS)?)));
+    let best = reports.max_by_key(|(server, _)| (server.leader, server.status == "alive"));
+    let problems: Option<Vec<(Finding, Option<u64>)>> =
+        best.and_then(|(_, text)| serde_json::from_str(text).ok());
+    let problems = problems.into_iter().flatten();
+    problems
+        .map(|(finding, began)| with_age(finding, began, status.time))
+        .collect()
+}

@@ -1,0 +1,266 @@
+//! What the cluster stores about each scheduled job. All times are Unix milliseconds.
+
+use serde::{Deserialize, Serialize};
+use swarmer_core::state::{Record, State};
+
+use super::run_spec::{digest, service_name};
+use super::schedule::Settings;
+
+/// One record per job, named after the job's template.
+pub const JOBS: Record<Job> = Record::new("jobs/");
+/// One record per run that has ended with output, named after the run's service.
+pub const OUTPUTS: Record<EncryptedOutput> = Record::new("job-output/");
+
+pub(super) const KEPT_RUNS: usize = 20;
+const LONGEST_OUTPUT: usize = 8 * 1024;
+const LONGEST_MESSAGE: usize = 500;
+const LONGEST_REQUEST: usize = 128;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Job {
+    pub stack: Option<String>,
+    pub settings: Settings,
+    /// Why the job is not scheduled. A deploy refuses such a template, but plain Docker commands can write one.
+    pub error: Option<String>,
+    /// The template is gone. The record stays until the last run has ended.
+    pub is_removed: bool,
+    /// Due times up to this time have been handled.
+    pub handled_until: u64,
+    /// The oldest first.
+    pub runs: Vec<Run>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Run {
+    /// The due time in UTC, such as `202612270300`. The ID of a manual run begins with a letter.
+    pub id: String,
+    /// The name of the run's Swarm service.
+    pub service: String,
+    /// The only Swarm service that may be started for this run (rule J1).
+    pub service_id: Option<String>,
+    /// For a manual run, the time of the request.
+    pub due: u64,
+    /// When the run was added to the history. This is long after `due` if the run makes up for an outage.
+    pub created: u64,
+    /// The clock has since been set back to long before `due`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub was_early: bool,
+    /// The ID of the request for a manual run.
+    pub request: Option<String>,
+    pub state: RunState,
+    /// When the run's task was created. The timeout counts from this time.
+    pub started: Option<u64>,
+    /// In milliseconds. It is fixed at the start, so that a deploy cannot stop the run.
+    pub timeout: Option<u64>,
+    pub ended: Option<u64>,
+    pub exit_code: Option<i64>,
+    /// The name of the node.
+    pub node: Option<String>,
+    /// Why the run is waiting, has failed or was skipped.
+    pub message: Option<String>,
+    /// The number of consecutive skipped due times that this entry stands for. `due` is the last one.
+    pub skipped: u64,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum RunState {
+    /// The container has not started yet.
+    #[default]
+    Pending,
+    Running,
+    Succeeded,
+    Failed,
+    TimedOut,
+    /// The previous run had not ended at the due time.
+    Skipped,
+}
+
+/// The end of a run's standard output and standard error.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Output {
+    pub text: String,
+    /// Earlier output has been left out.
+    pub is_cut: bool,
+}
+
+/// An [`Output`] as it is stored.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EncryptedOutput {
+    pub encrypted: String,
+}
+
+/// Why a job cannot be run on request.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Refusal {
+    #[error("there is no scheduled job {0}: list the jobs with `swarmer job ls`")]
+    Unknown(String),
+    #[error(
+        "cannot run job {job}, because its run {run} is still running: wait for that run, or see its output with `swarmer job logs {job}`"
+    )]
+    StillRunning { job: String, run: String },
+    #[error("cannot run job {job}: {error}")]
+    Invalid { job: String, error: String },
+}
+
+/// All jobs that can be read, by the names of their templates.
+pub fn all(state: &State) -> impl Iterator<Item = (String, Job)> {
+    let entries = JOBS.entries(state);
+    entries.filter_map(|(name, bytes, _)| Some((name.to_owned(), JOBS.decode(bytes).ok()?)))
+}
+
+/// `None` if the run has not ended, or has printed nothing.
+#[must_use]
+pub fn output(state: &State, run: &Run) -> Option<EncryptedOutput> {
+    let (output, _) = OUTPUTS.named(&run.service).read(state).ok()?;
+    output.filter(|_| run.state.has_ended())
+}
+
+impl Output {
+    /// The number of lines to read from the run's log. The first of that many lines only shows that more exist.
+    pub const LINES: u64 = 201;
+
+    #[must_use]
+    pub fn of(lines: &[String]) -> Self {
+        let has_more = lines.len() as u64 >= Self::LINES;
+        let lines = lines.iter().skip(usize::from(has_more));
+        let text: String = lines.flat_map(|line| [line.as_str(), "\n"]).collect();
+        let start = text.ceil_char_boundary(text.len().saturating_sub(LONGEST_OUTPUT));
+        Self {
+            text: text[start..].to_owned(),
+            is_cut: has_more || start > 0,
+        }
+    }
+}
+
+impl RunState {
+    #[must_use]
+    pub fn has_ended(self) -> bool {
+        !matches!(self, Self::Pending | Self::Running)
+    }
+
+    #[must_use]
+    pub fn is_failure(self) -> bool {
+        matches!(self, Self::Failed | Self::TimedOut)
+    }
+
+    #[must_use]
+    pub fn text(self) -> &'static str {
+        match self {
+            Self::Pending => "pending",
+            Self::Running => "running",
+            Self::Succeeded => "succeeded",
+            Self::Failed => "failed",
+            Self::TimedOut => "timed out",
+            Self::Skipped => "skipped",
+        }
+    }
+}
+
+impl Run {
+    pub(super) fn new(job: &str, id: String, due: u64, now: u64) -> Self {
+        Self {
+            service: service_name(job, &id),
+            id,
+            due,
+            created: now,
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn set_message(&mut self, message: &str) {
+        let message = &message[..message.floor_char_boundary(LONGEST_MESSAGE)];
+        self.message = (!message.is_empty()).then(|| message.to_owned());
+    }
+
+    pub(super) fn end(&mut self, state: RunState, message: &str, now: u64) {
+        (self.state, self.ended) = (state, Some(now));
+        self.set_message(message);
+    }
+}
+
+impl Job {
+    /// The next due time, or `None` if the job is not scheduled.
+    #[must_use]
+    pub fn next_due(&self, now: u64) -> Option<u64> {
+        if self.is_removed || self.error.is_some() {
+            return None;
+        }
+        self.settings.schedule().ok()?.next_after(now)
+    }
+
+    /// The run that is pending or running. A job has at most one.
+    #[must_use]
+    pub fn active(&self) -> Option<&Run> {
+        self.runs.iter().find(|run| !run.state.has_ended())
+    }
+
+    pub(super) fn active_mut(&mut self) -> Option<&mut Run> {
+        self.runs.iter_mut().find(|run| !run.state.has_ended())
+    }
+
+    /// The newest run that has succeeded or failed.
+    #[must_use]
+    pub fn last_result(&self) -> Option<&Run> {
+        let mut newest_first = self.runs.iter().rev();
+        newest_first.find(|run| run.state.has_ended() && run.state != RunState::Skipped)
+    }
+
+    /// Formats a time in the job's time zone, such as `2026-12-27 03:00 CET`.
+    #[must_use]
+    pub fn local_time(&self, time: u64) -> String {
+        self.settings.local_time(time)
+    }
+
+    /// Adds a manual run, which the scheduler then starts. A repeated request returns the same run.
+    pub fn request_run(&mut self, name: &str, request: &str, now: u64) -> Result<Run, Refusal> {
+        let request = &request[..request.floor_char_boundary(LONGEST_REQUEST)];
+        let mut runs = self.runs.iter();
+        if let Some(run) = runs.find(|run| run.request.as_deref() == Some(request)) {
+            return Ok(run.clone());
+        }
+        let job = name.to_owned();
+        if self.is_removed || *self == Self::default() {
+            return Err(Refusal::Unknown(job));
+        }
+        if let Some(error) = self.error.clone() {
+            return Err(Refusal::Invalid { job, error });
+        }
+        if let Some(run) = self.active() {
+            let run = run.id.clone();
+            return Err(Refusal::StillRunning { job, run });
+        }
+        let id = format!("a{:011x}", digest(&format!("{now} {request}")) >> 20);
+        let run = Run {
+            request: Some(request.to_owned()),
+            ..Run::new(name, id, now, now)
+        };
+        self.add(run.clone());
+        Ok(run)
+    }
+
+    /// Ends the pending or running run as failed. Returns whether there was one.
+    pub fn fail_active(&mut self, message: &str, now: u64) -> bool {
+        let run = self.active_mut();
+        run.map(|run| run.end(RunState::Failed, message, now))
+            .is_some()
+    }
+
+    /// Consecutive skipped due times share one entry, so they cannot push the active run or the last result out.
+    pub(super) fn add(&mut self, mut run: Run) {
+        let is_skipped = |run: &Run| run.state == RunState::Skipped;
+        if is_skipped(&run)
+            && let Some(previous) = self.runs.pop_if(|last| is_skipped(last))
+        {
+            run.skipped += previous.skipped;
+        }
+        self.runs
+            .retain(|other| other.id != run.id || !other.state.has_ended());
+        self.runs.push(run);
+        let extra = self.runs.len().saturating_sub(KEPT_RUNS);
+        self.runs.drain(..extra);
+    }
+}

@@ -1,0 +1,99 @@
+//! The Swarm service of a run.
+//!
+//! The service is created disabled, with zero completions, and is enabled only after its ID has been stored in Raft.
+//! A server that was paused may create a run's service a second time, but that service is never enabled (rule J1).
+
+use serde_json::{Value, json};
+
+use crate::spec::json::{items, string};
+use crate::spec::labels::STACK_LABEL;
+use crate::spec::one_off::{LONGEST_PREFIX, RUN_LABEL, RUN_STACK_LABEL, SCHEDULED, run_name_with};
+use crate::spec::pins::{Service, constraint, set_pin};
+use crate::spec::replicas::FAILOVER_LABEL;
+
+/// The name of the run's template.
+pub const JOB_LABEL: &str = "swarmer:job";
+
+/// Returns the name of the template, if this is the specification of a run.
+#[must_use]
+pub fn job_of(spec: &Value) -> Option<&str> {
+    spec["Labels"][JOB_LABEL].as_str()
+}
+
+/// The 64-bit FNV-1a hash.
+pub(super) fn digest(text: &str) -> u64 {
+    text.bytes().fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
+        (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
+    })
+}
+
+/// A name that must be shortened ends in a hash, because two jobs with the same prefix may be due at the same time.
+pub fn service_name(job: &str, id: &str) -> String {
+    if job.len() <= LONGEST_PREFIX {
+        return run_name_with(job, id);
+    }
+    let prefix: String = job.chars().take(LONGEST_PREFIX - 9).collect();
+    run_name_with(&format!("{prefix}-{:08x}", digest(job) & 0xffff_ffff), id)
+}
+
+/// The disabled service `name` for a run of `template`. `is_pinned` says whether a volume is pinned.
+#[must_use]
+pub fn run_spec(template: &Value, name: &str, is_pinned: impl Fn(&str) -> bool) -> Value {
+    let job = string(&template["Name"]);
+    let mut task = template["TaskTemplate"].clone();
+    // Without their aliases, so that the template's name never resolves to a run.
+    let networks = items(task.get("Networks").unwrap_or(&template["Networks"]));
+    let networks =
+        networks.map(|one| json!({ "Target": one["Target"], "DriverOpts": one["DriverOpts"] }));
+    task["Networks"] = networks.collect::<Vec<_>>().into();
+    task["RestartPolicy"] = json!({ "Condition": "none" });
+    let container = &mut task["ContainerSpec"];
+    // A volume such as `data-{{.Service.Name}}` must be the same in every run.
+    let mounts = container["Mounts"].to_string();
+    let mounts = mounts.replace("{{.Service.Name}}", job);
+    container["Mounts"] = serde_json::from_str(&mounts).unwrap_or_default();
+    // The image's health check is meant for its server, and Swarm kills a task that fails it.
+    container["Healthcheck"] = json!({ "Test": ["NONE"] });
+    container["TTY"] = json!(false);
+    container["OpenStdin"] = json!(false);
+    if let Some(labels) = container["Labels"].as_object_mut() {
+        labels.remove(STACK_LABEL);
+    }
+    let mut spec = json!({
+        "Name": name,
+        "Labels": {
+            JOB_LABEL: job,
+            RUN_LABEL: SCHEDULED,
+            RUN_STACK_LABEL: string(&template["Labels"][STACK_LABEL]),
+            FAILOVER_LABEL: "off",
+            "SERVICE_IGNORE": "true",
+        },
+        "EndpointSpec": { "Mode": "dnsrr" },
+        "TaskTemplate": task,
+    });
+    disable(&mut spec);
+    // The template lacks the constraint of a volume that was pinned a moment ago.
+    let service = Service::of(name, &spec);
+    for volume in service.mounts.difference(&service.pins) {
+        if is_pinned(volume) {
+            set_pin(&mut spec, volume, Some(&constraint(volume)));
+        }
+    }
+    spec
+}
+
+pub fn disable(spec: &mut Value) {
+    set_completions(spec, 0);
+}
+
+pub fn enable(spec: &mut Value) {
+    set_completions(spec, 1);
+}
+
+pub(super) fn is_enabled(spec: &Value) -> bool {
+    spec["Mode"]["ReplicatedJob"]["TotalCompletions"].as_u64() > Some(0)
+}
+
+fn set_completions(spec: &mut Value, count: u64) {
+    spec["Mode"] = json!({ "ReplicatedJob": { "MaxConcurrent": 1, "TotalCompletions": count } });
+}

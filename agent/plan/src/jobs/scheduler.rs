@@ -1,0 +1,325 @@
+//! Decides the next step of one job. All times are Unix milliseconds.
+//!
+//! The changed [`Job`] must be stored with a compare-and-set before the action is taken. A step can then be repeated
+//! or abandoned at any point, by any server.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use serde_json::Value;
+use swarmer_core::model::duration;
+
+use super::records::{Job, Run, RunState};
+use super::run_spec::{is_enabled, job_of};
+use super::schedule::{Settings, run_id};
+use super::template;
+use crate::spec::job_labels::TIMEOUT_LABEL;
+use crate::spec::json::{container_spec, string, unix_millis};
+use crate::spec::labels::STACK_LABEL;
+use crate::spec::pins::Service;
+use crate::volumes::{Kind, VolumeRequest, Volumes};
+
+const MINUTE: u64 = 60_000;
+/// A run fails if no node has accepted it after this long. It would otherwise block all later runs.
+const LONGEST_WAIT: u64 = 10 * MINUTE;
+/// A run fails when its node has been down for this long. Swarm itself would wait for a day.
+const LONGEST_DOWN: u64 = MINUTE;
+/// A schedule is in force since its template was written, but at most this long before the scheduler has seen it.
+const LONGEST_UNSEEN: u64 = 5 * MINUTE;
+/// A run that started this long before its due time, because the clock was ahead, does not count for that time.
+const VERY_EARLY: u64 = 60 * MINUTE;
+/// Such a run is repeated only up to this long after the time that the wrong clock showed. A later claim may come from
+/// a clock that was wrongly set back, and has been corrected.
+const LATEST_REPEAT: u64 = 5 * MINUTE;
+/// Docker's default time between the stop signal and SIGKILL.
+const DEFAULT_GRACE: u64 = 10_000;
+const AFTER_GRACE: u64 = 2000;
+
+/// The Swarm's objects, as Docker lists them. They must have been read after the jobs' records.
+#[derive(Clone, Debug, Default)]
+pub struct Observation {
+    pub templates: Vec<Value>,
+    pub runs: Vec<Value>,
+    /// The tasks of the runs.
+    pub tasks: Vec<Value>,
+    pub nodes: Vec<Value>,
+    /// See [`busy_volumes`].
+    pub busy_volumes: BTreeSet<String>,
+}
+
+/// The volumes that are being moved or restored, or are about to be. That would stop a run that uses them.
+#[must_use]
+pub fn busy_volumes(volumes: &Volumes) -> BTreeSet<String> {
+    let stops_tasks = |kind| matches!(kind, Kind::Move | Kind::Restore);
+    let busy = volumes.volumes.iter().filter(|(_, volume)| {
+        let requested = volume.wish.as_ref().map(VolumeRequest::kind);
+        requested.is_some_and(stops_tasks) || volume.job.is_some_and(|(kind, _)| stops_tasks(kind))
+    });
+    busy.map(|(name, _)| name.clone()).collect()
+}
+
+#[derive(Debug, PartialEq)]
+pub struct Step<'a> {
+    /// `None`: the record is deleted.
+    pub job: Option<Job>,
+    pub ended: Option<Ended>,
+    pub action: Option<Action<'a>>,
+}
+
+/// A run that has ended in this step. Its output is stored before the job is.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Ended {
+    pub service: String,
+    /// The ID of the task, if its node can be asked for its log.
+    pub task: Option<String>,
+}
+
+#[derive(Debug, PartialEq)]
+pub enum Action<'a> {
+    /// Creates the disabled service `name` from the template's specification.
+    Create { template: &'a Value, name: String },
+    /// Enables this service, unless it has changed since it was observed.
+    Enable(&'a Value),
+}
+
+impl Observation {
+    fn template(&self, name: &str) -> Option<&Value> {
+        let mut all = self.templates.iter();
+        all.find(|one| one["Spec"]["Name"] == name)
+    }
+
+    fn service(&self, job: &str, run: &Run) -> Option<&Value> {
+        let mut all = self.runs.iter();
+        all.find(|one| job_of(&one["Spec"]) == Some(job) && is_service_of(run, one))
+    }
+
+    /// Only the first task counts, because a new Swarm leader may replace a failed task.
+    fn task(&self, service: &Value) -> Option<&Value> {
+        let own = self.tasks.iter();
+        let own = own.filter(|task| task["ServiceID"] == service["ID"]);
+        own.min_by_key(|task| unix_millis(&task["CreatedAt"]))
+    }
+
+    fn node(&self, task: &Value) -> Option<&Value> {
+        let id = task["NodeID"].as_str()?;
+        self.nodes.iter().find(|node| node["ID"] == id)
+    }
+}
+
+fn is_service_of(run: &Run, service: &Value) -> bool {
+    let id = run.service_id.as_deref();
+    service["Spec"]["Name"] == run.service && id.is_none_or(|id| service["ID"] == id)
+}
+
+/// Whether the service of a run is to be removed. `job` must have been read linearizably, after the service.
+#[must_use]
+pub fn is_obsolete(service: &Value, job: Option<&Job>) -> bool {
+    let active = job.and_then(Job::active);
+    !active.is_some_and(|run| is_service_of(run, service))
+}
+
+/// `stored` is `None` for a template that has no record yet.
+#[must_use]
+pub fn step<'a>(name: &str, stored: Option<&Job>, swarm: &'a Observation, now: u64) -> Step<'a> {
+    let mut job = stored.cloned().unwrap_or_default();
+    let template = swarm.template(name);
+    job.is_removed = template.is_none();
+    if let Some(template) = template {
+        adopt_template(name, &mut job, template, now);
+    }
+    follow_clock(&mut job, now);
+    let ended = follow_run(name, &mut job, swarm, now);
+    claim_due_time(name, &mut job, now);
+    let action = start_run(name, &mut job, swarm, now);
+    let is_needed = !job.is_removed || job.active().is_some();
+    Step {
+        job: is_needed.then_some(job),
+        ended,
+        action,
+    }
+}
+
+fn adopt_template(name: &str, job: &mut Job, template: &Value, now: u64) {
+    let spec = &template["Spec"];
+    let (settings, error) = (Settings::of(spec), template::error(name, spec));
+    let old = &job.settings;
+    let is_same = (&old.cron, &old.time_zone) == (&settings.cron, &settings.time_zone);
+    // A deploy starts no run, so the earlier due times of a new schedule are not made up.
+    if !is_same || job.error.is_some() && error.is_none() {
+        let written = unix_millis(&template["UpdatedAt"]);
+        job.handled_until = written.clamp(now.saturating_sub(LONGEST_UNSEEN), now);
+    }
+    let stack = spec["Labels"][STACK_LABEL].as_str().map(str::to_owned);
+    // Stacks `shop` and `shop_eu` can give a service the same name, and must not see each other's runs.
+    if job.stack != stack {
+        (job.stack, job.runs) = (stack, Vec::new());
+    }
+    (job.settings, job.error) = (settings, error);
+}
+
+/// After the clock was set back, neither the schedule nor a timeout waits for the clock to catch up.
+fn follow_clock(job: &mut Job, now: u64) {
+    job.handled_until = job.handled_until.min(now);
+    for run in &mut job.runs {
+        run.was_early |= run.due.saturating_sub(now) > VERY_EARLY;
+    }
+    if let Some(run) = job.active_mut() {
+        run.started = run.started.map(|started| started.min(now));
+    }
+}
+
+/// Adds a run for the last due time that has passed. Earlier ones were missed in an outage, and are dropped.
+fn claim_due_time(name: &str, job: &mut Job, now: u64) {
+    if job.is_removed || job.error.is_some() {
+        return;
+    }
+    let schedule = job.settings.schedule().ok();
+    let Some(due) = schedule.and_then(|one| one.last_between(job.handled_until, now)) else {
+        return;
+    };
+    job.handled_until = due;
+    let mut run = Run::new(name, run_id(due), due, now);
+    // A due time comes a second time if the clock was set back, or if the previous leader's clock was ahead.
+    let is_same = |other: &Run| {
+        let was_premature = other.was_early && now.saturating_sub(other.created) < LATEST_REPEAT;
+        other.id == run.id && !(was_premature && other.state.has_ended())
+    };
+    if job.runs.iter().any(is_same) {
+        return;
+    }
+    if let Some(active) = job.active() {
+        run.skipped = 1;
+        let message = format!("run {} had not ended", active.id);
+        run.end(RunState::Skipped, &message, now);
+    }
+    job.add(run);
+}
+
+/// Takes a pending run towards its start: first its service is created, then its ID is stored, then it is enabled.
+fn start_run<'a>(
+    name: &str,
+    job: &mut Job,
+    swarm: &'a Observation,
+    now: u64,
+) -> Option<Action<'a>> {
+    let timed_out = job
+        .last_result()
+        .filter(|run| run.state == RunState::TimedOut);
+    let stopped = timed_out.and_then(|run| run.ended);
+    let timeout = job.settings.timeout().ok().flatten();
+    let run = job.active_mut().filter(|run| run.started.is_none())?;
+    let service = swarm.service(name, run);
+    let mounts = Service::of(name, &service.or(swarm.template(name))?["Spec"]).mounts;
+    let busy = mounts.intersection(&swarm.busy_volumes).next();
+    run.message = busy.map(|volume| format!("volume {volume} is being moved or restored"));
+    if busy.is_some() {
+        return None;
+    }
+    let Some(service) = service else {
+        let template = &swarm.template(name)?["Spec"];
+        // The container of a run that has timed out gets its grace period before the next one starts.
+        let grace = container_spec(template)["StopGracePeriod"].as_u64();
+        let grace = grace.map_or(DEFAULT_GRACE, |nanos| nanos / 1_000_000) + AFTER_GRACE;
+        if stopped.is_some_and(|stopped| now.abs_diff(stopped) < grace) {
+            return None;
+        }
+        let name = run.service.clone();
+        return Some(Action::Create { template, name });
+    };
+    run.service_id = Some(string(&service["ID"]).to_owned());
+    run.timeout = timeout.map(duration::millis);
+    Some(Action::Enable(service))
+}
+
+/// Updates the active run from its service and its task.
+fn follow_run(name: &str, job: &mut Job, swarm: &Observation, now: u64) -> Option<Ended> {
+    let is_removed = job.is_removed;
+    let run = job.active_mut()?;
+    let mut readable = None;
+    match swarm.service(name, run) {
+        Some(service) if run.started.is_some() || is_enabled(&service["Spec"]) => {
+            let task = swarm.task(service).unwrap_or(&Value::Null);
+            let first_seen = swarm_time(&task["CreatedAt"], run.created, now);
+            let elapsed = now.saturating_sub(*run.started.get_or_insert(first_seen));
+            let node = swarm.node(task);
+            follow_task(run, task, node, elapsed, now);
+            let exceeded = run.timeout.filter(|timeout| elapsed >= *timeout);
+            if let Some(timeout) = exceeded.filter(|_| !run.state.has_ended()) {
+                let waiting = run.message.as_ref().map(|why| format!(": {why}"));
+                let waiting = waiting.unwrap_or_default();
+                let timeout = duration::format(Duration::from_millis(timeout));
+                let message = format!("it was stopped after {timeout} ({TIMEOUT_LABEL}){waiting}");
+                run.end(RunState::TimedOut, &message, now);
+            }
+            let has_log = task["Status"]["ContainerStatus"].is_object() && !is_down(node);
+            readable = has_log.then(|| string(&task["ID"]).to_owned());
+        }
+        _ if is_removed && run.started.is_none() => {
+            let message = "the job was removed before the run had started";
+            run.end(RunState::Failed, message, now);
+        }
+        None if run.service_id.is_some() || is_removed => {
+            let message = "its service was removed before the run had ended";
+            run.end(RunState::Failed, message, now);
+        }
+        _ => {}
+    }
+    run.state.has_ended().then(|| Ended {
+        service: run.service.clone(),
+        task: readable,
+    })
+}
+
+/// A time that Swarm has recorded, which differs from `now` if no scheduler was watching. An implausible one is
+/// ignored, because it comes from another node's clock.
+fn swarm_time(timestamp: &Value, earliest: u64, now: u64) -> u64 {
+    let time = Some(unix_millis(timestamp));
+    time.filter(|time| (earliest..=now).contains(time))
+        .unwrap_or(now)
+}
+
+fn is_down(node: Option<&Value>) -> bool {
+    node.is_none_or(|node| node["Status"]["State"] == "down")
+}
+
+/// `task` is null if the service has none. `elapsed` counts from the run's start.
+fn follow_task(run: &mut Run, task: &Value, node: Option<&Value>, elapsed: u64, now: u64) {
+    let status = &task["Status"];
+    let (state, error) = (string(&status["State"]), string(&status["Err"]));
+    if let Some(node) = node {
+        run.node = Some(string(&node["Description"]["Hostname"]).to_owned());
+    }
+    let has_just_changed =
+        |node: &Value| now.abs_diff(unix_millis(&node["UpdatedAt"])) < LONGEST_DOWN;
+    let is_lost = run.node.is_some() && is_down(node) && !node.is_some_and(has_just_changed);
+    let ended = swarm_time(&status["Timestamp"], now - elapsed, now);
+    match state {
+        "complete" => {
+            run.exit_code = Some(0);
+            run.end(RunState::Succeeded, "", ended);
+        }
+        "failed" | "rejected" | "shutdown" | "orphaned" => {
+            let code = status["ContainerStatus"]["ExitCode"].as_i64();
+            run.exit_code = code.filter(|code| *code > 0);
+            let message = match (run.exit_code, error) {
+                (Some(code), _) if error.is_empty() || error.starts_with("task: non-zero exit") => {
+                    format!("it exited with code {code}")
+                }
+                (_, "") => format!("Swarm has stopped its task ({state})"),
+                _ => error.to_owned(),
+            };
+            run.end(RunState::Failed, &message, ended);
+        }
+        _ if is_lost => {
+            let message = "its node became unreachable, so the result is unknown";
+            run.end(RunState::Failed, message, now);
+        }
+        "running" => (run.state, run.message) = (RunState::Running, None),
+        _ if node.is_none() && elapsed >= LONGEST_WAIT => {
+            let waited = duration::age(LONGEST_WAIT);
+            let message = format!("no node could start it within {waited}: {error}");
+            run.end(RunState::Failed, message.trim_end_matches(": "), now);
+        }
+        _ => run.set_message(error),
+    }
+}

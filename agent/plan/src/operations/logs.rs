@@ -1,0 +1,215 @@
+//! Decodes container logs into lines with their times, and selects the lines that `swarmer logs` shows.
+
+use std::collections::BTreeMap;
+
+use swarmer_core::model::duration;
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+
+use super::stream::{Channel, Demultiplexer};
+
+const SECOND: i128 = 1_000_000_000;
+/// Output without line feeds is split into lines of about this many bytes.
+const LONGEST_LINE: usize = 1 << 20;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Line {
+    /// In Unix nanoseconds, by the clock of the task's node.
+    pub time: i128,
+    /// The same time, as Docker writes it.
+    pub timestamp: String,
+    pub channel: Channel,
+    /// Without the line feed.
+    pub text: Vec<u8>,
+}
+
+/// Decodes a log that was requested with timestamps.
+pub struct Decoder {
+    has_tty: bool,
+    frames: Demultiplexer,
+    /// For a terminal: the bytes after the last line feed.
+    rest: Vec<u8>,
+    /// Docker stores a long line in parts of 16 kB, each with a timestamp.
+    unfinished: Vec<Line>,
+    last_time: i128,
+}
+
+impl Decoder {
+    #[must_use]
+    pub fn new(has_tty: bool) -> Self {
+        Self {
+            has_tty,
+            frames: Demultiplexer::new(has_tty),
+            rest: Vec::new(),
+            unfinished: Vec::new(),
+            last_time: 0,
+        }
+    }
+
+    /// Returns the lines that these bytes complete.
+    pub fn push(&mut self, bytes: &[u8]) -> Vec<Line> {
+        let mut lines = Vec::new();
+        for (channel, frame) in self.frames.push(bytes) {
+            if !self.has_tty {
+                lines.extend(self.message(channel, &frame));
+                continue;
+            }
+            for part in frame.split_inclusive(|byte| *byte == b'\n') {
+                self.rest.extend_from_slice(part);
+                if part.ends_with(b"\n") || self.rest.len() >= LONGEST_LINE {
+                    let message = std::mem::take(&mut self.rest);
+                    lines.extend(self.message(channel, &message));
+                }
+            }
+        }
+        lines
+    }
+
+    /// Returns the last words of a container that has ended without a line feed.
+    pub fn finish(&mut self) -> Vec<Line> {
+        let rest = std::mem::take(&mut self.rest);
+        let last = match rest.is_empty() {
+            true => None,
+            false => self.message(Channel::Stdout, &rest),
+        };
+        self.unfinished.drain(..).chain(last).collect()
+    }
+
+    fn message(&mut self, channel: Channel, message: &[u8]) -> Option<Line> {
+        let (timestamp, time, text) =
+            split_timestamp(message).unwrap_or(("", self.last_time, message));
+        self.last_time = time;
+        let begun = self
+            .unfinished
+            .iter()
+            .position(|one| one.channel == channel);
+        let mut line = match begun {
+            Some(index) => self.unfinished.remove(index),
+            None => Line {
+                time,
+                timestamp: timestamp.to_owned(),
+                channel,
+                text: Vec::new(),
+            },
+        };
+        line.text.extend_from_slice(text);
+        if line.text.pop_if(|last| *last == b'\n').is_some() || line.text.len() >= LONGEST_LINE {
+            line.text.pop_if(|last| self.has_tty && *last == b'\r');
+            return Some(line);
+        }
+        self.unfinished.push(line);
+        None
+    }
+}
+
+fn split_timestamp(message: &[u8]) -> Option<(&str, i128, &[u8])> {
+    let (timestamp, text) = message.split_at(message.iter().position(|byte| *byte == b' ')?);
+    let timestamp = std::str::from_utf8(timestamp).ok()?;
+    Some((timestamp, rfc_3339(timestamp)?, text.get(1..)?))
+}
+
+fn rfc_3339(text: &str) -> Option<i128> {
+    let time = OffsetDateTime::parse(text, &Rfc3339).ok()?;
+    Some(time.unix_timestamp_nanos())
+}
+
+/// Parses `--since` and `--until` into Unix nanoseconds. A time without a zone is in UTC.
+#[must_use]
+pub fn parse_time(text: &str, now_millis: u64) -> Option<i128> {
+    if let Ok(seconds) = text.parse::<u32>() {
+        return Some(i128::from(seconds) * SECOND);
+    }
+    if let Ok(age) = duration::parse(text) {
+        let age = i128::try_from(age.as_nanos()).ok()?;
+        return Some((i128::from(now_millis) * 1_000_000 - age).max(0));
+    }
+    let mut completions = ["", "Z", ":00Z", "T00:00:00Z"].iter();
+    completions.find_map(|end| rfc_3339(&format!("{text}{end}")))
+}
+
+/// Formats Unix nanoseconds for Docker's `since` and `until`.
+#[must_use]
+pub fn query_time(time: i128) -> String {
+    let time = time.max(0);
+    format!("{}.{:09}", time / SECOND, time % SECOND)
+}
+
+/// Keeps the last `count` lines of each replica. A replica's log spans all tasks that have filled its slot, so
+/// that `--tail` means the same as for a container that Compose has restarted.
+pub fn keep_tails<T, K: Ord>(lines: &mut Vec<T>, count: usize, replica: impl Fn(&T) -> K) {
+    let mut seen: BTreeMap<K, usize> = BTreeMap::new();
+    lines.reverse();
+    lines.retain(|line| {
+        let seen = seen.entry(replica(line)).or_default();
+        *seen += 1;
+        *seen <= count
+    });
+    lines.reverse();
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn frame(stream: u8, second: u8, text: &str) -> Vec<u8> {
+        let text = format!("1970-01-01T00:00:0{second}.000000000Z {text}");
+        let length = u32::try_from(text.len()).unwrap().to_be_bytes();
+        [&[stream, 0, 0, 0][..], &length[..], text.as_bytes()].concat()
+    }
+
+    fn decode(has_tty: bool, sent: &[u8]) -> Vec<String> {
+        let mut decoder = Decoder::new(has_tty);
+        let mut lines: Vec<Line> = sent.chunks(5).flat_map(|one| decoder.push(one)).collect();
+        lines.extend(decoder.finish());
+        let show = |line: &Line| {
+            format!(
+                "{} {}",
+                line.time / SECOND,
+                String::from_utf8_lossy(&line.text)
+            )
+        };
+        lines.iter().map(show).collect()
+    }
+
+    #[test]
+    fn long_lines_are_joined_and_last_words_are_kept() {
+        let sent = [
+            frame(1, 1, "lo"),
+            frame(2, 2, "error\n"),
+            frame(1, 1, "ng\n"),
+            frame(1, 3, "\n"),
+            frame(2, 4, "panic"),
+        ];
+        assert_eq!(
+            decode(false, &sent.concat()),
+            ["2 error", "1 long", "3 ", "4 panic"]
+        );
+        let sent = b"1970-01-01T00:00:01Z a b\r\n1970-01-01T00:00:02Z $ ";
+        assert_eq!(decode(true, sent), ["1 a b", "2 $ "]);
+    }
+
+    #[test]
+    fn times_are_relative_or_absolute() {
+        for (text, expected) in [
+            ("10m", Some("400.000000000")),
+            ("2h", Some("0.000000000")),
+            ("77", Some("77.000000000")),
+            ("1970-01-02", Some("86400.000000000")),
+            ("1970-01-01T00:02", Some("120.000000000")),
+            ("1970-01-01T01:00:01.5+01:00", Some("1.500000000")),
+            ("yesterday", None),
+        ] {
+            let found = parse_time(text, 1_000_000).map(query_time);
+            assert_eq!(found.as_deref(), expected, "{text}");
+        }
+    }
+
+    #[test]
+    fn the_tail_is_counted_for_each_replica() {
+        let mut lines = vec!["a1", "b2", "a3", "a4"];
+        keep_tails(&mut lines, 2, |line| line.chars().next());
+        assert_eq!(lines, ["b2", "a3", "a4"]);
+        keep_tails(&mut lines, 0, |line| line.chars().next());
+        assert!(lines.is_empty());
+    }
+}

@@ -1,0 +1,155 @@
+//! A Swarm task, and the choice of the replica that a command enters.
+
+use serde_json::Value;
+
+use super::Obstacle;
+use crate::spec::json::{container_spec, items, string, unix_millis};
+use crate::spec::labels::CACHE_LABEL;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Task {
+    pub id: String,
+    pub service_id: String,
+    /// 0 for the tasks of a global service.
+    pub slot: u64,
+    /// The node's ID in the Swarm. It is empty until the task is assigned.
+    pub node: String,
+    /// Empty until the node has created the container.
+    pub container: String,
+    /// In Docker's words, such as `running`.
+    pub state: String,
+    /// Swarm wants the task to keep running.
+    pub is_wanted: bool,
+    pub has_tty: bool,
+    pub error: String,
+    /// When the task was created, and when it entered its state, in Unix milliseconds.
+    pub created: u64,
+    pub since: u64,
+}
+
+impl Task {
+    /// Reads Docker's list of tasks, and sorts it by age, oldest first.
+    #[must_use]
+    pub fn list(listed: &Value) -> Vec<Self> {
+        let mut tasks: Vec<Self> = items(listed).map(Self::of).collect();
+        tasks.sort_by_key(|task| task.created);
+        tasks
+    }
+
+    fn of(task: &Value) -> Self {
+        let (status, text) = (&task["Status"], |value: &Value| string(value).to_owned());
+        Self {
+            id: text(&task["ID"]),
+            service_id: text(&task["ServiceID"]),
+            slot: task["Slot"].as_u64().unwrap_or(0),
+            node: text(&task["NodeID"]),
+            container: text(&status["ContainerStatus"]["ContainerID"]),
+            state: text(&status["State"]),
+            is_wanted: !["shutdown", "remove"].contains(&string(&task["DesiredState"])),
+            has_tty: task["Spec"]["ContainerSpec"]["TTY"] == true,
+            error: text(&status["Err"]),
+            created: unix_millis(&task["CreatedAt"]),
+            since: unix_millis(&status["Timestamp"]),
+        }
+    }
+
+    /// A task stays in the state `starting` until its health check has passed.
+    #[must_use]
+    pub fn is_running(&self) -> bool {
+        matches!(&*self.state, "starting" | "running") && !self.container.is_empty()
+    }
+
+    #[must_use]
+    pub fn has_ended(&self) -> bool {
+        ["complete", "failed", "rejected", "shutdown", "orphaned"].contains(&&*self.state)
+    }
+}
+
+/// Chooses the replica with this index, or else the first healthy one on a reachable node.
+pub fn choose_replica<'t>(
+    service: &str,
+    tasks: &'t [Task],
+    index: Option<u64>,
+    is_reachable: impl Fn(&str) -> bool,
+) -> Result<&'t Task, Obstacle> {
+    let running = tasks.iter().filter(|task| task.is_running());
+    let mut running: Vec<&Task> = running.collect();
+    // The tasks of a global service have no slots, so they are counted in the order of their nodes.
+    running.sort_by(|one, other| (one.slot, &one.node).cmp(&(other.slot, &other.node)));
+    let numbered = running
+        .into_iter()
+        .zip(1..)
+        .map(|(task, position)| match task.slot {
+            0 => (position, task),
+            slot => (slot, task),
+        });
+    let candidates = numbered.filter(|(number, _)| index.is_none_or(|index| index == *number));
+    let best = candidates.min_by_key(|(_, task)| {
+        (
+            !is_reachable(&task.node),
+            !task.is_wanted,
+            task.state != "running",
+        )
+    });
+    let replica = index.map_or("replica".to_owned(), |index| format!("replica {index}"));
+    best.map(|(_, task)| task).ok_or_else(|| {
+        Obstacle::new(
+            format!("{service} has no running {replica}"),
+            format!("Run `swarmer ps {service}` to see its tasks, or `swarmer logs {service}` to see their output."),
+        )
+    })
+}
+
+/// The named volumes and the host directories that a service's containers may write to, except for caches.
+#[must_use]
+pub fn written_data(spec: &Value) -> Vec<&str> {
+    let mounts = items(&container_spec(spec)["Mounts"]);
+    let is_cache = |mount: &Value| mount["VolumeOptions"]["Labels"][CACHE_LABEL] == "true";
+    let writable = mounts.filter(|mount| mount["ReadOnly"] != true && !is_cache(mount));
+    let sources = writable.map(|mount| string(&mount["Source"]));
+    sources
+        .filter(|source| !source.is_empty() && !source.ends_with(".sock"))
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Reads tasks of the form `ID SLOT NODE STATE`. An ID in upper case is being replaced.
+    fn tasks(text: &str) -> Vec<Task> {
+        let task = |line: &str| {
+            let words: Vec<&str> = line.split(' ').collect();
+            Task {
+                id: words[0].into(),
+                slot: words[1].parse().unwrap(),
+                node: words[2].into(),
+                state: words[3].into(),
+                container: "c".into(),
+                is_wanted: words[0] == words[0].to_lowercase(),
+                ..Task::default()
+            }
+        };
+        text.split(", ").map(task).collect()
+    }
+
+    #[test]
+    fn the_first_healthy_replica_on_a_reachable_node_is_chosen() {
+        for (listed, index, expected) in [
+            ("b 2 n running, a 1 n running", None, Some("a")),
+            ("b 2 n running, a 1 n running", Some(2), Some("b")),
+            ("b 2 n running, a 1 n running", Some(3), None),
+            ("a 1 dead running, b 2 n running", None, Some("b")),
+            ("a 1 dead running, b 2 n running", Some(1), Some("a")),
+            ("a 1 n starting, b 2 n running", None, Some("b")),
+            ("a 1 n starting", None, Some("a")),
+            ("A 1 n running, b 1 n running", Some(1), Some("b")),
+            ("A 1 n failed, b 1 n ready", None, None),
+            ("b 0 n2 running, a 0 n1 running", Some(2), Some("b")),
+        ] {
+            let tasks = tasks(listed);
+            let chosen = choose_replica("web", &tasks, index, |node| node != "dead");
+            assert_eq!(chosen.ok().map(|task| &*task.id), expected, "{listed}");
+        }
+    }
+}

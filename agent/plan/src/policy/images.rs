@@ -1,0 +1,133 @@
+//! Image names, as far as the policy needs them.
+
+use std::collections::BTreeSet;
+
+use crate::registry::{ImageName, belongs_to_stack, manifest_key};
+
+/// Docker Hub's names for itself and for its official images.
+const HUB: [&str; 4] = [
+    "index.docker.io/",
+    "registry-1.docker.io/",
+    "docker.io/",
+    "library/",
+];
+
+/// What a server verifies before it accepts a deployer's image.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ImageCheck {
+    /// The image's registry must provide it to the deployer. Swarm falls back to a node's local copy of
+    /// an image that it may not pull, and that copy may be another stack's.
+    Pull,
+    /// The state must have this internal entry. All repositories share their blobs, so a digest alone could name
+    /// another stack's image.
+    Manifest(String),
+}
+
+impl ImageCheck {
+    /// Completes "The service".
+    pub(super) fn failure(&self, image: &str) -> String {
+        match self {
+            Self::Pull => format!(
+                "uses the image {image}, which its registry does not provide to you: check its name and your `docker login`, or push it to the cluster's registry"
+            ),
+            Self::Manifest(_) => format!(
+                "uses the image {image}, whose repository does not have that digest: push the image again"
+            ),
+        }
+    }
+}
+
+pub(super) fn manifest_check(image: &str) -> Option<ImageCheck> {
+    let name = ImageName::parse(image)?;
+    Some(ImageCheck::Manifest(manifest_key(
+        &name.repository,
+        &name.digest?,
+    )))
+}
+
+/// Whether this is a valid name, and not the ID of an image that some node has.
+pub(super) fn is_name(image: &str) -> bool {
+    let is_id = |name: &str| {
+        name == "sha256" || name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit())
+    };
+    ImageName::parse(image).is_some_and(|name| !is_id(&name.repository))
+}
+
+/// Whether the image may be in the cluster's registry, which has several names and listens on `ports`.
+pub(super) fn is_internal(image: &str, ports: &BTreeSet<u16>) -> bool {
+    let Some((host, _)) = image.split_once('/') else {
+        return false;
+    };
+    let is_host = host.contains(['.', ':']) || host == "localhost";
+    let port = host
+        .rsplit_once(':')
+        .map_or(Some(443), |(_, port)| port.parse().ok());
+    let is_named = host.to_ascii_lowercase().starts_with("registry.service.");
+    is_host && (is_named || port.is_none_or(|port| ports.contains(&port)))
+}
+
+/// Whether the image's host is a domain name, and none that evidently names a node or a service of the cluster.
+pub(super) fn has_outside_name(image: &str) -> bool {
+    let host = image.split(['/', ':']).next().unwrap_or_default();
+    let host = host.to_ascii_lowercase();
+    let is_domain = host
+        .rsplit_once('.')
+        .is_some_and(|(_, last)| last.starts_with(char::is_alphabetic));
+    let is_reserved = |label| ["localhost", "node", "service"].contains(&label);
+    is_domain && !host.split('.').any(is_reserved)
+}
+
+/// Whether no push to the cluster's registry can change this image. A name without a host may resolve to a mirror.
+#[must_use]
+pub fn is_in_another_registry(image: &str, ports: &BTreeSet<u16>) -> bool {
+    image.contains('/') && has_outside_name(image) && !is_internal(image, ports)
+}
+
+pub(super) fn is_below(stack: &str, image: &str) -> bool {
+    ImageName::parse(image).is_some_and(|name| belongs_to_stack(&name.repository, stack))
+}
+
+/// The image with its tag, as Docker shortens it. An image that has only a digest keeps that.
+pub(super) fn without_digest(image: &str) -> String {
+    let image = HUB.iter().fold(image, |name, prefix| {
+        name.strip_prefix(prefix).unwrap_or(name)
+    });
+    let (name, digest) = image.split_once('@').unwrap_or((image, ""));
+    match name
+        .rsplit('/')
+        .next()
+        .is_some_and(|last| last.contains(':'))
+    {
+        true => name.to_owned(),
+        false if digest.is_empty() => format!("{name}:latest"),
+        false => image.to_owned(),
+    }
+}
+
+/// The image's registry and repository, without tag and digest.
+#[must_use]
+pub fn repository(image: &str) -> String {
+    let name = without_digest(image);
+    let parts = name.split_once('@').or_else(|| name.rsplit_once(':'));
+    parts.map_or("", |(repository, _)| repository).to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_another_domain_with_another_port_is_certainly_another_registry() {
+        for (image, expected) in [
+            ("ghcr.io/shop/web:latest", true),
+            ("registry.example.com:8443/shop/web", true),
+            ("registry.example.com:5000/shop/web", false),
+            ("registry.service.dev.test:5001/shop/web", false),
+            ("10.0.0.1:5000/shop/web", false),
+            ("shop/web:1", false),
+        ] {
+            let found = is_in_another_registry(image, &BTreeSet::from([5000]));
+            assert_eq!(found, expected, "{image}");
+        }
+    }
+}

@@ -1,0 +1,248 @@
+//! The record of which stack owns which names, and of what an operator has given each service.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use swarmer_core::state::Record;
+
+use super::resources::{Kind, Resource, claims, driver_volumes, stack_claims, uses};
+use crate::spec::stack::Stack;
+use crate::stacks::stack_changes::StackProblem;
+
+/// One record for all stacks, so that two deploys cannot claim one name at the same time.
+pub const OWNERS: Record<Owners> = Record::new("owners");
+/// A deployer cannot make its stack's part of the record larger than this many bytes of names.
+const MAX_NAME_BYTES: usize = 32 * 1024;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Owners {
+    stacks: BTreeMap<String, Holdings>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+struct Holdings {
+    owned: BTreeSet<Resource>,
+    /// The owned resources that a deployer has created. It may have prepared their content.
+    claimed: BTreeSet<Resource>,
+    /// What each service had in an operator's last deploy.
+    given: BTreeMap<String, BTreeSet<Resource>>,
+}
+
+/// What the policy has found out about a deployer's stack that it accepts.
+#[derive(Clone, Debug, Default)]
+pub struct Admission {
+    /// The resources that nobody had.
+    pub(super) claimed: BTreeSet<Resource>,
+    /// The stack's objects that exist in Docker.
+    pub(super) existing: BTreeSet<Resource>,
+    /// What each service that the deployer may change has before the deploy.
+    pub(super) running: BTreeMap<String, BTreeSet<Resource>>,
+}
+
+impl Owners {
+    /// Records an operator's deploy, which takes its resources from any other stack. `present` has the
+    /// specifications of the stack's services in the Swarm.
+    pub fn add_operator_deploy(&mut self, stack: &Stack, present: &BTreeMap<String, Value>) {
+        let wanted = stack_claims(stack);
+        for (_, holdings) in self
+            .stacks
+            .iter_mut()
+            .filter(|(name, _)| **name != stack.name)
+        {
+            holdings.retain(|one| !wanted.contains(one));
+        }
+        let holdings = self.stacks.entry(stack.name.clone()).or_default();
+        let left = present
+            .iter()
+            .filter(|(name, _)| !stack.services.contains_key(*name));
+        holdings.replace(wanted, left.map(|(_, spec)| spec));
+        let with_options = BTreeSet::from_iter(stack.services.values().flat_map(driver_volumes));
+        holdings.retain(|one| !with_options.contains(one));
+        holdings.given.retain(|name, _| present.contains_key(name));
+        for (name, spec) in &stack.services {
+            // A service with access to its host passes nothing on to a later service of the same name.
+            match super::host_access(spec) {
+                Some(_) => holdings.given.remove(name),
+                None => holdings.given.insert(name.clone(), lasting_uses(spec)),
+            };
+        }
+    }
+
+    /// Records a deployer's deploy. It fails if another stack has claimed one of its names meanwhile.
+    pub fn add_deployer_deploy(
+        &mut self,
+        stack: &Stack,
+        present: &BTreeMap<String, Value>,
+        admission: &Admission,
+    ) -> Result<(), String> {
+        let name = &stack.name;
+        if let Some(taken) = admission
+            .claimed
+            .iter()
+            .find(|one| self.is_held_outside(name, one))
+        {
+            return Err(format!(
+                "another stack has just taken {taken}: choose another name"
+            ));
+        }
+        let mut wanted = stack_claims(stack);
+        // What an operator has only lent to a service stays with its owner.
+        wanted.retain(|one| self.owns(name, one) || !self.is_held_outside(name, one));
+        wanted.extend(admission.claimed.iter().cloned());
+        for volume in stack.services.values().flat_map(driver_volumes) {
+            wanted.remove(&volume);
+        }
+        let holdings = self.stacks.entry(name.clone()).or_default();
+        let before = holdings.bytes();
+        // A service that no recorded deploy has written is an operator's, from version 0.2.0 or from plain Docker.
+        for (service, used) in &admission.running {
+            if !holdings
+                .owned
+                .contains(&Resource::new(Kind::ServiceName, service))
+            {
+                holdings
+                    .given
+                    .entry(service.clone())
+                    .or_insert_with(|| used.clone());
+            }
+        }
+        holdings.retain(|one| {
+            !matches!(one.0, Kind::Network | Kind::Secret | Kind::Config)
+                || wanted.contains(one)
+                || admission.existing.contains(one)
+        });
+        holdings.replace(wanted, present.values());
+        holdings.claimed.extend(admission.claimed.iter().cloned());
+        match holdings.bytes() > before.max(MAX_NAME_BYTES) {
+            true => Err(format!(
+                "stack {name} has too many services, volumes, networks, configs, secrets and host names for a deployer: let an operator remove the unused ones"
+            )),
+            false => Ok(()),
+        }
+    }
+
+    /// The names in an operator's deploy that another stack's deployer has claimed first. That deployer could
+    /// read the data of such a volume, or the traffic of such a network.
+    #[must_use]
+    pub fn conflicts(&self, stack: &Stack) -> Vec<StackProblem> {
+        let mut problems = Vec::new();
+        for wanted in stack_claims(stack)
+            .iter()
+            .filter(|one| !self.owns(&stack.name, one))
+        {
+            let mut others = self
+                .stacks
+                .iter()
+                .filter(|(other, _)| **other != stack.name);
+            let Some((other, _)) = others
+                .find(|(_, holdings)| holdings.claimed.iter().any(|one| one.overlaps(wanted)))
+            else {
+                continue;
+            };
+            problems.push(match wanted.0.is_docker_object() {
+                true => StackProblem::failure(format!(
+                    "a deployer of stack {other} has created {wanted}, and has access to it: choose another name, or declare it with `external: true` to share it"
+                )),
+                false => StackProblem::warning(format!("a deployer of stack {other} also uses {wanted}")),
+            });
+        }
+        problems
+    }
+
+    /// Withdraws what operators have given the services of a removed stack. Its names stay reserved.
+    pub fn remove_stack(&mut self, stack: &str) {
+        if let Some(holdings) = self.stacks.get_mut(stack) {
+            holdings.given.clear();
+        }
+    }
+
+    /// Releases the names of a stack whose history is deleted, except for its volumes.
+    pub fn forget_stack(&mut self, stack: &str) {
+        self.remove_stack(stack);
+        self.release(stack, |one| one.0 != Kind::Volume);
+    }
+
+    pub fn forget_volume(&mut self, stack: &str, volume: &str) {
+        self.release(stack, |one| one.0 == Kind::Volume && one.1 == volume);
+    }
+
+    fn release(&mut self, stack: &str, is_released: impl Fn(&Resource) -> bool) {
+        if let Some(holdings) = self.stacks.get_mut(stack) {
+            holdings.retain(|one| !is_released(one));
+        }
+        self.stacks
+            .retain(|_, holdings| *holdings != Holdings::default());
+    }
+
+    pub(super) fn stacks(&self) -> impl Iterator<Item = &str> {
+        self.stacks.keys().map(String::as_str)
+    }
+
+    /// Each resource that an operator has given a service of the stack, with that service's name.
+    pub(super) fn given(&self, stack: &str) -> impl Iterator<Item = (&str, &Resource)> {
+        let services = self
+            .stacks
+            .get(stack)
+            .into_iter()
+            .flat_map(|one| &one.given);
+        services.flat_map(|(name, all)| all.iter().map(move |one| (name.as_str(), one)))
+    }
+
+    pub(super) fn owns(&self, stack: &str, resource: &Resource) -> bool {
+        let holdings = self.stacks.get(stack);
+        holdings.is_some_and(|one| one.owned.contains(resource))
+    }
+
+    pub(super) fn is_held_outside(&self, stack: &str, resource: &Resource) -> bool {
+        let others = self.stacks.iter().filter(|(other, _)| *other != stack);
+        others
+            .flat_map(|(_, one)| &one.owned)
+            .any(|one| one.overlaps(resource))
+    }
+
+    pub(super) fn was_given(&self, stack: &str, service: &str, resource: &Resource) -> bool {
+        let given = self
+            .stacks
+            .get(stack)
+            .and_then(|one| one.given.get(service));
+        given.is_some_and(|all| all.contains(resource))
+    }
+}
+
+/// What a deployer may bring back after it has removed it from this service.
+pub(super) fn lasting_uses(spec: &Value) -> BTreeSet<Resource> {
+    let mut all = uses(spec);
+    all.retain(|one| one.0 != Kind::Setting && one.0 != Kind::ServiceName);
+    all
+}
+
+impl Holdings {
+    /// Keeps the volumes, what a deployer has created in Docker, and what the `running` services have.
+    fn replace<'s>(
+        &mut self,
+        wanted: BTreeSet<Resource>,
+        running: impl Iterator<Item = &'s Value>,
+    ) {
+        let mut kept = BTreeSet::from_iter(running.flat_map(claims));
+        kept.extend(
+            self.claimed
+                .iter()
+                .filter(|one| one.0.is_docker_object())
+                .cloned(),
+        );
+        self.retain(|one| one.0 == Kind::Volume || kept.contains(one) || wanted.contains(one));
+        self.owned.extend(wanted);
+    }
+
+    fn retain(&mut self, is_kept: impl Fn(&Resource) -> bool) {
+        self.owned.retain(&is_kept);
+        self.claimed.retain(&is_kept);
+    }
+
+    fn bytes(&self) -> usize {
+        self.owned.iter().map(|one| one.1.len()).sum()
+    }
+}

@@ -1,0 +1,332 @@
+//! The named things that a specification uses, and that another stack might own.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::images;
+use super::specs::{entries, has_driver_options, is_empty, is_reserved_label};
+use crate::proxy::{auth_service_names, misspelled, of_traefik, sites};
+use crate::services::registrator::given_names;
+use crate::spec::json::{container_spec, items, string};
+use crate::spec::labels::{ALLOWED_NAMES, CACHE_LABEL, IMAGE_LABEL, SHARED_LABEL, STACK_LABEL};
+use crate::spec::pins::pinned_by;
+use crate::spec::stack::Stack;
+use crate::spec::swarm::SwarmService;
+
+/// Separates an alias from its network.
+pub(super) const ON_NETWORK: &str = " on the network ";
+/// Where a container lists its secrets and configs, and the keys of a reference's name and ID.
+pub(super) const FILE_REFERENCES: [(Kind, &str, &str, &str); 2] = [
+    (Kind::Secret, "Secrets", "SecretName", "SecretID"),
+    (Kind::Config, "Configs", "ConfigName", "ConfigID"),
+];
+/// The reserved labels that only affect their own service, or whose values are checked as resources. Each also
+/// stands for the labels below it, such as `swarmer.cron.timeout`.
+const OWN_LABELS: [&str; 20] = [
+    STACK_LABEL,
+    IMAGE_LABEL,
+    CACHE_LABEL,
+    SHARED_LABEL,
+    ALLOWED_NAMES,
+    "swarmer:finished",
+    "swarmer.allow",
+    "swarmer.compress",
+    "swarmer.cron",
+    "swarmer.failover",
+    "swarmer.forward-auth",
+    "swarmer.headers",
+    "swarmer.host",
+    "swarmer.login",
+    "swarmer.port",
+    "swarmer.protocol",
+    "swarmer.redirect",
+    "swarmer.sticky",
+    "swarmer.strip-prefix",
+    "swarmer.timeout",
+];
+/// Other log drivers run in the engine, with the host's network, sockets and cloud credentials.
+const LOG_DRIVERS: [&str; 3] = ["json-file", "local", "none"];
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Kind {
+    /// The name of a Swarm service, or a name in the catalog and in DNS.
+    ServiceName,
+    Volume,
+    Network,
+    Secret,
+    Config,
+    /// A host name of the proxy, with its path.
+    Host,
+    /// A published port, as in `8080/tcp`.
+    Port,
+    /// An image without its digest.
+    Image,
+    /// A name that Docker resolves to the service on one network.
+    Alias,
+    /// A service that the proxy may ask for forward authentication.
+    Authentication,
+    /// Anything else that only an operator may give a service, as `DESCRIPTION=VALUE`. The value may be secret, so
+    /// it is neither recorded nor shown.
+    Setting,
+}
+
+impl Kind {
+    /// Whether Docker stores an object of this kind, which outlives the services that use it.
+    pub(super) fn is_docker_object(self) -> bool {
+        matches!(
+            self,
+            Self::Volume | Self::Network | Self::Secret | Self::Config
+        )
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Resource(pub Kind, pub String);
+
+impl Resource {
+    #[must_use]
+    pub fn new(kind: Kind, name: &str) -> Self {
+        match kind {
+            Kind::ServiceName | Kind::Alias => Self(kind, name.to_lowercase()),
+            _ => Self(kind, name.to_owned()),
+        }
+    }
+
+    pub(super) fn image(image: &str) -> Self {
+        Self(Kind::Image, images::without_digest(image))
+    }
+
+    /// Whether the holder of one resource would interfere with the holder of the other.
+    pub(super) fn overlaps(&self, other: &Self) -> bool {
+        let (one, two) = (self.1.as_str(), other.1.as_str());
+        match self.0 {
+            kind if kind != other.0 => false,
+            // Paths of one host name share its cookies, and a longer path takes requests from a shorter one.
+            Kind::Host => covers(one, two) || covers(two, one),
+            Kind::ServiceName => {
+                one == two || has_port_suffix(one, two) || has_port_suffix(two, one)
+            }
+            Kind::Image => images::repository(one) == images::repository(two),
+            _ => one.eq_ignore_ascii_case(two),
+        }
+    }
+}
+
+fn covers(place: &str, other: &str) -> bool {
+    let [host, other] = [place, other].map(|place| place.split('/').next().unwrap_or(place));
+    let domain = other.split_once('.').map(|(_, domain)| domain);
+    host == other
+        || host
+            .strip_prefix("*.")
+            .is_some_and(|own| Some(own) == domain)
+}
+
+/// The registrator names a service with several ports `NAME-PORT`.
+fn has_port_suffix(long: &str, short: &str) -> bool {
+    let parts = long.rsplit_once('-');
+    parts.is_some_and(|(name, port)| name == short && port.parse::<u16>().is_ok())
+}
+
+impl fmt::Display for Resource {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let kind = match self.0 {
+            Kind::ServiceName => "service name",
+            Kind::Volume => "volume",
+            Kind::Network => "network",
+            Kind::Secret => "secret",
+            Kind::Config => "config",
+            Kind::Host => "host name",
+            Kind::Port => "published port",
+            Kind::Image => "image",
+            Kind::Alias => "name",
+            Kind::Authentication => "authentication service",
+            Kind::Setting => return f.write_str(self.1.split('=').next().unwrap_or_default()),
+        };
+        write!(f, "the {kind} {}", self.1)
+    }
+}
+
+/// Everything that a service uses.
+pub(super) fn uses(spec: &Value) -> BTreeSet<Resource> {
+    let (task, container) = (&spec["TaskTemplate"], container_spec(spec));
+    let mut all = claims(spec);
+    let mut add = |kind, name: &str| all.extend([Resource::new(kind, name)]);
+    for mount in volume_mounts(spec) {
+        add(Kind::Volume, string(&mount["Source"]));
+    }
+    // A pin makes the agent move and stop the service together with that volume's other services.
+    for volume in items(&task["Placement"]["Constraints"]).filter_map(|one| pinned_by(string(one)))
+    {
+        add(Kind::Volume, volume);
+    }
+    for network in items(&task["Networks"]) {
+        let target = string(&network["Target"]);
+        add(Kind::Network, target);
+        let aliases = items(&network["Aliases"]).chain([&container["Hostname"]]);
+        for alias in aliases.map(string).filter(|alias| !alias.is_empty()) {
+            add(Kind::Alias, &format!("{alias}{ON_NETWORK}{target}"));
+        }
+    }
+    for (kind, list, key, _) in FILE_REFERENCES {
+        for reference in items(&container[list]) {
+            add(kind, string(&reference[key]));
+        }
+    }
+    for name in auth_service_names(&as_service(spec).labels) {
+        add(Kind::Authentication, &name);
+    }
+    for setting in settings(spec) {
+        add(Kind::Setting, &setting);
+    }
+    all
+}
+
+/// The resources that a service's stack owns because of this specification.
+pub(super) fn claims(spec: &Value) -> BTreeSet<Resource> {
+    let mut all = BTreeSet::from([Resource::image(string(&container_spec(spec)["Image"]))]);
+    let mut add = |kind, name: &str| all.extend([Resource::new(kind, name)]);
+    add(Kind::ServiceName, string(&spec["Name"]));
+    for (_, name) in given_names(metadata(spec)).filter(|(key, _)| *key == "name") {
+        add(Kind::ServiceName, name);
+    }
+    // An external volume has no labels.
+    let is_declared = |mount: &&Value| mount["VolumeOptions"]["Labels"][STACK_LABEL].is_string();
+    for mount in volume_mounts(spec).filter(is_declared) {
+        add(Kind::Volume, string(&mount["Source"]));
+    }
+    for port in
+        items(&spec["EndpointSpec"]["Ports"]).filter(|port| !is_empty(&port["PublishedPort"]))
+    {
+        let protocol = port["Protocol"].as_str().filter(|name| !name.is_empty());
+        let protocol = protocol.unwrap_or("tcp").to_lowercase();
+        add(Kind::Port, &format!("{}/{protocol}", port["PublishedPort"]));
+    }
+    let service = [as_service(spec)];
+    for site in sites(&service, None)
+        .sites
+        .into_iter()
+        .chain(of_traefik(&service, None))
+    {
+        for place in site
+            .places
+            .iter()
+            .map(ToString::to_string)
+            .chain(site.redirects)
+        {
+            add(Kind::Host, &place);
+        }
+    }
+    all
+}
+
+/// The resources that a deploy of this stack makes its own.
+pub(super) fn stack_claims(stack: &Stack) -> BTreeSet<Resource> {
+    let networks = stack
+        .networks
+        .keys()
+        .map(|name| Resource::new(Kind::Network, name));
+    let services = stack.services.values().flat_map(claims);
+    services
+        .chain(networks)
+        .chain(files(stack).map(|(file, _)| file))
+        .collect()
+}
+
+/// The stack's configs and secrets, with their specifications.
+pub fn files(stack: &Stack) -> impl Iterator<Item = (Resource, &Value)> {
+    let kinds = [
+        (Kind::Config, &stack.configs),
+        (Kind::Secret, &stack.secrets),
+    ];
+    kinds.into_iter().flat_map(|(kind, files)| {
+        files
+            .iter()
+            .map(move |(name, file)| (Resource::new(kind, name), &file.spec))
+    })
+}
+
+/// The volumes that a service mounts with a driver or driver options.
+pub(super) fn driver_volumes(spec: &Value) -> impl Iterator<Item = Resource> {
+    let mounts = volume_mounts(spec).filter(|mount| has_driver_options(mount));
+    mounts.map(|mount| Resource::new(Kind::Volume, string(&mount["Source"])))
+}
+
+fn volume_mounts(spec: &Value) -> impl Iterator<Item = &Value> {
+    let mounts = items(&container_spec(spec)["Mounts"]);
+    mounts.filter(|mount| mount["Type"] == "volume" && !string(&mount["Source"]).is_empty())
+}
+
+fn settings(spec: &Value) -> Vec<String> {
+    let (task, container) = (&spec["TaskTemplate"], container_spec(spec));
+    let mut found = Vec::new();
+    let volumes = items(&container["Mounts"]).map(|mount| &mount["VolumeOptions"]);
+    for (key, value) in volumes.chain([spec, container]).flat_map(labels) {
+        let is_below = |own: &&str| {
+            key.strip_prefix(*own)
+                .is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
+        };
+        if is_reserved_label(key) && !OWN_LABELS.iter().any(is_below) {
+            let meant = misspelled(key).filter(|meant| *meant != key);
+            let hint = meant.map_or_else(String::new, |meant| format!(" (did you mean {meant}?)"));
+            found.push(format!(
+                "the reserved or mistyped label {key}{hint}={value}"
+            ));
+        }
+    }
+    // Of two services with one ID, the registrator keeps only the newer.
+    let ids = given_names(metadata(spec)).filter(|(key, _)| *key == "id");
+    found.extend(ids.map(|(_, id)| format!("a SERVICE_ID={id}")));
+    let logging = &task["LogDriver"];
+    let is_known = entries(logging).all(|(key, _)| key == "Name" || key == "Options");
+    let name = string(&logging["Name"]);
+    // Without a name, the options are for the node's default driver, which may be any.
+    let is_local = LOG_DRIVERS.contains(&name)
+        || name.is_empty() && entries(&logging["Options"]).all(|(key, _)| key.starts_with("max-"));
+    if !is_known || !is_local {
+        let options = BTreeSet::from_iter(
+            entries(&logging["Options"]).map(|(key, value)| (key, string(value))),
+        );
+        found.push(format!(
+            "the log driver {name:?} with these options={is_known} {options:?}"
+        ));
+    }
+    for network in items(&task["Networks"]).filter(|one| !is_empty(&one["DriverOpts"])) {
+        let name = string(&network["Target"]);
+        found.push(format!(
+            "driver options for the network {name}={}",
+            network["DriverOpts"]
+        ));
+    }
+    for device in items(&task["Resources"]["Reservations"]["GenericResources"]) {
+        found.push(format!("a generic resource={device}"));
+    }
+    found
+}
+
+fn labels(spec: &Value) -> impl Iterator<Item = (&str, &str)> {
+    entries(&spec["Labels"]).map(|(key, value)| (key, string(value)))
+}
+
+/// The variables and labels of a service's containers.
+pub(super) fn container_metadata(spec: &Value) -> impl Iterator<Item = (&str, &str)> {
+    let container = container_spec(spec);
+    let variables = items(&container["Env"]).filter_map(|one| string(one).split_once('='));
+    variables.chain(labels(container))
+}
+
+/// Everything that the registrator reads.
+fn metadata(spec: &Value) -> impl Iterator<Item = (&str, &str)> {
+    container_metadata(spec).chain(labels(spec))
+}
+
+fn as_service(spec: &Value) -> SwarmService {
+    let labels = labels(spec).map(|(key, value)| (key.to_owned(), value.to_owned()));
+    SwarmService {
+        labels: labels.collect(),
+        ..SwarmService::default()
+    }
+}

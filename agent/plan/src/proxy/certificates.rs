@@ -1,0 +1,362 @@
+//! The stored TLS certificates of the proxy. Decides which host names need a certificate, and when a certificate
+//! is issued or renewed.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use swarmer_core::state::Record;
+
+use super::setting::is_same_ca;
+
+/// The certificates in service: one record per host name.
+pub const CERTIFICATES: Record<Certificate> = Record::new("entry/certificate/");
+/// The key prefix of the encrypted ACME accounts. The URL of the CA's directory follows it.
+pub const ACCOUNTS: &str = "entry/account/";
+/// The key prefix of the responses to pending HTTP-01 challenges. The token follows it.
+pub const CHALLENGES: &str = "entry/challenge/";
+/// The issuer ([`Certificate::by`]) of an uploaded certificate.
+pub const BY_HAND: &str = "hand";
+/// The issuer of an uploaded certificate that was removed, and is only served until the cluster has its own.
+pub(super) const REMOVED: &str = "removed";
+pub(super) const HOUR: u64 = 3600;
+pub(super) const DAY: u64 = 24 * HOUR;
+/// The cluster starts to order its own certificate this many seconds before an uploaded one expires.
+const LAST_WEEK: u64 = 7 * DAY;
+/// An unused certificate is deleted this many seconds after it has expired.
+const KEPT: u64 = 30 * DAY;
+
+/// The certificate of one host name, and the state of the order for its successor. Times are in Unix seconds.
+///
+/// Servers of version 0.2.0 rewrite this record and drop unknown fields, so new data needs another record.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Certificate {
+    /// The issuer: a CA as the setting names it, or [`BY_HAND`].
+    pub by: String,
+    /// The chain in PEM, with the leaf first. It is empty until the first certificate is issued.
+    pub chain: String,
+    /// The private key, encrypted with the servers' data key, in base64.
+    pub key: String,
+    pub ends: u64,
+    /// When to order the successor.
+    pub renew: u64,
+    /// The number of failed attempts since the last success, the last error, and the time of the next attempt.
+    pub failures: usize,
+    pub error: String,
+    pub next: u64,
+    /// The CA at which the attempts failed. Another CA is tried without a pause.
+    pub failed_at: String,
+    /// The URL of the unfinished order, its CA, and its encrypted private key.
+    pub order: String,
+    pub order_at: String,
+    pub order_key: String,
+}
+
+impl Certificate {
+    /// Whether the record holds a certificate, which may have expired.
+    #[must_use]
+    pub fn is_there(&self) -> bool {
+        !self.chain.is_empty()
+    }
+
+    #[must_use]
+    pub fn is_valid(&self, now: u64) -> bool {
+        self.is_there() && self.ends > now
+    }
+
+    #[must_use]
+    pub fn is_issued_by(&self, ca: &str) -> bool {
+        self.is_there() && is_same_ca(&self.by, ca)
+    }
+
+    #[must_use]
+    pub fn has_order_at(&self, ca: &str) -> bool {
+        !self.order.is_empty() && is_same_ca(&self.order_at, ca)
+    }
+
+    pub(super) fn is_uploaded(&self) -> bool {
+        self.by == BY_HAND || self.by == REMOVED
+    }
+
+    pub(super) fn has_failed_at(&self, ca: &str) -> bool {
+        self.failures > 0 && is_same_ca(&self.failed_at, ca)
+    }
+
+    /// When the next order at `ca` starts.
+    fn due_at(&self, ca: &str) -> u64 {
+        let renew = if self.is_issued_by(ca) { self.renew } else { 0 };
+        let retry = if self.has_failed_at(ca) { self.next } else { 0 };
+        renew.max(retry)
+    }
+}
+
+/// The encryption context of a host name's private keys.
+#[must_use]
+pub fn key_context(name: &str) -> String {
+    CERTIFICATES.named(name).key()
+}
+
+/// The default renewal time: when a third of the lifetime is left, as Let's Encrypt recommends.
+#[must_use]
+pub fn renewal(begins: u64, ends: u64) -> u64 {
+    ends - ends.saturating_sub(begins) / 3
+}
+
+/// Whether a certificate for `name` is valid for `host`.
+#[must_use]
+pub fn covers(name: &str, host: &str) -> bool {
+    let parent = || host.split_once('.').map(|(_, domain)| domain);
+    name == host
+        || name
+            .strip_prefix("*.")
+            .is_some_and(|domain| parent() == Some(domain))
+}
+
+/// Whether an uploaded wildcard certificate is served for `name` because it outlasts the name's own certificate.
+#[must_use]
+pub fn is_replaced(certificates: &BTreeMap<String, Certificate>, name: &str) -> bool {
+    let ends = certificates.get(name).map_or(0, |own| own.ends);
+    let mut others = certificates.iter().filter(|(other, _)| *other != name);
+    others.any(|(other, one)| one.is_uploaded() && one.ends > ends && covers(other, name))
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Due {
+    /// Order a certificate for this host name.
+    Now(String),
+    /// No order is due before this time.
+    At(u64),
+    Never,
+}
+
+/// The cluster's certificates, and what it needs, at one moment.
+#[derive(Clone, Debug, Default)]
+pub struct Inventory {
+    /// The configured CA. It is empty while the proxy is disabled.
+    pub ca: String,
+    /// The host names that need a certificate.
+    pub wanted: BTreeSet<String>,
+    pub certificates: BTreeMap<String, Certificate>,
+    /// The certificates that are out of service but kept, each with its host name.
+    pub retained: Vec<(String, Certificate)>,
+    pub now: u64,
+}
+
+impl Inventory {
+    /// Whether an uploaded certificate covers `host` for more than a week, so that the cluster orders none.
+    #[must_use]
+    pub fn has_upload_for(&self, host: &str) -> bool {
+        self.certificates.iter().any(|(name, one)| {
+            one.by == BY_HAND && one.ends > self.now + LAST_WEEK && covers(name, host)
+        })
+    }
+
+    /// Whether the cluster obtains and renews the certificate of `name` itself.
+    #[must_use]
+    pub fn is_managed(&self, name: &str) -> bool {
+        self.wanted.contains(name) && !self.has_upload_for(name)
+    }
+
+    /// Whether a service depends on the certificate that is stored under `name`.
+    #[must_use]
+    pub fn is_in_use(&self, name: &str) -> bool {
+        let mut hosts = self.wanted.iter();
+        hosts.any(|host| covers(name, host)) && !is_replaced(&self.certificates, name)
+    }
+
+    /// When the next order for `name` starts, or `None` if the cluster does not manage that name.
+    #[must_use]
+    pub fn due_at(&self, name: &str) -> Option<u64> {
+        let record = self.certificates.get(name);
+        let at = record.map_or(0, |record| record.due_at(&self.ca));
+        self.is_managed(name).then_some(at)
+    }
+
+    /// The host names whose order is due or in progress.
+    pub fn due_names(&self) -> impl Iterator<Item = &str> {
+        let names = self.wanted.iter().map(String::as_str);
+        names.filter(|name| self.due_at(name).is_some_and(|at| at <= self.now))
+    }
+
+    /// The next order. New names come first, then the certificates that expire soonest. Names that have failed
+    /// and have no valid certificate come last, because they may have been abandoned.
+    #[must_use]
+    pub fn due(&self) -> Due {
+        let priority = |name: &&str| {
+            self.certificates.get(*name).map_or((false, 0), |one| {
+                let is_abandoned = one.has_failed_at(&self.ca) && one.ends <= self.now;
+                (is_abandoned, one.ends)
+            })
+        };
+        if let Some(name) = self.due_names().min_by_key(priority) {
+            return Due::Now(name.to_owned());
+        }
+        let times = self.wanted.iter().filter_map(|name| self.due_at(name));
+        times.min().map_or(Due::Never, Due::At)
+    }
+
+    /// Whether the CA may still validate a challenge, so that the tokens must be kept.
+    #[must_use]
+    pub fn has_open_order(&self) -> bool {
+        let mut all = self.certificates.iter();
+        all.any(|(name, one)| one.has_order_at(&self.ca) && self.is_managed(name))
+    }
+
+    /// Whether `name` covers a wanted host name that has no valid certificate under its own name.
+    pub(super) fn has_host_without_certificate(&self, name: &str) -> bool {
+        let mut covered = self.wanted.iter().filter(|host| covers(name, host));
+        covered.any(|host| {
+            self.certificates
+                .get(host)
+                .is_none_or(|own| !own.is_valid(self.now))
+        })
+    }
+
+    /// A record to delete: an unused certificate that expired long ago, or a removed upload that no host name
+    /// needs any more.
+    #[must_use]
+    pub fn outdated(&self) -> Option<&str> {
+        let is_outdated = |name: &str, one: &Certificate| match one.by.as_str() {
+            BY_HAND => false,
+            REMOVED => !self.has_host_without_certificate(name),
+            _ => one.ends.max(one.next) + KEPT < self.now,
+        };
+        let mut all = self.certificates.iter();
+        let found = all.find(|(name, one)| !self.wanted.contains(*name) && is_outdated(name, one));
+        found.map(|(name, _)| name.as_str())
+    }
+}
+
+#[cfg(test)]
+pub(super) mod fixtures {
+    use super::*;
+
+    pub(crate) const LE: &str = "letsencrypt";
+
+    pub(crate) fn issued(by: &str, renew: u64, ends: u64) -> Certificate {
+        Certificate {
+            by: by.to_owned(),
+            chain: "pem".to_owned(),
+            renew,
+            ends,
+            ..Certificate::default()
+        }
+    }
+
+    /// `record` after a failure at [`LE`], with the next attempt at `next`.
+    pub(crate) fn paused(record: Certificate, next: u64) -> Certificate {
+        Certificate {
+            failures: 1,
+            error: "no".to_owned(),
+            failed_at: LE.to_owned(),
+            next,
+            ..record
+        }
+    }
+
+    /// An inventory whose CA is [`LE`]. `wanted` is separated by spaces.
+    pub(crate) fn inventory(wanted: &str, all: &[(&str, Certificate)], now: u64) -> Inventory {
+        let all = all
+            .iter()
+            .map(|(name, one)| ((*name).to_owned(), one.clone()));
+        Inventory {
+            ca: LE.to_owned(),
+            wanted: wanted.split_whitespace().map(str::to_owned).collect(),
+            certificates: all.collect(),
+            retained: Vec::new(),
+            now,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::fixtures::{LE, inventory, issued, paused};
+    use super::*;
+
+    #[test]
+    fn new_names_come_first_then_renewals_by_expiry_then_abandoned_names() {
+        let all = [
+            ("a.com", issued(LE, 50, 100)),
+            ("b.com", issued(LE, 40, 90)),
+            ("dead.com", paused(Certificate::default(), 45)),
+        ];
+        for (wanted, now, due) in [
+            (
+                "a.com b.com dead.com new.com",
+                60,
+                Due::Now("new.com".into()),
+            ),
+            ("a.com b.com dead.com", 60, Due::Now("b.com".into())),
+            ("a.com dead.com", 60, Due::Now("a.com".into())),
+            ("dead.com", 60, Due::Now("dead.com".into())),
+            ("a.com dead.com", 30, Due::At(45)),
+            ("a.com b.com", 30, Due::At(40)),
+            ("", 60, Due::Never),
+        ] {
+            assert_eq!(inventory(wanted, &all, now).due(), due, "{wanted} {now}");
+        }
+    }
+
+    #[test]
+    fn another_ca_is_tried_at_once_but_another_name_for_the_same_ca_is_not() {
+        let url = "https://acme-v02.api.letsencrypt.org/directory";
+        for record in [issued(LE, 500, 900), paused(Certificate::default(), 500)] {
+            let mut inventory = inventory("a.com", &[("a.com", record)], 100);
+            for (ca, due) in [(url, Due::At(500)), ("cluster", Due::Now("a.com".into()))] {
+                inventory.ca = ca.to_owned();
+                assert_eq!(inventory.due(), due, "{ca}");
+            }
+        }
+    }
+
+    #[test]
+    fn an_uploaded_wildcard_replaces_certificates_that_expire_earlier() {
+        let all = [
+            ("*.a.com", issued(BY_HAND, 0, 500)),
+            ("shop.a.com", issued(LE, 0, 400)),
+            ("blog.a.com", issued(LE, 0, 600)),
+            ("b.com", issued(LE, 0, 100)),
+        ];
+        let all = inventory("", &all, 0).certificates;
+        let replaced: Vec<_> = all.keys().filter(|name| is_replaced(&all, name)).collect();
+        assert_eq!(replaced, ["shop.a.com"]);
+    }
+
+    #[test]
+    fn unused_certificates_are_deleted_a_month_after_they_expire() {
+        for (wanted, record, now, is_deleted) in [
+            ("", issued(LE, 0, 100), 100 + KEPT, false),
+            ("", issued(LE, 0, 100), 101 + KEPT, true),
+            ("a.com", issued(LE, 0, 100), 101 + KEPT, false),
+            ("", issued(BY_HAND, 0, 100), 101 + KEPT, false),
+            ("", paused(issued(LE, 0, 100), DAY), 101 + KEPT, false),
+        ] {
+            let inventory = inventory(wanted, &[("a.com", record)], now);
+            assert_eq!(inventory.outdated().is_some(), is_deleted, "{inventory:?}");
+        }
+    }
+
+    #[test]
+    fn a_removed_wildcard_is_deleted_once_its_names_have_certificates() {
+        let all = [
+            ("*.a.com", issued(REMOVED, 0, 500)),
+            ("shop.a.com", issued(LE, 300, 400)),
+        ];
+        let waiting = inventory("shop.a.com blog.a.com", &all, 0);
+        assert_eq!(waiting.outdated(), None);
+        assert_eq!(waiting.due(), Due::Now("blog.a.com".into()));
+        assert_eq!(inventory("shop.a.com", &all, 0).outdated(), Some("*.a.com"));
+    }
+
+    #[test]
+    fn an_upload_is_served_until_its_last_week() {
+        let all = [("*.a.com", issued(BY_HAND, 0, 100 + LAST_WEEK))];
+        assert_eq!(inventory("shop.a.com", &all, 50).due(), Due::Never);
+        let due = inventory("shop.a.com", &all, 100).due();
+        assert_eq!(due, Due::Now("shop.a.com".into()));
+        assert!(covers("*.a.com", "b.a.com") && !covers("*.a.com", "a.com"));
+        assert!(!covers("*.a.com", "c.b.a.com"));
+        assert_eq!(renewal(0, 90), 60);
+    }
+}

@@ -1,0 +1,154 @@
+//! Decides which tasks are drained: they receive no new requests, because Swarm is about to stop them.
+//!
+//! A Swarm manager sets a task's desired state to `shutdown` before the task's node sends the stop signal. The
+//! engine waits 2 s in between if the task has an overlay network, and about 0.1 s otherwise.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use swarmer_core::state::Record;
+
+use crate::spec::json::{items, string, unix_millis};
+
+pub const DRAINING: Record<Draining> = Record::new("entry/draining");
+/// A container has received its stop signal long before its entry expires. In milliseconds.
+const EXPIRY: u64 = 30_000;
+/// A service's last task keeps serving for this part of the engine's 2 s, in milliseconds. Otherwise a service
+/// with one replica would serve nothing during updates that follow each other immediately.
+const LAST_TASK_GRACE: u64 = 800;
+const POLL_WITH_OVERLAY: Duration = Duration::from_millis(250);
+const POLL_WITHOUT_OVERLAY: Duration = Duration::from_millis(30);
+/// An update in which no task has changed for this long is stuck or delayed, and is polled at the slower rate.
+const STUCK_AFTER: Duration = Duration::from_secs(30);
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Draining {
+    /// Container IDs, with the time at which each entry expires, in Unix milliseconds.
+    pub containers: BTreeMap<String, u64>,
+}
+
+impl Draining {
+    /// Adds the containers, and removes the expired entries.
+    pub fn update(&mut self, stopping: &BTreeSet<String>, now: u64) {
+        self.containers.retain(|_, expires| *expires > now);
+        for id in stopping {
+            self.containers.entry(id.clone()).or_insert(now + EXPIRY);
+        }
+    }
+}
+
+/// The containers to drain, with the IDs of their nodes. `tasks` is in Docker's JSON, and `now` is in Unix
+/// milliseconds.
+#[must_use]
+pub fn stopping_containers(tasks: &[Value], now: u64) -> BTreeMap<String, String> {
+    let is_wanted = |task: &Value| !["shutdown", "remove"].contains(&string(&task["DesiredState"]));
+    let has_grace = |task: &Value| {
+        let age = now.checked_sub(unix_millis(&task["UpdatedAt"]));
+        has_overlay(task)
+            && age.is_some_and(|age| age < LAST_TASK_GRACE)
+            && !running(tasks)
+                .any(|other| other["ServiceID"] == task["ServiceID"] && is_wanted(other))
+    };
+    let stopping = running(tasks).filter(|task| !is_wanted(task) && !has_grace(task));
+    let stopping = stopping.filter_map(|task| {
+        let container = task["Status"]["ContainerStatus"]["ContainerID"].as_str()?;
+        Some((container.to_owned(), string(&task["NodeID"]).to_owned()))
+    });
+    stopping.collect()
+}
+
+fn has_overlay(task: &Value) -> bool {
+    let mut networks = items(&task["NetworksAttachments"]);
+    networks.any(|one| one["Network"]["Spec"]["Name"] != "bridge")
+}
+
+/// The time until the tasks of an update are listed again. `unchanged`: for how long the list has been the same.
+#[must_use]
+pub fn drain_poll_interval(tasks: &[Value], unchanged: Duration) -> Duration {
+    match unchanged >= STUCK_AFTER || running(tasks).all(has_overlay) {
+        true => POLL_WITH_OVERLAY,
+        false => POLL_WITHOUT_OVERLAY,
+    }
+}
+
+fn running(tasks: &[Value]) -> impl Iterator<Item = &Value> {
+    let all = tasks.iter();
+    all.filter(|task| task["Status"]["State"] == "running")
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn task(state: &str, desired: &str, network: Option<&str>) -> Value {
+        json!({
+            "NodeID": "n1",
+            "UpdatedAt": "1970-01-01T00:00:10Z",
+            "DesiredState": desired,
+            "Status": { "State": state, "ContainerStatus": { "ContainerID": "c1" } },
+            "NetworksAttachments": network.map(|name| json!([{ "Network": { "Spec": { "Name": name } } }])),
+        })
+    }
+
+    #[test]
+    fn a_task_drains_while_it_runs_and_is_not_wanted() {
+        for (state, desired, drains) in [
+            ("running", "running", false),
+            ("running", "shutdown", true),
+            ("running", "remove", true),
+            ("ready", "ready", false),
+            ("shutdown", "shutdown", false),
+        ] {
+            let stopping = stopping_containers(&[task(state, desired, None)], 0);
+            assert_eq!(stopping.contains_key("c1"), drains, "{state} {desired}");
+        }
+    }
+
+    #[test]
+    fn only_the_last_task_with_an_overlay_network_serves_a_little_longer() {
+        for (network, other, now, drains) in [
+            (Some("shop"), "ready", 10_000, false),
+            (Some("shop"), "ready", 10_000 + LAST_TASK_GRACE, true),
+            (Some("shop"), "running", 10_000, true),
+            (None, "ready", 10_000, true),
+            // The clock of the Swarm's leader is ahead.
+            (Some("shop"), "ready", 9_999, true),
+        ] {
+            let tasks = [
+                task("running", "shutdown", network),
+                task(other, other, network),
+            ];
+            let stopping = stopping_containers(&tasks, now);
+            assert_eq!(!stopping.is_empty(), drains, "{network:?} {other} {now}");
+        }
+    }
+
+    #[test]
+    fn only_an_active_update_of_tasks_without_an_overlay_network_is_polled_fast() {
+        for (network, unchanged, expected) in [
+            (Some("shop_default"), Duration::ZERO, POLL_WITH_OVERLAY),
+            (Some("bridge"), Duration::ZERO, POLL_WITHOUT_OVERLAY),
+            (None, Duration::ZERO, POLL_WITHOUT_OVERLAY),
+            (None, STUCK_AFTER, POLL_WITH_OVERLAY),
+        ] {
+            let tasks = [task("running", "running", network)];
+            assert_eq!(drain_poll_interval(&tasks, unchanged), expected);
+        }
+    }
+
+    #[test]
+    fn entries_expire_and_repeating_them_changes_nothing() {
+        let (mut record, stopping) = (Draining::default(), ["c1".to_owned()].into());
+        record.update(&stopping, 0);
+        let first = record.clone();
+        record.update(&stopping, EXPIRY - 1);
+        assert_eq!((&record, record.containers.len()), (&first, 1));
+        record.update(&BTreeSet::new(), EXPIRY);
+        assert!(record.containers.is_empty());
+    }
+}

@@ -1,0 +1,38 @@
+//! Decisions for the HTTPS reverse proxy: which host names are routed to which services, who may access them, and
+//! which certificates they need. `agent/proxy` serves the requests, and `agent/node/src/proxy` sends it the
+//! configuration that is computed here.
+
+mod ca_options;
+mod certificate_commands;
+mod certificate_retry;
+mod certificates;
+mod diagnosis;
+mod draining;
+mod label_values;
+mod labels;
+mod outlook;
+mod retained_certificates;
+mod setting;
+pub mod sites;
+mod sync;
+mod tasks;
+mod traefik;
+
+pub use ca_options::{CA_OPTIONS, CaOptions, CaOptionsChange, REGISTRATIONS, Registration};
+pub use certificate_commands::{Removal, Renewal};
+pub use certificate_retry::OrderFailure;
+pub use certificates::{
+    ACCOUNTS, BY_HAND, CERTIFICATES, CHALLENGES, Certificate, Due, Inventory, covers, is_replaced,
+    key_context, renewal,
+};
+pub use diagnosis::{STARTUP, Unreachable, diagnose};
+pub use draining::{DRAINING, Draining, drain_poll_interval, stopping_containers};
+pub(crate) use labels::misspelled;
+pub use labels::{CREATED, REPLICAS, is_ours};
+pub use outlook::Outlook;
+pub use retained_certificates::{RETAINED, retained_record};
+pub use setting::{CLUSTER, SETTING, Setting, is_public, is_same_ca};
+pub use sites::{Problem, Sites, auth_service_names, sites};
+pub use sync::{Ask, News};
+pub use tasks::{Inspection, Inspections, Instances, Probe, Task, site_tasks};
+pub use traefik::{file as traefik_file, is_rule, of_traefik};

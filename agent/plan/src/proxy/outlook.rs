@@ -1,0 +1,387 @@
+//! Checks a stack's labels and ports before a deploy, and lists the URLs under which the proxy will serve it.
+
+use std::collections::BTreeMap;
+
+use semver::Version;
+use serde_json::Value;
+use swarmer_core::model::{Member, version_of};
+use swarmer_core::proxy::names::Zones;
+
+use super::labels::{
+    ALLOW, CREATED, FIRST_VERSION, FORWARD_AUTH, HOST, LOGIN, introduced_in, is_ours, misspelled,
+};
+use super::setting::Setting;
+use super::sites::{auth_service_names, sites};
+use crate::spec::json::container_spec;
+use crate::spec::swarm::SwarmService;
+use crate::stacks::stack_changes::StackProblem;
+
+/// The ports on which the proxy listens.
+const PORTS: [u64; 2] = [80, 443];
+/// Without these labels, a service is open to everybody.
+const ACCESS_LABELS: [&str; 3] = [ALLOW, LOGIN, FORWARD_AUTH];
+/// The creation time of a new service. It sorts after any real time, so that older services keep their names.
+const NEW: &str = "~";
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Outlook {
+    /// The URLs of the stack's services.
+    pub addresses: Vec<String>,
+    /// The settings that differ from the defaults, by URL.
+    pub settings: BTreeMap<String, String>,
+    pub problems: Vec<StackProblem>,
+}
+
+impl Outlook {
+    /// `present`: the Swarm's services, except those that the deploy removes.
+    /// `wanted`: the specifications of the stack's services, by name.
+    #[must_use]
+    pub fn of(
+        present: &[SwarmService],
+        wanted: &BTreeMap<String, Value>,
+        setting: Option<&Setting>,
+        zones: Option<&Zones>,
+    ) -> Self {
+        let mut outlook = Self::default();
+        let others = present
+            .iter()
+            .filter(|one| !wanted.contains_key(&one.name))
+            .cloned();
+        let own = wanted
+            .iter()
+            .map(|(name, spec)| service(name, spec, present));
+        let all: Vec<SwarmService> = others.chain(own).collect();
+        let found = sites(&all, zones);
+        for problem in found.problems {
+            if let Some(spec) = wanted.get(&problem.service) {
+                // A label such as `swarmer.team` does no harm to a service that does not use the proxy.
+                let uses_proxy = labels(spec).any(|(key, _)| misspelled(key).is_some());
+                let what = format!("{}: {}", problem.service, problem.what);
+                let problem = about(&problem.service, what, problem.closed && uses_proxy);
+                outlook.problems.push(problem);
+            }
+        }
+        // With `certificates_only`, Traefik's own labels decide which URLs exist.
+        let is_traefik = setting.is_some_and(|setting| setting.certificates_only);
+        for (name, spec) in wanted {
+            outlook.check_ignored_labels(name, spec, is_traefik);
+        }
+        let mut own = found.sites;
+        own.retain(|site| wanted.contains_key(&site.name) && !site.closed && !is_traefik);
+        if setting.is_none() && own.iter().any(|site| !site.places.is_empty()) {
+            let disabled = "the proxy is disabled, so the stack's host names are not served yet: enable it with `swarmer proxy on --ca letsencrypt`";
+            let disabled = StackProblem::warning(disabled.to_owned());
+            outlook.problems.push(disabled);
+        }
+        if setting.is_none() || is_traefik {
+            return outlook;
+        }
+        outlook.check_ports(present, wanted);
+        for site in own {
+            let settings = site.settings().join(", ");
+            for url in site.places.iter().map(|place| format!("https://{place}")) {
+                if !settings.is_empty() {
+                    outlook.settings.insert(url.clone(), settings.clone());
+                }
+                outlook.addresses.push(url);
+            }
+        }
+        outlook
+    }
+
+    /// Refuses labels and values that some node does not know yet, because that node would close the service.
+    pub fn check_members(&mut self, wanted: &BTreeMap<String, Value>, members: &[&Member]) {
+        let version = |member: &&Member| (member.name.to_string(), version_of(member));
+        self.check_versions(wanted, &members.iter().map(version).collect::<Vec<_>>());
+    }
+
+    fn check_versions(&mut self, wanted: &BTreeMap<String, Value>, nodes: &[(String, Version)]) {
+        for (name, spec) in wanted {
+            for (key, value) in labels(spec) {
+                let needs = introduced_in(key, value);
+                let Some(needs) = needs.filter(|needs| *needs > FIRST_VERSION) else {
+                    continue;
+                };
+                let older = nodes.iter().filter(|(_, version)| *version < needs);
+                let older: Vec<String> = older
+                    .map(|(node, version)| format!("{node} ({version})"))
+                    .collect();
+                if older.is_empty() {
+                    continue;
+                }
+                let feature = match introduced_in(key, "") == Some(FIRST_VERSION) {
+                    true => format!("the value {value:?} of the label {key}"),
+                    false => format!("the label {key}"),
+                };
+                let what = format!(
+                    "{name}: {feature} needs Swarmer {needs} on every node, because older nodes block a service whose labels they do not understand. Upgrade these nodes first, or remove lost ones with `swarmer members remove`: {}",
+                    older.join(", ")
+                );
+                self.problems.push(about(name, what, true));
+            }
+        }
+    }
+
+    /// Reports labels that look like the proxy's, but have no effect.
+    fn check_ignored_labels(&mut self, name: &str, spec: &Value, is_traefik: bool) {
+        let is_public = spec["Labels"][HOST].is_string();
+        let mut report = |known: &str, what: String| {
+            let would_be_open = is_public && !is_traefik && ACCESS_LABELS.contains(&known);
+            let problem = about(name, format!("{name}: {what}"), would_be_open);
+            self.problems.push(problem);
+        };
+        for (key, _) in labels(container_spec(spec)) {
+            if let Some(known) = misspelled(key).filter(|known| spec["Labels"][*known].is_null()) {
+                let what = format!(
+                    "the label {key} has no effect on containers: put {known} below deploy.labels"
+                );
+                report(known, what);
+            }
+        }
+        for (key, _) in labels(spec) {
+            if let Some(known) = misspelled(key).filter(|known| *known != key && !is_ours(key)) {
+                report(
+                    known,
+                    format!("the label {key} has no effect: use {known} instead"),
+                );
+            } else if is_traefik && ACCESS_LABELS.contains(&key) {
+                let what = format!(
+                    "the label {key} does not protect the service while Traefik serves it: restrict access with Traefik's own middleware"
+                );
+                report(key, what);
+            }
+        }
+    }
+
+    /// Warns if the deploy removes a service that authenticates the requests of another stack.
+    pub fn check_removed(&mut self, removed: &[&str], others: &[SwarmService]) {
+        for other in others {
+            let names = auth_service_names(&other.labels);
+            if let Some(name) = names.iter().find(|name| removed.contains(&name.as_str())) {
+                let what = format!(
+                    "{name} is removed, but {} needs it for forward authentication and will answer 503",
+                    other.name
+                );
+                self.problems.push(StackProblem::warning(what));
+            }
+        }
+    }
+
+    /// Docker sends all traffic for a published port to the service, so the proxy would silently get none.
+    fn check_ports(&mut self, present: &[SwarmService], wanted: &BTreeMap<String, Value>) {
+        for (name, spec) in wanted {
+            let ports = spec["EndpointSpec"]["Ports"].as_array();
+            let tcp = ports
+                .into_iter()
+                .flatten()
+                .filter(|port| port["Protocol"].as_str().unwrap_or("tcp") == "tcp");
+            let taken = tcp.filter_map(|port| port["PublishedPort"].as_u64());
+            for port in taken.filter(|port| PORTS.contains(port)) {
+                let mut had = present.iter().filter(|one| one.name == *name);
+                let has_it =
+                    had.any(|one| one.ports.iter().any(|one| u64::from(one.published) == port));
+                let what = format!(
+                    "{name} publishes port {port}, which takes that port away from the proxy and all services behind it: use the label swarmer.host instead, or disable the proxy with `swarmer proxy off`"
+                );
+                // A service that already publishes the port can still be updated.
+                self.problems.push(about(name, what, !has_it));
+            }
+        }
+    }
+}
+
+fn about(service: &str, what: String, fails: bool) -> StackProblem {
+    StackProblem {
+        fails,
+        service: Some(service.to_owned()),
+        ..StackProblem::warning(what)
+    }
+}
+
+/// The labels of a service's or a container's specification.
+fn labels(spec: &Value) -> impl Iterator<Item = (&str, &str)> {
+    let labels = spec["Labels"].as_object().into_iter().flatten();
+    labels.filter_map(|(key, value)| Some((key.as_str(), value.as_str()?)))
+}
+
+/// The service as the Swarm will report it after the deploy.
+fn service(name: &str, spec: &Value, present: &[SwarmService]) -> SwarmService {
+    let labels = labels(spec).map(|(key, value)| (key.to_owned(), value.to_owned()));
+    let mut labels: BTreeMap<String, String> = labels.collect();
+    let known = present.iter().find(|one| one.name == name);
+    let created = known.and_then(|one| one.labels.get(CREATED));
+    labels.insert(
+        CREATED.to_owned(),
+        created.map_or(NEW, String::as_str).to_owned(),
+    );
+    SwarmService {
+        id: known.map_or(name, |one| one.id.as_str()).to_owned(),
+        name: name.to_owned(),
+        labels,
+        ..SwarmService::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::spec::container::Port;
+    use crate::spec::swarm::SwarmPort;
+
+    fn wanted(host: &str, port: u64) -> BTreeMap<String, Value> {
+        let ports = json!([{ "PublishedPort": port, "TargetPort": 80 }]);
+        let spec =
+            json!({ "Labels": { "swarmer.host": host }, "EndpointSpec": { "Ports": ports } });
+        [("shop_web".to_owned(), spec)].into()
+    }
+
+    fn open() -> Setting {
+        Setting {
+            ca: "cluster".to_owned(),
+            ..Setting::default()
+        }
+    }
+
+    #[test]
+    fn urls_are_listed_only_while_the_proxy_is_enabled() {
+        let stack = wanted("shop.example.com shop.example.com/old", 8080);
+        let outlook = Outlook::of(&[], &stack, Some(&open()), None);
+        assert_eq!(
+            outlook.addresses,
+            ["https://shop.example.com", "https://shop.example.com/old"]
+        );
+        assert!(outlook.problems.is_empty());
+        let closed = Outlook::of(&[], &stack, None, None);
+        assert!(closed.addresses.is_empty());
+        assert!(closed.problems[0].what.contains("swarmer proxy on"));
+    }
+
+    #[test]
+    fn a_name_stays_with_the_older_service_and_an_invalid_one_is_refused() {
+        let other = SwarmService {
+            id: "1".into(),
+            name: "old".into(),
+            labels: [
+                ("swarmer.host".to_owned(), "a.example.com".to_owned()),
+                (CREATED.to_owned(), "2026-01".to_owned()),
+            ]
+            .into(),
+            ..SwarmService::default()
+        };
+        let outlook = Outlook::of(
+            &[other],
+            &wanted("a.example.com", 8080),
+            Some(&open()),
+            None,
+        );
+        assert!(outlook.addresses.is_empty());
+        assert!(
+            outlook.problems[0]
+                .what
+                .contains("used by the older service old")
+        );
+        let wrong = Outlook::of(&[], &wanted("http://a", 8080), Some(&open()), None);
+        assert!(wrong.problems[0].fails && !outlook.problems[0].fails);
+    }
+
+    fn labelled(key: &str, value: &str) -> BTreeMap<String, Value> {
+        let mut stack = wanted("a.example.com", 8080);
+        stack.get_mut("shop_web").unwrap()["Labels"][key] = json!(value);
+        stack
+    }
+
+    #[test]
+    fn newer_labels_and_values_are_refused_until_all_nodes_are_upgraded() {
+        for (key, value, is_new) in [
+            ("swarmer.allow", "10.0.0.0/8", false),
+            ("swarmer.host", "a.com/x:1", false),
+            ("swarmer.host", "a.com b.com:9000", true),
+            ("swarmer.host", "a.com/.well-known/matrix", true),
+            ("swarmer.sticky", "false", true),
+            ("swarmer.headers.Server", "", true),
+            ("swarmer.failover", "off", true),
+            ("swarmer.cron", "@daily", true),
+        ] {
+            for minor in [1, 2, 3] {
+                let nodes = [("s1", 3), ("w1", minor)];
+                let nodes = nodes.map(|(name, minor)| (name.to_owned(), Version::new(0, minor, 0)));
+                let mut outlook = Outlook::default();
+                outlook.check_versions(&labelled(key, value), &nodes);
+                let ending = format!("remove`: w1 (0.{minor}.0)");
+                let mut problems = outlook.problems.iter();
+                let is_refused = problems.any(|one| one.fails && one.what.ends_with(&ending));
+                assert_eq!(is_refused, is_new && minor < 3, "{key}: {value}, {minor}");
+            }
+        }
+    }
+
+    #[test]
+    fn the_plan_shows_the_settings_of_each_url() {
+        let stack = labelled("swarmer.timeout", "90");
+        let outlook = Outlook::of(&[], &stack, Some(&open()), None);
+        assert_eq!(outlook.settings["https://a.example.com"], "timeout 1m30s");
+    }
+
+    #[test]
+    fn removing_another_stack_s_authentication_service_is_reported() {
+        let stack = labelled("swarmer.forward-auth", "sso_auth/check");
+        let others = [service("shop_web", &stack["shop_web"], &[])];
+        for (removed, warnings) in [("sso_auth", 1), ("sso_db", 0)] {
+            let mut outlook = Outlook::default();
+            outlook.check_removed(&[removed], &others);
+            assert_eq!(outlook.problems.len(), warnings);
+        }
+    }
+
+    #[test]
+    fn labels_without_an_effect_are_reported() {
+        let traefik = Setting {
+            certificates_only: true,
+            ..open()
+        };
+        let mut misplaced = wanted("a.example.com", 8080);
+        misplaced.get_mut("shop_web").unwrap()["TaskTemplate"] =
+            json!({ "ContainerSpec": { "Labels": { "swarmer.forward-auth": "a/b" } } });
+        let mistyped = labelled("swamer.allow", "10.0.0.1");
+        let unrelated = [(
+            "db".to_owned(),
+            json!({ "Labels": { "swarmer.team": "a" } }),
+        )]
+        .into();
+        let protected = labelled("swarmer.forward-auth", "shop_web/auth");
+        for (stack, setting, hint, fails) in [
+            (misplaced, open(), "below deploy.labels", true),
+            (mistyped, open(), "use swarmer.allow instead", true),
+            (unrelated, open(), "unknown label", false),
+            (protected, traefik, "Traefik's own middleware", false),
+        ] {
+            let problems = Outlook::of(&[], &stack, Some(&setting), None).problems;
+            assert_eq!(problems.len(), 1, "{problems:?}");
+            assert!(problems[0].what.contains(hint) && problems[0].fails == fails);
+        }
+    }
+
+    #[test]
+    fn a_new_service_may_not_publish_the_proxy_s_ports() {
+        let stack = wanted("a.example.com", 443);
+        let fails = |present: &[SwarmService], setting: Option<&Setting>| {
+            let outlook = Outlook::of(present, &stack, setting, None);
+            let mut ports = outlook.problems.iter();
+            let port = ports.find(|problem| problem.what.contains("port 443"));
+            port.map(|problem| problem.fails)
+        };
+        assert_eq!(fails(&[], Some(&open())), Some(true));
+        assert_eq!(fails(&[], None), None);
+        let runs = SwarmService {
+            name: "shop_web".into(),
+            ports: vec![SwarmPort {
+                target: Port::parse("80").unwrap(),
+                published: 443,
+            }],
+            ..SwarmService::default()
+        };
+        assert_eq!(fails(&[runs], Some(&open())), Some(false));
+    }
+}

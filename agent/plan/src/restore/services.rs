@@ -1,0 +1,125 @@
+//! Decides which services of a restored Swarm stay stopped, because their data is not in the backup.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use crate::spec::json::{container_spec, items, string};
+use crate::spec::pins::Service;
+
+/// No node meets this constraint. It stops global services and jobs, which cannot be scaled to 0.
+const STOPPED: &str = "node.labels.swarmer.data==restored";
+/// The states of a task that a node has accepted and not ended.
+const ON_A_NODE: [&str; 6] = [
+    "assigned",
+    "accepted",
+    "preparing",
+    "ready",
+    "starting",
+    "running",
+];
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoppedService {
+    pub name: String,
+    pub reasons: Vec<String>,
+    /// The command that starts the service.
+    pub start: String,
+}
+
+/// Changes a service's specification for the restored Swarm, and returns why the service stays stopped, if it does.
+/// `restored` has the pinned volumes that have a backup. Their constraints keep a service waiting for them.
+pub fn prepare_service(spec: &mut Value, restored: &BTreeSet<String>) -> Option<StoppedService> {
+    let service = Service::of(string(&spec["Name"]), spec);
+    // The restored Swarm would start an interrupted run of a scheduled job again.
+    if crate::jobs::job_of(spec).is_some() {
+        crate::jobs::disable(spec);
+        return None;
+    }
+    if service.replicas == Some(0) {
+        return None;
+    }
+    let (reasons, name) = (missing_data(&service, spec, restored), &service.name);
+    if reasons.is_empty() {
+        // The tasks on the lost machines count as failed attempts.
+        let task = &mut spec["TaskTemplate"];
+        let policy = &task["RestartPolicy"];
+        let is_limited = policy["Condition"] == "none" || policy["MaxAttempts"].as_u64() > Some(0);
+        if is_limited && !service.is_job {
+            task["ForceUpdate"] = json!(task["ForceUpdate"].as_u64().unwrap_or(0) + 1);
+        }
+        return None;
+    }
+    // A constraint would not stop a replicated service: its update waits for the first new task, and the other
+    // replicas keep the previous specification.
+    let start = if let Some(replicas) = service.replicas {
+        spec["Mode"]["Replicated"]["Replicas"] = json!(0);
+        format!("docker service scale {name}={replicas}")
+    } else {
+        let constraints = &mut spec["TaskTemplate"]["Placement"]["Constraints"];
+        let others = items(constraints).map(string).filter(|one| *one != STOPPED);
+        *constraints = json!(others.chain([STOPPED]).collect::<Vec<_>>());
+        format!("docker service update --constraint-rm {STOPPED} {name}")
+    };
+    Some(StoppedService {
+        name: name.clone(),
+        reasons,
+        start,
+    })
+}
+
+fn missing_data(service: &Service, spec: &Value, restored: &BTreeSet<String>) -> Vec<String> {
+    let volumes = service.mounts.iter().filter_map(|volume| {
+        match (service.pins.contains(volume), restored.contains(volume)) {
+            (true, true) => None,
+            (true, false) => Some(format!("its pinned volume {volume} has no backup")),
+            (false, true) => Some(format!(
+                "it mounts {volume} without that volume's constraint"
+            )),
+            (false, false) => Some(format!(
+                "its volume {volume} is not pinned, so it has no backup"
+            )),
+        }
+    });
+    let bound = items(&container_spec(spec)["Mounts"]).filter_map(bound_path);
+    let paths = service.binds.iter().map(String::as_str).chain(bound);
+    let paths = paths.map(|path| format!("it writes to the host path {path}"));
+    let constraints = service.constraints.iter().filter(|one| names_nodes(one));
+    let constraints = constraints.map(|one| format!("its constraint `{one}` named a former node"));
+    volumes.chain(paths).chain(constraints).collect()
+}
+
+/// The host path or device behind a writable volume of the local driver. Network shares are not on the host.
+fn bound_path(mount: &Value) -> Option<&str> {
+    let driver = &mount["VolumeOptions"]["DriverConfig"];
+    let device = driver["Options"]["device"].as_str()?;
+    let is_local = matches!(string(&driver["Name"]), "" | "local");
+    let is_path = device.starts_with('/') && !device.starts_with("//");
+    (is_local && is_path && mount["ReadOnly"] != true).then_some(device)
+}
+
+/// Whether the constraint selects particular machines. Node labels are lost with the machines that had them.
+fn names_nodes(constraint: &str) -> bool {
+    let Some((key, _)) = constraint.split_once("==") else {
+        return false;
+    };
+    let key = key.trim().to_ascii_lowercase();
+    ["node.id", "node.hostname", "node.ip"].contains(&key.as_str())
+        || key.starts_with("node.labels.")
+}
+
+/// Whether the drained node `own` has ended all its tasks, and no task is left from before the services with the IDs
+/// `stopped` were stopped. `tasks` is as Docker lists them.
+#[must_use]
+pub fn is_at_rest(tasks: &[Value], own: &str, stopped: &BTreeSet<String>) -> bool {
+    !tasks.iter().any(|task| {
+        let state = string(&task["Status"]["State"]);
+        let is_waiting = ["new", "pending"].contains(&state)
+            && !["shutdown", "remove"].contains(&string(&task["DesiredState"]));
+        let mut constraints = items(&task["Spec"]["Placement"]["Constraints"]);
+        let could_start = is_waiting && !constraints.any(|one| one == STOPPED);
+        task["NodeID"] == own && ON_A_NODE.contains(&state)
+            || could_start && stopped.contains(string(&task["ServiceID"]))
+    })
+}

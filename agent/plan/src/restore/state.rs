@@ -1,0 +1,222 @@
+//! Turns the state in a backup into the first state of the restored cluster.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::Serialize;
+use swarmer_core::model::{
+    Command, Member, NewEvent, Op, Refusal, RemovalReason, Reply, Role, Subject, TokenRow,
+};
+use swarmer_core::state::epoch::Recovery;
+use swarmer_core::state::{Record, RecordError, State};
+
+use super::services::StoppedService;
+use crate::deploys::verdict::{Outcome, VERDICTS};
+use crate::deploys::{DEPLOYS, History, Progress, histories};
+use crate::jobs::{self, JOBS};
+use crate::swarm::{REVIVAL, Revival, STOPPING};
+use crate::upgrade::rolling::ROLL;
+use crate::upgrade::rolling::in_place::IN_PLACE;
+use crate::volumes::{AwaitedRestore, BACKUP_STATES, Backup, PINS, RESTORES, VOLUMES, Volume};
+
+/// The files of the backups inside the cluster. An off-site backup does not contain them.
+const INTERNAL_BACKUPS: &str = "restic/";
+const SWARM_RECORDS: &str = "swarm/";
+const CANCELLED: &str = "the cluster was restored from a backup";
+
+#[derive(Debug, thiserror::Error)]
+pub enum StateError {
+    #[error(transparent)]
+    Record(#[from] RecordError),
+    #[error("cannot prepare the restored state: {0}")]
+    Refused(Refusal),
+}
+
+/// How the restored cluster differs from the one in the backup.
+pub struct NewCluster<'a> {
+    pub recovery: &'a Recovery,
+    /// The only member.
+    pub server: &'a Member,
+    /// They are added to the tokens in the backup, which stay valid.
+    pub tokens: Vec<TokenRow>,
+    /// The finished recovery of the Swarm. `None`: the backup has no Swarm, so the agent creates one.
+    pub swarm: Option<Revival>,
+    pub stopped: &'a [StoppedService],
+    pub volumes: BTreeMap<String, AwaitedRestore>,
+    /// The IDs of the snapshots in each volume's own repository, by their times in Unix seconds.
+    pub listings: BTreeMap<String, BTreeMap<u64, String>>,
+    /// The digests of the deploy contents on the server.
+    pub deploy_contents: BTreeSet<String>,
+    /// Further changes.
+    pub records: Vec<Op>,
+    /// In Unix milliseconds.
+    pub now: u64,
+}
+
+impl NewCluster<'_> {
+    pub fn apply_to(&self, state: &mut State) -> Result<(), StateError> {
+        // Workers go first, because one of them may have the new server's name or address.
+        let workers = state.members().filter(|member| member.role != Role::Server);
+        for worker in workers.map(|member| member.id).collect::<Vec<_>>() {
+            self.apply(state, Op::MemberRemove(worker, RemovalReason::Asked))?;
+        }
+        state.recover(self.recovery)?;
+        let mut changes = vec![Op::MemberJoin(Box::new(self.server.clone()))];
+        let tokens = self.tokens.iter().cloned();
+        changes.extend(tokens.map(|row| Op::TokenPut(Box::new(row))));
+        changes.extend([
+            ROLL.put(None, None)?,
+            IN_PLACE.put(None, None)?,
+            STOPPING.put(None, None)?,
+        ]);
+        match &self.swarm {
+            Some(revival) => changes.push(put(&REVIVAL, revival)?),
+            None => changes.extend(delete_all(state, SWARM_RECORDS)),
+        }
+        changes.extend(delete_all(state, INTERNAL_BACKUPS));
+        changes.extend(self.volume_changes(state)?);
+        for (stack, history) in histories(state) {
+            changes.extend(self.deploy_changes(state, &stack, history)?);
+        }
+        for (name, mut job) in jobs::all(state) {
+            if job.fail_active(CANCELLED, self.now) {
+                changes.push(put(&JOBS.named(&name), &job)?);
+            }
+        }
+        changes.extend(self.records.iter().cloned());
+        changes.extend(self.stopped.iter().map(event));
+        changes.into_iter().try_for_each(|op| self.apply(state, op))
+    }
+
+    fn apply(&self, state: &mut State, op: Op) -> Result<(), StateError> {
+        let command = Command {
+            clock: self.now,
+            ..Command::new(state.time(), op)
+        };
+        match state.apply(state.index() + 1, &command, &mut Vec::new()) {
+            Reply::Refused(refusal) => Err(StateError::Refused(refusal)),
+            _ => Ok(()),
+        }
+    }
+
+    /// Every volume keeps its lost owner, so that no node gets its label before its data (V1).
+    fn volume_changes(&self, state: &State) -> Result<Vec<Op>, RecordError> {
+        let (mut volumes, index) = VOLUMES.read_or_default(state)?;
+        if index == 0 {
+            return Ok(Vec::new());
+        }
+        let (mut pins, _) = PINS.read_or_default(state)?;
+        let (mut backups, _) = BACKUP_STATES.read_or_default(state)?;
+        for (name, volume) in &mut pins.unpinned {
+            cancel_jobs(volume);
+            if volume.repository.is_own() {
+                volume.copies.clear();
+                backups.remove(name);
+            }
+        }
+        for (name, volume) in &mut volumes.volumes {
+            cancel_jobs(volume);
+            let source = self.volumes.get(name).map(|one| &one.repository.shown);
+            let is_there = source == Some(&volume.repository.shown);
+            if let Some(listing) = self.listings.get(name).filter(|_| is_there) {
+                record_backups(volume, listing);
+            } else {
+                // Without a recorded backup, no cleanup deletes a snapshot from before the restore.
+                volume.copies.clear();
+                backups.remove(name);
+            }
+        }
+        for review in pins.reviewed.values_mut() {
+            review.strays.clear();
+            review.conflicts.clear();
+            review.findings.clear();
+        }
+        pins.unpinning.clear();
+        pins.awaited.clone_from(&self.volumes);
+        Ok(vec![
+            put(&VOLUMES, &volumes)?,
+            put(&PINS, &pins)?,
+            put(&BACKUP_STATES, &backups)?,
+            RESTORES.put(None, None)?,
+        ])
+    }
+
+    /// Fails an unfinished deploy without rolling it back. Either would write services, and could start stopped ones.
+    fn deploy_changes(
+        &self,
+        state: &State,
+        stack: &str,
+        mut history: History,
+    ) -> Result<Vec<Op>, RecordError> {
+        let mut changes = Vec::new();
+        for deploy in &mut history.deploys {
+            let is_here = self.deploy_contents.contains(&deploy.content);
+            deploy.kept = is_here.then_some(self.server.id).into_iter().collect();
+        }
+        if let Some(newest) = history.deploys.last_mut() {
+            let record = VERDICTS.named(&newest.content);
+            if let (Some(mut verdict), _) = record.read(state)? {
+                verdict.waiting.clear();
+                verdict.outcome.get_or_insert_with(|| Outcome::Failed {
+                    reason: format!("the deploy was cancelled, because {CANCELLED}"),
+                    timed_out: false,
+                    log: None,
+                });
+                if verdict.wants_rollback() {
+                    verdict.declined = Some(CANCELLED.to_owned());
+                }
+                verdict.copy_to(newest);
+                changes.push(put(&record, &verdict)?);
+            }
+            if newest.progress == Progress::Wanted {
+                newest.progress = Progress::Failed(CANCELLED.to_owned());
+            }
+        }
+        changes.push(put(&DEPLOYS.named(stack), &history)?);
+        Ok(changes)
+    }
+}
+
+fn cancel_jobs(volume: &mut Volume) {
+    (volume.job, volume.wish, volume.blocked) = (None, None, None);
+    volume.stopped = false;
+    volume.failures.clear();
+}
+
+/// A volume's own repository may have newer backups than the state. The next cleanup would delete unknown ones.
+pub(super) fn record_backups(volume: &mut Volume, listing: &BTreeMap<u64, String>) {
+    let backups = listing.iter().map(|(seconds, id)| {
+        let mut recorded = volume.copies.iter();
+        let known = recorded.find(|backup| id.starts_with(&backup.snapshot));
+        known.cloned().unwrap_or_else(|| Backup {
+            time: seconds.saturating_mul(1000),
+            snapshot: id.clone(),
+            paused: 0,
+            asked: false,
+        })
+    });
+    volume.copies = backups.collect();
+}
+
+fn put<T: Serialize>(record: &Record<T>, value: &T) -> Result<Op, RecordError> {
+    record.put(Some(value), None)
+}
+
+fn delete_all(state: &State, prefix: &str) -> Vec<Op> {
+    let entries = state.internal_under(prefix);
+    let keys = entries.map(|(key, ..)| key.to_owned());
+    keys.map(|key| Op::put_raw(key, None)).collect()
+}
+
+/// Lets `swarmer why SERVICE` explain a stopped service.
+fn event(service: &StoppedService) -> Op {
+    Op::Event(Box::new(NewEvent {
+        subject: Subject::Service(service.name.clone()),
+        what: format!("{} was stopped when the cluster was restored", service.name),
+        seen: format!(
+            "{}; start it with `{}`",
+            service.reasons.join("; "),
+            service.start
+        ),
+        cause: None,
+    }))
+}

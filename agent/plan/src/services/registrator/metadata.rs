@@ -1,0 +1,237 @@
+//! `SERVICE_*` of a container's environment and labels: the metadata for the service of one port.
+
+use std::collections::BTreeMap;
+
+use swarmer_core::model::{META_PAIRS, meta_problem};
+
+use super::Warnings;
+
+const PREFIX: &str = "SERVICE_";
+/// These set fields of the service; all others become its metadata.
+const CONSUMED: [&str; 3] = ["name", "id", "tags"];
+/// Longer keys and values are left out: all services of a node must fit into one message.
+const LONGEST: usize = 8192;
+
+/// Keys are in lower case and without prefixes.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Metadata {
+    values: BTreeMap<String, Value>,
+}
+
+#[derive(Clone, Debug)]
+struct Value {
+    text: String,
+    /// From a key with the port's number, `SERVICE_80_…`.
+    own: bool,
+}
+
+/// Whether the registrator uses this environment variable or label.
+#[must_use]
+pub fn is_ours(key: &str) -> bool {
+    key.starts_with(PREFIX)
+}
+
+/// The variables or labels that set a service's name or ID, for any port. Each has the key `name` or `id`.
+pub fn given_names<'a>(
+    pairs: impl Iterator<Item = (&'a str, &'a str)>,
+) -> impl Iterator<Item = (&'static str, &'a str)> {
+    pairs.filter_map(|(key, value)| {
+        let key = key.strip_prefix(PREFIX)?.to_lowercase();
+        let field = match key.split_once('_') {
+            Some((number, rest)) if number.parse::<i64>().is_ok() => rest,
+            _ => &key,
+        };
+        let field = ["name", "id"].into_iter().find(|known| *known == field)?;
+        (!value.is_empty()).then_some((field, value))
+    })
+}
+
+/// `allowed` is the container's label [`ALLOWED_NAMES`].
+pub(super) fn is_allowed(key: &str, value: &str, allowed: Option<&String>) -> bool {
+    allowed.is_none_or(|allowed| {
+        let mut given = given_names([(key, value)].into_iter());
+        given.all(|(_, name)| allowed.split(',').any(|one| one == name))
+    })
+}
+
+impl Metadata {
+    /// The values for `port`. Later ones replace earlier ones, but those with the port's number
+    /// always take precedence.
+    pub(super) fn read<'a>(
+        pairs: impl Iterator<Item = (&'a str, &'a str)>,
+        port: u16,
+        warnings: &mut Warnings<'_>,
+    ) -> Self {
+        let mut values: BTreeMap<String, Value> = BTreeMap::new();
+        let port = port.to_string();
+        for (key, text) in pairs {
+            let Some(key) = key.strip_prefix(PREFIX) else {
+                continue;
+            };
+            if key.len().max(text.len()) > LONGEST {
+                let key = show(key);
+                warnings.add(format!(
+                    "SERVICE_{key} is ignored: its name or value is longer than {LONGEST} bytes"
+                ));
+                continue;
+            }
+            let key = key.to_lowercase();
+            let (key, own) = match key.split_once('_') {
+                Some((number, rest)) if number.parse::<i64>().is_ok() => {
+                    if number != port {
+                        continue;
+                    }
+                    (rest.to_owned(), true)
+                }
+                _ => (key, false),
+            };
+            if own || values.get(&key).is_none_or(|before| !before.own) {
+                let text = text.to_owned();
+                values.insert(key, Value { text, own });
+            }
+        }
+        Self { values }
+    }
+
+    /// `None` also if the value is empty.
+    pub(super) fn get(&self, key: &str) -> Option<&str> {
+        let value = self.values.get(key)?;
+        (!value.text.is_empty()).then_some(value.text.as_str())
+    }
+
+    /// Whether the key was given with the port's number.
+    pub(super) fn is_own(&self, key: &str) -> bool {
+        self.values.get(key).is_some_and(|value| value.own)
+    }
+
+    /// The service's metadata, without what the catalog would refuse.
+    pub(super) fn meta(&self, warnings: &mut Warnings<'_>) -> BTreeMap<String, String> {
+        let mut meta = BTreeMap::new();
+        for (key, value) in &self.values {
+            if CONSUMED.contains(&key.as_str()) {
+                continue;
+            }
+            // Warnings contain keys, never values: those may be secrets.
+            if let Some(problem) = meta_problem(key, &value.text) {
+                warnings.add(format!("SERVICE_{} is ignored: {problem}", show(key)));
+            } else if meta.len() == META_PAIRS {
+                let what = "is ignored: a service can have at most";
+                warnings.add(format!(
+                    "SERVICE_{} {what} {META_PAIRS} metadata keys",
+                    show(key)
+                ));
+            } else {
+                meta.insert(key.clone(), value.text.clone());
+            }
+        }
+        meta
+    }
+}
+
+fn show(key: &str) -> String {
+    key.chars().take(40).collect::<String>().to_uppercase()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(pairs: &[(&str, &str)], port: u16) -> Metadata {
+        Metadata::read(
+            pairs.iter().copied(),
+            port,
+            &mut Warnings::new("web", &mut Vec::new()),
+        )
+    }
+
+    #[test]
+    fn values_with_the_ports_number_take_precedence() {
+        type Case<'a> = (&'a [(&'a str, &'a str)], &'a str, Option<&'a str>);
+        let cases: [Case<'_>; 11] = [
+            (&[("SERVICE_NAME", "web")], "name", Some("web")),
+            (&[("SERVICE_Name", "web")], "name", Some("web")),
+            (&[("service_name", "web")], "name", None),
+            (&[("SERVICE_NAME", "")], "name", None),
+            (
+                &[("SERVICE_NAME", "a"), ("SERVICE_NAME", "b")],
+                "name",
+                Some("b"),
+            ),
+            (
+                &[("SERVICE_80_NAME", "a"), ("SERVICE_NAME", "b")],
+                "name",
+                Some("a"),
+            ),
+            (
+                &[("SERVICE_NAME", "b"), ("SERVICE_80_NAME", "a")],
+                "name",
+                Some("a"),
+            ),
+            (
+                &[("SERVICE_80_NAME", "a"), ("SERVICE_80_NAME", "b")],
+                "name",
+                Some("b"),
+            ),
+            (&[("SERVICE_81_NAME", "a")], "name", None),
+            (&[("SERVICE_080_NAME", "a")], "name", None),
+            (
+                &[("SERVICE_NAME", "b"), ("SERVICE_80_NAME", "")],
+                "name",
+                None,
+            ),
+        ];
+        for (pairs, key, wanted) in cases {
+            assert_eq!(read(pairs, 80).get(key), wanted, "{pairs:?}");
+        }
+        assert!(read(&[("SERVICE_80_NAME", "a")], 80).is_own("name"));
+        assert!(!read(&[("SERVICE_NAME", "a")], 80).is_own("name"));
+    }
+
+    #[test]
+    fn other_keys_become_metadata_except_invalid_ones() {
+        let long = "x".repeat(513);
+        let pairs = [
+            ("SERVICE_NAME", "n"),
+            ("SERVICE_80_ID", "i"),
+            ("SERVICE_TAGS", "t"),
+            ("SERVICE_REGION", "eu"),
+            ("SERVICE_80_REGION", "us"),
+            ("SERVICE_CHECK_HTTP", "/health"),
+            ("SERVICE_EMPTY", ""),
+            ("SERVICE_A.B", "c"),
+            ("SERVICE_LONG", &long),
+            ("SERVICE_", "nothing"),
+            ("SERVICE_81_X", "of another port"),
+        ];
+        let mut list = Vec::new();
+        let meta = read(&pairs, 80).meta(&mut Warnings::new("web", &mut list));
+        let wanted = [("check_http", "/health"), ("empty", ""), ("region", "us")];
+        let wanted = wanted.map(|(key, value)| (key.to_owned(), value.to_owned()));
+        assert_eq!(meta, BTreeMap::from(wanted));
+        assert_eq!(list.len(), 3, "{list:?}");
+        assert!(list[1].contains("SERVICE_A.B") && !list.concat().contains("xxx"));
+    }
+
+    #[test]
+    fn too_long_values_are_left_out() {
+        let endless = "a,".repeat(LONGEST);
+        let mut list = Vec::new();
+        let pairs = [("SERVICE_TAGS", endless.as_str())].into_iter();
+        let read = Metadata::read(pairs, 80, &mut Warnings::new("web", &mut list));
+        assert_eq!((read.get("tags"), list.len()), (None, 1));
+    }
+
+    #[test]
+    fn metadata_is_limited() {
+        let many: Vec<(String, String)> = (0..70)
+            .map(|number| (format!("SERVICE_K{number}"), String::new()))
+            .collect();
+        let pairs = many
+            .iter()
+            .map(|(key, value)| (key.as_str(), value.as_str()));
+        let mut list = Vec::new();
+        let mut warnings = Warnings::new("web", &mut list);
+        let meta = Metadata::read(pairs, 80, &mut warnings).meta(&mut warnings);
+        assert_eq!((meta.len(), list.len()), (META_PAIRS, 70 - META_PAIRS));
+    }
+}

@@ -1,0 +1,275 @@
+//! The constraint that pins a service to a volume, and the groups of volumes that services link.
+
+use std::collections::BTreeSet;
+
+use serde_json::{Value, json};
+
+use crate::spec::json::{items, string};
+use crate::spec::labels::{CACHE_LABEL, SHARED_LABEL, STACK_LABEL};
+use crate::spec::one_off::{is_one_shot, is_run};
+use crate::spec::replicas::is_half_way;
+
+/// The value of the label on a volume's owner.
+pub const HERE: &str = "here";
+
+#[must_use]
+pub fn label(volume: &str) -> String {
+    format!("volume.{volume}")
+}
+
+#[must_use]
+pub fn constraint(volume: &str) -> String {
+    format!("node.labels.{} == {HERE}", label(volume))
+}
+
+/// Whether Docker accepts this name for a local volume. Such a name is safe in a path and in a URL.
+#[must_use]
+pub fn is_name(name: &str) -> bool {
+    let fits = |c: char| c.is_ascii_alphanumeric() || "_.-".contains(c);
+    name.starts_with(|c: char| c.is_ascii_alphanumeric())
+        && name.len() <= 255
+        && name.chars().all(fits)
+}
+
+/// Returns the volume that a constraint pins its service to.
+#[must_use]
+pub fn pinned_by(constraint: &str) -> Option<&str> {
+    let (key, value) = constraint.split_once("==")?;
+    let (kind, label) = key.trim().split_at_checked("node.labels.".len())?;
+    let is_pin =
+        kind.eq_ignore_ascii_case("node.labels.") && value.trim().eq_ignore_ascii_case(HERE);
+    let name = label.strip_prefix("volume.")?;
+    (is_pin && is_name(name)).then_some(name)
+}
+
+/// Replaces the constraints that pin a service's specification to the volume with `text`, or removes them.
+pub fn set_pin(spec: &mut Value, volume: &str, text: Option<&str>) {
+    let present = &spec["TaskTemplate"]["Placement"]["Constraints"];
+    let others = items(present).filter(|one| pinned_by(string(one)) != Some(volume));
+    let wanted: Vec<&str> = others.map(string).chain(text).collect();
+    if text.is_some() || wanted.len() < items(present).count() {
+        let wanted = json!(wanted);
+        spec["TaskTemplate"]["Placement"]["Constraints"] = wanted;
+    }
+}
+
+/// The state of a service's tasks.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Tasks {
+    /// The Swarm IDs of the nodes on which tasks run or are about to start.
+    pub nodes: BTreeSet<String>,
+    /// The IDs of the tasks whose containers have started.
+    pub started: BTreeSet<String>,
+    /// A task is waiting for a node.
+    pub have_pending: bool,
+    /// The newest task has exited successfully and is not restarted, so an update would run it again.
+    pub have_completed: bool,
+    /// Docker is updating the service or rolling it back.
+    pub are_updating: bool,
+}
+
+impl Tasks {
+    /// `service` and `tasks` are as Docker lists them. The tasks of other services are ignored.
+    #[must_use]
+    pub fn of<'t>(service: &Value, tasks: impl IntoIterator<Item = &'t Value>) -> Self {
+        let is_own = |task: &&Value| task["ServiceID"] == service["ID"];
+        let own: Vec<&Value> = tasks.into_iter().filter(is_own).collect();
+        let own = || own.iter().copied();
+        let has_state =
+            |task: &Value, states: &[&str]| states.contains(&string(&task["Status"]["State"]));
+        let wanted = own().filter(|task| {
+            !["shutdown", "remove"].contains(&string(&task["DesiredState"]))
+                && !has_state(
+                    task,
+                    &["complete", "failed", "rejected", "shutdown", "orphaned"],
+                )
+        });
+        let wanted: Vec<&Value> = wanted.collect();
+        let nodes = wanted.iter().filter_map(|task| task["NodeID"].as_str());
+        let started = wanted
+            .iter()
+            .filter(|task| has_state(task, &["starting", "running"]));
+        let newest = own().max_by_key(|task| string(&task["CreatedAt"]));
+        let restart = &service["Spec"]["TaskTemplate"]["RestartPolicy"]["Condition"];
+        let update = string(&service["UpdateStatus"]["State"]);
+        Self {
+            nodes: nodes.map(str::to_owned).collect(),
+            started: started.map(|task| string(&task["ID"]).to_owned()).collect(),
+            have_pending: wanted.iter().any(|task| has_state(task, &["pending"])),
+            have_completed: wanted.is_empty()
+                && ["none", "on-failure"].contains(&string(restart))
+                && newest.is_some_and(|task| has_state(task, &["complete"])),
+            are_updating: ["updating", "rollback_started"].contains(&update)
+                || is_half_way(service),
+        }
+    }
+}
+
+/// The parts of a service's specification that concern volumes.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Service {
+    pub name: String,
+    /// `None` if the service belongs to no stack.
+    pub stack: Option<String>,
+    pub image: String,
+    pub pins: BTreeSet<String>,
+    /// The constraints that are not pins.
+    pub constraints: Vec<String>,
+    /// The named volumes that the service mounts, except those with a driver or options, such as NFS.
+    pub mounts: BTreeSet<String>,
+    /// The volumes in `mounts` that are neither read-only nor caches.
+    pub writes: BTreeSet<String>,
+    /// The volumes in `mounts` whose content need not be kept.
+    pub caches: BTreeSet<String>,
+    /// The volumes in `mounts` to which the Compose file gives several writers on purpose.
+    pub shared: BTreeSet<String>,
+    /// The host paths that the service may write to.
+    pub binds: Vec<String>,
+    /// `None` for a global service and for a job.
+    pub replicas: Option<u64>,
+    /// Whether an update or a rollback starts the new task before it stops the old one.
+    pub starts_first: bool,
+    /// The seconds between the stop signal and SIGKILL.
+    pub grace: u64,
+    /// The service is meant to run once, and any update would run it again.
+    pub is_job: bool,
+    /// The version of the service in the Swarm.
+    pub version: u64,
+    /// When the service was created, in Unix milliseconds.
+    pub created: u64,
+    pub tasks: Tasks,
+}
+
+impl Service {
+    #[must_use]
+    pub fn of(name: &str, spec: &Value) -> Self {
+        let task = &spec["TaskTemplate"];
+        let container = &task["ContainerSpec"];
+        let replicated = spec["Mode"].get("Replicated");
+        let orders = ["UpdateConfig", "RollbackConfig"].map(|key| &spec[key]["Order"]);
+        let grace = container["StopGracePeriod"].as_u64();
+        let mut service = Self {
+            name: name.to_owned(),
+            stack: spec["Labels"][STACK_LABEL].as_str().map(str::to_owned),
+            image: string(&container["Image"]).to_owned(),
+            replicas: replicated.map(|mode| mode["Replicas"].as_u64().unwrap_or(1)),
+            starts_first: orders.iter().any(|order| *order == "start-first"),
+            grace: grace.map_or(10, |nanos| nanos.div_ceil(1_000_000_000)),
+            is_job: is_one_shot(spec)
+                || ["ReplicatedJob", "GlobalJob"]
+                    .iter()
+                    .any(|mode| !spec["Mode"][mode].is_null()),
+            ..Self::default()
+        };
+        for text in items(&task["Placement"]["Constraints"]).filter_map(Value::as_str) {
+            match pinned_by(text) {
+                Some(volume) => drop(service.pins.insert(volume.to_owned())),
+                None => service.constraints.push(text.to_owned()),
+            }
+        }
+        for mount in items(&container["Mounts"]) {
+            let driver = &mount["VolumeOptions"]["DriverConfig"];
+            let is_local = matches!(driver["Name"].as_str(), None | Some("" | "local"))
+                && driver["Options"]
+                    .as_object()
+                    .is_none_or(|all| all.is_empty());
+            let source = string(&mount["Source"]);
+            if mount["Type"] == "bind" && mount["ReadOnly"] != true && !source.ends_with(".sock") {
+                service.binds.push(source.to_owned());
+            }
+            if mount["Type"] == "volume" && is_local && is_name(source) {
+                service.mounts.insert(source.to_owned());
+                let labels = &mount["VolumeOptions"]["Labels"];
+                if labels[CACHE_LABEL] == "true" {
+                    service.caches.insert(source.to_owned());
+                } else if mount["ReadOnly"] != true {
+                    service.writes.insert(source.to_owned());
+                }
+                if labels[SHARED_LABEL] == "true" {
+                    service.shared.insert(source.to_owned());
+                }
+            }
+        }
+        service
+    }
+
+    /// Whether the service mounts the volume or has its constraint.
+    #[must_use]
+    pub fn uses(&self, volume: &str) -> bool {
+        self.mounts.contains(volume) || self.pins.contains(volume)
+    }
+
+    /// A volume that the service writes to without being pinned to it.
+    pub(crate) fn unpinned_write(&self) -> Option<&String> {
+        self.writes.difference(&self.pins).next()
+    }
+}
+
+/// Groups the volumes that must have the same owner, because a service is pinned to several of them.
+pub fn groups<'a>(
+    volumes: impl Iterator<Item = &'a String>,
+    services: &[Service],
+) -> Vec<BTreeSet<String>> {
+    let mut groups: Vec<_> = volumes.map(|one| BTreeSet::from([one.clone()])).collect();
+    for service in services {
+        let joined = groups.extract_if(.., |group| !group.is_disjoint(&service.pins));
+        let joined: BTreeSet<String> = joined.flatten().collect();
+        groups.extend((!joined.is_empty()).then_some(joined));
+    }
+    groups
+}
+
+/// Describes in sentences how these services endanger a pinned volume's data.
+#[must_use]
+pub fn misuse(volume: &str, services: &[Service]) -> Vec<String> {
+    let (mut found, mut writers) = (Vec::new(), Vec::new());
+    let is_user = |one: &&Service| one.mounts.contains(volume) && !is_run(&one.name);
+    for service in services.iter().filter(is_user) {
+        let name = service.name.as_str();
+        if !service.pins.contains(volume) {
+            let pin = constraint(volume);
+            found.push(format!(
+                "{name} mounts {volume} without the constraint `{pin}`, so it may start with an empty volume"
+            ));
+        } else if service.writes.contains(volume)
+            && !service.shared.contains(volume)
+            && service.replicas != Some(0)
+        {
+            writers.push(name);
+            if let Some(count @ 2..) = service.replicas {
+                found.push(format!("{count} replicas of {name} write to {volume}"));
+            }
+            if service.starts_first {
+                found.push(format!(
+                    "{name} has the update order start-first, so two of its containers write to {volume} during an update"
+                ));
+            }
+        }
+    }
+    if writers.len() > 1 {
+        found.push(format!("{} write to {volume}", writers.join(" and ")));
+    }
+    found
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_wanted_task_of_the_service_counts_as_pending() {
+        for (service, desired, state, expected) in [
+            ("db", "running", "pending", true),
+            ("db", "ready", "pending", true),
+            ("db", "running", "running", false),
+            ("db", "shutdown", "pending", false),
+            ("web", "running", "pending", false),
+        ] {
+            let task = json!({
+                "ServiceID": service, "DesiredState": desired, "Status": { "State": state },
+            });
+            let tasks = Tasks::of(&json!({ "ID": "db" }), [&task]);
+            assert_eq!(tasks.have_pending, expected, "{task}");
+        }
+    }
+}

@@ -1,0 +1,122 @@
+//! Whether any node may run a service. If none may, Swarm waits without a word.
+
+use std::net::IpAddr;
+
+use serde_json::Value;
+
+use super::json::{items, string};
+use crate::spec::address::network;
+use crate::spec::pins::pinned_by;
+
+/// The service's constraints, if no node that takes tasks meets all of them. `nodes`: as Docker lists them.
+#[must_use]
+pub fn unmet(spec: &Value, nodes: &Value) -> Option<String> {
+    let wanted = spec["TaskTemplate"]["Placement"]["Constraints"].as_array()?;
+    let mut wanted: Vec<&str> = wanted.iter().filter_map(Value::as_str).collect();
+    // The agents give a node that label when they see the service, and then the rest must fit that node.
+    let all = nodes.as_array()?;
+    wanted.retain(|one| pinned_by(one).is_none() || all.iter().any(|node| meets(node, one)));
+    let takes_tasks = |node: &&Value| {
+        node["Status"]["State"] == "ready" && node["Spec"]["Availability"] == "active"
+    };
+    let mut nodes = all.iter().filter(takes_tasks);
+    let is_met = nodes.any(|node| wanted.iter().all(|one| meets(node, one)));
+    (!is_met && !wanted.is_empty()).then(|| wanted.join(", "))
+}
+
+/// What this program does not know may be met.
+pub(crate) fn meets(node: &Value, constraint: &str) -> bool {
+    let (is_equal, parts) = match constraint.split_once("!=") {
+        Some(parts) => (false, Some(parts)),
+        None => (true, constraint.split_once("==")),
+    };
+    let Some((key, value)) = parts else {
+        return true;
+    };
+    let (key, about) = (key.trim(), &node["Description"]);
+    let has = match key.to_ascii_lowercase().as_str() {
+        "node.id" => &node["ID"],
+        "node.hostname" => &about["Hostname"],
+        "node.ip" => {
+            let address = string(&node["Status"]["Addr"]).parse::<IpAddr>().ok();
+            let both = address.zip(network(value.trim()).ok());
+            return both.is_none_or(|(address, network)| network.contains(&address) == is_equal);
+        }
+        "node.role" => &node["Spec"]["Role"],
+        "node.platform.os" => &about["Platform"]["OS"],
+        "node.platform.arch" => &about["Platform"]["Architecture"],
+        lower => match (key.get(12..), key.get(14..)) {
+            (Some(label), _) if lower.starts_with("node.labels.") => &node["Spec"]["Labels"][label],
+            (_, Some(label)) if lower.starts_with("engine.labels.") => {
+                &about["Engine"]["Labels"][label]
+            }
+            _ => return true,
+        },
+    };
+    let has = has.as_str().unwrap_or_default();
+    has.eq_ignore_ascii_case(value.trim()) == is_equal
+}
+
+/// Whether the node can run an image that is built for `platforms`. An empty list or field matches any node.
+pub(crate) fn has_platform(node: &Value, platforms: &Value) -> bool {
+    fn normalized(name: &Value) -> &str {
+        match string(name) {
+            "x86_64" => "amd64",
+            "aarch64" => "arm64",
+            other => other,
+        }
+    }
+    let own = &node["Description"]["Platform"];
+    let matches = |platform: &Value| {
+        ["OS", "Architecture"].into_iter().all(|key| {
+            let wanted = normalized(&platform[key]);
+            wanted.is_empty() || wanted == normalized(&own[key])
+        })
+    };
+    items(platforms).next().is_none() || items(platforms).any(matches)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_service_without_a_node_says_what_it_wants() {
+        let node = |name: &str, disk: Option<&str>, takes: &str| {
+            json!({
+                "ID": name,
+                "Spec": { "Role": "manager", "Availability": takes, "Labels": { "disk": disk } },
+                "Status": { "State": "ready" },
+                "Description": {
+                    "Hostname": name, "Platform": { "OS": "linux" },
+                    "Engine": { "Labels": { "zone": "a" } },
+                },
+            })
+        };
+        let nodes = json!([
+            node("s1", Some("ssd"), "active"),
+            node("s2", None, "active"),
+            node("s3", None, "drain")
+        ]);
+        for (constraints, fits) in [
+            (&[][..], true),
+            (&["node.labels.disk == ssd"], true),
+            (&["node.labels.disk==SSD", "node.hostname == s1"], true),
+            (&["node.labels.disk == ssd", "node.hostname != s1"], false),
+            (&["node.hostname == s3"], false),
+            (&["node.role==worker"], false),
+            (
+                &["engine.labels.zone == a", "node.platform.os == linux"],
+                true,
+            ),
+            (&["node.ip == 10.0.0.0/8"], true),
+        ] {
+            let spec = json!({ "TaskTemplate": { "Placement": { "Constraints": constraints } } });
+            let unmet = unmet(&spec, &nodes);
+            assert_eq!(unmet, (!fits).then(|| constraints.join(", ")));
+        }
+        assert_eq!(unmet(&json!({}), &nodes), None);
+    }
+}

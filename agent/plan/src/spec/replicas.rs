@@ -1,0 +1,88 @@
+//! The service labels of failover. They let the Swarm itself remember which replicas are temporary.
+
+use serde_json::Value;
+
+use crate::spec::json::string;
+
+/// A service's label, `ASKED+TEMPORARY`.
+pub const TEMPORARY_REPLICAS: &str = "swarmer:stand-ins";
+/// Marks the previous specification while a change of the temporary replicas passes through it. Each change
+/// writes another value.
+pub const PASSING: &str = "swarmer:passing";
+/// An operator's label. Any value other than `on` or `true` turns failover off for the service.
+pub const FAILOVER_LABEL: &str = "swarmer.failover";
+
+/// How many tasks a service has.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Replicas {
+    /// The operator's replica count.
+    pub asked: u64,
+    /// The number of temporary replicas.
+    pub stand_ins: u64,
+}
+
+impl Replicas {
+    /// A count that does not match the label was set by an operator after the label was written.
+    #[must_use]
+    pub fn read(replicas: u64, label: Option<&str>) -> Self {
+        let counts = label.and_then(|label| label.split_once('+'));
+        let counts: Option<(u64, u64)> =
+            counts.and_then(|(asked, more)| Some((asked.parse().ok()?, more.parse().ok()?)));
+        match counts {
+            Some((asked, stand_ins)) if asked.checked_add(stand_ins) == Some(replicas) => {
+                Self { asked, stand_ins }
+            }
+            _ => Self {
+                asked: replicas,
+                stand_ins: 0,
+            },
+        }
+    }
+
+    /// Reads a service's specification. `None`: the service is not replicated.
+    #[must_use]
+    pub fn of_spec(spec: &Value) -> Option<Self> {
+        let all = spec["Mode"]["Replicated"]["Replicas"].as_u64()?;
+        Some(Self::read(all, spec["Labels"][TEMPORARY_REPLICAS].as_str()))
+    }
+
+    /// Reads a whole service. Its previous specification also reveals an operator who scaled the service to
+    /// exactly the raised count: that update keeps the label, and changes either the count or nothing at all.
+    #[must_use]
+    pub fn of_service(service: &Value) -> Option<Self> {
+        let (spec, previous) = (&service["Spec"], &service["PreviousSpec"]);
+        let replicas = Self::of_spec(spec)?;
+        let was_scaled = spec["Labels"][TEMPORARY_REPLICAS]
+            == previous["Labels"][TEMPORARY_REPLICAS]
+            && (spec["Mode"] != previous["Mode"] || spec == previous)
+            && !is_rolled_back(service);
+        Some(match was_scaled {
+            true => Self::read(replicas.all(), None),
+            false => replicas,
+        })
+    }
+
+    #[must_use]
+    pub fn all(self) -> u64 {
+        self.asked + self.stand_ins
+    }
+
+    #[must_use]
+    pub fn label(self) -> String {
+        format!("{}+{}", self.asked, self.stand_ins)
+    }
+}
+
+/// Whether the service's last update was the first of a change's two. The label [`PASSING`] is also present
+/// after a rollback, and after an operator's update that follows a rollback.
+#[must_use]
+pub fn is_half_way(service: &Value) -> bool {
+    let label = &service["Spec"]["Labels"][PASSING];
+    label.is_string()
+        && *label != service["PreviousSpec"]["Labels"][PASSING]
+        && !is_rolled_back(service)
+}
+
+fn is_rolled_back(service: &Value) -> bool {
+    string(&service["UpdateStatus"]["State"]).starts_with("rollback")
+}

@@ -1,0 +1,175 @@
+//! Refuses published ports that the agent or Swarm itself listens on.
+//!
+//! Docker does not check them. An ingress port takes over the port's traffic on every node, and a task with a
+//! host port fails to start. The proxy's ports 80 and 443 are checked in `plan::proxy::Outlook`.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+
+use serde_json::Value;
+use swarmer_core::model::Ports;
+use swarmer_core::proxy::protocol::PORT;
+
+use super::super::spec::json::{items, string};
+use super::super::spec::placement::meets;
+use super::stack_changes::{StackPlan, StackProblem};
+use crate::spec::pins::pinned_by;
+use crate::spec::stack::Stack;
+
+const GOSSIP_PORT: u16 = 7946;
+const DEFAULT_DATA_PORT: u16 = 4789;
+/// A message names at most this many nodes.
+const NAMED_NODES: usize = 3;
+
+/// The ports that are in use on the cluster's nodes.
+pub struct UsedPorts<'a> {
+    /// The Swarm's nodes, as Docker lists them.
+    pub nodes: &'a Value,
+    /// The Swarm, as Docker inspects it.
+    pub swarm: &'a Value,
+    /// Each agent's address and ports. A port that is disabled is 0.
+    pub agents: Vec<(String, Ports)>,
+}
+
+/// A port that is in use on one node.
+struct Listener {
+    port: u16,
+    protocols: &'static [&'static str],
+    user: &'static str,
+    /// The key in `swarmer.yaml` that sets the port.
+    setting: Option<&'static str>,
+}
+
+impl UsedPorts<'_> {
+    /// The conflicts of the stack's ports. A port that a service already publishes is only a warning, so that
+    /// the service can still be changed.
+    #[must_use]
+    pub fn conflicts(&self, stack: &Stack, plan: &StackPlan) -> Vec<StackProblem> {
+        let mut problems = Vec::new();
+        for (name, spec) in &stack.services {
+            let (all, allowed) = (items(self.nodes), allowed_nodes(spec, self.nodes));
+            let everywhere = self.listeners(all);
+            let where_it_runs = self.listeners(allowed.into_iter());
+            for port in items(&spec["EndpointSpec"]["Ports"]) {
+                let listeners = match port["PublishMode"] == "host" {
+                    true => &where_it_runs,
+                    false => &everywhere,
+                };
+                let Some(what) = conflict(name, port, listeners) else {
+                    continue;
+                };
+                problems.push(StackProblem {
+                    fails: is_added(plan, name, port),
+                    service: Some(name.clone()),
+                    ..StackProblem::warning(what)
+                });
+            }
+        }
+        problems
+    }
+
+    /// The listeners on these nodes, each with its node's host name.
+    fn listeners<'n>(&self, nodes: impl Iterator<Item = &'n Value>) -> Vec<(&'n str, Listener)> {
+        let on_each = nodes.flat_map(|node| {
+            let name = string(&node["Description"]["Hostname"]);
+            let listeners = self.listeners_on(node).into_iter();
+            listeners.map(move |listener| (name, listener))
+        });
+        on_each.collect()
+    }
+
+    fn listeners_on(&self, node: &Value) -> Vec<Listener> {
+        const TCP: &[&str] = &["tcp"];
+        const BOTH: &[&str] = &["tcp", "udp"];
+        let manager: Option<SocketAddr> = string(&node["ManagerStatus"]["Addr"]).parse().ok();
+        // Docker may list a manager's own address as 0.0.0.0.
+        let address = manager.map_or_else(
+            || string(&node["Status"]["Addr"]).to_owned(),
+            |manager| manager.ip().to_string(),
+        );
+        let agent = self.agents.iter().find(|(known, _)| *known == address);
+        let ports = agent.map(|(_, ports)| *ports).unwrap_or_default();
+        let data_port = self.swarm["DataPathPort"].as_u64().filter(|port| *port > 0);
+        let data_port = data_port.and_then(|port| u16::try_from(port).ok());
+        let data_port = data_port.unwrap_or(DEFAULT_DATA_PORT);
+        let manager_port = manager.map_or(0, |manager| manager.port());
+        let configurable = [
+            (ports.dns, BOTH, "the agent's DNS server", "dns.port"),
+            (ports.rpc, TCP, "RPC between agents", "listen.rpc"),
+            (ports.http, TCP, "the HTTP API", "listen.http"),
+            (ports.https, TCP, "the HTTPS API", "listen.https"),
+            (ports.registry, TCP, "the registry", "listen.registry"),
+            (ports.docker, TCP, "the Docker Engine API", "listen.docker"),
+        ];
+        let fixed = [
+            // The proxy listens here even while it is disabled.
+            (PORT, TCP, "the proxy's traffic between nodes"),
+            (manager_port, TCP, "Swarm management"),
+            (GOSSIP_PORT, BOTH, "Swarm's node discovery"),
+            (data_port, &["udp"], "Swarm's overlay networks"),
+        ];
+        let configurable =
+            configurable.map(|(port, with, user, key)| (port, with, user, Some(key)));
+        let fixed = fixed.map(|(port, with, user)| (port, with, user, None));
+        let all = configurable.into_iter().chain(fixed);
+        let all = all.map(|(port, protocols, user, setting)| Listener {
+            port,
+            protocols,
+            user,
+            setting,
+        });
+        all.filter(|listener| listener.port != 0).collect()
+    }
+}
+
+/// The nodes that meet the service's placement constraints, whether or not they are available now.
+#[must_use]
+pub fn allowed_nodes<'n>(spec: &Value, nodes: &'n Value) -> Vec<&'n Value> {
+    let constraints = items(&spec["TaskTemplate"]["Placement"]["Constraints"]).map(string);
+    // A volume that is not pinned yet may be placed on any node.
+    let is_decided =
+        |one: &&str| pinned_by(one).is_none() || items(nodes).any(|node| meets(node, one));
+    let constraints: Vec<&str> = constraints.filter(is_decided).collect();
+    let allowed = items(nodes).filter(|node| constraints.iter().all(|one| meets(node, one)));
+    allowed.collect()
+}
+
+/// Lists the names of nodes for a message, such as `s1, s2, s3 and 4 more`.
+#[must_use]
+pub fn node_list(names: &BTreeSet<&str>) -> String {
+    let named: Vec<&str> = names.iter().copied().take(NAMED_NODES).collect();
+    match names.len() - named.len() {
+        0 => named.join(", "),
+        more => format!("{} and {more} more", named.join(", ")),
+    }
+}
+
+fn protocol(port: &Value) -> &str {
+    port["Protocol"].as_str().unwrap_or("tcp")
+}
+
+fn conflict(service: &str, port: &Value, listeners: &[(&str, Listener)]) -> Option<String> {
+    let (number, protocol) = (port["PublishedPort"].as_u64()?, protocol(port));
+    let mut taken = listeners
+        .iter()
+        .filter(|(_, one)| u64::from(one.port) == number && one.protocols.contains(&protocol));
+    let nodes = node_list(&taken.clone().map(|(node, _)| *node).collect());
+    let (_, listener) = taken.next()?;
+    let otherwise = listener.setting.map_or_else(String::new, |key| {
+        format!(", or change `{key}` in swarmer.yaml")
+    });
+    Some(format!(
+        "service {service} publishes port {number}/{protocol}, which is used for {} on {nodes}: publish another port{otherwise}",
+        listener.user
+    ))
+}
+
+/// Whether the plan adds or changes this port. A plan shows ports as `53:53/udp` or `8080:80 (host)`.
+fn is_added(plan: &StackPlan, service: &str, port: &Value) -> bool {
+    let start = format!("{}:", port["PublishedPort"]);
+    let services = plan.services.iter().filter(|one| one.name == service);
+    let changes = services.flat_map(|one| &one.changes);
+    let ports = changes.filter(|change| change.key == ["ports"]);
+    let mut added = ports.filter_map(|change| change.to.as_deref());
+    added.any(|text| text.starts_with(&start) && text.contains("/udp") == (protocol(port) == "udp"))
+}

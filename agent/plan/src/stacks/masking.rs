@@ -1,0 +1,189 @@
+//! Masks the values in a deploy plan that may be secret.
+//!
+//! Free text, such as variables, labels and commands, is shown only if a Compose file is known to contain it
+//! literally and it does not look like a credential. The structure of a service stays readable even if it comes
+//! from a variable: its image, ports, mounts, networks, its schedule, and the numbers and constraints under `deploy`.
+
+mod credentials;
+
+use std::cmp::Reverse;
+
+pub(crate) use self::credentials::is_credential;
+use super::stack_changes::{Change, StackPlan, service_changes};
+use crate::spec::job_labels;
+use crate::spec::stack::Stack;
+
+/// Replaces a masked value.
+pub const HIDDEN: &str = "(hidden)";
+/// How a plan shows a variable without a value, and one with an empty value.
+const NO_VALUE: [&str; 2] = ["(none)", "\"\""];
+/// In the text of a mount, the volume's own options begin with one of these.
+const VOLUME_OPTIONS: [&str; 2] = [" DriverConfig=", " Labels="];
+/// A shorter value is masked in a message only where it is quoted, because it may be an ordinary word.
+const SHORTEST_UNQUOTED: usize = 6;
+
+/// Masks old and new values in the plan's changes, and in the problems that quote them.
+///
+/// `deployed` is the stack of the previous deploy. An old value that it does not account for is masked, because
+/// it may have come from the environment. Masking a plan again changes nothing.
+pub fn mask(plan: &mut StackPlan, wanted: &Stack, deployed: Option<&Stack>) {
+    for service in &mut plan.services {
+        let new = Source::of(Some(wanted), &service.name);
+        let old = Source::of(deployed, &service.name);
+        let problems = plan.problems.iter_mut();
+        for problem in problems.filter(|one| one.service.as_ref() == Some(&service.name)) {
+            problem.what = new.mask_message(&problem.what, &service.changes);
+        }
+        for change in &mut service.changes {
+            mask_change(change, &old, &new);
+        }
+    }
+}
+
+/// Masks the stack's secret values in texts that may quote them, such as Docker's errors and a container's log.
+pub fn mask_texts<'t>(stack: &Stack, texts: impl IntoIterator<Item = &'t mut String>) {
+    let sources = stack.services.keys();
+    let sources: Vec<_> = sources.map(|name| Source::of(Some(stack), name)).collect();
+    for text in texts {
+        for source in &sources {
+            *text = source.mask_message(text, &[]);
+        }
+    }
+}
+
+fn mask_change(change: &mut Change, old: &Source<'_>, new: &Source<'_>) {
+    let key = &change.key;
+    let from = change.from.as_deref().map(|text| old.origin(key, text));
+    let to = change.to.as_deref().map(|text| new.origin(key, text));
+    // A password that moves between the file and the environment is still a password.
+    let is_secret = [from, to].contains(&Some(Origin::Secret));
+    for (text, origin) in [(&mut change.from, from), (&mut change.to, to)] {
+        if let Some(text) = text
+            && (is_secret || origin == Some(Origin::Unknown))
+            && let Some(start) = free_text_start(key, text)
+        {
+            text.replace_range(start.., HIDDEN);
+        }
+    }
+}
+
+/// Where the part of a value begins that could hold a secret. `None`: the value is always readable.
+fn free_text_start(key: &[String], text: &str) -> Option<usize> {
+    let key: Vec<&str> = key.iter().map(String::as_str).collect();
+    match key.as_slice() {
+        _ if text == HIDDEN || NO_VALUE.contains(&text) => None,
+        ["labels", name] | ["deploy", "labels", name] if job_labels::LABELS.contains(name) => None,
+        ["volumes"] => {
+            let starts = VOLUME_OPTIONS.iter().filter_map(|name| text.find(name));
+            starts.min().map(|space| space + 1)
+        }
+        ["environment" | "labels" | "sysctls", ..]
+        | ["command" | "entrypoint" | "hostname" | "user" | "working_dir"]
+        | ["extra_hosts" | "dns" | "dns_search"]
+        | ["deploy", "labels", ..]
+        | ["healthcheck", "test"]
+        | ["logging", "options", ..] => Some(0),
+        _ => None,
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Origin {
+    /// The value is structural, or is harmless text from the Compose file.
+    Public,
+    /// The value comes from the environment or an env file, or looks like a credential.
+    Secret,
+    /// The stack does not have this value, or does not record where it came from.
+    Unknown,
+}
+
+/// What one stack knows about the values of one service.
+struct Source<'s> {
+    stack: Option<&'s Stack>,
+    service: &'s str,
+    /// All of the service's values, as the plan for creating it would list them.
+    values: Vec<Change>,
+}
+
+impl<'s> Source<'s> {
+    fn of(stack: Option<&'s Stack>, service: &'s str) -> Self {
+        let spec = stack.and_then(|stack| stack.services.get(service));
+        let values = spec.map(|spec| service_changes(service, None, spec).changes);
+        Self {
+            stack,
+            service,
+            values: values.unwrap_or_default(),
+        }
+    }
+
+    fn origin(&self, key: &[String], text: &str) -> Origin {
+        let Some(free_text) = free_text_start(key, text).and_then(|start| text.get(start..)) else {
+            return Origin::Public;
+        };
+        if is_credential(&key.join("."), free_text) {
+            return Origin::Secret;
+        }
+        let Some(external) = self
+            .stack
+            .and_then(|stack| stack.from_environment.get(self.service))
+        else {
+            return Origin::Unknown;
+        };
+        // The plan respells the names of logging options and sysctls, so one of them stands for all.
+        let depth = match key.first().map(String::as_str) {
+            Some("logging") => 2,
+            Some("sysctls") => 1,
+            _ => key.len(),
+        };
+        let is_above = |path: &Vec<String>| path.iter().zip(key).take(depth).all(|(a, b)| a == b);
+        let is_own = |value: &Change| value.key == key && value.to.as_deref() == Some(text);
+        if external.iter().any(is_above) {
+            Origin::Secret
+        } else if self.values.iter().any(is_own) {
+            Origin::Public
+        } else {
+            Origin::Unknown
+        }
+    }
+
+    /// Masks the service's values in a message, except for the public ones.
+    fn mask_message(&self, message: &str, changes: &[Change]) -> String {
+        let secrets = self.values.iter().chain(changes).filter_map(|change| {
+            let text = change.to.as_deref()?;
+            let secret = text.get(free_text_start(&change.key, text)?..)?;
+            let is_public = self.origin(&change.key, text) == Origin::Public;
+            (!is_public).then_some((change.key.last()?.as_str(), secret))
+        });
+        let mut secrets: Vec<(&str, &str)> = secrets.collect();
+        // One secret may contain another, as a URL contains its password.
+        secrets.sort_by_key(|(_, secret)| Reverse(secret.len()));
+        let mut message = message.to_owned();
+        for (name, secret) in secrets.iter().copied() {
+            let escaped = secret.escape_debug().to_string().replace("\\'", "'");
+            for form in [secret, &escaped] {
+                message = message.replace(&format!("{name}={form}"), &format!("{name}={HIDDEN}"));
+                if form.len() >= SHORTEST_UNQUOTED && !self.is_readable_elsewhere(form) {
+                    message = message.replace(form, HIDDEN);
+                }
+            }
+        }
+        // A message may quote only a part, such as one element of a list or one word of a template.
+        let quoted: Vec<String> = message.split('"').skip(1).map(str::to_owned).collect();
+        for part in quoted {
+            let is_secret = secrets.iter().any(|(_, secret)| secret.contains(&part));
+            if is_secret && part.contains(char::is_alphanumeric) {
+                message = message.replace(&format!("\"{part}\""), HIDDEN);
+            }
+        }
+        message
+    }
+
+    /// Whether the text is part of the service's name or image. Masking it there would reveal the value.
+    fn is_readable_elsewhere(&self, text: &str) -> bool {
+        let images = self.values.iter().filter(|value| value.key == ["image"]);
+        let images = images.filter_map(|value| value.to.as_deref());
+        images
+            .chain([self.service, HIDDEN])
+            .any(|name| name.contains(text))
+    }
+}

@@ -1,0 +1,169 @@
+//! Builds the stack definition for a rollback, and lists what a rollback cannot undo.
+//!
+//! A rollback restores the services of an earlier deploy. It keeps the current replica counts and the data in
+//! volumes, and runs jobs again only on request.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+
+use super::super::spec::one_off::{is_never_restarted, is_one_shot};
+use crate::spec::job_labels::is_template;
+use crate::spec::json::{container_spec, items};
+use crate::spec::stack::{Condition, Stack};
+use crate::stacks::stack_changes::{Act, service_changes};
+
+/// The services that end by themselves, and whose effects a rollback neither undoes nor repeats.
+#[must_use]
+pub fn jobs(stack: &Stack) -> BTreeSet<String> {
+    let is_job = |(name, spec): &(&String, &Value)| {
+        let mut conditions = stack.depends_on.values().filter_map(|all| all.get(*name));
+        !spec["Mode"]["ReplicatedJob"].is_null()
+            || !spec["Mode"]["GlobalJob"].is_null()
+            || is_one_shot(spec)
+            || conditions.any(|condition| *condition == Condition::Completed)
+    };
+    let jobs = stack.services.iter().filter(is_job);
+    jobs.map(|(name, _)| name.clone()).collect()
+}
+
+/// Whether deploying one definition of a stack after the other would change nothing.
+#[must_use]
+pub fn is_same_version(one: &Stack, other: &Stack) -> bool {
+    let is_kept = |(name, spec): (&String, &Value)| {
+        service_changes(name, one.services.get(name), spec).act == Act::Keep
+    };
+    one.services.len() == other.services.len()
+        && other.services.iter().all(is_kept)
+        && (&one.configs, &one.secrets) == (&other.configs, &other.secrets)
+}
+
+/// The volumes that a service keeps data in.
+pub fn volumes(spec: &Value) -> impl Iterator<Item = &str> {
+    let volumes = items(&container_spec(spec)["Mounts"]).filter(|mount| mount["Type"] == "volume");
+    volumes.filter_map(|mount| mount["Source"].as_str())
+}
+
+/// What going back does not undo, once these services of the stack have been written.
+#[must_use]
+pub fn lasting(stack: &Stack, written: &[&str]) -> Vec<String> {
+    let written = written
+        .iter()
+        .filter_map(|name| stack.services.get_key_value(*name));
+    let (mut lasting, jobs) = (BTreeSet::new(), jobs(stack));
+    for (name, spec) in written {
+        // Even a service that looks like a server may do its work only once.
+        if jobs.contains(name) || is_never_restarted(spec) {
+            lasting.insert(format!("the effects of job {name}"));
+        }
+        let used = volumes(spec).filter(|_| !is_template(spec));
+        lasting.extend(used.map(|volume| format!("the data in {volume}")));
+    }
+    lasting.into_iter().collect()
+}
+
+/// Makes an earlier stack fit what runs now, and says what stays. `present`: the stack's services, by name.
+/// `skipped`: the jobs that do not run again. `rescaled`: the services that get their earlier replica count back.
+pub fn as_today(
+    stack: &mut Stack,
+    present: &BTreeMap<String, Value>,
+    skipped: &BTreeSet<String>,
+    rescaled: &BTreeSet<String>,
+) -> Vec<String> {
+    let mut notes = Vec::new();
+    stack.services.retain(|name, spec| {
+        if !skipped.contains(name) {
+            return true;
+        }
+        notes.push(format!("job {name} is not run again; use --jobs to run it"));
+        match present.get(name) {
+            Some(today) => {
+                *spec = today.clone();
+                true
+            }
+            None => false,
+        }
+    });
+    let mut data = BTreeSet::new();
+    for (name, spec) in &mut stack.services {
+        data.extend(volumes(spec).map(str::to_owned));
+        let count = |spec: &Value| {
+            let count = spec["Mode"]["Replicated"]["Replicas"].as_u64();
+            count.filter(|_| !is_template(spec))
+        };
+        let Some(today) = present.get(name).filter(|_| !rescaled.contains(name)) else {
+            continue;
+        };
+        if let (Some(then), Some(now)) = (count(spec), count(today))
+            && then != now
+        {
+            spec["Mode"]["Replicated"]["Replicas"] = now.into();
+            notes.push(format!(
+                "{name} keeps its current {now} replicas; the earlier deploy had {then}"
+            ));
+        }
+    }
+    if !data.is_empty() {
+        let data: Vec<String> = data.into_iter().collect();
+        let data = data.join(", ");
+        notes.push(format!(
+            "the data in these volumes is not rolled back: {data}"
+        ));
+    }
+    notes
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn jobs_replicas_and_data_stay_as_they_are_today() {
+        let service = |image: &str, replicas: u64| {
+            let mounts = json!([{ "Type": "volume", "Source": "shop_db", "Target": "/d" }]);
+            json!({
+                "TaskTemplate": { "ContainerSpec": { "Image": image, "Mounts": mounts } },
+                "Mode": { "Replicated": { "Replicas": replicas } },
+            })
+        };
+        let job = |image: &str| json!({ "TaskTemplate": { "ContainerSpec": { "Image": image } }, "Mode": { "ReplicatedJob": {} } });
+        let then = Stack {
+            services: [
+                ("shop_web".to_owned(), service("web:1", 2)),
+                ("shop_migrate".to_owned(), job("web:1")),
+                ("shop_import".to_owned(), job("web:1")),
+            ]
+            .into(),
+            ..Stack::default()
+        };
+        let today = BTreeMap::from([
+            ("shop_web".to_owned(), service("web:2", 20)),
+            ("shop_migrate".to_owned(), job("web:2")),
+        ]);
+        let mut stack = then.clone();
+        let notes = as_today(&mut stack, &today, &jobs(&then), &BTreeSet::new());
+        assert_eq!(stack.services["shop_web"], service("web:1", 20));
+        assert_eq!(stack.services["shop_migrate"], job("web:2"));
+        assert!(!stack.services.contains_key("shop_import"));
+        let said = notes.join("; ");
+        for part in [
+            "shop_migrate is not run again",
+            "keeps its current 20 replicas",
+            "shop_db",
+        ] {
+            assert!(said.contains(part), "{said}");
+        }
+        let mut stack = then.clone();
+        let rescaled = BTreeSet::from(["shop_web".to_owned()]);
+        as_today(&mut stack, &today, &BTreeSet::new(), &rescaled);
+        assert_eq!(stack.services["shop_web"], service("web:1", 2));
+        assert_eq!(stack.services["shop_migrate"], job("web:1"));
+        let lasting = lasting(&then, &["shop_web", "shop_migrate", "other"]);
+        assert_eq!(
+            lasting,
+            ["the data in shop_db", "the effects of job shop_migrate"]
+        );
+    }
+}

@@ -1,0 +1,353 @@
+//! What deploying a stack changes: its services, and in each one the keys of its Compose file.
+
+pub mod facts;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::time::Duration;
+
+use facts::facts;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StackPlan {
+    pub services: Vec<ServiceChanges>,
+    /// The networks, configs and secrets that the deploy creates.
+    pub made: Vec<String>,
+    /// The refusals and warnings.
+    pub problems: Vec<StackProblem>,
+    /// The effects that a rollback would not undo.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub lasting: Vec<String>,
+    /// The deploy's number, once the cluster has taken it over.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub number: Option<u64>,
+    /// For a rollback: the number of the deploy that it restores.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub back_to: Option<u64>,
+    /// Registries that get the deployer's login.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub logins: BTreeSet<String>,
+    /// Where its services can be reached from outside.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub addresses: Vec<String>,
+    /// The proxy's settings that differ from the defaults, by address.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub proxy_settings: BTreeMap<String, String>,
+    /// Registries that require a login.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub want_login: BTreeSet<String>,
+    /// The server decides the deploy's result, enforces its timeout and rolls it back. Version 0.2.0 does not.
+    #[serde(default)]
+    pub verifies: bool,
+    /// The stack was made by the other one of `swarmer deploy` and `swarmer up`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub converts: bool,
+}
+
+impl StackPlan {
+    #[must_use]
+    pub fn changes(&self) -> bool {
+        let stays = |one: &ServiceChanges| matches!(one.act, Act::Keep | Act::Leave);
+        !self.made.is_empty() || !self.services.iter().all(stays)
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StackProblem {
+    /// The deploy is refused. Otherwise the problem is a warning.
+    pub fails: bool,
+    pub what: String,
+    /// Which service it is about, by its name in Docker.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub service: Option<String>,
+    /// The service's line in the Compose file.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub line: Option<usize>,
+}
+
+impl StackProblem {
+    #[must_use]
+    pub fn failure(what: String) -> Self {
+        Self {
+            fails: true,
+            what,
+            service: None,
+            line: None,
+        }
+    }
+
+    #[must_use]
+    pub fn warning(what: String) -> Self {
+        Self {
+            fails: false,
+            ..Self::failure(what)
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Act {
+    Create,
+    Update,
+    /// Nothing changes.
+    Keep,
+    Remove,
+    /// The service is no longer in the file, but keeps running.
+    Leave,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ServiceChanges {
+    /// Its name in Docker.
+    pub name: String,
+    pub act: Act,
+    pub changes: Vec<Change>,
+    /// What happens to its replicas, as a sentence.
+    pub how: String,
+}
+
+impl ServiceChanges {
+    /// Whether the deploy sends Docker a new specification of the service.
+    #[must_use]
+    pub fn is_written(&self) -> bool {
+        matches!(self.act, Act::Create | Act::Update)
+    }
+
+    /// Whether the changes go beyond the replica count, the service's labels and its update policy.
+    #[must_use]
+    pub fn replaces_tasks(&self) -> bool {
+        replaces_tasks(&self.changes)
+    }
+
+    /// Turns an unchanged service into one that is started again, because Docker has given up on it.
+    pub fn retry(&mut self) {
+        if self.act == Act::Keep {
+            self.act = Act::Update;
+            "It is unchanged, but has failed, so it runs again.".clone_into(&mut self.how);
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Change {
+    /// Below the service in its Compose file: `deploy`, `replicas`.
+    pub key: Vec<String>,
+    pub from: Option<String>,
+    pub to: Option<String>,
+}
+
+impl fmt::Display for Change {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let key = self.key.join(".");
+        match (&self.from, &self.to) {
+            (Some(from), Some(to)) => write!(f, "{key}: {from} -> {to}"),
+            (Some(from), None) => write!(f, "{key}: no longer {from}"),
+            (None, to) => write!(f, "{key}: {}", to.as_deref().unwrap_or_default()),
+        }
+    }
+}
+
+pub const DEFAULTS: [(&str, &str); 11] = [
+    ("deploy.mode", "replicated"),
+    ("deploy.max_concurrent", "1"),
+    ("deploy.total_completions", "1"),
+    ("deploy.replicas", "1"),
+    ("deploy.endpoint_mode", "vip"),
+    ("deploy.restart_policy.condition", "any"),
+    ("deploy.restart_policy.delay", "5s"),
+    ("deploy.update_config.failure_action", "pause"),
+    ("deploy.update_config.order", "stop-first"),
+    ("deploy.rollback_config.failure_action", "pause"),
+    ("deploy.rollback_config.order", "stop-first"),
+];
+
+/// A change of these keys of `deploy` replaces no task.
+const HARMLESS: [&str; 4] = ["replicas", "labels", "update_config", "rollback_config"];
+
+/// What the stack's Compose file calls the service, network or volume that Docker calls `full`.
+#[must_use]
+pub fn name_in_file<'n>(full: &'n str, stack: &str) -> Option<&'n str> {
+    full.strip_prefix(stack)?.strip_prefix('_')
+}
+
+/// Whether a service would get another mode. Docker can only remove such a service and create it again.
+#[must_use]
+pub fn changes_mode(present: &Value, wanted: &Value) -> bool {
+    let modes = ["Global", "ReplicatedJob", "GlobalJob"];
+    let has = |spec: &Value| modes.map(|mode| !spec["Mode"][mode].is_null());
+    has(present) != has(wanted)
+}
+
+/// `present` has the names of networks, not their ids. `None`: there is no such service yet.
+#[must_use]
+pub fn service_changes(name: &str, present: Option<&Value>, wanted: &Value) -> ServiceChanges {
+    let mut new = facts(wanted);
+    if present.is_some_and(has_lost_start_interval) {
+        new.retain(|key, _| *key != ["healthcheck", "start_interval"]);
+    }
+    let old = present.map(facts).unwrap_or_default();
+    let mut changes = Vec::new();
+    for key in old.keys().chain(new.keys()).collect::<BTreeSet<_>>() {
+        changes.extend(compare(key, old.get(key), new.get(key), present.is_some()));
+    }
+    let act = match (present, changes.is_empty()) {
+        (None, _) => Act::Create,
+        (Some(_), false) => Act::Update,
+        (Some(_), true) => Act::Keep,
+    };
+    ServiceChanges {
+        name: name.to_owned(),
+        act,
+        how: how(act, &changes, present, wanted),
+        changes,
+    }
+}
+
+/// Whether the engine has dropped the service's start interval, as engines before Docker 25 do. `swarmer up` gives
+/// every service a start period of at least 30 minutes, and always a start interval with it. Without this check, each
+/// deploy on such an engine would plan to replace all tasks.
+fn has_lost_start_interval(spec: &Value) -> bool {
+    let check = &spec["TaskTemplate"]["ContainerSpec"]["Healthcheck"];
+    let period = Duration::from_nanos(check["StartPeriod"].as_u64().unwrap_or(0));
+    period >= Duration::from_mins(30) && check["StartInterval"].is_null()
+}
+
+fn compare(
+    key: &[String],
+    old: Option<&BTreeSet<String>>,
+    new: Option<&BTreeSet<String>>,
+    exists: bool,
+) -> Vec<Change> {
+    let path = key.join(".");
+    let default = DEFAULTS.iter().find(|(name, _)| *name == path);
+    let default = default.map(|(_, text)| BTreeSet::from([(*text).to_owned()]));
+    let of =
+        |given: Option<&BTreeSet<String>>| given.or(default.as_ref()).cloned().unwrap_or_default();
+    let (mut old, mut new) = (if exists { of(old) } else { BTreeSet::new() }, of(new));
+    if path == "image" {
+        (old, new) = images(&old, &new);
+    }
+    let gone: Vec<&String> = old.difference(&new).collect();
+    let come: Vec<&String> = new.difference(&old).collect();
+    let change = |from: Option<&&String>, to: Option<&&String>| Change {
+        key: key.to_vec(),
+        from: from.map(|text| (*text).clone()),
+        to: to.map(|text| (*text).clone()),
+    };
+    if let ([from], [to]) = (gone.as_slice(), come.as_slice()) {
+        return vec![change(Some(from), Some(to))];
+    }
+    let gone = gone.iter().map(|text| change(Some(text), None));
+    let come = come.iter().map(|text| change(None, Some(text)));
+    gone.chain(come).collect()
+}
+
+/// Returns the image names without their digests. A tag that now has another digest counts as a change.
+fn images(old: &BTreeSet<String>, new: &BTreeSet<String>) -> (BTreeSet<String>, BTreeSet<String>) {
+    let split = |text: &str| match text.split_once('@') {
+        Some((name, digest)) => (name.to_owned(), Some(digest.to_owned())),
+        None => (text.to_owned(), None),
+    };
+    let (Some(old), Some(new)) = (old.first(), new.first()) else {
+        let names = |all: &BTreeSet<String>| all.iter().map(|text| split(text).0).collect();
+        return (names(old), names(new));
+    };
+    let ((old_name, old_digest), (mut new_name, new_digest)) = (split(old), split(new));
+    if old_name == new_name && new_digest.is_some() && old_digest != new_digest {
+        new_name.push_str(" (new digest)");
+    }
+    (BTreeSet::from([old_name]), BTreeSet::from([new_name]))
+}
+
+/// Describes how often a job runs. Returns `None` for a service that is not a job.
+fn how_a_job_runs(act: Act, wanted: &Value) -> Option<String> {
+    let (job, on_each) = (
+        &wanted["Mode"]["ReplicatedJob"],
+        &wanted["Mode"]["GlobalJob"],
+    );
+    if job.is_null() && on_each.is_null() {
+        return None;
+    }
+    let times = match job["TotalCompletions"].as_u64() {
+        _ if !on_each.is_null() => "once on each node".to_owned(),
+        None | Some(1) => "once".to_owned(),
+        Some(times) => format!("{times} times"),
+    };
+    Some(match act {
+        Act::Update => format!("The job runs again, {times}."),
+        _ => format!("The job runs {times}."),
+    })
+}
+
+/// Whether the change is below one of these keys of `deploy`.
+fn is_below(change: &Change, keys: &[&str]) -> bool {
+    matches!(change.key.as_slice(), [first, second, ..] if first == "deploy" && keys.contains(&second.as_str()))
+}
+
+fn replaces_tasks(changes: &[Change]) -> bool {
+    changes.iter().any(|change| !is_below(change, &HARMLESS))
+}
+
+/// If only the placement changes, Swarm keeps each task whose node meets the new constraints.
+fn changes_only_placement(changes: &[Change]) -> bool {
+    let mut relevant = changes.iter().filter(|change| !is_below(change, &HARMLESS));
+    relevant.all(|change| is_below(change, &["placement"]))
+}
+
+fn how(act: Act, changes: &[Change], present: Option<&Value>, wanted: &Value) -> String {
+    let count = |spec: &Value| match &spec["Mode"]["Replicated"] {
+        Value::Null => None,
+        mode => Some(mode["Replicas"].as_u64().unwrap_or(1)),
+    };
+    let new = count(wanted);
+    if let Some(job) = how_a_job_runs(act, wanted) {
+        return if act == Act::Keep { String::new() } else { job };
+    }
+    if act == Act::Create {
+        return match new {
+            Some(1) => "One replica starts.".to_owned(),
+            Some(new) => format!("{new} replicas start."),
+            None => "One task starts on each node.".to_owned(),
+        };
+    }
+    let old = present.and_then(count);
+    let stays = old.zip(new).map(|(old, new)| old.min(new));
+    let mut parts = Vec::new();
+    if replaces_tasks(changes) && stays != Some(0) {
+        let update = &wanted["UpdateConfig"];
+        let pace = match update["Parallelism"].as_u64() {
+            Some(0) => "all at once".to_owned(),
+            Some(several @ 2..) => format!("{several} at a time"),
+            _ => "one at a time".to_owned(),
+        };
+        let order = match update["Order"].as_str() {
+            Some("start-first") => "the new one starts first",
+            _ => "the old one stops first",
+        };
+        parts.push(match stays {
+            _ if changes_only_placement(changes) => {
+                "Each replica keeps running, unless its node does not meet the constraints."
+                    .to_owned()
+            }
+            Some(1) => format!("The replica is replaced; {order}."),
+            Some(stays) => format!("{stays} replicas are replaced, {pace}; {order}."),
+            None => format!("The task on each node is replaced, {pace}."),
+        });
+    }
+    match old.zip(new) {
+        Some((old, new)) if new > old => parts.push(format!(
+            "The service scales up from {old} to {new} replicas."
+        )),
+        Some((old, new)) if new < old => parts.push(format!(
+            "The service scales down from {old} to {new} replicas."
+        )),
+        _ => {}
+    }
+    parts.join(" ")
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,99 @@
+//! What failover reads from a replicated service.
+
+use serde_json::Value;
+
+use super::NoFailover;
+use super::capacity::Demand;
+use super::image_volumes::image_key;
+use crate::spec::json::{container_spec, items, string};
+use crate::spec::replicas::{FAILOVER_LABEL, PASSING, Replicas, TEMPORARY_REPLICAS, is_half_way};
+
+/// The state of a service's rolling update or rollback.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum UpdateState {
+    Settled,
+    Running,
+    /// Any write to the service would resume the update that has failed.
+    Paused,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ReplicatedService {
+    pub id: String,
+    pub name: String,
+    pub version: u64,
+    pub replicas: Replicas,
+    pub update: UpdateState,
+    /// The service has not changed for some seconds, so Swarm has acted on the last change or never will.
+    pub quiet: bool,
+    /// Swarm keeps more tasks than there are replicas. Its orchestrator drops a scale-down if a task changes
+    /// state at that moment, and tries again only when the service is updated.
+    pub surplus: bool,
+    /// Why the specification rules out temporary replicas.
+    pub obstacle: Option<NoFailover>,
+    /// An operator has set the replica count since the label of temporary replicas was written.
+    pub scaled: bool,
+    /// See [`is_half_way`].
+    pub half_way: bool,
+    /// The last update was part of a failover or ended one, so Swarm may have forgotten pending tasks.
+    pub follows_failover: bool,
+    /// Docker counts more or fewer running tasks than replicas.
+    pub counts_differ: bool,
+    /// The service's key in [`super::Failovers::volumes`].
+    pub image_key: String,
+    pub(super) placement: Value,
+    pub(super) demand: Demand,
+}
+
+impl ReplicatedService {
+    /// Reads a service as Docker lists it. `None`: it is not replicated.
+    #[must_use]
+    pub fn read(service: &Value, quiet: bool) -> Option<Self> {
+        let replicas = Replicas::of_service(service)?;
+        let (id, spec) = (service["ID"].as_str()?, &service["Spec"]);
+        let previous = &service["PreviousSpec"]["Labels"];
+        let follows_failover =
+            previous[TEMPORARY_REPLICAS].is_string() || previous[PASSING].is_string();
+        let counts = &service["ServiceStatus"];
+        Some(Self {
+            id: id.to_owned(),
+            name: string(&spec["Name"]).to_owned(),
+            version: service["Version"]["Index"].as_u64().unwrap_or(0),
+            replicas,
+            update: match string(&service["UpdateStatus"]["State"]) {
+                "" | "completed" | "rollback_completed" => UpdateState::Settled,
+                "updating" | "rollback_started" => UpdateState::Running,
+                _ => UpdateState::Paused,
+            },
+            quiet,
+            surplus: false,
+            obstacle: obstacle(spec),
+            scaled: spec["Labels"][TEMPORARY_REPLICAS].is_string() && replicas.stand_ins == 0,
+            half_way: is_half_way(service),
+            follows_failover,
+            counts_differ: counts["RunningTasks"] != counts["DesiredTasks"],
+            image_key: image_key(id, string(&container_spec(spec)["Image"])),
+            placement: spec["TaskTemplate"]["Placement"].clone(),
+            demand: Demand::read(&spec["TaskTemplate"], &spec["EndpointSpec"]["Ports"]),
+        })
+    }
+}
+
+fn obstacle(spec: &Value) -> Option<NoFailover> {
+    let is_on = |value: &str| ["on", "true"].contains(&value.trim().to_lowercase().as_str());
+    // A read-only volume counts too, because it would be empty on another node.
+    let keeps_data = |mount: &Value| match string(&mount["Type"]) {
+        "tmpfs" | "image" => false,
+        "bind" | "npipe" => mount["ReadOnly"] != true,
+        _ => true,
+    };
+    if !spec["Labels"][FAILOVER_LABEL].as_str().is_none_or(is_on) {
+        Some(NoFailover::TurnedOff)
+    } else if items(&container_spec(spec)["Mounts"]).any(keeps_data) {
+        Some(NoFailover::Volume)
+    } else if spec["TaskTemplate"]["RestartPolicy"]["Condition"] == "none" {
+        Some(NoFailover::RunsOnce)
+    } else {
+        None
+    }
+}

@@ -1,0 +1,62 @@
+//! Engines look for managers at the addresses that they know, and never learn of others by themselves.
+//! This sends them on: from a manager that is gone to one that lives, and from a manager's former
+//! address to its own.
+
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+
+use swarmer_core::model::MemberStatus;
+
+use super::super::spec::swarm::host;
+use super::types::{EngineState, JoinOffer};
+use super::view::{Step, SwarmInput};
+
+/// From the address where a manager is looked for to the one where it, or another, is.
+pub type Forwarded = BTreeMap<Ipv4Addr, Ipv4Addr>;
+
+/// The step that changes what is forwarded on this node, if it should change.
+pub(super) fn step(view: &SwarmInput<'_>) -> Option<Step> {
+    let wanted = view.offer.map(|offer| wanted(view, offer));
+    let wanted = wanted.unwrap_or_default();
+    (view.forwarded != Some(&wanted)).then_some(Step::Forward(wanted))
+}
+
+fn wanted(view: &SwarmInput<'_>, offer: &JoinOffer) -> Forwarded {
+    let own = view.members.get(&view.me).map(|me| me.address.to_string());
+    let moved = offer.moved.iter();
+    let moved = moved.filter(|(former, now)| Some(*now) != own.as_ref() && !in_use(view, former));
+    let moved = moved.filter_map(|(former, now)| Some((former.parse().ok()?, now.parse().ok()?)));
+    let moved: Forwarded = moved.collect();
+    let mut forwarded = from_lost(view, offer);
+    forwarded.extend(moved);
+    forwarded
+}
+
+/// Managers know one another. Others may know only managers that are gone.
+fn from_lost(view: &SwarmInput<'_>, offer: &JoinOffer) -> Forwarded {
+    let engine = view.engine;
+    if engine.manager || engine.local == EngineState::Inactive {
+        return Forwarded::new();
+    }
+    let is_gone = |address: &str| offer.gone.iter().any(|gone| gone == address);
+    let living = offer.remotes.iter().map(|remote| host(remote));
+    let living: Option<Ipv4Addr> = living
+        .filter(|address| !is_gone(address) || in_use(view, address))
+        .find_map(|address| address.parse().ok());
+    let Some(living) = living else {
+        return Forwarded::new();
+    };
+    let known = engine.managers.iter().map(|manager| host(manager));
+    known
+        .filter(|address| is_gone(address) && !in_use(view, address))
+        .filter_map(|address| Some((address.parse().ok()?, living)))
+        .collect()
+}
+
+/// Whether a member that may be alive has this address: a new machine may have got it.
+fn in_use(view: &SwarmInput<'_>, address: &str) -> bool {
+    let mut members = view.members.values();
+    members.any(|member| {
+        member.status != MemberStatus::Failed && member.address.to_string() == address
+    })
+}

@@ -1,0 +1,217 @@
+//! Keeps a server's engine in the newest generation of the Swarm, and revives the Swarm if this node
+//! holds the lock (safety.md, S4).
+//!
+//! A node can be paused at any moment and wake up when another one has revived the Swarm. So an engine
+//! is made the only manager while its Swarm ports are shut, and they are opened only if the lock was
+//! still this node's afterwards.
+
+use std::time::Duration;
+
+use swarmer_core::model::Role;
+
+use super::records::Indexed;
+use super::revival::{Progress, Revival, Source};
+use super::revive::may_revive;
+use super::status::{Status, Waiting};
+use super::types::{EngineState, LocalRecord, Origin, SwarmId, SwarmView};
+use super::view::{Plan, Step, SwarmInput};
+
+/// A manager that has not answered for this long is not just waiting for an election.
+const NO_ELECTION: Duration = Duration::from_secs(30);
+
+/// What comes before everything else; `None`: the engine is in the newest generation.
+pub(super) fn plan(view: &SwarmInput<'_>) -> Option<Plan> {
+    if view.role != Role::Server || !view.members.contains_key(&view.me) {
+        return None;
+    }
+    let revival = view.records.revival.as_ref();
+    match revival.filter(|at| at.value.holder() == Some(view.me)) {
+        Some(at) => Some(revive(view, at)),
+        _ if view.fenced => Some(behind_the_fence(view)),
+        _ if is_older(view) => Some(outdated(view, vec![Step::Shut])),
+        _ => begin(view),
+    }
+}
+
+/// Takes the lock, if this node may revive the Swarm.
+fn begin(view: &SwarmInput<'_>) -> Option<Plan> {
+    let source = may_revive(view).ok().filter(|_| view.leaving.is_none())?;
+    let (me, outlook) = (view.members.get(&view.me)?, view.outlook?);
+    let next = view.records.next_revival(me, source, outlook.now);
+    let steps = vec![Step::RecordRevival(next)];
+    Some(Plan::new(Status::Waiting(Waiting::Reviving), steps))
+}
+
+/// This node holds the lock.
+fn revive(view: &SwarmInput<'_>, at: &Indexed<Revival>) -> Plan {
+    let revival = &at.value;
+    let end = |progress| {
+        Step::RecordRevival(Indexed {
+            value: revival.with(progress),
+            index: at.index,
+        })
+    };
+    let is_recorded = |cluster: &str| Some(cluster) == view.recorded();
+    let steps = match (view.swarm, revival.source) {
+        (Some(swarm), _) if swarm.generation == revival.generation => {
+            if is_recorded(&swarm.cluster) {
+                vec![end(Progress::Done)]
+            } else {
+                vec![replace_cluster(view, &swarm.cluster)]
+            }
+        }
+        // The call has worked, although it ended with an error: the label was not written in time.
+        (Some(swarm), _) if is_recorded(&swarm.cluster) && was_revived(view, revival, swarm) => {
+            vec![Step::Label(revival.generation)]
+        }
+        // It has a quorum again.
+        (Some(swarm), _) if is_recorded(&swarm.cluster) && swarm.generation == revival.before => {
+            vec![save(view, revival), end(Progress::Dropped)]
+        }
+        (Some(_), Source::Adopted) => {
+            vec![save(view, revival), Step::Label(revival.generation)]
+        }
+        (None, Source::Adopted) => vec![end(Progress::Dropped)],
+        (None, Source::Engine) if view.engine.local == EngineState::Inactive => {
+            vec![end(Progress::Dropped)]
+        }
+        _ if !view.fenced => vec![Step::Shut],
+        _ => call(view, revival),
+    };
+    Plan::new(Status::Waiting(Waiting::Reviving), steps)
+}
+
+/// Whether this node may already have asked its engine to recover the Swarm.
+fn has_tried(view: &SwarmInput<'_>, recovery: &Revival) -> bool {
+    (view.record).is_some_and(|record| record.generation == recovery.generation)
+}
+
+/// Whether this node has had its engine made the only manager, and it is. The others' entries stay in the
+/// Swarm, but without an address.
+fn was_revived(view: &SwarmInput<'_>, revival: &Revival, swarm: &SwarmView) -> bool {
+    let mut others = swarm
+        .nodes
+        .iter()
+        .filter(|node| node.id != view.engine.node);
+    has_tried(view, revival)
+        && revival.source != Source::Adopted
+        && others.all(|node| node.manages_at.is_none())
+}
+
+/// Whether the engine gave up in the middle of the call, as busy machines do: it is in a Swarm without any
+/// manager then, and refuses each further call.
+fn is_stuck(view: &SwarmInput<'_>, revival: &Revival) -> bool {
+    let in_swarm = view.engine.local != EngineState::Inactive;
+    has_tried(view, revival) && in_swarm && !view.engine.manager && view.unchanged >= NO_ELECTION
+}
+
+/// The Swarm's ports are shut.
+fn call(view: &SwarmInput<'_>, revival: &Revival) -> Vec<Step> {
+    let mut steps = Vec::new();
+    // An engine that gets stuck in the call falls back to the snapshot, which must not be older than its own state.
+    if revival.source == Source::Engine && !has_tried(view, revival) {
+        steps.extend(view.recorded().map(|id| Step::Snapshot(id.to_owned())));
+    }
+    // On disk first: after a crash, the agent must know that it may have made the call.
+    steps.push(save(view, revival));
+    let restore = revival.source == Source::Copy;
+    match view.engine.local {
+        EngineState::Inactive if restore => match view.copy {
+            Some(copy) => steps.push(Step::Restore(copy.digest.clone())),
+            None => return Vec::new(),
+        },
+        // A worker of the Swarm that lost its managers.
+        _ if restore && !view.engine.manager => return vec![Step::Leave { force: true }],
+        // When it is out, the lock is free for a revival from the copy.
+        _ if is_stuck(view, revival) && (view.copy.is_some() || revival.source == Source::New) => {
+            return vec![Step::Leave { force: true }];
+        }
+        _ => {}
+    }
+    steps.push(Step::Revive(revival.source, revival.generation));
+    steps
+}
+
+/// Another Swarm becomes the cluster's.
+fn replace_cluster(view: &SwarmInput<'_>, cluster: &str) -> Step {
+    let before = view.records.cluster.as_ref();
+    Step::RecordCluster(Indexed {
+        value: SwarmId {
+            cluster: cluster.to_owned(),
+        },
+        index: before.map_or(0, |at| at.index),
+    })
+}
+
+/// This node has shut the engine's Swarm ports, and does not hold the lock any more.
+fn behind_the_fence(view: &SwarmInput<'_>) -> Plan {
+    let generation = view.record.map_or(0, |record| record.generation);
+    let newest = view.records.generation();
+    let half_demoted = view.records.is_half_demoted(view.me);
+    if view.engine.local == EngineState::Inactive || generation == newest && !half_demoted {
+        return Plan::new(Status::Waiting(Waiting::Reviving), vec![Step::Open]);
+    }
+    if newer_works(view) {
+        let leave = vec![Step::Leave { force: true }, Step::DeleteRecord];
+        return outdated(view, leave);
+    }
+    begin(view).unwrap_or_else(|| outdated(view, Vec::new()))
+}
+
+/// Whether the engine manages an older generation of the Swarm, while the newest works elsewhere.
+fn is_older(view: &SwarmInput<'_>) -> bool {
+    let generation = match view.swarm {
+        Some(swarm) => swarm.generation,
+        None if view.unchanged < NO_ELECTION => return false,
+        None => view.record.map_or(0, |record| record.generation),
+    };
+    let ours = view
+        .record
+        .is_some_and(|record| record.origin != Origin::Found);
+    view.engine.manager && ours && generation < view.records.generation() && newer_works(view)
+}
+
+/// Whether another member's engine manages the newest generation.
+fn newer_works(view: &SwarmInput<'_>) -> bool {
+    let newest = view.records.generation();
+    let outlook = view.outlook;
+    outlook.is_some_and(|outlook| outlook.works_elsewhere(view.me, newest))
+}
+
+fn outdated(view: &SwarmInput<'_>, steps: Vec<Step>) -> Plan {
+    let revival = view.records.revival.as_ref();
+    let status = revival.map_or(Waiting::Leaving, |at| {
+        Waiting::Outdated(at.value.name.clone())
+    });
+    Plan::new(Status::Waiting(status), steps)
+}
+
+/// What this node remembers of its engine while it revives the Swarm.
+fn save(view: &SwarmInput<'_>, revival: &Revival) -> Step {
+    let recorded = view.recorded().unwrap_or_default();
+    let node = view.engine.node.as_str();
+    let record = match revival.source {
+        Source::Engine => {
+            let found = || LocalRecord::new(Origin::Found, recorded, node);
+            view.record.cloned().unwrap_or_else(found)
+        }
+        // The engine gets its node id from the copy.
+        Source::Copy => LocalRecord::new(Origin::Joined, recorded, ""),
+        Source::New => LocalRecord::new(Origin::Created, "", ""),
+        Source::Adopted => {
+            let cluster = view.swarm.map(|swarm| swarm.cluster.as_str());
+            LocalRecord::new(Origin::Found, cluster.unwrap_or_default(), node)
+        }
+    };
+    let again = view.swarm.is_some() && revival.source != Source::Adopted;
+    let generation = if again {
+        revival.before
+    } else {
+        revival.generation
+    };
+    Step::SaveRecord(LocalRecord {
+        generation,
+        root: view.engine.root.clone(),
+        ..record
+    })
+}

@@ -1,0 +1,122 @@
+//! The record of the Swarm's revivals. It is the lock, too: only the node that it names may make a
+//! Swarm without its quorum anew (safety.md, S4).
+
+use serde::{Deserialize, Serialize};
+use swarmer_core::model::{ClusterTime, Member, NodeId};
+
+use super::super::spec::swarm::host;
+use super::records::{Indexed, Records};
+
+/// This label of the Swarm has its generation. Only Swarms that were revived have it.
+pub const LABEL: &str = "swarmer.generation";
+
+/// The newest revival of the Swarm, also if it has failed. Without one, the Swarm is of generation 0.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Revival {
+    /// The Swarm's generation when it is done. No number is used twice.
+    pub generation: u64,
+    /// The generation that counts until then.
+    pub before: u64,
+    /// Who revives it, on its own engine.
+    pub node: NodeId,
+    pub name: String,
+    pub source: Source,
+    pub begun: ClusterTime,
+    pub progress: Progress,
+    /// Addresses of managers that this revival and earlier ones left behind. Some engines still look
+    /// for managers there.
+    pub gone: Vec<String>,
+}
+
+/// Where the services, networks and secrets of a revived Swarm come from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Source {
+    /// From the engine that revives it: it was a manager.
+    Engine,
+    /// From the newest copy of the Swarm's state.
+    Copy,
+    /// None: there is no copy, and the Swarm had no services.
+    New,
+    /// From another Swarm, which a person made on this node's engine.
+    Adopted,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Progress {
+    /// The node holds the lock.
+    Begun,
+    Done,
+    /// The Swarm had a quorum again before it was revived.
+    Dropped,
+}
+
+impl Revival {
+    /// The generation that engines must have.
+    #[must_use]
+    pub fn current(&self) -> u64 {
+        match self.progress {
+            Progress::Done => self.generation,
+            Progress::Begun | Progress::Dropped => self.before,
+        }
+    }
+
+    /// The node that revives the Swarm now.
+    #[must_use]
+    pub fn holder(&self) -> Option<NodeId> {
+        (self.progress == Progress::Begun).then_some(self.node)
+    }
+
+    #[must_use]
+    pub fn with(&self, progress: Progress) -> Self {
+        Self {
+            progress,
+            ..self.clone()
+        }
+    }
+}
+
+impl Records {
+    /// The generation of the Swarm that counts.
+    #[must_use]
+    pub fn generation(&self) -> u64 {
+        self.revival.as_ref().map_or(0, |at| at.value.current())
+    }
+
+    /// The next revival, by `member`, and the index of the record that it replaces.
+    #[must_use]
+    pub fn next_revival(
+        &self,
+        member: &Member,
+        source: Source,
+        begun: ClusterTime,
+    ) -> Indexed<Revival> {
+        let last = self.revival.as_ref();
+        let own = member.address.to_string();
+        let managers = self
+            .managers
+            .iter()
+            .flat_map(|at| at.value.managers.values());
+        let managers = managers.map(|manager| host(manager).to_owned());
+        let mut gone: Vec<String> = last.map_or_else(Vec::new, |at| at.value.gone.clone());
+        gone.extend(managers);
+        gone.retain(|address| *address != own);
+        gone.sort();
+        gone.dedup();
+        let value = Revival {
+            generation: last.map_or(0, |at| at.value.generation) + 1,
+            before: self.generation(),
+            node: member.id,
+            name: member.name.to_string(),
+            source,
+            begun,
+            progress: Progress::Begun,
+            gone,
+        };
+        Indexed {
+            value,
+            index: last.map_or(0, |at| at.index),
+        }
+    }
+}

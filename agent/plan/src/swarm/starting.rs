@@ -1,0 +1,70 @@
+//! Whether a server's engine may start with the Swarm state that is on its disk (safety.md, S4). An old
+//! manager that starts beside a Swarm that was revived since could damage that.
+
+use swarmer_core::model::NodeId;
+
+use super::super::spec::swarm::EngineRole;
+use super::records::Records;
+use super::revive::Outlook;
+use super::types::LocalRecord;
+
+/// What becomes of an engine that is about to start as a manager.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Start {
+    /// Its state is the newest, or that of another Swarm.
+    AsItIs,
+    /// The Swarm works elsewhere, and was revived since or has given up this manager: the engine joins it
+    /// without its old state.
+    Anew,
+    /// It must wait until that is known.
+    NotYet,
+}
+
+/// `cluster` is the Swarm that the engine manages, `record` is from this node's disk.
+#[must_use]
+pub fn may_start(
+    cluster: &str,
+    me: NodeId,
+    record: Option<&LocalRecord>,
+    records: &Records,
+    outlook: &Outlook,
+) -> Start {
+    let recorded = records.cluster.as_ref();
+    if recorded.is_none_or(|at| at.value.cluster != cluster) {
+        return Start::AsItIs;
+    }
+    let reviver = records.revival.as_ref().and_then(|at| at.value.holder());
+    let newest = records.generation();
+    if reviver.is_some_and(|node| node != me) {
+        Start::NotYet
+    } else if generation_of(record) >= newest && !records.is_half_demoted(me) {
+        Start::AsItIs
+    } else if outlook.works_elsewhere(me, newest) {
+        Start::Anew
+    } else {
+        Start::NotYet
+    }
+}
+
+/// Whether the Swarm ports of an engine that does not answer can be opened: its state is the newest,
+/// and it may need other managers before it can answer.
+#[must_use]
+pub fn is_newest(me: NodeId, record: Option<&LocalRecord>, records: &Records) -> bool {
+    let revival = records.revival.as_ref();
+    let revives = revival.is_some_and(|at| at.value.holder() == Some(me));
+    !revives && !records.is_half_demoted(me) && generation_of(record) == records.generation()
+}
+
+fn generation_of(record: Option<&LocalRecord>) -> u64 {
+    record.map_or(0, |record| record.generation)
+}
+
+impl Outlook {
+    /// Whether another member's engine manages this generation of the Swarm.
+    pub(super) fn works_elsewhere(&self, me: NodeId, generation: u64) -> bool {
+        let mut engines = self.engines.iter();
+        engines.any(|(id, engine)| {
+            *id != me && engine.role == EngineRole::Manager && engine.generation == generation
+        })
+    }
+}

@@ -1,0 +1,398 @@
+use super::*;
+use crate::spec::swarm::SwarmService;
+
+pub(super) fn worker(id: &str, last: u8) -> SwarmNode {
+    SwarmNode {
+        id: id.into(),
+        address: format!("10.0.0.{last}"),
+        ready: true,
+        ..SwarmNode::default()
+    }
+}
+
+pub(super) fn manager(id: &str, last: u8) -> SwarmNode {
+    SwarmNode {
+        manager: true,
+        reachable: true,
+        manages_at: Some(format!("10.0.0.{last}:2377")),
+        ..worker(id, last)
+    }
+}
+
+impl Scenario {
+    /// Records what the plan records, and pauses silent nodes, until there is nothing new.
+    pub(super) fn settled(mut self) -> Self {
+        for _ in 0..3 {
+            for step in self.steps() {
+                match step {
+                    Step::RecordTokens(value) => {
+                        self.records.tokens = Some(Indexed { value, index: 8 });
+                    }
+                    Step::RecordManagers(value) => {
+                        self.records.managers = Some(Indexed { value, index: 7 });
+                    }
+                    Step::RecordNodes(value) => {
+                        self.records.nodes = Some(Indexed { value, index: 9 })
+                    }
+                    Step::RecordPaused(value) => {
+                        self.records.paused = Some(Indexed { value, index: 4 });
+                    }
+                    Step::Pause(id) => self.node(&id).availability = Availability::Pause,
+                    _ => {}
+                }
+            }
+        }
+        self
+    }
+}
+
+#[test]
+fn s3_servers_are_promoted_one_at_a_time_while_all_managers_are_alive() {
+    let mut scenario = leader_plan(vec![worker("sb", 2), worker("sc", 3), worker("sw", 9)]);
+    assert_eq!(scenario.steps(), [Step::Promote("sb".into())]);
+    scenario.node("sb").manager = true;
+    assert_eq!(
+        scenario.steps(),
+        [],
+        "sb is not reachable yet: one of two living"
+    );
+    *scenario.node("sb") = manager("sb", 2);
+    let steps = scenario.clone().settled().steps();
+    assert_eq!(steps, [Step::Promote("sc".into())]);
+    *scenario.node("sc") = manager("sc", 3);
+    assert_eq!(scenario.settled().steps(), [], "a worker stays one");
+}
+
+#[test]
+fn s3_a_replacement_is_promoted_only_after_the_old_node_is_removed() {
+    let mut scenario = leader_plan(vec![manager("sb", 2), manager("sc", 3)]);
+    scenario.kill("sc");
+    let scenario = {
+        // The same name on another host: the old id is fenced, its row gone.
+        const D: NodeId = NodeId::from_u128(4);
+        scenario.members.remove(&C);
+        scenario.members.extend([member(D, "c", 4)]);
+        scenario.add(worker("sd", 4));
+        scenario.settled()
+    };
+    assert_eq!(scenario.steps(), [Step::Demote("sc".into())]);
+    let mut demoted = scenario;
+    (demoted.node("sc").manager, demoted.node("sc").manages_at) = (false, None);
+    let mut demoted = demoted.settled();
+    assert_eq!(demoted.steps(), [Step::Remove("sc".into())]);
+    demoted
+        .swarm
+        .as_mut()
+        .unwrap()
+        .nodes
+        .retain(|node| node.id != "sc");
+    let promoted = demoted.settled().steps();
+    assert_eq!(promoted, [Step::Promote("sd".into())]);
+}
+
+#[test]
+fn s3_no_server_is_promoted_while_its_failure_could_stop_the_swarm() {
+    let mut scenario = leader_plan(vec![manager("sb", 2), manager("sc", 3)]);
+    scenario.kill("sc");
+    let mut failed = scenario;
+    failed.members.get_mut(&C).unwrap().status = MemberStatus::Failed;
+    failed
+        .members
+        .extend([member(NodeId::from_u128(4), "d", 4)]);
+    failed.add(worker("sd", 4));
+    let failed = failed.settled();
+    assert_eq!(
+        failed.steps(),
+        [],
+        "c may come back: two of three living, d works and waits"
+    );
+    let mut outvoted = failed;
+    outvoted.voteless = vec![C];
+    assert_eq!(
+        outvoted.steps(),
+        [Step::Demote("sc".into())],
+        "d has taken c's vote in our raft, so it takes its place here"
+    );
+    for (managers, living, may) in [
+        (1, 1, true),
+        (3, 3, true),
+        (3, 2, false),
+        (5, 4, true),
+        (5, 3, false),
+    ] {
+        assert_eq!(
+            crate::swarm::leader_plan::may_promote(managers, living),
+            may,
+            "{living} of {managers}"
+        );
+    }
+}
+
+#[test]
+fn a_manager_at_a_new_address_joins_again() {
+    let mut leader = leader_plan(vec![manager("sb", 2), manager("sc", 3)]);
+    leader.members.get_mut(&B).unwrap().address = [10, 0, 0, 7].into();
+    assert_eq!(leader.steps(), [Step::Demote("sb".into())]);
+    let mut alone = leader_plan(vec![worker("sb", 2)]);
+    alone.members.get_mut(&A).unwrap().address = [10, 0, 0, 7].into();
+    let promote = Step::Promote("sb".into());
+    assert_eq!(alone.steps(), [promote], "another one must manage first");
+    let mut lost = leader.clone();
+    lost.kill("sb");
+    let lost = lost.settled();
+    assert_eq!(lost.steps(), [Step::Demote("sb".into())]);
+    let mut broken = lost.with_record(Origin::Joined, "S", "sb");
+    (broken.me, broken.swarm, broken.engine.manager) = (B, None, false);
+    broken.engine.local = EngineState::Error;
+    assert_eq!(broken.steps(), [], "its state may still be needed");
+
+    *leader.node("sb") = worker("sb", 2);
+    let leader = leader.settled();
+    broken.records = leader.records.clone();
+    let by_force = [Step::Leave { force: true }, Step::DeleteRecord];
+    assert_eq!(broken.steps(), by_force);
+    assert_eq!(leader.steps(), [], "it would still tell its old address");
+    let mut moved = leader.clone();
+    moved.me = B;
+    moved = moved
+        .active(None, "sb")
+        .with_record(Origin::Joined, "S", "sb");
+    moved.swarm = None;
+    let again = [Step::Leave { force: false }, Step::DeleteRecord];
+    assert_eq!(moved.steps(), again);
+    let mut joined = leader;
+    joined.kill("sb");
+    joined.add(worker("sb2", 7));
+    let mut joined = joined.settled();
+    assert_eq!(joined.steps(), [Step::Remove("sb".into())]);
+    let nodes = &mut joined.swarm.as_mut().unwrap().nodes;
+    nodes.retain(|node| node.id != "sb");
+    let joined = joined.settled();
+    assert_eq!(joined.steps(), [Step::Promote("sb2".into())]);
+}
+
+#[test]
+fn nodes_that_are_alive_or_belong_to_no_member_are_not_removed() {
+    let mut scenario = leader_plan(vec![worker("sw", 9), worker("unknown", 77)]);
+    scenario.members.remove(&B);
+    scenario.members.remove(&C);
+    scenario.kill("unknown");
+    assert_eq!(
+        scenario.steps(),
+        [],
+        "a node that no member had is not ours"
+    );
+    scenario.members.remove(&W);
+    assert_eq!(
+        scenario.steps(),
+        [Step::Remove("sw".into())],
+        "reaped, its engine may still run"
+    );
+    let mut follower = scenario;
+    follower.node("sa").leader = false;
+    assert_eq!(follower.steps(), [], "only beside the Swarm's leader");
+}
+
+#[test]
+fn nodes_of_aborted_joins_are_removed_once_all_members_have_joined() {
+    let ghost = SwarmNode {
+        down: true,
+        nameless: true,
+        ..SwarmNode::default()
+    };
+    let ghosts = [("g1", ghost.clone()), ("g2", ghost)].map(|(id, ghost)| SwarmNode {
+        id: id.into(),
+        ..ghost
+    });
+    let mut scenario = leader_plan(vec![manager("sb", 2), manager("sc", 3)]);
+    ghosts.into_iter().for_each(|ghost| scenario.add(ghost));
+    assert_eq!(
+        scenario.steps(),
+        [],
+        "one of them may be the worker's, on its way"
+    );
+    scenario.add(worker("sw", 9));
+    let scenario = scenario.settled();
+    assert_eq!(scenario.steps(), [Step::Remove("g1".into())]);
+}
+
+#[test]
+fn a_new_node_of_a_member_replaces_its_dead_one() {
+    let mut scenario = leader_plan(vec![manager("sb", 2), manager("sc", 3)]);
+    scenario.add(worker("sb2", 2));
+    let scenario = scenario.settled();
+    assert_eq!(scenario.steps(), [], "two ready nodes on one host: wait");
+    let mut scenario = scenario;
+    scenario.kill("sb");
+    let mut scenario = scenario.settled();
+    assert_eq!(scenario.steps(), [Step::Demote("sb".into())]);
+    scenario
+        .swarm
+        .as_mut()
+        .unwrap()
+        .nodes
+        .retain(|node| node.id != "sb");
+    let last = scenario.settled();
+    assert_eq!(last.steps(), [Step::Promote("sb2".into())]);
+}
+
+#[test]
+fn a_new_swarm_leader_removes_no_node_before_it_knows_their_status() {
+    let mut scenario = leader_plan(vec![manager("sb", 2), manager("sc", 3)]);
+    scenario.members.remove(&C);
+    scenario
+        .members
+        .extend([member(NodeId::from_u128(4), "d", 3)]);
+    scenario.node("sc").ready = false;
+    assert_eq!(
+        scenario.clone().settled().steps(),
+        [],
+        "unknown is not down"
+    );
+    scenario.kill("sc");
+    assert_eq!(scenario.settled().steps(), [Step::Demote("sc".into())]);
+}
+
+#[test]
+fn a_leaving_leader_is_demoted_when_its_tasks_were_told_to_stop() {
+    let mut scenario = leader_plan(vec![manager("sb", 2), manager("sc", 3)]);
+    scenario.members.get_mut(&A).unwrap().status = MemberStatus::Leaving;
+    scenario.node("sa").availability = Availability::Drain;
+    for (running, seconds, is_demoted) in [(1, 0, false), (0, 0, true), (1, 3, true)] {
+        (scenario.engine.running, scenario.leaving) = (running, Some(Duration::from_secs(seconds)));
+        let demotes = scenario.steps().contains(&Step::Demote("sa".into()));
+        assert_eq!(demotes, is_demoted, "{running} run after {seconds} s");
+    }
+}
+
+#[test]
+fn a_leaving_node_is_drained_demoted_and_removed() {
+    let mut scenario = leader_plan(vec![manager("sb", 2), manager("sc", 3)]);
+    scenario.members.get_mut(&B).unwrap().status = MemberStatus::Leaving;
+    assert_eq!(scenario.steps(), [Step::Drain("sb".into())]);
+    scenario.node("sb").availability = Availability::Drain;
+    assert_eq!(scenario.steps(), [Step::Demote("sb".into())]);
+    let mut leaver =
+        blank(B)
+            .recorded("S")
+            .active(None, "sb")
+            .with_record(Origin::Joined, "S", "sb");
+    (leaver.leaving, leaver.engine.running) = (Some(Duration::ZERO), 2);
+    assert_eq!(leaver.plan().status, Status::Waiting(Waiting::Drain));
+    leaver.engine.running = 0;
+    assert_eq!(
+        leaver.steps(),
+        [Step::Leave { force: false }, Step::DeleteRecord]
+    );
+    let mut last = leader_plan(vec![]);
+    last.leaving = Some(LONG);
+    assert_eq!(
+        last.steps(),
+        [Step::Leave { force: true }, Step::DeleteRecord]
+    );
+    last.swarm.as_mut().unwrap().service_names = vec!["web".into()];
+    let status = last.plan().status;
+    assert_eq!(
+        status,
+        Status::Blocked(Blocked::LastManager { services: 1 })
+    );
+}
+
+#[test]
+fn changed_services_are_recorded() {
+    let mut scenario = leader_plan(vec![worker("sw", 9)]);
+    let offer = SwarmService {
+        id: "S1".into(),
+        name: "web".into(),
+        ..SwarmService::default()
+    };
+    scenario
+        .swarm
+        .as_mut()
+        .unwrap()
+        .services
+        .push(offer.clone());
+    let offers = SwarmServices {
+        services: vec![offer],
+        names: Vec::new(),
+    };
+    assert_eq!(scenario.steps(), [Step::RecordServices(offers.clone())]);
+    scenario.records.services = Some(Indexed {
+        value: offers,
+        index: 3,
+    });
+    assert_eq!(scenario.steps(), []);
+    scenario.swarm.as_mut().unwrap().services.clear();
+    assert_eq!(
+        scenario.steps(),
+        [Step::RecordServices(SwarmServices::default())]
+    );
+}
+
+/// Carries out the steps about paused nodes, and returns them.
+fn pause(scenario: &mut Scenario) -> Vec<Step> {
+    let steps = scenario.steps();
+    for step in steps.clone() {
+        match step {
+            Step::RecordPaused(value) => {
+                scenario.records.paused = Some(Indexed { value, index: 4 });
+            }
+            Step::Pause(id) => scenario.node(&id).availability = Availability::Pause,
+            Step::Activate(id) => scenario.node(&id).availability = Availability::Active,
+            other => panic!("{other:?}"),
+        }
+    }
+    steps
+}
+
+fn record(ids: &[&str]) -> Step {
+    let nodes = ids.iter().map(|id| (*id).to_owned()).collect();
+    Step::RecordPaused(Paused { nodes })
+}
+
+#[test]
+fn s5_a_silent_node_is_paused_until_its_old_containers_have_stopped() {
+    let mut scenario = leader_plan(vec![manager("sb", 2), manager("sc", 3), worker("sw", 9)]);
+    assert_eq!(pause(&mut scenario), []);
+    scenario.members.get_mut(&W).unwrap().status = MemberStatus::Lapsed;
+    let paused = [record(&["sw"]), Step::Pause("sw".into())];
+    assert_eq!(pause(&mut scenario), paused);
+    scenario.kill("sw");
+    assert_eq!(pause(&mut scenario), []);
+    scenario.members.get_mut(&W).unwrap().status = MemberStatus::Alive;
+    assert_eq!(pause(&mut scenario), [], "its engine does not answer yet");
+    (scenario.node("sw").down, scenario.node("sw").ready) = (false, true);
+    scenario.node("sw").outdated_tasks = 1;
+    assert_eq!(pause(&mut scenario), [], "two would write to one volume");
+    scenario.node("sw").outdated_tasks = 0;
+    assert_eq!(pause(&mut scenario), [Step::Activate("sw".into())]);
+    assert_eq!(pause(&mut scenario), [record(&[])]);
+    assert_eq!(pause(&mut scenario), []);
+}
+
+#[test]
+fn s5_an_engine_that_only_its_managers_miss_is_paused_too() {
+    let mut scenario = leader_plan(vec![manager("sb", 2), manager("sc", 3), worker("sw", 9)]);
+    scenario.kill("sw");
+    let paused = [record(&["sw"]), Step::Pause("sw".into())];
+    assert_eq!(pause(&mut scenario), paused);
+    scenario.members.get_mut(&A).unwrap().status = MemberStatus::Lapsed;
+    assert_eq!(pause(&mut scenario), [], "the Swarm's leader works");
+}
+
+#[test]
+fn s5_what_a_person_has_set_stays() {
+    for set in [Availability::Pause, Availability::Drain] {
+        let mut scenario = leader_plan(vec![manager("sb", 2), manager("sc", 3), worker("sw", 9)]);
+        scenario.node("sw").availability = set;
+        for status in [MemberStatus::Failed, MemberStatus::Alive] {
+            scenario.members.get_mut(&W).unwrap().status = status;
+            assert_eq!(pause(&mut scenario), [], "{set:?}, {status:?}");
+        }
+    }
+    let mut scenario = leader_plan(vec![manager("sb", 2), manager("sc", 3), worker("sw", 9)]);
+    scenario.members.get_mut(&W).unwrap().status = MemberStatus::Lapsed;
+    pause(&mut scenario);
+    scenario.node("sw").availability = Availability::Drain;
+    assert_eq!(pause(&mut scenario), [record(&[])]);
+}

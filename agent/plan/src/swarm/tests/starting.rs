@@ -1,0 +1,75 @@
+use super::revive::lost;
+use super::*;
+use crate::spec::swarm::EngineRole;
+
+#[test]
+fn s4_an_engine_of_an_older_generation_starts_without_its_state() {
+    let revived = || lost().revival(B, Progress::Done);
+    let mut works = revived().reported(B, EngineRole::Manager, Some("sb"));
+    let outlook = works.outlook.as_mut().unwrap();
+    outlook.engines.get_mut(&B).unwrap().generation = 1;
+    let mut newest = works.clone();
+    newest.record.as_mut().unwrap().generation = 1;
+    let mut lost_record = works.clone();
+    lost_record.record = None;
+    let mut half_demoted = lost().reported(B, EngineRole::Manager, Some("sb"));
+    let value = Stopping {
+        node: A,
+        half_demoted: true,
+    };
+    half_demoted.records.stopping = Some(Indexed { value, index: 30 });
+    for (case, scenario, cluster, start) in [
+        ("it was never revived", &lost(), "S", Start::AsItIs),
+        ("revived, and works elsewhere", &works, "S", Start::Anew),
+        ("another Swarm's", &works, "T", Start::AsItIs),
+        ("of the newest generation", &newest, "S", Start::AsItIs),
+        ("of an unknown one", &lost_record, "S", Start::Anew),
+        ("half demoted", &half_demoted, "S", Start::Anew),
+        ("revived, not working yet", &revived(), "S", Start::NotYet),
+        (
+            "being revived elsewhere",
+            &lost().revival(B, Progress::Begun),
+            "S",
+            Start::NotYet,
+        ),
+        (
+            "being revived here",
+            &lost().revival(A, Progress::Begun),
+            "S",
+            Start::AsItIs,
+        ),
+    ] {
+        let (record, outlook) = (scenario.record.as_ref(), scenario.outlook.as_ref().unwrap());
+        let found = may_start(cluster, A, record, &scenario.records, outlook);
+        assert_eq!(found, start, "{case}");
+    }
+}
+
+#[test]
+fn s4_ports_of_a_silent_engine_are_opened_only_for_the_newest_generation() {
+    for (case, scenario, opened) in [
+        ("never revived", lost(), true),
+        (
+            "revived elsewhere",
+            lost().revival(B, Progress::Done),
+            false,
+        ),
+        (
+            "being revived here",
+            lost().revival(A, Progress::Begun),
+            false,
+        ),
+    ] {
+        let record = scenario.record.as_ref();
+        assert_eq!(is_newest(A, record, &scenario.records), opened, "{case}");
+    }
+}
+
+#[test]
+fn a_worker_follows_the_cluster_to_another_swarm() {
+    let mut worker = blank(W).recorded("S").active(None, "sw");
+    worker.engine.managers = vec!["10.0.0.1:2377".into()];
+    worker = worker.with_record(Origin::Joined, "R", "sw");
+    let leave = [Step::Leave { force: false }, Step::DeleteRecord];
+    assert_eq!(worker.steps(), leave, "both have managers at this address");
+}

@@ -1,0 +1,362 @@
+//! The state of a rolling upgrade, which replaces or updates the nodes of a cluster one after another.
+//!
+//! This module decides which node is next and whether the cluster is healthy enough to continue. The command that
+//! runs the upgrade can be interrupted and resumed at any moment, so every step is idempotent.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use in_place::HostUpdate;
+use serde::{Deserialize, Serialize};
+use swarmer_core::model::{ClusterStatus, MemberSummary, NodeId, cluster_status};
+use swarmer_core::state::Record;
+
+use crate::health;
+use crate::registry::Digest;
+use crate::swarm::EngineVersion;
+pub use upgrade_order::UpgradeRequest;
+pub use watcher::Watcher;
+
+pub mod in_place;
+mod known_failures;
+mod upgrade_order;
+mod watcher;
+
+pub const ROLL: Record<RollingUpgrade> = Record::new("upgrade/roll");
+/// After this many milliseconds without a heartbeat of the driver, another command may resume the upgrade.
+const DRIVER_SILENT: u64 = 20_000;
+
+/// All times are in Unix milliseconds, by the clock of the machine where the command runs.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RollingUpgrade {
+    pub begun: u64,
+    pub state: UpgradeState,
+    /// The machines in upgrade order, except that the current Raft leader is always the last server.
+    pub machines: Vec<Machine>,
+    /// The failures that existed when the upgrade began. They do not stop it.
+    pub known: BTreeSet<String>,
+    pub driver: Driver,
+    /// The machines whose data may be lost.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub accepted: BTreeSet<String>,
+    /// The agent's package in the cluster's registry, if the upgrade only installs that package.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub package: Option<Digest>,
+    /// Whether the machines stay, and the operator's command updates each of them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub in_place: bool,
+    /// The node on which the driver runs, if any.
+    #[serde(skip)]
+    pub local_node: Option<NodeId>,
+    /// The driver's last progress message.
+    #[serde(default)]
+    pub now: String,
+    /// The service fields that an older engine has dropped. They are determined when the upgrade ends.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub lost: BTreeMap<String, Vec<String>>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case", tag = "is")]
+pub enum UpgradeState {
+    Running,
+    /// The upgrade pauses after the current machines finish.
+    Paused,
+    /// An error has stopped the upgrade.
+    Stopped {
+        why: String,
+    },
+    Ended,
+}
+
+/// The `swarmer upgrade` process that runs the upgrade.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Driver {
+    pub id: String,
+    pub heard: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Machine {
+    pub name: String,
+    pub role: String,
+    /// The member's ID before the upgrade.
+    pub id: NodeId,
+    /// The previous versions of the agent and, for a node in the Swarm, of the engine.
+    pub version: String,
+    pub engine: String,
+    pub step: Step,
+    /// When this step began.
+    pub since: u64,
+    /// The services that have an extra replica during the drain, with their original replica counts.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub more: BTreeMap<String, u64>,
+    /// The new machine, once it is there.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub successor: Option<NodeId>,
+    /// The new machine's engine, if it is in the Swarm.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub new_engine: String,
+    /// Only in-place upgrades use this.
+    #[serde(default, skip_serializing_if = "HostUpdate::is_unused")]
+    pub update: HostUpdate,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case", tag = "is")]
+pub enum Step {
+    Waits,
+    /// The node is being drained.
+    Empties,
+    /// The node leaves the cluster gracefully.
+    Leaves,
+    /// The node has left, and its replacement is being created.
+    IsReplaced,
+    /// The upgrade waits for the new or updated node to become healthy.
+    Joins,
+    /// The node downloads the agent's package.
+    Fetches,
+    /// The node installs the package, or rolls back to the previous one.
+    Installs,
+    /// The node is healthy, and is being monitored.
+    IsWatched,
+    Done,
+    LeftOut {
+        why: String,
+    },
+    /// The command of an in-place upgrade runs, and the host reboots.
+    Updates,
+    /// The host is up, and its node gets its Swarm availability back.
+    Returns,
+}
+
+impl RollingUpgrade {
+    /// Resumes the upgrade with another driver. Failed steps are retried, and their timeouts start again.
+    /// `accepted` names more machines whose data may be lost.
+    #[must_use]
+    pub fn goes_on(mut self, driver: Driver, accepted: &BTreeSet<String>) -> Self {
+        let replaces_again = !self.in_place && matches!(self.state, UpgradeState::Stopped { .. });
+        for machine in &mut self.machines {
+            let step = match &machine.step {
+                Step::Installs => Step::Fetches,
+                // The `--replace` command has run, but no machine has joined.
+                Step::Joins if replaces_again && machine.successor.is_none() => Step::IsReplaced,
+                Step::LeftOut { .. } if accepted.contains(&machine.name) => Step::Waits,
+                step => step.clone(),
+            };
+            machine.begins(step, driver.heard);
+        }
+        self.accepted.extend(accepted.iter().cloned());
+        Self {
+            state: UpgradeState::Running,
+            driver,
+            ..self
+        }
+    }
+
+    /// Extends the timeouts by the milliseconds for which the operator's machine was suspended.
+    pub fn has_slept(&mut self, time: u64) {
+        let machines = self.machines.iter_mut();
+        for machine in machines.filter(|machine| machine.is_in_hand()) {
+            machine.since += time;
+        }
+    }
+
+    /// Updates the IDs of pending nodes that were removed as unreachable and have joined again.
+    pub fn recognise(&mut self, status: &ClusterStatus) {
+        let new = self.new_machines();
+        for machine in self
+            .machines
+            .iter_mut()
+            .filter(|one| one.step == Step::Waits)
+        {
+            let is_there = status.members.iter().any(|one| one.id == machine.id);
+            let mut others = status.members.iter();
+            let same = |one: &&MemberSummary| one.name == machine.name && !new.contains(&one.id);
+            if let Some(member) = others.find(same).filter(|_| !is_there) {
+                machine.id = member.id;
+                machine.version.clone_from(&member.version);
+            }
+        }
+    }
+
+    /// Skips the pending nodes that are no longer in the cluster.
+    pub fn leave_out_removed(&mut self, status: &ClusterStatus) {
+        for machine in self
+            .machines
+            .iter_mut()
+            .filter(|one| one.step == Step::Waits)
+        {
+            if !status.members.iter().any(|one| one.id == machine.id) {
+                let why = "it is no longer in the cluster".to_owned();
+                machine.step = Step::LeftOut { why };
+            }
+        }
+    }
+
+    /// The first step for each machine.
+    #[must_use]
+    pub fn first_step(&self) -> Step {
+        match self.package {
+            Some(_) => Step::Fetches,
+            None => Step::Empties,
+        }
+    }
+
+    /// The members that came in place of others.
+    #[must_use]
+    pub fn new_machines(&self) -> BTreeSet<NodeId> {
+        let machines = self.machines.iter();
+        machines.filter_map(|machine| machine.successor).collect()
+    }
+
+    /// Whether a driver other than `id` is running the upgrade.
+    #[must_use]
+    pub fn is_driven_by_another(&self, id: &str, now: u64) -> bool {
+        let finishes = self.state == UpgradeState::Paused && self.in_hand().next().is_some();
+        (self.state == UpgradeState::Running || finishes)
+            && self.driver.id != id
+            && now.saturating_sub(self.driver.heard) < DRIVER_SILENT
+    }
+
+    /// The names of the machines at this step, in their order.
+    #[must_use]
+    pub fn names_at(&self, step: &Step) -> Vec<&str> {
+        let machines = self.machines.iter().filter(|one| one.step == *step);
+        machines.map(|one| one.name.as_str()).collect()
+    }
+
+    /// The machines that are being upgraded now, in upgrade order.
+    pub fn in_hand(&self) -> impl Iterator<Item = &Machine> {
+        self.machines.iter().filter(|machine| machine.is_in_hand())
+    }
+
+    /// The machine that was this member.
+    pub fn machine(&mut self, id: NodeId) -> Option<&mut Machine> {
+        self.machines.iter_mut().find(|machine| machine.id == id)
+    }
+
+    /// The reachable machines to upgrade next. The leader is the last, except for the driver's own node. After the
+    /// first machine, up to `most` workers are upgraded in parallel, but never two servers.
+    #[must_use]
+    pub fn next(&self, status: &ClusterStatus, most: usize) -> Vec<&Machine> {
+        let member = |machine: &Machine| {
+            let mut members = status.members.iter();
+            members.find(|member| member.id == machine.id)
+        };
+        let waiting = self.machines.iter().filter(|one| one.step == Step::Waits);
+        let answering = waiting.filter(|one| member(one).is_some_and(cluster_status::is_alive));
+        let mut answering: Vec<&Machine> = answering.collect();
+        let is_local = |one: &Machine| Some(one.id) == self.local_node;
+        answering.sort_by_key(|one| {
+            (
+                is_local(one),
+                member(one).is_some_and(|member| member.leader),
+            )
+        });
+        let together = |one: &Machine| {
+            one.role != "server" && !is_local(one) && !self.names_at(&Step::Done).is_empty()
+        };
+        let most = match answering.first() {
+            Some(first) if together(first) => most.max(1),
+            _ => 1,
+        };
+        answering.retain(|one| most == 1 || together(one));
+        answering.truncate(most);
+        answering
+    }
+
+    /// A current machine that is not back yet. Its missing tasks would fail the health gate of the machines that
+    /// are upgraded in parallel, so they wait for it.
+    #[must_use]
+    pub fn is_waited_for(&self) -> Option<&Machine> {
+        let is_away = |one: &&Machine| !matches!(one.step, Step::Joins | Step::IsWatched);
+        self.in_hand().find(is_away)
+    }
+
+    /// Whether this member replaced a machine with another name, as in an autoscaling group.
+    #[must_use]
+    pub fn has_other_name(&self, member: &MemberSummary) -> bool {
+        let mut machines = self.machines.iter();
+        machines.any(|one| one.successor == Some(member.id) && one.name != member.name)
+    }
+
+    /// The engines' versions, as far as they are known.
+    #[must_use]
+    pub fn engines(&self) -> BTreeMap<NodeId, EngineVersion> {
+        let old = self.machines.iter().map(|one| (one.id, &one.engine));
+        let new = self.machines.iter();
+        let new = new.filter_map(|one| Some((one.successor?, &one.new_engine)));
+        let known = old.chain(new).filter(|(_, engine)| !engine.is_empty());
+        known
+            .map(|(id, engine)| (id, EngineVersion::of(engine)))
+            .collect()
+    }
+
+    /// Whether a machine got an older engine than it had.
+    #[must_use]
+    pub fn has_older_engines(&self) -> bool {
+        let both = |one: &&Machine| !one.engine.is_empty() && !one.new_engine.is_empty();
+        let mut known = self.machines.iter().filter(both);
+        known.any(|one| EngineVersion::of(&one.new_engine) < EngineVersion::of(&one.engine))
+    }
+
+    /// The failures that are new since the upgrade began.
+    #[must_use]
+    pub fn obstacles(&self, status: &ClusterStatus) -> Vec<String> {
+        known_failures::new_failures(&self.known, in_the_way(status))
+    }
+
+    /// The member that took the place of `machine`: the same member if machines are not replaced, otherwise a new
+    /// member with its name or, failing that, with its role.
+    #[must_use]
+    pub fn successor<'s>(
+        &self,
+        machine: &Machine,
+        status: &'s ClusterStatus,
+    ) -> Option<&'s MemberSummary> {
+        if self.package.is_some() || self.in_place {
+            return status.members.iter().find(|member| member.id == machine.id);
+        }
+        let taken = |member: &MemberSummary| {
+            let mut all = self.machines.iter();
+            all.any(|one| {
+                one.id == member.id || (one.id != machine.id && one.successor == Some(member.id))
+            })
+        };
+        let new: Vec<_> = status.members.iter().filter(|one| !taken(one)).collect();
+        let named =
+            |member: &MemberSummary| self.machines.iter().any(|one| one.name == member.name);
+        let mut same = new.iter().filter(|member| member.name == machine.name);
+        let other = || {
+            let mut others = new.iter();
+            others.find(|member| member.role == machine.role && !named(member))
+        };
+        same.next().or_else(other).copied()
+    }
+}
+
+impl Machine {
+    #[must_use]
+    pub fn is_in_hand(&self) -> bool {
+        !matches!(self.step, Step::Waits | Step::Done | Step::LeftOut { .. })
+    }
+
+    pub fn begins(&mut self, step: Step, now: u64) {
+        (self.step, self.since) = (step, now);
+    }
+
+    /// Whether this is the system that the machine had before.
+    #[must_use]
+    pub fn is_the_same_system(&self, version: &str, engine: &str) -> bool {
+        let other_engine = !self.engine.is_empty() && !engine.is_empty() && self.engine != engine;
+        self.version == version && !other_engine
+    }
+}
+
+fn in_the_way(status: &ClusterStatus) -> impl Iterator<Item = String> {
+    let findings = health::in_the_way(status).into_iter();
+    findings.map(|finding| finding.to_string())
+}
+
+#[cfg(test)]
+mod tests;

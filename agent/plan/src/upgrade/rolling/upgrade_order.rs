@@ -1,0 +1,156 @@
+//! Plans the upgrade order of a rolling upgrade: one worker as a canary, then the other workers, then the
+//! servers, with the Raft leader last. Nodes whose replacement would lose data are skipped unless the operator
+//! accepts the loss.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use swarmer_core::model::{ClusterStatus, MemberSummary, NodeId, text};
+
+use super::in_place::{self, HostUpdate};
+use super::{Driver, Machine, RollingUpgrade, Step, UpgradeState, in_the_way};
+use crate::registry::Digest;
+use crate::volumes::local;
+
+/// The options of a new upgrade.
+#[derive(Clone, Debug, Default)]
+pub struct UpgradeRequest {
+    /// Machines whose data may be lost.
+    pub accepted: BTreeSet<String>,
+    /// If set, only these nodes are upgraded.
+    pub only: Option<BTreeSet<NodeId>>,
+    /// If set, the upgrade only installs this package of the agent.
+    pub package: Option<Digest>,
+    /// Whether a command updates the machines in place.
+    pub in_place: bool,
+}
+
+impl RollingUpgrade {
+    /// One worker first, as a canary; then the other workers, then the servers.
+    #[must_use]
+    pub fn plan(status: &ClusterStatus, wishes: &UpgradeRequest, driver: Driver) -> Self {
+        let wanted = |member: &&MemberSummary| {
+            let only = wishes.only.as_ref();
+            only.is_none_or(|only| only.contains(&member.id))
+        };
+        let mut members: Vec<&MemberSummary> = status.members.iter().filter(wanted).collect();
+        members.sort_by_key(|member| (member.role == "server", member.leader, &member.name));
+        let now = driver.heard;
+        let machine = |member: &MemberSummary| Machine {
+            name: member.name.clone(),
+            role: member.role.clone(),
+            id: member.id,
+            version: member.version.clone(),
+            engine: String::new(),
+            step: Step::Waits,
+            since: now,
+            more: BTreeMap::new(),
+            successor: None,
+            new_engine: String::new(),
+            update: HostUpdate::default(),
+        };
+        let mut roll = Self {
+            begun: now,
+            state: UpgradeState::Running,
+            machines: members.iter().copied().map(machine).collect(),
+            known: in_the_way(status).collect(),
+            driver,
+            accepted: wishes.accepted.clone(),
+            package: wishes.package.clone(),
+            in_place: wishes.in_place,
+            local_node: None,
+            now: String::new(),
+            lost: BTreeMap::new(),
+        };
+        for member in members {
+            if let Some(why) = roll.reason_to_skip(status, member)
+                && let Some(machine) = roll.machine(member.id)
+            {
+                machine.step = Step::LeftOut { why };
+            }
+        }
+        roll
+    }
+
+    /// Why a machine must be skipped when its turn comes: data may have moved there since the upgrade was planned.
+    /// `others` are the machines that are upgraded in parallel with it.
+    #[must_use]
+    pub fn must_stay(
+        &self,
+        status: &ClusterStatus,
+        id: NodeId,
+        others: &[NodeId],
+    ) -> Option<String> {
+        let member = status.members.iter().find(|member| member.id == id)?;
+        let mut rest = status.clone();
+        rest.members.retain(|member| !others.contains(&member.id));
+        self.reason_to_skip(&rest, member)
+    }
+
+    fn reason_to_skip(&self, status: &ClusterStatus, member: &MemberSummary) -> Option<String> {
+        let accepted = self.package.is_some() || self.accepted.contains(&member.name);
+        match self.in_place {
+            true => in_place::reason_to_skip(status, member, accepted),
+            false => left_out(status, member, accepted),
+        }
+    }
+
+    /// The total monitoring time. The first machine counts twice, and `most` parallel workers count once.
+    #[must_use]
+    pub fn watching_takes(&self, bake: Duration, most: usize) -> Duration {
+        let waiting = |is_server: bool| {
+            let waiting = self.machines.iter().filter(|one| one.step == Step::Waits);
+            waiting
+                .filter(|one| (one.role == "server") == is_server)
+                .count()
+        };
+        let (workers, servers) = (waiting(false), waiting(true));
+        let together = workers.saturating_sub(1).div_ceil(most.max(1));
+        let first = usize::from(workers + servers > 0);
+        let turns = workers.min(1) + together + servers + first;
+        bake.saturating_mul(u32::try_from(turns).unwrap_or(u32::MAX))
+    }
+
+    /// The services among `single`, which have one replica, that stop with their machine because their data is on
+    /// it. The other services first get a second replica elsewhere.
+    #[must_use]
+    pub fn stops<'s>(&self, status: &ClusterStatus, single: &'s [String]) -> Vec<&'s str> {
+        let is_replaced = |node: &MemberSummary| {
+            let mut machines = self.machines.iter();
+            machines.any(|one| one.id == node.id && one.step == Step::Waits)
+        };
+        let places = local::places(status);
+        let pinned = crate::volumes::pinned(status);
+        let stays = |name: &str| pinned.iter().all(|volume| volume.name != name);
+        let data = places
+            .iter()
+            .filter(|place| is_replaced(place.node) && stays(&place.volume.name));
+        let users: BTreeSet<&str> = data
+            .filter_map(|place| place.volume.used_by.as_deref())
+            .collect();
+        let single = single.iter().map(String::as_str);
+        single.filter(|name| users.contains(name)).collect()
+    }
+}
+
+/// Why a machine can't be replaced without a loss that nobody has accepted.
+fn left_out(status: &ClusterStatus, member: &MemberSummary, accepted: bool) -> Option<String> {
+    if accepted {
+        return None;
+    }
+    let servers = status.members.iter().filter(|one| one.role == "server");
+    if member.role == "server" && servers.count() == 1 {
+        return Some(
+            "it is the only server: keys, tokens and the CA would be lost with it".to_owned(),
+        );
+    }
+    let volumes = local::only_on(status, &member.name);
+    if volumes.is_empty() {
+        return None;
+    }
+    let volumes: Vec<&str> = volumes.iter().map(String::as_str).collect();
+    Some(format!(
+        "no other node has the data in its Docker volumes: {}",
+        text::list(&volumes)
+    ))
+}

@@ -1,0 +1,76 @@
+//! Which services can get new tasks after a roll, so that these spread over all nodes again. The Swarm itself
+//! never moves a task that runs.
+
+use serde_json::Value;
+
+use crate::spec::json::{container_spec, items};
+
+/// The names of those that may, of Docker's own list: replicated ones that keep nothing on their node, and of
+/// which an instance runs all the time.
+#[must_use]
+pub fn may_spread(services: &Value) -> Vec<String> {
+    let specs = items(services).map(|service| &service["Spec"]);
+    let specs = specs.filter(|spec| {
+        let replicas = spec["Mode"]["Replicated"]["Replicas"].as_u64();
+        let replicas = replicas.unwrap_or(0);
+        replicas > 0 && !keeps_data(spec) && stays_up(&spec["UpdateConfig"], replicas)
+    });
+    let mut names: Vec<String> = specs
+        .filter_map(|spec| spec["Name"].as_str().map(str::to_owned))
+        .collect();
+    names.sort();
+    names
+}
+
+fn keeps_data(spec: &Value) -> bool {
+    items(&container_spec(spec)["Mounts"]).any(|mount| mount["Type"] != "tmpfs")
+}
+
+/// Whether an update leaves an instance running. Docker replaces one at a time unless it is told otherwise; 0
+/// means all at once.
+fn stays_up(update: &Value, replicas: u64) -> bool {
+    let at_once = update["Parallelism"].as_u64().unwrap_or(1);
+    update["Order"] == "start-first" || (at_once > 0 && at_once < replicas)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_what_goes_on_running_and_keeps_nothing_gets_new_tasks() {
+        let service = |replicas: u64| {
+            let mode = json!({ "Replicated": { "Replicas": replicas } });
+            json!({ "Name": "web", "Mode": mode, "TaskTemplate": {} })
+        };
+        let with = |replicas: u64, update: Value| {
+            let mut spec = service(replicas);
+            spec["UpdateConfig"] = update;
+            spec
+        };
+        let mounting = |kind: &str| {
+            let mut spec = service(3);
+            spec["TaskTemplate"]["ContainerSpec"] = json!({ "Mounts": [{ "Type": kind }] });
+            spec
+        };
+        let global = json!({ "Name": "web", "Mode": { "Global": {} } });
+        let start_first = with(1, json!({ "Order": "start-first" }));
+        for (case, spec, may) in [
+            ("three", service(3), true),
+            ("none", service(0), false),
+            ("one on each node", global, false),
+            ("a volume", mounting("volume"), false),
+            ("a folder of the node", mounting("bind"), false),
+            ("memory", mounting("tmpfs"), true),
+            ("its only one", service(1), false),
+            ("its only one, the next first", start_first, true),
+            ("all at once", with(3, json!({ "Parallelism": 0 })), false),
+            ("two of three", with(3, json!({ "Parallelism": 2 })), true),
+        ] {
+            let found = may_spread(&json!([{ "Spec": spec }]));
+            assert_eq!(!found.is_empty(), may, "{case}");
+        }
+    }
+}

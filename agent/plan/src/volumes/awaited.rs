@@ -1,0 +1,255 @@
+//! Decides when and where the volumes of a restored cluster get their data back. `swarmer restore` records a backup
+//! for each volume, and the volume keeps its lost owner until a restore job has installed that backup (V1).
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+use swarmer_core::model::size;
+
+use super::super::spec::pins::groups;
+use super::next::{Job, Next};
+use super::pin_records::Pins;
+use super::records::{Kind, Repository, Volume};
+use super::view::{Node, VolumesInput};
+
+/// The beginning of [`Volume::blocked`] for a volume that waits for its backup.
+pub const AWAITS_RESTORE: &str = "the volume waits for its restore";
+/// The pause after a failed attempt, in milliseconds. Each attempt downloads the whole backup.
+const RETRY_AFTER: u64 = 60_000;
+/// A tenth of a node's free space is not used, but at most this many bytes.
+const RESERVED: u64 = 2 << 30;
+
+/// The backup that a volume of a restored cluster waits for.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct AwaitedRestore {
+    /// The mark of the lost directory. The wait ends when the volume has another one.
+    pub lost_mark: u64,
+    /// The time of the backup, in Unix milliseconds.
+    pub time: u64,
+    pub snapshot: String,
+    pub bytes: u64,
+    /// Its encrypted environment includes the repository's password.
+    pub repository: Repository,
+}
+
+impl Pins {
+    /// The backup that the volume still waits for.
+    #[must_use]
+    pub fn awaited(&self, name: &str, volume: &Volume) -> Option<&AwaitedRestore> {
+        let mark = volume.home.as_ref()?.mark;
+        let found = self.awaited.get(name);
+        found.filter(|awaited| awaited.lost_mark == mark)
+    }
+}
+
+/// Returns the decision for a group that waits for its backup, and `None` for any other group.
+///
+/// One group is restored at a time, because each restore changes the free space that the next decision depends on.
+pub(super) fn next(view: &VolumesInput<'_>, names: &BTreeSet<String>) -> Option<Next> {
+    let decision = decide(view, names)?;
+    let all = &view.volumes.volumes;
+    let is_restoring = |volume: &Volume| matches!(volume.job, Some((Kind::Restore, _)));
+    let first = groups(all.keys(), view.services)
+        .into_iter()
+        .find(|group| matches!(decide(view, group), Some(Next::Start(_))));
+    let must_queue = all.values().any(is_restoring) || first.as_ref() != Some(names);
+    Some(match decision {
+        Next::Start(_) if must_queue => Next::Nothing,
+        decision => decision,
+    })
+}
+
+fn decide(view: &VolumesInput<'_>, names: &BTreeSet<String>) -> Option<Next> {
+    let volumes = || {
+        let all = view.volumes.volumes.iter();
+        all.filter(|(name, _)| names.contains(*name))
+    };
+    let awaited =
+        || volumes().filter_map(|(name, one)| Some((name, one, view.pins.awaited(name, one)?)));
+    let (name, volume, backup) = awaited().next()?;
+    let blocked = |why: &str| Next::Blocked(format!("{AWAITS_RESTORE}, because {why}"));
+    let failure = volume.failures.get(&Kind::Restore);
+    if failure.is_some_and(|failure| view.now.abs_diff(failure.time) < RETRY_AFTER) {
+        return Some(blocked(
+            "the last attempt failed. It is repeated every minute",
+        ));
+    }
+    let is_ready = |node: &Node| node.stays() && node.takes_tasks();
+    let server = view.keeper(name, volume).ok().and_then(|id| view.node(id));
+    let Some(server) = server.filter(|_| view.nodes.iter().any(is_ready)) else {
+        return Some(Next::Nothing);
+    };
+    let bytes = awaited().fold(0_u64, |sum, (.., one)| sum.saturating_add(one.bytes));
+    // Volumes of the group that are already restored decide the node.
+    let mut nodes = view.nodes.iter();
+    let beside = nodes.find(|node| volumes().any(|(_, one)| one.is_on(node.id)));
+    let candidates = view.nodes.iter().filter(|node| {
+        let is_allowed = beside.is_none_or(|beside| beside.id == node.id);
+        is_allowed && is_ready(node)
+    });
+    let objection = |node: &Node| {
+        let unmet = view.checked(names, node.id).err();
+        unmet.or_else(|| lack_of_space(server, node, bytes))
+    };
+    let suitable = candidates.clone().filter(|node| objection(node).is_none());
+    Some(match suitable.max_by_key(|node| usable(node)) {
+        Some(node) => Next::Start(Job::Restore {
+            keeper: server.id,
+            to: node.id,
+            time: backup.time,
+            lost: false,
+        }),
+        None => {
+            let reasons: BTreeSet<String> = candidates.filter_map(objection).take(3).collect();
+            let reasons = Vec::from_iter(reasons).join("; ");
+            blocked(&format!(
+                "no node can take it ({reasons}). It is restored as soon as a node can"
+            ))
+        }
+    })
+}
+
+fn usable(node: &Node) -> u64 {
+    let free = node.holdings.as_ref().map_or(0, |all| all.free);
+    free - RESERVED.min(free / 10)
+}
+
+/// A backup is unpacked on `server` and then copied to `target`, so a node that does both needs the space twice.
+fn lack_of_space(server: &Node, target: &Node, bytes: u64) -> Option<String> {
+    let on_target = bytes.saturating_mul(1 + u64::from(server.id == target.id));
+    let mut needs = [(target, on_target), (server, bytes)].into_iter();
+    let (node, needed) = needs.find(|(node, needed)| usable(node) < *needed)?;
+    Some(format!(
+        "the restore needs {} on {}, which has {}",
+        size(needed),
+        node.name,
+        size(usable(node))
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+    use swarmer_core::model::NodeId;
+
+    use super::super::{Failure, Holdings, Home, Volumes};
+    use super::*;
+    use crate::spec::pins::Service;
+
+    const GB: u64 = 1_000_000_000;
+
+    #[derive(Default)]
+    struct Restored {
+        volumes: Volumes,
+        pins: Pins,
+        services: Vec<Service>,
+        nodes: Vec<Node>,
+    }
+
+    impl Restored {
+        /// The volumes `a` and `b`, of 10 GB each, and nodes with this many free GB. The first node is a server.
+        fn new(free: &[u64]) -> Self {
+            let mut this = Self::default();
+            for name in ["a", "b"] {
+                let home = Some(Home {
+                    node: NodeId::from_u128(99),
+                    name: "lost".into(),
+                    mark: 7,
+                });
+                let volume = Volume {
+                    home,
+                    ..Volume::default()
+                };
+                let awaited = AwaitedRestore {
+                    lost_mark: 7,
+                    bytes: 10 * GB,
+                    ..AwaitedRestore::default()
+                };
+                this.volumes.volumes.insert(name.into(), volume);
+                this.pins.awaited.insert(name.into(), awaited);
+            }
+            this.nodes.extend(free.iter().zip(0..).map(|(free, number)| Node {
+                id: NodeId::from_u128(number),
+                name: format!("n{number}"),
+                server: number == 0,
+                swarm: json!({ "Spec": { "Availability": "active" }, "Status": { "State": "ready" } }),
+                holdings: Some(Holdings {
+                    free: free * GB,
+                    ..Holdings::default()
+                }),
+            }));
+            this
+        }
+
+        fn volume(&mut self, name: &str) -> &mut Volume {
+            self.volumes.volumes.get_mut(name).unwrap()
+        }
+
+        fn next(&self, names: &[&str]) -> String {
+            let view = VolumesInput {
+                volumes: &self.volumes,
+                pins: &self.pins,
+                services: &self.services,
+                nodes: &self.nodes,
+                now: 100_000,
+            };
+            let names = names.iter().map(ToString::to_string).collect();
+            match super::super::next(&view, &names) {
+                Next::Start(Job::Restore { to, .. }) => {
+                    format!("restore on {}", view.node(to).unwrap().name)
+                }
+                other => format!("{other:?}"),
+            }
+        }
+    }
+
+    #[test]
+    fn a_volume_waits_for_a_node_with_enough_space() {
+        for (free, expected) in [
+            (&[30][..], "restore on n0"),
+            (&[15], "needs 20"),
+            (&[15, 5], "on n1, which has"),
+            (&[15, 15], "restore on n1"),
+            (&[5, 50], "on n0, which has"),
+            (&[], "Nothing"),
+        ] {
+            let found = Restored::new(free).next(&["a"]);
+            assert!(found.contains(expected), "{free:?}: {found}");
+        }
+    }
+
+    #[test]
+    fn a_group_needs_the_space_and_the_constraints_of_all_its_parts() {
+        let mut cluster = Restored::new(&[30]);
+        cluster.services.push(Service {
+            name: "db".into(),
+            pins: ["a".into(), "b".into()].into(),
+            ..Service::default()
+        });
+        assert!(cluster.next(&["a", "b"]).contains("needs 40"));
+        cluster.services[0].constraints = vec!["node.role == worker".into()];
+        assert!(cluster.next(&["a", "b"]).contains("node.role == worker"));
+    }
+
+    #[test]
+    fn groups_are_restored_in_turn_and_a_failed_one_does_not_delay_the_others() {
+        let mut cluster = Restored::new(&[30]);
+        assert_eq!(cluster.next(&["b"]), "Nothing");
+        let (time, why) = (90_000, "damaged".to_owned());
+        cluster
+            .volume("a")
+            .end(Kind::Restore, Some(Failure { time, why }));
+        assert!(cluster.next(&["a"]).contains("the last attempt failed"));
+        assert_eq!(cluster.next(&["b"]), "restore on n0");
+        cluster.volume("a").job = Some((Kind::Restore, 1));
+        assert_eq!(cluster.next(&["b"]), "Nothing");
+    }
+
+    #[test]
+    fn v4_a_volume_that_has_a_new_directory_is_never_restored_again() {
+        let mut cluster = Restored::new(&[30]);
+        cluster.volume("a").home.as_mut().unwrap().mark = 8;
+        assert!(cluster.next(&["a"]).contains("unreachable"));
+    }
+}

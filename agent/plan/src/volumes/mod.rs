@@ -1,0 +1,72 @@
+//! Decisions for pinned volumes: placement, moves, backups and restores.
+//!
+//! The data of a pinned volume is on exactly one node. A node label marks that node, and a placement constraint
+//! makes Swarm run the volume's services there (safety.md, V1 to V4).
+
+mod adoption;
+pub mod after_pause;
+mod anonymous;
+mod awaited;
+mod backup_retention;
+mod backup_schedule;
+mod backup_state;
+mod backup_verification;
+mod compose;
+mod directory_check;
+mod enforcement;
+mod holdings;
+mod idle;
+mod import;
+pub mod left_behind;
+pub mod local;
+mod lost_packs;
+mod move_result;
+pub mod next;
+mod passes;
+mod pin_records;
+mod records;
+mod restores;
+mod separate_restore;
+mod stack_pins;
+mod summary;
+mod view;
+
+#[cfg(test)]
+mod directory_tests;
+#[cfg(test)]
+mod pin_tests;
+#[cfg(test)]
+mod restore_tests;
+#[cfg(test)]
+mod tests;
+
+pub use adoption::{adopt, adoption_refusal};
+pub use after_pause::{AfterPause, after_pause};
+pub use anonymous::{ImageVolumes, anonymous_volume_warnings, declared_volumes, images_to_inspect};
+pub use awaited::{AWAITS_RESTORE, AwaitedRestore};
+pub use backup_retention::{BackupSize, PRUNE_EVERY, Shrinkage, kept, kept_or_held};
+pub use backup_schedule::Schedule;
+pub use backup_state::{BACKUP_STATES, BackupHealth, BackupState, BackupStates, Thinning};
+pub use backup_verification::{REPAIR_EVERY, Slice, Verification};
+pub use compose::{missing_pins, warnings, with_pins};
+pub use directory_check::{Directory, DirectoryCheck, DirectoryRequest, StoppedTask, Verdict};
+pub use enforcement::{Review, review};
+pub use holdings::{Holding, Holdings, ImmovableMount};
+pub use idle::{IdleRound, RecordIndexes};
+pub use import::{ImportPosition, check_unused, import_target};
+pub use left_behind::{LeftBehind, left_behind};
+pub use lost_packs::PackSearch;
+pub use move_result::{LONGEST_START, TaskStart, prevents_start, required_host_paths, task_start};
+pub use next::{Job, Next, backup_that_delays_start, next};
+pub use passes::{LONGEST_STOP, WriteActivity, final_pass_refusal, is_last_live_pass};
+pub use pin_records::{NOT_PINNABLE, PIN_FINDINGS, PINS, PinProgress, PinState, Pins, StrayTask};
+pub use records::{
+    Backup, Failure, Home, Kind, Repository, VOLUMES, Volume, VolumeRequest, Volumes,
+    pre_backup_services,
+};
+pub use restores::{RESTORES, Restores, UndoPoint, UndoState};
+pub use separate_restore::{RestorePlan, RestoreProgress, SeparateRestore, check_separate_name};
+pub use stack_pins::StackPins;
+pub(crate) use summary::reported;
+pub use summary::{Summary, backup_group, backup_health, pinned, refresh_pinned};
+pub use view::{Node, VolumesInput};

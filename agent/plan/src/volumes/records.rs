@@ -1,0 +1,296 @@
+//! What the cluster records about its pinned volumes. It is one internal entry, so that the volumes of a service
+//! change their owner together.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use swarmer_core::model::NodeId;
+use swarmer_core::state::Record;
+
+use super::super::spec::pins::Service;
+use super::backup_schedule::Schedule;
+use crate::spec::one_off::is_run;
+
+pub const VOLUMES: Record<Volumes> = Record::new("volumes");
+/// The failure of a move or a restore that was dropped after it had fulfilled its request.
+const INTERRUPTED: &str = "the job was interrupted before its services were seen running: check them with `swarmer status`";
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Volumes {
+    pub volumes: BTreeMap<String, Volume>,
+}
+
+/// The record of one pinned volume. Times are Unix milliseconds.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Volume {
+    pub home: Option<Home>,
+    /// When the volume was pinned.
+    pub since: u64,
+    /// Whether the volume's services are stopped for a move or a restore. No node has its label meanwhile.
+    pub stopped: bool,
+    /// The services that are pinned to the volume.
+    pub services: BTreeSet<String>,
+    /// The size at the last backup or move.
+    pub bytes: Option<u64>,
+    /// restic's password, encrypted with the cluster's data key.
+    pub key: String,
+    pub schedule: Schedule,
+    /// The backups, oldest first.
+    pub copies: Vec<Backup>,
+    /// The repository that holds the backups. It changes to the schedule's when the first backup there succeeds.
+    pub repository: Repository,
+    pub wish: Option<VolumeRequest>,
+    /// The kind and the random ID of the only job that may change the volume.
+    pub job: Option<(Kind, u64)>,
+    /// The failure of the last job of each kind, if that job failed.
+    pub failures: BTreeMap<Kind, Failure>,
+    /// A sentence that says why the volume's services cannot run.
+    pub blocked: Option<String>,
+    /// Sentences that say how services endanger the data.
+    pub misuse: Vec<String>,
+}
+
+/// The services in whose container the pre-backup command may run: those that can write to the volume, if any. Runs
+/// are left out, because their image may lack the command, and they may end at any time.
+#[must_use]
+pub fn pre_backup_services(name: &str, volume: &Volume, services: &[Service]) -> BTreeSet<String> {
+    let writers = services.iter().filter(|one| one.writes.contains(name));
+    let mut found: BTreeSet<String> = writers.map(|one| one.name.clone()).collect();
+    if found.iter().all(|service| is_run(service)) {
+        found.clone_from(&volume.services);
+    }
+    found.retain(|service| !is_run(service));
+    found
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Home {
+    pub node: NodeId,
+    /// The node's name, which remains known after the node has left the cluster.
+    pub name: String,
+    /// A random number that is also on the owner's disk. A directory with another number is outdated.
+    pub mark: u64,
+}
+
+/// A restic repository. The default is the one inside the cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Repository {
+    /// The address, without a password.
+    pub shown: String,
+    /// restic's environment, including the complete address, encrypted with the cluster's data key.
+    pub sealed: String,
+}
+
+impl Repository {
+    #[must_use]
+    pub fn is_own(&self) -> bool {
+        self.shown.is_empty()
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Backup {
+    /// The time, which is the same for all volumes that were backed up together.
+    pub time: u64,
+    /// The ID of restic's snapshot.
+    pub snapshot: String,
+    /// How long the containers were paused, in milliseconds.
+    pub paused: u64,
+    /// Whether an operator requested the backup, for example before a migration.
+    pub asked: bool,
+}
+
+/// A request from an operator, or from a node that is leaving.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum VolumeRequest {
+    Move(NodeId),
+    /// Moves the volume to any other node, preferably one of these, however long its services are down for it.
+    Evacuate(Vec<NodeId>),
+    #[serde(rename = "copy")]
+    Backup,
+    Restore {
+        /// The time of the backup.
+        time: u64,
+        to: Option<NodeId>,
+        /// Whether the owner was lost at the time of the request. If it returns in time, nothing is restored.
+        lost: bool,
+    },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Kind {
+    Pin,
+    Move,
+    #[serde(rename = "copy")]
+    Backup,
+    Restore,
+    Cleanup,
+}
+
+impl Kind {
+    #[must_use]
+    pub fn participle(self) -> &'static str {
+        match self {
+            Self::Pin => "pinned",
+            Self::Move => "moved",
+            Self::Backup => "backed up",
+            Self::Restore => "restored",
+            Self::Cleanup => "cleaned up on its previous node",
+        }
+    }
+}
+
+impl VolumeRequest {
+    #[must_use]
+    pub fn kind(&self) -> Kind {
+        match self {
+            Self::Move(_) | Self::Evacuate(_) => Kind::Move,
+            Self::Backup => Kind::Backup,
+            Self::Restore { .. } => Kind::Restore,
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Failure {
+    pub time: u64,
+    pub why: String,
+}
+
+impl Volume {
+    #[must_use]
+    pub fn is_on(&self, node: NodeId) -> bool {
+        self.home.as_ref().is_some_and(|home| home.node == node)
+    }
+
+    #[must_use]
+    pub fn ticket(&self) -> Option<u64> {
+        self.job.map(|(_, ticket)| ticket)
+    }
+
+    /// Records the end of a job, and clears the request for a job of that kind.
+    pub fn end(&mut self, kind: Kind, failure: Option<Failure>) {
+        self.job = None;
+        match (self.wish.take_if(|wish| wish.kind() == kind), &failure) {
+            // The owner's machine may still be terminated.
+            (Some(VolumeRequest::Evacuate(_)), Some(_)) if self.schedule.every > 0 => {
+                self.wish = Some(VolumeRequest::Backup)
+            }
+            // A mistyped address must not stop the backups.
+            (Some(VolumeRequest::Backup), Some(_)) => self.schedule.to = self.repository.clone(),
+            _ => {}
+        }
+        match failure {
+            Some(failure) => self.failures.insert(kind, failure),
+            None => self.failures.remove(&kind),
+        };
+    }
+}
+
+impl Volumes {
+    /// Whether these volumes have different owners. No node could run a service with all their constraints.
+    #[must_use]
+    pub fn are_apart(&self, names: &BTreeSet<String>) -> bool {
+        let homes = names
+            .iter()
+            .filter_map(|name| self.volumes.get(name)?.home.as_ref());
+        homes.map(|home| home.node).collect::<BTreeSet<_>>().len() > 1
+    }
+
+    /// Returns copies of the records of these volumes. A name without a record is left out.
+    #[must_use]
+    pub fn select(&self, names: &BTreeSet<String>) -> BTreeMap<String, Volume> {
+        let copy = |name: &String| Some((name.clone(), self.volumes.get(name)?.clone()));
+        names.iter().filter_map(copy).collect()
+    }
+
+    /// Whether a round may decide about the volume, if it began with the records `before`. The round's other input
+    /// lacks what a job has changed since then, and the options of a newer request, such as `--force`.
+    #[must_use]
+    pub fn is_at_rest(&self, name: &str, before: &Self) -> bool {
+        let [now, before] = [self, before].map(|all| all.volumes.get(name));
+        let [request, earlier] = [now, before].map(|volume| volume?.wish.as_ref());
+        request == earlier && now.iter().chain(&before).all(|one| one.job.is_none())
+    }
+
+    /// Drops the jobs with these IDs. The next job repeats a request that is left. Without one, a move or a
+    /// restore fails, because nothing else would tell the operator if its services never start.
+    pub fn drop_jobs(&mut self, is_dropped: impl Fn(u64) -> bool, time: u64) {
+        let requested = self.volumes.values().filter_map(|volume| {
+            let request = volume.wish.as_ref()?;
+            volume.job.filter(|(kind, _)| *kind == request.kind())
+        });
+        let requested: BTreeSet<(Kind, u64)> = requested.collect();
+        for volume in self.volumes.values_mut() {
+            let Some(job @ (kind, _)) = volume.job.take_if(|(_, id)| is_dropped(*id)) else {
+                continue;
+            };
+            // A restore is complete when it has released the services, whereas a move also waits for their tasks.
+            let is_unfinished = kind == Kind::Move || kind == Kind::Restore && volume.stopped;
+            if is_unfinished && !requested.contains(&job) {
+                let why = INTERRUPTED.to_owned();
+                volume.failures.insert(kind, Failure { time, why });
+            }
+        }
+    }
+
+    /// Removes the failures that [`Self::drop_jobs`] has recorded, for the volumes whose services run.
+    pub fn clear_interruptions(&mut self, services: &[Service]) {
+        let is_settled = |one: &Service| {
+            let has_started = !one.tasks.started.is_empty() || one.tasks.have_completed;
+            has_started || one.is_job || one.replicas == Some(0)
+        };
+        for (name, volume) in &mut self.volumes {
+            let mut users = services.iter().filter(|one| one.pins.contains(name));
+            if !volume.stopped && users.all(is_settled) {
+                volume.failures.retain(|_, one| one.why != INTERRUPTED);
+            }
+        }
+    }
+
+    /// Records a request, and cancels the job that works on the volume, together with that job's request.
+    pub fn ask(&mut self, name: &str, wish: &VolumeRequest, time: u64) {
+        let running = self.volumes.get(name).and_then(Volume::ticket);
+        let cancelled = self.volumes.iter().filter(|(other, volume)| {
+            *other == name || running.is_some() && volume.ticket() == running
+        });
+        let cancelled: BTreeSet<String> = cancelled.map(|(other, _)| other.clone()).collect();
+        self.drop_jobs(|id| Some(id) == running, time);
+        for (other, volume) in &mut self.volumes {
+            if let Some(before) = volume.wish.take_if(|_| cancelled.contains(other)) {
+                let why = format!(
+                    "cancelled because a newer request asked for volume {name} to be {}",
+                    wish.kind().participle()
+                );
+                volume.failures.insert(before.kind(), Failure { time, why });
+            }
+            if other == name {
+                volume.failures.remove(&wish.kind());
+                volume.wish = Some(wish.clone());
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_request_that_arrives_during_a_round_waits_for_the_next_one() {
+        let mut idle = Volumes::default();
+        idle.volumes.insert("db".to_owned(), Volume::default());
+        assert!(idle.is_at_rest("db", &Volumes::default()), "a new volume");
+        let mut requested = idle.clone();
+        requested.ask("db", &VolumeRequest::Move(NodeId::from_u128(2)), 1);
+        assert!(!requested.is_at_rest("db", &idle));
+        assert!(requested.is_at_rest("db", &requested));
+        let mut busy = idle.clone();
+        busy.volumes.get_mut("db").unwrap().job = Some((Kind::Backup, 7));
+        assert!(!busy.is_at_rest("db", &idle) && !idle.is_at_rest("db", &busy));
+    }
+}

@@ -1,0 +1,160 @@
+//! What the cluster records about restores: how to undo those in place, and the requests for separate volumes.
+//! It is a record of its own, because servers of version 0.2.0 drop the fields that they do not know.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use swarmer_core::state::Record;
+
+use super::records::{Home, Volume, VolumeRequest};
+use super::separate_restore::SeparateRestore;
+use super::view::VolumesInput;
+
+pub const RESTORES: Record<Restores> = Record::new("volume-restores");
+/// The number of restores of one volume that can be undone, one after the other.
+const MOST_UNDO_POINTS: usize = 10;
+/// A restore request whose time has this bit set asks to undo the restore of that time. No backup has such a time,
+/// so a leader of version 0.2.0 refuses the request. It could not read a record with a new kind of request at all.
+const UNDO: u64 = 1 << 63;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Restores {
+    /// The oldest comes first.
+    pub undo_points: Vec<UndoPoint>,
+    /// By the name of the new volume.
+    pub separate: BTreeMap<String, SeparateRestore>,
+}
+
+/// The directories that a restore in place has replaced. Times are Unix milliseconds.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct UndoPoint {
+    /// The time of the restore, which identifies it.
+    pub time: u64,
+    /// The time of the backup that was restored.
+    pub backup: u64,
+    /// By volume: its owner before the restore, and the mark of its directory there.
+    pub previous: BTreeMap<String, Home>,
+    /// Where the undo has put the data that it replaced, each as `NODE:PATH`.
+    pub set_aside: Vec<String>,
+}
+
+/// The answer of `GET /v1/swarmer/volumes-undo/NAME`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct UndoState {
+    /// The restore that an undo would take back.
+    pub next: Option<UndoPoint>,
+    /// The restore whose previous data is in use again.
+    pub undone: Option<UndoPoint>,
+}
+
+/// The time of the restore that a restore request with this `time` asks to undo, if it is such a request.
+pub(super) fn undone_by(time: u64) -> Option<u64> {
+    (time & UNDO != 0).then_some(time & !UNDO)
+}
+
+fn is_in_use(previous: &Home, volume: &Volume) -> bool {
+    let home = volume.home.as_ref();
+    home.is_some_and(|home| home.mark == previous.mark)
+}
+
+impl UndoPoint {
+    #[must_use]
+    pub fn request(&self) -> VolumeRequest {
+        VolumeRequest::Restore {
+            time: self.time | UNDO,
+            to: None,
+            lost: false,
+        }
+    }
+
+    /// Returns the owners after the undo, for those volumes of the view that the restore has replaced. The view
+    /// must contain one group only. The data is not copied, so the volumes return to the node that has it.
+    pub fn owners(&self, view: &VolumesInput<'_>) -> Result<BTreeMap<String, Home>, String> {
+        let volumes = &view.volumes.volumes;
+        let (group, mut owners) = (volumes.keys().cloned().collect(), BTreeMap::new());
+        for (name, home) in self
+            .previous
+            .iter()
+            .filter(|(name, _)| volumes.contains_key(*name))
+        {
+            // A machine that was removed joins as a new node, with its disk.
+            let by_name = || view.nodes.iter().find(|node| node.name == home.name);
+            let node = view.node(home.node).or_else(by_name);
+            let node = node.ok_or_else(|| format!("{} is not in the Swarm", home.name));
+            let node = node.and_then(|node| view.checked(&group, node.id)).map_err(|why| {
+                format!("the data from before the restore is on node {}, but {why}. Try again when that node can run the services", home.name)
+            })?;
+            owners.insert(
+                name.clone(),
+                Home {
+                    node,
+                    ..home.clone()
+                },
+            );
+        }
+        let first = owners.values().next();
+        let first = first.ok_or("the restore did not replace any of these volumes")?;
+        for (name, volume) in volumes {
+            let owner = owners.get(name).or(volume.home.as_ref());
+            if owner.is_some_and(|owner| owner.node != first.node) {
+                return Err(format!(
+                    "the data from before the restore is on node {0}, but its services also need volume {name}, which would be on another node: first run `swarmer volume move {name} {0}`",
+                    first.name
+                ));
+            }
+        }
+        Ok(owners)
+    }
+}
+
+impl Restores {
+    #[must_use]
+    pub fn undo_state(&self, name: &str, volume: &Volume) -> UndoState {
+        let newest = |in_use: bool| {
+            let mut points = self.undo_points.iter().rev();
+            let found = points.find(|point| {
+                let previous = point.previous.get(name);
+                point.time >= volume.since
+                    && previous.is_some_and(|home| is_in_use(home, volume) == in_use)
+            });
+            found.cloned()
+        };
+        let (next, undone) = (newest(false), newest(true));
+        // A restore that fails after it has replaced the directory leaves the previous mark in the record.
+        let is_unfinished = undone.as_ref().is_some_and(|point| {
+            volume.stopped && (volume.blocked.is_some() || volume.wish == Some(point.request()))
+        });
+        match is_unfinished {
+            true => UndoState {
+                next: undone,
+                undone: None,
+            },
+            false => UndoState { next, undone },
+        }
+    }
+
+    /// Prepares the record before these volumes get other directories, with the undo point of a restore.
+    ///
+    /// A point whose directory is in use belongs to a restore that has failed or was undone. It is dropped here,
+    /// because it would look valid again afterwards.
+    pub fn before_change(&mut self, volumes: &BTreeMap<String, Volume>, new: Option<&UndoPoint>) {
+        for (name, volume) in volumes {
+            let mut kept = 0;
+            for point in self.undo_points.iter_mut().rev() {
+                let Some(previous) = point.previous.get(name) else {
+                    continue;
+                };
+                let limit = MOST_UNDO_POINTS - usize::from(new.is_some());
+                match is_in_use(previous, volume) || point.time < volume.since || kept >= limit {
+                    true => drop(point.previous.remove(name)),
+                    false => kept += 1,
+                }
+            }
+        }
+        self.undo_points.extend(new.cloned());
+        self.undo_points.retain(|point| !point.previous.is_empty());
+    }
+}

@@ -1,0 +1,133 @@
+//! Decides about restores into a separate Docker volume. They only read the repository, so they run beside the
+//! jobs of the pinned volume and never change its record.
+
+use serde::{Deserialize, Serialize};
+use swarmer_core::model::NodeId;
+
+use super::super::spec::pins::is_name;
+use super::records::Volumes;
+use super::view::{Node, VolumesInput};
+
+/// A request that no leader has started within this many milliseconds has failed, and is never started later.
+const STARTS_WITHIN: u64 = 60_000;
+/// The result of a request is kept for at least this many milliseconds after the request.
+const KEPT: u64 = 7 * 24 * 3_600_000;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SeparateRestore {
+    /// The pinned volume whose backup is restored.
+    pub volume: String,
+    /// The time of the backup, in Unix milliseconds.
+    pub backup: u64,
+    pub to: Option<NodeId>,
+    /// The time of the request, which identifies it.
+    pub requested: u64,
+    #[serde(flatten)]
+    pub progress: RestoreProgress,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "state", rename_all = "snake_case")]
+pub enum RestoreProgress {
+    Requested,
+    /// Only the job with this ID may record the result.
+    Running {
+        job: u64,
+    },
+    Done {
+        node: String,
+        path: String,
+    },
+    Failed {
+        reason: String,
+    },
+}
+
+/// The nodes and the snapshot that a restore uses.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RestorePlan {
+    /// The server that runs restic.
+    pub server: NodeId,
+    pub to: NodeId,
+    pub snapshot: String,
+}
+
+/// Fails unless `name` may be the name of a separate volume. Only its node knows whether such a volume exists.
+pub fn check_separate_name(name: &str, pinned: &Volumes) -> Result<(), String> {
+    if !is_name(name) || name.len() < 2 {
+        return Err(format!(
+            "{name:?} is not a valid volume name: use 2 to 255 letters, digits, `_`, `.` and `-`, and begin with a letter or a digit"
+        ));
+    }
+    match pinned.volumes.contains_key(name) {
+        true => Err(format!(
+            "{name} is a pinned volume: choose another name for the new volume"
+        )),
+        false => Ok(()),
+    }
+}
+
+impl SeparateRestore {
+    /// The progress at `now`, in Unix milliseconds. A leader of version 0.2.0 does not see the request.
+    #[must_use]
+    pub fn progress_at(&self, now: u64) -> RestoreProgress {
+        match &self.progress {
+            RestoreProgress::Requested if now.abs_diff(self.requested) > STARTS_WITHIN => {
+                let reason = "no server has started the restore: the Swarm needs a leader that runs a version later than 0.2.0".to_owned();
+                RestoreProgress::Failed { reason }
+            }
+            other => other.clone(),
+        }
+    }
+
+    #[must_use]
+    pub fn is_active(&self, now: u64) -> bool {
+        matches!(
+            self.progress_at(now),
+            RestoreProgress::Requested | RestoreProgress::Running { .. }
+        )
+    }
+
+    #[must_use]
+    pub fn has_expired(&self, now: u64) -> bool {
+        !self.is_active(now) && now.abs_diff(self.requested) > KEPT
+    }
+
+    /// Whether `request` only asks again for this unfinished restore, as after an interrupted command.
+    #[must_use]
+    pub fn is_repeated_by(&self, request: &Self) -> bool {
+        self.is_active(request.requested)
+            && (&self.volume, self.backup) == (&request.volume, request.backup)
+            && request.to.is_none_or(|to| Some(to) == self.to)
+    }
+
+    /// Without a requested node, the new volume goes to the pinned volume's node, or else to the backup server.
+    pub fn plan(&self, name: &str, view: &VolumesInput<'_>) -> Result<RestorePlan, String> {
+        check_separate_name(name, view.volumes)?;
+        let volume = view.volumes.volumes.get(&self.volume);
+        let volume = volume.ok_or_else(|| format!("volume {} is no longer pinned", self.volume))?;
+        let backup = volume.copies.iter().find(|one| one.time == self.backup);
+        let backup = backup.ok_or("the requested backup no longer exists")?;
+        let server = view.keeper(&self.volume, volume)?;
+        let to = match self.to.map(|id| view.node(id)) {
+            Some(None) => return Err("the requested node is not in the Swarm".to_owned()),
+            Some(Some(node)) if node.stays() => node.id,
+            Some(Some(Node { name, .. })) => {
+                return Err(format!(
+                    "{name} is unreachable or is leaving the cluster: name another node"
+                ));
+            }
+            None => {
+                let mut nodes = view.nodes.iter();
+                let owner = nodes.find(|node| volume.is_on(node.id) && node.stays());
+                owner.map_or(server, |node| node.id)
+            }
+        };
+        let snapshot = backup.snapshot.clone();
+        Ok(RestorePlan {
+            server,
+            to,
+            snapshot,
+        })
+    }
+}

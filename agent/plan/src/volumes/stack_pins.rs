@@ -1,0 +1,184 @@
+//! Adds the cluster's pins to the stack of a deploy or a rollback.
+
+use std::collections::BTreeSet;
+
+use serde_json::Value;
+
+use super::super::spec::pins::{Service, Tasks, constraint, label, pinned_by, set_pin};
+use super::pin_records::Pins;
+use super::records::Volumes;
+use crate::spec::json::{items, string};
+use crate::spec::stack::Stack;
+use crate::stacks::observation::Observation;
+use crate::stacks::rollback::jobs;
+use crate::stacks::stack_changes::{Change, StackPlan, StackProblem};
+
+pub struct StackPins<'a> {
+    pub volumes: &'a Volumes,
+    pub pins: &'a Pins,
+    /// The stack as it runs now.
+    pub present: &'a Observation,
+}
+
+impl StackPins<'_> {
+    /// Runs before the stack is compared with the Swarm. An existing job gets no new constraint yet, because
+    /// that alone would run it again.
+    pub fn before_plan(&self, stack: &mut Stack, is_rollback: bool) {
+        if is_rollback {
+            let unpinned = self.pins.unpinned.keys();
+            for volume in unpinned.filter(|name| !self.volumes.volumes.contains_key(*name)) {
+                for spec in stack.services.values_mut() {
+                    set_pin(spec, volume, None);
+                }
+            }
+        }
+        let (pinned, jobs) = (self.pinned(stack), jobs(stack));
+        for (name, spec) in &mut stack.services {
+            let present = self.service(name);
+            for volume in self.missing(name, spec, &pinned) {
+                // The present spelling is kept, because another one would count as a change.
+                let constraints =
+                    present.map(|one| &one["Spec"]["TaskTemplate"]["Placement"]["Constraints"]);
+                let mut constraints = constraints.into_iter().flat_map(items).map(string);
+                match constraints.find(|one| pinned_by(one) == Some(&volume)) {
+                    Some(text) => set_pin(spec, &volume, Some(text)),
+                    None if present.is_some() && jobs.contains(name) => {}
+                    None => set_pin(spec, &volume, Some(&constraint(&volume))),
+                }
+            }
+        }
+    }
+
+    /// Constrains the jobs that run again anyway, and adds the problems of the stack's pins to the plan.
+    pub fn after_plan(&self, stack: &mut Stack, plan: &mut StackPlan) {
+        let pinned = self.pinned(stack);
+        for planned in plan.services.iter_mut().filter(|one| one.is_written()) {
+            let Some(spec) = stack.services.get_mut(&planned.name) else {
+                continue;
+            };
+            for volume in self.missing(&planned.name, spec, &pinned) {
+                set_pin(spec, &volume, Some(&constraint(&volume)));
+                planned.changes.push(Change {
+                    key: ["deploy", "placement", "constraints"]
+                        .map(str::to_owned)
+                        .into(),
+                    from: None,
+                    to: Some(constraint(&volume)),
+                });
+            }
+        }
+        let services = services(stack);
+        plan.problems.extend(self.renamed(&services));
+        let replaced = plan.services.iter().filter(|one| one.replaces_tasks());
+        let stranded: Vec<_> = replaced
+            .filter_map(|one| self.on_unreachable_node(&one.name))
+            .collect();
+        plan.problems.extend(stranded);
+        for (name, volume) in &self.volumes.volumes {
+            let is_mounted = services.iter().any(|one| one.mounts.contains(name));
+            let state = self.pins.state(name, volume).filter(|_| is_mounted);
+            let findings = state.into_iter().flat_map(|state| &state.findings);
+            plan.problems.extend(findings.map(|one| {
+                StackProblem::warning(format!(
+                    "{} {}: see `swarmer status`",
+                    one.subject, one.problem
+                ))
+            }));
+        }
+    }
+
+    fn service(&self, name: &str) -> Option<&Value> {
+        let mut all = self.present.services.iter();
+        all.find(|one| one["Spec"]["Name"] == name)
+    }
+
+    /// The volumes that are pinned already, or that this stack pins.
+    fn pinned(&self, stack: &Stack) -> BTreeSet<String> {
+        let recorded = self.volumes.volumes.keys();
+        let recorded = recorded.filter(|name| !self.pins.unpinning.contains(*name));
+        let services = services(stack);
+        let own = services
+            .iter()
+            .flat_map(|one| one.pins.intersection(&one.mounts));
+        recorded.chain(own).cloned().collect()
+    }
+
+    /// The pinned volumes that a service mounts without their constraint.
+    fn missing(&self, name: &str, spec: &Value, pinned: &BTreeSet<String>) -> Vec<String> {
+        let service = Service::of(name, spec);
+        if self.volumes.are_apart(&service.mounts) {
+            return Vec::new();
+        }
+        let missing = service.mounts.difference(&service.pins);
+        let missing = missing.filter(|volume| pinned.contains(*volume));
+        let may_move = |volume: &&String| {
+            !service.writes.contains(*volume) || !self.uses_other_data(name, volume)
+        };
+        missing.filter(may_move).cloned().collect()
+    }
+
+    /// Whether the constraint might take the service away from data that only it has.
+    fn uses_other_data(&self, service: &str, volume: &str) -> bool {
+        let recorded = self.volumes.volumes.get(volume);
+        if let Some(state) = recorded.and_then(|one| self.pins.state(volume, one)) {
+            return state.conflicts.contains_key(service);
+        }
+        let present = self.service(service);
+        let unconstrained =
+            present.filter(|one| !Service::of(service, &one["Spec"]).pins.contains(volume));
+        unconstrained.is_some_and(|present| {
+            let used = Tasks::of(present, &self.present.tasks).nodes;
+            let mut nodes = self.present.nodes.iter();
+            nodes.any(|node| {
+                used.contains(string(&node["ID"]))
+                    && node["Spec"]["Labels"][label(volume)].is_null()
+            })
+        })
+    }
+
+    /// A pinned service may still run on a node whose agent is unreachable. Swarm would stop its task for an
+    /// update, and could not start the next one, because that node is paused.
+    fn on_unreachable_node(&self, name: &str) -> Option<StackProblem> {
+        let present = self.service(name)?;
+        let volume = Service::of(name, &present["Spec"]).pins.pop_first()?;
+        let used = Tasks::of(present, &self.present.tasks).nodes;
+        let node = self.present.nodes.iter().find(|node| {
+            let id = string(&node["ID"]);
+            let is_paused =
+                node["Spec"]["Availability"] == "pause" && node["Status"]["State"] == "ready";
+            is_paused && used.contains(id) && self.present.suspect_nodes.contains(id)
+        })?;
+        let node = string(&node["Description"]["Hostname"]);
+        Some(StackProblem {
+            service: Some(name.to_owned()),
+            ..StackProblem::failure(format!(
+                "service {name} cannot be updated now, because its volume {volume} is on {node}, whose agent is unreachable: the running task would stop, and no new one could start. Start the agent on {node}, then deploy again"
+            ))
+        })
+    }
+
+    /// A new service that is pinned to another stack's volume, and not to its own, would start empty.
+    fn renamed(&self, services: &[Service]) -> Vec<StackProblem> {
+        let new = services
+            .iter()
+            .filter(|one| self.service(&one.name).is_none());
+        let problems = new.filter_map(|service| {
+            let is_mounted = |pin: &&String| services.iter().any(|one| one.mounts.contains(*pin));
+            let pin = service.pins.iter().find(|pin| !is_mounted(pin))?;
+            let (name, own) = (&service.name, service.unpinned_write()?);
+            Some(StackProblem {
+                service: Some(name.clone()),
+                ..StackProblem::failure(format!(
+                    "service {name} is pinned to the volume {pin}, but would start with the volume {own}: to use the data of {pin}, give the volume `name: {pin}` in the Compose file; to use {own}, add the constraint `{}`",
+                    constraint(own)
+                ))
+            })
+        });
+        problems.collect()
+    }
+}
+
+fn services(stack: &Stack) -> Vec<Service> {
+    let all = stack.services.iter();
+    all.map(|(name, spec)| Service::of(name, spec)).collect()
+}

@@ -1,0 +1,203 @@
+//! The public description of a pinned volume: the JSON of `/v1/swarmer/volumes/` and of the leader's report.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use swarmer_core::model::{ClusterStatus, NodeId, duration, facts};
+
+use super::backup_state::BackupHealth;
+use super::records::{Backup, Failure, Kind, Volume, VolumeRequest, Volumes};
+
+/// The fields mean the same as in [`Volume`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Summary {
+    pub name: String,
+    /// The owner's name. It is empty until the volume has an owner.
+    pub home: String,
+    pub node: Option<NodeId>,
+    pub since: u64,
+    pub services: BTreeSet<String>,
+    pub bytes: Option<u64>,
+    pub every: u64,
+    pub newest: Option<Backup>,
+    /// The requested job, or else the running one.
+    pub doing: Option<Kind>,
+    pub failures: BTreeMap<Kind, Failure>,
+    pub blocked: Option<String>,
+    pub misuse: Vec<String>,
+    /// Only the API sets this. Status reports have it in a fact of its own: see [`backup_health`].
+    #[serde(skip_serializing_if = "is_healthy")]
+    pub backup_health: BackupHealth,
+}
+
+fn is_healthy(health: &BackupHealth) -> bool {
+    *health == BackupHealth::default()
+}
+
+impl Summary {
+    #[must_use]
+    pub fn of(name: &str, volume: &Volume) -> Self {
+        let home = volume.home.as_ref();
+        let asked = volume.wish.as_ref().map(VolumeRequest::kind);
+        Self {
+            name: name.to_owned(),
+            home: home.map(|home| home.name.clone()).unwrap_or_default(),
+            node: home.map(|home| home.node),
+            since: volume.since,
+            services: volume.services.clone(),
+            bytes: volume.bytes,
+            every: volume.schedule.every,
+            newest: volume.copies.last().cloned(),
+            doing: asked.or(volume.job.map(|(kind, _)| kind)),
+            failures: volume.failures.clone(),
+            blocked: volume.blocked.clone(),
+            misuse: volume.misuse.clone(),
+            backup_health: BackupHealth::default(),
+        }
+    }
+
+    /// Whether the volume is getting a new owner.
+    #[must_use]
+    pub fn is_moving(&self) -> bool {
+        matches!(self.doing, Some(Kind::Move | Kind::Restore))
+    }
+
+    /// Describes in a sentence what is lost if the volume's owner does not return.
+    #[must_use]
+    pub fn loss(&self, now: u64) -> String {
+        let name = &self.name;
+        match &self.newest {
+            Some(copy) => format!(
+                "The newest backup of {name} is {} old. `swarmer volume restore {name}` restores it and loses what was written since.",
+                duration::age(now.saturating_sub(copy.time))
+            ),
+            None => format!("There is no backup of {name}."),
+        }
+    }
+}
+
+impl Volumes {
+    #[must_use]
+    pub fn summaries(&self) -> Vec<Summary> {
+        let all = self.volumes.iter();
+        all.map(|(name, one)| Summary::of(name, one)).collect()
+    }
+
+    /// The value of [`facts::VOLUMES_PINNED`] in a server's report.
+    #[must_use]
+    pub fn to_fact(&self) -> String {
+        serde_json::json!(self.summaries()).to_string()
+    }
+}
+
+/// Returns `name` and the volumes that are backed up together with it, because they share services with it, directly
+/// or through other volumes.
+#[must_use]
+pub fn backup_group(name: &str, all: &[Summary]) -> BTreeSet<String> {
+    let mut group = BTreeSet::from([name.to_owned()]);
+    loop {
+        let members = all.iter().filter(|volume| group.contains(&volume.name));
+        let services: BTreeSet<&String> = members.flat_map(|volume| &volume.services).collect();
+        let mut others = all.iter().filter(|volume| !group.contains(&volume.name));
+        match others.find(|volume| volume.services.iter().any(|one| services.contains(one))) {
+            Some(linked) => group.insert(linked.name.clone()),
+            None => return group,
+        };
+    }
+}
+
+/// The pinned volumes.
+#[must_use]
+pub fn pinned(status: &ClusterStatus) -> Vec<Summary> {
+    reported(status, facts::VOLUMES_PINNED)
+}
+
+/// Replaces the pinned volumes in the servers' reports, which are seconds old, with the recorded ones.
+pub fn refresh_pinned(status: &mut ClusterStatus, recorded: &Volumes) {
+    let fact = recorded.to_fact();
+    let members = status.members.iter_mut();
+    for reported in members.filter_map(|one| one.report.get_mut(facts::VOLUMES_PINNED)) {
+        reported.clone_from(&fact);
+    }
+}
+
+/// The problems of backups, by volume.
+#[must_use]
+pub fn backup_health(status: &ClusterStatus) -> BTreeMap<String, BackupHealth> {
+    reported(status, facts::BACKUP_HEALTH)
+}
+
+/// Reads a fact from the report of the cluster's leader, or else of another server.
+pub(crate) fn reported<T: DeserializeOwned + Default>(status: &ClusterStatus, fact: &str) -> T {
+    let servers = status.members.iter().filter(|one| one.role == "server");
+    let reports = servers.filter_map(|one| Some((one, one.report.get(fact)?)));
+    let best = reports.max_by_key(|(server, _)| (server.leader, server.status == "alive"));
+    let read = best.and_then(|(_, text)| serde_json::from_str(text).ok());
+    read.unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use swarmer_core::model::MemberSummary;
+
+    use super::super::records::Home;
+    use super::*;
+    use crate::membership::removal::{Removal, price};
+
+    #[test]
+    fn a_volume_that_was_just_restored_elsewhere_is_not_lost_with_its_old_node() {
+        let on = |number: u128| {
+            let home = Home {
+                node: NodeId::from_u128(number),
+                name: format!("s{number}"),
+                mark: 1,
+            };
+            let volume = Volume {
+                home: Some(home),
+                ..Volume::default()
+            };
+            let mut all = Volumes::default();
+            all.volumes.insert("db".to_owned(), volume);
+            all
+        };
+        let reported = on(2).to_fact();
+        let server = |number: u128| MemberSummary {
+            id: NodeId::from_u128(number),
+            name: format!("s{number}"),
+            role: "server".to_owned(),
+            report: [(facts::VOLUMES_PINNED.to_owned(), reported.clone())].into(),
+            ..MemberSummary::default()
+        };
+        let mut status = ClusterStatus {
+            members: vec![server(1), server(2)],
+            ..ClusterStatus::default()
+        };
+        let is_lost = |status: &ClusterStatus, node: &str| {
+            let costs = price(status, node, &[], Removal::IsRemoved).costs;
+            costs.iter().any(|cost| cost.contains("Volume db is lost"))
+        };
+        assert!(is_lost(&status, "s2"));
+        refresh_pinned(&mut status, &on(1));
+        assert!(!is_lost(&status, "s2") && is_lost(&status, "s1"));
+    }
+
+    #[test]
+    fn volumes_that_are_linked_through_services_form_one_group() {
+        let all = [
+            ("a", "db"),
+            ("b", "web"),
+            ("c", "db web"),
+            ("d", "other"),
+            ("e", ""),
+        ];
+        let all = all.map(|(name, services)| Summary {
+            name: name.to_owned(),
+            services: services.split_whitespace().map(str::to_owned).collect(),
+            ..Summary::default()
+        });
+        assert!(backup_group("a", &all).iter().eq(["a", "b", "c"]));
+        assert!(backup_group("e", &all).iter().eq(["e"]));
+    }
+}

@@ -1,0 +1,220 @@
+//! The input for decisions about volumes, as the agent on the Swarm leader's node collects it.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use serde_json::Value;
+use swarmer_core::model::NodeId;
+
+use super::super::spec::pins::{HERE, Service, label};
+use super::directory_check::mistaken_mounts;
+use super::holdings::{Holding, Holdings, ImmovableMount};
+use super::pin_records::Pins;
+use super::records::{Kind, Volume, Volumes};
+use crate::spec::json::string;
+use crate::spec::placement::meets;
+
+/// A member whose engine is in the Swarm.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Node {
+    pub id: NodeId,
+    pub name: String,
+    pub server: bool,
+    /// The node as Docker lists it.
+    pub swarm: Value,
+    /// `None` if the node's agent or engine does not answer.
+    pub holdings: Option<Holdings>,
+}
+
+pub struct VolumesInput<'a> {
+    pub volumes: &'a Volumes,
+    pub pins: &'a Pins,
+    pub services: &'a [Service],
+    pub nodes: &'a [Node],
+    /// The current time, in Unix milliseconds.
+    pub now: u64,
+}
+
+impl Node {
+    #[must_use]
+    pub fn swarm_id(&self) -> &str {
+        string(&self.swarm["ID"])
+    }
+
+    #[must_use]
+    pub fn holding(&self, volume: &str) -> Holding {
+        let all = self.holdings.as_ref();
+        let found = all.and_then(|all| all.volumes.get(volume));
+        found.cloned().unwrap_or_default()
+    }
+
+    /// Whether the volume's current directory is on this node's disk.
+    pub(super) fn has(&self, name: &str, volume: &Volume) -> bool {
+        let home = volume.home.as_ref();
+        home.is_some_and(|home| self.holding(name).mark == Some(home.mark))
+    }
+
+    #[must_use]
+    pub fn has_label(&self, volume: &str) -> bool {
+        self.swarm["Spec"]["Labels"][label(volume)] == HERE
+    }
+
+    #[must_use]
+    pub fn takes_tasks(&self) -> bool {
+        self.swarm["Status"]["State"] == "ready" && self.swarm["Spec"]["Availability"] == "active"
+    }
+
+    pub(super) fn stays(&self) -> bool {
+        self.holdings.as_ref().is_some_and(|all| !all.leaving)
+    }
+
+    fn free(&self) -> u64 {
+        self.holdings.as_ref().map_or(0, |all| all.free)
+    }
+}
+
+impl<'a> VolumesInput<'a> {
+    #[must_use]
+    pub fn node(&self, id: NodeId) -> Option<&'a Node> {
+        self.nodes.iter().find(|node| node.id == id)
+    }
+
+    pub fn services_of(&self, group: &BTreeSet<String>) -> impl Iterator<Item = &'a Service> {
+        let all = self.services.iter();
+        all.filter(|service| !service.pins.is_disjoint(group))
+    }
+
+    /// The services that use the volume and are not scaled to zero.
+    pub(super) fn active_users(&self, name: &str) -> impl Iterator<Item = &'a Service> {
+        let all = self.services.iter();
+        all.filter(move |one| one.uses(name) && one.replicas != Some(0))
+    }
+
+    /// The volume that a service mounts instead of the volume `name`, which its constraint names.
+    pub(super) fn mistaken_pin<'s>(&self, service: &'s Service, name: &str) -> Option<&'s String> {
+        let holdings = || self.nodes.iter().flat_map(|node| &node.holdings);
+        let mut mounts = mistaken_mounts(self.volumes, self.services, service, name).into_iter();
+        mounts.find(|own| !holdings().any(|all| all.with_options.contains(*own)))
+    }
+
+    /// Whether the owner reports that the volume's directory is missing, or is not the pinned one.
+    pub(super) fn is_replaced(&self, name: &str, volume: &Volume) -> bool {
+        let owner = volume.home.as_ref().and_then(|home| self.node(home.node));
+        owner.is_some_and(|owner| owner.holdings.is_some() && !owner.has(name, volume))
+    }
+
+    /// The data on this node that the services of these volumes would leave behind.
+    pub(super) fn immovable<'n>(
+        &self,
+        group: &BTreeSet<String>,
+        node: &'n Node,
+    ) -> Vec<&'n ImmovableMount> {
+        let mounts = node.holdings.iter().flat_map(|all| &all.immovable);
+        let is_used =
+            |mount: &&ImmovableMount| self.services_of(group).any(|one| one.name == mount.service);
+        mounts.filter(is_used).collect()
+    }
+
+    /// The volumes whose labels a node of the Swarm must not have. Jobs look after their own labels, but a backup
+    /// may take so long that the tasks on a replaced directory cannot wait for its end.
+    pub fn stray_labels(&self, swarm: &Value, is_at_rest: impl Fn(&String) -> bool) -> Vec<String> {
+        let stray = self.volumes.volumes.iter().filter(|(name, volume)| {
+            let is_in_backup = volume.job.is_some_and(|(kind, _)| kind == Kind::Backup);
+            is_at_rest(name) && !self.may_have_label(swarm, name, volume)
+                || is_in_backup && self.is_replaced(name, volume)
+        });
+        stray.map(|(name, _)| name.clone()).collect()
+    }
+
+    /// Whether a node of the Swarm may keep a volume's label while no job works on it. A volume whose services
+    /// are removed or scaled to zero has none, so that its directory is checked before the next task starts.
+    #[must_use]
+    pub fn may_have_label(&self, swarm: &Value, name: &str, volume: &Volume) -> bool {
+        let Some(home) = &volume.home else {
+            return true;
+        };
+        let home = self
+            .node(home.node)
+            .filter(|home| home.swarm["ID"] == swarm["ID"]);
+        self.active_users(name).next().is_some()
+            && home.is_some_and(|home| home.holdings.is_none() || home.has(name, volume))
+    }
+
+    /// Returns why the services of these volumes cannot run on a node.
+    fn objection(&self, group: &BTreeSet<String>, node: &Node) -> Option<String> {
+        let name = &node.name;
+        if !node.stays() {
+            return Some(format!("{name} is unreachable or is leaving the cluster"));
+        }
+        if !node.takes_tasks() {
+            return Some(format!("{name} does not accept new tasks"));
+        }
+        let mut services: Vec<&Service> = self.services_of(group).collect();
+        if services.is_empty() {
+            // The services of a volume that is just being pinned do not have its constraint yet.
+            services.extend(
+                self.services
+                    .iter()
+                    .filter(|one| !one.mounts.is_disjoint(group)),
+            );
+        }
+        services.into_iter().find_map(|service| {
+            let mut all = service.constraints.iter();
+            let unmet = all.find(|one| !meets(&node.swarm, one))?;
+            Some(format!(
+                "{name} does not meet the constraint `{unmet}` of {}",
+                service.name
+            ))
+        })
+    }
+
+    /// Returns the requested node if it can own the volumes, and otherwise the reason why not.
+    pub(super) fn checked(&self, group: &BTreeSet<String>, id: NodeId) -> Result<NodeId, String> {
+        let node = self
+            .node(id)
+            .ok_or("the requested node is not in the Swarm")?;
+        self.objection(group, node).map_or(Ok(id), Err)
+    }
+
+    /// Chooses an owner other than `not`: first by preference, then by the fewest volumes, then by free space.
+    pub(super) fn best_home(
+        &self,
+        group: &BTreeSet<String>,
+        not: Option<NodeId>,
+        is_preferred: impl Fn(&Node) -> bool,
+    ) -> Result<NodeId, String> {
+        let others = || self.nodes.iter().filter(|node| Some(node.id) != not);
+        let fit = others().filter(|node| self.objection(group, node).is_none());
+        let best = fit.max_by_key(|node| {
+            let all = self.volumes.volumes.values();
+            let count = all.filter(|volume| volume.is_on(node.id)).count();
+            (is_preferred(node), Reverse(count), node.free())
+        });
+        best.map(|node| node.id).ok_or_else(|| {
+            let objections = others().filter_map(|node| self.objection(group, node));
+            match objections.take(3).collect::<Vec<_>>().join("; ") {
+                none if none.is_empty() => "the Swarm has no other node".to_owned(),
+                some => format!("no node can take the volume: {some}"),
+            }
+        })
+    }
+
+    /// Chooses the backup server, which has the mirror and runs restic. The owner is the last choice.
+    pub(super) fn keeper(&self, name: &str, volume: &Volume) -> Result<NodeId, String> {
+        let servers = self.nodes.iter().filter(|node| node.server && node.stays());
+        let best = servers.max_by_key(|node| {
+            let is_other = !volume.is_on(node.id);
+            let failure = volume.failures.get(&Kind::Backup);
+            let has_failed =
+                failure.is_some_and(|one| one.why.starts_with(&format!("{}: ", node.name)));
+            (
+                is_other,
+                !has_failed,
+                node.holding(name).mirror,
+                node.free(),
+            )
+        });
+        let none = || "no server with a Docker Engine is reachable".to_owned();
+        best.map(|node| node.id).ok_or_else(none)
+    }
+}
