@@ -3,8 +3,8 @@
 use std::io;
 use std::process::ExitCode;
 
+use swarmer_api::join_client::JoinError;
 use swarmer_core::config::{ConfigErrors, EX_CONFIG};
-use swarmer_node::membership::join_client::JoinError;
 use swarmer_runtime::http_client::{Answer, ClientError, TargetError};
 use swarmer_runtime::pki::{PkiError, TokenError};
 use swarmer_runtime::task::Chain;

@@ -15,14 +15,14 @@ use rustls::client::danger::ServerCertVerifier as _;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use serde_json::Value;
+use swarmer_api::credentials::NodeCredentials;
+use swarmer_api::join_client::JoinChannel;
+use swarmer_cluster::peers::connections::Peers;
+use swarmer_cluster::peers::messages::Call;
 use swarmer_core::model::{
     BootId, ClusterTime, Member, MemberStatus, Name, NodeId, NodeRow, Op, Ports, Registration,
     RequestId, Requester, Role, ServiceRow,
 };
-use swarmer_node::membership::credentials::NodeCredentials;
-use swarmer_node::membership::join_client::JoinChannel;
-use swarmer_node::peers::connections::Peers;
-use swarmer_node::peers::messages::Call;
 use swarmer_plan::registry::tag_key;
 use swarmer_runtime::pki::{CertStore, Csr, NodeKey, Token, tls};
 

@@ -5,6 +5,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarmer_cluster::store::report::Report;
+use swarmer_cluster::store::{Store, Watch};
 use swarmer_core::model::{MemberStatus, REGISTRY_SERVICE, Role, Topic, facts};
 use swarmer_core::state::State;
 use swarmer_core::state::epoch::RECOVERY;
@@ -14,8 +16,6 @@ use swarmer_plan::volumes::{BACKUP_STATES, VOLUMES};
 use swarmer_runtime::task::{Looper, Next, Round, Shutdown};
 
 use crate::registry::Images;
-use crate::store::report::Report;
-use crate::store::{Store, Watch};
 use crate::volumes::{LocalRestic, VolumeError};
 
 const TICK: Duration = Duration::from_secs(30);

@@ -4,6 +4,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarmer_cluster::store::Store;
 use swarmer_core::model::SessionId;
 use swarmer_plan::operations::run::is_abandoned;
 use swarmer_plan::operations::selection::name;
@@ -12,7 +13,6 @@ use swarmer_plan::spec::json::string;
 use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
 
 use crate::docker::{EngineError, LocalEngine};
-use crate::store::Store;
 
 const TICK: Duration = Duration::from_secs(5);
 

@@ -11,6 +11,11 @@ use openraft::storage::RaftLogReader as _;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use swarmer_api::credentials::{self, NODE_KEY};
+use swarmer_cluster::local_node::LocalNode;
+use swarmer_cluster::membership::authority::sign_own;
+use swarmer_cluster::raft::log::LogStore;
+use swarmer_cluster::raft::snapshot::{self, Snapshots};
 use swarmer_core::model::{JsonVersion, NodeId, Role};
 use swarmer_core::state::{Record, State};
 use swarmer_plan::services::sync::LocalRows;
@@ -18,11 +23,6 @@ use swarmer_plan::{registry, swarm};
 use swarmer_runtime::disk::DataDir;
 use swarmer_runtime::pki::{DataKey, JoinKey, NodeKey, Token, Validity, open};
 
-use crate::local_node::LocalNode;
-use crate::membership::authority::sign_own;
-use crate::membership::credentials::{self, NODE_KEY};
-use crate::raft::log::LogStore;
-use crate::raft::snapshot::{self, Snapshots};
 use crate::services::local::LocalServices;
 
 const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/formats/1.data");

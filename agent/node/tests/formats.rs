@@ -6,11 +6,11 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use swarmer_api::archive;
+use swarmer_cluster::raft::snapshot;
+use swarmer_cluster::raft::types::SnapshotMeta;
 use swarmer_core::model::*;
 use swarmer_core::state::State;
-use swarmer_node::raft::snapshot;
-use swarmer_node::raft::types::SnapshotMeta;
-use swarmer_node::store::archive;
 
 #[path = "formats/fields.rs"]
 mod fields;

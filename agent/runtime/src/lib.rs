@@ -2,6 +2,9 @@
 //! the HTTP client, and the service manager's socket.
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
 
+#[cfg(any(test, feature = "test-support"))]
+pub mod test_fuzz;
+
 pub mod disk;
 pub mod http_client;
 pub mod nat;

@@ -7,6 +7,13 @@ use std::sync::OnceLock;
 
 use clap::Args;
 use serde::de::DeserializeOwned;
+use swarmer_api::responses::NO_LEADER;
+use swarmer_core::config::{Config, Secret};
+use swarmer_core::model::duration::{NEVER, ago};
+use swarmer_runtime::http_client::{
+    AgentClient, Answer, DEFAULT_HTTP, Request, Target, host_and_port,
+};
+use swarmer_runtime::pki::{CertStore, RestrictedToken, tls};
 
 use super::default_cluster::Logins;
 use super::login;
@@ -15,13 +22,6 @@ use super::restricted::{self, Verified};
 use crate::failure::Failure;
 use crate::terminal::output;
 use crate::{demo, text_file};
-use swarmer_core::config::{Config, Secret};
-use swarmer_core::model::duration::{NEVER, ago};
-use swarmer_node::store::StoreError;
-use swarmer_runtime::http_client::{
-    AgentClient, Answer, DEFAULT_HTTP, Request, Target, host_and_port,
-};
-use swarmer_runtime::pki::{CertStore, RestrictedToken, tls};
 
 const HTTP_PORT: u16 = 8500;
 pub(super) const HTTPS_PORT: u16 = 8501;
@@ -385,7 +385,7 @@ pub(crate) async fn ask_anyway(client: &AgentClient, path: &str) -> Result<Answe
     // A linearizable read would first wait several seconds for an election.
     if !lacks_leader(client).await? {
         match ask(client, Request::get(path)).await {
-            Err(Failure::Refused { text, .. }) if text == StoreError::NoLeader.to_string() => {}
+            Err(Failure::Refused { text, .. }) if text == NO_LEADER => {}
             answer => return answer,
         }
     }

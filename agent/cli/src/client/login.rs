@@ -8,18 +8,18 @@ use std::time::{Duration, Instant};
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use parking_lot::Mutex;
+use swarmer_api::join_client::{JoinChannel, JoinError};
+use swarmer_api::join_messages::Login;
+use swarmer_core::config::DEFAULT_RPC_PORT;
+use swarmer_core::model::{Name, Role};
+use swarmer_runtime::http_client::host_and_port;
+use swarmer_runtime::pki::{Csr, NodeKey, RestrictedToken, Token, Validity};
+use swarmer_runtime::task::{self, Chain, clock};
 
 use super::operator_files::{ClusterFile, OperatorFiles};
 use super::restricted::Verified;
 use super::{cluster_status, connect};
 use crate::failure::Failure;
-use swarmer_core::config::DEFAULT_RPC_PORT;
-use swarmer_core::model::{Name, Role};
-use swarmer_node::membership::join_client::{JoinChannel, JoinError};
-use swarmer_node::membership::join_messages::Login;
-use swarmer_runtime::http_client::host_and_port;
-use swarmer_runtime::pki::{Csr, NodeKey, RestrictedToken, Token, Validity};
-use swarmer_runtime::task::{self, Chain, clock};
 
 /// The name in the certificate request. The server replaces it.
 const NAME: &str = "operator";

@@ -10,16 +10,16 @@ use std::sync::Arc;
 use rustls::pki_types::PrivatePkcs8KeyDer;
 use rustls::pki_types::pem::PemObject as _;
 use serde::{Deserialize, Serialize};
+use swarmer_api::join_messages::Login;
+use swarmer_core::config::DEFAULT_RPC_PORT;
+use swarmer_core::model::Name;
+use swarmer_runtime::disk;
+use swarmer_runtime::http_client::Target;
+use swarmer_runtime::pki::{CertStore, NodeKey, RestrictedToken, Token, tls};
 
 use super::restricted::{self, Verified};
 use super::{connect, login};
 use crate::failure::Failure;
-use swarmer_core::config::DEFAULT_RPC_PORT;
-use swarmer_core::model::Name;
-use swarmer_node::membership::join_messages::Login;
-use swarmer_runtime::disk;
-use swarmer_runtime::http_client::Target;
-use swarmer_runtime::pki::{CertStore, NodeKey, RestrictedToken, Token, tls};
 
 const CA: &str = "ca.pem";
 const CERTIFICATE: &str = "cert.pem";

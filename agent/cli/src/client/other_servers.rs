@@ -5,11 +5,11 @@ use std::net::SocketAddr;
 use std::path::Path;
 
 use serde_json::Value;
-
-use super::connect::HTTPS_PORT;
-use swarmer_node::membership::credentials::{CREDENTIALS, NODE_KEY, NodeCredentials};
+use swarmer_api::credentials::{CREDENTIALS, NODE_KEY, NodeCredentials};
 use swarmer_runtime::http_client::{AgentClient, Target};
 use swarmer_runtime::pki::{CertStore, NodeKey, tls};
+
+use super::connect::HTTPS_PORT;
 
 /// A client with the certificate of the server whose agent has this socket. It may use only the routes that are
 /// open to servers. Returns `None` unless the socket is in the data directory of a server that has peers.

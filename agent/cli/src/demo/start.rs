@@ -5,16 +5,16 @@ use std::path::Path;
 use std::process::Child;
 
 use serde::de::DeserializeOwned;
+use swarmer_api::responses::Ca;
+use swarmer_launcher::Block;
+use swarmer_runtime::http_client::{AgentClient, Request, Target};
+use swarmer_runtime::task::clock;
 
 use super::arguments::Arguments;
 use super::error::DemoError;
 use super::node::{self, Node};
 use super::record::{self, Demo, DemoNode};
 use super::{docker, files, folder, processes, programs, ready, services};
-use swarmer_launcher::Block;
-use swarmer_node::http::responses::Ca;
-use swarmer_runtime::http_client::{AgentClient, Request, Target};
-use swarmer_runtime::task::clock;
 
 /// Starts the nodes, and returns once they serve. If that fails, no process is left.
 pub(super) async fn start(

@@ -4,10 +4,10 @@ use std::path::PathBuf;
 
 use clap::Args;
 use serde_json::json;
+use swarmer_api::join_client::{JoinChannel, JoinError};
+use swarmer_api::responses::{CreatedToken, TokenSummary};
 use swarmer_core::config::Secret;
 use swarmer_core::model::{ClusterStatus, Role, text};
-use swarmer_node::http::responses::{CreatedToken, TokenSummary};
-use swarmer_node::membership::join_client::{JoinChannel, JoinError};
 use swarmer_plan::health;
 use swarmer_plan::network::NetworkSettings;
 use swarmer_runtime::http_client::{self, AgentClient, Request};

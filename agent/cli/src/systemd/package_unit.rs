@@ -1,11 +1,11 @@
 //! `swarmer agent-whole`: waits until the agent of a newly installed package is running and healthy.
 
 use clap::Args;
+use swarmer_api::responses::{NOT_RESTARTED, PackageStatus};
 
 use crate::client::connect::{self, Connect};
 use crate::client::poll::{self, Poll};
 use crate::failure::Failure;
-use swarmer_node::http::responses::{NOT_RESTARTED, PackageStatus};
 
 #[derive(Args)]
 pub(crate) struct Arguments {

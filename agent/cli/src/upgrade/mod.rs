@@ -19,8 +19,8 @@ use clap::{Args, Subcommand};
 use node_actions::NodeActions;
 use rolling::Orchestrator;
 use state_store::StateStore;
+use swarmer_api::responses::UpgradeFinished;
 use swarmer_core::model::{ClusterStatus, MemberSummary};
-use swarmer_node::http::responses::UpgradeFinished;
 use swarmer_plan::upgrade::rolling::{
     Driver, Machine, RollingUpgrade, Step, UpgradeRequest, UpgradeState,
 };

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use swarmer_api::swarm::{SwarmNode, SwarmServiceStatus};
 use swarmer_core::model::{ClusterStatus, MemberSummary, NodeId, Price, facts};
-use swarmer_node::http::responses::{SwarmNode, SwarmServiceStatus};
 use swarmer_plan::spec::swarm::EngineRole;
 use swarmer_plan::swarm::EngineVersion;
 use swarmer_plan::upgrade::drain::{self, Moving, Next};

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use serde_json::json;
+use swarmer_api::digest::digest_of;
+use swarmer_api::responses::PackageStatus;
 use swarmer_core::model::{ClusterStatus, MemberSummary};
-use swarmer_node::http::responses::PackageStatus;
-use swarmer_node::registry::digest_of;
 use swarmer_plan::registry::{Algorithm, Digest};
 use swarmer_plan::upgrade::rolling::Step;
 use swarmer_runtime::http_client::{AgentClient, Request, escape};

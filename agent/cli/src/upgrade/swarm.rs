@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use serde::Deserialize;
 use serde_json::Value;
+use swarmer_api::swarm::SwarmServiceStatus;
 use swarmer_core::model::ClusterStatus;
-use swarmer_node::http::responses::SwarmServiceStatus;
 use swarmer_plan::upgrade::rolling::RollingUpgrade;
 use swarmer_plan::upgrade::settings::Settings;
 use swarmer_plan::upgrade::spread::may_spread;

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+use swarmer_cluster::store::{Store, StoreError};
 use swarmer_core::model::{ClusterStatus, NodeId};
 use swarmer_core::state::RecordError;
 use swarmer_plan::alerts::targets::{TARGETS, Targets};
@@ -10,8 +11,6 @@ use swarmer_plan::alerts::{ALERTS, Alerts, responsible_server};
 use swarmer_runtime::disk::DiskError;
 use swarmer_runtime::pki::DataKey;
 use swarmer_runtime::task::Shutdown;
-
-use crate::store::{Store, StoreError};
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum AlertError {

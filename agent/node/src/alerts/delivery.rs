@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
+use swarmer_cluster::store::Watch;
 use swarmer_core::model::Topic;
 use swarmer_plan::alerts::targets::Target;
 use swarmer_plan::alerts::{ALERTS, HEARTBEAT_NAME};
@@ -10,7 +11,6 @@ use swarmer_runtime::task::{Backoff, Looper, Next, Round, clock};
 
 use super::context::{AlertError, Context};
 use super::send::{self, SendError};
-use crate::store::Watch;
 
 const TICK: Duration = Duration::from_secs(10);
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(60);

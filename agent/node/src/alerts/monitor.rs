@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarmer_cluster::store::report::Report;
 use swarmer_core::model::{ClusterStatus, facts};
 use swarmer_plan::alerts::targets::{Target, Targets};
 use swarmer_plan::alerts::{
@@ -15,7 +16,6 @@ use super::context::{AlertError, Context};
 use super::delivery::Delivery;
 use crate::docker::LocalEngine;
 use crate::docker::services::cluster_nodes;
-use crate::store::report::Report;
 
 const TICK: Duration = Duration::from_secs(2);
 /// An engine that does not answer delays an alert by this long.

@@ -118,7 +118,7 @@ async fn attempt(
 
 /// Follows no redirect: it would drop the message's body, or send it to a host that the operator did not choose.
 async fn call(request: Builder, body: String) -> Result<(), SendError> {
-    let request = request.header(USER_AGENT, format!("swarmer/{}", crate::VERSION));
+    let request = request.header(USER_AGENT, format!("swarmer/{}", swarmer_cluster::VERSION));
     let request = request.body(Bytes::from(body)).map_err(SendError::new)?;
     let client = HttpClient::new()
         .with_timeouts(CONNECT_TIMEOUT, ATTEMPT_TIMEOUT)

@@ -5,35 +5,34 @@ use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 
 use rustls::ServerConfig;
-use tokio::net::TcpListener;
-
-use super::dns_config::dns_config;
-use super::docker_setup;
-use super::error::AgentError;
-use super::join_token::{self, JoinToken};
-use super::listeners::{self, MemberListeners};
-use super::run::stop_on_signals;
-use super::{address, bridges, join, local_node};
-use crate::audit::Delivery;
-use crate::dns::{Dns, DnsStats};
-use crate::docker::LocalEngine;
-use crate::http::{self, Api, MetricsSource, Parts};
-use crate::local_node::LocalNode;
-use crate::machine::stop::MachineStop;
-use crate::machine::systemd::{self, Manager};
-use crate::membership::wait_reasons::WaitStatus;
-use crate::proxy::ProxyMetrics;
-use crate::rpc_server::RpcServer;
-use crate::services::local::LocalServices;
-use crate::store::Store;
-use crate::store::report::Report;
 use swarmer_clouds::Sources;
+use swarmer_cluster::audit::Delivery;
+use swarmer_cluster::local_node::LocalNode;
+use swarmer_cluster::membership::wait_reasons::WaitStatus;
+use swarmer_cluster::store::Store;
+use swarmer_cluster::store::report::Report;
 use swarmer_core::config::{Config, ContainerAccess};
 use swarmer_core::model::Role;
+use swarmer_dns::{Dns, DnsStats};
 use swarmer_runtime::disk::DataDir;
 use swarmer_runtime::pki::{ALPN_JOIN, ALPN_RPC, CertStore, PkiError, tls};
 use swarmer_runtime::rpc::{self, PickConfig};
 use swarmer_runtime::task::{Shutdown, Tasks};
+use tokio::net::TcpListener;
+
+use super::dns_config::dns_config;
+use super::error::AgentError;
+use super::join_token::{self, JoinToken};
+use super::listeners::{self, MemberListeners};
+use super::run::stop_on_signals;
+use super::{address, bridges, docker_setup, join, local_node};
+use crate::docker::LocalEngine;
+use crate::http::{self, Api, MetricsSource, Parts};
+use crate::machine::stop::MachineStop;
+use crate::machine::systemd::{self, Manager};
+use crate::proxy::ProxyMetrics;
+use crate::rpc_server::RpcServer;
+use crate::services::local::LocalServices;
 
 /// On this socket root is an operator.
 pub(crate) const SOCKET: &str = "swarmer.sock";
@@ -79,7 +78,7 @@ impl Agent {
         let sources = join::sources(&config)?;
         tracing::info!(
             node = %node.name, id = %node.id, role = %node.role, %address, stack = %node.stack,
-            dc = %node.dc, version = crate::VERSION, "starting"
+            dc = %node.dc, version = swarmer_cluster::VERSION, "starting"
         );
 
         let bridges = bridges::addresses(&config, &node, &disk);
@@ -90,7 +89,7 @@ impl Agent {
         stop_on_signals(&tasks, machine_stop.clone())?;
         let dns_stats = Arc::new(DnsStats::default());
         let dns_config = dns_config(&config, &node, &disk, bridges.clone())?;
-        let dns = Dns::bind(dns_config, Arc::clone(&store), Arc::clone(&dns_stats))?;
+        let dns = Dns::bind(dns_config, store.state_source(), Arc::clone(&dns_stats))?;
         tasks.critical("dns", dns.serve(tasks.shutdown().clone()));
         let services = LocalServices::open(node.catalog_row(), Some(disk.clone()))?;
         let engine = Arc::new(LocalEngine::new(&config.docker.socket));

@@ -5,13 +5,13 @@
 
 use std::net::IpAddr;
 
+use swarmer_cluster::local_node::LocalNode;
 use swarmer_core::config::Config;
 use swarmer_core::model::JsonVersion;
 use swarmer_plan::node_checks::Bridge;
 use swarmer_runtime::disk::DataDir;
 
 use super::address::host_addresses;
-use crate::local_node::LocalNode;
 
 const FILE: &str = "bridges.json";
 const VERSION: JsonVersion = JsonVersion::FIRST;

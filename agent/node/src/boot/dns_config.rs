@@ -3,13 +3,13 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use ipnet::IpNet;
-
-use super::error::AgentError;
-use crate::dns::{DnsConfig, bridges, resolv_conf};
-use crate::local_node::LocalNode;
+use swarmer_cluster::local_node::LocalNode;
 use swarmer_core::config::{Config, Recursors};
 use swarmer_core::model::JsonVersion;
+use swarmer_dns::{DnsConfig, bridges, resolv_conf};
 use swarmer_runtime::disk::{DataDir, DiskError};
+
+use super::error::AgentError;
 
 /// Docker takes its networks from this pool by default. The pool covers containers behind bridges with custom names,
 /// but real hosts may use it too, so it only counts for queries to a bridge's address.

@@ -6,6 +6,11 @@ use std::sync::Arc;
 
 use futures_util::FutureExt as _;
 use rustls::pki_types::CertificateDer;
+use swarmer_api::credentials::NodeCredentials;
+use swarmer_cluster::local_node::LocalNode;
+use swarmer_cluster::membership::restricted_tokens;
+use swarmer_cluster::membership::swarm_status::SwarmStatus;
+use swarmer_cluster::store::Store;
 use swarmer_core::config::{Config, Storage, SwarmMode};
 use swarmer_core::model::{Role, facts};
 use swarmer_plan::proxy::Task;
@@ -24,10 +29,7 @@ use crate::deploys::{self, Deploys};
 use crate::docker::services::UsageReader;
 use crate::docker::{Admit, Containers, EngineProxy, LocalEngine, trust};
 use crate::jobs::{Runner, Scheduler};
-use crate::local_node::LocalNode;
 use crate::machine::package::Package;
-use crate::membership::credentials::NodeCredentials;
-use crate::membership::restricted_tokens;
 use crate::operations::RunCleanup;
 use crate::proxy::{DrainLoop, Link, ProxyConfigServer, Source};
 use crate::registry::{
@@ -37,11 +39,9 @@ use crate::registry::{
 use crate::rpc_server::inventory::InventoryServer;
 use crate::services::checks;
 use crate::services::registrator::{RegistratorLoop, Tasks};
-use crate::store::Store;
 use crate::swarm::copies::{CopyLoop, transfer};
 use crate::swarm::{
-    EngineUnit, FromServer, FromState, JoinInfo, ServerParts, SwarmLoop, SwarmStatus, networks,
-    report_hidden,
+    EngineUnit, FromServer, FromState, JoinInfo, ServerParts, SwarmLoop, networks, report_hidden,
 };
 
 /// Serves the registry's port: a server stores images, a worker asks the servers.

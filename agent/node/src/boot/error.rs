@@ -3,16 +3,17 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use crate::dns::DnsError;
-use crate::membership::bootstrap::BootstrapError;
-use crate::raft::handle::StartError;
-use crate::registry::BucketError;
 use swarmer_clouds::ProviderError;
+use swarmer_cluster::membership::bootstrap::BootstrapError;
+use swarmer_cluster::raft::handle::StartError;
 use swarmer_core::config::SecretError;
 use swarmer_core::model::NameError;
+use swarmer_dns::DnsError;
 use swarmer_runtime::disk::DiskError;
 use swarmer_runtime::pki::{PkiError, TokenError};
 use swarmer_runtime::task::TaskFailure;
+
+use crate::registry::BucketError;
 
 /// Why an agent does not start, or ends.
 #[derive(Debug, thiserror::Error)]

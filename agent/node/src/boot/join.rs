@@ -3,18 +3,19 @@
 
 use std::sync::Arc;
 
-use super::agent::Agent;
-use super::error::AgentError;
-use crate::membership::bootstrap::{Bootstrap, BootstrapError};
-use crate::membership::credentials::{self, NodeCredentials};
-use crate::membership::wait_reasons::WaitReasons;
-use crate::membership::{authority, new_address, worker_join};
-use crate::peers::connections::Peers;
+use swarmer_api::credentials::{self, NodeCredentials};
 use swarmer_clouds::{Cloud, ProviderError, Source, Sources};
+use swarmer_cluster::membership::bootstrap::{Bootstrap, BootstrapError};
+use swarmer_cluster::membership::wait_reasons::WaitReasons;
+use swarmer_cluster::membership::{authority, new_address, worker_join};
+use swarmer_cluster::peers::connections::Peers;
 use swarmer_core::config::{Config, JoinSource};
 use swarmer_core::model::Role;
 use swarmer_runtime::pki::{Validity, tls};
 use swarmer_runtime::task::clock;
+
+use super::agent::Agent;
+use super::error::AgentError;
 
 /// Where to look for the cluster's nodes.
 pub(super) fn sources(config: &Config) -> Result<Sources, AgentError> {

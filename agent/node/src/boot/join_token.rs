@@ -6,17 +6,17 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::watch;
-
-use super::error::AgentError;
-use crate::local_node::LocalNode;
-use crate::membership::wait_reasons::WaitStatus;
 use swarmer_clouds::{ProviderError, aws, guestinfo};
+use swarmer_cluster::local_node::LocalNode;
+use swarmer_cluster::membership::wait_reasons::WaitStatus;
 use swarmer_core::config::{Config, JoinSource, Secret, SecretSource, SecretStore};
 use swarmer_core::model::Role;
 use swarmer_runtime::disk::{DataDir, DiskError, read_secret};
 use swarmer_runtime::pki::Token;
 use swarmer_runtime::task::{Backoff, RepeatedLog, Shutdown, Tasks};
+use tokio::sync::watch;
+
+use super::error::AgentError;
 
 /// A token from the VM's guestinfo is kept in this file, since it is wiped there.
 const KEPT: &str = "token";

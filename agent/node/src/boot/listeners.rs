@@ -4,11 +4,11 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use socket2::SockRef;
+use swarmer_cluster::local_node::LocalNode;
+use swarmer_core::config::Config;
 use tokio::net::{TcpListener, TcpSocket};
 
 use super::error::AgentError;
-use crate::local_node::LocalNode;
-use swarmer_core::config::Config;
 
 pub(super) struct Listeners {
     pub(super) rpc: TcpListener,

@@ -2,6 +2,8 @@
 
 use std::net::IpAddr;
 
+use swarmer_api::credentials;
+use swarmer_cluster::local_node::LocalNode;
 use swarmer_core::config::Config;
 use swarmer_core::model::{BootId, Name, Ports};
 use swarmer_plan::leases::table::Timing;
@@ -9,8 +11,6 @@ use swarmer_runtime::disk::DataDir;
 use swarmer_runtime::pki::{NodeKey, random};
 
 use super::error::AgentError;
-use crate::local_node::LocalNode;
-use crate::membership::credentials;
 
 const PRIVATE: u32 = 0o600;
 

@@ -5,34 +5,30 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use rustls::pki_types::CertificateDer;
+use swarmer_api::credentials::NodeCredentials;
+use swarmer_cluster::leases::machine_facts;
+use swarmer_cluster::membership::certificate::Certificates;
+use swarmer_cluster::membership::leave::{self, LeaveReason, LeaveResult};
+use swarmer_cluster::membership::swarm_status::SwarmStatus;
+use swarmer_cluster::peers::connections::Peers;
+use swarmer_cluster::peers::leader_client::LeaderClient;
+use swarmer_cluster::store::report::Report;
+use swarmer_runtime::pki::{FrontCertificate, tls};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
 use super::agent::Agent;
-use super::alert_setup;
-use super::docker_setup;
 use super::error::AgentError;
 use super::listeners::MemberListeners;
-use super::offsite_setup;
 use super::raft_setup::{self, RaftServer};
-use super::recovery_setup;
 use super::run::{self, End};
 use super::termination::{self, TerminationWatcher};
-use super::volume_setup;
+use super::{alert_setup, docker_setup, offsite_setup, recovery_setup, volume_setup};
 use crate::http;
-use crate::leases::{cloud_machine, machine_facts};
-use crate::membership::certificate::Certificates;
-use crate::membership::credentials::NodeCredentials;
-use crate::membership::leave::{self, LeaveReason, LeaveResult};
 use crate::node_checks::NodeChecks;
-use crate::peers::connections::Peers;
-use crate::peers::leader_client::LeaderClient;
 use crate::proxy::ProxyLeave;
-use crate::services::sync;
-use crate::store::report::Report;
-use crate::swarm::SwarmStatus;
+use crate::services::{cloud_machine, sync};
 use crate::volumes::Host;
-use swarmer_runtime::pki::{FrontCertificate, tls};
 
 /// The agent of a node that has joined.
 pub(super) struct Joined<'a> {

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use swarmer_api::credentials;
+use swarmer_cluster::recovery::{Parts, Recoveries};
+use swarmer_runtime::pki::{DataKey, tls};
+
 use super::error::AgentError;
 use super::member::Joined;
-use crate::membership::credentials;
-use crate::recovery::{Parts, Recoveries};
-use swarmer_runtime::pki::{DataKey, tls};
 
 /// Returns once a server has asked the other members for their epoch (safety.md, E3).
 pub(super) async fn start(joined: &Joined<'_>) -> Result<Arc<Recoveries>, AgentError> {

@@ -5,16 +5,16 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::time::Duration;
 
+use swarmer_clouds::TerminationSource;
+use swarmer_clouds::termination::watcher::{self, TerminationNotice};
+use swarmer_cluster::membership::leave::{LeaveReason, LeaveResult};
+use swarmer_cluster::membership::swarm_status::SwarmStatus;
+use swarmer_core::config::{Config, JoinSource, SecretSource, SecretStore};
+use swarmer_runtime::task::Tasks;
 use tokio::sync::watch;
 
 use super::error::AgentError;
 use super::member::Joined;
-use crate::membership::leave::{LeaveReason, LeaveResult};
-use crate::swarm::SwarmStatus;
-use swarmer_clouds::TerminationSource;
-use swarmer_clouds::termination::watcher::{self, TerminationNotice};
-use swarmer_core::config::{Config, JoinSource, SecretSource, SecretStore};
-use swarmer_runtime::task::Tasks;
 
 /// How often more time is asked for: a lifecycle hook's timeout is at least 30 s.
 const EXTEND: Duration = Duration::from_secs(20);

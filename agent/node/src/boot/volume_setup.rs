@@ -4,18 +4,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
+use swarmer_cluster::membership::leave::LeaveReason;
+use swarmer_runtime::pki::tls;
+use swarmer_runtime::task::{Chain, clock};
 
 use super::agent::Agent;
 use super::error::AgentError;
 use super::member::Joined;
 use crate::losses::LossesLoop;
-use crate::membership::leave::LeaveReason;
 use crate::services;
 use crate::swarm::BeforeRestore;
 use crate::volumes::backup_state::BackupReporter;
 use crate::volumes::{self, Context, Coordinator, Host, LocalRestic};
-use swarmer_runtime::pki::tls;
-use swarmer_runtime::task::{Chain, clock};
 
 /// Whoever forces a node to leave may have no Swarm any more that could move anything.
 const FORCED: Duration = Duration::from_mins(5);

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use swarmer_cluster::store::Watch;
 use swarmer_core::model::Topic;
 use swarmer_plan::deploys::executors::{Executors, Turn};
 use swarmer_plan::deploys::rollout::Failure;
@@ -14,7 +15,6 @@ use swarmer_plan::deploys::{DEPLOYS, Deploy, History};
 use swarmer_runtime::task::{self, Chain, Looper, Next, RepeatedLog, Round, Shutdown, clock};
 
 use super::{DeployError, Deploys};
-use crate::store::Watch;
 
 const TICK: Duration = Duration::from_secs(1);
 const SWEEP: Duration = Duration::from_mins(10);

@@ -24,6 +24,7 @@ pub use executor::run;
 pub use policy::protected_images;
 pub use projects::PresentStack;
 
+use swarmer_cluster::store::{Store, StoreError};
 use swarmer_core::model::{NodeId, Operator, Topic};
 use swarmer_core::state::RecordError;
 use swarmer_plan::audit::deploy_author;
@@ -35,7 +36,6 @@ use swarmer_plan::stacks::stack_changes::StackPlan;
 use swarmer_runtime::task::clock;
 
 use crate::docker::{EngineError, LocalEngine};
-use crate::store::{Store, StoreError};
 use crate::swarm::copies::StoredCopies;
 
 /// Fetches the content with this digest and size from a server.

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
 use serde_json::Value;
+use swarmer_cluster::peers::inventory;
+use swarmer_cluster::store::Store;
 use swarmer_core::state::{RecordError, State};
 use swarmer_plan::deploys::project::PROJECTS;
 use swarmer_plan::policy::{Cluster, ImageCheck, Kind, OWNERS, Object, Owners, Policy, Resource};
@@ -14,8 +16,6 @@ use swarmer_plan::volumes::VOLUMES;
 
 use super::{Content, DeployError, Deploys};
 use crate::docker::LocalEngine;
-use crate::peers::inventory;
-use crate::store::Store;
 
 impl Deploys {
     /// Plans a deploy, and refuses what a deployer may not do. Every deploy and rollback is planned here.

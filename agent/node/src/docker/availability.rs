@@ -1,7 +1,7 @@
 //! One node of the Swarm: whether it takes tasks, and which it has.
 
-use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use swarmer_api::swarm::{NodeTask, SwarmNode};
 use swarmer_plan::spec::json::items;
 use swarmer_plan::swarm::Availability;
 use swarmer_runtime::http_client::{escape, escape_path};
@@ -10,28 +10,6 @@ use super::error::EngineError;
 use super::local::LocalEngine;
 use super::sequence::in_sequence;
 use super::stacks::files::text;
-
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct SwarmNode {
-    /// In Docker's words, as the rest.
-    pub availability: String,
-    pub state: String,
-    pub engine: String,
-    /// In bytes.
-    pub memory: u64,
-    pub tasks: Vec<NodeTask>,
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct NodeTask {
-    pub service: String,
-    pub image: String,
-    pub state: String,
-    /// There is one on each node, so it can't move.
-    pub global: bool,
-}
 
 impl LocalEngine {
     /// `name`: its id, or its host name if no other node has it.

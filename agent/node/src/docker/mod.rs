@@ -4,7 +4,7 @@
 //! To keep: every call has a timeout; no error and no log line contains a Swarm join token; the engine
 //! itself opens no port.
 
-mod availability;
+pub mod availability;
 mod containers;
 mod engine;
 mod error;
@@ -37,7 +37,6 @@ pub mod trust;
 mod updates;
 mod volumes;
 
-pub use availability::SwarmNode;
 pub use containers::{Containers, Ended, Event, Events};
 pub use engine::{Engine, NodeChange};
 pub use error::EngineError;
@@ -46,8 +45,7 @@ pub use local::LocalEngine;
 pub use pinned::VolumeUser;
 pub use proxy::{Admit, EngineProxy};
 pub use sequence::{Outdated, in_sequence};
-pub use service_log::{LogLine, MAX_LOG_LINES, ServiceLog};
-pub use services::{NewService, ServiceChange, SwarmServiceStatus, TaskError};
+pub use services::{NewService, ServiceChange};
 pub use stacks::{GoOn, RollbackOptions, StackOptions};
 pub use task_volumes::VolumeEvent;
 pub use updates::Updated;

@@ -6,49 +6,16 @@ use bollard::container::LogOutput;
 use bollard::models::{Node, NodeState, Task, TaskState};
 use bollard::query_parameters::{ListTasksOptionsBuilder, LogsOptionsBuilder};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use serde::{Deserialize, Serialize};
+use swarmer_api::swarm::{LogLine, MAX_LOG_LINES, ServiceLog};
 
 use super::error::EngineError;
 use super::local::LocalEngine;
 use super::services::names;
 
-/// The most lines of a log in one response.
-pub const MAX_LOG_LINES: u64 = 1000;
 /// Longer lines are truncated to this many bytes, so that no container can fill this agent's memory.
 const MAX_LINE: usize = 2000;
 /// The number of tasks whose logs are read at the same time.
 const AT_ONCE: usize = 8;
-
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ServiceLog {
-    pub lines: Vec<LogLine>,
-    /// Nodes whose part is missing, and why.
-    pub unread: Vec<String>,
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(default)]
-pub struct LogLine {
-    /// As Docker writes it, with nanoseconds.
-    pub time: String,
-    pub node: String,
-    pub text: String,
-    /// The task's ID.
-    pub task: String,
-    /// The replica's number, or 0 for a global service.
-    pub slot: u64,
-    pub stderr: bool,
-}
-
-impl ServiceLog {
-    /// Keeps the last `lines` of all.
-    fn add(&mut self, more: Vec<LogLine>, lines: u64) {
-        self.lines.extend(more);
-        self.lines.sort();
-        let lines = usize::try_from(lines).unwrap_or(0);
-        self.lines.drain(..self.lines.len().saturating_sub(lines));
-    }
-}
 
 impl LocalEngine {
     /// The last lines of all of a service's tasks, oldest first. `since` is in Unix seconds.

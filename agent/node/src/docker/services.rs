@@ -1,14 +1,14 @@
 //! The Swarm's services, as operators see and change them. Only a manager's engine can answer.
 
 mod overview;
-mod usage;
+pub mod usage;
 
 use std::collections::{BTreeMap, HashMap};
 
 use bollard::models::{Node, Service, Task, TaskState};
 use bollard::query_parameters::{ListNodesOptions, ListServicesOptionsBuilder, ListTasksOptions};
-use serde::{Deserialize, Serialize};
 use serde_json::json;
+use swarmer_api::swarm::{SwarmServiceStatus, TaskError};
 use swarmer_plan::spec::job_labels::is_template;
 use swarmer_runtime::http_client::escape_path;
 
@@ -17,8 +17,8 @@ use super::failover;
 use super::local::LocalEngine;
 use super::sequence::in_sequence;
 
-pub use overview::{ClusterNode, ClusterNodes, ServiceOverview, TaskOverview, cluster_nodes};
-pub use usage::{Usage, UsageByTask, UsageReader};
+pub use overview::{ClusterNode, ClusterNodes, cluster_nodes};
+pub use usage::{UsageByTask, UsageReader};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewService {
@@ -39,38 +39,6 @@ pub enum ServiceChange {
     Restart,
     /// Back to what it was before its last update.
     RollBack,
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct SwarmServiceStatus {
-    pub name: String,
-    /// What `SERVICE_NAME` says it is called in the catalog.
-    pub registered: Option<String>,
-    pub image: String,
-    /// `None`: one on each node.
-    pub replicas: Option<i64>,
-    pub running: u64,
-    /// Without those that have ended well.
-    pub desired: u64,
-    /// Tasks beyond these, while a node that has others is silent.
-    pub stand_ins: u64,
-    /// Tasks that have ended well and are not to run again, as those of a job.
-    pub ended: u64,
-    /// Tasks that have failed, and that Swarm does not start again.
-    pub given_up: u64,
-    /// How its last update goes, in Docker's words.
-    pub update: Option<String>,
-    /// Why tasks do not run: the last error of each.
-    pub errors: Vec<TaskError>,
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(default)]
-pub struct TaskError {
-    /// Empty: none takes it.
-    pub node: String,
-    pub error: String,
 }
 
 impl LocalEngine {

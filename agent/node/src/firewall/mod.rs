@@ -20,14 +20,14 @@ pub use nft::NftError;
 
 use nft::Nft;
 use swarm_peers::PeerLoop;
+use swarmer_cluster::store::report::Report;
+use swarmer_cluster::store::{Store, Watch};
 use swarmer_core::model::{JsonVersion, Topic, facts};
 use swarmer_plan::network::firewall::{Rules, SwarmPeers, TABLE, is_foreign_bridge};
 use swarmer_runtime::disk::{self, DataDir, DiskError};
 use swarmer_runtime::task::{Chain, Looper, Next, RepeatedLog, Round, Shutdown};
 
 use crate::docker::LocalEngine;
-use crate::store::report::Report;
-use crate::store::{Store, Watch};
 
 /// The rules that were loaded last.
 const SAVED: &str = "firewall.json";

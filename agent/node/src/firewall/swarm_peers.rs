@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use swarmer_cluster::store::{HttpCall, Store, Watch};
 use swarmer_core::model::Topic;
 use swarmer_plan::network::NetworkSettings;
 use swarmer_plan::network::firewall::{Observation, SwarmPeers};
@@ -13,7 +14,6 @@ use tokio::sync::watch;
 
 use super::member_addresses;
 use crate::docker::LocalEngine;
-use crate::store::{HttpCall, Store, Watch};
 
 const TICK: Duration = Duration::from_secs(30);
 /// The interval while the Swarm's nodes differ from the members, as after a removal.

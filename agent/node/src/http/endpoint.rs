@@ -11,6 +11,7 @@ use axum::handler::Handler;
 use axum::response::{IntoResponse as _, Response};
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, Map, ready};
+use swarmer_cluster::store::HttpCall;
 use swarmer_core::config::ContainerAccess;
 use swarmer_core::model::grant::{Grant, RestrictedRole};
 use swarmer_plan::access::TokenRefusal;
@@ -18,7 +19,6 @@ use tower_service::Service;
 
 use super::base::body::{self, BodyError};
 use super::base::{Access, Api, Caller, Problem, Reply, Request, Via, restricted};
-use crate::store::HttpCall;
 
 /// A service with all its checks is far smaller.
 const JSON_LIMIT: usize = 128 * 1024;

@@ -8,7 +8,6 @@
 pub(crate) mod base;
 mod consul;
 mod endpoint;
-pub mod responses;
 mod router;
 mod server;
 mod swarmer;

@@ -11,6 +11,8 @@ use std::time::{Duration, Instant};
 
 pub(crate) use runner::Runner;
 
+use swarmer_cluster::store::report::Report;
+use swarmer_cluster::store::{StoreError, Watch};
 use swarmer_core::model::{NodeId, Topic, facts};
 use swarmer_core::state::{RecordError, State};
 use swarmer_plan::deploys::DEPLOYS;
@@ -19,8 +21,6 @@ use swarmer_plan::jobs::{self, EXECUTOR, JOBS, Schedulers};
 use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
 
 use crate::docker::EngineError;
-use crate::store::report::Report;
-use crate::store::{StoreError, Watch};
 
 /// The tick while there are no jobs. It finds the templates that plain Docker commands have created.
 const IDLE: Duration = Duration::from_secs(15);

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use serde_json::Value;
+use swarmer_cluster::store::Store;
 use swarmer_core::state::State;
 use swarmer_plan::jobs::{
     self, Action, EncryptedOutput, Ended, JOBS, OUTPUTS, Observation, Output,
@@ -17,7 +18,6 @@ use swarmer_runtime::task::{Chain, clock};
 use super::JobError;
 use crate::deploys::Deploys;
 use crate::docker::{EngineError, LocalEngine, Outdated as _};
-use crate::store::Store;
 
 const BEFORE_SECOND_READ: Duration = Duration::from_secs(2);
 

@@ -4,7 +4,7 @@
 use std::io;
 use std::path::Path;
 
-use serde::{Deserialize, Serialize};
+use swarmer_api::responses::Installed;
 use swarmer_plan::registry::Digest;
 use swarmer_runtime::disk::{DataDir, DiskError};
 
@@ -23,17 +23,6 @@ const RESULT: &str = "package/result";
 pub(crate) struct Package {
     disk: DataDir,
     registry: Serves,
-}
-
-/// The result of the last package installation.
-#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-pub struct Installed {
-    pub digest: String,
-    /// False while the package is being installed.
-    pub is_over: bool,
-    /// Why the host kept or rolled back to its previous package. It is empty if the installation succeeded.
-    pub why: String,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -112,22 +101,20 @@ impl Package {
                 None => return Ok(None),
             },
         };
-        Ok(Some(Installed::parse(&text, is_over)))
+        Ok(Some(parse_result(&text, is_over)))
     }
 }
 
-impl Installed {
-    fn parse(text: &str, is_over: bool) -> Self {
-        let text = text.trim_end();
-        let (digest, rest) = text.split_once(' ').unwrap_or((text, ""));
-        Self {
-            digest: digest.to_owned(),
-            is_over,
-            why: if is_over {
-                rest.to_owned()
-            } else {
-                String::new()
-            },
-        }
+fn parse_result(text: &str, is_over: bool) -> Installed {
+    let text = text.trim_end();
+    let (digest, rest) = text.split_once(' ').unwrap_or((text, ""));
+    Installed {
+        digest: digest.to_owned(),
+        is_over,
+        why: if is_over {
+            rest.to_owned()
+        } else {
+            String::new()
+        },
     }
 }

@@ -3,11 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::systemd;
-use crate::local_node::LocalNode;
-use crate::store::Store;
+use swarmer_cluster::local_node::LocalNode;
+use swarmer_cluster::store::Store;
 use swarmer_core::model::{MemberStatus, Topic};
 use swarmer_runtime::task::Shutdown;
+
+use super::systemd;
 
 /// Without a leader the node can't leave DNS, and must not wait for it.
 const OUT_OF_DNS: Duration = Duration::from_secs(1);

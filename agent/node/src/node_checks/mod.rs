@@ -14,17 +14,16 @@ use std::time::Duration;
 
 use dns_settings::EngineDnsReader;
 use futures_util::future::join_all;
+use swarmer_cluster::local_node::LocalNode;
+use swarmer_cluster::store::Store;
+use swarmer_cluster::store::report::Report;
 use swarmer_core::config::{Config, ContainerAccess, SwarmMode};
 use swarmer_core::model::{Member, facts};
+use swarmer_dns::bridges::{self, BridgeInterface};
 use swarmer_plan::node_checks::{
     self, Bridge, Confirmations, Packet, Port, Problem, Rules, swarm_tcp_ports,
 };
 use swarmer_runtime::task::{Looper, Next, Round, Shutdown};
-
-use crate::dns::bridges::{self, BridgeInterface};
-use crate::local_node::LocalNode;
-use crate::store::Store;
-use crate::store::report::Report;
 
 /// The time between rounds while nothing is wrong.
 const INTERVAL: Duration = Duration::from_secs(120);

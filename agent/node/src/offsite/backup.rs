@@ -2,6 +2,8 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
+use swarmer_api::credentials::{self, ServerSecrets};
+use swarmer_cluster::VERSION;
 use swarmer_core::model::size;
 use swarmer_core::state::State;
 use swarmer_plan::deploys::histories;
@@ -15,8 +17,6 @@ use swarmer_runtime::task::clock;
 use super::cluster_files::{DIRECTORY, Files};
 use super::job::Job;
 use super::repository::IMAGES;
-use crate::VERSION;
-use crate::membership::credentials::{self, ServerSecrets};
 use crate::registry::Exported;
 use crate::swarm::copies::{self, StoredCopies};
 use crate::volumes::blocking;

@@ -8,17 +8,17 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use ring::digest::{SHA256, digest};
 use serde_json::{Value, json};
+use swarmer_api::credentials::ServerSecrets;
+use swarmer_cluster::VERSION;
+use swarmer_cluster::membership::new_cluster::CA_KEY;
+use swarmer_cluster::raft::snapshot;
+use swarmer_cluster::raft::types::SnapshotMeta;
 use swarmer_core::state::State;
 use swarmer_plan::offsite::{FileSum, Manifest};
 use swarmer_runtime::disk;
 use swarmer_runtime::pki::{self, Ca, DataKey};
 use swarmer_runtime::task::Chain;
 
-use crate::VERSION;
-use crate::membership::credentials::ServerSecrets;
-use crate::membership::new_cluster::CA_KEY;
-use crate::raft::snapshot;
-use crate::raft::types::SnapshotMeta;
 use crate::swarm::copies::{DEPLOY_FILES, SWARM_FILES};
 use crate::volumes::error::{Result, refused};
 

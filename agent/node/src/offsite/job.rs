@@ -3,6 +3,9 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use swarmer_cluster::local_node::LocalNode;
+use swarmer_cluster::store::Store;
+use swarmer_copier::remove_all;
 use swarmer_core::model::{NewEvent, Requester, Subject};
 use swarmer_plan::offsite::{
     Answer, OFFSITE, Offsite, Owner, Progress, Purpose, Request, Setting, Snapshot, Task, backups,
@@ -16,12 +19,10 @@ use super::repository::Repository;
 use super::setting::{NOT_SET_UP, recovery_key};
 use crate::deploys::Deploys;
 use crate::docker::Engine;
-use crate::local_node::LocalNode;
 use crate::registry::Images;
-use crate::store::Store;
 use crate::swarm::copies::StoredCopies;
 use crate::volumes::error::{Result, VolumeError, refused};
-use crate::volumes::{blocking, host_name, record, remove_all};
+use crate::volumes::{blocking, host_name, record};
 
 /// The directory in the data directory for restic's cache and for temporary files.
 const WORK: &str = "offsite";

@@ -4,6 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::json;
+use swarmer_cluster::store::Watch;
+use swarmer_cluster::store::report::Report;
 use swarmer_core::model::{Topic, facts};
 use swarmer_core::state::State;
 use swarmer_core::state::epoch::epoch_of;
@@ -11,8 +13,6 @@ use swarmer_plan::offsite::{OFFSITE, Offsite};
 use swarmer_runtime::task::{self, AbortOnDrop, Looper, Next, Round, Shutdown, clock};
 
 use super::job::{self, Context};
-use crate::store::Watch;
-use crate::store::report::Report;
 use crate::volumes::error::{Result, VolumeError};
 
 /// The tick while there is no off-site backup.

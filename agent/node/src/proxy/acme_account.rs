@@ -2,6 +2,8 @@
 
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine as _};
 use instant_acme::{Account, AccountCredentials, Error, ExternalAccountKey, NewAccount, Problem};
+use swarmer_cluster::membership::authority::Authority;
+use swarmer_cluster::store::Store;
 use swarmer_core::model::Op;
 use swarmer_plan::proxy::{
     ACCOUNTS, CA_OPTIONS, CaOptions, CaOptionsChange, REGISTRATIONS, Registration,
@@ -10,8 +12,6 @@ use swarmer_runtime::pki::{open, seal};
 
 use super::acme_client::{AcmeClient, failure, has_type, is_temporary, parse_roots};
 use super::records::ProxyError;
-use crate::membership::authority::Authority;
-use crate::store::Store;
 
 pub(super) struct AcmeAccount<'a> {
     pub(super) store: &'a Store,

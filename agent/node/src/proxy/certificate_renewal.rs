@@ -4,6 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use swarmer_cluster::local_node::LocalNode;
+use swarmer_cluster::membership::authority::Authority;
+use swarmer_cluster::store::report::Report;
+use swarmer_cluster::store::{Store, Watch};
 use swarmer_core::model::{Op, Topic, facts};
 use swarmer_core::state::State;
 use swarmer_plan::proxy::{
@@ -15,10 +19,6 @@ use super::acme::{Acme, Attempt, FailedAttempt};
 use super::acme_account::AcmeAccount;
 use super::acme_client::failure;
 use super::records::{self, ProxyError};
-use crate::local_node::LocalNode;
-use crate::membership::authority::Authority;
-use crate::store::report::Report;
-use crate::store::{Store, Watch};
 
 const TICK: Duration = Duration::from_secs(60);
 /// How often a server checks whether it has become the leader, or has stopped being it.

@@ -1,5 +1,8 @@
 //! Carries out `swarmer proxy on`, `swarmer certificate renew` and `swarmer certificate remove`.
 
+use swarmer_cluster::local_node::LocalNode;
+use swarmer_cluster::membership::authority::Authority;
+use swarmer_cluster::store::Store;
 use swarmer_core::model::{Member, Requester};
 use swarmer_plan::proxy::{
     CaOptionsChange, Removal, Renewal, Setting, is_same_ca, retained_record,
@@ -7,9 +10,6 @@ use swarmer_plan::proxy::{
 
 use super::acme_account::change_options;
 use super::records::{self, ProxyError};
-use crate::local_node::LocalNode;
-use crate::membership::authority::Authority;
-use crate::store::Store;
 
 pub struct ProxyCommands<'a> {
     pub node: &'a LocalNode,

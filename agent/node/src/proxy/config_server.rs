@@ -5,6 +5,9 @@ use std::hash::{Hash as _, Hasher as _};
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarmer_cluster::local_node::LocalNode;
+use swarmer_cluster::membership::authority::Authority;
+use swarmer_cluster::store::Store;
 use swarmer_core::model::{NodeId, Topic};
 use swarmer_core::proxy::protocol::{Keys, Peer};
 use swarmer_core::state::State;
@@ -13,9 +16,6 @@ use swarmer_runtime::pki::{Csr, Lifetime, PkiError};
 use swarmer_runtime::task::clock;
 
 use super::records::{self, ProxyError};
-use crate::local_node::LocalNode;
-use crate::membership::authority::Authority;
-use crate::store::Store;
 
 /// How long a request waits for the configuration to change. The caller times out after 3 s.
 const WAIT: Duration = Duration::from_secs(2);

@@ -11,13 +11,13 @@ use std::time::{Duration, Instant};
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 use futures_util::{FutureExt as _, StreamExt as _};
+use swarmer_cluster::local_node::LocalNode;
+use swarmer_cluster::store::Store;
 use swarmer_plan::proxy::{DRAINING, drain_poll_interval, stopping_containers};
 use swarmer_runtime::task::{Chain, Looper, Next, Round, Shutdown, clock};
 
 use super::records::{self, ProxyError};
 use crate::docker::{LocalEngine, Updated};
-use crate::local_node::LocalNode;
-use crate::store::Store;
 
 /// How long tasks are listed after an event, or after the service was last seen updating.
 const WATCH: Duration = Duration::from_secs(3);

@@ -5,6 +5,9 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use swarmer_cluster::local_node::LocalNode;
+use swarmer_cluster::store::report::Report;
+use swarmer_cluster::store::{Answer, Question, Store, StoreError};
 use swarmer_core::model::facts;
 use swarmer_core::proxy::protocol::{AgentMessage, Credentials, Keys, ProxyMessage, Trouble};
 use swarmer_core::proxy::site::Site;
@@ -22,9 +25,6 @@ use super::records::ProxyError;
 use super::task_inspector::TaskInspector;
 use super::traefik;
 use crate::docker::LocalEngine;
-use crate::local_node::LocalNode;
-use crate::store::report::Report;
-use crate::store::{Answer, Question, Store, StoreError};
 
 /// The proxy's control socket.
 const SOCKET: &str = "/run/swarmer-entry/agent.sock";

@@ -6,6 +6,9 @@ use std::time::SystemTime;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::Value;
+use swarmer_cluster::local_node::LocalNode;
+use swarmer_cluster::membership::authority::Authority;
+use swarmer_cluster::store::{Store, StoreError};
 use swarmer_core::model::Requester;
 use swarmer_core::proxy::names::Zones;
 use swarmer_core::proxy::site::wanted;
@@ -17,10 +20,6 @@ use swarmer_plan::proxy::{
 use swarmer_plan::swarm::SERVICES;
 use swarmer_runtime::pki::{PkiError, Validity, open, seal};
 use swarmer_runtime::task::clock;
-
-use crate::local_node::LocalNode;
-use crate::membership::authority::Authority;
-use crate::store::{Store, StoreError};
 
 #[derive(Debug, thiserror::Error)]
 pub enum ProxyError {

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use swarmer_cluster::store::{Answer, Question, Store};
 use swarmer_core::model::{MemberStatus, facts};
 use swarmer_plan::proxy::Unreachable;
 
 use super::records;
-use crate::store::{Answer, Question, Store};
 
 const TIMEOUT: Duration = Duration::from_secs(3);
 

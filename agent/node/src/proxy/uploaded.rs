@@ -1,13 +1,13 @@
 //! Certificates that an operator has uploaded. A week before one expires, the cluster starts trying to
 //! obtain its own.
 
+use swarmer_cluster::membership::authority::Authority;
+use swarmer_cluster::store::Store;
 use swarmer_core::proxy::names::Place;
 use swarmer_plan::proxy::BY_HAND;
 use swarmer_runtime::pki::proxy::{certified, names_of};
 
 use super::records::{self, ProxyError};
-use crate::membership::authority::Authority;
-use crate::store::Store;
 
 /// Stores a certificate and its key, both in PEM, under each of its host names. Returns these names.
 pub async fn put(

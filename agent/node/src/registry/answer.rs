@@ -8,8 +8,7 @@ use http_body_util::{BodyExt as _, Full};
 use hyper::header::{CONTENT_TYPE, HeaderName, HeaderValue, WWW_AUTHENTICATE};
 use hyper::{Response, StatusCode};
 use serde_json::json;
-
-use crate::store::StoreError;
+use swarmer_cluster::store::StoreError;
 use swarmer_core::state::RecordError;
 
 pub(super) type BoxError = Box<dyn std::error::Error + Send + Sync>;

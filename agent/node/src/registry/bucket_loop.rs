@@ -6,14 +6,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use futures_util::future::BoxFuture;
+use swarmer_cluster::store::report::Report;
+use swarmer_cluster::store::{StoreError, Watch};
 use swarmer_core::model::{Op, facts};
 use swarmer_plan::registry::{Digest, Repository};
 use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
 
 use super::bucket::{Bucket, BucketError, SavedIndex};
 use super::images::Images;
-use crate::store::report::Report;
-use crate::store::{StoreError, Watch};
 
 /// The internal entry that says that the bucket was taken over.
 pub(super) const TAKEN: &str = "registry/bucket";

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use hyper::body::Incoming;
 use hyper::{Request, StatusCode};
+use swarmer_cluster::store::Store;
 use swarmer_core::model::grant::StackName;
 use swarmer_plan::policy::is_in_another_registry;
 use swarmer_plan::registry::{
@@ -19,7 +20,6 @@ use super::api::Query;
 use super::images::Images;
 use crate::deploys::protected_images;
 use crate::docker::LocalEngine;
-use crate::store::Store;
 
 /// A client with a deployer token.
 pub(super) struct Deployer {

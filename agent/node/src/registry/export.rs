@@ -167,7 +167,8 @@ pub(crate) fn checked_blobs(layout: &Path) -> io::Result<Vec<(Digest, PathBuf)>>
 
 #[cfg(test)]
 mod tests {
-    use super::super::digest_of;
+    use swarmer_api::digest::digest_of;
+
     use super::*;
 
     #[test]

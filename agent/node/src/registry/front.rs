@@ -12,6 +12,7 @@ use hyper::service::service_fn;
 use hyper::{Request, Response};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use rustls::ServerConfig;
+use swarmer_cluster::audit::{Client, Recorder, Recording, certificate_holder};
 use swarmer_core::model::Role;
 use swarmer_core::model::grant::Grant;
 use swarmer_plan::access::TokenRefusal;
@@ -26,7 +27,6 @@ use super::answer::{Body, Refusal};
 use super::deployers::Deployer;
 use super::images::Images;
 use super::peers::Peers;
-use crate::audit::{Client, Recorder, Recording, certificate_holder};
 use crate::docker::LocalEngine;
 
 const HANDSHAKE: Duration = Duration::from_secs(10);

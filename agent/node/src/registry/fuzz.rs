@@ -24,7 +24,7 @@ fn fuzz_manifests_ranges_and_names() {
         ["0f".repeat(16), "1e".repeat(16), "2d".repeat(16)].join("-"),
     ];
     let seeds = seeds.map(String::into_bytes).into();
-    crate::test_fuzz::run("registry", seeds, |input| {
+    swarmer_runtime::test_fuzz::run("registry", seeds, |input| {
         let _ = Manifest::parse(input, "any");
         if let Ok(value) = HeaderValue::from_bytes(input) {
             let headers = [(RANGE, value.clone()), (CONTENT_RANGE, value)];

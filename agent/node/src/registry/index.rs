@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use swarmer_cluster::store::{Store, StoreError, Watch};
 use swarmer_core::model::{Op, Topic};
 use swarmer_plan::registry::{
     Digest, ImageRecord, ManifestRecord, PREFIX, Repository, TagRecord, manifest_key, short_name,
@@ -15,7 +16,6 @@ use swarmer_plan::registry::{
 use swarmer_runtime::task::clock;
 
 use super::answer::Refusal;
-use crate::store::{Store, StoreError, Watch};
 
 /// How long a read waits for the newest state before it uses this server's own.
 pub(super) const FRESH_WITHIN: Duration = Duration::from_secs(1);

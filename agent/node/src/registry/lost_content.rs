@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::io;
 
 use futures_util::StreamExt as _;
+use swarmer_cluster::store::StoreError;
 use swarmer_core::model::Role;
 use swarmer_plan::losses::lost_images;
 use swarmer_plan::registry::Digest;
@@ -11,7 +12,6 @@ use swarmer_plan::registry::Digest;
 use super::blobs::Purpose;
 use super::images::Images;
 use super::index::RESTIC;
-use crate::store::StoreError;
 
 /// The number of digests in one request to another server, which limits the size of a request's body.
 const DIGESTS_PER_REQUEST: usize = 10_000;

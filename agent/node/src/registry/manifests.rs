@@ -5,6 +5,7 @@ use hyper::body::Incoming;
 use hyper::header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderName, HeaderValue};
 use hyper::{Method, Request, Response, StatusCode};
 use serde_json::{Value, json};
+use swarmer_api::digest::digest_of;
 use swarmer_plan::registry::{Algorithm, Digest, Manifest, ManifestRecord, TagRecord, is_tag};
 use swarmer_runtime::task::clock;
 
@@ -12,7 +13,6 @@ use super::answer::{Answer, CONTENT_DIGEST, Refusal, full, head};
 use super::api::Query;
 use super::deployers::Deployer;
 use super::images::Images;
-use super::upload::digest_of;
 use super::uploads::created;
 
 /// The specification's own limit.

@@ -54,4 +54,3 @@ pub use peers::Peers;
 pub use rereading::RereadLoop;
 pub use retention::{PolicyLoop, RemoveError, policy, removal, set_policy};
 pub use upkeep::UpkeepLoop;
-pub use upload::digest_of;

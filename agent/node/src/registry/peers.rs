@@ -18,6 +18,7 @@ use parking_lot::Mutex;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use socket2::{SockRef, TcpKeepalive};
+use swarmer_cluster::store::Store;
 use swarmer_core::model::{Member, MemberStatus, NodeId, REGISTRY_SERVICE, Role, Topic};
 use swarmer_core::state::State;
 use swarmer_plan::losses::AfterRecovery;
@@ -30,7 +31,6 @@ use uuid::Uuid;
 
 use super::answer::{Body, BoxError, full};
 use super::blobs::Piece;
-use crate::store::Store;
 
 const CONNECT: Duration = Duration::from_secs(2);
 /// A connection to a machine that is gone fails after this, also in the middle of a body.

@@ -7,6 +7,8 @@ use hyper::body::Incoming;
 use hyper::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use hyper::{Method, Request, Response, StatusCode};
 use serde_json::{Value, json};
+use swarmer_api::digest::digest_of;
+use swarmer_cluster::store::StoreError;
 use swarmer_plan::registry::{Algorithm, Digest};
 use swarmer_plan::spec::pins::is_name;
 
@@ -15,8 +17,6 @@ use super::blobs::Purpose;
 use super::copies::pieces;
 use super::images::Images;
 use super::index::{RESTIC, ResticFile};
-use super::upload::digest_of;
-use crate::store::StoreError;
 
 const KINDS: [&str; 5] = ["data", "index", "keys", "locks", "snapshots"];
 const LIST: &str = "application/vnd.x.restic.rest.v2";

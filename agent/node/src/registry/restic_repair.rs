@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use hyper::header::HeaderMap;
+use swarmer_cluster::store::StoreError;
 use swarmer_plan::registry::Digest;
 use swarmer_plan::volumes::PackSearch;
 
 use super::blobs::blocking;
 use super::images::Images;
 use super::index::RESTIC;
-use crate::store::StoreError;
 
 impl Images {
     /// Deletes the keys of a repository that contains nothing else, as after an interrupted `restic init`.

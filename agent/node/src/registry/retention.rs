@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use swarmer_cluster::store::{Store, StoreError};
 use swarmer_core::model::{NewEvent, Op, REGISTRY_SERVICE, Requester, Subject};
 use swarmer_plan::deploys::histories;
 use swarmer_plan::registry::{
@@ -16,7 +17,6 @@ use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
 
 use super::images::Images;
 use crate::docker::{EngineError, LocalEngine};
-use crate::store::{Store, StoreError};
 
 /// The internal entry with the policy: a list of [`Retention`].
 const POLICY: &str = "registry/retention";

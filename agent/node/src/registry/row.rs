@@ -1,7 +1,7 @@
 //! The server's registry as a service in the catalog: DNS names it, and the others copy to it.
 
-use crate::local_node::LocalNode;
-use crate::store::{Store, StoreError};
+use swarmer_cluster::local_node::LocalNode;
+use swarmer_cluster::store::{Store, StoreError};
 use swarmer_core::model::{MemberStatus, Op, REGISTRY_SERVICE, Registration, ServiceRow};
 use swarmer_core::state::State;
 

@@ -115,12 +115,12 @@ mod tests {
     use std::sync::atomic::Ordering;
 
     use rustls::{ClientConfig, RootCertStore};
+    use swarmer_cluster::store::test_leader::{Cluster, member};
     use swarmer_core::model::{NodeId, Op, Role};
     use swarmer_plan::registry::Algorithm;
 
     use super::*;
     use crate::registry::Peers;
-    use crate::store::test_leader::{Cluster, member};
 
     fn digest(byte: u8) -> Digest {
         Digest::new(Algorithm::Sha256, &[byte; 32])

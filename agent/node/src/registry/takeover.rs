@@ -120,12 +120,12 @@ fn walk(folder: &Path) -> io::Result<Vec<PathBuf>> {
 mod tests {
     use std::sync::atomic::Ordering;
 
+    use swarmer_cluster::store::test_leader::Cluster;
     use swarmer_core::model::NodeId;
     use swarmer_runtime::pki::tls;
 
     use super::super::peers::Peers;
     use super::*;
-    use crate::store::test_leader::Cluster;
 
     #[tokio::test(start_paused = true)]
     async fn an_import_without_a_leader_loses_no_tag() {

@@ -3,6 +3,7 @@
 use std::fs::File;
 use std::time::SystemTime;
 
+use swarmer_cluster::store::Store;
 use swarmer_plan::registry::{Digest, Retention};
 use uuid::Uuid;
 
@@ -11,7 +12,6 @@ use super::bucket::SavedIndex;
 use super::bucket_loop::TAKEN;
 use super::index::Index;
 use super::policy;
-use crate::store::Store;
 use crate::test_format_1::{data_folder, state};
 
 const HEX: &str = "3b4821fd4001bd6152e4647d9997192fe50f7d552a7edd9aafbc50ba0fcf4235";

@@ -6,6 +6,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::BoxFuture;
+use swarmer_cluster::local_node::LocalNode;
+use swarmer_cluster::store::Watch;
+use swarmer_cluster::store::report::Report;
 use swarmer_core::model::{facts, list};
 use swarmer_plan::losses::{AfterRecovery, lost_images};
 use swarmer_plan::registry::Digest;
@@ -14,9 +17,6 @@ use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
 use super::blobs::{Purpose, blocking};
 use super::images::Images;
 use super::row;
-use crate::local_node::LocalNode;
-use crate::store::Watch;
-use crate::store::report::Report;
 
 const TICK: Duration = Duration::from_secs(30);
 /// The pause after a change, so that a push finds the network and the disks free.

@@ -106,13 +106,3 @@ pub(super) fn hash(
         }
     }
 }
-
-/// The digest of content in memory.
-#[must_use]
-pub fn digest_of(bytes: &[u8], algorithm: Algorithm) -> Digest {
-    let hash = match algorithm {
-        Algorithm::Sha256 => ring::digest::digest(&SHA256, bytes),
-        Algorithm::Sha512 => ring::digest::digest(&SHA512, bytes),
-    };
-    Digest::new(algorithm, hash.as_ref())
-}

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use swarmer_cluster::membership::new_cluster::JOIN_KEY;
 use swarmer_core::model::{Role, size};
 use swarmer_core::state::{ClusterInfo, State};
 use swarmer_plan::offsite::{Manifest, OffsiteBackup};
@@ -15,7 +16,6 @@ use super::OnStep;
 use super::error::{Result, refused};
 use super::machine::{Machine, WorkDirectory};
 use super::volumes::{refusal, unreadable, verify};
-use crate::membership::new_cluster::JOIN_KEY;
 use crate::offsite::{Contents, Repository, VolumeBackups};
 
 /// Where the backup is. It contains secrets.

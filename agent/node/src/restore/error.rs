@@ -3,6 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use swarmer_cluster::raft::snapshot::SnapshotError;
 use swarmer_core::state::RecordError;
 use swarmer_plan::restore::StateError;
 use swarmer_runtime::disk::DiskError;
@@ -10,7 +11,6 @@ use swarmer_runtime::pki::PkiError;
 
 use crate::boot::AgentError;
 use crate::docker::EngineError;
-use crate::raft::snapshot::SnapshotError;
 use crate::swarm::copies::CopyError;
 use crate::volumes::VolumeError;
 

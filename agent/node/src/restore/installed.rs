@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
+use swarmer_api::credentials::{CREDENTIALS, RESTORING};
 use swarmer_core::config::Config;
 use swarmer_core::model::{NodeId, Role};
 use swarmer_core::state::Record;
@@ -14,7 +15,6 @@ use swarmer_runtime::disk;
 
 use super::error::{Result, cannot};
 use crate::docker::LocalEngine;
-use crate::membership::credentials::{CREDENTIALS, RESTORING};
 
 const FILE: &str = "restore.json";
 /// The file is encoded like a record of the state, with its format version.

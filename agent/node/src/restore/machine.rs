@@ -6,6 +6,7 @@ use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{FlockOperation, flock};
+use swarmer_api::credentials::{CREDENTIALS, RESTORING};
 use swarmer_core::config::{AdminNetwork, Config};
 use swarmer_core::model::{Role, size};
 use swarmer_core::state::ClusterInfo;
@@ -17,7 +18,6 @@ use super::error::{Result, cannot, refused};
 use super::swarm::has_containers;
 use crate::boot::{SOCKET, host_addresses};
 use crate::docker::{Engine as _, LocalEngine};
-use crate::membership::credentials::{CREDENTIALS, RESTORING};
 use crate::volumes::disk_space;
 
 const WORK: &str = "restore";

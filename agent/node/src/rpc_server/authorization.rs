@@ -1,7 +1,7 @@
 //! Which role may ask what (rule T6). What is not listed is denied. Who may change what, the server
 //! decides that proposes the change: [`swarmer_core::plan::write_access`].
 
-use crate::peers::messages::{Call, CallError, Open};
+use swarmer_cluster::peers::messages::{Call, CallError, Open};
 use swarmer_core::model::{NodeId, Role};
 
 fn denied(role: Role, act: &str) -> CallError {
@@ -52,8 +52,9 @@ pub fn stream(role: Role, open: &Open) -> Result<(), CallError> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use swarmer_core::model::{BootId, KvOp, Op, RequestId, Requester};
+
+    use super::*;
 
     const ME: NodeId = NodeId::from_u128(7);
 

@@ -3,15 +3,15 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use swarmer_cluster::peers::epoch;
+use swarmer_cluster::peers::messages::Open;
+use swarmer_cluster::recovery::Recoveries;
+use swarmer_cluster::store::Store;
 use swarmer_plan::recovery::{Caller, admit};
 use swarmer_runtime::pki::PeerIdentity;
 use swarmer_runtime::rpc::{Incoming, Peer};
 
 use super::RpcServer;
-use crate::peers::epoch;
-use crate::peers::messages::Open;
-use crate::recovery::Recoveries;
-use crate::store::Store;
 
 impl RpcServer {
     /// No member is served before this is called.

@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use swarmer_cluster::membership::certificate::Certificates;
+use swarmer_cluster::peers::inventory::Inventory;
+use swarmer_cluster::peers::messages::Open;
+use swarmer_runtime::rpc::{Incoming, Peer};
+
 use super::{authorization, identify};
 use crate::docker::LocalEngine;
-use crate::membership::certificate::Certificates;
-use crate::peers::inventory::Inventory;
-use crate::peers::messages::Open;
-use swarmer_runtime::rpc::{Incoming, Peer};
 
 /// Serves [`Open::Inventory`], on servers and on workers.
 pub struct InventoryServer {

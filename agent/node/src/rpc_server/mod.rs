@@ -10,30 +10,29 @@ use std::sync::{Arc, OnceLock};
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use parking_lot::RwLock;
-
-use super::leases::server::{LeaseKeeper, Renewer};
-use super::membership::authority::Authority;
-use super::membership::certificate::Certificates;
-use super::membership::join_server::{self, Host};
-use super::membership::new_address;
-use super::peers::follow;
-use super::peers::leader_client::LeaderClient;
-use super::peers::messages::{Call, CallError, CallReply, LeaseUpdate, Moved, Open, ServerList};
 use inventory::InventoryServer;
+use parking_lot::RwLock;
 use raft_calls::RaftCalls;
-
-use super::membership::worker_join_server;
-use crate::peers::messages::server_addresses;
-use crate::proxy::ProxyConfigServer;
-use crate::recovery::Recoveries;
-use crate::store::{Answer, HOLD, HttpCall, HttpReply, Leader as _, Question, Store};
-use crate::swarm::copies::{StoredCopies, transfer};
-use crate::volumes;
+use swarmer_cluster::leases::server::{LeaseKeeper, Renewer};
+use swarmer_cluster::membership::authority::Authority;
+use swarmer_cluster::membership::certificate::Certificates;
+use swarmer_cluster::membership::join_server::{self, Host};
+use swarmer_cluster::membership::{new_address, worker_join_server};
+use swarmer_cluster::peers::follow;
+use swarmer_cluster::peers::leader_client::LeaderClient;
+use swarmer_cluster::peers::messages::{
+    Call, CallError, CallReply, LeaseUpdate, Moved, Open, ServerList, server_addresses,
+};
+use swarmer_cluster::recovery::Recoveries;
+use swarmer_cluster::store::{Answer, HOLD, HttpCall, HttpReply, Leader as _, Question, Store};
 use swarmer_core::model::{NodeId, Role};
 use swarmer_runtime::pki::{ALPN_JOIN, PeerIdentity, Token};
 use swarmer_runtime::rpc::{Handler, Incoming, MAX_PAYLOAD, Peer, PeerLimits};
 use swarmer_runtime::task::PeerLog;
+
+use crate::proxy::ProxyConfigServer;
+use crate::swarm::copies::{StoredCopies, transfer};
+use crate::volumes;
 
 /// The limits are those of the connection that the answer will be sent on.
 pub type HttpServer =
@@ -356,7 +355,7 @@ impl Services {
                 answer.map_err(|error| CallError::Failed(error.to_string()))?
             }
             Question::Audit(batch) => {
-                let answer = Box::pin(crate::audit::store_for_worker(
+                let answer = Box::pin(swarmer_cluster::audit::store_for_worker(
                     &self.store,
                     caller.node,
                     &batch,

@@ -7,16 +7,15 @@ use futures_util::StreamExt as _;
 use openraft::raft::AppendEntriesRequest;
 use openraft::type_config::alias::SnapshotOf;
 use openraft::vote::RaftLeaderId as _;
-
-use crate::peers::messages::{
+use swarmer_cluster::peers::messages::{
     AppendAnswer, CallError, Envelope, RaftCall, RaftReply, SnapshotAnswer,
 };
-use crate::raft::format::{Append, SnapshotHeader, Vote};
-use crate::raft::handle::Raft;
-use crate::raft::leader_memory::LeaderMemory;
-use crate::raft::snapshot::decode;
-use crate::raft::state_machine::SnapshotBytes;
-use crate::raft::types::TypeConfig;
+use swarmer_cluster::raft::format::{Append, SnapshotHeader, Vote};
+use swarmer_cluster::raft::handle::Raft;
+use swarmer_cluster::raft::leader_memory::LeaderMemory;
+use swarmer_cluster::raft::snapshot::decode;
+use swarmer_cluster::raft::state_machine::SnapshotBytes;
+use swarmer_cluster::raft::types::TypeConfig;
 use swarmer_core::model::{ClusterId, NodeId};
 use swarmer_runtime::rpc::{FrameStream, RpcError};
 
@@ -170,13 +169,13 @@ async fn receive(
 #[cfg(test)]
 mod tests {
     use futures_util::FutureExt as _;
+    use swarmer_cluster::raft::handle::test_network::Hub;
+    use swarmer_cluster::raft::snapshot::encode;
+    use swarmer_cluster::raft::types::SnapshotMeta;
+    use swarmer_cluster::store::Store;
+    use swarmer_core::state::State;
 
     use super::*;
-    use crate::raft::handle::tests::Hub;
-    use crate::raft::snapshot::encode;
-    use crate::raft::types::SnapshotMeta;
-    use crate::store::Store;
-    use swarmer_core::state::State;
 
     /// Of node 1, whose files are in the folder.
     async fn calls() -> (RaftCalls, tempfile::TempDir) {
@@ -209,7 +208,7 @@ mod tests {
     #[tokio::test(flavor = "multi_thread")]
     async fn a_hostile_snapshot_ends_neither_the_process_nor_raft() {
         let (calls, _folder) = calls().await;
-        let vote = crate::raft::types::Vote::new_committed(9, NodeId::from_u128(2));
+        let vote = swarmer_cluster::raft::types::Vote::new_committed(9, NodeId::from_u128(2));
         let header = SnapshotHeader::from(SnapshotMeta::default());
         let snapshot = Arc::new(hostile_snapshot());
         let refused = calls.install(vote.into(), header, snapshot).await;

@@ -1,3 +1,7 @@
+use swarmer_api::join_client::JoinChannel;
+use swarmer_api::join_messages::{FounderBundle, JoinReply};
+use swarmer_cluster::membership::join_server::Joiner;
+use swarmer_cluster::store::test_leader::member;
 use swarmer_core::model::{Member, TokenId};
 use swarmer_plan::membership::bootstrap::{Proposal, ServerInfo};
 use swarmer_runtime::pki::{Csr, JoinKey, NodeKey, ProofKey, tls};
@@ -6,10 +10,6 @@ use swarmer_runtime::task::{self, Shutdown};
 use tokio::net::TcpListener;
 
 use super::*;
-use crate::membership::join_client::JoinChannel;
-use crate::membership::join_messages::{FounderBundle, JoinReply};
-use crate::membership::join_server::Joiner;
-use crate::store::test_leader::member;
 
 /// Accepts the token, and refuses every request with its own name.
 struct NamedHost {

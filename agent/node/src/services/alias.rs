@@ -1,10 +1,10 @@
 //! Checks that follow the checks of another service, or of a node.
 
+use swarmer_cluster::store::Store;
 use swarmer_core::model::Topic;
 use swarmer_plan::services::checks::{aliased, cut_output};
 
 use super::probe::{Finding, critical};
-use crate::store::Store;
 
 /// Looks into the catalog, which has the results of all nodes' checks. Until the copy of this node,
 /// `own`, has come, nothing is known, and the check keeps its status.

@@ -5,12 +5,11 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use swarmer_cluster::store::report::Report;
+use swarmer_cluster::store::{Store, Watch};
 use swarmer_core::model::{FailingService, NewEvent, NodeId, Requester, Topic, facts};
 use swarmer_plan::services::failures::{failing, news, to_fact};
 use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
-
-use crate::store::report::Report;
-use crate::store::{Store, Watch};
 
 const TICK: Duration = Duration::from_secs(5);
 /// Between two looks, however often the catalog changes.

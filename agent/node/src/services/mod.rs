@@ -3,6 +3,7 @@
 
 mod alias;
 pub mod checks;
+pub mod cloud_machine;
 pub mod failures;
 pub mod local;
 mod probe;

@@ -13,6 +13,7 @@ use hyper::{Request, Response, StatusCode, Uri};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{ClientConfig, DigitallySignedStruct, SignatureScheme};
+use swarmer_cluster::store::Store;
 use swarmer_core::model::{CheckStatus, Ports};
 use swarmer_plan::services::checks::{CheckSpec, HttpProbe, Probe, cut_output};
 use swarmer_runtime::http_client::{self, AddressFilter, Cause, HttpClient, without_password};
@@ -21,7 +22,6 @@ use tokio::net::UdpSocket;
 
 use super::{alias, script};
 use crate::docker::{Containers, Ended, EngineError};
-use crate::store::Store;
 
 /// As many redirects as Go follows.
 const REDIRECTS: usize = 10;

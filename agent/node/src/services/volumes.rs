@@ -7,12 +7,12 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use serde_json::json;
+use swarmer_cluster::store::report::Report;
 use swarmer_core::model::facts;
 use swarmer_plan::volumes::local::{self, Volume};
 use swarmer_runtime::task::Shutdown;
 
 use crate::docker::{Inventory, LocalEngine, LocalVolume};
-use crate::store::report::Report;
 
 const INTERVAL: Duration = Duration::from_secs(5);
 /// The largest number of entries in each fact.

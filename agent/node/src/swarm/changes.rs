@@ -3,10 +3,9 @@
 //! Each round lists all services on every manager. If every record woke the loop, the cost of backups would grow
 //! with the number of volumes times the number of services.
 
+use swarmer_cluster::store::{Store, Watch};
 use swarmer_core::model::Topic;
 use swarmer_plan::swarm::relevant_indexes;
-
-use crate::store::{Store, Watch};
 
 pub(super) struct Changes {
     members: Watch,

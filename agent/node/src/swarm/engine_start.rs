@@ -6,6 +6,7 @@ use std::time::Duration;
 use std::{fs, io};
 
 use serde_json::Value;
+use swarmer_cluster::store::StoreError;
 use swarmer_core::model::Role;
 use swarmer_core::state::RecordError;
 use swarmer_plan::swarm::{LocalRecord, Records, Start, is_newest, may_start};
@@ -15,7 +16,6 @@ use swarmer_runtime::task::clock;
 
 use super::engine_unit::EngineUnit;
 use super::{MEMORY, MEMORY_VERSION, SwarmLoop, WorkError, revive};
-use crate::store::StoreError;
 
 /// Docker's defaults, for an engine that no agent has seen.
 const CONFIG: &str = "/etc/docker/daemon.json";

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarmer_cluster::store::Store;
 use swarmer_core::model::{Member, NodeId};
 use swarmer_plan::swarm::{EngineInfo, Records, STOPPING, Stopping, must_hand_over};
 use swarmer_runtime::disk::DataDir;
@@ -12,7 +13,6 @@ use swarmer_runtime::disk::DataDir;
 use super::WorkError;
 use super::engine_start::managed_swarm;
 use crate::docker::{Engine, NodeChange};
-use crate::store::Store;
 
 /// The engine's stop must not wait longer for this.
 const STOP_TIMEOUT: Duration = Duration::from_secs(9);

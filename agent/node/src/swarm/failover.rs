@@ -6,6 +6,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
+use swarmer_cluster::store::Store;
+use swarmer_cluster::store::report::Report;
 use swarmer_core::model::MemberStatus;
 use swarmer_core::state::State;
 use swarmer_plan::swarm::{FailoverView, Records, SwarmView, TASK_VOLUMES};
@@ -13,8 +15,6 @@ use swarmer_runtime::task::{Shutdown, clock};
 
 use super::revive;
 use crate::docker::Engine;
-use crate::store::Store;
-use crate::store::report::Report;
 
 /// How often a node looks at the volumes of its containers.
 const REPORT_INTERVAL: Duration = Duration::from_secs(3);

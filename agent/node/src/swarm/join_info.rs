@@ -4,12 +4,11 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+use swarmer_cluster::store::{Answer, Question, Store, StoreError};
 use swarmer_core::model::{Member, NodeId};
 use swarmer_core::state::{RecordError, State};
 use swarmer_plan::spec::swarm::SwarmService;
 use swarmer_plan::swarm::{COPY, JoinOffer, PAUSED, Records, SwarmCopy, services};
-
-use crate::store::{Answer, Question, Store, StoreError};
 
 pub trait JoinInfo: Send + Sync + 'static {
     /// What this node needs to join; `None`: there is no Swarm to join yet.
@@ -84,13 +83,6 @@ pub fn offer_to(state: &State, caller: NodeId) -> Result<Option<JoinOffer>, Reco
 #[must_use]
 pub fn newest_copy(state: &State) -> Option<SwarmCopy> {
     COPY.read(state).ok()?.0
-}
-
-/// Whether `member`'s engine is recorded as a node of the Swarm.
-#[must_use]
-pub fn is_swarm_node(state: &State, member: NodeId) -> bool {
-    let nodes = Records::read(state).ok().and_then(|records| records.nodes);
-    nodes.is_some_and(|at| at.value.nodes.contains_key(&member))
 }
 
 /// The Swarm's id of the node of the member with this name. Host names are not unique there: a dead

@@ -22,24 +22,26 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use futures_util::future::{BoxFuture, FutureExt as _, join};
-use tokio::sync::watch;
-
 use changes::Changes;
 pub use engine_start::{StartError, swarm_on_disk};
 pub use engine_unit::EngineUnit;
 use fence::Firewall;
 pub use fence::shut_ports;
+use futures_util::future::{BoxFuture, FutureExt as _, join};
 pub use hand_over::{HandOverError, Seat};
 pub use join_info::{
-    FromServer, FromState, JoinInfo, JoinInfoError, forget_pause, is_swarm_node, newest_copy,
-    offer_to, swarm_node_named,
+    FromServer, FromState, JoinInfo, JoinInfoError, forget_pause, newest_copy, offer_to,
+    swarm_node_named,
 };
 pub use networks::{networks, report_hidden};
-pub use report::{SwarmStatus, WorkError};
+pub use report::WorkError;
 use revive::Silence;
 pub use revive::{AdoptError, adopt};
 pub use server_parts::{BeforeRestore, ServerParts};
+use swarmer_cluster::local_node::LocalNode;
+use swarmer_cluster::membership::swarm_status::SwarmStatus;
+use swarmer_cluster::store::Store;
+use swarmer_cluster::store::report::Report as NodeReport;
 use swarmer_core::model::{JsonVersion, Member, MemberStatus, NodeId, Requester, Role, Topic};
 use swarmer_core::state::RecordError;
 use swarmer_plan::swarm::{
@@ -48,11 +50,9 @@ use swarmer_plan::swarm::{
 };
 use swarmer_runtime::disk::DataDir;
 use swarmer_runtime::task::{Backoff, Looper, Next, Round, Shutdown, clock};
+use tokio::sync::watch;
 
 use crate::docker::{Engine, EngineError};
-use crate::local_node::LocalNode;
-use crate::store::Store;
-use crate::store::report::Report as NodeReport;
 
 /// In this file the node remembers how its engine got into its Swarm.
 pub(crate) const MEMORY: &str = "swarm.json";

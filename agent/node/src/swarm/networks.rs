@@ -7,13 +7,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ipnet::{IpNet, Ipv4Net};
+use swarmer_cluster::store::report::Report;
 use swarmer_core::config::{AdminNetwork, Docker};
 use swarmer_core::model::facts;
 use swarmer_plan::swarm::{Networks, free_pool, hiding};
 use swarmer_runtime::task::Shutdown;
 
 use crate::docker::LocalEngine;
-use crate::store::report::Report;
 
 const ROUTES: &str = "/proc/net/route";
 /// Routes and networks rarely change.

@@ -1,8 +1,10 @@
 //! The status of this node's engine in the Swarm, as it is logged and reported to the cluster.
 
-use std::fmt;
 use std::sync::Arc;
 
+use swarmer_cluster::membership::swarm_status::SwarmStatus;
+use swarmer_cluster::store::StoreError;
+use swarmer_cluster::store::report::Report as NodeReport;
 use swarmer_core::model::facts;
 use swarmer_core::state::RecordError;
 use swarmer_plan::spec::swarm::EngineRole;
@@ -14,37 +16,6 @@ use tokio::sync::watch;
 use super::copies::CopyError;
 use crate::docker::EngineError;
 use crate::firewall::NftError;
-use crate::store::StoreError;
-use crate::store::report::Report as NodeReport;
-
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum SwarmStatus {
-    #[default]
-    Unknown,
-    Known(Status),
-    /// The engine does not run, for all that its socket tells.
-    Off(String),
-    /// The last round failed, for this reason.
-    Failed(String),
-}
-
-impl SwarmStatus {
-    /// Whether the engine takes part in the cluster's Swarm.
-    #[must_use]
-    pub fn is_ready(&self) -> bool {
-        matches!(self, Self::Known(status) if status.is_ready())
-    }
-}
-
-impl fmt::Display for SwarmStatus {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Unknown => f.write_str("not known yet"),
-            Self::Known(status) => fmt::Display::fmt(status, f),
-            Self::Off(reason) | Self::Failed(reason) => write!(f, "error: {reason}"),
-        }
-    }
-}
 
 #[derive(Debug, thiserror::Error)]
 pub enum WorkError {

@@ -3,6 +3,7 @@
 
 use std::time::{Duration, Instant};
 
+use swarmer_cluster::store::{Answer, Question, StatusReport, Store, StoreError};
 use swarmer_core::model::{
     MemberStatus, NewEvent, NodeId, Operator, Requester, Role, Subject, facts,
 };
@@ -10,8 +11,6 @@ use swarmer_core::state::{RecordError, State};
 use swarmer_plan::spec::swarm::EngineRole;
 use swarmer_plan::swarm::{Outlook, REVIVAL, Records, ReportedEngine, Source};
 use swarmer_runtime::task::clock;
-
-use crate::store::{Answer, Question, StatusReport, Store, StoreError};
 
 /// Since when no member's engine has worked as a manager, as far as this node knows.
 #[derive(Default)]

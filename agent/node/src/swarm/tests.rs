@@ -1,5 +1,6 @@
 use std::sync::Mutex;
 
+use swarmer_cluster::store::test_leader::{Cluster, member};
 use swarmer_core::model::{Op, RemovalReason};
 use swarmer_plan::swarm::{
     Availability, NODES, Networks, Origin, ReplicatedService, SwarmNode, TemporaryReplicas,
@@ -11,7 +12,6 @@ use swarmer_runtime::task;
 use super::copies::StoredCopies;
 use super::*;
 use crate::docker::{EngineError, NodeChange};
-use crate::store::test_leader::{Cluster, member};
 
 /// The Swarms that the test's engines have made.
 #[derive(Default)]

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::json;
+use swarmer_cluster::store::report::Report;
+use swarmer_cluster::store::{Store, Watch};
 use swarmer_core::model::{Topic, facts};
 use swarmer_core::state::State;
 use swarmer_plan::volumes::{BACKUP_STATES, BackupState, BackupStates, VOLUMES, Volume};
 use swarmer_runtime::task::{Looper, Next, Round, Shutdown};
 
 use super::error::{Result, VolumeError};
-use crate::store::report::Report;
-use crate::store::{Store, Watch};
 
 /// Reads this server's replica, which is at least as new as the last linearizable read or write.
 pub(crate) fn read(store: &Store) -> Result<BackupStates> {

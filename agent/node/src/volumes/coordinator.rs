@@ -7,6 +7,8 @@ use std::time::{Duration, Instant};
 
 use futures_util::{StreamExt as _, stream};
 use serde_json::{Value, json};
+use swarmer_cluster::store::Watch;
+use swarmer_cluster::store::report::Report;
 use swarmer_core::model::{NodeId, Topic, facts};
 use swarmer_core::state::State;
 use swarmer_plan::spec::pins::{Service, groups, misuse};
@@ -23,8 +25,6 @@ use super::error::{Result, VolumeError};
 use super::jobs::{Context, SeparateRestores, Work};
 use super::waiting::Waiting;
 use super::{pinning, record, survey};
-use crate::store::Watch;
-use crate::store::report::Report;
 
 /// The coordinator polls, because the engine does not announce new services.
 const TICK: Duration = Duration::from_secs(2);

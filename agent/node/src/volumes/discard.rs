@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarmer_cluster::store::Store;
 use swarmer_plan::volumes::Node;
 use swarmer_runtime::pki::random;
 use swarmer_runtime::task::clock;
@@ -13,7 +14,6 @@ use super::link::Link;
 use super::orders::{ContainerOrder, FolderOrder, Order};
 use super::{pinning, record, survey};
 use crate::docker::LocalEngine;
-use crate::store::Store;
 
 const POLL: Duration = Duration::from_millis(200);
 /// The limit of each wait: for a running backup, and for the containers to stop.

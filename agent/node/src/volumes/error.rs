@@ -2,12 +2,13 @@
 
 use std::io;
 
-use crate::docker::{EngineError, Outdated};
-use crate::store::StoreError;
+use swarmer_cluster::store::StoreError;
 use swarmer_core::state::RecordError;
 use swarmer_runtime::disk::DiskError;
 use swarmer_runtime::pki::PkiError;
 use swarmer_runtime::rpc::RpcError;
+
+use crate::docker::{EngineError, Outdated};
 
 pub(crate) type Result<T = ()> = std::result::Result<T, VolumeError>;
 

@@ -4,11 +4,10 @@
 //! a mirror on the future owner. The mirror's token changes with every part, so no part can be lost or repeated.
 //! The data becomes the volume with one rename, so the volume is either absent or complete.
 
-use std::io;
-use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use swarmer_cluster::store::Store;
 use swarmer_core::model::NodeId;
 use swarmer_plan::spec::pins::Service;
 use swarmer_plan::volumes::{
@@ -17,40 +16,11 @@ use swarmer_plan::volumes::{
 use swarmer_runtime::pki::{DataKey, random};
 use swarmer_runtime::task::clock;
 
-use super::copier::{Change, Sender};
 use super::error::{Result, refused};
 use super::link::Link;
 use super::orders::{CHANGES, CopierOrder, FolderOrder, Order};
 use super::{pinning, record, survey};
 use crate::docker::LocalEngine;
-use crate::store::Store;
-
-/// A part is uploaded when it has reached this size. The node syncs its disk after each part.
-const PART_BYTES: usize = 8 * 1024 * 1024;
-
-/// Reads a directory with its owners, modes, times and links, and passes each part to `upload`. Returns the total
-/// size of its files. Fails if a program writes to the directory meanwhile. This function blocks.
-pub fn read_parts(
-    directory: &Path,
-    upload: &mut dyn FnMut(Vec<u8>) -> io::Result<()>,
-) -> io::Result<u64> {
-    let (mut sender, mut part) = (Sender::new(), Vec::new());
-    let mut add = |changes: Vec<Change>| {
-        let item = postcard::to_io(&changes, Vec::new()).map_err(io::Error::other)?;
-        part = postcard::to_io(&Bytes::from(item), std::mem::take(&mut part))
-            .map_err(io::Error::other)?;
-        match part.len() >= PART_BYTES {
-            true => upload(std::mem::take(&mut part)),
-            false => Ok(()),
-        }
-    };
-    sender.pass(directory, true, &mut add)?;
-    let last = sender.pass(directory, false, &mut add)?;
-    if last.sent > 0 {
-        return Err(io::Error::other("a program is writing to the directory"));
-    }
-    upload(part).map(|()| last.bytes)
-}
 
 pub(crate) struct Import<'a> {
     pub(crate) store: &'a Arc<Store>,

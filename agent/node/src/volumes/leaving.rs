@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use swarmer_cluster::store::{Answer, Question, Store};
 use swarmer_core::model::NodeId;
 use swarmer_plan::volumes::{Summary, VolumeRequest};
 use swarmer_runtime::task::clock;
@@ -9,7 +10,6 @@ use swarmer_runtime::task::clock;
 use super::error::{Result, refused};
 use super::host::Host;
 use super::record;
-use crate::store::{Answer, Question, Store};
 
 const POLL: Duration = Duration::from_millis(250);
 /// A move may fail since the Swarm is just changing its leader, or the next machine is just joining.

@@ -7,15 +7,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use rustls::ClientConfig;
 use serde::de::DeserializeOwned;
-
-use super::copier::Pass;
-use super::error::{Result, VolumeError, refused};
-use super::orders::{self, CHANGES, ContainerOrder, CopierOrder, FolderOrder, Order};
-use crate::peers::messages::Open;
-use crate::store::Store;
+use swarmer_cluster::peers::messages::Open;
+use swarmer_cluster::store::Store;
+use swarmer_copier::Pass;
 use swarmer_core::model::{MemberStatus, NodeId};
 use swarmer_runtime::pki::PeerIdentity;
 use swarmer_runtime::rpc::{self, FrameStream};
+
+use super::error::{Result, VolumeError, refused};
+use super::orders::{self, CHANGES, ContainerOrder, CopierOrder, FolderOrder, Order};
 
 const DIAL: Duration = Duration::from_secs(3);
 /// Orders may take hours, so they have no timeout. Instead, the node's lease is checked at this interval.
@@ -44,7 +44,12 @@ impl Link {
         let address = store.state().member(node).map(|member| member.rpc());
         let address =
             address.ok_or_else(|| on(&name, "the node is not a member of the cluster"))?;
-        let dialed = rpc::dial(address, crate::peers::epoch::stating(tls, store), DIAL).await;
+        let dialed = rpc::dial(
+            address,
+            swarmer_cluster::peers::epoch::stating(tls, store),
+            DIAL,
+        )
+        .await;
         let dialed = dialed.map_err(|error| on(&name, error))?;
         let found = dialed.certificates.first().map(PeerIdentity::from_der);
         if !matches!(found, Some(Ok(found)) if found.node == node) {

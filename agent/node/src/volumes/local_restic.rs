@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde::de::DeserializeOwned;
+use swarmer_cluster::store::Store;
 use swarmer_core::model::{NewEvent, NodeId, Requester, Subject};
 use swarmer_plan::losses::can_be_opened;
 use swarmer_plan::volumes::{
@@ -19,7 +20,6 @@ use super::orders::{Damage, Listing, Order, ResticOrder};
 use super::record::{self, Environment};
 use super::{backup_state, pinning};
 use crate::registry::Images;
-use crate::store::Store;
 
 const LOST_FILES: &str = "Some of its files were only on servers that were lost";
 

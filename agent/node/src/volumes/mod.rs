@@ -7,7 +7,6 @@
 
 pub(crate) mod backup_state;
 mod coordinator;
-mod copier;
 pub(crate) mod discard;
 pub(crate) mod error;
 mod host;
@@ -27,7 +26,6 @@ mod waiting;
 mod test_format_2;
 
 pub(crate) use coordinator::Coordinator;
-pub(crate) use copier::remove_all;
 pub use error::VolumeError;
 pub use host::Host;
 pub(crate) use host::{Restic, bar_others, blocking, disk_space, host_name};

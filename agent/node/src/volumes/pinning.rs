@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use serde_json::Value;
+use swarmer_cluster::store::Store;
 use swarmer_core::model::{NewEvent, Requester, Subject};
 use swarmer_plan::spec::pins::{HERE, Service, label};
 use swarmer_plan::volumes::{Kind, PINS, PinProgress, Pins, Review, VolumesInput, review};
@@ -13,7 +14,6 @@ use super::error::{Result, VolumeError, refused};
 use super::jobs::Context;
 use super::record;
 use crate::docker::LocalEngine;
-use crate::store::Store;
 
 pub(crate) async fn read(store: &Store) -> Result<Pins> {
     store.linearize().await?;

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use swarmer_cluster::store::Store;
 use swarmer_plan::volumes::{RESTORES, Repository, Restores, VOLUMES, Volume, Volumes};
 use swarmer_runtime::pki::{self, DataKey, random};
 
 use super::error::{Result, VolumeError, refused};
-use crate::store::Store;
 
 const SEALED: &str = "a volume's secret";
 pub(crate) const ADDRESS: &str = "RESTIC_REPOSITORY";

@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use rustls::ClientConfig;
 use serde_json::Value;
+use swarmer_cluster::store::Store;
 use swarmer_core::model::{MemberStatus, NodeId, Role};
 use swarmer_core::state::State;
 use swarmer_plan::swarm::{NODES, Nodes};
@@ -15,7 +16,6 @@ use super::error::{Result, refused};
 use super::link::Link;
 use super::orders::Order;
 use crate::docker::LocalEngine;
-use crate::store::Store;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 

@@ -1,8 +1,9 @@
 //! The messages that nodes of version 0.2.0 exchange while they move, back up or restore a volume.
 
-use super::copier::{Change, Pass};
-use super::orders::{CHANGES, JSON, Order};
 use samples::{is_unchanged, round_trips, samples};
+use swarmer_copier::{Change, Pass};
+
+use super::orders::{CHANGES, JSON, Order};
 
 #[path = "../../tests/formats/samples.rs"]
 mod samples;

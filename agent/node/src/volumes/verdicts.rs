@@ -1,5 +1,6 @@
 //! Asks the cluster whether this node's directories are the right ones, and answers that question on servers.
 
+use swarmer_cluster::store::{Answer, Question, Store};
 use swarmer_core::model::{NewEvent, NodeId, Requester, Role, Subject};
 use swarmer_plan::swarm::NODES;
 use swarmer_plan::volumes::{
@@ -10,7 +11,6 @@ use swarmer_runtime::task::clock;
 use super::error::{Result, refused};
 use super::pinning;
 use crate::docker::LocalEngine;
-use crate::store::{Answer, Question, Store};
 
 /// Whether any server knows the question. A worker would otherwise try one server after another in vain.
 pub(super) fn are_available(store: &Store) -> bool {

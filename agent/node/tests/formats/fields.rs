@@ -7,13 +7,13 @@ use std::net::{IpAddr, SocketAddr};
 use serde_reflection::{
     ContainerFormat, Format, Named, Registry, Samples, Tracer, TracerConfig, VariantFormat,
 };
+use swarmer_api::credentials::{NodeCredentials, Record};
+use swarmer_api::join_messages::{FounderBundle, JoinCall, JoinReply};
+use swarmer_cluster::peers::messages::*;
+use swarmer_cluster::raft::format;
+use swarmer_cluster::store::{Answer, Question, StoreError};
 use swarmer_core::model::*;
 use swarmer_core::state::{CatalogRow, Row, State};
-use swarmer_node::membership::credentials::{NodeCredentials, Record};
-use swarmer_node::membership::join_messages::{FounderBundle, JoinCall, JoinReply};
-use swarmer_node::peers::messages::*;
-use swarmer_node::raft::format;
-use swarmer_node::store::{Answer, Question, StoreError};
 use swarmer_plan::membership::bootstrap::BootstrapState;
 use swarmer_plan::services::checks::{Probe, Reach};
 use swarmer_plan::services::sync::LocalRows;

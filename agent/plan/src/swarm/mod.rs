@@ -11,7 +11,7 @@ mod leader_plan;
 pub mod leadership;
 mod networks;
 mod pausing;
-mod records;
+pub mod records;
 mod revival;
 mod revive;
 mod starting;

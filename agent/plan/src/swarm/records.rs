@@ -147,6 +147,13 @@ fn indexed<T: DeserializeOwned>(
     Ok(value.map(|value| Indexed { value, index }))
 }
 
+/// Whether `member`'s engine is recorded as a node of the Swarm.
+#[must_use]
+pub fn is_swarm_node(state: &State, member: NodeId) -> bool {
+    let nodes = Records::read(state).ok().and_then(|records| records.nodes);
+    nodes.is_some_and(|at| at.value.nodes.contains_key(&member))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

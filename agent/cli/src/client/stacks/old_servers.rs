@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use serde_json::json;
-use swarmer_node::http::responses::{SwarmServiceStatus, TaskError};
+use swarmer_api::swarm::{SwarmServiceStatus, TaskError};
 use swarmer_plan::deploys::DeploySummary;
 use swarmer_plan::spec::job_labels;
 use swarmer_plan::spec::stack::Stack;

@@ -5,7 +5,8 @@ mod text;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use swarmer_node::http::responses::{JobOverview, RunOutput, ServiceOverview};
+use swarmer_api::responses::{JobOverview, RunOutput};
+use swarmer_api::swarm::ServiceOverview;
 use swarmer_plan::jobs::{Run, RunState};
 use swarmer_runtime::http_client::{AgentClient, Request, escape, escape_path};
 use swarmer_runtime::pki::random;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use clap::{Args, Subcommand};
 use serde_json::json;
-use swarmer_node::http::responses::StackSummary;
+use swarmer_api::responses::StackSummary;
 use swarmer_plan::deploys::DeploySummary;
 use swarmer_plan::deploys::verdict::DeployResult;
 use swarmer_plan::spec::stack::Stack;

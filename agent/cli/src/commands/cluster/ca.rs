@@ -7,12 +7,12 @@ use ring::digest::{SHA256, digest};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use serde_json::json;
+use swarmer_api::responses::Ca;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 use crate::client::connect::{self, Connect};
 use crate::failure::Failure;
 use crate::terminal::output;
-use swarmer_node::http::responses::Ca;
 
 /// Show the certificate of the cluster's CA.
 #[derive(Subcommand)]
@@ -87,10 +87,11 @@ fn details(pem: &str) -> Option<Details> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use swarmer_core::model::{ClusterId, Name};
     use swarmer_runtime::pki;
     use swarmer_runtime::task::clock;
+
+    use super::*;
 
     #[test]
     fn a_certificate_s_subject_and_fingerprint_are_read() {

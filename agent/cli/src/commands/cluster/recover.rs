@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use clap::Args;
 use serde_json::json;
+use swarmer_api::responses::Recovered;
 use swarmer_core::model::ClusterStatus;
-use swarmer_node::http::responses::Recovered;
 use swarmer_plan::recovery::Plan;
 use swarmer_runtime::http_client::{AgentClient, Request};
 use swarmer_runtime::task::clock;

@@ -8,16 +8,15 @@ use std::time::Duration;
 
 use clap::Subcommand;
 use serde_json::json;
+use swarmer_api::archive::{self, Meta};
+use swarmer_core::model::Saved;
+use swarmer_runtime::http_client::Request;
 
 use crate::client::connect::{self, Connect};
 use crate::client::kv::count_keys;
 use crate::failure::Failure;
 use crate::terminal::consent::Yes;
-use crate::terminal::output;
-use crate::terminal::progress;
-use swarmer_core::model::Saved;
-use swarmer_node::store::archive::{self, Meta};
-use swarmer_runtime::http_client::Request;
+use crate::terminal::{output, progress};
 
 const PATH: &str = "/v1/snapshot";
 /// A large state takes long to be packed and sent.

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use clap::Args;
+use swarmer_api::reach;
 use swarmer_core::model::{ClusterStatus, Finding, Severity};
-use swarmer_node::peers::reach;
 use swarmer_plan::health;
 
 use crate::client::cluster_status::{self, has_leader};

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use clap::Subcommand;
 use serde_json::{Value, json};
+use swarmer_api::responses::{CreatedToken, TokenRole, TokenSummary};
 use swarmer_core::model::grant::Grant;
 use swarmer_core::model::{Role, duration};
-use swarmer_node::http::responses::{CreatedToken, TokenRole, TokenSummary};
 use swarmer_runtime::http_client::{Request, escape_path};
 use swarmer_runtime::pki::Token;
 use swarmer_runtime::task::clock;

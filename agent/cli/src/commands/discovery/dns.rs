@@ -8,7 +8,7 @@ use clap::{Args, Subcommand};
 use ipnet::IpNet;
 use serde_json::json;
 use swarmer_core::model::Name;
-use swarmer_node::dns::{Dns, DnsConfig, DnsError, Nodes, resolv_conf};
+use swarmer_dns::{Dns, DnsConfig, DnsError, Nodes, resolv_conf};
 use swarmer_plan::network::NetworkSettings;
 use swarmer_runtime::http_client::Request;
 use swarmer_runtime::task::{self, Shutdown};

@@ -3,6 +3,9 @@
 use clap::Args;
 use serde::Deserialize;
 use serde_json::json;
+use swarmer_core::model::{ClusterStatus, Name, SERF_HEALTH};
+use swarmer_dns::{Question, Subject, Zones};
+use swarmer_runtime::http_client::escape_path;
 
 use super::services::{Check, Instance, Node};
 use crate::client::cluster_status;
@@ -10,9 +13,6 @@ use crate::client::connect::{self, Connect};
 use crate::failure::Failure;
 use crate::terminal::output;
 use crate::terminal::table::Table;
-use swarmer_core::model::{ClusterStatus, Name, SERF_HEALTH};
-use swarmer_node::dns::{Question, Subject, Zones};
-use swarmer_runtime::http_client::escape_path;
 
 #[derive(Args)]
 pub(crate) struct Arguments {

@@ -26,14 +26,13 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use rustls::ServerConfig;
 use rustls::pki_types::CertificateDer;
 use socket2::{SockRef, TcpKeepalive};
+use swarmer_cluster::audit::{AuditedStream, Recorder, certificate_holder};
+use swarmer_runtime::task::{AcceptLoop, Chain, PeerLog, Place, Shutdown};
 use tokio::io::{
     AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader,
 };
 use tokio::net::{TcpListener, TcpStream, UnixStream};
 use tokio_rustls::TlsAcceptor;
-
-use crate::audit::{AuditedStream, Recorder, certificate_holder};
-use swarmer_runtime::task::{AcceptLoop, Chain, PeerLog, Place, Shutdown};
 
 const HANDSHAKE: Duration = Duration::from_secs(10);
 /// A refused client gets the reason as the response to its first request, which must come in this

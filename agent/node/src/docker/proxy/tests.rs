@@ -5,15 +5,15 @@ use std::time::Duration;
 use rcgen::{CertificateParams, KeyPair};
 use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer, ServerName};
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
+use swarmer_cluster::audit::Recorder;
+use swarmer_cluster::store::Store;
+use swarmer_runtime::task::{self, Shutdown};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream, UnixListener};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use super::{Admit, EngineProxy};
-use crate::audit::Recorder;
-use crate::store::Store;
-use swarmer_runtime::task::{self, Shutdown};
 
 const NAME: &str = "node-1";
 

@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use bollard::models::{Node, NodeSpecAvailabilityEnum, NodeState as DockerNodeState};
-use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use swarmer_api::swarm::{ServiceOverview, TaskOverview, Usage};
 use swarmer_core::model::MemberStatus;
 use swarmer_core::state::State;
 use swarmer_plan::deploys::finished::is_finished;
@@ -21,56 +21,10 @@ use swarmer_plan::swarm::Records;
 use swarmer_runtime::http_client::{escape, escape_path};
 use swarmer_runtime::task::clock;
 
-use super::usage::Usage;
-use super::{SwarmServiceStatus, names, statuses};
+use super::{names, statuses};
 use crate::docker::failover::as_json;
 use crate::docker::specs::typed;
 use crate::docker::{EngineError, LocalEngine};
-
-/// Servers of version 0.2.0 and older send only `status`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct ServiceOverview {
-    #[serde(flatten)]
-    pub status: SwarmServiceStatus,
-    pub stack: Option<String>,
-    pub mode: Option<Mode>,
-    /// Where the reverse proxy serves the service.
-    pub urls: Vec<String>,
-    /// The nodes of the available tasks.
-    pub nodes: Vec<String>,
-    /// The running tasks. Unlike `running`, this excludes tasks that are stopping or on unreachable nodes.
-    pub available: Option<u64>,
-    /// The failed tasks of the current version that Swarm still lists.
-    pub restarts: Option<u64>,
-    pub health: Option<Health>,
-    /// Why the service is starting, failing or stopped, or when a scheduled job runs next.
-    pub reason: Option<String>,
-    /// The cron expression of a scheduled job.
-    pub schedule: Option<String>,
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct TaskOverview {
-    pub id: String,
-    /// 0 for the tasks of a global service.
-    pub slot: u64,
-    /// Empty until the task is assigned to a node.
-    pub node: String,
-    pub state: String,
-    pub desired_state: String,
-    /// False for a task that was replaced or removed.
-    pub current: bool,
-    /// In Unix milliseconds.
-    pub created: u64,
-    /// When the task entered its state, in Unix milliseconds.
-    pub since: u64,
-    pub image: String,
-    pub error: Option<String>,
-    #[serde(flatten)]
-    pub usage: Usage,
-}
 
 /// What the cluster knows about one of the Swarm's nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use rustls::ClientConfig;
-use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use swarmer_api::swarm::Usage;
 use swarmer_plan::spec::json::{items, string};
 use swarmer_runtime::http_client::{AgentClient, Request, Target, escape_path};
 
@@ -22,17 +22,6 @@ const TASK_ID: &str = "com.docker.swarm.task.id";
 const CONTAINER_TIMEOUT: Duration = Duration::from_millis(3500);
 /// For all tasks of one node, including the connection to it.
 const NODE_TIMEOUT: Duration = Duration::from_secs(4);
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Usage {
-    /// 100 is one core.
-    pub cpu_percent: Option<f64>,
-    /// Without the inactive page cache, as in `docker stats`.
-    pub memory_bytes: Option<u64>,
-    /// The node's memory if the task has no limit.
-    pub memory_limit_bytes: Option<u64>,
-}
 
 pub type UsageByTask = BTreeMap<String, Usage>;
 

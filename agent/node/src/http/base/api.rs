@@ -7,6 +7,11 @@ use axum::extract::FromRequestParts;
 use axum::http::request;
 use parking_lot::Mutex;
 use serde_json::{Map, Value};
+use swarmer_cluster::audit::Recorder;
+use swarmer_cluster::local_node::LocalNode;
+use swarmer_cluster::store::{Store, StoreError};
+use swarmer_core::model::{NodeId, Op, Reply as Committed, Requester};
+use swarmer_runtime::task::RepeatedLog;
 use tokio::sync::watch;
 
 use super::caller::Via;
@@ -17,12 +22,7 @@ use super::reply::{Outcome, Problem, Reply};
 use super::request::Request;
 use super::restricted::KnownServices;
 use super::turns::Turns;
-use crate::audit::Recorder;
-use crate::local_node::LocalNode;
 use crate::services::local::LocalServices;
-use crate::store::{Store, StoreError};
-use swarmer_core::model::{NodeId, Op, Reply as Committed, Requester};
-use swarmer_runtime::task::RepeatedLog;
 
 /// Handlers take it by value: clones are the same.
 #[derive(Clone)]

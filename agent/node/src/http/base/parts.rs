@@ -2,23 +2,23 @@
 
 use std::sync::{Arc, OnceLock};
 
-use crate::deploys::Deploys;
-use crate::docker::LocalEngine;
-use crate::docker::services::UsageReader;
-use crate::machine::package::Package;
-use crate::machine::stop::MachineStop;
-use crate::membership::authority::Authority;
-use crate::membership::leave::LeaveRequest;
-use crate::recovery::Recoveries;
-use crate::registry::Images;
-use crate::store::{Answer, Question, Store};
-use crate::swarm::EngineUnit;
-use crate::swarm::copies::StoredCopies;
+use swarmer_cluster::membership::authority::Authority;
+use swarmer_cluster::membership::leave::LeaveRequest;
+use swarmer_cluster::recovery::Recoveries;
+use swarmer_cluster::store::{Answer, Question, Store};
 use swarmer_core::config::Firewall;
 use swarmer_core::model::{Role, TokenId};
 use swarmer_runtime::pki::{Token, proof};
 
 use super::reply::Problem;
+use crate::deploys::Deploys;
+use crate::docker::LocalEngine;
+use crate::docker::services::UsageReader;
+use crate::machine::package::Package;
+use crate::machine::stop::MachineStop;
+use crate::registry::Images;
+use crate::swarm::EngineUnit;
+use crate::swarm::copies::StoredCopies;
 
 pub struct Parts {
     role: Role,

@@ -7,8 +7,7 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use serde::Serialize;
-
-use crate::store::{HttpReply, StoreError};
+use swarmer_cluster::store::{HttpReply, StoreError};
 use swarmer_core::model::Refusal;
 use swarmer_runtime::disk::DiskError;
 use swarmer_runtime::task::Chain;

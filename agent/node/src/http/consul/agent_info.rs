@@ -93,7 +93,7 @@ pub(crate) async fn version(request: Request) -> Outcome {
     let version = json!({
         "SHA": REVISION,
         "BuildDate": BUILD_DATE,
-        "HumanVersion": format!("{CONSUL}+swarmer.{}", crate::VERSION),
+        "HumanVersion": format!("{CONSUL}+swarmer.{}", swarmer_cluster::VERSION),
         "FIPS": "",
     });
     Ok(Reply::json(request.pretty(), &version))
@@ -129,7 +129,7 @@ pub(crate) async fn me(api: Api, request: Request) -> Outcome {
         },
         "Member": member,
         "Stats": stats(&api, &state),
-        "Meta": {"swarmer-version": crate::VERSION, "swarmer-stack": node.stack},
+        "Meta": {"swarmer-version": swarmer_cluster::VERSION, "swarmer-stack": node.stack},
     });
     Ok(Reply::json(request.pretty(), &page))
 }
@@ -150,7 +150,7 @@ fn stats(api: &Api, state: &State) -> Value {
         "build": {
             "revision": REVISION,
             "version": CONSUL,
-            "swarmer": crate::VERSION,
+            "swarmer": swarmer_cluster::VERSION,
         },
         "consul": {
             "server": (node.role == Role::Server).to_string(),

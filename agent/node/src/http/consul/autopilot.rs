@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use serde_json::{Map, Value, json};
+use swarmer_cluster::store::{Answer, Question, StatusReport, StoreError};
 use swarmer_core::model::{Member, MemberStatus, Role, duration};
 use swarmer_core::state::State;
 use swarmer_plan::leases::autopilot::CAUGHT_UP;
@@ -11,7 +12,6 @@ use swarmer_runtime::task::clock;
 
 use super::agent_info::CONSUL;
 use crate::http::base::{Api, Outcome, Problem, Reply, Request};
-use crate::store::{Answer, Question, StatusReport, StoreError};
 
 /// The servers as the leader sees them.
 struct Servers {

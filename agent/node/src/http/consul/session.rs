@@ -3,12 +3,11 @@
 use std::time::Duration;
 
 use serde::Serialize;
+use swarmer_cluster::store::{Answer, Question};
+use swarmer_core::model::{Op, SERF_HEALTH, Session, SessionBehavior, SessionId, Topic, duration};
+use swarmer_core::state::State;
 
 use crate::http::base::{Api, Object, Outcome, Problem, Reply, Request, done, read};
-use crate::store::{Answer, Question};
-use swarmer_core::model::duration;
-use swarmer_core::model::{Op, SERF_HEALTH, Session, SessionBehavior, SessionId, Topic};
-use swarmer_core::state::State;
 
 const TTL_MIN: Duration = Duration::from_secs(10);
 const TTL_MAX: Duration = Duration::from_secs(24 * 3600);

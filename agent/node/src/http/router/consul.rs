@@ -120,7 +120,7 @@ async fn root(api: Api) -> Outcome {
         200,
         format!(
             "Swarmer {} on {} ({} of {}.{}). The API is under /v1/.\n",
-            crate::VERSION,
+            swarmer_cluster::VERSION,
             node.name,
             node.role,
             node.dc,

@@ -3,9 +3,9 @@
 use std::net::IpAddr;
 
 use axum::extract::Request as HttpRequest;
+use swarmer_cluster::audit::{Client, Recording};
 use swarmer_plan::audit::{ActorRole, Interface};
 
-use crate::audit::{Client, Recording};
 use crate::http::base::{Api, Caller, Via};
 
 /// `address` is that of the connection. Headers such as `X-Forwarded-For` are ignored, because any client can set them.

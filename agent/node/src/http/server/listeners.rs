@@ -18,6 +18,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use rustls::pki_types::CertificateDer;
+use swarmer_cluster::membership::restricted_tokens;
 use swarmer_core::config::ContainerAccess;
 use swarmer_core::model::{NodeId, Role, TokenId};
 use swarmer_plan::access::TokenRefusal;
@@ -30,7 +31,6 @@ use tokio::task::JoinSet;
 use super::{Server, origin};
 use crate::http::base::body::BodyMemory;
 use crate::http::base::{Api, Caller};
-use crate::membership::restricted_tokens;
 
 /// An idle connection is closed after this. Clients keep theirs for less (Go: 90 s), so it is they
 /// who close them; otherwise we might close one just when the next request arrives.

@@ -14,15 +14,15 @@ use axum::extract::Request as HttpRequest;
 use axum::http::header::{HOST, HeaderName, HeaderValue, VARY};
 use axum::http::{HeaderMap, Uri};
 use axum::response::{IntoResponse as _, Response};
+use host::Hosts;
+use swarmer_cluster::store::{HttpCall, HttpReply};
+use swarmer_runtime::http_client::escape_path;
+use swarmer_runtime::rpc::PeerLimits;
 use tower_service::Service as _;
 
 use super::base::body::BodyMemory;
 use super::base::{Api, Caller, Problem, Reply, Request};
 use super::router;
-use crate::store::{HttpCall, HttpReply};
-use host::Hosts;
-use swarmer_runtime::http_client::escape_path;
-use swarmer_runtime::rpc::PeerLimits;
 
 /// Of every answer that does not say otherwise.
 static COMMON: [(HeaderName, HeaderValue); 2] = [

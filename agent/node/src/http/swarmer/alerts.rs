@@ -2,6 +2,7 @@
 
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use swarmer_api::responses::{AlertSettings, AlertTarget, AlertTest};
 use swarmer_plan::alerts::targets::{TARGETS, Target, TargetError, Targets};
 use swarmer_plan::alerts::{HEARTBEAT_NAME, Message, delivery_status};
 use swarmer_runtime::task::clock;
@@ -10,7 +11,6 @@ use super::volumes::tell;
 use crate::alerts::send;
 use crate::alerts::targets::{decrypt_url, new_heartbeat, new_target};
 use crate::http::base::{Api, Outcome, Problem, Reply, Request, prepare_read, stamp_contact};
-use crate::http::responses::{AlertSettings, AlertTarget, AlertTest};
 
 /// A forgotten mute ends after a week.
 const MAX_MUTE_SECONDS: u64 = 7 * 24 * 3600;

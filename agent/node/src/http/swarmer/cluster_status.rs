@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use serde::Serialize;
+use swarmer_api::responses::Ca;
+use swarmer_cluster::store::{Answer, NO_LEADER, Question, StatusReport};
 use swarmer_core::model::{
     CheckStatus, ClusterStatus, Member, MemberSummary, NodeId, Topic, facts, is_reserved,
 };
@@ -15,8 +17,6 @@ use swarmer_runtime::task::clock;
 
 use crate::http::base::{Api, Outcome, Problem, Reply, Request, parse_uint, read, restricted};
 use crate::http::consul::status::lease_check;
-use crate::http::responses::Ca;
-use crate::store::{Answer, NO_LEADER, Question, StatusReport};
 
 /// After this the reply contains only what this node knows itself.
 const PATIENCE: Duration = Duration::from_secs(3);

@@ -1,5 +1,8 @@
 //! `/v1/swarmer/jobs/`: the scheduled jobs, their runs, and the output of each run.
 
+use swarmer_api::responses::{JobOverview, RunOutput};
+use swarmer_api::swarm::ServiceOverview;
+use swarmer_cluster::store::StoreError;
 use swarmer_core::model::Subject;
 use swarmer_core::state::{RecordError, State};
 use swarmer_plan::health::service_health::Health;
@@ -9,8 +12,6 @@ use swarmer_runtime::task::clock;
 
 use super::swarm_services::tell;
 use crate::http::base::{Api, Outcome, Problem, Reply, Request, prepare_read, stamp_contact};
-use crate::http::responses::{JobOverview, RunOutput, ServiceOverview};
-use crate::store::StoreError;
 
 /// The number of lines that are shown of a run that has not ended.
 const LIVE_LINES: u64 = 200;

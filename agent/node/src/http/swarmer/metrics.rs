@@ -56,7 +56,7 @@ impl Page {
         self.head(info, "gauge", "The agent's version and role");
         let labels = format!(
             "version=\"{}\",role=\"{}\",node=\"{}\"",
-            crate::VERSION,
+            swarmer_cluster::VERSION,
             node.role,
             node.name
         );

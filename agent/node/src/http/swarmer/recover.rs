@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::http::base::{Api, Outcome, Problem, Reply, Request};
-use crate::http::responses::Recovered;
-use crate::recovery::RecoveryError;
+use swarmer_api::responses::Recovered;
+use swarmer_cluster::recovery::RecoveryError;
 use swarmer_core::model::NodeId;
 use swarmer_runtime::task::{self, Chain};
+
+use crate::http::base::{Api, Outcome, Problem, Reply, Request};
 
 const CONFIRMATION: Duration = Duration::from_secs(2);
 

@@ -1,10 +1,11 @@
 //! Snapshots of the cluster's state, in an archive that Consul's tools can read, and of the Swarm's state.
 
+use swarmer_api::archive;
+use swarmer_core::model::Op;
+
 use crate::http::base::read::Mode;
 use crate::http::base::{Api, Outcome, Problem, Reply, Request, prepare_read, stamp_contact};
-use crate::store::archive;
 use crate::swarm;
-use swarmer_core::model::Op;
 
 const ARCHIVE: &str = "application/x-gzip";
 

@@ -12,6 +12,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
+use swarmer_api::responses::StackSummary;
 use swarmer_compose::ComposeFile;
 use swarmer_core::config::{self, ConfigErrors};
 use swarmer_core::model::{Subject, duration};
@@ -26,7 +27,6 @@ use super::swarm_services::tell;
 use crate::deploys::{Content, DeployError};
 use crate::docker::EngineError;
 use crate::http::base::{Api, Outcome, Problem, Reply, Request, parse_uint};
-use crate::http::responses::StackSummary;
 
 const ON_ITS_WAY: Duration = Duration::from_secs(1);
 const MAX_REQUEST_ID: usize = 64;

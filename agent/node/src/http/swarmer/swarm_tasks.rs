@@ -4,10 +4,11 @@
 use std::collections::BTreeSet;
 
 use futures_util::future::join_all;
+use swarmer_api::swarm::TaskOverview;
 use swarmer_core::model::{Member, MemberStatus};
 use swarmer_core::proxy::site::Site;
 
-use crate::docker::services::{TaskOverview, UsageByTask, cluster_nodes};
+use crate::docker::services::{UsageByTask, cluster_nodes};
 use crate::http::base::{Api, Outcome, Problem, Reply, Request, restricted};
 use crate::proxy;
 

@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+use swarmer_api::responses::{CreatedToken, TokenRole, TokenSummary};
+use swarmer_cluster::membership::authority::AuthorityError;
+use swarmer_cluster::membership::restricted_tokens::{self, RestrictedTokenError};
 use swarmer_core::model::grant::Grant;
 use swarmer_core::model::{Role, TokenId, TokenRow, duration};
 use swarmer_core::state::State;
@@ -9,9 +12,6 @@ use swarmer_plan::access::{self, RestrictedTokenRow};
 use swarmer_runtime::pki::Token;
 
 use crate::http::base::{Api, Object, Outcome, Problem, Reply, Request};
-use crate::http::responses::{CreatedToken, TokenRole, TokenSummary};
-use crate::membership::authority::AuthorityError;
-use crate::membership::restricted_tokens::{self, RestrictedTokenError};
 
 impl From<AuthorityError> for Problem {
     fn from(error: AuthorityError) -> Self {

@@ -1,6 +1,8 @@
 //! `/v1/swarmer/upgrade/`: the state of rolling upgrades, this host's package and boot ID, and the end of an upgrade.
 
 use serde_json::json;
+use swarmer_api::responses::{NOT_RESTARTED, PackageStatus, StoredUpgrade, UpgradeFinished};
+use swarmer_cluster::upgrade::{self, UpgradeError};
 use swarmer_core::model::{MemberStatus, Requester};
 use swarmer_plan::registry::Digest;
 use swarmer_plan::upgrade::rolling::in_place::IN_PLACE;
@@ -8,10 +10,8 @@ use swarmer_plan::upgrade::rolling::{ROLL, RollingUpgrade, UpgradeState};
 use swarmer_plan::upgrade::settings::Settings;
 
 use crate::http::base::{Api, Outcome, Problem, Reply, Request, parse_uint};
-use crate::http::responses::{NOT_RESTARTED, PackageStatus, StoredUpgrade, UpgradeFinished};
 use crate::machine::boot_status;
 use crate::machine::package::{PackageError, program_was_replaced};
-use crate::upgrade::{self, UpgradeError};
 
 impl From<UpgradeError> for Problem {
     fn from(error: UpgradeError) -> Self {
@@ -31,7 +31,7 @@ pub(crate) async fn finish(api: Api, request: Request) -> Outcome {
     let by = Requester::Operator(request.caller.operator());
     let readers = upgrade::finish(api.store(), by).await?;
     let answer = UpgradeFinished {
-        version: crate::VERSION.to_owned(),
+        version: swarmer_cluster::VERSION.to_owned(),
         oldest_reader: readers.oldest.to_string(),
     };
     Ok(Reply::json(request.pretty(), &answer))
@@ -87,7 +87,7 @@ pub(crate) async fn package(api: Api, request: Request) -> Outcome {
     let answer = PackageStatus {
         last,
         problem: health_problem(&api),
-        version: crate::VERSION.to_owned(),
+        version: swarmer_cluster::VERSION.to_owned(),
     };
     Ok(Reply::json(request.pretty(), &answer))
 }
@@ -114,7 +114,7 @@ fn health_problem(api: &Api) -> String {
         Some(member) if member.status != MemberStatus::Alive => {
             "the cluster does not list the node as alive".to_owned()
         }
-        Some(member) if member.version != crate::VERSION => {
+        Some(member) if member.version != swarmer_cluster::VERSION => {
             "the cluster has not recorded the node's version yet".to_owned()
         }
         Some(_) => String::new(),

@@ -6,6 +6,7 @@ pub(crate) mod pins;
 pub(crate) mod restores;
 
 use serde_json::json;
+use swarmer_api::responses::VolumeDetails;
 use swarmer_core::model::{NodeId, Subject};
 use swarmer_core::state::State;
 use swarmer_plan::losses::AfterRecovery;
@@ -13,7 +14,6 @@ use swarmer_plan::volumes::{BACKUP_STATES, Kind, PINS, Summary, VOLUMES, Volume,
 use swarmer_runtime::task::{Chain, clock};
 
 use crate::http::base::{Api, Outcome, Problem, Reply, Request, prepare_read, stamp_contact};
-use crate::http::responses::VolumeDetails;
 use crate::volumes::{VolumeError, backup_state, pinning, record};
 
 impl From<VolumeError> for Problem {

@@ -136,7 +136,7 @@ fn fuzz_http() {
     let runtime = tokio::runtime::Builder::new_current_thread();
     let runtime = { runtime }.enable_all().build().unwrap();
     let agent = TestAgent::new();
-    crate::test_fuzz::run("http", seeds.into(), |input| {
+    swarmer_runtime::test_fuzz::run("http", seeds.into(), |input| {
         let line = input.split(|byte| *byte == b'\n').next().unwrap();
         let body = input.get(line.len() + 1..).unwrap_or_default();
         let line = String::from_utf8_lossy(line);

@@ -34,6 +34,13 @@ use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use serde_json::Value;
+use swarmer_api::credentials::ServerSecrets;
+use swarmer_cluster::local_node::LocalNode;
+use swarmer_cluster::membership::authority::Authority;
+use swarmer_cluster::membership::new_cluster;
+use swarmer_cluster::store::{
+    Answer, Contact, HttpCall, HttpReply, Leader, Question, StatusReport, Store, StoreError,
+};
 use swarmer_core::model::{
     Amount, Amounts, BootId, CaRow, ClusterId, ClusterTime, Command, Genesis, KeyFingerprint,
     LeaseEvent, Member, MemberStatus, Name, NodeId, NodeRow, Op, Ports, Reply, Requester, Resource,
@@ -49,15 +56,8 @@ use tempfile::TempDir;
 use super::base::Problem;
 use super::*;
 use crate::docker::LocalEngine;
-use crate::local_node::LocalNode;
 use crate::machine::stop::MachineStop;
-use crate::membership::authority::Authority;
-use crate::membership::credentials::ServerSecrets;
-use crate::membership::new_cluster;
 use crate::services::local::LocalServices;
-use crate::store::{
-    Answer, Contact, HttpCall, HttpReply, Leader, Question, StatusReport, Store, StoreError,
-};
 
 pub(super) const NODE: NodeId = NodeId::from_u128(1);
 pub(super) const WORKER: NodeId = NodeId::from_u128(2);

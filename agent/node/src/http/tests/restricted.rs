@@ -2,6 +2,7 @@
 
 use axum::http::StatusCode;
 use serde_json::json;
+use swarmer_cluster::membership::restricted_tokens::check;
 use swarmer_core::model::TokenId;
 use swarmer_core::model::grant::Grant;
 use swarmer_plan::access::{RESTRICTED_TOKENS, TokenRefusal, restricted_token};
@@ -10,7 +11,6 @@ use swarmer_runtime::pki::RestrictedToken;
 
 use super::*;
 use crate::docker::test_engine;
-use crate::membership::restricted_tokens::check;
 
 /// Every secret in these tests contains this word.
 const CANARY: &str = "canary";
@@ -28,7 +28,7 @@ async fn create(agent: &TestAgent, body: Value) -> Received {
 
 fn upgrade_server(agent: &TestAgent) {
     let mut server = member(NODE, "n1", Role::Server);
-    crate::VERSION.clone_into(&mut server.version);
+    swarmer_cluster::VERSION.clone_into(&mut server.version);
     agent.leader.apply(Op::MemberJoin(Box::new(server)));
 }
 

@@ -1,7 +1,8 @@
 //! Rules for all endpoints: consistency, roles, methods, error texts.
 
+use swarmer_api::archive;
+
 use super::*;
-use crate::store::archive;
 
 #[tokio::test]
 async fn r6_without_a_leader_only_stale_reads_are_answered() {

@@ -11,13 +11,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use tokio::process::Command;
-use tokio::sync::watch;
-
-use crate::local_node::LocalNode;
-use crate::store::Store;
+use swarmer_cluster::local_node::LocalNode;
+use swarmer_cluster::store::Store;
 use swarmer_runtime::notify::NotifySocket;
 use swarmer_runtime::task::{Looper, Next, Round, Shutdown, Tasks};
+use tokio::process::Command;
+use tokio::sync::watch;
 
 /// How often the status is checked; it is sent when it has changed.
 const TICK: Duration = Duration::from_secs(1);

@@ -1,12 +1,12 @@
 use std::fs::{self, File};
 use std::time::Duration;
 
+use swarmer_api::digest::digest_of;
 use swarmer_plan::registry::{Algorithm, Digest};
 use swarmer_runtime::task::clock;
 use uuid::Uuid;
 
 use super::{Blobs, Purpose};
-use crate::registry::upload::digest_of;
 
 const GRACE: Duration = Duration::from_hours(1);
 

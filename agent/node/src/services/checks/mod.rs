@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarmer_cluster::store::Store;
 use swarmer_core::model::Ports;
 use swarmer_plan::services::checks::{CheckSpec, Checks, Step};
 use swarmer_plan::services::sync::LocalRows;
@@ -15,7 +16,6 @@ use tokio::task::JoinSet;
 use super::local::LocalServices;
 use super::probe::{self, Finding, Means};
 use crate::docker::Containers;
-use crate::store::Store;
 
 const TICK: Duration = Duration::from_secs(30);
 

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use swarmer_cluster::store::{Store, StoreError};
 use swarmer_core::model::{CheckStatus, JsonVersion, NodeRow, Op, Refusal, Reply, ServiceRow};
 use swarmer_plan::services::checks::expired_output;
 use swarmer_plan::services::sync::{CatalogRows, LocalCheck, LocalRows, Step, WrittenIds, plan};
@@ -21,7 +22,6 @@ use tokio::sync::watch as signal;
 
 use self::engine_stop::EngineStop;
 use crate::machine::boot_status::boot_id;
-use crate::store::{Store, StoreError};
 
 const FILE: &str = "services.json";
 const VERSION: JsonVersion = JsonVersion::FIRST;

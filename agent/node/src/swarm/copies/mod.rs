@@ -18,6 +18,8 @@ use futures_util::future::BoxFuture;
 pub use stored::StoredCopies;
 pub(crate) use stored::{DEPLOY_FILES, SWARM_FILES};
 
+use swarmer_cluster::local_node::LocalNode;
+use swarmer_cluster::store::{Store, StoreError, Watch};
 use swarmer_core::model::{NodeId, Role, Topic, facts};
 use swarmer_core::state::RecordError;
 use swarmer_plan::swarm::{COPY, EngineState, SwarmCopy};
@@ -26,8 +28,6 @@ use swarmer_runtime::pki::PkiError;
 use swarmer_runtime::task::{Chain, Looper, Next, RepeatedLog, Round, Shutdown, clock};
 
 use crate::docker::{Engine, EngineError};
-use crate::local_node::LocalNode;
-use crate::store::{Store, StoreError, Watch};
 
 const TICK: Duration = Duration::from_secs(5);
 /// Changes come in groups, so a copy waits until nothing has changed for this long.
@@ -114,7 +114,7 @@ pub struct CopyLoop {
     stored: StoredCopies,
     fetch: Fetch,
     watch: Watch,
-    report: Arc<crate::store::report::Report>,
+    report: Arc<swarmer_cluster::store::report::Report>,
     log: RepeatedLog,
     /// When the folder had changed last at the time of the last copy.
     copied: Option<SystemTime>,
@@ -132,7 +132,7 @@ impl CopyLoop {
         engine: Arc<dyn Engine>,
         stored: StoredCopies,
         fetch: Fetch,
-        report: Arc<crate::store::report::Report>,
+        report: Arc<swarmer_cluster::store::report::Report>,
     ) -> Self {
         Self {
             node: node.id,

@@ -7,10 +7,10 @@ use std::path::PathBuf;
 use std::time::SystemTime;
 
 use ring::digest::{SHA256, digest};
-
-use super::CopyError;
 use swarmer_runtime::disk::{DataDir, DiskError};
 use swarmer_runtime::pki::{DataKey, PkiError, open, seal};
+
+use super::CopyError;
 
 /// The older snapshots help if the Swarm was already damaged when the newest one was made.
 const COPIES: usize = 3;
@@ -168,7 +168,7 @@ mod tests {
     #[tokio::test]
     async fn a_copy_of_0_1_0_brings_the_swarm_back() {
         let (_folder, disk) = crate::test_format_1::data_folder();
-        let credentials = crate::membership::credentials::load(&disk);
+        let credentials = swarmer_api::credentials::load(&disk);
         let secrets = credentials.unwrap().unwrap().server.unwrap();
         let stored = StoredCopies::new(disk, DataKey::from_bytes(secrets.data_key));
         let digest = "a74a03b9fba092c822daef62463b66ecd584007bc6905d008ad9e8bc8e4ffd2b";

@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use super::stored::StoredCopies;
-use crate::peers::connections::Peers;
-use crate::peers::leader_client::LeaderClient;
-use crate::peers::messages::Open;
+use swarmer_cluster::peers::connections::Peers;
+use swarmer_cluster::peers::leader_client::LeaderClient;
+use swarmer_cluster::peers::messages::Open;
 use swarmer_core::model::NodeId;
 use swarmer_runtime::rpc::{FrameStream, RpcError};
+
+use super::stored::StoredCopies;
 
 const PART: usize = 256 * 1024;
 /// For each part.

@@ -22,6 +22,8 @@ use parking_lot::Mutex;
 use pause::Pauses;
 use protection::Protection;
 pub(crate) use restic::{Restic, host_name};
+use swarmer_cluster::local_node::LocalNode;
+use swarmer_cluster::store::Store;
 use swarmer_core::model::NodeId;
 use swarmer_core::state::State;
 use swarmer_plan::spec::pins::is_name;
@@ -35,9 +37,7 @@ use volume_dir::VolumeDir;
 
 use super::error::{Result, refused};
 use crate::docker::{Engine as _, LocalEngine};
-use crate::local_node::LocalNode;
 use crate::registry::Images;
-use crate::store::Store;
 
 /// How long a job waits for the previous one. If that job's server has died, its connection ends after 11 s.
 const LOCKED_WITHIN: Duration = Duration::from_secs(60);

@@ -4,10 +4,10 @@
 use std::path::PathBuf;
 
 use serde_json::{Value, json};
+use swarmer_copier::Mirror;
 
 use super::volume_dir::{has_content, rename};
 use super::{Host, blocking};
-use crate::volumes::copier::Mirror;
 use crate::volumes::error::{Result, refused};
 use crate::volumes::orders::NewVolume;
 

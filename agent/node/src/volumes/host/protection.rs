@@ -5,13 +5,13 @@ use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::time::Duration;
 
+use swarmer_cluster::store::Store;
 use swarmer_plan::volumes::{Directory, DirectoryRequest, Verdict};
 use swarmer_runtime::pki::random;
 use swarmer_runtime::task::{Chain, Next, Round};
 
 use super::volume_dir::VolumeDir;
 use super::{Host, blocking};
-use crate::store::Store;
 use crate::volumes::error::Result;
 use crate::volumes::verdicts;
 

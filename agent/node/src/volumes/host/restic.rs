@@ -17,13 +17,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use swarmer_api::credentials;
+use swarmer_copier::DATA;
 use tokio::process::Command;
 
 use super::Host;
 use super::volume_dir::{MIRROR, RESTORED, VolumeDir};
-use crate::membership::credentials;
 use crate::registry::Images;
-use crate::volumes::copier::DATA;
 use crate::volumes::error::{Result, refused};
 use crate::volumes::orders::{ResticOrder, Stored, Unlocked};
 use crate::volumes::record::{ADDRESS, Environment};

@@ -1,14 +1,17 @@
 //! Executes the orders of one stream from a job.
 
-use std::fs;
-use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
+use std::{fs, io};
 
 use bytes::Bytes;
 use serde_json::{Value, json};
+use swarmer_copier::{Change, DATA, Mirror, Pass, Sender};
+use swarmer_runtime::disk;
+use swarmer_runtime::rpc::{FrameSink, FrameStream};
+use swarmer_runtime::task::Chain;
 use tokio::sync::mpsc;
 
 use super::pause::Pause;
@@ -16,14 +19,10 @@ use super::restic::Restic;
 use super::volume_dir::{MIRROR, RESTORED, SENT, VolumeDir};
 use super::{Host, blocking, disk_space};
 use crate::docker::Containers as _;
-use crate::volumes::copier::{Change, DATA, Mirror, Pass, Sender};
 use crate::volumes::error::{Result, VolumeError, refused};
 use crate::volumes::orders::{
     self, CHANGES, ContainerOrder, CopierOrder, FolderOrder, Order, ResticOrder,
 };
-use swarmer_runtime::disk;
-use swarmer_runtime::rpc::{FrameSink, FrameStream};
-use swarmer_runtime::task::Chain;
 
 /// The time limit of the command that runs before a backup.
 const COMMAND_TAKES: Duration = Duration::from_hours(1);

@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures_util::StreamExt as _;
 use futures_util::future::join_all;
 use futures_util::stream::BoxStream;
+use swarmer_cluster::store::Store;
 use swarmer_plan::volumes::{Directory, DirectoryRequest, StoppedTask, Verdict};
 use swarmer_runtime::pki::random;
 use swarmer_runtime::task::{Chain, Next, Round};
@@ -15,7 +16,6 @@ use swarmer_runtime::task::{Chain, Next, Round};
 use super::volume_dir::VolumeDir;
 use super::{Host, blocking};
 use crate::docker::{Containers as _, VolumeEvent};
-use crate::store::Store;
 use crate::volumes::error::Result;
 use crate::volumes::verdicts;
 

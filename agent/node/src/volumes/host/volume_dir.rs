@@ -7,12 +7,12 @@ use std::os::unix::fs::{MetadataExt as _, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
+use swarmer_copier::{Mirror, has_changed_since, remove_all};
 use swarmer_core::model::duration;
 use swarmer_plan::volumes::Holding;
 use swarmer_runtime::disk;
 use swarmer_runtime::task::clock;
 
-use crate::volumes::copier::{Mirror, has_changed_since, remove_all};
 use crate::volumes::error::{Result, refused};
 
 /// This directory is not below `volumes`, where Docker would take it for a volume.

@@ -15,6 +15,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use rustls::ClientConfig;
+use swarmer_cluster::store::Store;
 use swarmer_core::model::{NewEvent, NodeId, Requester, Subject};
 use swarmer_plan::spec::pins::Service;
 use swarmer_plan::volumes::{Failure, Home, Job, Kind, Node, Volume};
@@ -27,7 +28,6 @@ use super::orders::{FolderOrder, Order};
 use super::{pinning, record};
 use crate::docker::LocalEngine;
 use crate::registry::Images;
-use crate::store::Store;
 
 /// The parts of this server that jobs use.
 pub(crate) struct Context {

@@ -2,12 +2,12 @@
 
 use std::time::{Duration, Instant};
 
+use swarmer_copier::Pass;
 use swarmer_core::model::size;
 use swarmer_plan::volumes::{LONGEST_STOP, WriteActivity, final_pass_refusal, is_last_live_pass};
 use swarmer_runtime::pki::random;
 use swarmer_runtime::task::clock;
 
-use crate::volumes::copier::Pass;
 use crate::volumes::error::{Result, refused};
 use crate::volumes::link::Link;
 use crate::volumes::orders::{ContainerOrder, CopierOrder};

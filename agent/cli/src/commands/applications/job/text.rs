@@ -3,8 +3,8 @@
 use std::fmt::Write as _;
 
 use clap::builder::styling::Style;
+use swarmer_api::responses::JobOverview;
 use swarmer_core::model::duration::{age, ago};
-use swarmer_node::http::responses::JobOverview;
 use swarmer_plan::jobs::{Run, RunState};
 use swarmer_runtime::task::clock;
 

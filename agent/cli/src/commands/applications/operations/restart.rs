@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use serde_json::{Value, json};
-use swarmer_node::http::responses::ServiceOverview;
+use swarmer_api::swarm::ServiceOverview;
 use swarmer_plan::deploys::finished::is_finished;
 use swarmer_plan::operations::restart::{Progress, plan_restart, plan_scale, progress};
 use swarmer_plan::operations::selection::{self, display_name, name};

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use swarmer_compose::{Note, PinnedVolume, Translation};
+use swarmer_copier::read_parts;
 use swarmer_core::model::size;
-use swarmer_node::volumes::import::read_parts;
 use swarmer_plan::spec::stack::Stack;
 use swarmer_plan::volumes::ImportPosition;
 use swarmer_runtime::http_client::{AgentClient, Request, Target, escape, escape_path};

@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use clap::Args;
 use serde_json::json;
+use swarmer_api::responses::VolumeDetails;
+use swarmer_runtime::http_client::{AgentClient, Request};
+use swarmer_runtime::task::clock;
 
 use crate::client::connect;
 use crate::client::volumes::{environment, path};
 use crate::failure::Failure;
 use crate::terminal::{consent, output};
-use swarmer_node::http::responses::VolumeDetails;
-use swarmer_runtime::http_client::{AgentClient, Request};
-use swarmer_runtime::task::clock;
 
 const KEY_VARIABLE: &str = "RESTIC_PASSWORD";
 /// The server runs several restic commands before it answers.

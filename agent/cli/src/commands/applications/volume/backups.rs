@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 
 use serde_json::json;
+use swarmer_api::responses::VolumeDetails;
 use swarmer_core::model::size;
-use swarmer_node::http::responses::VolumeDetails;
 use swarmer_plan::volumes::{Backup, Summary, backup_group};
 use swarmer_runtime::http_client::{AgentClient, Request};
 use swarmer_runtime::task::clock;

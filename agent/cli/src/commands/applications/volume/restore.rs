@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use clap::Args;
 use serde_json::json;
+use swarmer_api::responses::VolumeDetails;
 use swarmer_core::model::duration;
-use swarmer_node::http::responses::VolumeDetails;
 use swarmer_plan::volumes::{
     Kind, RestoreProgress, SeparateRestore, Summary, UndoPoint, UndoState,
 };

@@ -132,7 +132,7 @@ fn fuzz_filter() {
         r#"Node.Meta["k.k"] contains "v" or Checks.Output matches "^a.(b|[c-e]{2,3})*\\d$""#,
     ];
     let seeds = seeds.map(|text| text.as_bytes().to_vec());
-    crate::test_fuzz::run("filter", seeds.into(), |input| {
+    swarmer_runtime::test_fuzz::run("filter", seeds.into(), |input| {
         let _ = is_true(&String::from_utf8_lossy(input));
     });
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use serde_json::json;
+use swarmer_cluster::peers::inventory;
 use swarmer_core::model::{Requester, Subject};
 use swarmer_core::state::State;
 use swarmer_plan::deploys::executors::old_servers;
@@ -29,7 +30,6 @@ use crate::deploys::Content;
 use crate::docker::StackOptions;
 use crate::docker::stacks::images::facts;
 use crate::http::base::{Api, Outcome, Problem, Reply, Request, parse_uint};
-use crate::peers::inventory;
 use crate::proxy::{self, ProxyCommands};
 use crate::volumes::discard;
 use crate::volumes::import::Import;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde_json::Value;
+use swarmer_cluster::peers::inventory::{self, Inventory};
 use swarmer_core::model::{NodeId, Ports};
 use swarmer_plan::proxy::Setting;
 use swarmer_plan::spec::stack::Stack;
@@ -17,7 +18,6 @@ use swarmer_plan::volumes::{
 use crate::deploys::Content;
 use crate::docker::stacks::images::missing;
 use crate::http::base::{Api, Problem};
-use crate::peers::inventory::{self, Inventory};
 use crate::proxy;
 
 /// An image's `VOLUME` only leads to a warning, so a deploy waits no longer than this for each lookup.

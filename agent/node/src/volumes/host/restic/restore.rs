@@ -4,14 +4,14 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use serde_json::Value;
+use swarmer_copier::remove_all;
+use swarmer_core::model::size;
+use swarmer_runtime::disk;
 
 use super::process::Weight;
 use super::{ENDS_WITHIN, Restic, timeout};
-use crate::volumes::copier::remove_all;
 use crate::volumes::error::{Result, refused};
 use crate::volumes::host::{blocking, disk_space};
-use swarmer_core::model::size;
-use swarmer_runtime::disk;
 
 const SPACE_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 

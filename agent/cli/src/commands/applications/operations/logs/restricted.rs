@@ -6,7 +6,7 @@ use std::io;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use swarmer_node::http::responses::{LogLine, MAX_LOG_LINES, ServiceLog, ServiceOverview};
+use swarmer_api::swarm::{LogLine, MAX_LOG_LINES, ServiceLog, ServiceOverview};
 use swarmer_plan::operations::logs::{Line, keep_tails, parse_time};
 use swarmer_plan::operations::selection::{self, display_name, name};
 use swarmer_plan::operations::stream::Channel;

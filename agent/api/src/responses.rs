@@ -1,0 +1,254 @@
+//! JSON responses under `/v1/swarmer/` that the agent writes and the CLI reads.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::net::SocketAddr;
+use std::str::FromStr;
+
+use serde::{Deserialize, Serialize};
+use swarmer_core::model::Role;
+use swarmer_core::model::grant::RestrictedRole;
+use swarmer_plan::alerts::DeliveryStatus;
+use swarmer_plan::alerts::targets::Format;
+use swarmer_plan::deploys::DeploySummary;
+use swarmer_plan::jobs::{Run, Settings as JobSettings};
+use swarmer_plan::upgrade::rolling::RollingUpgrade;
+use swarmer_plan::volumes::{Backup, BackupSize, Summary};
+
+/// The body of the response while no server leads. Consul has the same text.
+pub const NO_LEADER: &str = "No cluster leader";
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct Ca {
+    pub certificate: String,
+}
+
+#[derive(Serialize, Deserialize)]
+pub struct AlertSettings {
+    pub targets: Vec<AlertTarget>,
+    pub heartbeat: Option<AlertTarget>,
+    /// The end of the current mute, in Unix milliseconds.
+    pub muted_until: Option<u64>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub struct AlertTarget {
+    pub name: String,
+    pub format: Format,
+    pub host: String,
+    pub warnings: bool,
+    pub delivery: DeliveryStatus,
+}
+
+/// The result of sending a test message.
+#[derive(Serialize, Deserialize)]
+pub struct AlertTest {
+    pub name: String,
+    /// The server that sent the message.
+    pub server: String,
+    pub error: Option<String>,
+}
+
+/// The newest recovery or restore of the cluster.
+#[derive(Serialize, Deserialize)]
+pub struct Recovered {
+    pub by: String,
+    /// In Unix milliseconds.
+    pub time: u64,
+    /// Counts the cluster's recoveries from 1.
+    pub number: u64,
+    /// Whether a quorum has confirmed the leader, and the answering server has the recovered state.
+    pub writable: bool,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+pub struct StackSummary {
+    pub services: u64,
+    /// `None` if another program deployed the stack.
+    pub newest: Option<DeploySummary>,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub struct JobOverview {
+    /// The name of the job's Swarm service.
+    pub name: String,
+    pub stack: Option<String>,
+    #[serde(flatten)]
+    pub settings: JobSettings,
+    /// Why the job is not scheduled.
+    pub error: Option<String>,
+    /// In Unix milliseconds.
+    pub next_due: Option<u64>,
+    /// The same time as text, in the job's time zone.
+    pub next_due_local: Option<String>,
+    /// The newest run that has succeeded, failed or timed out.
+    pub last_result: Option<Run>,
+    /// Newest first.
+    pub runs: Vec<Run>,
+}
+
+/// A run of a scheduled job with the end of its output.
+#[derive(Serialize, Deserialize)]
+pub struct RunOutput {
+    pub run: Run,
+    pub text: String,
+    /// Whether earlier output is left out.
+    pub is_cut: bool,
+    /// Why output of a run that has not ended is missing.
+    pub unread: Vec<String>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub struct VolumeDetails {
+    #[serde(flatten)]
+    pub summary: Summary,
+    #[serde(rename = "copies")]
+    pub backups: Vec<Backup>,
+    pub repository: String,
+    pub before: String,
+    /// Backups that were made by version 0.2.0 have no size.
+    #[serde(default)]
+    pub sizes: Vec<BackupSize>,
+    /// The times of the backups that are incomplete for this volume, or for one that is restored with it.
+    #[serde(default)]
+    pub incomplete_in_group: BTreeSet<u64>,
+    /// The cluster was recovered, and has not found out yet which backups are complete.
+    #[serde(default)]
+    pub is_unchecked: bool,
+}
+
+impl VolumeDetails {
+    /// The backup that a restore uses unless another one is named, or the reason why there is none.
+    pub fn default_backup(&self) -> Result<&Backup, String> {
+        let name = &self.summary.name;
+        let mut backups = self.backups.iter();
+        match backups.rfind(|backup| !self.incomplete_in_group.contains(&backup.time)) {
+            _ if self.backups.is_empty() => Err(format!("{name} has no backup")),
+            _ if self.is_unchecked => Err(format!(
+                "the backups of {name} have not been checked since the cluster was recovered: try again later, or name a backup with --backup"
+            )),
+            found => found.ok_or_else(|| format!("{name} has no complete backup")),
+        }
+    }
+}
+
+/// Who the caller of a request is, and in which cluster.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Identity {
+    /// `operator`, `viewer`, `deployer`, `server`, `worker`, or `client` on plain HTTP.
+    pub role: String,
+    /// A deployer's stack.
+    pub stack: Option<String>,
+    /// The ID of the caller's token.
+    pub token: Option<String>,
+    /// When the token expires, in Unix milliseconds.
+    pub expires: Option<u64>,
+    /// `STACK:DC`.
+    pub cluster: String,
+    /// The registry's host name and port.
+    pub registry: String,
+    /// The HTTPS addresses of the servers.
+    pub servers: Vec<SocketAddr>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(untagged)]
+pub enum TokenRole {
+    Join(Role),
+    Restricted(RestrictedRole),
+}
+
+impl FromStr for TokenRole {
+    type Err = String;
+    fn from_str(text: &str) -> Result<Self, String> {
+        let restricted = |_| text.parse().map(Self::Restricted);
+        text.parse()
+            .map(Self::Join)
+            .or_else(restricted)
+            .map_err(|_| {
+                format!("{text:?} is not a role: use server, worker, operator, viewer or deployer")
+            })
+    }
+}
+
+impl fmt::Display for TokenRole {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Join(role) => role.as_str(),
+            Self::Restricted(role) => role.as_str(),
+        })
+    }
+}
+
+/// A token without its secret.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct TokenSummary {
+    /// The public ID, 16 hexadecimal digits.
+    #[serde(rename = "ID")]
+    pub id: String,
+    pub role: TokenRole,
+    pub description: String,
+    /// In milliseconds of cluster time; for a restricted token, in Unix milliseconds.
+    pub created: u64,
+    pub revoked: bool,
+    /// A deployer's stack.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stack: Option<String>,
+    /// In Unix milliseconds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expires: Option<u64>,
+}
+
+/// The token must never be logged, so this has no `Debug`.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct CreatedToken {
+    pub token: String,
+    #[serde(flatten)]
+    pub summary: TokenSummary,
+}
+
+/// Also the body of the request that stores an upgrade.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct StoredUpgrade<T = Option<RollingUpgrade>> {
+    /// The record's index, for compare-and-set; 0 if there is no record.
+    pub index: u64,
+    pub roll: T,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct UpgradeFinished {
+    pub version: String,
+    /// The oldest version that can read what the cluster writes.
+    pub oldest_reader: String,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct PackageStatus {
+    pub last: Option<Installed>,
+    /// Why the agent is not healthy; empty if it is.
+    #[serde(rename = "NotWhole")]
+    pub problem: String,
+    /// The version of the running agent. Version 0.2.0 does not send it.
+    #[serde(default)]
+    pub version: String,
+}
+
+/// The [`PackageStatus::problem`] of an agent that still runs the program of the previous package.
+pub const NOT_RESTARTED: &str = "the previous agent is still running, because swarmer.service was not restarted: check whether /usr/sbin/policy-rc.d forbids restarts";
+
+/// The result of the last package installation.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct Installed {
+    pub digest: String,
+    /// False while the package is being installed.
+    pub is_over: bool,
+    /// Why the host kept or rolled back to its previous package. It is empty if the installation succeeded.
+    pub why: String,
+}

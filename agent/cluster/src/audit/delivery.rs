@@ -1,0 +1,224 @@
+//! Moves this node's backlog into Raft. While that is not possible, the backlog is saved in the data directory.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use serde::{Deserialize, Serialize};
+use swarmer_core::model::{JsonVersion, NodeId, Role};
+use swarmer_core::state::{RecordError, State};
+use swarmer_plan::audit::{Backlog, Class, Entry, storage};
+use swarmer_runtime::disk::{DataDir, DiskError};
+use swarmer_runtime::task::{Chain, Looper, Next, Round, Shutdown, clock};
+use tokio::time::timeout;
+
+use super::recorder::Recorder;
+use crate::store::{Answer, Question, Store, StoreError};
+
+const FILE: &str = "audit-backlog.json";
+const FILE_VERSION: JsonVersion = JsonVersion::FIRST;
+/// How often key writes and refused requests are stored.
+const SUMMARY_INTERVAL: Duration = Duration::from_secs(30);
+/// The pause between writes, so that a burst of changes shares one.
+const REST: Duration = Duration::from_millis(500);
+const RETRY: Duration = Duration::from_secs(2);
+/// The pause after another node has written the same segment first.
+const CONFLICT_PAUSE: Duration = Duration::from_millis(50);
+/// For one batch.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(3);
+/// For the whole backlog, when the agent stops.
+const STOP_TIMEOUT: Duration = Duration::from_millis(500);
+
+#[derive(Debug, thiserror::Error)]
+pub enum DeliveryError {
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    #[error(transparent)]
+    Record(#[from] RecordError),
+    #[error("invalid audit log entries")]
+    Json(#[from] serde_json::Error),
+    #[error("a node may send at most {} audit log entries at once", storage::BATCH)]
+    TooMany,
+}
+
+/// The content of [`FILE`].
+#[derive(Serialize, Deserialize)]
+struct Saved {
+    /// A node that has left may join another cluster with the same data directory, and a new ID.
+    node: NodeId,
+    backlog: Backlog,
+}
+
+#[derive(Clone)]
+pub struct Delivery {
+    recorder: Arc<Recorder>,
+    disk: DataDir,
+    next_summary: Instant,
+    /// What the file contains.
+    saved: Backlog,
+}
+
+impl Delivery {
+    /// Continues with the backlog of the previous process. Call this before any request is served.
+    pub fn open(recorder: Arc<Recorder>, disk: DataDir) -> Self {
+        let saved = disk.read_versioned::<Saved>(FILE, FILE_VERSION);
+        let saved = saved.unwrap_or_else(|error| {
+            tracing::warn!(
+                "cannot read this node's audit log backlog: {}",
+                Chain(&error)
+            );
+            None
+        });
+        let saved = saved.filter(|saved| saved.node == disk.node_id());
+        let saved = saved.map(|saved| saved.backlog).unwrap_or_default();
+        recorder.backlog.lock().clone_from(&saved);
+        Self {
+            recorder,
+            disk,
+            next_summary: clock::now() + SUMMARY_INTERVAL,
+            saved,
+        }
+    }
+
+    pub async fn run(mut self, shutdown: Shutdown) {
+        let looper = Looper::new("audit log", SUMMARY_INTERVAL, &shutdown);
+        tokio::select! {
+            () = Box::pin(looper.run(self.clone())) => {}
+            () = shutdown.begun() => {}
+        }
+        let _ = timeout(STOP_TIMEOUT, Box::pin(self.deliver(true))).await;
+        if let Err(error) = self.save(self.recorder.backlog()).await {
+            tracing::warn!(
+                "cannot save this node's audit log backlog: {}",
+                Chain(&error)
+            );
+        }
+    }
+
+    /// Stores the entries that are due, and returns whether all of them were stored.
+    async fn deliver(&self, with_summaries: bool) -> bool {
+        let (store, backlog) = (&self.recorder.store, &self.recorder.backlog);
+        let close = || {
+            let due = |class: &Class| with_summaries || !class.is_summarised();
+            let mut backlog = backlog.lock();
+            Class::ALL
+                .into_iter()
+                .filter(due)
+                .for_each(|class| backlog.close(class));
+        };
+        let next_batch = || backlog.lock().next_batch();
+        // The first pass may only store what an earlier round has left.
+        for _ in 0..1 + usize::from(next_batch().is_some()) {
+            close();
+            while let Some((class, entries)) = next_batch() {
+                if !is_possible(store) {
+                    return false;
+                }
+                match timeout(WRITE_TIMEOUT, Box::pin(send(store, class, &entries))).await {
+                    Ok(Ok(())) => backlog.lock().stored(class, entries.len()),
+                    Ok(Err(error)) => {
+                        tracing::debug!("cannot store audit log entries: {}", Chain(&error));
+                        return false;
+                    }
+                    Err(_) => return false,
+                }
+            }
+        }
+        true
+    }
+
+    /// Replaces the file, or removes it if the backlog is empty.
+    async fn save(&mut self, backlog: Backlog) -> Result<(), DiskError> {
+        let (disk, node) = (self.disk.clone(), self.disk.node_id());
+        let saved = Saved { node, backlog };
+        let write = move || match saved.backlog.is_empty() {
+            true if disk.path(FILE).exists() => disk.remove(FILE).map(|()| saved),
+            true => Ok(saved),
+            false => (disk.write_versioned(FILE, FILE_VERSION, &saved)).map(|()| saved),
+        };
+        if let Ok(written) = tokio::task::spawn_blocking(write).await {
+            self.saved = written?.backlog;
+        }
+        Ok(())
+    }
+}
+
+impl Round for Delivery {
+    type Error = DiskError;
+
+    async fn wake(&mut self) {
+        self.recorder.changed.notified().await;
+    }
+
+    fn rest(&self) -> Duration {
+        REST
+    }
+
+    async fn round(&mut self) -> Result<Next, DiskError> {
+        // Saved entries include summaries, and the file is only removed after all of them are stored.
+        let with_summaries = clock::now() >= self.next_summary || !self.saved.is_empty();
+        if with_summaries {
+            self.next_summary = clock::now() + SUMMARY_INTERVAL;
+        }
+        let (unstored, pause) = match self.deliver(with_summaries).await {
+            true => (Backlog::default(), self.next_summary - clock::now()),
+            false => (self.recorder.backlog(), RETRY),
+        };
+        if unstored != self.saved {
+            self.save(unstored).await?;
+        }
+        Ok(Next::After(pause))
+    }
+}
+
+/// Whether there is a leader, and a worker can send its entries to any server.
+fn is_possible(store: &Store) -> bool {
+    store.contact().leader.is_some()
+        && (store.is_replica() || servers_accept_entries(&store.state()))
+}
+
+fn servers_accept_entries(state: &State) -> bool {
+    let mut servers = state.members().filter(|member| member.role == Role::Server);
+    let is_old = |version: &str| ["0.1.", "0.2."].iter().any(|old| version.starts_with(old));
+    servers.all(|server| !is_old(&server.version))
+}
+
+async fn send(store: &Store, class: Class, entries: &[Entry]) -> Result<(), DeliveryError> {
+    if store.is_replica() {
+        return append(store, class, entries).await;
+    }
+    let question = Question::Audit(serde_json::to_string(&(class, entries))?);
+    store.leader()?.ask(question).await?;
+    Ok(())
+}
+
+async fn append(store: &Store, class: Class, entries: &[Entry]) -> Result<(), DeliveryError> {
+    loop {
+        store.linearize().await?;
+        let append = storage::append(&store.state(), class, entries)?;
+        if store.compare_and_set(append.put).await? {
+            for op in append.expired {
+                store.write(op).await?;
+            }
+            return Ok(());
+        }
+        tokio::time::sleep(CONFLICT_PAUSE).await;
+    }
+}
+
+/// Answers [`Question::Audit`]. A worker cannot write entries in another node's name, or displace a server's changes.
+pub async fn store_for_worker(
+    store: &Store,
+    worker: NodeId,
+    batch: &str,
+) -> Result<Answer, DeliveryError> {
+    let (class, mut entries): (Class, Vec<Entry>) = serde_json::from_str(batch)?;
+    if entries.len() > storage::BATCH {
+        return Err(DeliveryError::TooMany);
+    }
+    let name = store.state().name_of(worker);
+    entries
+        .iter_mut()
+        .for_each(|entry| entry.node.clone_from(&name));
+    append(store, class.on_worker(), &entries).await?;
+    Ok(Answer::Audit)
+}

@@ -1,0 +1,160 @@
+//! Changes the raft membership as `plan::autopilot` decides, while this server leads. The first
+//! leader of a new cluster also commits the cluster's first command.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use swarmer_core::model::{Genesis, Member, MemberStatus, NodeId, Op, Topic};
+use swarmer_plan::leases::autopilot::{AutopilotInput, Step, keeps_vote, plan};
+use swarmer_plan::spec::swarm::EngineRole;
+use swarmer_plan::swarm::records::is_swarm_node;
+use swarmer_runtime::task::{Looper, Next, Round, Shutdown};
+
+use super::leader_context::{LeaderContext, LeaderError, unless_deposed};
+use crate::raft::handle::{RaftView, ViewWatch};
+use crate::raft::types::Peer;
+use crate::store::Watch;
+
+const TICK: Duration = Duration::from_millis(500);
+/// A membership change is given up after this long, and decided again.
+const CHANGE: Duration = Duration::from_secs(10);
+
+struct Autopilot {
+    context: LeaderContext,
+    genesis: Option<Genesis>,
+    members: Watch,
+    view: ViewWatch,
+}
+
+pub async fn run(context: LeaderContext, genesis: Option<Genesis>, shutdown: Shutdown) {
+    let members = context.store.watch(vec![Topic::Members]);
+    let view = context.raft.watch();
+    let round = Autopilot {
+        context,
+        genesis,
+        members,
+        view,
+    };
+    Looper::new("autopilot", TICK, &shutdown).run(round).await;
+}
+
+impl Round for Autopilot {
+    type Error = LeaderError;
+
+    async fn wake(&mut self) {
+        tokio::select! {
+            () = self.members.changed() => {}
+            () = self.context.raft.changed(&mut self.view) => {}
+        }
+    }
+
+    async fn round(&mut self) -> Result<Next, LeaderError> {
+        unless_deposed(self.look().await)
+    }
+}
+
+impl Autopilot {
+    async fn look(&mut self) -> Result<Next, LeaderError> {
+        if !self.context.raft.is_leader() {
+            return Ok(Next::OnTick);
+        }
+        let state = self.context.store.state();
+        let Some(cluster) = state.cluster() else {
+            if let Some(genesis) = self.genesis.clone() {
+                let op = Op::InitCluster(Box::new(genesis));
+                self.context.propose(op).await?;
+                tracing::info!("the cluster has started");
+            }
+            return Ok(Next::OnTick);
+        };
+        let view = self.context.raft.view();
+        if view.changing {
+            return Ok(Next::OnTick);
+        }
+        let members = state
+            .members()
+            .map(|member| (member.id, (**member).clone()))
+            .collect();
+        let behind = behind(&view);
+        let all = view.voters.iter().chain(&view.learners);
+        let at = all.filter_map(|node| Some((*node, self.context.raft.peer_address(*node)?)));
+        let step = plan(&AutopilotInput {
+            leader: self.context.raft.id(),
+            expect: usize::try_from(cluster.expect).unwrap_or(usize::MAX),
+            voters: &view.voters,
+            learners: &view.learners,
+            members: &members,
+            addresses: &at.collect(),
+            behind: &behind,
+            waiting: &self.waiting(&members),
+        });
+        if let Some(step) = step {
+            let done = tokio::time::timeout(CHANGE, self.act(step, &members)).await;
+            done.map_err(|_| LeaderError::NoQuorum)??;
+        }
+        Ok(Next::OnTick)
+    }
+
+    /// Leaving servers whose engines have not left the Swarm yet.
+    fn waiting(&self, members: &BTreeMap<NodeId, Member>) -> BTreeSet<NodeId> {
+        let leaving = |member: &&Member| member.status == MemberStatus::Leaving;
+        let mut leaving = members.values().filter(leaving).peekable();
+        if leaving.peek().is_none() {
+            return BTreeSet::new();
+        }
+        let (state, now) = (self.context.store.state(), self.context.raft.cluster_time());
+        let leases = self.context.memory.lease_views();
+        let waiting = leaving.filter(|member| {
+            let lease = leases.iter().find(|lease| lease.node == member.id);
+            let engine = lease.and_then(|lease| EngineRole::reported(&lease.report));
+            keeps_vote(member, engine, is_swarm_node(&state, member.id), now)
+        });
+        waiting.map(|member| member.id).collect()
+    }
+}
+
+impl Autopilot {
+    /// Each step is logged before it is taken.
+    async fn act(&self, step: Step, members: &BTreeMap<NodeId, Member>) -> Result<(), LeaderError> {
+        let (raft, state) = (&self.context.raft, self.context.store.state());
+        let name = |id: &NodeId| state.name_of(*id);
+        match step {
+            Step::AddLearner(id) => {
+                if let Some(member) = members.get(&id) {
+                    tracing::info!(node = %member.name, "adding a Raft learner");
+                    raft.add_learner(id, Peer::from(member)).await?;
+                }
+            }
+            Step::SetAddress(id) => {
+                if let Some(member) = members.get(&id) {
+                    tracing::info!(node = %member.name, at = %member.rpc(), "changing a server's address in Raft");
+                    raft.set_address(id, Peer::from(member)).await?;
+                }
+            }
+            Step::RemoveLearner(id) => {
+                tracing::info!(node = name(&id), "removing a Raft learner");
+                raft.remove_learner(id).await?;
+            }
+            Step::SetVoters(voters) => {
+                let names: Vec<String> = voters.iter().map(name).collect();
+                tracing::info!(voters = names.join(", "), "changing the Raft voters");
+                raft.set_voters(voters).await?;
+            }
+            Step::TransferLeadership(to) => {
+                tracing::info!(
+                    to = name(&to),
+                    "the leader is leaving the cluster: transferring the leadership"
+                );
+                raft.transfer_leader(to).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn behind(view: &RaftView) -> BTreeMap<NodeId, u64> {
+    view.matched
+        .iter()
+        .map(|(id, index)| (*id, view.last_log.saturating_sub(*index)))
+        .collect()
+}

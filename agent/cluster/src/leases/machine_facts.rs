@@ -1,0 +1,55 @@
+//! Reports the machine's disk and kernel features with the node's lease.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::store::Store;
+use crate::store::report::Report;
+use swarmer_core::model::facts;
+use swarmer_runtime::task::{Shutdown, clock};
+
+const INTERVAL: Duration = Duration::from_secs(20);
+/// How soon a new leader gets all facts. A new leader starts without any, and cannot know until then whether
+/// this node is healthy.
+const LOOK: Duration = Duration::from_secs(1);
+
+pub async fn run(store: Arc<Store>, report: Arc<Report>, data_dir: PathBuf, shutdown: Shutdown) {
+    report.set(facts::IPVS, has_ipvs().to_string());
+    let (mut leader, mut due) = (None, clock::now());
+    loop {
+        let leads = store.contact().leader;
+        if leads != leader || due <= clock::now() {
+            (leader, due) = (leads, clock::now() + INTERVAL);
+            report.send_again();
+            report_disk(&report, &data_dir);
+        }
+        tokio::select! {
+            () = shutdown.begun() => return,
+            () = tokio::time::sleep(clock::on_beat(LOOK)) => {}
+        }
+    }
+}
+
+fn report_disk(report: &Report, data_dir: &Path) {
+    if let Ok(disk) = rustix::fs::statvfs(data_dir) {
+        // Only root may use the rest of the free blocks.
+        let free = disk.f_bavail.saturating_mul(disk.f_frsize);
+        let size = disk.f_blocks.saturating_mul(disk.f_frsize);
+        report.set(facts::DISK_FREE, free.to_string());
+        report.set(facts::DISK_SIZE, size.to_string());
+    }
+}
+
+/// Docker loads the module only when it first needs it, so an installed module counts too.
+fn has_ipvs() -> bool {
+    let release = rustix::system::uname()
+        .release()
+        .to_string_lossy()
+        .into_owned();
+    let is_installed = || {
+        let index = std::fs::read_to_string(format!("/lib/modules/{release}/modules.dep"));
+        index.is_ok_and(|index| index.contains("/ip_vs.ko"))
+    };
+    Path::new("/proc/net/ip_vs").exists() || is_installed()
+}

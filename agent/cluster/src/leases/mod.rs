@@ -1,0 +1,9 @@
+pub mod autopilot;
+pub mod client;
+pub mod keeper;
+pub mod leader_context;
+pub mod leader_log;
+pub mod machine_facts;
+pub mod server;
+pub mod sessions;
+pub mod silent_members;

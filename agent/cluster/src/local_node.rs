@@ -1,0 +1,100 @@
+//! What a node knows of itself before it has joined a cluster: facts only, which never change while
+//! the agent runs.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use swarmer_core::model::{
+    BootId, ClusterTime, Member, MemberStatus, Name, NodeId, NodeRow, Ports, Role,
+    tagged_addresses_of,
+};
+use swarmer_plan::leases::table::Timing;
+use swarmer_runtime::pki::NodeKey;
+
+/// This node, from its config and its data directory.
+pub struct LocalNode {
+    pub id: NodeId,
+    /// New at each start of the agent.
+    pub boot: BootId,
+    pub key: NodeKey,
+    pub name: Name,
+    pub role: Role,
+    pub stack: Name,
+    pub dc: Name,
+    /// How many servers found the cluster.
+    pub expect: u32,
+    pub address: IpAddr,
+    pub ports: Ports,
+    /// Its metadata in the catalog.
+    pub meta: BTreeMap<String, String>,
+    pub timing: Timing,
+    /// The lifetime of certificates.
+    pub certificate: Duration,
+}
+
+impl LocalNode {
+    #[must_use]
+    pub fn rpc(&self) -> SocketAddr {
+        SocketAddr::new(self.address, self.ports.rpc)
+    }
+
+    /// The member that it is or wants to be.
+    #[must_use]
+    pub fn member(&self) -> Member {
+        Member {
+            id: self.id,
+            name: self.name.clone(),
+            role: self.role,
+            address: self.address,
+            ports: self.ports,
+            key: self.key.fingerprint(),
+            boot: Some(self.boot),
+            status: MemberStatus::Lapsed,
+            since: ClusterTime::default(),
+            version: crate::VERSION.to_owned(),
+        }
+    }
+
+    /// Its row in the catalog.
+    #[must_use]
+    pub fn catalog_row(&self) -> NodeRow {
+        NodeRow {
+            id: self.id,
+            name: self.name.to_string(),
+            address: self.address.to_string(),
+            tagged_addresses: tagged_addresses_of(self.address),
+            meta: self.meta.clone(),
+            owner: Some(self.id),
+            create_index: 0,
+            modify_index: 0,
+        }
+    }
+}
+
+#[cfg(any(test, feature = "test-support"))]
+impl LocalNode {
+    /// The node of `member`, with the timing of a test.
+    pub fn of(member: &Member) -> std::sync::Arc<Self> {
+        std::sync::Arc::new(Self {
+            id: member.id,
+            boot: member.boot.unwrap_or(BootId(1)),
+            key: NodeKey::generate().unwrap(),
+            name: member.name.clone(),
+            role: member.role,
+            stack: Name::new("vagrant").unwrap(),
+            dc: Name::new("dev").unwrap(),
+            expect: 1,
+            address: member.address,
+            ports: member.ports,
+            meta: BTreeMap::new(),
+            timing: Timing {
+                lease: Duration::from_secs(1),
+                session_grace: Duration::from_secs(2),
+                grace: Duration::from_secs(3),
+                reap: Duration::from_secs(4),
+            },
+            certificate: Duration::from_secs(3600),
+        })
+    }
+}

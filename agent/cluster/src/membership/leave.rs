@@ -1,0 +1,180 @@
+//! How a node leaves its cluster for good: on an operator's request, or because its machine will be
+//! terminated.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use swarmer_api::credentials;
+use swarmer_core::model::{LeaseEvent, MemberStatus, NodeId, Op, RemovalReason, Role};
+use swarmer_plan::swarm::Status;
+use swarmer_runtime::disk::{DataDir, DiskError};
+use swarmer_runtime::task::clock;
+use tokio::sync::{Notify, watch};
+
+use crate::local_node::LocalNode;
+use crate::membership::swarm_status::SwarmStatus;
+use crate::raft::handle::Raft;
+use crate::store::{Answer, Question, Store};
+
+/// After this long a step is given up, and the next one begins.
+const STEP: Duration = Duration::from_secs(25);
+const REMOVAL: Duration = Duration::from_secs(2);
+const POLL: Duration = Duration::from_millis(200);
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum LeaveReason {
+    OperatorRequest {
+        /// Although the others then lack a quorum.
+        force: bool,
+    },
+    /// The machine will be terminated. If the cluster still needs this server's vote after this
+    /// long, the server goes on until the machine ends.
+    Termination(Duration),
+}
+
+/// An operator's request that this node leaves.
+#[derive(Default)]
+pub struct LeaveRequest {
+    asked: Notify,
+    force: AtomicBool,
+}
+
+impl LeaveRequest {
+    pub fn ask(&self, force: bool) {
+        self.force.store(force, Ordering::SeqCst);
+        self.asked.notify_one();
+    }
+
+    /// Returns with the next request.
+    pub async fn asked(&self) -> LeaveReason {
+        self.asked.notified().await;
+        LeaveReason::OperatorRequest {
+            force: self.force.load(Ordering::SeqCst),
+        }
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum LeaveResult {
+    Left,
+    /// It is out of DNS and of the Swarm, but still votes.
+    StillVoting,
+    /// They could not be moved, so it has not begun to leave.
+    HasVolumes,
+}
+
+/// Closes the proxy, and leaves DNS, the Swarm, Raft and the membership, in this order. After that the data
+/// directory belongs to a new node.
+pub async fn leave(
+    node: &LocalNode,
+    disk: &DataDir,
+    store: &Store,
+    raft: Option<&Raft>,
+    swarm: Option<watch::Receiver<SwarmStatus>>,
+    reason: LeaveReason,
+    close_proxy: impl Future<Output = ()>,
+) -> Result<LeaveResult, DiskError> {
+    let forced = reason == LeaveReason::OperatorRequest { force: true };
+    if raft.is_some() && !forced && !other_servers(store, node.id) {
+        tracing::warn!(
+            "this is the only server, so it does not leave the cluster and keeps running"
+        );
+        return Ok(LeaveResult::StillVoting);
+    }
+    tracing::info!("leaving the cluster");
+    let begun = clock::now();
+    close_proxy.await;
+    let closing = clock::now().saturating_duration_since(begun);
+    let leaving = Op::Lease {
+        node: node.id,
+        boot: node.boot,
+        event: LeaseEvent::Leaving,
+    };
+    match store.write(leaving).await {
+        Ok(_) => tracing::info!("this node and its services were removed from DNS"),
+        Err(error) => {
+            tracing::warn!(%error, "cannot notify the cluster that this node is leaving; leaving anyway")
+        }
+    }
+    if let Some(status) = swarm {
+        leave_swarm(status).await;
+    }
+    if raft.is_some() {
+        let patience = match reason {
+            LeaveReason::OperatorRequest { .. } => STEP,
+            LeaveReason::Termination(time) => time.saturating_sub(closing),
+        };
+        let removed = tokio::time::timeout(patience, removed_from_raft(store, node.id)).await;
+        match removed {
+            Ok(true) => tracing::info!("this server was removed from the Raft voters"),
+            Ok(false) => tracing::warn!("still a Raft voter, because no other server is alive"),
+            Err(_) => tracing::warn!(
+                "timed out waiting for this server's removal from the Raft voters: the other servers may have no quorum without it"
+            ),
+        }
+        if removed != Ok(true) && !forced {
+            let until = match reason {
+                LeaveReason::OperatorRequest { .. } => {
+                    "you restart it (which cancels the leave) or make it leave with --force quorum"
+                }
+                LeaveReason::Termination(_) => "the machine is terminated",
+            };
+            tracing::warn!("this server remains a Raft voter and keeps its data until {until}");
+            return Ok(LeaveResult::StillVoting);
+        }
+    }
+    if other_servers(store, node.id) {
+        // Servers close a removed member's connections, so the reply may get lost.
+        let removed = store.write(Op::MemberRemove(node.id, RemovalReason::Asked));
+        if let Ok(Err(error)) = tokio::time::timeout(REMOVAL, removed).await {
+            tracing::info!(%error, "cannot remove this node from the member list; the leader will remove it later");
+        }
+    }
+    credentials::forget(disk)?;
+    tracing::info!(
+        "left the cluster; if the agent is started again with this data directory, it starts as a new node"
+    );
+    Ok(LeaveResult::Left)
+}
+
+/// Waits until this node's engine has left the Swarm. The leader leaves the server its vote for as long.
+async fn leave_swarm(mut status: watch::Receiver<SwarmStatus>) {
+    let settled = |status: &SwarmStatus| {
+        matches!(
+            status,
+            SwarmStatus::Off(_) | SwarmStatus::Known(Status::Left | Status::Blocked(_))
+        )
+    };
+    let end = tokio::time::timeout(STEP, status.wait_for(settled)).await;
+    match end.map(|status| status.map(|status| status.clone())) {
+        Ok(Ok(SwarmStatus::Known(Status::Left))) => {
+            tracing::info!("this node's Docker Engine has left the Swarm");
+        }
+        Ok(Ok(why)) => tracing::warn!("this node's Docker Engine stays in the Swarm: {why}"),
+        Ok(Err(_)) | Err(_) => {
+            tracing::warn!("timed out waiting for this node's Docker Engine to leave the Swarm");
+        }
+    }
+}
+
+/// Returns `true` once the leader says that this server neither votes nor learns, and `false` if
+/// there is no other server. Its own raft cannot tell: nothing is replicated to it any more.
+async fn removed_from_raft(store: &Store, node: NodeId) -> bool {
+    while other_servers(store, node) {
+        if let Ok(leader) = store.leader()
+            && let Ok(Answer::Status(report)) = leader.ask(Question::Status).await
+            && !report.voters.contains(&node)
+            && !report.learners.contains(&node)
+        {
+            return true;
+        }
+        tokio::time::sleep(POLL).await;
+    }
+    false
+}
+
+fn other_servers(store: &Store, node: NodeId) -> bool {
+    store.state().members().any(|member| {
+        member.id != node && member.role == Role::Server && member.status == MemberStatus::Alive
+    })
+}

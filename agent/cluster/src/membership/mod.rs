@@ -1,0 +1,14 @@
+pub mod authority;
+pub mod bootstrap;
+pub mod certificate;
+pub mod join_server;
+pub mod leave;
+pub mod new_address;
+pub mod new_cluster;
+pub mod refused_joins;
+pub mod renewal;
+pub mod restricted_tokens;
+pub mod swarm_status;
+pub mod wait_reasons;
+pub mod worker_join;
+pub mod worker_join_server;

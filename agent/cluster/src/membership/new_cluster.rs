@@ -1,0 +1,170 @@
+//! Makes what a new cluster starts with: its CA, its tokens, its first secrets.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::SystemTime;
+
+use swarmer_api::join_messages::FounderBundle;
+use swarmer_core::model::{
+    Amounts, CaRow, ClusterId, ClusterTime, Genesis, NodeId, Role, TokenId, TokenRow,
+};
+use swarmer_plan::membership::bootstrap::{BootstrapState, Proposal, ServerInfo};
+use swarmer_runtime::pki::{Ca, Csr, DataKey, PkiError, ProofKey, Token, open, random, seal};
+
+use super::authority::sign_with;
+use crate::local_node::LocalNode;
+
+/// What a secret was encrypted for: it cannot be decrypted as another kind.
+pub const CA_KEY: &str = "ca key";
+/// See [`CA_KEY`].
+pub const JOIN_KEY: &str = "join key";
+/// See [`CA_KEY`]; the token's id follows.
+pub const PROOF_KEY: &str = "proof key ";
+
+#[derive(Debug, thiserror::Error)]
+pub enum NewClusterError {
+    #[error(transparent)]
+    Pki(#[from] PkiError),
+    #[error(
+        "this server's token is a {0} token, but creating a cluster requires a server token: run `swarmer token new`"
+    )]
+    NotAServerToken(Role),
+    #[error("node {0} sent an invalid certificate request")]
+    BadFounder(NodeId),
+}
+
+/// A bootstrap of a new cluster, proposed by this node.
+#[must_use]
+pub fn propose(node: &LocalNode, members: BTreeSet<NodeId>) -> Proposal {
+    Proposal {
+        cluster: ClusterId::from_u128(random::u128()),
+        proposer: node.id,
+        members,
+    }
+}
+
+/// The proof key of this node's own token, or of one derived from it.
+pub fn own_proof_key(own: &Token, asked: TokenId, role: Role) -> Result<ProofKey, String> {
+    let candidates = [Role::Server, Role::Worker, Role::Operator];
+    let derived = candidates.into_iter().filter_map(|role| match role {
+        Role::Server => Some(own.clone()),
+        other => own.derive(other).ok(),
+    });
+    let found = derived.into_iter().find(|token| token.id() == asked);
+    match found {
+        Some(token) if token.role() == role => Ok(token.proof_key()),
+        Some(token) => Err(format!(
+            "this is a {} token, not a {role} token",
+            token.role()
+        )),
+        None => Err(format!(
+            "token {asked} is unknown to this server: it was not derived from this server's token"
+        )),
+    }
+}
+
+/// Makes the cluster's first secrets and this founder's credentials.
+pub fn found(
+    node: &LocalNode,
+    token: &Token,
+    cluster: ClusterId,
+    founders: &BTreeMap<NodeId, ServerInfo>,
+    now: SystemTime,
+) -> Result<FounderBundle, NewClusterError> {
+    for (id, announced) in founders {
+        let fits = Csr::from_der(&announced.csr)
+            .is_ok_and(|csr| csr.fingerprint() == announced.member.key);
+        if !fits || announced.member.id != *id {
+            return Err(NewClusterError::BadFounder(*id));
+        }
+    }
+    let join_key = token
+        .join_key()
+        .ok_or(NewClusterError::NotAServerToken(token.role()))?;
+    let ca = Ca::generate(cluster, &node.stack, &node.dc, now)?;
+    let data_key = DataKey::generate();
+    let mut tokens = Vec::new();
+    for token in [
+        token.clone(),
+        token.derive(Role::Worker)?,
+        token.derive(Role::Operator)?,
+    ] {
+        tokens.push(token_row(&token, &data_key, "", ClusterTime::default())?);
+    }
+    let genesis = Genesis {
+        cluster,
+        stack: node.stack.clone(),
+        dc: node.dc.clone(),
+        expect: node.expect,
+        founders: founders
+            .values()
+            .map(|announced| announced.member.clone())
+            .collect(),
+        ca: CaRow {
+            cert_pem: ca.cert_pem().to_owned(),
+            sealed_key: seal(&data_key, CA_KEY, ca.key_der())?,
+            sealed_join_key: seal(&data_key, JOIN_KEY, join_key.seed())?,
+        },
+        tokens,
+        limits: Amounts::LIMITS,
+    };
+    let csr = Csr::new(&node.key, node.name.as_str())?;
+    let certificate = sign_with(&ca, node, cluster, &csr, &node.member(), now)?;
+    Ok(FounderBundle {
+        genesis,
+        data_key: *data_key.expose(),
+        certificate,
+    })
+}
+
+/// The row of the state for this token. The state never has the token itself.
+pub fn token_row(
+    token: &Token,
+    data_key: &DataKey,
+    description: &str,
+    created: ClusterTime,
+) -> Result<TokenRow, PkiError> {
+    let id = token.id();
+    let wrapped_data_key = match token.role() {
+        Role::Server => Some(token.wrap(data_key)?),
+        Role::Worker | Role::Operator => None,
+    };
+    Ok(TokenRow {
+        id,
+        role: token.role(),
+        description: description.to_owned(),
+        created,
+        sealed_proof_key: seal(
+            data_key,
+            &format!("{PROOF_KEY}{id}"),
+            token.proof_key().expose(),
+        )?,
+        wrapped_data_key,
+    })
+}
+
+/// The credentials of the founder that announces itself, if it waits for them.
+pub(super) fn bundle_for(
+    bundle: &FounderBundle,
+    founder: &ServerInfo,
+    signer: &LocalNode,
+    now: SystemTime,
+) -> Option<FounderBundle> {
+    let genesis = &bundle.genesis;
+    let cluster = genesis.cluster;
+    let waits = matches!(&founder.state, BootstrapState::Promised(proposal) if proposal.cluster == cluster)
+        && !founder.abandoned.contains(&cluster);
+    let mut founders = genesis.founders.iter();
+    let member = founders.find(|member| member.id == founder.node)?;
+    let csr = Csr::from_der(&founder.csr).ok()?;
+    if !waits || member.key != founder.member.key || csr.fingerprint() != member.key {
+        return None;
+    }
+    let data_key = DataKey::from_bytes(bundle.data_key);
+    let key = open(&data_key, CA_KEY, &genesis.ca.sealed_key).ok()?;
+    let ca = Ca::from_parts(&genesis.ca.cert_pem, &key).ok()?;
+    Some(FounderBundle {
+        genesis: genesis.clone(),
+        data_key: bundle.data_key,
+        certificate: sign_with(&ca, signer, cluster, &csr, member, now).ok()?,
+    })
+}

@@ -1,0 +1,34 @@
+//! What this node last learned about its engine's part in the Swarm.
+
+use std::fmt;
+
+use swarmer_plan::swarm::Status;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum SwarmStatus {
+    #[default]
+    Unknown,
+    Known(Status),
+    /// The engine does not run, for all that its socket tells.
+    Off(String),
+    /// The last round failed, for this reason.
+    Failed(String),
+}
+
+impl SwarmStatus {
+    /// Whether the engine takes part in the cluster's Swarm.
+    #[must_use]
+    pub fn is_ready(&self) -> bool {
+        matches!(self, Self::Known(status) if status.is_ready())
+    }
+}
+
+impl fmt::Display for SwarmStatus {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Unknown => f.write_str("not known yet"),
+            Self::Known(status) => fmt::Display::fmt(status, f),
+            Self::Off(reason) | Self::Failed(reason) => write!(f, "error: {reason}"),
+        }
+    }
+}

@@ -1,0 +1,217 @@
+//! Messages between members, on the RPC port. Encoded with postcard; the ALPN name has the version.
+//! See "Formats" in `docs/architecture.md` before you change them.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+use serde::{Deserialize, Serialize};
+
+use crate::raft::format::{AppendReply, SnapshotHeader, Transfer, Vote, VoteReply, VoteRequest};
+use crate::store::{Answer, HttpCall, HttpReply, Question, StoreError};
+use swarmer_core::model::{
+    BootId, ClusterId, Member, MemberStatus, NodeId, Op, Reply, RequestId, Requester, Role,
+};
+use swarmer_core::state::{Row, State};
+
+/// Every raft message names its cluster, sender and recipient. One for another cluster, or for a
+/// node that had this address before, is refused before raft sees it (R2).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Envelope {
+    pub cluster: ClusterId,
+    pub from: NodeId,
+    pub to: NodeId,
+}
+
+/// A raft message that is a call. Appends and snapshots have streams of their own.
+#[derive(Clone, Serialize, Deserialize)]
+pub enum RaftCall {
+    Vote(VoteRequest),
+    PreVote(VoteRequest),
+    Transfer(Transfer),
+}
+
+/// The answer to a [`RaftCall`].
+#[derive(Clone, Serialize, Deserialize)]
+pub enum RaftReply {
+    /// To `Vote` and `PreVote`.
+    Vote(VoteReply),
+    /// To `Transfer`: whether the node starts an election, or why not.
+    Transfer(Result<(), String>),
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub enum Call {
+    /// Servers only.
+    Raft(Envelope, RaftCall),
+    /// Commit a command, on this server or through it.
+    Write(RequestId, Requester, Op),
+    /// An index for a linearizable read. Servers only.
+    ReadIndex,
+    Ask(Question),
+    /// Answer an HTTP request that needs the whole state, which workers do not have.
+    Http(HttpCall),
+    /// A lease update from a node that is connected to the calling server. To the leader, servers
+    /// only.
+    Lease(LeaseUpdate),
+    /// A new certificate for the caller's key (PKCS#10, DER).
+    Renew(Vec<u8>),
+    Servers,
+    /// To the leader of an earlier term: which nodes were silent then? Servers only.
+    SilentNodes(u64),
+    /// The caller's address, a port or its version is not what its row says.
+    Moved(Box<Member>),
+}
+
+/// The answer to a [`Call`].
+#[derive(Clone, Serialize, Deserialize)]
+pub enum CallReply {
+    /// To `Raft`.
+    Raft(Box<RaftReply>),
+    /// To `Write`: the reply and its index.
+    Written(Reply, u64),
+    /// To `ReadIndex`.
+    ReadIndex(u64),
+    /// To `Ask`.
+    Answer(Box<Answer>),
+    /// To `Http`.
+    Http(HttpReply),
+    /// To `Lease`.
+    Lease(LeaseReply),
+    /// To `Renew`: the certificate, PEM.
+    Certificate(String),
+    /// To `Servers`.
+    Servers(ServerList),
+    /// To `SilentNodes`: each node, and for how many milliseconds it had been silent.
+    SilentNodes(Vec<(NodeId, u64)>),
+    /// To `Moved`.
+    Moved(Moved),
+}
+
+/// The answer to a member that has another address.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Moved {
+    /// Its row has the new address.
+    Accepted,
+    /// Its key still answers at the old address: its disk runs twice, and nothing was changed.
+    RunsTwice,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ServerList {
+    pub leader: Option<NodeId>,
+    pub servers: BTreeMap<NodeId, SocketAddr>,
+}
+
+/// The RPC addresses of all servers that are not leaving the cluster.
+pub fn server_addresses(state: &State) -> BTreeMap<NodeId, SocketAddr> {
+    let members = state.members();
+    let servers =
+        members.filter(|one| one.role == Role::Server && one.status != MemberStatus::Leaving);
+    servers.map(|member| (member.id, member.rpc())).collect()
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize, thiserror::Error)]
+pub enum CallError {
+    #[error("this server is not the leader")]
+    NotLeader(Option<NodeId>),
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    #[error("{0}")]
+    Denied(String),
+    #[error(
+        "the message for {meant} reached the wrong node: this is node {id} of cluster {cluster}"
+    )]
+    WrongRecipient {
+        id: NodeId,
+        cluster: ClusterId,
+        meant: NodeId,
+    },
+    #[error("{0}")]
+    Failed(String),
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum LeaseUpdate {
+    Renew {
+        node: NodeId,
+        boot: BootId,
+        number: u64,
+        /// Its status report, if that has changed.
+        report: Option<BTreeMap<String, String>>,
+    },
+    Closed {
+        node: NodeId,
+        boot: BootId,
+        number: u64,
+    },
+    /// It restarts and asks to keep its lease for a moment.
+    Restarting { node: NodeId },
+    /// An agent with the node's disk also runs at this address.
+    RunsTwice { node: NodeId, at: SocketAddr },
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum LeaseReply {
+    /// Renewed, and a quorum confirmed the leader meanwhile.
+    Renewed,
+    /// The end of the lease is being committed; ask again.
+    Ending,
+    /// The process has a newer stream.
+    Outdated,
+    /// Another process with the same key has the lease.
+    DuplicateProcess(BootId),
+    /// This server has no confirmed leader: try another.
+    TryAnother,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub enum Open {
+    /// AppendEntries, pipelined. Items: [`Append`](crate::raft::format::Append) there,
+    /// [`AppendAnswer`] back.
+    Append(Envelope),
+    /// A snapshot of so many bytes. Items: its bytes there, [`SnapshotAnswer`] back at the end.
+    Snapshot(Envelope, Vote, Box<SnapshotHeader>, u64),
+    /// A node's lease. Items: [`LeaseRequest`] there, [`LeaseReply`] back.
+    Lease(BootId, u64),
+    /// The public part of the state. Items back: [`Followed`].
+    Follow,
+    /// The copy of the Swarm's state with this digest. Items back: its bytes. Servers only.
+    SwarmCopy(String),
+    /// Orders about a volume, from a server to any member. Items: see `volumes/orders.rs`.
+    Volume,
+    /// Asks any member which of these images its engine has. Servers only. One item back: an
+    /// [`Inventory`](super::inventory::Inventory). Version 0.2.0 closes the stream instead.
+    Inventory(Vec<String>),
+    /// Compares epochs, between any two nodes. Items: see `recovery/exchange.rs`. Version 0.2.0 closes the stream.
+    Recovery,
+}
+
+pub type AppendAnswer = Result<AppendReply, String>;
+/// The answer to a snapshot: the receiver's vote.
+pub type SnapshotAnswer = Result<Vote, String>;
+
+/// Sent by a node on its lease stream.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum LeaseRequest {
+    /// With the node's status report, if it has changed.
+    Renew(Option<BTreeMap<String, String>>),
+    Restarting,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub enum Followed {
+    /// A part of the encoded public state at this index.
+    Snapshot {
+        index: u64,
+        part: Vec<u8>,
+        last: bool,
+    },
+    /// What has changed since, also if that is nothing.
+    Changes {
+        index: u64,
+        rows: Vec<Row>,
+        leader: Option<NodeId>,
+        /// Milliseconds since the server last heard from the leader.
+        age: u64,
+    },
+}

@@ -1,0 +1,9 @@
+pub mod connections;
+pub mod epoch;
+pub mod follow;
+pub mod inventory;
+pub mod leader_client;
+pub mod messages;
+pub mod pipeline;
+pub mod raft_network;
+pub mod request_ids;

@@ -1,0 +1,460 @@
+//! Raft for the rest of the agent: commit commands, confirm reads, change the membership.
+
+mod heartbeats;
+mod recovery;
+#[cfg(any(test, feature = "test-support"))]
+pub mod test_network;
+mod writes;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use openraft::async_runtime::WatchReceiver as _;
+use openraft::errors::{ClientWriteError, ForwardToLeader, LinearizableReadError, RaftError};
+use openraft::metrics::RaftServerMetrics;
+use openraft::network::RaftNetworkFactory;
+use openraft::type_config::alias::WatchReceiverOf;
+use openraft::{ChangeMembers, Config, ReadPolicy, SnapshotPolicy};
+use parking_lot::Mutex;
+use tokio::sync::{mpsc, oneshot};
+
+use super::first_entry;
+use super::leader_clock::LeaderClock;
+use super::log::{LogError, LogStore};
+use super::snapshot::{SnapshotError, Snapshots};
+use super::state_machine::{Machine, SnapshotBytes};
+use super::types::{Peer, TypeConfig};
+use crate::store::Store;
+use swarmer_core::model::{ClusterTime, Command, NodeId, Op, Reply, RequestId, Requester};
+use swarmer_runtime::task::{self, AbortOnDrop, SharedCall, clock};
+
+/// Milliseconds. A follower starts an election when it has heard nothing for `ELECTION_MAX` and then for a
+/// time between the two.
+const HEARTBEAT: u64 = clock::BEAT.as_millis() as u64;
+const ELECTION_MIN: u64 = 250;
+const ELECTION_MAX: u64 = 400;
+/// For a whole snapshot, not a chunk of it.
+const SNAPSHOT_DEADLINE: u64 = 120_000;
+/// Entries between two snapshots, and entries kept before a snapshot for followers that are
+/// slightly behind.
+const SNAPSHOT_EVERY: u64 = 20_000;
+const KEEP_BEHIND_SNAPSHOT: u64 = 10_000;
+/// A follower that is further behind than this gets a snapshot.
+const LAG: u64 = 30_000;
+/// How long one confirmation of leadership may take.
+const CONFIRM: Duration = Duration::from_secs(2);
+
+/// The largest encoded command. An entry that does not fit into one RPC frame could never be
+/// replicated, and would block all later ones.
+const LARGEST: usize = 48 * 1024 * 1024;
+
+/// How long a leader that stops waits for the next one.
+const TRANSFER: Duration = Duration::from_millis(150);
+
+type Inner = openraft::Raft<TypeConfig, Machine>;
+
+#[derive(Debug, thiserror::Error)]
+pub enum StartError {
+    #[error("cannot open the Raft log: {0}")]
+    Log(#[from] LogError),
+    #[error("cannot open the Raft snapshot: {0}")]
+    Snapshot(#[from] SnapshotError),
+    #[error("cannot write the first entry of the Raft log: {0}")]
+    FirstEntry(std::io::Error),
+    #[error("cannot start Raft: {0}")]
+    Raft(String),
+}
+
+/// Why raft did not do what was asked.
+#[derive(Debug, Clone, thiserror::Error)]
+pub enum ProposeError {
+    #[error("this server is not the leader")]
+    NotLeader(Option<NodeId>),
+    #[error("outcome unknown: {0}")]
+    Unknown(String),
+    #[error("the change has {0} bytes; the limit for one replicated write is {LARGEST}")]
+    TooLarge(usize),
+}
+
+#[derive(Clone)]
+pub struct Raft {
+    inner: Inner,
+    id: NodeId,
+    store: Arc<Store>,
+    log: LogStore,
+    new: bool,
+    reads: SharedCall<Result<u64, ProposeError>>,
+    writes: mpsc::Sender<writes::Proposal>,
+    leading: Arc<Mutex<Option<LeaderClock>>>,
+    _heartbeats: Arc<AbortOnDrop>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct RaftView {
+    pub leader: Option<NodeId>,
+    pub term: u64,
+    pub voters: BTreeSet<NodeId>,
+    pub learners: BTreeSet<NodeId>,
+    pub last_log: u64,
+    /// On the leader: the last index that each other node has.
+    pub matched: BTreeMap<NodeId, u64>,
+    pub changing: bool,
+}
+
+impl Raft {
+    /// Opens the log and the snapshot in `folder` and starts raft as `id`. If the log is empty, all
+    /// `founders` become voters.
+    pub async fn start<N>(
+        id: NodeId,
+        folder: &Path,
+        store: Arc<Store>,
+        network: N,
+        founders: BTreeMap<NodeId, Peer>,
+    ) -> Result<Self, StartError>
+    where
+        N: RaftNetworkFactory<TypeConfig>,
+        N::Network: openraft::network::NetSnapshot<TypeConfig, SnapshotData = SnapshotBytes>,
+    {
+        Self::start_as(id, folder, store, network, founders, config()).await
+    }
+
+    async fn start_as<N>(
+        id: NodeId,
+        folder: &Path,
+        store: Arc<Store>,
+        network: N,
+        founders: BTreeMap<NodeId, Peer>,
+        config: Config,
+    ) -> Result<Self, StartError>
+    where
+        N: RaftNetworkFactory<TypeConfig>,
+        N::Network: openraft::network::NetSnapshot<TypeConfig, SnapshotData = SnapshotBytes>,
+    {
+        let mut log = LogStore::open(&folder.join("log"))?;
+        let new = first_entry::write(&mut log, founders)
+            .await
+            .map_err(StartError::FirstEntry)?;
+        let snapshots = Snapshots::open(&folder.join("snapshot"))?;
+        let machine = Machine::open(Arc::clone(&store), snapshots)?;
+        let config = config
+            .validate()
+            .map_err(|error| StartError::Raft(error.to_string()))?;
+        let inner = Inner::new(id, Arc::new(config), network, log.clone(), machine)
+            .await
+            .map_err(|error| StartError::Raft(error.to_string()))?;
+        let raft = inner.clone();
+        let reads = SharedCall::new("read index", move || confirm(raft.clone()));
+        let (writes, waiting) = mpsc::channel(4 * writes::BATCH);
+        let _ = task::spawn("commit", writes::commit(inner.clone(), waiting));
+        let heartbeats = task::spawn("heartbeats", heartbeats::send(inner.clone()));
+        Ok(Self {
+            inner,
+            id,
+            store,
+            log,
+            new,
+            reads,
+            writes,
+            leading: Arc::default(),
+            _heartbeats: Arc::new(heartbeats.abort_on_drop()),
+        })
+    }
+
+    #[must_use]
+    /// For raft's own messages.
+    pub fn protocol(&self) -> &Inner {
+        &self.inner
+    }
+
+    #[must_use]
+    pub fn log(&self) -> &LogStore {
+        &self.log
+    }
+
+    /// Whether this server has just founded its cluster.
+    #[must_use]
+    pub fn is_new(&self) -> bool {
+        self.new
+    }
+
+    /// Whether this server believes that it leads; a newer leader may exist.
+    #[must_use]
+    pub fn is_leader(&self) -> bool {
+        self.inner.is_leader()
+    }
+
+    /// The term in which this server believes that it leads.
+    #[must_use]
+    pub fn leading(&self) -> Option<u64> {
+        let metrics = self.inner.metrics();
+        let metrics = metrics.borrow_watched();
+        metrics.state.is_leader().then_some(metrics.current_term)
+    }
+
+    /// Commits `op`; only on the leader. `asked`: by whom; `None`: the leader itself decided it.
+    pub async fn propose(
+        &self,
+        asked: Option<(RequestId, Requester)>,
+        op: Op,
+    ) -> Result<(Reply, u64), ProposeError> {
+        let (request, requester) = asked.unzip();
+        let command = Command {
+            request,
+            requester: requester.unwrap_or_default(),
+            time: self.cluster_time(),
+            clock: clock::unix_millis(),
+            op,
+        };
+        let size = postcard::experimental::serialized_size(&command).unwrap_or(usize::MAX);
+        if size > LARGEST {
+            return Err(ProposeError::TooLarge(size));
+        }
+        let (done, answer) = oneshot::channel();
+        self.writes
+            .send((command, done))
+            .await
+            .map_err(|_| stopped())?;
+        answer.await.map_err(|_| stopped())?
+    }
+
+    /// An index that covers everything acknowledged before the call: a quorum has confirmed this
+    /// leader since (ReadIndex). Concurrent calls share a confirmation.
+    pub async fn read_index(&self) -> Result<u64, ProposeError> {
+        self.reads.ask().await.ok_or_else(stopped)?
+    }
+
+    /// The leader, as far as this server knows. Called for every read and every forwarded write, so
+    /// it copies nothing else.
+    #[must_use]
+    pub fn leader(&self) -> Option<NodeId> {
+        let metrics = self.inner.server_metrics();
+        metrics.borrow_watched().current_leader
+    }
+
+    /// Whether this server knows the raft membership. A new one does not until the leader adds it.
+    #[must_use]
+    pub fn has_voters(&self) -> bool {
+        let metrics = self.inner.server_metrics();
+        let metrics = metrics.borrow_watched();
+        let membership = metrics.membership_config.membership();
+        membership.voter_ids().next().is_some()
+    }
+
+    #[must_use]
+    pub fn view(&self) -> RaftView {
+        let metrics = self.inner.metrics();
+        let metrics = metrics.borrow_watched();
+        let membership = metrics.membership_config.membership();
+        let matched = metrics.replication.iter().flatten();
+        RaftView {
+            leader: metrics.current_leader,
+            term: metrics.current_term,
+            voters: membership.voter_ids().collect(),
+            learners: membership.learner_ids().collect(),
+            last_log: metrics.last_log_index.unwrap_or(0),
+            matched: matched
+                .map(|(node, id)| (*node, id.as_ref().map_or(0, |id| id.index)))
+                .collect(),
+            changing: metrics.membership_config.log_id()
+                != metrics.committed_membership_config.log_id(),
+        }
+    }
+
+    /// On the leader: how long ago a quorum last answered it; zero while that is not known.
+    #[must_use]
+    pub fn quorum_age(&self) -> Duration {
+        use openraft::Instant as _;
+        let metrics = self.inner.metrics();
+        let metrics = metrics.borrow_watched();
+        // A single voter is a quorum by itself, and openraft counts only its writes as
+        // acknowledged.
+        let mut voters = metrics.membership_config.membership().voter_ids();
+        if voters.all(|voter| voter == self.id()) {
+            return Duration::ZERO;
+        }
+        let acked = metrics.last_quorum_acked;
+        acked.map_or(Duration::ZERO, |at| at.elapsed())
+    }
+
+    /// A node's RPC address in the raft membership.
+    #[must_use]
+    pub fn peer_address(&self, node: NodeId) -> Option<std::net::SocketAddr> {
+        let metrics = self.inner.metrics();
+        let metrics = metrics.borrow_watched();
+        let membership = metrics.membership_config.membership();
+        membership.get_node(&node).map(|peer| peer.rpc)
+    }
+
+    /// Returns when the leader, the term or the membership may have changed.
+    pub async fn changed(&self, seen: &mut ViewWatch) {
+        if seen.0.changed().await.is_err() {
+            std::future::pending::<()>().await;
+        }
+    }
+
+    /// For [`Self::changed`].
+    #[must_use]
+    pub fn watch(&self) -> ViewWatch {
+        ViewWatch(self.inner.server_metrics())
+    }
+
+    /// Starts replicating to a server that does not vote.
+    pub async fn add_learner(&self, id: NodeId, peer: Peer) -> Result<(), ProposeError> {
+        let added = self.inner.add_learner(id, peer, false).await;
+        added.map(|_| ()).map_err(|error| write_error(&error))
+    }
+
+    /// Changes the address of a voter or learner. Each message names its recipient (R2), so a wrong
+    /// address reaches nobody else.
+    pub async fn set_address(&self, id: NodeId, peer: Peer) -> Result<(), ProposeError> {
+        let change = ChangeMembers::SetNodes(BTreeMap::from([(id, peer)]));
+        let changed = self.inner.change_membership(change, false).await;
+        changed.map(|_| ()).map_err(|error| write_error(&error))
+    }
+
+    pub async fn remove_learner(&self, id: NodeId) -> Result<(), ProposeError> {
+        let change = ChangeMembers::RemoveNodes(BTreeSet::from([id]));
+        let dropped = self.inner.change_membership(change, false).await;
+        dropped.map(|_| ()).map_err(|error| write_error(&error))
+    }
+
+    /// Makes these the voters, in one joint change.
+    pub async fn set_voters(&self, voters: BTreeSet<NodeId>) -> Result<(), ProposeError> {
+        let change = ChangeMembers::ReplaceAllVoters(voters);
+        let changed = self.inner.change_membership(change, false).await;
+        changed.map(|_| ()).map_err(|error| write_error(&error))
+    }
+
+    pub async fn transfer_leader(&self, to: NodeId) -> Result<(), ProposeError> {
+        let handed = self.inner.trigger().transfer_leader(to).await;
+        handed.map_err(|error| ProposeError::Unknown(error.to_string()))
+    }
+
+    pub async fn start_election(&self) {
+        let _ = self.inner.trigger().elect(true).await;
+    }
+
+    /// Whether a missing leader makes this server start an election; so it does by default.
+    pub fn allow_elections(&self, may: bool) {
+        self.inner.runtime_config().elect(may);
+    }
+
+    /// Returns when raft has ended, and why. After an error of its log or state machine it neither
+    /// votes nor applies entries, so the process has to restart.
+    pub async fn ended(&self) -> String {
+        // This channel closes when raft ends, and changes far less often than the full metrics.
+        let mut seldom = self.inner.server_metrics();
+        while seldom.changed().await.is_ok() {}
+        match &self.inner.metrics().borrow_watched().running_state {
+            Err(error) => error.to_string(),
+            Ok(()) => "it was stopped".into(),
+        }
+    }
+
+    /// If this server leads, it transfers the leadership to the voter with the most complete log.
+    /// That saves the cluster an election timeout.
+    pub async fn step_down(&self) {
+        let view = self.view();
+        let others = view.voters.iter().filter(|id| **id != self.id);
+        let next = others.max_by_key(|id| view.matched.get(*id).copied());
+        if let Some(next) = next.filter(|_| self.is_leader())
+            && self.transfer_leader(*next).await.is_ok()
+        {
+            let mut watch = self.watch();
+            let transferred = async {
+                while self.is_leader() {
+                    self.changed(&mut watch).await;
+                }
+            };
+            if tokio::time::timeout(TRANSFER, transferred).await.is_ok() {
+                let name = self.store.state().name_of(*next);
+                tracing::info!(to = name, "transferred the leadership");
+            }
+        }
+    }
+
+    /// Stops; a leader steps down first.
+    pub async fn stop(&self) {
+        self.step_down().await;
+        if let Err(error) = self.inner.shutdown().await {
+            tracing::warn!(%error, "Raft did not stop cleanly");
+        }
+    }
+
+    /// Cluster time now, if this server leads; otherwise the last applied.
+    #[must_use]
+    pub fn cluster_time(&self) -> ClusterTime {
+        let term = self.leading();
+        let applied = self.store.state().time();
+        let mut leading = self.leading.lock();
+        let (clock, time) = LeaderClock::read(*leading, term, applied, clock::now());
+        *leading = clock;
+        time
+    }
+
+    #[must_use]
+    pub fn view_term(&self) -> u64 {
+        self.inner.metrics().borrow_watched().current_term
+    }
+
+    #[must_use]
+    pub fn id(&self) -> NodeId {
+        self.id
+    }
+}
+
+/// See [`Raft::watch`].
+pub struct ViewWatch(WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>);
+
+fn config() -> Config {
+    Config {
+        cluster_name: "swarmer".into(),
+        heartbeat_interval: HEARTBEAT,
+        election_timeout_min: ELECTION_MIN,
+        election_timeout_max: ELECTION_MAX,
+        install_snapshot_timeout: SNAPSHOT_DEADLINE,
+        snapshot_policy: SnapshotPolicy::LogsSinceLast(SNAPSHOT_EVERY),
+        max_in_snapshot_log_to_keep: KEEP_BEHIND_SNAPSHOT,
+        replication_lag_threshold: LAG,
+        backoff: "20ms 40ms 80ms ..500ms".into(),
+        enable_pre_vote: Some(true),
+        // A restarted leader that continues in its old term could acknowledge two different entries
+        // at one index.
+        enable_leader_restore: Some(false),
+        allow_log_reversion: Some(false),
+        ..Config::default()
+    }
+}
+
+fn write_error(error: &RaftError<TypeConfig, ClientWriteError<TypeConfig>>) -> ProposeError {
+    match error {
+        RaftError::APIError(ClientWriteError::ForwardToLeader(to)) => not_leader(to),
+        other => ProposeError::Unknown(other.to_string()),
+    }
+}
+
+fn not_leader(to: &ForwardToLeader<TypeConfig>) -> ProposeError {
+    ProposeError::NotLeader(to.leader_id)
+}
+
+fn stopped() -> ProposeError {
+    ProposeError::Unknown("Raft has stopped".into())
+}
+
+async fn confirm(raft: Inner) -> Result<u64, ProposeError> {
+    match tokio::time::timeout(CONFIRM, raft.get_read_log_id(ReadPolicy::ReadIndex)).await {
+        Ok(Ok((read, _))) => Ok(read.index()),
+        Ok(Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(to)))) => {
+            Err(not_leader(&to))
+        }
+        Ok(Err(error)) => Err(ProposeError::Unknown(error.to_string())),
+        Err(_) => Err(ProposeError::Unknown(
+            "the leader cannot confirm its leadership with a quorum".into(),
+        )),
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,180 @@
+//! How the store reaches the leader. The agent implements it over RPC, tests in memory.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use serde::{Deserialize, Serialize};
+use swarmer_core::model::{
+    Amounts, ClusterTime, NodeId, Op, Reply, Requester, Session, SessionId, SwarmSummary, TokenId,
+    duration,
+};
+use swarmer_plan::spec::swarm::SwarmService;
+use swarmer_plan::swarm::JoinOffer;
+
+/// Why the leader did not do what was asked.
+#[derive(Debug, Clone, thiserror::Error, Serialize, Deserialize)]
+pub enum StoreError {
+    #[error("{}", swarmer_api::responses::NO_LEADER)]
+    NoLeader,
+    #[error("outcome unknown: the write may or may not have happened ({0})")]
+    Unknown(String),
+    #[error("Request body too large: {0}")]
+    TooLarge(String),
+    #[error(
+        "Not ready to serve consistent reads: this node has applied the Raft log up to index {have}, but needs index {wanted}"
+    )]
+    Behind { wanted: u64, have: u64 },
+    /// What is not allowed, as a sentence.
+    #[error("Permission denied: {0}")]
+    Denied(String),
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub enum Question {
+    RenewSession(SessionId),
+    /// Leases, replication, health: what `swarmer status` shows.
+    Status,
+    /// What the calling node needs to join the Docker Swarm. Any server answers.
+    SwarmJoin,
+    /// What only the Swarm's managers know of its services. Any server answers.
+    SwarmServices,
+    /// Whether this is a worker token, as [`shown_mac`](swarmer_runtime::pki::proof::shown_mac) proves. Any
+    /// server answers.
+    WorkerToken(TokenId, [u8; 32]),
+    /// What the way in from outside needs on the calling node: an [`Ask`](swarmer_core::plan::proxy::Ask)
+    /// in JSON. Any server answers.
+    #[serde(rename = "Entry")]
+    Proxy(String),
+    /// Which volumes keep the calling node from leaving; `true`: they are to move. Any server answers.
+    Leaving(bool),
+    /// Whether tasks may use volume directories on the calling node: a
+    /// [`DirectoryRequest`](swarmer_core::plan::volumes::DirectoryRequest) in JSON. Any server newer than 0.2.0
+    /// answers.
+    Directories(String),
+    /// Stores the calling worker's audit log entries, which are in JSON. Any server newer than 0.2.0 answers.
+    Audit(String),
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub enum Answer {
+    /// The renewed session; `None`: there is none with that id.
+    Session(Option<Session>),
+    /// To [`Question::Status`].
+    Status(StatusReport),
+    /// To [`Question::SwarmJoin`]; `None`: there is no Swarm to join yet.
+    SwarmJoin(Option<JoinOffer>),
+    /// To [`Question::SwarmServices`].
+    SwarmServices(Vec<SwarmService>),
+    /// To [`Question::WorkerToken`].
+    WorkerToken(bool),
+    /// To [`Question::Proxy`]: [`News`](swarmer_core::plan::proxy::News) in JSON.
+    #[serde(rename = "Entry")]
+    Proxy(String),
+    /// To [`Question::Leaving`]: each one's [`Summary`](swarmer_core::plan::volumes::Summary) in JSON.
+    /// To [`Question::Directories`]: the [`Verdict`](swarmer_core::plan::volumes::Verdict)s in JSON.
+    Volumes(String),
+    /// To [`Question::Audit`]: the entries are stored.
+    Audit,
+}
+
+/// The leader's view of the cluster. Times are milliseconds.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StatusReport {
+    pub leader: Option<NodeId>,
+    pub term: u64,
+    pub applied: u64,
+    /// Cluster time now; the time in the state is that of the last command.
+    pub time: ClusterTime,
+    pub voters: Vec<NodeId>,
+    pub learners: Vec<NodeId>,
+    /// One row a member that holds or held a lease.
+    pub leases: Vec<LeaseView>,
+    /// What the leader's state has; workers don't have it.
+    pub swarm: SwarmSummary,
+    /// Workers don't have the keys and sessions.
+    pub stored: Amounts,
+    /// The last entry in the log of each server.
+    pub logs: BTreeMap<NodeId, u64>,
+}
+
+/// One member's lease as the leader sees it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LeaseView {
+    pub node: NodeId,
+    /// Milliseconds since its last renewal.
+    pub age: u64,
+    /// Milliseconds that a flapping node still has to keep its lease before it counts as alive.
+    pub proving: Option<u64>,
+    /// Its agent has said that it restarts, and has not come back yet.
+    pub restarting: bool,
+    /// The node's last status report: Swarm, registry, certificate, …
+    pub report: BTreeMap<String, String>,
+}
+
+/// An HTTP read that a worker forwards to a server.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct HttpCall {
+    pub uri: String,
+    pub headers: Vec<(String, String)>,
+}
+
+/// The answer to an [`HttpCall`].
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct HttpReply {
+    pub status: u16,
+    pub headers: Vec<(String, String)>,
+    pub body: Bytes,
+}
+
+/// Why a node has no leader.
+pub const NO_LEADER: &str = "A majority of the servers is down, or this node cannot reach them.";
+
+/// Who leads, as far as this node knows.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Contact {
+    /// The leader that a quorum answers. A short election changes nothing; after 2.5 s without one
+    /// it is `None`.
+    pub leader: Option<NodeId>,
+    /// How long ago the leader was last heard from. Without one: for how long there has been none.
+    pub age: Duration,
+}
+
+impl Contact {
+    /// The age for programs and people, see [`duration::NEVER`].
+    #[must_use]
+    pub fn millis(&self) -> u64 {
+        duration::millis(self.age)
+    }
+
+    /// For users: that there is no leader, since when, and why. `None` while there is one.
+    #[must_use]
+    pub fn problem(&self) -> Option<String> {
+        let since = match self.age {
+            _ if self.leader.is_some() => return None,
+            Duration::MAX => "since this node started".to_owned(),
+            age => format!("for {} s", age.as_secs()),
+        };
+        Some(format!("no leader {since}. {NO_LEADER}"))
+    }
+}
+
+/// All calls wait up to [`super::HOLD`] for a leader.
+pub trait Leader: Send + Sync + 'static {
+    /// Commits `op` and returns its reply and its raft index. Retries keep the request id, so
+    /// that `op` takes effect once.
+    fn write(
+        &self,
+        requester: Requester,
+        op: Op,
+    ) -> BoxFuture<'_, Result<(Reply, u64), StoreError>>;
+    /// An index that covers every write acknowledged before the call.
+    fn read_index(&self) -> BoxFuture<'_, Result<u64, StoreError>>;
+    /// Asks for what only the leader knows. It answers only after a quorum has confirmed it.
+    fn ask(&self, question: Question) -> BoxFuture<'_, Result<Answer, StoreError>>;
+    /// Workers: lets a server answer an HTTP read.
+    fn http(&self, call: HttpCall) -> BoxFuture<'_, Result<HttpReply, StoreError>>;
+    /// Returns at once.
+    fn contact(&self) -> Contact;
+}

@@ -1,0 +1,149 @@
+//! The writing side of the copier. Each file is stored in `files` under its ID, and its paths in `data` are hard
+//! links to that file.
+//! A mirror is complete only while its `token` file exists.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::FileExt as _;
+use std::path::{Path, PathBuf};
+
+use rustix::fs::{self as raw, AtFlags, FileType, Mode, OFlags};
+use rustix::io::Errno;
+
+use super::attributes::Attributes;
+use super::change::{Change, FileId, FileKind, VERSION};
+use super::tree::{naming, open_in, parent_in, remove_all};
+use swarmer_runtime::disk;
+
+pub const DATA: &str = "data";
+const FILES: &str = "files";
+const TOKEN: &str = "token";
+/// The free space that is left for the node's services and state: this many bytes, or a tenth of a small disk.
+const RESERVED: u64 = 2 * 1024 * 1024 * 1024;
+
+pub struct Mirror {
+    folder: PathBuf,
+    data: File,
+    files: File,
+}
+
+fn name_of((device, inode): FileId) -> String {
+    format!("{device:x}-{inode:x}")
+}
+
+impl Mirror {
+    /// Returns the token with which the mirror in this directory was sealed.
+    pub fn token(folder: &Path) -> Option<u64> {
+        fs::read_to_string(folder.join(TOKEN)).ok()?.parse().ok()
+    }
+
+    /// Opens the mirror. Its content is deleted unless `keep` says that the sender knows that content.
+    pub fn open(folder: &Path, keep: bool) -> io::Result<Self> {
+        if !keep {
+            Self::remove(folder)?;
+            fs::create_dir_all(folder.join(DATA))?;
+            fs::create_dir_all(folder.join(FILES))?;
+        }
+        disk::remove(&folder.join(TOKEN)).map_err(io::Error::other)?;
+        Ok(Self {
+            folder: folder.to_owned(),
+            data: File::open(folder.join(DATA))?,
+            files: File::open(folder.join(FILES))?,
+        })
+    }
+
+    pub fn remove(folder: &Path) -> io::Result<()> {
+        disk::remove(&folder.join(TOKEN)).map_err(io::Error::other)?;
+        remove_all(folder)
+    }
+
+    pub fn apply(&self, changes: Vec<Change>) -> io::Result<()> {
+        self.check_room()?;
+        changes.into_iter().try_for_each(|change| match change {
+            Change::Version(VERSION) => Ok(()),
+            Change::Version(_) => Err(io::Error::other(
+                "the sending node runs a newer version: upgrade this node",
+            )),
+            Change::Block(id, offset, bytes) => self.file(id)?.write_all_at(&bytes, offset),
+            Change::File(id, length, attributes) => {
+                let file = self.file(id)?;
+                file.set_len(length)?;
+                attributes.apply(&file)
+            }
+            Change::Forget(id) => Ok(raw::unlinkat(&self.files, name_of(id), AtFlags::empty())?),
+            Change::Remove(path) => self.unlink(&path).map_err(|error| naming(&path, &error)),
+            Change::Add(path, entry) => {
+                (self.add(&path, entry)).map_err(|error| naming(&path, &error))
+            }
+            Change::Attributes(path, all) => {
+                (self.set(&path, &all)).map_err(|error| naming(&path, &error))
+            }
+        })
+    }
+
+    pub fn sync(&self) -> io::Result<()> {
+        Ok(raw::syncfs(&self.data)?)
+    }
+
+    /// Marks the mirror as complete, so that the next transfer only needs to send changes.
+    pub fn seal(self, token: u64) -> io::Result<()> {
+        self.sync()?;
+        fs::write(self.folder.join(TOKEN), token.to_string())
+    }
+
+    /// Syncs the mirror to disk, and returns the directory that equals the sender's.
+    pub fn into_data(self) -> io::Result<PathBuf> {
+        remove_all(&self.folder.join(FILES))?;
+        self.sync()?;
+        Ok(self.folder.join(DATA))
+    }
+
+    fn check_room(&self) -> io::Result<()> {
+        let disk = raw::fstatvfs(&self.data)?;
+        let free = disk.f_bavail.saturating_mul(disk.f_frsize);
+        if free >= RESERVED.min(disk.f_blocks.saturating_mul(disk.f_frsize) / 10) {
+            return Ok(());
+        }
+        let why = format!(
+            "the disk is full: the remaining {} MiB must stay free for the system",
+            free >> 20
+        );
+        Err(io::Error::new(io::ErrorKind::StorageFull, why))
+    }
+
+    fn file(&self, id: FileId) -> io::Result<File> {
+        let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::CLOEXEC;
+        Ok(raw::openat(&self.files, name_of(id), flags, Mode::RUSR | Mode::WUSR)?.into())
+    }
+
+    fn unlink(&self, path: &[u8]) -> io::Result<()> {
+        let (folder, name) = parent_in(&self.data, path)?;
+        Ok(match raw::unlinkat(&folder, name, AtFlags::empty()) {
+            Err(Errno::ISDIR) => raw::unlinkat(&folder, name, AtFlags::REMOVEDIR),
+            other => other,
+        }?)
+    }
+
+    fn add(&self, path: &[u8], entry: FileKind) -> io::Result<()> {
+        let (folder, name) = parent_in(&self.data, path)?;
+        Ok(match entry {
+            FileKind::Folder => raw::mkdirat(folder, name, Mode::RWXU),
+            FileKind::File(id) => {
+                raw::linkat(&self.files, name_of(id), folder, name, AtFlags::empty())
+            }
+            FileKind::Symlink(target) => raw::symlinkat(target, folder, name),
+            FileKind::Pipe => raw::mknodat(folder, name, FileType::Fifo, Mode::RWXU, 0),
+        }?)
+    }
+
+    fn set(&self, path: &[u8], attributes: &Attributes) -> io::Result<()> {
+        if open_in(&self.data, path, OFlags::PATH)?
+            .metadata()?
+            .is_symlink()
+        {
+            let (folder, name) = parent_in(&self.data, path)?;
+            return attributes.apply_to_symlink(&folder, name);
+        }
+        attributes.apply(&open_in(&self.data, path, OFlags::RDONLY)?)
+    }
+}
