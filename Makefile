@@ -164,7 +164,7 @@ fix:
 	cargo fmt --all
 	terraform fmt -recursive terraform
 	python3 terraform/document.py
-	SWARMER_RECORD=1 cargo test --locked -p swarmer --test interface
+	SWARMER_RECORD=1 cargo test --locked -p swarmer --test program interface::
 	SWARMER_RECORD=1 cargo test --locked -p swarmer-node --test formats fields
 
 bench: build

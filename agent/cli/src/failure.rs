@@ -16,7 +16,7 @@ const FAILURE: u8 = 1;
 const TIMED_OUT: u8 = 3;
 
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Failure {
+pub enum Failure {
     #[error("{0}")]
     Client(#[source] ClientError),
     #[error("{from} refused the request ({status}): {text}")]
@@ -72,7 +72,7 @@ impl From<TargetError> for Failure {
 }
 
 impl Failure {
-    pub(crate) fn file(act: &'static str, path: impl ToString, cause: io::Error) -> Self {
+    pub fn file(act: &'static str, path: impl ToString, cause: io::Error) -> Self {
         Self::File {
             act,
             path: path.to_string(),
@@ -80,14 +80,14 @@ impl Failure {
         }
     }
 
-    pub(crate) fn not(found: impl Into<String>, next: impl Into<String>) -> Self {
+    pub fn not(found: impl Into<String>, next: impl Into<String>) -> Self {
         Self::Not {
             found: found.into(),
             next: next.into(),
         }
     }
 
-    pub(crate) fn usage(found: impl Into<String>, next: impl Into<String>) -> Self {
+    pub fn usage(found: impl Into<String>, next: impl Into<String>) -> Self {
         Self::Usage {
             found: found.into(),
             next: next.into(),
@@ -116,7 +116,7 @@ impl Failure {
     }
 
     /// Prints the error and returns the exit code.
-    pub(crate) fn report(&self) -> ExitCode {
+    pub fn report(&self) -> ExitCode {
         if let Self::Child(code) = self {
             return ExitCode::from(*code);
         }

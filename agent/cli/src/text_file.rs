@@ -6,13 +6,13 @@ use std::path::Path;
 use crate::failure::Failure;
 use swarmer_core::config::decode;
 
-pub(crate) fn read(path: &Path) -> Result<String, Failure> {
+pub fn read(path: &Path) -> Result<String, Failure> {
     let text = load(path);
     text.map_err(|error| Failure::file("read", path.display(), error))
 }
 
 /// The same for those who look at the error.
-pub(crate) fn load(path: &Path) -> std::io::Result<String> {
+pub fn load(path: &Path) -> std::io::Result<String> {
     Ok(decode(&std::fs::read(path)?)?)
 }
 

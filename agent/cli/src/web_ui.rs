@@ -42,7 +42,7 @@ const NO_OPERATOR: &str = "Anyone with this URL can use the agent's API as an or
 This is not operator access. For that, run `swarmer login` first, or run `sudo swarmer ui` on a node.";
 
 #[derive(Args)]
-pub(crate) struct Arguments {
+pub struct Arguments {
     /// Cluster to open (default: this node's cluster, or the one that you are logged in to)
     #[arg(value_name = "STACK:DC")]
     of: Option<String>,

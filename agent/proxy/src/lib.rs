@@ -52,4 +52,4 @@ mod upstream;
 mod web;
 mod workers;
 
-pub use run::{ProxyError, SOCKET, run};
+pub use run::{ProxyError, run};

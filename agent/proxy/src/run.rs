@@ -4,24 +4,21 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarmer_runtime::pki::PkiError;
+use swarmer_runtime::pki::proxy::web_config;
+use swarmer_runtime::task::spawn;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::timeout;
 
-use crate::agent;
 use crate::fd_store::FdStore;
-use crate::health;
 use crate::listeners::Listeners;
 use crate::peers::{Peers, follow_all};
 use crate::routing_table::Shared;
 use crate::upstream::Upstreams;
 use crate::web::Web;
 use crate::workers::Workers;
-use swarmer_runtime::pki::PkiError;
-use swarmer_runtime::pki::proxy::web_config;
-use swarmer_runtime::task::spawn;
+use crate::{agent, health};
 
-/// The control socket, to which the agent connects.
-pub const SOCKET: &str = "/run/swarmer-entry/agent.sock";
 /// How long running requests may take after SIGTERM.
 const DRAIN: Duration = Duration::from_secs(30);
 /// How long the last lines of the access log may take after that.

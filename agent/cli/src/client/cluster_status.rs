@@ -86,7 +86,7 @@ fn newest(found: Vec<ClusterStatus>) -> Option<ClusterStatus> {
     led.max_by_key(|status| (status.term, status.applied))
 }
 
-pub(crate) async fn fetch_from(client: &AgentClient) -> Result<(Answer, ClusterStatus), Failure> {
+pub async fn fetch_from(client: &AgentClient) -> Result<(Answer, ClusterStatus), Failure> {
     let answer = connect::ask(client, Request::get(PATH)).await?;
     let status = connect::parse(&answer)?;
     Ok((answer, status))

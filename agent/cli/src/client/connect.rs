@@ -21,24 +21,24 @@ use super::operator_files::OperatorFiles;
 use super::restricted::{self, Verified};
 use crate::failure::Failure;
 use crate::terminal::output;
-use crate::{demo, text_file};
+use crate::text_file;
 
 const HTTP_PORT: u16 = 8500;
 pub(super) const HTTPS_PORT: u16 = 8501;
 /// The agent's socket in its data folder. Root is an operator there.
 const SOCKET: &str = "swarmer.sock";
-pub(crate) const NODE_CONFIG: &str = "/etc/swarmer/swarmer.yaml";
-pub(crate) const DATA_FOLDER: &str = "/var/lib/swarmer";
+pub const NODE_CONFIG: &str = "/etc/swarmer/swarmer.yaml";
+pub const DATA_FOLDER: &str = "/var/lib/swarmer";
 /// A token for HTTPS without a certificate, and for `login`.
 pub(crate) const TOKEN: &str = "SWARMER_TOKEN";
 
 /// The options of every command.
 #[derive(Args, Clone, Debug, Default)]
 #[command(next_help_heading = "Global options")]
-pub(crate) struct Common {
+pub struct Common {
     /// The cluster to connect to: its name, or a credentials directory from `swarmer login --dir`
     #[arg(long, global = true, env = "SWARMER_CLUSTER", value_name = "STACK:DC")]
-    pub(crate) cluster: Option<String>,
+    pub cluster: Option<String>,
     /// Connect to the agent at this address; https://ADDR uses TLS, and takes several addresses separated by commas
     #[arg(
         long,
@@ -47,22 +47,22 @@ pub(crate) struct Common {
         env = "SWARMER_HTTP",
         value_name = "ADDR"
     )]
-    pub(crate) http: Option<String>,
+    pub http: Option<String>,
     /// Connect to an agent through this Unix socket, which gives operator access
     #[arg(long, global = true, value_name = "PATH")]
-    pub(crate) socket: Option<PathBuf>,
+    pub socket: Option<PathBuf>,
     /// The CA certificate file for --http https://ADDR, as printed by `swarmer ca show`
     #[arg(long, global = true, env = "SWARMER_CA", value_name = "FILE")]
-    pub(crate) ca_file: Option<PathBuf>,
+    pub ca_file: Option<PathBuf>,
     /// The token for `swarmer login` or --http https://ADDR. Prefer SWARMER_TOKEN: other users can see arguments
     #[arg(long, global = true, hide = true, value_parser = secret)]
-    pub(crate) token: Option<Secret>,
+    pub token: Option<Secret>,
     /// Fail unless the agent is in this data center
     #[arg(long, global = true, hide = true, value_name = "DC")]
     pub(crate) datacenter: Option<String>,
     /// Print the result as JSON
     #[arg(long, global = true)]
-    pub(crate) json: bool,
+    pub json: bool,
 }
 
 fn secret(text: &str) -> Result<Secret, Infallible> {
@@ -71,7 +71,7 @@ fn secret(text: &str) -> Result<Secret, Infallible> {
 
 impl Common {
     /// With what the environment says, ours before Consul's. clap reads one variable for a flag.
-    pub(crate) fn with_environment(mut self, variable: impl Fn(&str) -> Option<String>) -> Self {
+    pub fn with_environment(mut self, variable: impl Fn(&str) -> Option<String>) -> Self {
         // A secret of a CI system often ends with a line feed.
         let variable =
             |name| Some(variable(name)?.trim().to_owned()).filter(|text| !text.is_empty());
@@ -111,11 +111,11 @@ impl LocalAgent {
         if is_present(Path::new(NODE_CONFIG)) || is_present(&Path::new(DATA_FOLDER).join(SOCKET)) {
             return Some(Self::Node);
         }
-        demo::is_running().then_some(Self::Demo)
+        crate::client::demo::is_running().then_some(Self::Demo)
     }
 }
 
-pub(crate) struct Connect<'c> {
+pub struct Connect<'c> {
     common: &'c Common,
     /// The cluster that an option or an argument names.
     cluster: Option<String>,
@@ -127,7 +127,7 @@ pub(crate) struct Connect<'c> {
 }
 
 impl<'c> Connect<'c> {
-    pub(crate) fn new(common: &'c Common) -> Self {
+    pub fn new(common: &'c Common) -> Self {
         Self {
             common,
             cluster: common.cluster.clone(),
@@ -191,14 +191,14 @@ impl<'c> Connect<'c> {
     }
 
     /// Names the default cluster on standard error, before a command changes it.
-    pub(crate) fn announce_default(&self) -> Result<(), Failure> {
+    pub fn announce_default(&self) -> Result<(), Failure> {
         if let Some(cluster) = self.default_cluster()? {
             output::note(&format!("Using cluster {cluster}"));
         }
         Ok(())
     }
 
-    pub(crate) fn token(&self) -> Option<&Secret> {
+    pub fn token(&self) -> Option<&Secret> {
         self.common.token.as_ref()
     }
 
@@ -223,7 +223,7 @@ impl<'c> Connect<'c> {
     }
 
     /// A server explains why it refuses a restricted token, and the usual advice to log in would mislead.
-    pub(crate) fn explain(&self, failure: Failure) -> Failure {
+    pub fn explain(&self, failure: Failure) -> Failure {
         match failure {
             Failure::Refused {
                 status: 403, text, ..
@@ -264,23 +264,23 @@ impl<'c> Connect<'c> {
         }
     }
 
-    pub(crate) fn json(&self) -> bool {
+    pub fn json(&self) -> bool {
         self.common.json
     }
 
     /// The unix socket of the agent with this configuration, unless another was named.
-    pub(crate) fn socket_of(&self, config: &Config) -> PathBuf {
+    pub fn socket_of(&self, config: &Config) -> PathBuf {
         let named = self.common.socket.clone();
         named.unwrap_or_else(|| config.data_dir.join(SOCKET))
     }
 
     /// The operator's files, if a cluster was named or is the default.
-    pub(crate) fn files(&self) -> Result<Option<OperatorFiles>, Failure> {
+    pub fn files(&self) -> Result<Option<OperatorFiles>, Failure> {
         self.cluster()?.map(OperatorFiles::find).transpose()
     }
 
     /// For requests that any program on the node may make.
-    pub(crate) fn client(&self) -> Result<AgentClient, Failure> {
+    pub fn client(&self) -> Result<AgentClient, Failure> {
         let client = self.agent()?;
         Ok(client.with_datacenter(self.common.datacenter.clone()))
     }
@@ -352,7 +352,7 @@ impl<'c> Connect<'c> {
     }
 
     /// For operators' requests: by default through the agent's socket.
-    pub(crate) fn operator(&self) -> Result<AgentClient, Failure> {
+    pub fn operator(&self) -> Result<AgentClient, Failure> {
         if self.common.socket.is_none() && !self.is_from_outside() && self.restricted()?.is_none() {
             return Ok(AgentClient::new(Target::Socket(
                 Path::new(DATA_FOLDER).join(SOCKET),
@@ -372,7 +372,7 @@ pub(crate) fn https_addresses(text: &str) -> Result<Vec<String>, Failure> {
 }
 
 /// Sends a request. Any status but 2xx is an error.
-pub(crate) async fn ask(client: &AgentClient, request: Request<'_>) -> Result<Answer, Failure> {
+pub async fn ask(client: &AgentClient, request: Request<'_>) -> Result<Answer, Failure> {
     let answer = client.send(request).await?;
     if answer.is_success() {
         return Ok(answer);
@@ -426,10 +426,7 @@ pub(crate) fn refused(answer: &Answer) -> Failure {
     }
 }
 
-pub(crate) async fn read<T: DeserializeOwned>(
-    client: &AgentClient,
-    path: &str,
-) -> Result<T, Failure> {
+pub async fn read<T: DeserializeOwned>(client: &AgentClient, path: &str) -> Result<T, Failure> {
     let answer = ask(client, Request::get(path)).await?;
     parse(&answer)
 }

@@ -110,7 +110,7 @@ pub(crate) struct Addresses {
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct OperatorFiles {
+pub struct OperatorFiles {
     folder: PathBuf,
 }
 

@@ -13,7 +13,7 @@ const LONGEST_PAUSE: Duration = Duration::from_millis(250);
 const UNREACHABLE_LIMIT: Duration = Duration::from_secs(60);
 
 /// The result of one poll.
-pub(crate) enum Poll<T> {
+pub enum Poll<T> {
     Done(T),
     /// With a description of what is missing.
     Waiting(String),
@@ -21,7 +21,7 @@ pub(crate) enum Poll<T> {
 
 /// Calls `poll` until it is done. A request that fails or is refused is tried again; any other
 /// error ends the wait. After `timeout`, `timed_out` makes the error from what was missing last.
-pub(crate) async fn until<T>(
+pub async fn until<T>(
     timeout: Option<Duration>,
     mut poll: impl AsyncFnMut() -> Result<Poll<T>, Failure>,
     timed_out: impl FnOnce(String) -> Failure,
@@ -51,7 +51,7 @@ pub(crate) async fn until<T>(
 }
 
 /// Parses the value of `--timeout` or a similar option.
-pub(crate) fn timeout(text: &str) -> Result<Duration, Failure> {
+pub fn timeout(text: &str) -> Result<Duration, Failure> {
     duration::parse(text).map_err(|error| {
         Failure::usage(
             format!("--timeout: {error}"),

@@ -10,7 +10,7 @@ use super::connect;
 use super::poll::{self, Poll};
 use crate::failure::Failure;
 
-pub(crate) const VOLUMES: &str = "/v1/swarmer/volumes/";
+pub const VOLUMES: &str = "/v1/swarmer/volumes/";
 
 /// The route for a volume. `act` is a suffix such as `-move`, or empty.
 pub(crate) fn path(act: &str, volume: &str) -> String {
@@ -18,7 +18,7 @@ pub(crate) fn path(act: &str, volume: &str) -> String {
 }
 
 /// Reads the variables that `--env` names, which are passed on to restic.
-pub(crate) fn environment(names: &[String]) -> Result<BTreeMap<String, String>, Failure> {
+pub fn environment(names: &[String]) -> Result<BTreeMap<String, String>, Failure> {
     let read = |name: &String| {
         let shown = name.split('=').next().unwrap_or_default();
         let unset = |_| {

@@ -1,78 +1,32 @@
-//! The command line.
-//!
-//! Results go to standard output, everything else to standard error. An error says what to do next.
-//! Exit codes: 2 for a wrong command line, 78 for a wrong configuration, 1 for any other failure.
-//! Secrets are printed only by the commands that exist to print one.
+//! The operator's commands.
 
-mod applications;
+pub mod applications;
 mod cluster;
-mod command_line;
 mod discovery;
-mod effect;
-mod help;
 mod node;
-#[cfg(test)]
-mod test_released;
 
-use std::path::PathBuf;
-use std::process::ExitCode;
+use clap::Subcommand;
+use futures_util::future::LocalBoxFuture;
 
-use clap::{Parser, Subcommand};
-
-use applications::operations::{self, exec, logs, port_forward, restart};
-use applications::{
+use self::applications::operations::{self, exec, logs, port_forward, restart};
+use self::applications::{
     certificate, deploy, docker, down, job, proxy, ps, registry, stack, up, volume,
 };
-use cluster::{
-    alert, audit, backup, ca, cloud_init, leave, limits, login, members, recover, restore,
-    snapshot, status, swarm, token, use_cluster, why,
+use self::cluster::{
+    alert, audit, backup, ca, cloud_init, leave, limits, login, members, recover, snapshot, status,
+    swarm, token, use_cluster, why,
 };
-use discovery::{catalog, dns, event, kv, lock, services, watch};
-use effect::Effect;
-use node::{agent, config, discover, log_level, trust, version};
-
-use crate::client::connect::{Common, Connect, NODE_CONFIG};
+use self::discovery::{catalog, dns, event, kv, lock, services, watch};
+use self::node::{config, log_level, trust, version};
+use crate::client::connect::Connect;
 use crate::failure::Failure;
-use crate::systemd::{engine_unit, package_unit};
-use crate::terminal::{self, output, progress};
-use crate::{console, demo, host, setup, upgrade, web_ui};
-use swarmer_runtime::task;
+use crate::{setup, upgrade, web_ui};
 
-/// Run Compose files on a self-healing Docker Swarm cluster with HTTPS, backups and rolling upgrades.
-#[derive(Parser)]
-#[command(name = "swarmer", version)]
-struct Arguments {
-    #[command(flatten)]
-    common: Common,
-    #[command(subcommand)]
-    program: Program,
-}
+/// A running command.
+pub type Work<'a> = LocalBoxFuture<'a, Result<(), Failure>>;
 
 #[derive(Subcommand)]
-enum Program {
-    /// Run the agent of this node
-    #[command(after_help = agent::exit_codes())]
-    Agent {
-        /// The node's configuration file.
-        #[arg(long, value_name = "FILE", default_value = NODE_CONFIG)]
-        config: PathBuf,
-    },
-    /// Run a demo cluster on this machine, with or without Docker
-    Demo(demo::Arguments),
-    #[command(flatten)]
-    Ask(Command),
-    /// Inspect or change this host for `init`, `members add`, `join` and `uninstall`
-    #[command(subcommand, hide = true)]
-    Host(host::HostCommand),
-    /// Print a shell completion script
-    Completions {
-        /// The shell to generate the completion script for
-        shell: clap_complete::Shell,
-    },
-}
-
-#[derive(Subcommand)]
-enum Command {
+pub enum Command {
     /// Show the health of the cluster and its nodes
     Status(status::Arguments),
     /// Show the events of the cluster, a node or a service
@@ -145,8 +99,6 @@ enum Command {
     Ui(web_ui::Arguments),
     /// Run a docker command against the cluster
     Docker(docker::Arguments),
-    /// List the machines that the `join` setting discovers
-    Discover(discover::Arguments),
     /// Resolve the cluster's DNS names on this machine, or debug them
     #[command(subcommand)]
     Dns(dns::DnsCommand),
@@ -166,8 +118,6 @@ enum Command {
     Leave(leave::Arguments),
     /// Recover a cluster whose other servers are lost for good
     Recover(recover::Arguments),
-    /// Restore a cluster from its off-site backup, on a fresh machine
-    Restore(restore::Arguments),
     /// Generate cloud-init user data or a seed ISO for a new node
     CloudInit(cloud_init::Arguments),
     /// Check configuration files, or print their JSON Schemas
@@ -189,68 +139,15 @@ enum Command {
     Trust(trust::Arguments),
     /// Show or change the agent's log level without a restart
     LogLevel(log_level::Arguments),
-    /// Show the live status screen of this node
-    Console(console::Arguments),
-    /// Delay Docker's start until the agent confirms that this node's Swarm state is up to date
-    #[command(hide = true)]
-    EngineStarting(engine_unit::Arguments),
-    /// Remove this node's containers from DNS before the Docker Engine stops
-    #[command(hide = true)]
-    EngineStopping(engine_unit::Arguments),
-    /// Wait until this node's agent is healthy
-    #[command(hide = true)]
-    AgentWhole(package_unit::Arguments),
     /// Print the versions of this program and of the agent
     Version,
 }
 
-pub(crate) fn main() -> ExitCode {
-    let parsed = command_line::parse(std::env::args_os());
-    let (Arguments { common, program }, effect) = parsed.unwrap_or_else(|error| error.exit());
-    let common = common.with_environment(|name| std::env::var(name).ok());
-    terminal::set_up(common.json);
-    match program {
-        Program::Agent { config } => agent::main(&config),
-        Program::Demo(arguments) => demo::main(&arguments, common.json),
-        Program::Ask(command) => match &command {
-            // It serves with all cores.
-            Command::Proxy(arguments) if let Some(socket) = arguments.serves() => {
-                proxy::serve(socket)
-            }
-            _ => exit(ask(command, effect, &common)),
-        },
-        Program::Host(command) => exit(host::run(&command)),
-        Program::Completions { shell } => {
-            let mut script = Vec::new();
-            let mut command = command_line::command();
-            clap_complete::generate(shell, &mut command, "swarmer", &mut script);
-            exit(output::raw(&script))
-        }
+impl Command {
+    /// Starts the command. The box makes this crate compile the commands' code, in parallel with the agent's.
+    pub fn run<'a>(self, connect: &'a Connect<'a>) -> Work<'a> {
+        Box::pin(run(self, connect))
     }
-}
-
-fn exit(done: Result<(), Failure>) -> ExitCode {
-    match done {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(failure) => failure.report(),
-    }
-}
-
-fn ask(command: Command, effect: Effect, common: &Common) -> Result<(), Failure> {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .map_err(|error| Failure::file("start", "the runtime", error))?;
-    let connect = Connect::new(common);
-    if effect.changes_cluster {
-        connect.announce_default()?;
-    }
-    let work = Box::pin(run(command, &connect));
-    let done = match effect.shows_progress {
-        true => task::block_on(&runtime, progress::during("Waiting for a response", work)),
-        false => task::block_on(&runtime, work),
-    };
-    done.map_err(|failure| connect.explain(failure))
 }
 
 async fn run(command: Command, connect: &Connect<'_>) -> Result<(), Failure> {
@@ -286,7 +183,6 @@ async fn run(command: Command, connect: &Connect<'_>) -> Result<(), Failure> {
         Command::Proxy(arguments) => proxy::run(&arguments, connect).await,
         Command::Certificate(command) => certificate::run(&command, connect).await,
         Command::Ui(arguments) => web_ui::run(&arguments, connect).await,
-        Command::Discover(arguments) => discover::run(&arguments, connect).await,
         Command::Dns(command) => dns::run(&command, connect).await,
         Command::Docker(arguments) => docker::run(&arguments, connect).await,
         Command::Token(command) => token::run(&command, connect).await,
@@ -296,7 +192,6 @@ async fn run(command: Command, connect: &Connect<'_>) -> Result<(), Failure> {
         Command::Upgrade(arguments) => upgrade::run(&arguments, connect).await,
         Command::Leave(arguments) => leave::run(&arguments, connect).await,
         Command::Recover(arguments) => recover::run(&arguments, connect).await,
-        Command::Restore(arguments) => restore::run(&arguments, connect).await,
         Command::CloudInit(arguments) => cloud_init::run(&arguments, connect),
         Command::Config(command) => config::run(&command, connect),
         Command::Snapshot(command) => snapshot::run(&command, connect).await,
@@ -305,37 +200,6 @@ async fn run(command: Command, connect: &Connect<'_>) -> Result<(), Failure> {
         Command::Ca(command) => ca::run(&command, connect).await,
         Command::Trust(arguments) => trust::run(&arguments, connect),
         Command::LogLevel(arguments) => log_level::run(&arguments, connect).await,
-        Command::Console(arguments) => console::run(&arguments, connect).await,
-        Command::EngineStarting(arguments) => engine_unit::starting(&arguments, connect).await,
-        Command::EngineStopping(arguments) => engine_unit::stopping(&arguments, connect).await,
-        Command::AgentWhole(arguments) => package_unit::run(&arguments, connect).await,
         Command::Version => version::run(connect).await,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_commands_are_consistent() {
-        command_line::command().debug_assert();
-    }
-
-    #[test]
-    fn wrong_arguments_are_refused() {
-        for words in [
-            &["swarmer"][..],
-            &["swarmer", "fly"],
-            &["swarmer", "demo", "--servers", "0"],
-            &["swarmer", "demo", "--servers", "10"],
-            &["swarmer", "demo", "--detach", "stop"],
-            &["swarmer", "kv", "get"],
-            &["swarmer", "kv", "delete", "a", "--recurse", "--cas", "1"],
-            &["swarmer", "token", "derive", "king"],
-            &["swarmer", "status", "--timeout", "3s"],
-        ] {
-            assert!(Arguments::try_parse_from(words).is_err(), "{words:?}");
-        }
     }
 }

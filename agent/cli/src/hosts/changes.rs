@@ -13,13 +13,12 @@ use super::node_config;
 use super::protocol::Setup;
 use super::ufw;
 
-pub(crate) const DATA_ROOT_DROP_IN: &str =
-    "/etc/systemd/system/swarmer.service.d/docker-data-root.conf";
+pub const DATA_ROOT_DROP_IN: &str = "/etc/systemd/system/swarmer.service.d/docker-data-root.conf";
 const DEFAULT_DATA_ROOT: &str = "/var/lib/docker";
 const DEFAULT_BRIDGE: IpAddr = IpAddr::V4(Ipv4Addr::new(172, 17, 0, 1));
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Change {
+pub enum Change {
     /// Adds ufw rules before anything else.
     OpenUfw {
         rules: Vec<String>,
@@ -119,7 +118,7 @@ impl fmt::Display for Change {
 
 /// Announces a restart of Docker with the containers that it interrupts.
 #[must_use]
-pub(crate) fn restart_text(containers: &[String]) -> String {
+pub fn restart_text(containers: &[String]) -> String {
     const SHOWN: usize = 8;
     let names: Vec<&str> = containers.iter().take(SHOWN).map(String::as_str).collect();
     let names = names.join(", ");
@@ -186,7 +185,7 @@ pub(crate) fn changes(facts: &Facts, setup: &Setup) -> Vec<Change> {
 
 /// Whether a container may have to be started after Docker's restart. Swarm replaces its tasks.
 #[must_use]
-pub(crate) fn needs_start(container: &Container) -> bool {
+pub fn needs_start(container: &Container) -> bool {
     !container.is_task && !container.auto_remove
 }
 
@@ -250,7 +249,7 @@ pub(super) fn bridge(file: &DaemonJson) -> IpAddr {
 /// The text of swarmer.yaml. If daemon.json names DNS servers of the user, the agent forwards the
 /// containers' queries to them, because they may know names that the host's servers do not.
 #[must_use]
-pub(crate) fn config_text(setup: &Setup, daemon_json: Option<&str>) -> String {
+pub fn config_text(setup: &Setup, daemon_json: Option<&str>) -> String {
     let has_dns = setup.config.lines().any(|line| line.starts_with("dns:"));
     // A file that the user wrote may belong to an older agent, which would refuse the key.
     let may_append = !has_dns && node_config::is_generated(&setup.config);
@@ -284,7 +283,7 @@ fn data_root(facts: &Facts) -> Option<String> {
 }
 
 #[must_use]
-pub(crate) fn data_root_drop_in(path: &str) -> String {
+pub fn data_root_drop_in(path: &str) -> String {
     let path = path.replace('\\', "\\\\").replace('"', "\\\"");
     let path = path.replace('%', "%%");
     format!("[Unit]\nRequiresMountsFor=\"{path}\"\n\n[Service]\nReadWritePaths=\"-{path}\"\n")

@@ -6,10 +6,10 @@ use std::ops::Range;
 
 use serde_json::{Map, Value};
 
-pub(crate) const PATH: &str = "/etc/docker/daemon.json";
+pub const PATH: &str = "/etc/docker/daemon.json";
 
 /// A daemon.json whose text is a JSON object.
-pub(crate) struct DaemonJson {
+pub struct DaemonJson {
     text: String,
     settings: Map<String, Value>,
 }
@@ -23,7 +23,7 @@ struct Member {
 impl DaemonJson {
     /// A missing or empty file has no settings. The error never quotes the file, which can contain
     /// a proxy's password.
-    pub(crate) fn parse(text: Option<&str>) -> Result<Self, String> {
+    pub fn parse(text: Option<&str>) -> Result<Self, String> {
         let text = text.filter(|text| !text.trim().is_empty());
         let text = text.unwrap_or("{}\n").to_owned();
         let settings = match serde_json::from_str(&text) {
@@ -43,13 +43,13 @@ impl DaemonJson {
     }
 
     #[must_use]
-    pub(crate) fn get(&self, key: &str) -> Option<&Value> {
+    pub fn get(&self, key: &str) -> Option<&Value> {
         self.settings.get(key)
     }
 
     /// The containers' DNS servers.
     #[must_use]
-    pub(crate) fn dns(&self) -> Vec<IpAddr> {
+    pub fn dns(&self) -> Vec<IpAddr> {
         let servers = self.servers().iter();
         servers
             .filter_map(|server| server.as_str()?.parse().ok())
@@ -63,7 +63,7 @@ impl DaemonJson {
 
     /// The text with `server` as the first DNS server.
     #[must_use]
-    pub(crate) fn with_dns(&self, server: IpAddr) -> String {
+    pub fn with_dns(&self, server: IpAddr) -> String {
         if self.dns().first() == Some(&server) {
             return self.text.clone();
         }
@@ -88,7 +88,7 @@ impl DaemonJson {
     /// Takes back [`Self::with_dns`]. `original` is the text before that edit. If the user has edited
     /// the file since, only `server` is removed. `None` means that the file is to be deleted.
     #[must_use]
-    pub(crate) fn without_dns(&self, server: IpAddr, original: Option<&str>) -> Option<String> {
+    pub fn without_dns(&self, server: IpAddr, original: Option<&str>) -> Option<String> {
         if Self::parse(original).is_ok_and(|before| before.with_dns(server) == self.text) {
             return original.map(str::to_owned);
         }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 /// The state of a host. It has no `Debug`, because `config` and `daemon_json` can contain secrets.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Facts {
+pub struct Facts {
     pub hostname: String,
     /// The content of /etc/machine-id. Machines cloned from one disk can share it.
     pub machine_id: String,
@@ -45,7 +45,7 @@ pub(crate) struct Facts {
 
 impl Facts {
     #[must_use]
-    pub(crate) fn engine(&self) -> Option<&Engine> {
+    pub fn engine(&self) -> Option<&Engine> {
         match &self.docker {
             Docker::Running(engine) => Some(engine),
             _ => None,
@@ -53,7 +53,7 @@ impl Facts {
     }
 
     #[must_use]
-    pub(crate) fn swarm(&self) -> Option<&Swarm> {
+    pub fn swarm(&self) -> Option<&Swarm> {
         self.engine()?.swarm.as_ref()
     }
 
@@ -64,7 +64,7 @@ impl Facts {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct System {
+pub struct System {
     /// `ID` in /etc/os-release, such as `debian` or `ubuntu`.
     pub id: String,
     /// `VERSION_ID`, such as `12` or `24.04`. It is empty on Debian testing.
@@ -76,7 +76,7 @@ pub(crate) struct System {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Address {
+pub struct Address {
     pub interface: String,
     /// The address with its prefix length, such as 10.0.0.5/24.
     pub network: IpNet,
@@ -85,7 +85,7 @@ pub(crate) struct Address {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) enum Port {
+pub enum Port {
     Tcp(u16),
     Udp(u16),
 }
@@ -101,7 +101,7 @@ impl fmt::Display for Port {
 
 /// A listening socket.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Socket {
+pub struct Socket {
     pub address: IpAddr,
     pub port: Port,
     /// The name of the process. It is empty for the kernel's sockets, such as VXLAN's.
@@ -109,7 +109,7 @@ pub(crate) struct Socket {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Docker {
+pub enum Docker {
     #[default]
     Missing,
     /// The engine is installed as a snap.
@@ -126,7 +126,7 @@ pub(crate) enum Docker {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Engine {
+pub struct Engine {
     pub version: String,
     pub data_root: String,
     pub live_restore: bool,
@@ -141,7 +141,7 @@ pub(crate) struct Engine {
 
 /// The Swarm that the engine is a member of.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Swarm {
+pub struct Swarm {
     /// Docker's `LocalNodeState`: `active`, `pending`, `locked` or `error`.
     pub state: String,
     pub node_id: String,
@@ -159,7 +159,7 @@ pub(crate) struct Swarm {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Container {
+pub struct Container {
     pub id: String,
     pub name: String,
     /// Whether the container is a task of a Swarm service. Swarm replaces it after a restart.
@@ -169,7 +169,7 @@ pub(crate) struct Container {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Resolver {
+pub struct Resolver {
     /// The text of /etc/resolv.conf.
     pub resolv_conf: String,
     /// The file that /etc/resolv.conf is, after following symbolic links.
@@ -183,7 +183,7 @@ pub(crate) struct Resolver {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum HostFirewall {
+pub enum HostFirewall {
     #[default]
     None,
     /// ufw is active. The rules are the lines of `ufw show added`.

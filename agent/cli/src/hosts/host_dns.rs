@@ -6,9 +6,9 @@ use swarmer_plan::node_checks::resolved::{RESOLVED_DROP_IN, has_global_servers};
 use super::facts::{Facts, Resolver};
 use super::protocol::Setup;
 
-pub(crate) const RESOLV_CONF: &str = "/etc/resolv.conf";
-pub(crate) const PATH_UNIT: &str = "/etc/systemd/system/swarmer-resolv-conf.path";
-pub(crate) const SERVICE_UNIT: &str = "/etc/systemd/system/swarmer-resolv-conf.service";
+pub const RESOLV_CONF: &str = "/etc/resolv.conf";
+pub const PATH_UNIT: &str = "/etc/systemd/system/swarmer-resolv-conf.path";
+pub const SERVICE_UNIT: &str = "/etc/systemd/system/swarmer-resolv-conf.service";
 
 const MARK: &str = "# Swarmer keeps its agent as the first nameserver (swarmer-resolv-conf.path).";
 const NAMESERVER: &str = "nameserver 127.0.0.1";
@@ -42,7 +42,7 @@ WantedBy=multi-user.target
 ";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum HostDns {
+pub enum HostDns {
     /// systemd-resolved routes the cluster's domains to the agent.
     Resolved,
     /// The agent is the first nameserver in /etc/resolv.conf. The others answer while it is down.
@@ -51,7 +51,7 @@ pub(crate) enum HostDns {
 
 impl HostDns {
     #[must_use]
-    pub(crate) fn of(resolver: &Resolver) -> Self {
+    pub fn of(resolver: &Resolver) -> Self {
         let Some(conf) = &resolver.resolved_conf else {
             return Self::ResolvConf;
         };
@@ -65,7 +65,7 @@ impl HostDns {
 
     /// The files to write, each with its text.
     #[must_use]
-    pub(crate) fn files(self, setup: &Setup) -> Vec<(&'static str, String)> {
+    pub fn files(self, setup: &Setup) -> Vec<(&'static str, String)> {
         match self {
             Self::Resolved => {
                 let domains = domains(&setup.stack, &setup.dc).join(" ~");
@@ -128,14 +128,14 @@ pub(super) fn rotates(resolv_conf: &str) -> bool {
 
 /// resolv.conf with the agent as its first nameserver. The file need not be UTF-8.
 #[must_use]
-pub(crate) fn with_agent(resolv_conf: &[u8]) -> Vec<u8> {
+pub fn with_agent(resolv_conf: &[u8]) -> Vec<u8> {
     let ours = format!("{MARK}\n{NAMESERVER}\n");
     [ours.as_bytes(), &without_agent(resolv_conf)].concat()
 }
 
 /// resolv.conf without the lines that [`with_agent`] added.
 #[must_use]
-pub(crate) fn without_agent(resolv_conf: &[u8]) -> Vec<u8> {
+pub fn without_agent(resolv_conf: &[u8]) -> Vec<u8> {
     let mut kept = Vec::new();
     let mut is_marked = false;
     for line in resolv_conf.split_inclusive(|byte| *byte == b'\n') {

@@ -3,18 +3,18 @@
 
 pub(crate) mod addresses;
 pub(crate) mod candidate;
-pub(crate) mod changes;
-pub(crate) mod daemon_json;
+pub mod changes;
+pub mod daemon_json;
 pub(crate) mod departure;
-pub(crate) mod facts;
-pub(crate) mod host_dns;
+pub mod facts;
+pub mod host_dns;
 pub(crate) mod host_problems;
 pub(crate) mod layout;
 #[cfg(test)]
 mod layout_tests;
 pub(crate) mod node_config;
-pub(crate) mod protocol;
+pub mod protocol;
 pub(crate) mod reachability;
 #[cfg(test)]
 mod test_one_host;
-pub(crate) mod ufw;
+pub mod ufw;

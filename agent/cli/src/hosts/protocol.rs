@@ -10,7 +10,7 @@ use super::facts::Port;
 
 /// What a host should become. It has no `Debug`, because `config` contains the token.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Setup {
+pub struct Setup {
     /// The complete text of swarmer.yaml.
     pub config: String,
     pub stack: String,
@@ -28,7 +28,7 @@ pub(crate) struct Setup {
 
 /// The input of `apply`.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Apply {
+pub struct Apply {
     pub setup: Setup,
     /// The changes that the operator agreed to. `apply` makes no others.
     pub changes: Vec<Change>,
@@ -38,14 +38,14 @@ pub(crate) struct Apply {
 
 /// The input of `undo`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Undo {
+pub struct Undo {
     /// Only report the steps.
     pub dry_run: bool,
 }
 
 /// One line of the output of `apply` and `undo`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Progress {
+pub enum Progress {
     /// A step begins.
     Step(String),
     /// Something that the operator should read, but that does not stop the run.
@@ -56,7 +56,7 @@ pub(crate) enum Progress {
 
 /// The input of `listen`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Listen {
+pub struct Listen {
     pub address: IpAddr,
     pub ports: Vec<Port>,
     /// `listen` ends after this time, or earlier when its standard input is closed.
@@ -65,19 +65,19 @@ pub(crate) struct Listen {
 
 /// What `listen` prints once it has bound the ports.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Listening {
+pub struct Listening {
     /// The ports that could not be bound because they are in use.
     pub in_use: Vec<Port>,
 }
 
 /// The input of `probe`. The output is a `Vec<Reach>` in the order of the targets.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Probe {
+pub struct Probe {
     pub targets: Vec<(IpAddr, Port)>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Reach {
+pub enum Reach {
     /// The port is open. If `listen` answered, `seen_as` is the source address that it saw.
     Open {
         seen_as: Option<IpAddr>,

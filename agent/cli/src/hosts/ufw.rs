@@ -6,7 +6,7 @@ use ipnet::IpNet;
 use super::protocol::Setup;
 
 /// The comment on every rule that Swarmer adds. `undo` deletes the rules that have it.
-pub(crate) const COMMENT: &str = "swarmer";
+pub const COMMENT: &str = "swarmer";
 /// Docker's default bridge, the bridge of Swarm tasks, and the bridges of user-defined networks.
 const BRIDGES: [&str; 3] = ["docker0", "docker_gwbridge", "br-+"];
 
@@ -81,7 +81,7 @@ fn parts(line: &str) -> Option<(&str, String, &str)> {
 /// The action that the host already has for `rule`. Adding the rule again would replace that action,
 /// even if it is `deny`.
 #[must_use]
-pub(crate) fn action<'a>(added: &'a [String], rule: &str) -> Option<&'a str> {
+pub fn action<'a>(added: &'a [String], rule: &str) -> Option<&'a str> {
     let mut lines = added.iter().filter_map(|line| parts(line));
     let found = lines.find(|(_, present, _)| present == rule);
     found.map(|(action, ..)| action)
@@ -89,7 +89,7 @@ pub(crate) fn action<'a>(added: &'a [String], rule: &str) -> Option<&'a str> {
 
 /// The rules that Swarmer added.
 #[must_use]
-pub(crate) fn own_rules(added: &[String]) -> Vec<String> {
+pub fn own_rules(added: &[String]) -> Vec<String> {
     let lines = added.iter().filter_map(|line| parts(line));
     let own = lines.filter(|(action, _, comment)| *action == "allow" && *comment == COMMENT);
     own.map(|(_, rule, _)| rule).collect()

@@ -46,7 +46,7 @@ pub(crate) struct AddArguments {
 }
 
 #[derive(Args)]
-pub(crate) struct JoinArguments {
+pub struct JoinArguments {
     /// The address of a server: HOST, or HOST:PORT if its RPC port is not 8300
     #[arg(value_name = "ADDRESS")]
     server: String,

@@ -16,7 +16,7 @@ use crate::hosts::layout::{self, Options};
 use crate::terminal::output;
 
 #[derive(Args)]
-pub(crate) struct Arguments {
+pub struct Arguments {
     /// The hosts, as for ssh: USER@HOST, USER@HOST:PORT or a name from ~/.ssh/config (default: this machine)
     #[arg(value_name = "HOST")]
     hosts: Vec<String>,

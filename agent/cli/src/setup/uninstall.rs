@@ -28,7 +28,7 @@ const REQUIRE_CLI: &str = "command -v docker || { echo 'leaving the Swarm requir
 const DECISION: &str = "/run/swarmer-uninstall";
 
 #[derive(Args)]
-pub(crate) struct Arguments {
+pub struct Arguments {
     /// The hosts, as for ssh: USER@HOST, USER@HOST:PORT or a name from ~/.ssh/config (default: this machine)
     #[arg(value_name = "HOST")]
     hosts: Vec<String>,

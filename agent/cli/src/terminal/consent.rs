@@ -41,7 +41,7 @@ impl Consent {
 
 /// The option of commands that ask only in a terminal, because version 0.1.0 let scripts run them without `--yes`.
 #[derive(Args)]
-pub(crate) struct Yes {
+pub struct Yes {
     /// Do not ask for confirmation
     #[arg(long)]
     yes: bool,
@@ -70,7 +70,7 @@ fn together(lines: &[String]) -> String {
 }
 
 /// Shows `lines` and asks whether to do `act`, unless `yes`. With `json`, the lines are not printed on standard output.
-pub(crate) fn confirm(act: &str, lines: &[String], yes: bool, json: bool) -> Result<(), Failure> {
+pub fn confirm(act: &str, lines: &[String], yes: bool, json: bool) -> Result<(), Failure> {
     let text = together(lines);
     if yes {
         return match json {

@@ -11,7 +11,7 @@ use crate::failure::Failure;
 const CLEAR: &str = "\x1b[H\x1b[2J";
 
 /// Shows `text` in place of what was there before, if this is a terminal.
-pub(crate) fn screen(text: &str) -> Result<(), Failure> {
+pub fn screen(text: &str) -> Result<(), Failure> {
     let clear = if io::stdout().is_terminal() {
         CLEAR
     } else {
@@ -20,7 +20,7 @@ pub(crate) fn screen(text: &str) -> Result<(), Failure> {
     raw(format!("{clear}{text}").as_bytes())
 }
 
-pub(crate) fn raw(bytes: &[u8]) -> Result<(), Failure> {
+pub fn raw(bytes: &[u8]) -> Result<(), Failure> {
     progress::hide();
     let mut out = io::stdout().lock();
     match out.write_all(bytes).and_then(|()| out.flush()) {
@@ -31,17 +31,17 @@ pub(crate) fn raw(bytes: &[u8]) -> Result<(), Failure> {
     }
 }
 
-pub(crate) fn line(text: &str) -> Result<(), Failure> {
+pub fn line(text: &str) -> Result<(), Failure> {
     raw(format!("{text}\n").as_bytes())
 }
 
 /// Prints a line on standard error.
-pub(crate) fn note(text: &str) {
+pub fn note(text: &str) {
     progress::hide();
     let _ = writeln!(io::stderr(), "{text}");
 }
 
-pub(crate) fn json(value: &impl Serialize) -> Result<(), Failure> {
+pub fn json(value: &impl Serialize) -> Result<(), Failure> {
     raw(pretty(value)?.as_bytes())
 }
 

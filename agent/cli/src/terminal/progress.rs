@@ -33,7 +33,7 @@ pub(super) fn enable() {
 }
 
 /// Shows progress until `work` ends. Calls must not be nested.
-pub(crate) async fn during<T>(message: &str, work: impl Future<Output = T>) -> T {
+pub async fn during<T>(message: &str, work: impl Future<Output = T>) -> T {
     if !ENABLED.load(Ordering::Relaxed) {
         return work.await;
     }
@@ -52,7 +52,7 @@ pub(crate) async fn during<T>(message: &str, work: impl Future<Output = T>) -> T
 }
 
 /// Describes what the command is waiting for now.
-pub(crate) fn set(message: &str) {
+pub fn set(message: &str) {
     with_line(|line| (line.message, line.bytes) = (clean(message), None));
 }
 
@@ -65,7 +65,7 @@ pub(crate) fn transfer(message: &str, total: Option<usize>, client: AgentClient)
 }
 
 /// Erases the line, so that something else can be printed.
-pub(crate) fn hide() {
+pub fn hide() {
     with_line(|line| {
         line.last_output = clock::now();
         if let Some(bar) = line.bar.take() {

@@ -159,7 +159,7 @@ fn table(status: &ClusterStatus) -> Table {
 const UNREACHABLE: &str = "unreachable";
 
 /// The member's state in one word.
-pub(crate) fn state(status: &ClusterStatus, member: &MemberSummary) -> &'static str {
+pub fn state(status: &ClusterStatus, member: &MemberSummary) -> &'static str {
     let mut findings = status.findings.iter();
     let worst = findings.find(|finding| finding.subject == member.name);
     match (member.status.as_str(), worst.map(|worst| worst.severity)) {

@@ -5,14 +5,14 @@ use clap::builder::styling::Style;
 use super::colour::{PLAIN, paint};
 
 /// Rows under headings, each column as wide as its widest cell.
-pub(crate) struct Table {
+pub struct Table {
     rows: Vec<Vec<String>>,
     /// Chooses the colour of a cell from its column and its text.
     style: fn(usize, &str) -> Style,
 }
 
 impl Table {
-    pub(crate) fn new(headings: &[&str]) -> Self {
+    pub fn new(headings: &[&str]) -> Self {
         let headings = headings.iter().map(|heading| (*heading).to_owned());
         Self {
             rows: vec![headings.collect()],
@@ -25,7 +25,7 @@ impl Table {
     }
 
     /// An empty cell is shown as `-`, so that columns can be counted.
-    pub(crate) fn row<const N: usize>(&mut self, cells: [String; N]) {
+    pub fn row<const N: usize>(&mut self, cells: [String; N]) {
         let cells = cells.map(|cell| match cell.trim() {
             "" => "-".to_owned(),
             _ => clean(&cell),
@@ -34,7 +34,7 @@ impl Table {
     }
 
     /// The lines, each with its line feed.
-    pub(crate) fn render(&self) -> String {
+    pub fn render(&self) -> String {
         let columns = self.rows.iter().map(Vec::len).max().unwrap_or(0);
         let width = |column: usize| {
             let cells = self.rows.iter().filter_map(|row| row.get(column));

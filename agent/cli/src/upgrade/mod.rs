@@ -45,7 +45,7 @@ fn servers(status: &ClusterStatus) -> impl Iterator<Item = &MemberSummary> {
 
 #[derive(Args)]
 #[command(args_conflicts_with_subcommands = true)]
-pub(crate) struct Arguments {
+pub struct Arguments {
     #[command(flatten)]
     wanted: Wanted,
     #[command(subcommand)]

@@ -115,3 +115,6 @@ pub enum Trouble {
     /// The agent cannot reach the proxy, although the proxy is enabled on this node.
     Stopped,
 }
+
+/// The control socket, to which the agent connects.
+pub const SOCKET: &str = "/run/swarmer-entry/agent.sock";

@@ -1,5 +1,5 @@
 //! The released JSON fields, labels and metrics that only exist with a Docker Engine, the proxy and volumes.
-//! `agent/cli/tests/interface.rs` checks the others.
+//! `agent/swarmer/tests/program/interface.rs` checks the others.
 
 use std::fs;
 

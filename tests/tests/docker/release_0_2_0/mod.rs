@@ -9,7 +9,7 @@ mod stored_data;
 
 // The release records are shared with the CLI's tests, which use the other readers.
 #[allow(dead_code)]
-#[path = "../../../../agent/cli/tests/interface/readers.rs"]
+#[path = "../../../../agent/swarmer/tests/program/interface/readers.rs"]
 mod readers;
-#[path = "../../../../agent/cli/tests/interface/released.rs"]
+#[path = "../../../../agent/swarmer/tests/program/interface/released.rs"]
 mod released;

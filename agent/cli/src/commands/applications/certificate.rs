@@ -21,7 +21,7 @@ pub(super) const CERTIFICATES: &str = "/v1/swarmer/certificates/";
 pub(super) const PROXY: &str = "/v1/swarmer/entry";
 
 #[derive(Subcommand)]
-pub(crate) enum CertificateCommand {
+pub enum CertificateCommand {
     /// List the certificates and their expiry dates
     List,
     /// Upload your own certificate. It is used for all of its names, including wildcards

@@ -13,7 +13,7 @@ use swarmer_runtime::http_client::{AgentClient, Request, escape_path};
 const RENEW: &str = "/v1/swarmer/certificates-renew/";
 
 #[derive(Args)]
-pub(crate) struct Arguments {
+pub struct Arguments {
     /// The host name. Without it, all failed orders are retried
     name: Option<String>,
     /// Order a new certificate even if the current one is not due. This counts against the CA's rate limits

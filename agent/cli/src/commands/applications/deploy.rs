@@ -26,7 +26,7 @@ use crate::text_file;
 const COMMON_NAMES: [&str; 4] = ["compose", "docker-compose", "stack", "docker-stack"];
 
 #[derive(Args)]
-pub(crate) struct Arguments {
+pub struct Arguments {
     /// The Compose file
     #[arg(value_name = "FILE")]
     file: PathBuf,

@@ -30,7 +30,7 @@ const READ_ONLY: [&str; 14] = [
 ];
 
 #[derive(Args)]
-pub(crate) struct Arguments {
+pub struct Arguments {
     /// The cluster to use instead of the default: STACK:DC, or the path of a credentials directory (with a `/`)
     #[arg(value_name = "STACK:DC")]
     of: Option<String>,
@@ -50,7 +50,7 @@ pub(crate) struct Arguments {
 }
 
 /// Whether the first argument names a cluster, and not one of docker's commands or options.
-pub(crate) fn is_cluster(word: &str) -> bool {
+pub fn is_cluster(word: &str) -> bool {
     word.contains([':', '/']) && !word.starts_with('-')
 }
 

@@ -17,7 +17,7 @@ use crate::terminal::{consent, output, progress};
 const TIMEOUT: Duration = Duration::from_mins(15);
 
 #[derive(Args)]
-pub(crate) struct Arguments {
+pub struct Arguments {
     #[command(flatten)]
     project: ProjectOptions,
     /// Also set the data in the stack's volumes aside, so that the next deploy starts empty. Backups and their keys are kept

@@ -25,7 +25,7 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(30);
 const RUN_POLL_PAUSE: Duration = Duration::from_millis(500);
 
 #[derive(Subcommand)]
-pub(crate) enum JobCommand {
+pub enum JobCommand {
     /// List the scheduled jobs with their next run and their last result
     Ls {
         /// Show only this stack's jobs
@@ -56,7 +56,7 @@ pub(crate) enum JobCommand {
 }
 
 #[derive(Args)]
-pub(crate) struct JobName {
+pub struct JobName {
     #[command(flatten)]
     project: ProjectOptions,
     /// The job's service, such as shop_report. In a project's directory, its name in the Compose file is enough

@@ -5,7 +5,7 @@ pub(crate) mod certificate;
 mod certificate_renew;
 pub(crate) mod deploy;
 mod deploy_pins;
-pub(crate) mod docker;
+pub mod docker;
 pub(crate) mod down;
 pub(crate) mod job;
 pub(crate) mod operations;

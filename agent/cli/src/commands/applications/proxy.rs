@@ -1,17 +1,13 @@
 //! `swarmer proxy`: configures the HTTPS reverse proxy, and runs its process.
 
 use std::path::{Path, PathBuf};
-use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
 use ipnet::IpNet;
 use serde_json::{Value, json};
-use swarmer_core::config::{Log, LogFormat, LogLevel};
-use swarmer_node::machine::log;
 use swarmer_plan::proxy::{Setting, is_public};
 use swarmer_plan::spec::address::network;
 use swarmer_runtime::http_client::{AgentClient, Request};
-use swarmer_runtime::task::{self, Chain};
 
 use super::ca_options::{self, CaOptions};
 use super::certificate::{self, CERTIFICATES, PROXY};
@@ -23,7 +19,7 @@ use crate::terminal::table::Table;
 
 #[derive(Args)]
 #[command(args_conflicts_with_subcommands = true)]
-pub(crate) struct Arguments {
+pub struct Arguments {
     #[command(subcommand)]
     act: Option<Act>,
 }
@@ -57,43 +53,17 @@ enum Act {
     #[command(hide = true)]
     Serve {
         /// The Unix socket to which the agent connects
-        #[arg(long, default_value = swarmer_proxy::SOCKET)]
+        #[arg(long, default_value = swarmer_core::proxy::protocol::SOCKET)]
         socket: PathBuf,
     },
 }
 
 impl Arguments {
     /// The socket, if this is the process that serves the requests.
-    pub(crate) fn serves(&self) -> Option<&Path> {
+    pub fn serves(&self) -> Option<&Path> {
         match &self.act {
             Some(Act::Serve { socket }) => Some(socket),
             _ => None,
-        }
-    }
-}
-
-/// Runs that process.
-pub(crate) fn serve(socket: &Path) -> ExitCode {
-    log::set_up(&Log {
-        level: LogLevel::Info,
-        format: LogFormat::Auto,
-    });
-    // The proxy starts its own worker threads.
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build();
-    let ended = match runtime {
-        Ok(runtime) => task::block_on(&runtime, swarmer_proxy::run(socket)),
-        Err(error) => {
-            eprintln!("swarmer: cannot start the proxy: {error}");
-            return ExitCode::FAILURE;
-        }
-    };
-    match ended {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            tracing::error!("{}", Chain(&error));
-            ExitCode::FAILURE
         }
     }
 }

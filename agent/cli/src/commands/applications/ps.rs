@@ -29,7 +29,7 @@ const SHORT_ID: usize = 12;
 const LIST_ALL: &str = "Run `swarmer ps` to list all services.";
 
 #[derive(Args)]
-pub(crate) struct Arguments {
+pub struct Arguments {
     /// Show only this stack's services, or this service and its tasks
     #[arg(value_name = "STACK|SERVICE")]
     name: Option<String>,

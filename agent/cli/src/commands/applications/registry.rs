@@ -26,7 +26,7 @@ const SHORT: usize = "sha256:".len() + 12;
 
 /// The images in the cluster's registry.
 #[derive(Subcommand)]
-pub(crate) enum RegistryCommand {
+pub enum RegistryCommand {
     /// List the repositories
     Ls,
     /// List the tags of a repository, newest first
@@ -67,7 +67,7 @@ pub(crate) enum RegistryCommand {
 }
 
 #[derive(Subcommand)]
-pub(crate) enum PolicyChange {
+pub enum PolicyChange {
     /// Set the retention rule for some repositories. The most specific matching rule applies
     Set {
         #[command(flatten)]
@@ -83,7 +83,7 @@ pub(crate) enum PolicyChange {
 }
 
 #[derive(Args)]
-pub(crate) struct Rule {
+pub struct Rule {
     /// A repository name, or a pattern such as 'team/*'
     #[arg(default_value = "*")]
     repositories: String,

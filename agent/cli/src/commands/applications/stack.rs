@@ -19,7 +19,7 @@ use crate::terminal::table::{Table, clean};
 use crate::terminal::{consent, output};
 
 #[derive(Subcommand)]
-pub(crate) enum StackCommand {
+pub enum StackCommand {
     /// List the stacks and their latest deploys
     Ls,
     /// List the recent deploys of a stack: who deployed, when, the result, and what changed
@@ -46,7 +46,7 @@ pub(crate) enum StackCommand {
 }
 
 #[derive(Args)]
-pub(crate) struct Rollback {
+pub struct Rollback {
     /// The name of the stack
     #[arg(value_name = "STACK")]
     name: String,

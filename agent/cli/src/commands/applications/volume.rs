@@ -24,7 +24,7 @@ use crate::terminal::table::Table;
 use crate::terminal::{consent, output};
 
 #[derive(Subcommand)]
-pub(crate) enum VolumeCommand {
+pub enum VolumeCommand {
     /// List the pinned volumes, or the backups of one volume
     Ls {
         /// List the backups of this volume
@@ -84,7 +84,7 @@ pub(crate) enum VolumeCommand {
 }
 
 #[derive(Args)]
-pub(crate) struct BackupArguments {
+pub struct BackupArguments {
     /// The name of the volume
     volume: String,
     /// The interval between backups, such as 1h (initially 15m). It applies to all volumes that are backed up together. `off` disables scheduled backups, and no backup is made now

@@ -31,7 +31,7 @@ URLs:
 URLs of hooks.slack.com, discord.com and ntfy.sh need no prefix.";
 
 #[derive(Subcommand)]
-pub(crate) enum AlertCommand {
+pub enum AlertCommand {
     /// Send alerts to a webhook, a Slack-compatible chat, ntfy or a mail address
     #[command(after_help = URL_FORMS)]
     Add {

@@ -14,7 +14,7 @@ use crate::terminal::output;
 use crate::terminal::table::Table;
 
 #[derive(Args)]
-pub(crate) struct Arguments {
+pub struct Arguments {
     /// Show only entries whose sender, token ID, address, node or request contains this text
     text: Option<String>,
     /// Which entries to show: changes of the cluster, writes of keys, sessions and services, or refused requests

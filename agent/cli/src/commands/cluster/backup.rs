@@ -18,7 +18,7 @@ use crate::terminal::{consent, output};
 const BACKUP: &str = "/v1/swarmer/backup";
 
 #[derive(Subcommand)]
-pub(crate) enum BackupCommand {
+pub enum BackupCommand {
     /// Back up the whole cluster to a restic repository, now and then every hour. Prints the recovery key
     To {
         /// s3:HOST/BUCKET/NAME, sftp:USER@HOST:PATH, or a directory below /mnt that all servers share

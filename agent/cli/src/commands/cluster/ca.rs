@@ -16,7 +16,7 @@ use crate::terminal::output;
 
 /// Show the certificate of the cluster's CA.
 #[derive(Subcommand)]
-pub(crate) enum CaCommand {
+pub enum CaCommand {
     /// Print the CA certificate in PEM format.
     ///
     /// To save it for programs that should trust the cluster, run `swarmer ca show > ca.pem`.

@@ -16,7 +16,7 @@ use swarmer_core::model::Name;
 use swarmer_runtime::disk;
 
 #[derive(Args)]
-pub(crate) struct Arguments {
+pub struct Arguments {
     /// Name of the machine in the machine list (see --from)
     node: String,
     /// File that lists the cluster's machines

@@ -14,7 +14,7 @@ use swarmer_runtime::http_client::Request;
 const PATH: &str = "/v1/swarmer/leave";
 
 #[derive(Args)]
-pub(crate) struct Arguments {
+pub struct Arguments {
     /// Name of the node that should leave (default when run as root on a node: that node)
     #[arg(value_name = "NODE")]
     node: Option<String>,

@@ -14,7 +14,7 @@ use crate::terminal::output;
 use swarmer_runtime::pki::{RestrictedToken, Token};
 
 #[derive(Args)]
-pub(crate) struct Arguments {
+pub struct Arguments {
     /// The address of a server: HOST, or HOST:PORT if its RPC port is not 8300. For a viewer or deployer token, PORT is the HTTPS port
     address: String,
     /// Read the token from this file instead of SWARMER_TOKEN; `-` is standard input

@@ -17,7 +17,7 @@ use swarmer_runtime::http_client::{Request, escape_path};
 
 #[derive(Args)]
 #[command(args_conflicts_with_subcommands = true)]
-pub(crate) struct Arguments {
+pub struct Arguments {
     /// Cluster to show (default: this node's cluster, or the one that you are logged in to)
     #[arg(value_name = "STACK:DC")]
     of: Option<String>,

@@ -12,7 +12,6 @@ pub(crate) mod login;
 pub(crate) mod members;
 pub(crate) mod recover;
 pub(crate) mod recovery_losses;
-pub(crate) mod restore;
 pub(crate) mod snapshot;
 pub(crate) mod status;
 pub(crate) mod swarm;

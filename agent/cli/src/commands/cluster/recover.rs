@@ -25,7 +25,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 const OTHER_RECOVERY: Duration = Duration::from_secs(10);
 
 #[derive(Args)]
-pub(crate) struct Arguments {
+pub struct Arguments {
     /// Confirm that the unreachable servers are gone for good. Required when there is no terminal
     #[arg(long)]
     yes: bool,

@@ -24,7 +24,7 @@ const TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Snapshots of the state.
 #[derive(Subcommand)]
-pub(crate) enum SnapshotCommand {
+pub enum SnapshotCommand {
     /// Save a snapshot of the cluster's state to a file.
     ///
     /// Requires operator access.

@@ -14,7 +14,7 @@ use crate::failure::Failure;
 use crate::terminal::{output, status_text};
 
 #[derive(Args)]
-pub(crate) struct Arguments {
+pub struct Arguments {
     /// The cluster to show instead of the default one. You must be logged in to it
     #[arg(value_name = "STACK:DC")]
     of: Option<String>,

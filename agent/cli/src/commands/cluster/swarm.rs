@@ -18,7 +18,7 @@ use crate::terminal::{consent, output};
 const ADOPTED_WITHIN: Duration = Duration::from_secs(60);
 
 #[derive(Subcommand)]
-pub(crate) enum SwarmCommand {
+pub enum SwarmCommand {
     /// Replace the cluster's Docker Swarm with one that was created manually on a node.
     ///
     /// The other nodes join the new Swarm automatically if it has all services of the current Swarm and no former manager is left.

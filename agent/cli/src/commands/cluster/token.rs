@@ -26,7 +26,7 @@ const ALL_TOKENS: &str = "/v1/swarmer/tokens?all";
 
 /// Create, list and revoke tokens.
 #[derive(Subcommand)]
-pub(crate) enum TokenCommand {
+pub enum TokenCommand {
     /// Generate the server token for a new cluster.
     New,
     /// Derive the worker or operator token from a server token.

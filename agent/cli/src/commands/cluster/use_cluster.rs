@@ -10,7 +10,7 @@ use crate::terminal::output;
 use crate::terminal::table::Table;
 
 #[derive(Args)]
-pub(crate) struct Arguments {
+pub struct Arguments {
     /// The new default cluster: its name, or a credentials directory from `swarmer login --dir`.
     /// If omitted, the clusters that you are logged in to are listed
     #[arg(value_name = "STACK:DC")]

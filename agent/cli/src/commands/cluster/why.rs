@@ -16,7 +16,7 @@ use swarmer_runtime::http_client::{AgentClient, escape_path};
 use swarmer_runtime::task::clock;
 
 #[derive(Args)]
-pub(crate) struct Arguments {
+pub struct Arguments {
     /// Show only the events of this node or service, and the events that caused them. If omitted, all events are shown
     #[arg(value_name = "NODE|SERVICE")]
     subject: Option<String>,

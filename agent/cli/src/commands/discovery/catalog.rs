@@ -14,7 +14,7 @@ use swarmer_runtime::http_client::{Request, escape_path};
 
 /// List names for scripts, as `consul catalog` does.
 #[derive(Subcommand)]
-pub(crate) enum CatalogCommand {
+pub enum CatalogCommand {
     /// List the names of all services.
     Services {
         /// List only the services on this node

@@ -25,7 +25,7 @@ const REFRESH: Duration = Duration::from_secs(30);
 
 /// Resolve a cluster's DNS names on this machine.
 #[derive(Subcommand)]
-pub(crate) enum DnsCommand {
+pub enum DnsCommand {
     /// Run a local DNS server that resolves the cluster's names.
     ///
     /// Queries for the cluster's names are forwarded to its nodes. All other queries are forwarded to
@@ -38,7 +38,7 @@ pub(crate) enum DnsCommand {
 }
 
 #[derive(Args)]
-pub(crate) struct Serve {
+pub struct Serve {
     /// Cluster whose names to resolve. You must be logged in to it. Optional if it is your default cluster
     #[arg(value_name = "STACK:DC")]
     of: Option<String>,

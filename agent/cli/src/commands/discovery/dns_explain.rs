@@ -15,7 +15,7 @@ use crate::terminal::output;
 use crate::terminal::table::Table;
 
 #[derive(Args)]
-pub(crate) struct Arguments {
+pub struct Arguments {
     /// DNS name (such as web.service.dc1.shop) or service name to explain
     name: String,
 }

@@ -17,7 +17,7 @@ use crate::terminal::output;
 pub(crate) const LISTEN: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 5354);
 
 #[derive(Args)]
-pub(crate) struct Arguments {
+pub struct Arguments {
     /// Cluster whose names to forward. You must be logged in to it. Optional if it is your default cluster
     #[arg(value_name = "STACK:DC")]
     of: Option<String>,

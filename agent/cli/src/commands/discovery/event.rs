@@ -9,7 +9,7 @@ use crate::terminal::output;
 use swarmer_runtime::http_client::{Request, escape, escape_path};
 
 #[derive(Args)]
-pub(crate) struct Arguments {
+pub struct Arguments {
     /// Name of the event
     #[arg(long)]
     name: String,

@@ -20,7 +20,7 @@ use swarmer_runtime::http_client::{AgentClient, Answer, Request, escape_path};
 
 /// Keys and values.
 #[derive(Subcommand)]
-pub(crate) enum KvCommand {
+pub enum KvCommand {
     /// Print the value of a key, or of all keys with a prefix.
     Get(Get),
     /// Set the value of a key.
@@ -59,7 +59,7 @@ pub(crate) enum KvCommand {
 }
 
 #[derive(Args)]
-pub(crate) struct Get {
+pub struct Get {
     /// Key to read, or a key prefix with --recurse
     #[arg(required_unless_present_any = ["recurse", "keys"], default_value = "", hide_default_value = true)]
     key: String,
@@ -82,7 +82,7 @@ pub(crate) struct Get {
 }
 
 #[derive(Args)]
-pub(crate) struct Put {
+pub struct Put {
     /// Key to write
     key: String,
     /// Value to store, or `@FILE` to read it from a file. If omitted or `-`, it is read from standard input
@@ -102,7 +102,7 @@ pub(crate) struct Put {
 }
 
 #[derive(Args)]
-pub(crate) struct Delete {
+pub struct Delete {
     /// Key to delete, or a key prefix with --recurse
     key: String,
     /// Treat KEY as a prefix, and delete every matching key

@@ -13,7 +13,7 @@ use swarmer_runtime::http_client::{AgentClient, Request, escape_path};
 const FORM: &str = r#"expected a Consul service definition in JSON, such as {"service": {"name": "web", "port": 80}}"#;
 
 #[derive(Subcommand)]
-pub(crate) enum ServicesCommand {
+pub(super) enum ServicesCommand {
     /// Register services with this node's agent from a definition file.
     Register {
         /// JSON file with a Consul `service` or `services` definition, or `-` for standard input

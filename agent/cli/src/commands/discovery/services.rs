@@ -16,7 +16,7 @@ use swarmer_runtime::http_client::escape_path;
 
 #[derive(Args)]
 #[command(args_conflicts_with_subcommands = true)]
-pub(crate) struct Arguments {
+pub struct Arguments {
     /// Service whose instances and failing checks to show. If omitted, all services are listed
     name: Option<String>,
     #[command(subcommand)]

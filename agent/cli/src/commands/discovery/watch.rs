@@ -19,7 +19,7 @@ const POLL: &str = "20s";
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 
 #[derive(Args, Debug)]
-pub(crate) struct Arguments {
+pub struct Arguments {
     /// Type of data to watch
     #[arg(long = "type", value_name = "TYPE", value_enum)]
     of: Kind,
@@ -167,15 +167,19 @@ async fn handle(words: &[String], value: &Value, index: u64) -> Result<(), Failu
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use crate::commands::{Command, Program, command_line};
+    use clap::FromArgMatches as _;
 
+    use super::*;
+
+    /// Parses flags with one dash too, as the program does.
     fn parsed(line: &str) -> Option<Arguments> {
-        let words = line.split(' ').map(Into::into);
-        match command_line::parse(words).ok()?.0.program {
-            Program::Ask(Command::Watch(arguments)) => Some(arguments),
-            _ => None,
-        }
+        let line = line
+            .replace(" --", " -")
+            .replace(" -", " --")
+            .replace("=true", "");
+        let command = Arguments::augment_args(clap::Command::new("watch"));
+        let matches = command.try_get_matches_from(line.split(' ').skip(1));
+        Arguments::from_arg_matches(&matches.ok()?).ok()
     }
 
     #[test]

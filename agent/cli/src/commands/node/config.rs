@@ -17,7 +17,7 @@ const SERVERS: &str = "servers.yml";
 
 /// Check swarmer.yaml and servers.yml, and print their JSON Schemas.
 #[derive(Subcommand)]
-pub(crate) enum ConfigCommand {
+pub enum ConfigCommand {
     /// Validate a configuration file, and exit with code 78 if it has errors.
     Check {
         /// File to validate (default: /etc/swarmer/swarmer.yaml, or servers.yml with --servers)

@@ -11,7 +11,7 @@ use swarmer_runtime::http_client::Request;
 const PATH: &str = "/v1/swarmer/log-level";
 
 #[derive(Args)]
-pub(crate) struct Arguments {
+pub struct Arguments {
     /// New log level (error, warn, info, debug or trace), or a per-module filter such as swarmer::services=debug. If omitted, the current level is printed
     filter: Option<String>,
 }

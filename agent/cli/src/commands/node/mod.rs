@@ -1,8 +1,6 @@
 //! Commands that concern this machine and its agent.
 
-pub(crate) mod agent;
 pub(crate) mod config;
-pub(crate) mod discover;
 pub(crate) mod log_level;
 pub(crate) mod trust;
 mod trust_plan;

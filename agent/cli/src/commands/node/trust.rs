@@ -16,7 +16,7 @@ use crate::terminal::output;
 use swarmer_runtime::pki::CertStore;
 
 #[derive(Args)]
-pub(crate) struct Arguments {
+pub struct Arguments {
     /// Cluster whose CA to trust: one that you are logged in to, or the path of its credentials directory. Optional if it is your default cluster
     #[arg(value_name = "STACK:DC")]
     of: Option<String>,

@@ -12,7 +12,7 @@ use crate::client::project::ProjectOptions;
 use crate::failure::Failure;
 
 #[derive(Args)]
-pub(crate) struct Arguments {
+pub struct Arguments {
     #[command(flatten)]
     project: ProjectOptions,
     #[command(flatten)]

@@ -27,7 +27,7 @@ use crate::failure::Failure;
 
 #[derive(Args)]
 #[command(mut_arg("files", |file| file.short(None)))]
-pub(crate) struct Arguments {
+pub struct Arguments {
     #[command(flatten)]
     project: ProjectOptions,
     /// Keep printing new lines, also those of tasks that start later

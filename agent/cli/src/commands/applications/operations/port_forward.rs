@@ -24,7 +24,7 @@ use crate::terminal::output;
 const MAX_CONNECTIONS: usize = 128;
 
 #[derive(Args)]
-pub(crate) struct Arguments {
+pub struct Arguments {
     #[command(flatten)]
     project: ProjectOptions,
     /// Use the replica with this number, instead of the first healthy one

@@ -44,7 +44,7 @@ struct Options {
 }
 
 #[derive(Args)]
-pub(crate) struct RestartArguments {
+pub struct RestartArguments {
     #[command(flatten)]
     options: Options,
     /// Accepted for compatibility with Compose: the service's stop_grace_period applies
@@ -56,7 +56,7 @@ pub(crate) struct RestartArguments {
 }
 
 #[derive(Args)]
-pub(crate) struct ScaleArguments {
+pub struct ScaleArguments {
     #[command(flatten)]
     options: Options,
     /// The services, each with its new number of replicas

@@ -31,7 +31,7 @@ use crate::terminal::{consent, output, progress};
 const GRACE: Duration = Duration::from_secs(10);
 
 #[derive(Args)]
-pub(crate) struct Arguments {
+pub struct Arguments {
     #[command(flatten)]
     project: ProjectOptions,
     #[command(flatten)]

@@ -36,7 +36,7 @@ use crate::terminal::table::clean;
 use crate::terminal::{consent, output};
 
 #[derive(Args)]
-pub(crate) struct Arguments {
+pub struct Arguments {
     #[command(flatten)]
     project: ProjectOptions,
     #[command(flatten)]

@@ -18,7 +18,7 @@ const KEY_VARIABLE: &str = "RESTIC_PASSWORD";
 const TIMEOUT: Duration = Duration::from_secs(600);
 
 #[derive(Args)]
-pub(crate) struct AdoptArguments {
+pub struct AdoptArguments {
     /// The name of the volume in this cluster
     volume: String,
     /// The restic repository, as it was given to `swarmer volume backup --to`. Its key is read from RESTIC_PASSWORD

@@ -24,7 +24,7 @@ const OLD_SERVERS: &str = "This option needs a version later than 0.2.0 on all s
 const OLD_LEADER: &str = "that copy is gone";
 
 #[derive(Args)]
-pub(crate) struct RestoreArguments {
+pub struct RestoreArguments {
     /// The name of the volume
     volume: String,
     /// The node to restore to. Default: the volume's current node, or any node if that one is lost

@@ -34,7 +34,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(1);
 const POLL: &str = "10s";
 
 #[derive(Args)]
-pub(crate) struct Arguments {
+pub struct Arguments {
     /// Name of the lock, which is stored in the key PREFIX/.lock
     prefix: String,
     /// Maximum number of concurrent lock holders; more than 1 makes the lock a semaphore

@@ -1,0 +1,132 @@
+//! Starts the restored server's agent, and follows it while it restores the volumes.
+
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use serde::Serialize;
+use swarmer_cli::client::connect::{self, NODE_CONFIG};
+use swarmer_cli::client::poll::{self, Poll};
+use swarmer_cli::client::volumes::VOLUMES;
+use swarmer_cli::failure::Failure;
+use swarmer_cli::terminal::output;
+use swarmer_node::restore::{AwaitedVolume, Installed};
+use swarmer_plan::volumes::{AWAITS_RESTORE, Kind, Summary};
+use swarmer_runtime::http_client::AgentClient;
+
+use super::{CONTINUE, show_step};
+
+/// It exists on machines that systemd has started.
+const SYSTEMD: &str = "/run/systemd/system";
+const STARTS_WITHIN: Duration = Duration::from_mins(2);
+const STARTED_BY_HAND_WITHIN: Duration = Duration::from_mins(15);
+
+#[derive(Serialize)]
+#[serde(tag = "state", rename_all = "snake_case")]
+pub(super) enum VolumeResult {
+    Restored {
+        name: String,
+        node: String,
+        backup_time: u64,
+    },
+    Waiting {
+        name: String,
+        reason: String,
+    },
+    Failed {
+        name: String,
+        reason: String,
+    },
+}
+
+impl VolumeResult {
+    /// Returns `None` while the agent is restoring the volume, or is about to.
+    fn of(volume: &Summary, awaited: &AwaitedVolume) -> Option<Self> {
+        let name = volume.name.clone();
+        if volume.doing == Some(Kind::Restore) {
+            return None;
+        }
+        if volume.node != Some(awaited.lost_node) {
+            return Some(Self::Restored {
+                name,
+                node: volume.home.clone(),
+                backup_time: awaited.backup_time,
+            });
+        }
+        if let Some(failure) = volume.failures.get(&Kind::Restore) {
+            let reason = failure.why.clone();
+            return Some(Self::Failed { name, reason });
+        }
+        let reason = volume
+            .blocked
+            .clone()
+            .filter(|why| why.starts_with(AWAITS_RESTORE))?;
+        Some(Self::Waiting { name, reason })
+    }
+
+    pub(super) fn has_failed(&self) -> bool {
+        matches!(self, Self::Failed { .. })
+    }
+}
+
+/// Only a server with a leader answers this.
+async fn list_volumes(client: &AgentClient) -> Result<Vec<Summary>, Failure> {
+    connect::read(client, VOLUMES).await
+}
+
+/// Returns when the agent leads the cluster.
+pub(super) async fn start(client: &AgentClient, config: &Path) -> Result<(), Failure> {
+    if list_volumes(client).await.is_ok() {
+        return Ok(());
+    }
+    let has_unit = Path::new(SYSTEMD).is_dir() && config == Path::new(NODE_CONFIG);
+    let mut systemctl = Command::new("systemctl");
+    systemctl.args(["start", "--no-block", "swarmer.service"]);
+    let timeout = if has_unit && systemctl.status().is_ok_and(|status| status.success()) {
+        show_step("Starting the agent");
+        STARTS_WITHIN
+    } else {
+        output::note(&format!(
+            "Start the agent now, in another terminal or with your init system: swarmer agent --config {}",
+            config.display()
+        ));
+        STARTED_BY_HAND_WITHIN
+    };
+    let poll = async || list_volumes(client).await.map(|_| Poll::Done(()));
+    let late = |why| {
+        let next = format!("Check the agent's log with `journalctl -u swarmer`. {CONTINUE}");
+        Failure::not(format!("the agent did not start: {why}"), next)
+    };
+    poll::until(Some(timeout), poll, late).await
+}
+
+/// Waits until each volume is restored, has failed, or waits for another node.
+pub(super) async fn wait_for_volumes(
+    client: &AgentClient,
+    installed: &Installed,
+) -> Result<Vec<VolumeResult>, Failure> {
+    if installed.volumes.is_empty() {
+        return Ok(Vec::new());
+    }
+    show_step("Restoring the volumes");
+    let poll = async || {
+        let (mut results, mut pending) = (Vec::new(), Vec::new());
+        for volume in list_volumes(client).await? {
+            match installed
+                .volumes
+                .get(&volume.name)
+                .map(|one| VolumeResult::of(&volume, one))
+            {
+                Some(Some(result)) => results.push(result),
+                Some(None) => pending.push(volume.name),
+                None => {}
+            }
+        }
+        Ok(match pending.is_empty() {
+            true => Poll::Done(results),
+            false => Poll::Waiting(format!("Restoring {}", pending.join(", "))),
+        })
+    };
+    let lost = |why| Failure::not(format!("lost contact with the agent: {why}"), CONTINUE);
+    poll::until(None, poll, lost).await
+}

@@ -1,0 +1,77 @@
+//! `swarmer host`: the part of `init`, `members add`, `join` and `uninstall` that runs on each host,
+//! as root. Input and output are lines of JSON, whose types are in `swarmer_core::plan::hosts`.
+
+mod apply;
+mod apt;
+mod docker;
+mod files;
+mod inspect;
+mod program;
+mod reachability;
+mod record;
+mod report;
+mod resolver;
+mod ufw;
+mod undo;
+
+use std::io::{self, BufRead as _};
+
+use clap::Subcommand;
+use serde::de::DeserializeOwned;
+use swarmer_cli::failure::Failure;
+use tokio::runtime::{Builder, Runtime};
+
+#[derive(Subcommand)]
+pub(crate) enum HostCommand {
+    /// Print the facts about this host
+    Inspect,
+    /// Answer the probes of other hosts
+    Listen,
+    /// Test which ports of other hosts are reachable
+    Probe,
+    /// Test whether ESP packets pass between the hosts
+    Esp,
+    /// Make a list of changes to this host
+    Apply,
+    /// Take back the changes
+    Undo,
+    /// Put the agent back into /etc/resolv.conf after another program has rewritten the file
+    ResolvConf,
+}
+
+pub(crate) fn run(command: &HostCommand) -> Result<(), Failure> {
+    if !rustix::process::geteuid().is_root() {
+        let next = "Run it with sudo.";
+        return Err(Failure::not("`swarmer host` must run as root", next));
+    }
+    match command {
+        HostCommand::Inspect => report::line(&inspect::facts(&runtime()?)?),
+        HostCommand::Listen => reachability::listen(&input()?),
+        HostCommand::Probe => report::line(&reachability::probe(&input()?)),
+        HostCommand::Esp => report::line(&crate::esp_probe::probe(&input()?)),
+        HostCommand::Apply => apply::run(&input()?, &runtime()?),
+        HostCommand::Undo => undo::run(&input()?, &runtime()?),
+        HostCommand::ResolvConf => resolver::add_agent(),
+    }
+}
+
+fn runtime() -> Result<Runtime, Failure> {
+    let runtime = Builder::new_current_thread().enable_all().build();
+    runtime.map_err(|error| Failure::file("start", "the runtime", error))
+}
+
+/// Reads one line of JSON. The error does not quote the input, which can contain a token.
+fn input<T: DeserializeOwned>() -> Result<T, Failure> {
+    let mut line = String::new();
+    let read = io::stdin().lock().read_line(&mut line);
+    read.map_err(|error| Failure::file("read", "standard input", error))?;
+    serde_json::from_str(&line).map_err(|error| {
+        Failure::not(
+            format!(
+                "the request on standard input is invalid at column {}",
+                error.column()
+            ),
+            "This command is run by `swarmer init`. Use the same version of Swarmer on both sides.",
+        )
+    })
+}

@@ -1,0 +1,173 @@
+//! Takes back what `apply` changed, and removes the agent. Docker, restic and all data are kept.
+//! The steps follow from the host's present state, so a second run finishes an interrupted one.
+
+use std::path::Path;
+
+use swarmer_cli::client::connect::NODE_CONFIG;
+use swarmer_cli::failure::Failure;
+use swarmer_cli::hosts::changes::{DATA_ROOT_DROP_IN, restart_text};
+use swarmer_cli::hosts::facts::Container;
+use swarmer_cli::hosts::protocol::Undo;
+use swarmer_core::config::Config;
+use swarmer_runtime::task::{self, Chain};
+use tokio::runtime::Runtime;
+
+use super::inspect::{AGENT_UNIT, DATA_DIR, OTHER_UNITS};
+use super::record::{self, Record};
+use super::{apt, docker, files, program, report, resolver, ufw};
+
+/// Where a configuration file that the user wrote is kept.
+const KEPT_CONFIG: &str = "/etc/swarmer/swarmer.yaml.uninstalled";
+const CERTS: &str = "/etc/docker/certs.d";
+/// The routing table that leads the proxy to its tasks.
+const PROXY_ROUTES: &str = "8303";
+
+enum Step {
+    RestoreResolver,
+    DeleteUfwRules(Vec<String>),
+    RemoveAgent,
+    RestoreDaemonJson,
+    RestartDocker(Vec<Container>),
+    RemovePackage,
+}
+
+pub(super) fn run(request: &Undo, runtime: &Runtime) -> Result<(), Failure> {
+    let _lock = record::lock(request.dry_run)?;
+    let mut record = Record::load()?;
+    for step in steps(runtime, &record)? {
+        report::step(step.text(&record));
+        if request.dry_run {
+            continue;
+        }
+        if let Err(failure) = step.take(runtime, &mut record) {
+            if docker::is_running() {
+                let _ = docker::start_containers(runtime, &mut record);
+            }
+            return Err(failure);
+        }
+    }
+    if !request.dry_run {
+        files::remove(record::PATH)?;
+        // This fails if the directory has files of the user.
+        let _ = std::fs::remove_dir("/etc/swarmer");
+    }
+    report::done()
+}
+
+fn steps(runtime: &Runtime, record: &Record) -> Result<Vec<Step>, Failure> {
+    let has_package = apt::status("swarmer").is_some();
+    let mut steps = Vec::new();
+    steps.extend(resolver::is_set_up().then_some(Step::RestoreResolver));
+    // The rules go before the agent's firewall, which keeps non-members from using them.
+    let rules = ufw::own();
+    steps.extend((!rules.is_empty()).then_some(Step::DeleteUfwRules(rules)));
+    steps.extend((has_package || Path::new(NODE_CONFIG).exists()).then_some(Step::RemoveAgent));
+    let has_own_dns = docker::has_own_dns(record)?;
+    steps.extend(has_own_dns.then_some(Step::RestoreDaemonJson));
+    // An engine that has not yet read the added setting needs no restart to lose it.
+    let needs_restart = has_own_dns != docker::is_outdated(record);
+    if docker::is_running() && (needs_restart || !record.stopped_containers.is_empty()) {
+        steps.push(Step::RestartDocker(docker::containers(runtime)?));
+    }
+    steps.extend(has_package.then_some(Step::RemovePackage));
+    Ok(steps)
+}
+
+impl Step {
+    fn text(&self, record: &Record) -> String {
+        match self {
+            Self::RestoreResolver => "Remove the agent from the host's DNS settings".to_owned(),
+            Self::DeleteUfwRules(rules) => format!("Delete Swarmer's {} ufw rules", rules.len()),
+            Self::RemoveAgent if record.created_config || !Path::new(NODE_CONFIG).exists() => {
+                "Stop the agent, and remove its firewall rules and its configuration".to_owned()
+            }
+            Self::RemoveAgent => format!(
+                "Stop the agent, remove its firewall rules, and move its configuration to {KEPT_CONFIG}"
+            ),
+            Self::RestoreDaemonJson => "Remove the agent from Docker's daemon.json".to_owned(),
+            Self::RestartDocker(containers) => restart_and_losses_text(containers),
+            Self::RemovePackage => format!("Remove the package swarmer, and keep {DATA_DIR}"),
+        }
+    }
+
+    fn take(&self, runtime: &Runtime, record: &mut Record) -> Result<(), Failure> {
+        match self {
+            Self::RestoreResolver => resolver::undo(),
+            Self::DeleteUfwRules(rules) => ufw::delete(rules),
+            Self::RemoveAgent => remove_agent(runtime, record),
+            Self::RestoreDaemonJson => docker::remove_dns(record),
+            Self::RestartDocker(_) => {
+                docker::restart(runtime, record)?;
+                docker::start_containers(runtime, record)
+            }
+            Self::RemovePackage => apt::purge("swarmer"),
+        }
+    }
+}
+
+/// The list of interrupted containers is shortened, but each one that is lost is named.
+fn restart_and_losses_text(containers: &[Container]) -> String {
+    let names: Vec<String> = containers.iter().map(|one| one.name.clone()).collect();
+    let lost = containers.iter().filter(|one| one.auto_remove);
+    let lost: Vec<&str> = lost.map(|one| one.name.as_str()).collect();
+    let text = restart_text(&names);
+    match lost.is_empty() {
+        true => text,
+        false => format!(
+            "{text}. This deletes the containers that were started with --rm, and their anonymous volumes: {}",
+            lost.join(", ")
+        ),
+    }
+}
+
+fn remove_agent(runtime: &Runtime, record: &Record) -> Result<(), Failure> {
+    for unit in OTHER_UNITS.into_iter().chain([AGENT_UNIT]) {
+        if program::property(unit, "LoadState") == "loaded" {
+            program::systemctl(&["stop", unit])?;
+        }
+    }
+    let text = files::text(NODE_CONFIG)?;
+    let config = text
+        .as_ref()
+        .and_then(|text| Config::parse(NODE_CONFIG, text).ok());
+    if let Some(config) = &config {
+        remove_registry_credentials(config)?;
+    }
+    // The proxy's routes outlive the agent. Most hosts have none.
+    program::run("ip", &["-4", "rule", "delete", "table", PROXY_ROUTES]);
+    program::run("ip", &["-4", "route", "flush", "table", PROXY_ROUTES]);
+    let data_dir = config.map_or_else(|| DATA_DIR.into(), |config| config.data_dir);
+    if program::find("nft").is_some() {
+        task::block_on(runtime, swarmer_node::firewall::remove(&data_dir)).map_err(|error| {
+            Failure::not(
+                format!(
+                    "cannot remove the agent's firewall rules: {}",
+                    Chain(&error)
+                ),
+                "Check `nft list tables` on that host, and run this command again.",
+            )
+        })?;
+        for table in ["swarmer-fence", "swarmer-forward"] {
+            // Most hosts do not have these tables.
+            program::run("nft", &["delete", "table", "inet", table]);
+        }
+    }
+    files::remove(DATA_ROOT_DROP_IN)?;
+    if let Some(text) = text.filter(|_| !record.created_config) {
+        files::write(KEPT_CONFIG, text.as_bytes(), 0o600)?;
+    }
+    files::remove(NODE_CONFIG)
+}
+
+/// Removes the node's private key and the cluster's CA from Docker's `certs.d`.
+fn remove_registry_credentials(config: &Config) -> Result<(), Failure> {
+    let (stack, dc, port) = (&config.stack, &config.dc, config.listen.registry);
+    for zone in [format!("{dc}.{stack}"), stack.to_string(), dc.to_string()] {
+        let directory = Path::new(CERTS).join(format!("registry.service.{zone}:{port}"));
+        if directory.exists() {
+            let removed = std::fs::remove_dir_all(&directory);
+            removed.map_err(|error| Failure::file("remove", directory.display(), error))?;
+        }
+    }
+    Ok(())
+}
