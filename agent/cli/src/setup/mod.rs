@@ -1,7 +1,7 @@
 //! Sets up hosts as nodes, and removes them again: `init`, `members add`, `join` and `uninstall`.
 //!
 //! Each command opens a root shell on its hosts, copies the program there, and runs `swarmer host`.
-//! `swarmer_core::plan::hosts` makes the decisions. Nothing changes until all hosts have passed the checks.
+//! `crate::hosts` makes the decisions. Nothing changes until all hosts have passed the checks.
 
 pub(crate) mod add;
 mod encryption;

@@ -1,4 +1,4 @@
-//! Records the requests that change something, and stores them in Raft. See [`swarmer_core::plan::audit`].
+//! Records the requests that change something, and stores them in Raft. See [`swarmer_plan::audit`].
 
 mod delivery;
 mod docker_stream;

@@ -1,5 +1,5 @@
 //! Recovers a cluster that has lost its quorum, and keeps this node in the newest epoch.
-//! [`swarmer_core::plan::recovery`] decides.
+//! [`swarmer_plan::recovery`] decides.
 
 mod exchange;
 mod recover;

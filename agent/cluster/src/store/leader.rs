@@ -43,14 +43,14 @@ pub enum Question {
     /// Whether this is a worker token, as [`shown_mac`](swarmer_runtime::pki::proof::shown_mac) proves. Any
     /// server answers.
     WorkerToken(TokenId, [u8; 32]),
-    /// What the way in from outside needs on the calling node: an [`Ask`](swarmer_core::plan::proxy::Ask)
+    /// What the way in from outside needs on the calling node: an [`Ask`](swarmer_plan::proxy::Ask)
     /// in JSON. Any server answers.
     #[serde(rename = "Entry")]
     Proxy(String),
     /// Which volumes keep the calling node from leaving; `true`: they are to move. Any server answers.
     Leaving(bool),
     /// Whether tasks may use volume directories on the calling node: a
-    /// [`DirectoryRequest`](swarmer_core::plan::volumes::DirectoryRequest) in JSON. Any server newer than 0.2.0
+    /// [`DirectoryRequest`](swarmer_plan::volumes::DirectoryRequest) in JSON. Any server newer than 0.2.0
     /// answers.
     Directories(String),
     /// Stores the calling worker's audit log entries, which are in JSON. Any server newer than 0.2.0 answers.
@@ -69,11 +69,11 @@ pub enum Answer {
     SwarmServices(Vec<SwarmService>),
     /// To [`Question::WorkerToken`].
     WorkerToken(bool),
-    /// To [`Question::Proxy`]: [`News`](swarmer_core::plan::proxy::News) in JSON.
+    /// To [`Question::Proxy`]: [`News`](swarmer_plan::proxy::News) in JSON.
     #[serde(rename = "Entry")]
     Proxy(String),
-    /// To [`Question::Leaving`]: each one's [`Summary`](swarmer_core::plan::volumes::Summary) in JSON.
-    /// To [`Question::Directories`]: the [`Verdict`](swarmer_core::plan::volumes::Verdict)s in JSON.
+    /// To [`Question::Leaving`]: each one's [`Summary`](swarmer_plan::volumes::Summary) in JSON.
+    /// To [`Question::Directories`]: the [`Verdict`](swarmer_plan::volumes::Verdict)s in JSON.
     Volumes(String),
     /// To [`Question::Audit`]: the entries are stored.
     Audit,

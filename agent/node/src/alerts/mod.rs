@@ -1,5 +1,5 @@
 //! Sends alerts. One server turns the cluster's findings into messages and delivers them; every server reports a
-//! lost quorum. `swarmer_core::plan::alerts` decides what is sent.
+//! lost quorum. `swarmer_plan::alerts` decides what is sent.
 
 pub(crate) mod send;
 mod smtp;

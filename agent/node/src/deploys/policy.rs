@@ -1,4 +1,4 @@
-//! Applies the rules of [`swarmer_core::plan::policy`] to a deployer's requests, and keeps the ownership record.
+//! Applies the rules of [`swarmer_plan::policy`] to a deployer's requests, and keeps the ownership record.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
 //! The members-only firewall: keeps this node's nftables table in line with the cluster's members.
-//! [`swarmer_core::plan::network::firewall`] decides the rules.
+//! [`swarmer_plan::network::firewall`] decides the rules.
 
 pub(crate) mod nft;
 mod swarm_peers;

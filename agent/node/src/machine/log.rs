@@ -162,21 +162,66 @@ pub fn set_up(log: &Log) {
     }
 }
 
-/// Users write `swarmer::dns=debug`, but the module is in one of several crates. `swarmer=debug`
-/// needs no change: a directive applies to every target that starts with it.
+/// The crates that have modules which users select with `swarmer::MODULE`.
+const CRATES: [&str; 7] = [
+    "", "_node", "_cluster", "_api", "_core", "_runtime", "_clouds",
+];
+
+/// Modules of the crate `swarmer_node` in 0.3.0 and before, and where their code is now. Filters can name both.
+const MOVED: [(&str, &str); 9] = [
+    ("dns", "swarmer_dns"),
+    ("entry", "swarmer_node::proxy"),
+    (
+        "leases::cloud_machine",
+        "swarmer_node::services::cloud_machine",
+    ),
+    ("membership::join_client", "swarmer_api::join_client"),
+    ("volumes::copier", "swarmer_copier"),
+    ("docker::stack_files", "swarmer_node::docker::stacks::files"),
+    (
+        "docker::stack_images",
+        "swarmer_node::docker::stacks::images",
+    ),
+    (
+        "docker::stack_removal",
+        "swarmer_node::docker::stacks::removal",
+    ),
+    (
+        "docker::stack_writes",
+        "swarmer_node::docker::stacks::writes",
+    ),
+];
+
+/// Users write `swarmer::dns=debug` or `swarmer_node::raft=debug`, but the module may be in another crate.
+/// `swarmer=debug` needs no change: a directive applies to every target that starts with it.
 fn for_all_crates(filter: &str) -> String {
-    const CRATES: [&str; 5] = ["", "_node", "_core", "_runtime", "_clouds"];
-    // Until 0.2.0, the proxy's module was called `entry`.
-    let filter = filter.replace("swarmer::entry", "swarmer::proxy");
-    let filter = filter.replace("swarmer_node::entry", "swarmer_node::proxy");
-    let directives =
-        filter.split(',').flat_map(
-            |directive| match directive.trim().strip_prefix("swarmer::") {
-                Some(room) => CRATES.map(|of| format!("swarmer{of}::{room}")).to_vec(),
-                None => vec![directive.to_owned()],
-            },
-        );
+    let directives = filter.split(',').flat_map(|directive| {
+        let (target, rest) =
+            directive.split_at(directive.find(['=', '[']).unwrap_or(directive.len()));
+        let targets = targets(target.trim()).into_iter();
+        targets.map(move |target| target + rest)
+    });
     directives.collect::<Vec<_>>().join(",")
+}
+
+/// The targets that a directive selects, with its own.
+fn targets(target: &str) -> Vec<String> {
+    let module = match target.split_once("::") {
+        Some(("swarmer" | "swarmer_node", module)) => module,
+        None if target == "swarmer_node" => {
+            let crates = ["node", "cluster", "api", "dns", "copier"];
+            return crates.map(|name| format!("swarmer_{name}")).to_vec();
+        }
+        _ => return vec![target.to_owned()],
+    };
+    let moved = MOVED
+        .iter()
+        .filter_map(|(old, new)| match module.strip_prefix(old) {
+            Some(below) => Some(format!("{new}{below}")),
+            None => old.starts_with(module).then(|| (*new).to_owned()),
+        });
+    let in_crates = CRATES.iter().map(|name| format!("swarmer{name}::{module}"));
+    in_crates.chain(moved).collect()
 }
 
 /// What a person or a script asked for. For `EnvFilter` a bare word is a module, and what names only
@@ -229,6 +274,8 @@ pub fn change(filter: Option<&str>) -> Result<String, FilterError> {
 
 #[cfg(test)]
 mod tests {
+    use tracing_subscriber::filter::Targets;
+
     use super::*;
 
     #[test]
@@ -295,12 +342,41 @@ mod tests {
         assert_eq!(raft("openraft=debug,info"), ["openraft=debug"]);
     }
 
+    /// Whether the filter lets the debug lines of a module pass.
+    fn selects(filter: &str, module: &str) -> bool {
+        let targets: Targets = asked_for(filter).unwrap().to_string().parse().unwrap();
+        targets.would_enable(module, &Level::DEBUG)
+    }
+
+    /// The module in which a type is defined.
+    fn module_of<T>() -> &'static str {
+        std::any::type_name::<T>().rsplit_once("::").unwrap().0
+    }
+
     #[test]
-    fn a_filter_for_a_module_matches_it_in_every_crate() {
-        let filter = for_all_crates("swarmer::dns=debug,info");
-        assert!(filter.contains("swarmer_node::dns=debug"), "{filter}");
-        assert!(filter.ends_with(",info"), "{filter}");
-        assert!(for_all_crates("swarmer::entry=debug").contains("swarmer_node::proxy=debug"));
-        assert!(module_path!().starts_with("swarmer_node::"));
+    fn released_filters_select_their_modules_in_every_crate() {
+        let dns = module_of::<swarmer_dns::Dns>();
+        let raft = module_of::<swarmer_cluster::raft::handle::Raft>();
+        let copier = module_of::<swarmer_copier::Sender>();
+        for (filter, module) in [
+            ("swarmer::dns=debug", dns),
+            ("swarmer_node::dns=debug", dns),
+            ("swarmer_node=debug", dns),
+            ("swarmer=debug", dns),
+            ("swarmer::dns::udp=debug,info", "swarmer_dns::udp"),
+            ("swarmer::raft=debug", raft),
+            ("warn, swarmer_node::raft", raft),
+            ("swarmer_node=debug", raft),
+            ("swarmer::volumes=debug", copier),
+            ("swarmer_node::volumes::copier=debug", copier),
+            ("swarmer::machine=debug", module_path!()),
+            ("swarmer::entry=debug", "swarmer_node::proxy"),
+            ("swarmer_node::entry=debug", "swarmer_node::proxy"),
+        ] {
+            assert!(selects(filter, module), "{filter}: {module}");
+            assert!(!selects(filter, "openraft"), "{filter}");
+        }
+        assert!(!selects("swarmer::dns=debug", raft));
+        assert!(!selects("swarmer_node::raft=debug", dns));
     }
 }

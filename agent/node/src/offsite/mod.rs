@@ -1,5 +1,5 @@
 //! The off-site backup: one restic repository with everything that `swarmer restore` needs. The leader runs the
-//! jobs, and [`swarmer_core::plan::offsite`] decides.
+//! jobs, and [`swarmer_plan::offsite`] decides.
 //!
 //! Invariants: the cluster snapshot of a backup is written last, and the repository's owner is checked before
 //! anything is written or deleted.

@@ -1,5 +1,5 @@
 //! `swarmer restore`: makes a fresh machine the first server of a cluster that has lost all its machines.
-//! [`swarmer_core::plan::restore`] decides. This code runs in the command, before the agent starts.
+//! [`swarmer_plan::restore`] decides. This code runs in the command, before the agent starts.
 //!
 //! 1. [`Download`] reads and verifies the backup. It changes nothing outside its [`WorkDirectory`].
 //! 2. [`install`] takes the repository over, recovers the Swarm on a drained node, and writes the data directory.

@@ -1,5 +1,5 @@
 //! Which role may ask what (rule T6). What is not listed is denied. Who may change what, the server
-//! decides that proposes the change: [`swarmer_core::plan::write_access`].
+//! decides that proposes the change: [`swarmer_plan::write_access`].
 
 use swarmer_cluster::peers::messages::{Call, CallError, Open};
 use swarmer_core::model::{NodeId, Role};

@@ -1,5 +1,5 @@
 //! Anti-entropy: keeps this node's services and checks in the catalog equal to the agent's own.
-//! [`swarmer_core::plan::services::sync`] decides what to write.
+//! [`swarmer_plan::services::sync`] decides what to write.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -1,4 +1,4 @@
-//! Keeps this node's Docker Engine in the cluster's one Swarm. [`swarmer_core::plan::swarm`] decides
+//! Keeps this node's Docker Engine in the cluster's one Swarm. [`swarmer_plan::swarm`] decides
 //! the steps.
 
 mod changes;

@@ -1,4 +1,4 @@
-//! Pinned volumes. The agent on the Swarm leader's node decides ([`swarmer_core::plan::volumes`]) and runs
+//! Pinned volumes. The agent on the Swarm leader's node decides ([`swarmer_plan::volumes`]) and runs
 //! [`jobs`]. Each node's [`host`] carries out their orders on its disk. Data passes through the job's server, so
 //! workers never connect to each other.
 //!

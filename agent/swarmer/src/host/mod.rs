@@ -1,5 +1,5 @@
 //! `swarmer host`: the part of `init`, `members add`, `join` and `uninstall` that runs on each host,
-//! as root. Input and output are lines of JSON, whose types are in `swarmer_core::plan::hosts`.
+//! as root. Input and output are lines of JSON, whose types are in `crate::hosts`.
 
 mod apply;
 mod apt;

@@ -1,20 +1,20 @@
-//! The rules of the source tree: `agent/core` is pure, rooms (the folders of a crate) depend on
-//! each other without a cycle, and no file is too long. Cargo holds the order of the crates.
+//! The rules of the source tree: the decisions are pure, the top-level modules of a crate have no dependency cycle,
+//! no file is too long, and the operator's commands build without the agent. Cargo keeps the order of the crates.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use tokens::{Token, tokens};
 
 mod tokens;
 
-const CRATES: [&str; 7] = [
-    "core", "runtime", "clouds", "node", "proxy", "launcher", "cli",
-];
+/// The code that has no IO, no clock and no randomness, below `agent/`.
+const PURE: [&str; 4] = ["core/", "plan/", "compose/", "cli/src/hosts/"];
 const MAX_LINES: usize = 500;
 
-/// No IO, no clock, no randomness in `agent/core` (hash maps draw random seeds).
+/// Hash maps are in this list because they draw random seeds.
 const IMPURE_NAMES: [&str; 20] = [
     "tokio",
     "TcpStream",
@@ -43,8 +43,8 @@ const IMPURE_STD: [&str; 5] = ["fs", "env", "process", "thread", "os"];
 struct Source {
     /// Below `agent/`.
     name: String,
-    /// The folder or file right below `src`.
-    room: String,
+    /// The directory or file right below `src`.
+    module: String,
     lines: usize,
     tokens: Vec<Token>,
 }
@@ -52,10 +52,10 @@ struct Source {
 impl Source {
     fn new(name: &str, text: &str) -> Self {
         let (_, below) = name.split_once("/src/").unwrap();
-        let room = below.split('/').next().unwrap().trim_end_matches(".rs");
+        let module = below.split('/').next().unwrap().trim_end_matches(".rs");
         Self {
             name: name.to_owned(),
-            room: room.to_owned(),
+            module: module.to_owned(),
             lines: text.lines().count(),
             tokens: without_tests(&tokens(text)),
         }
@@ -76,11 +76,25 @@ impl Source {
         reaches_root.then(|| &self.tokens[at + 2 * depth..])
     }
 
-    /// Files named so, and what is below folders named so, are compiled for tests only.
+    /// Files named so, and what is below directorys named so, are compiled for tests only.
     fn is_test(&self) -> bool {
         let mut parts = self.name.trim_end_matches(".rs").split('/');
         parts.any(|part| part == "tests" || part.starts_with("test_") || part.ends_with("_tests"))
     }
+}
+
+/// The directories below `agent/` that are crates.
+fn crates() -> Vec<String> {
+    let agent = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
+    let entries = fs::read_dir(agent).unwrap().map(|entry| entry.unwrap());
+    entries
+        .filter(|entry| entry.path().join("Cargo.toml").exists())
+        .map(|entry| entry.file_name().into_string().unwrap())
+        .collect()
+}
+
+fn all_sources() -> Vec<Source> {
+    crates().iter().flat_map(|name| sources(name)).collect()
 }
 
 fn sources(package: &str) -> Vec<Source> {
@@ -96,8 +110,8 @@ fn sources(package: &str) -> Vec<Source> {
     files.iter().map(read).collect()
 }
 
-fn collect(folder: &Path, files: &mut Vec<PathBuf>) {
-    for entry in fs::read_dir(folder).unwrap() {
+fn collect(directory: &Path, files: &mut Vec<PathBuf>) {
+    for entry in fs::read_dir(directory).unwrap() {
         let path = entry.unwrap().path();
         if path.is_dir() {
             collect(&path, files);
@@ -109,7 +123,7 @@ fn collect(folder: &Path, files: &mut Vec<PathBuf>) {
 
 #[test]
 fn no_file_is_too_long() {
-    let all = CRATES.iter().flat_map(|package| sources(package));
+    let all = all_sources().into_iter();
     let long = all.filter(|source| source.lines > MAX_LINES);
     let long: Vec<String> = long
         .map(|source| format!("{}: {} lines", source.name, source.lines))
@@ -118,16 +132,22 @@ fn no_file_is_too_long() {
 }
 
 #[test]
-fn core_is_pure() {
-    let pure = sources("core");
-    let found: Vec<String> = pure
-        .iter()
+fn the_decisions_are_pure() {
+    let all = all_sources();
+    let below = |path| {
+        all.iter()
+            .filter(move |source| source.name.starts_with(path))
+    };
+    assert!(PURE.iter().all(|path| below(*path).next().is_some()));
+    let found: Vec<String> = PURE
+        .into_iter()
+        .flat_map(below)
         .filter(|source| !source.is_test())
         .flat_map(impurities)
         .collect();
     assert!(
         found.is_empty(),
-        "IO, a clock or randomness in agent/core: {found:#?}"
+        "IO, a clock or randomness in pure code: {found:#?}"
     );
 }
 
@@ -151,39 +171,60 @@ fn impurities(source: &Source) -> Vec<String> {
 }
 
 #[test]
-fn rooms_have_no_cyclic_dependencies() {
-    for package in CRATES {
-        let cycle = cycle(&dependencies(&sources(package)));
+fn the_operators_commands_build_without_the_agent() {
+    let dependencies = |package: &str| {
+        let mut tree = Command::new(env!("CARGO"));
+        tree.args("tree --locked --offline --edges normal --prefix none --package".split(' '));
+        let output = tree.arg(package).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        let tree = String::from_utf8(output.stdout).unwrap();
+        let names = tree.lines().filter_map(|line| line.split(' ').next());
+        names.map(str::to_owned).collect::<BTreeSet<_>>()
+    };
+    let (cli, program) = (dependencies("swarmer-cli"), dependencies("swarmer"));
+    for name in ["openraft", "bollard", "axum", "lettre", "object_store"] {
+        assert!(program.contains(name), "{name} is no longer used");
+        assert!(!cli.contains(name), "swarmer-cli depends on {name}");
+    }
+}
+
+#[test]
+fn modules_have_no_cyclic_dependencies() {
+    for package in crates() {
+        let cycle = cycle(&dependencies(&sources(&package)));
         assert!(
             cycle.is_empty(),
-            "agent/{package}: these rooms depend on each other: {cycle:#?}"
+            "agent/{package}: these modules depend on each other: {cycle:#?}"
         );
     }
 }
 
-/// The dependencies of each room, with the first place of each.
+/// The dependencies of each module, with the first place of each.
 type Dependencies = BTreeMap<String, BTreeMap<String, String>>;
 
 fn dependencies(sources: &[Source]) -> Dependencies {
-    let rooms: BTreeSet<&str> = sources.iter().map(|source| source.room.as_str()).collect();
+    let modules: BTreeSet<&str> = sources
+        .iter()
+        .map(|source| source.module.as_str())
+        .collect();
     let mut found = Dependencies::new();
     for source in sources.iter().filter(|source| !source.is_test()) {
-        if matches!(source.room.as_str(), "lib" | "main") {
+        if matches!(source.module.as_str(), "lib" | "main") {
             continue;
         }
         let paths = (0..source.tokens.len()).filter_map(|at| source.after_crate_root(at));
         for name in paths.flat_map(first_names) {
-            if name.text != source.room && rooms.contains(name.text.as_str()) {
+            if name.text != source.module && modules.contains(name.text.as_str()) {
                 let place = format!("{}:{}", source.name, name.line);
-                let of_room = found.entry(source.room.clone()).or_default();
-                of_room.entry(name.text.clone()).or_insert(place);
+                let of_module = found.entry(source.module.clone()).or_default();
+                of_module.entry(name.text.clone()).or_insert(place);
             }
         }
     }
     found
 }
 
-/// What is left after repeatedly removing rooms without dependencies and rooms that nothing depends on.
+/// What is left after repeatedly removing modules without dependencies and modules that nothing depends on.
 fn cycle(dependencies: &Dependencies) -> Vec<String> {
     let mut left = dependencies.clone();
     loop {
@@ -192,19 +233,19 @@ fn cycle(dependencies: &Dependencies) -> Vec<String> {
             .values()
             .flat_map(|below| below.keys().cloned())
             .collect();
-        left.retain(|room, below| !below.is_empty() && needed.contains(room));
-        let rooms: BTreeSet<String> = left.keys().cloned().collect();
+        left.retain(|module, below| !below.is_empty() && needed.contains(module));
+        let modules: BTreeSet<String> = left.keys().cloned().collect();
         left.values_mut()
-            .for_each(|below| below.retain(|room, _| rooms.contains(room)));
+            .for_each(|below| below.retain(|module, _| modules.contains(module)));
         if left.len() == before {
             break;
         }
     }
     let arrows = left
         .iter()
-        .flat_map(|(room, below)| below.iter().map(move |to| (room, to)));
+        .flat_map(|(module, below)| below.iter().map(move |to| (module, to)));
     arrows
-        .map(|(room, (to, place))| format!("{room} -> {to} ({place})"))
+        .map(|(module, (to, place))| format!("{module} -> {to} ({place})"))
         .collect()
 }
 
@@ -317,14 +358,14 @@ fn the_checks_find_violations() {
             "{text}"
         );
     }
-    let rooms = [
+    let modules = [
         source("node/src/a/b.rs", "use crate::{c::D, a::E};"),
         source("node/src/c.rs", "fn f() { crate::a::b(); }"),
         source("node/src/d.rs", "use crate::a::E;"),
     ];
     assert_eq!(
-        cycle(&dependencies(&rooms)),
+        cycle(&dependencies(&modules)),
         ["a -> c (node/src/a/b.rs:1)", "c -> a (node/src/c.rs:1)"]
     );
-    assert!(cycle(&dependencies(&rooms[..1])).is_empty());
+    assert!(cycle(&dependencies(&modules[..1])).is_empty());
 }

@@ -1,4 +1,4 @@
-//! Runs this agent's checks when [`swarmer_core::plan::services::checks`] says that they are due. Results
+//! Runs this agent's checks when [`swarmer_plan::services::checks`] says that they are due. Results
 //! reach the catalog through [`super::sync`], which watches the same rows.
 
 use std::sync::Arc;

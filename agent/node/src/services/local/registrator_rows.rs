@@ -9,7 +9,7 @@ use swarmer_runtime::disk::DiskError;
 use super::{LocalServices, is_of, put_check, set_result};
 
 impl LocalServices {
-    /// Applies the steps of [`swarmer_core::plan::services::registrator::plan`], all at once.
+    /// Applies the steps of [`swarmer_plan::services::registrator::plan`], all at once.
     pub async fn apply_registrator(&self, steps: Vec<Step>) -> Result<(), DiskError> {
         let results_only = steps
             .iter()

@@ -1,4 +1,4 @@
-//! Registers this node's containers as services. [`swarmer_core::plan::services::registrator`] decides what is
+//! Registers this node's containers as services. [`swarmer_plan::services::registrator`] decides what is
 //! registered.
 //!
 //! The engine's events only tell which containers to inspect again. All of them are inspected when
