@@ -1,5 +1,5 @@
 # One image for four platforms: qemu/libvirt, VirtualBox, Amazon EC2 and vSphere. packer/build.sh makes what
-# it needs (the agent's package, a key and a seed for the build) and starts it; see docs/image.md.
+# it needs (the agent's package, a key and a seed for the build) and starts it; see docs/platforms/image.md.
 # Everything is in this one file because Packer before 1.7 loads no more than one.
 
 variable "version" {

@@ -21,7 +21,7 @@ locals {
   }
   server_settings = { for key, value in local.s3_settings : key => value if var.registry_bucket && !local.own_storage }
 
-  # The ports of docs/configuration.md, with the changes in `settings`.
+  # The ports of docs/reference/configuration.md, with the changes in `settings`.
   ports = {
     rpc      = try(var.settings.listen.rpc, 8300)
     https    = try(var.settings.listen.https, 8501)

@@ -143,7 +143,7 @@ resource "aws_autoscaling_group" "server" {
   lifecycle {
     # A shorter list assigns the zones differently, and a changed zone would replace machines at once. A machine that is
     # replaced later gets the new zone. Another hook would be another group, without the machine and its disk: a running
-    # group keeps its own (docs/aws.md changes it in place).
+    # group keeps its own (docs/platforms/aws.md changes it in place).
     ignore_changes = [vpc_zone_identifier, initial_lifecycle_hook]
   }
 

@@ -1,4 +1,4 @@
-# The ports of docs/configuration.md, each open only for those who need it, and none for the internet but 80 and 443
+# The ports of docs/reference/configuration.md, each open only for those who need it, and none for the internet but 80 and 443
 # with the variable web. The Swarm ports are open between nodes only.
 
 locals {

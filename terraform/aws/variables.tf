@@ -1,7 +1,7 @@
 variable "file" {
   type        = string
   default     = null
-  description = "The path of the [`servers.yml`](../../docs/cloud-init.md#serversyml) that lists the cluster's machines. Its `admin_network` becomes the VPC's address range. For each server, the module uses `name` and `disk`. For workers, it uses only their number and the largest `disk`. **A change can delete servers:** a server that you remove from the file is deleted with its disk, and another `stack` or `dc` replaces the whole cluster."
+  description = "The path of the [`servers.yml`](../../docs/platforms/image.md#serversyml) that lists the cluster's machines. Its `admin_network` becomes the VPC's address range. For each server, the module uses `name` and `disk`. For workers, it uses only their number and the largest `disk`. **A change can delete servers:** a server that you remove from the file is deleted with its disk, and another `stack` or `dc` replaces the whole cluster."
 }
 
 variable "cluster" {
@@ -195,7 +195,7 @@ variable "workers" {
 variable "leave_timeout" {
   type        = number
   default     = 300
-  description = "How many seconds Auto Scaling waits for the agent of a terminating machine to respond. The machine is terminated as soon as its node has left the cluster. The value applies only to new Auto Scaling groups: [change existing groups with the AWS CLI](../../docs/aws.md#time-to-leave)."
+  description = "How many seconds Auto Scaling waits for the agent of a terminating machine to respond. The machine is terminated as soon as its node has left the cluster. The value applies only to new Auto Scaling groups: [change existing groups with the AWS CLI](../../docs/platforms/aws.md#replace-machines)."
 
   validation {
     condition     = var.leave_timeout >= 30 && var.leave_timeout <= 7200

@@ -1,7 +1,7 @@
 variable "file" {
   type        = string
   default     = null
-  description = "The path of the [`servers.yml`](../../docs/cloud-init.md#serversyml) that lists the cluster's machines. A machine with an `ip` gets that static address. A machine without an `ip` uses DHCP, in which case you must set `join` or `discovery`."
+  description = "The path of the [`servers.yml`](../../docs/platforms/image.md#serversyml) that lists the cluster's machines. A machine with an `ip` gets that static address. A machine without an `ip` uses DHCP, in which case you must set `join` or `discovery`."
 }
 
 variable "cluster" {
@@ -32,7 +32,7 @@ variable "token_in_guestinfo" {
 variable "join" {
   type        = list(string)
   default     = null
-  description = "The [places where nodes look for servers](../../docs/discovery.md). If this variable is not set, nodes use `discovery`. Without `discovery`, they use `join` from `servers.yml`, or else the servers' static addresses."
+  description = "The [places where nodes look for servers](../../docs/reference/configuration.md#finding-the-servers). If this variable is not set, nodes use `discovery`. Without `discovery`, they use `join` from `servers.yml`, or else the servers' static addresses."
 }
 
 variable "discovery" {
@@ -102,7 +102,7 @@ variable "networks" {
 variable "template" {
   type        = string
   default     = null
-  description = "The name of the [template](../../docs/vsphere.md#1-create-the-template) from which machines are cloned. Set either this variable or `iso`. A new template does not replace running machines."
+  description = "The name of the [template](../../docs/platforms/vsphere.md#1-create-the-template) from which machines are cloned. Set either this variable or `iso`. A new template does not replace running machines."
 
   validation {
     condition     = (var.template == null) != (var.iso == null)

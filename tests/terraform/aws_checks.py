@@ -18,7 +18,7 @@ def rules(group, direction, ports, others):
     return {(group, direction, protocol, port, other) for protocol, port in ports for other in others}
 
 
-# The table in docs/configuration.md, as rules of security groups.
+# The table in docs/reference/configuration.md, as rules of security groups.
 NODES = rules("nodes", "in", AMONG, ["nodes"]) | rules("nodes", "out", AMONG, ["nodes"]) | rules("nodes", "out", [("tcp", 443)], [WORLD])
 BASTION = rules("nodes", "in", OPERATORS, ["bastion"]) | rules("bastion", "out", OPERATORS, ["nodes"])
 BASTION_OUT = BASTION | rules("bastion", "out", [("tcp", 443)], [WORLD])

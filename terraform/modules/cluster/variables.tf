@@ -1,7 +1,7 @@
 variable "file" {
   type        = string
   default     = null
-  description = "The path of the [`servers.yml`](../../../docs/cloud-init.md#serversyml) that lists the cluster's machines."
+  description = "The path of the [`servers.yml`](../../../docs/platforms/image.md#serversyml) that lists the cluster's machines."
 
   validation {
     condition     = var.file == null || can(file(var.file))
@@ -35,7 +35,7 @@ variable "worker_token" {
 variable "join" {
   type        = list(string)
   default     = null
-  description = "The [places where nodes look for servers](../../../docs/discovery.md). The default is `join` from `servers.yml`, or else the servers' static addresses."
+  description = "The [places where nodes look for servers](../../../docs/reference/configuration.md#finding-the-servers). The default is `join` from `servers.yml`, or else the servers' static addresses."
 
   validation {
     condition     = var.join == null || try(length(var.join) > 0, false)
