@@ -37,11 +37,18 @@ fn with_synonyms(command: Command) -> Command {
 pub(super) fn parse(
     words: impl IntoIterator<Item = OsString>,
 ) -> Result<(Arguments, Effect), Error> {
-    let mut command = command();
+    parse_with(&mut command(), words)
+}
+
+/// Parses with the result of [`command`], which a caller with many lines builds only once.
+pub(super) fn parse_with(
+    command: &mut Command,
+    words: impl IntoIterator<Item = OsString>,
+) -> Result<(Arguments, Effect), Error> {
     command.build();
-    let words = double_dashes(&command, words.into_iter().collect());
+    let words = double_dashes(command, words.into_iter().collect());
     let matches = command.try_get_matches_from_mut(words);
-    let matches = matches.map_err(|error| without_hidden(error, &command))?;
+    let matches = matches.map_err(|error| without_hidden(error, command))?;
     Ok((Arguments::from_arg_matches(&matches)?, Effect::of(&matches)))
 }
 

@@ -5,6 +5,8 @@
 //! Secrets are printed only by the commands that exist to print one.
 
 #[cfg(test)]
+mod test_manual;
+#[cfg(test)]
 mod test_released;
 
 mod agent;

@@ -1,47 +1,12 @@
-//! Checks the documentation against the repository: its links, the commands and messages that it
-//! quotes, the tests of its safety rules, and its coverage of the keys of `swarmer.yaml`.
+//! Checks the documentation against the repository: the commands and messages that it quotes,
+//! the tests of its safety rules, and its coverage of the keys of `swarmer.yaml`.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 
 use crate::interface::help;
-
-fn root() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR"))
-        .ancestors()
-        .nth(2)
-        .unwrap()
-}
-
-/// Returns the path and the text of each Markdown page of the documentation.
-fn documents() -> Vec<(PathBuf, String)> {
-    let mut paths = Vec::new();
-    for folder in [
-        "",
-        "docs",
-        "docs/decisions",
-        "examples",
-        "examples/logs",
-        "examples/metrics",
-        "examples/traefik",
-        "examples/visits",
-        "examples/web",
-        "terraform",
-        "terraform/aws",
-        "terraform/modules/cluster",
-        "terraform/vsphere",
-    ] {
-        let entries = fs::read_dir(root().join(folder)).unwrap();
-        let files = entries.map(|entry| entry.unwrap().path());
-        paths.extend(files.filter(|path| path.extension().is_some_and(|end| end == "md")));
-    }
-    let read = |path: PathBuf| {
-        let text = fs::read_to_string(&path).unwrap();
-        (path, text)
-    };
-    paths.into_iter().map(read).collect()
-}
+use crate::links::{files, root};
 
 fn swarmer(arguments: &[&str]) -> String {
     let ran = Command::new(env!("CARGO_BIN_EXE_swarmer"))
@@ -51,43 +16,11 @@ fn swarmer(arguments: &[&str]) -> String {
     String::from_utf8(ran.stdout).unwrap()
 }
 
-/// Returns the anchor that GitHub generates for a heading.
-fn anchor(heading: &str) -> String {
-    let kept = |c: &char| c.is_alphanumeric() || matches!(c, ' ' | '-' | '_');
-    let kept: String = heading.to_lowercase().chars().filter(kept).collect();
-    kept.replace(' ', "-")
-}
-
-#[test]
-fn every_relative_link_leads_somewhere() {
-    for (path, text) in documents() {
-        for link in text.split("](").skip(1) {
-            let link = link.split(')').next().unwrap();
-            if link.contains("://") {
-                continue;
-            }
-            let (file, wanted) = link.split_once('#').unwrap_or((link, ""));
-            let target = match file {
-                "" => path.clone(),
-                file => path.parent().unwrap().join(file),
-            };
-            assert!(target.exists(), "{}: {link}", path.display());
-            if !wanted.is_empty() {
-                let text = fs::read_to_string(&target).unwrap();
-                let mut headings = text.lines().filter(|line| line.starts_with('#'));
-                let found =
-                    headings.any(|line| anchor(line.trim_start_matches('#').trim()) == wanted);
-                assert!(found, "{}: no heading for {link}", path.display());
-            }
-        }
-    }
-}
-
 #[test]
 fn every_command_that_is_named_exists() {
     let help = swarmer(&["--help"]);
     let known = help::listed_commands(&help);
-    for (path, text) in documents() {
+    for (path, text) in files(&["md"]) {
         for mark in ["`swarmer ", "$ swarmer "] {
             for rest in text.split(mark).skip(1) {
                 let ends = |c: char| !c.is_ascii_lowercase() && c != '-';
@@ -128,7 +61,7 @@ fn every_safety_rule_has_a_test() {
     for folder in ["agent", "tests"] {
         tests(&root().join(folder), &mut found);
     }
-    let page = fs::read_to_string(root().join("docs/safety.md")).unwrap();
+    let page = fs::read_to_string(root().join("docs/internals/safety.md")).unwrap();
     let rows = page.lines().filter_map(|line| line.strip_prefix("| "));
     let rules = rows.filter_map(|row| row.split(' ').next());
     let rules = rules.filter(|rule| rule.ends_with(|last: char| last.is_ascii_digit()));
@@ -151,7 +84,7 @@ fn keys(schema: &serde_json::Value, found: &mut Vec<String>) {
 #[test]
 fn the_documentation_names_every_key_of_the_file() {
     let page = |name: &str| fs::read_to_string(root().join(name)).unwrap();
-    let pages = ["README.md", "docs/configuration.md", "docs/registry.md"]
+    let pages = ["docs/reference/configuration.md", "docs/apps/registry.md"]
         .map(page)
         .concat();
     let schema: serde_json::Value = serde_json::from_str(&swarmer(&["config", "schema"])).unwrap();
@@ -244,7 +177,7 @@ fn literal_fragments(message: &str) -> Vec<String> {
 fn every_message_on_the_troubleshooting_page_is_in_the_source() {
     let mut files = Vec::new();
     product_code(&root().join("agent"), &mut files);
-    let page = fs::read_to_string(root().join("docs/troubleshooting.md")).unwrap();
+    let page = fs::read_to_string(root().join("docs/reference/troubleshooting.md")).unwrap();
     let mut checked = 0_usize;
     let mut missing = Vec::new();
     for message in quoted_messages(&page) {
@@ -258,7 +191,7 @@ fn every_message_on_the_troubleshooting_page_is_in_the_source() {
     }
     assert!(
         missing.is_empty(),
-        "docs/troubleshooting.md quotes text that is not in the source below agent/:\n{}",
+        "docs/reference/troubleshooting.md quotes text that is not in the source below agent/:\n{}",
         missing.join("\n")
     );
     assert!(checked > 50, "only {checked} messages were checked");

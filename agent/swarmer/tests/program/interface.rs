@@ -56,7 +56,8 @@ const REFERENCE_INTRODUCTION: &str = "\
 # Command reference
 
 This page has the `--help` text of every command, and `make fix` generates it. The global options are listed only \
-for `swarmer` itself. [The command line](cli.md) explains how to choose a cluster, and lists the exit codes.
+for `swarmer` itself. See also [how to choose a cluster](../cluster/access.md#choose-a-cluster), and \
+[the exit codes](compatibility.md#exit-codes).
 ";
 
 /// Appends a section with the help of a command, and sections for all of its subcommands.
@@ -77,7 +78,7 @@ fn add_reference(command: &[&str], page: &mut String) {
 fn the_command_reference_has_the_help_of_every_command() {
     let mut page = REFERENCE_INTRODUCTION.to_owned();
     add_reference(&[], &mut page);
-    recorded("../commands.md", &page);
+    recorded("../reference/commands.md", &page);
 }
 
 #[test]

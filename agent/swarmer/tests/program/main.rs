@@ -8,4 +8,5 @@ mod demo_cluster;
 mod docs;
 mod hostile_worker;
 mod interface;
+mod links;
 mod structure;
