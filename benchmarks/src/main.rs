@@ -1,5 +1,5 @@
 //! Measures Swarmer, and the peers that are installed beside it, in one run.
-//! `docs/benchmarks.md` explains the figures, and how to install the peers.
+//! `docs/reference/benchmarks.md` explains the figures. `make bench` installs the peers.
 
 mod applications;
 mod cluster;

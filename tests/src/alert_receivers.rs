@@ -20,7 +20,7 @@ const NTFY_TOPIC: &str = "shop-alerts";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// The format of `docs/alerts.md`.
+    /// The format of `docs/reference/alerts.md`.
     Webhook,
     /// An incoming webhook, with the strictest limits of Slack, Mattermost and Discord.
     Slack,

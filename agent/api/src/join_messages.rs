@@ -1,5 +1,5 @@
 //! Messages between nodes that have no certificate yet, and servers. Encoded with postcard; see
-//! "Formats" in `docs/architecture.md` before changing them.
+//! "Formats" in `docs/internals/architecture.md` before changing them.
 
 use serde::{Deserialize, Serialize};
 use swarmer_core::model::{Genesis, Member, Role, TokenId};

@@ -2,7 +2,7 @@
 //! `cargo bench -p swarmer-cluster --bench log_storage [-- DIR]`; DIR must be on a real disk.
 //!
 //! Prints fsyncs and entries a second, bytes given to the disk for a byte of payload, and the
-//! time in which a log of 100,000 entries opens. `docs/decisions/0001-log-storage.md` has the
+//! time in which a log of 100,000 entries opens. `docs/internals/decisions/0001-log-storage.md` has the
 //! figures that the choice was made by.
 #![allow(clippy::unwrap_used, clippy::disallowed_methods)]
 

@@ -1,4 +1,4 @@
-//! The agent of one node. [`boot::run`] starts everything; `docs/architecture.md` is the map.
+//! The agent of one node. [`boot::run`] starts everything; `docs/internals/architecture.md` is the map.
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
 
 mod alerts;

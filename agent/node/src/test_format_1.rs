@@ -73,7 +73,7 @@ fn assert_kept(name: &str, recorded: &Value, written: &Value) {
         _ => assert!(
             recorded == written,
             "version 0.1.0 wrote {name} as {recorded}, this program reads it as {written}. Read \
-             what is there already: see \"Formats\" in docs/architecture.md."
+             what is there already: see \"Formats\" in docs/internals/architecture.md."
         ),
     }
 }

@@ -1,4 +1,4 @@
-//! `docs/moving-in.md`, as it is written there: hosts with a Swarm that runs, and keys from Consul.
+//! `docs/migrate.md`, as it is written there: hosts with a Swarm that runs, and keys from Consul.
 
 use std::fs;
 use std::sync::Arc;

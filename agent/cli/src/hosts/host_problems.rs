@@ -284,7 +284,7 @@ fn firewall(facts: &Facts, setup: &Setup) -> Vec<Problem> {
         HostFirewall::None => Vec::new(),
         HostFirewall::Firewalld => vec![warning(
             "firewalld is running, and Swarmer does not change its rules",
-            "Open the ports that docs/configuration.md lists, and ports 53 and 8500 for containers.",
+            "Open the ports that docs/reference/configuration.md lists, and ports 53 and 8500 for containers.",
         )],
         HostFirewall::Ufw { rules: added } => {
             let needed = [ufw::agent_rules(setup), ufw::swarm_rules(setup)].concat();

@@ -1,5 +1,5 @@
 //! Messages between members, on the RPC port. Encoded with postcard; the ALPN name has the version.
-//! See "Formats" in `docs/architecture.md` before you change them.
+//! See "Formats" in `docs/internals/architecture.md` before you change them.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

@@ -2,7 +2,7 @@
 //!
 //! openraft's own types have no encoding here (its `serde` feature is off) and are converted to
 //! these, so that an upgrade of openraft cannot change a format. Postcard names fields and variants
-//! by their position; see "Formats" in `docs/architecture.md` before you change them.
+//! by their position; see "Formats" in `docs/internals/architecture.md` before you change them.
 
 use std::borrow::Cow;
 

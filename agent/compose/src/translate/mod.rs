@@ -1,7 +1,7 @@
 //! Translates a project that was written for `docker compose up` into a stack that behaves the same on a Swarm.
 //!
 //! The reader of stack files reads the keys that both dialects share. The modules here add what only Compose has,
-//! and describe each translation in a note. `docs/compose.md` lists the translations.
+//! and describe each translation in a note. `docs/reference/compose.md` lists the translations.
 
 mod binds;
 mod build;

@@ -1,4 +1,4 @@
-//! The figures of docs/benchmarks.md, with PostgreSQL under 50 writes a second. Only `make soak` runs them.
+//! The figures of docs/reference/benchmarks.md, with PostgreSQL under 50 writes a second. Only `make soak` runs them.
 
 use anyhow::{Context, Result, ensure};
 use harness::phases::Phases;
