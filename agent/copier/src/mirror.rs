@@ -13,13 +13,12 @@ use rustix::io::Errno;
 use super::attributes::Attributes;
 use super::change::{Change, FileId, FileKind, VERSION};
 use super::tree::{naming, open_in, parent_in, remove_all};
+use swarmer_plan::disk_limits;
 use swarmer_runtime::disk;
 
 pub const DATA: &str = "data";
 const FILES: &str = "files";
 const TOKEN: &str = "token";
-/// The free space that is left for the node's services and state: this many bytes, or a tenth of a small disk.
-const RESERVED: u64 = 2 * 1024 * 1024 * 1024;
 
 pub struct Mirror {
     folder: PathBuf,
@@ -99,9 +98,8 @@ impl Mirror {
     }
 
     fn check_room(&self) -> io::Result<()> {
-        let disk = raw::fstatvfs(&self.data)?;
-        let free = disk.f_bavail.saturating_mul(disk.f_frsize);
-        if free >= RESERVED.min(disk.f_blocks.saturating_mul(disk.f_frsize) / 10) {
+        let disk::Space { total, free, .. } = disk::space(&self.folder)?;
+        if free >= disk_limits::volume_reserve(total) {
             return Ok(());
         }
         let why = format!(

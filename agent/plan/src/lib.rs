@@ -9,6 +9,7 @@ pub mod access;
 pub mod alerts;
 pub mod audit;
 pub mod deploys;
+pub mod disk_limits;
 pub mod health;
 pub mod jobs;
 pub mod leases;

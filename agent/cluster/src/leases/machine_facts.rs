@@ -32,12 +32,9 @@ pub async fn run(store: Arc<Store>, report: Arc<Report>, data_dir: PathBuf, shut
 }
 
 fn report_disk(report: &Report, data_dir: &Path) {
-    if let Ok(disk) = rustix::fs::statvfs(data_dir) {
-        // Only root may use the rest of the free blocks.
-        let free = disk.f_bavail.saturating_mul(disk.f_frsize);
-        let size = disk.f_blocks.saturating_mul(disk.f_frsize);
-        report.set(facts::DISK_FREE, free.to_string());
-        report.set(facts::DISK_SIZE, size.to_string());
+    if let Ok(disk) = swarmer_runtime::disk::space(data_dir) {
+        report.set(facts::DISK_FREE, disk.free.to_string());
+        report.set(facts::DISK_SIZE, disk.total.to_string());
     }
 }
 

@@ -14,7 +14,9 @@ use std::time::{Duration, SystemTime};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use rustix::fs::{FlockOperation, flock};
+use swarmer_plan::disk_limits;
 use swarmer_plan::registry::{Algorithm, Digest};
+use swarmer_runtime::disk::{Space, space};
 use swarmer_runtime::task::clock;
 use tokio::sync::mpsc::Receiver;
 use uuid::Uuid;
@@ -28,8 +30,6 @@ const LOCK: &str = "lock";
 const TOGETHER: usize = 1024 * 1024;
 /// Uploads whose files stay open between two requests.
 const MOST_OPEN: usize = 256;
-/// The disk's last part is for the cluster's state: a tenth, but at least 2 GiB.
-const RESERVED: u64 = 2 * 1024 * 1024 * 1024;
 
 /// When hidden content was changed last, as its file says.
 const HIDDEN: SystemTime = SystemTime::UNIX_EPOCH;
@@ -209,24 +209,14 @@ impl Blobs {
         Ok(false)
     }
 
-    /// Free bytes, and how many of them are for the cluster's state.
-    fn room(&self) -> io::Result<(u64, u64)> {
-        let disk = rustix::fs::statvfs(&self.root)?;
-        let free = disk.f_bavail.saturating_mul(disk.f_frsize);
-        let size = disk.f_blocks.saturating_mul(disk.f_frsize);
-        // On a small disk, for a test, half of it.
-        Ok((free, (size / 10).max(RESERVED.min(size / 2))))
-    }
-
     /// Whether the disk will be full soon.
     pub(super) fn is_low(&self) -> bool {
-        let room = self.room();
-        room.is_ok_and(|(free, reserved)| free < reserved.saturating_mul(2))
+        space(&self.root).is_ok_and(|disk| disk.free < disk_limits::registry_low(disk.total))
     }
 
     pub(super) fn check_room(&self) -> io::Result<()> {
-        let (free, reserved) = self.room()?;
-        if free >= reserved {
+        let Space { total, free, .. } = space(&self.root)?;
+        if free >= disk_limits::registry_reserve(total) {
             return Ok(());
         }
         let why = format!(

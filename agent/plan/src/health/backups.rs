@@ -82,7 +82,7 @@ fn maintenance(name: &str, health: &BackupHealth, now: u64) -> Vec<Finding> {
         );
         let finding = Finding::warns(format!("volume {name}"), "has fewer backups than usual")
             .evidence(format!(
-                "The repository's disk was over 80% full {ago}. Backups deleted early: {deleted}."
+                "The repository's disk was nearly full {ago}. Backups deleted early: {deleted}."
             ))
             .next(format!(
                 "Free space on that disk, or choose another repository with `swarmer volume backup {name} --to URL`."

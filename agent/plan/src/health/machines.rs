@@ -3,13 +3,12 @@
 use swarmer_core::model::duration::age;
 use swarmer_core::model::{ClusterStatus, Finding, MemberSummary, facts, is_alive};
 
+use crate::disk_limits;
+
 /// A larger clock offset causes a warning, in milliseconds.
 const CLOCK_WARNS: u64 = 5_000;
 /// With a larger offset, a node may reject new certificates as not yet valid.
 const CLOCK_FAILS: u64 = 60_000;
-const GIB: u64 = 1 << 30;
-/// Raft's log and snapshots need this much.
-const DISK_FAILS: u64 = GIB / 4;
 /// Certificates are valid for 72 h and renewed after 36 h.
 const CERTIFICATE_WARNS: u64 = 24 * 3_600_000;
 
@@ -77,12 +76,12 @@ fn authority(status: &ClusterStatus) -> Option<Finding> {
 fn disk(member: &MemberSummary) -> Option<Finding> {
     let free: u64 = member.number(facts::DISK_FREE)?;
     let size: u64 = member.number(facts::DISK_SIZE)?;
-    if free >= (size / 10).max(2 * GIB) {
+    if free >= disk_limits::status_warning(size) {
         return None;
     }
     let problem = format!("has {} MiB left on its disk", free >> 20);
     let next = "`swarmer docker -- system df` shows how much space images and containers use.";
-    Some(if free < DISK_FAILS {
+    Some(if free < disk_limits::STATUS_FAILURE {
         let finding = Finding::fails(&member.name, problem);
         finding.cost("A full disk stops the agent.").next(next)
     } else {

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::disk_limits;
 use serde::{Deserialize, Serialize};
 use swarmer_core::model::size;
 
@@ -16,8 +17,6 @@ use super::view::{Node, VolumesInput};
 pub const AWAITS_RESTORE: &str = "the volume waits for its restore";
 /// The pause after a failed attempt, in milliseconds. Each attempt downloads the whole backup.
 const RETRY_AFTER: u64 = 60_000;
-/// A tenth of a node's free space is not used, but at most this many bytes.
-const RESERVED: u64 = 2 << 30;
 
 /// The backup that a volume of a restored cluster waits for.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -112,7 +111,8 @@ fn decide(view: &VolumesInput<'_>, names: &BTreeSet<String>) -> Option<Next> {
 
 fn usable(node: &Node) -> u64 {
     let free = node.holdings.as_ref().map_or(0, |all| all.free);
-    free - RESERVED.min(free / 10)
+    // Nodes do not report the size of this disk, so the reserve is computed from its free space.
+    free - disk_limits::volume_reserve(free)
 }
 
 /// A backup is unpacked on `server` and then copied to `target`, so a node that does both needs the space twice.

@@ -12,6 +12,7 @@ use swarmer_cli::hosts::daemon_json;
 use swarmer_cli::hosts::facts::{Address, Facts, Port, Socket, System};
 use swarmer_cli::hosts::host_dns::{PATH_UNIT, SERVICE_UNIT};
 use swarmer_plan::node_checks::resolved::RESOLVED_DROP_IN;
+use swarmer_runtime::disk::space;
 use swarmer_runtime::task::clock;
 use tokio::runtime::Runtime;
 
@@ -29,8 +30,8 @@ pub(super) const OTHER_UNITS: [&str; 3] = [
 
 pub(super) fn facts(runtime: &Runtime) -> Result<Facts, Failure> {
     let record = Record::load()?;
-    let disk = rustix::fs::statvfs(DATA_DIR).or_else(|_| rustix::fs::statvfs("/var/lib"));
-    let disk = disk.map_err(|error| Failure::file("inspect", "/var/lib", error.into()))?;
+    let disk = space(DATA_DIR).or_else(|_| space("/var/lib"));
+    let disk = disk.map_err(|error| Failure::file("inspect", "/var/lib", error))?;
     let package = apt::status("swarmer").filter(|(state, _)| state == "installed");
     let mut own_files = Vec::new();
     for path in [DATA_ROOT_DROP_IN, RESOLVED_DROP_IN, SERVICE_UNIT, PATH_UNIT] {
@@ -43,8 +44,8 @@ pub(super) fn facts(runtime: &Runtime) -> Result<Facts, Failure> {
             .into_owned(),
         machine_id: files::lossy("/etc/machine-id").trim().to_owned(),
         system: system(),
-        disk_free: disk.f_bavail.saturating_mul(disk.f_frsize),
-        disk_total: disk.f_blocks.saturating_mul(disk.f_frsize),
+        disk_free: disk.free,
+        disk_total: disk.total,
         addresses: addresses()?,
         sockets: sockets(&program::output("ss", &["-Hlntup"]).unwrap_or_default()),
         docker: docker::inspect(runtime, &record)?,

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 
 use crate::http::base::{Outcome, Reply, Request};
+use swarmer_runtime::disk::{Space, space};
 use swarmer_runtime::task::clock;
 
 /// Empty if there is no such file.
@@ -80,13 +81,9 @@ fn processors(text: &str) -> Vec<Value> {
 }
 
 fn disk(path: &str) -> Value {
-    let Ok(disk) = rustix::fs::statvfs(path) else {
+    let Ok(Space { total, free, used }) = space(path) else {
         return Value::Null;
     };
-    let total = disk.f_blocks.saturating_mul(disk.f_frsize);
-    let free = disk.f_bavail.saturating_mul(disk.f_frsize);
-    let used = disk.f_blocks.saturating_sub(disk.f_bfree);
-    let used = used.saturating_mul(disk.f_frsize);
     json!({
         "path": path,
         "total": total,

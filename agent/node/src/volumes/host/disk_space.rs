@@ -6,14 +6,13 @@ use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
-/// A tenth of the disk stays free for the node's services and state, but at most this many bytes.
-const RESERVED: u64 = 2 * 1024 * 1024 * 1024;
+use swarmer_plan::disk_limits::volume_reserve;
+use swarmer_runtime::disk::space;
 
 /// The bytes that volumes and restores may still use on the disk of `path`.
 pub(crate) fn usable(path: &Path) -> io::Result<u64> {
-    let disk = rustix::fs::statvfs(path)?;
-    let bytes = |blocks: u64| blocks.saturating_mul(disk.f_frsize);
-    Ok(bytes(disk.f_bavail).saturating_sub(RESERVED.min(bytes(disk.f_blocks) / 10)))
+    let disk = space(path)?;
+    Ok(disk.free.saturating_sub(volume_reserve(disk.total)))
 }
 
 /// The bytes that the content of `directory` takes, like `du`: holes do not count, and hard links count once.

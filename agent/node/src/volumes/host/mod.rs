@@ -145,9 +145,8 @@ impl Host {
                 holding.in_use = volume.used_by.is_some();
                 found.insert(volume.name, holding);
             }
-            let disk = rustix::fs::statvfs(&root).map_err(std::io::Error::from)?;
             Ok(Holdings {
-                free: disk.f_bavail.saturating_mul(disk.f_frsize),
+                free: swarmer_runtime::disk::space(&root)?.free,
                 leaving,
                 volumes: found,
                 immovable: mounts.with_data(),

@@ -19,6 +19,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use swarmer_api::credentials;
 use swarmer_copier::DATA;
+use swarmer_plan::disk_limits::repository_low;
 use tokio::process::Command;
 
 use super::Host;
@@ -185,8 +186,8 @@ impl<'h> Restic<'h> {
         } else if self.own.is_none() {
             self.open_only().await?;
         }
-        let disk = path.and_then(|path| rustix::fs::statvfs(path).ok());
-        Ok(is_short.unwrap_or(disk.is_some_and(|disk| disk.f_bavail < disk.f_blocks / 5)))
+        let disk = path.and_then(|path| disk::space(path).ok());
+        Ok(is_short.unwrap_or(disk.is_some_and(|disk| disk.free < repository_low(disk.total))))
     }
 
     async fn init(&self) -> Result {

@@ -191,7 +191,7 @@ impl Work {
         }
         for (name, (thinned, _)) in results.into_iter().filter(|(_, (thinned, _))| *thinned > 0) {
             let what = format!("backups of volume {name} were deleted early: {thinned}");
-            self.tell(what, "the repository's disk is over 80% full".to_owned())
+            self.tell(what, "the repository's disk is nearly full".to_owned())
                 .await;
         }
         Ok(())
