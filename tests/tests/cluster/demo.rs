@@ -55,6 +55,14 @@ impl DemoNode {
         Ok(())
     }
 
+    /// The number of registries in the node's own copy of the catalog.
+    fn registries(&self) -> Result<usize> {
+        let mut connection =
+            Connection::open(&Place::Loopback, self.http, Duration::from_secs(10))?;
+        let response = connection.call("GET", "/v1/health/service/registry?passing&stale", b"")?;
+        Ok(response.json::<Vec<serde_json::Value>>()?.len())
+    }
+
     fn resolve(&self, name: &str) -> Result<Vec<IpAddr>> {
         dns::addresses(&Place::Loopback, self.dns, name)
     }
@@ -104,9 +112,19 @@ impl Drop for Running {
     }
 }
 
-/// Every node must take writes and answer DNS as soon as the command returns.
+/// Every node must take writes, answer DNS and know all registries as soon as the command returns.
 fn serves(demo: &Demo) -> Result<()> {
+    let servers = demo
+        .nodes
+        .iter()
+        .filter(|node| node.role == "server")
+        .count();
     for node in &demo.nodes {
+        ensure!(
+            node.registries()? == servers,
+            "the registries of {}",
+            node.name
+        );
         node.put(&format!("demo/{}", node.name), "yes")?;
         let found = node.resolve(&demo.name_of(&demo.nodes[0]));
         ensure!(

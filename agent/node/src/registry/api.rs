@@ -54,6 +54,9 @@ impl Images {
             let method = request.method().clone();
             self.admit(deployer, method.as_str(), target).await?;
         }
+        if matches!(*request.method(), Method::POST | Method::PUT) {
+            self.peers.wait_for_servers().await;
+        }
         let query = query(&request);
         let named = |name| match is_repository(name) {
             true => Ok(name),

@@ -37,6 +37,8 @@ const CONNECT: Duration = Duration::from_secs(2);
 const SILENCE: Duration = Duration::from_secs(3);
 /// The timeout of requests that transfer no content.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(5);
+/// How long a request of a push waits for servers that are starting.
+const STARTS_WITHIN: Duration = Duration::from_secs(5);
 /// The maximum number of idle connections to one server.
 const IDLE: usize = 8;
 
@@ -95,23 +97,23 @@ impl Peers {
 
     /// The other servers that store images and hold their lease.
     pub(super) fn others(&self) -> Vec<Peer> {
-        self.that(|status| status == MemberStatus::Alive)
+        self.listed(|member| member.id != self.me && member.status == MemberStatus::Alive)
     }
 
     /// The other servers that store images and have lost their lease. Without a quorum none gets it back, even if
     /// it answers again.
     pub(super) fn lapsed(&self) -> Vec<Peer> {
-        self.that(|status| status != MemberStatus::Alive)
+        self.listed(|member| member.id != self.me && member.status != MemberStatus::Alive)
     }
 
-    fn that(&self, is_wanted: impl Fn(MemberStatus) -> bool) -> Vec<Peer> {
+    /// The wanted servers whose registry is in the catalog.
+    fn listed(&self, is_wanted: impl Fn(&Member) -> bool) -> Vec<Peer> {
         let state = self.store.state();
         let rows = state.catalog().instances(REGISTRY_SERVICE).into_iter();
         let servers = rows.filter_map(|row| {
             let member = state.member_named(&row.node.name)?;
-            let is_other = member.role == Role::Server && member.id != self.me;
             let peer = Peer::of(&state, member, row.service.port)?;
-            (is_other && is_wanted(member.status)).then_some(peer)
+            (member.role == Role::Server && is_wanted(member)).then_some(peer)
         });
         servers.collect()
     }
@@ -136,6 +138,34 @@ impl Peers {
         } else {
             self.copies
         }
+    }
+
+    /// Waits briefly until enough servers can store a push. A server that starts is listed only when it holds its lease
+    /// and has registered its registry in the catalog, which is after the cluster has begun to serve.
+    pub(super) async fn wait_for_servers(&self) {
+        if self.has_enough_servers() {
+            return;
+        }
+        tracing::info!("a push waits for the registries of more servers");
+        let registries = Topic::Service(REGISTRY_SERVICE.to_owned());
+        let changes = self.store.watch(vec![Topic::Members, registries]);
+        let enough = async {
+            while !self.has_enough_servers() {
+                changes.changed().await;
+            }
+        };
+        // After the timeout the push goes on, and fails with the number of servers that could store it.
+        let _ = tokio::time::timeout(STARTS_WITHIN, enough).await;
+    }
+
+    /// This server counts only when it is listed too, because the others fetch content only from listed servers.
+    fn has_enough_servers(&self) -> bool {
+        let wanted = self.copies();
+        wanted <= 1
+            || self
+                .listed(|member| member.status == MemberStatus::Alive)
+                .len()
+                >= wanted
     }
 
     fn is_alive(&self, peer: &Peer) -> bool {

@@ -1,14 +1,17 @@
-//! Waits until a demo serves: there is a leader, and every node sees all others alive and answers DNS.
+//! Waits until a demo serves: there is a leader, and every node sees all others alive, answers DNS and knows the
+//! registries of all servers.
 
 use std::process::Child;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 
 use super::error::DemoError;
 use super::node::Node;
 use super::{dns_probe, files, processes};
+use swarmer_core::model::{REGISTRY_SERVICE, Role};
 use swarmer_runtime::http_client::{AgentClient, Request, Target};
 use swarmer_runtime::task::clock;
 
@@ -92,6 +95,19 @@ async fn problem(node: &Node, nodes: &[Node]) -> Option<String> {
         if !dns_probe::answers(node.dns(), &name).await {
             return Some(format!("the node's DNS does not resolve {name}"));
         }
+    }
+    // A stale read shows the node's own catalog, in which its registry looks up the other servers.
+    let path = format!("/v1/health/service/{REGISTRY_SERVICE}?passing&stale");
+    let registries: Vec<IgnoredAny> = match client.send(Request::get(&path)).await {
+        Ok(answer) => answer.json().unwrap_or_default(),
+        Err(error) => return Some(error.to_string()),
+    };
+    let servers = nodes.iter().filter(|node| node.role == Role::Server);
+    let (known, servers) = (registries.len(), servers.count());
+    if known < servers {
+        return Some(format!(
+            "the node lists the registries of only {known} of {servers} servers"
+        ));
     }
     // A linearizable read needs a leader with a quorum, which this node can reach.
     match client.send(Request::get("/v1/kv/?keys&consistent")).await {

@@ -3,4 +3,5 @@
 pub(crate) mod conformance;
 pub(crate) mod faults;
 pub(crate) mod retries;
+mod starting;
 mod storage;
