@@ -1,10 +1,11 @@
 //! What released versions offer to users and their programs, as recorded in `docs/interface/released/`.
-//! All of it must still be there. `make fix` never writes these files. Whoever releases a version sets
-//! `SWARMER_RELEASE=1` once: that adds what is new in it.
+//! All of it must still be there. The files directly in that directory describe 0.1.0 and 0.2.0, and each later
+//! release has a subdirectory with what it added. `make fix` never writes these files. Whoever releases a version sets
+//! `SWARMER_RELEASE=VERSION` once, which writes that subdirectory.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// What users must give. Later versions ask for no more than that.
 pub(crate) const REQUIRED: &str = "required";
@@ -39,6 +40,19 @@ impl Offers {
         lines.collect()
     }
 
+    /// The names and facts that this has and `released` lacks.
+    fn added(&self, released: &Self) -> Self {
+        let mut added = Self::default();
+        for (name, facts) in &self.0 {
+            match released.0.get(name) {
+                Some(old) if facts.is_subset(old) => {}
+                Some(old) => added.add(name, facts.difference(old)),
+                None => added.add(name, facts),
+            }
+        }
+        added
+    }
+
     /// What `released` has and this lacks.
     fn gone(&self, released: &Self) -> Vec<String> {
         let mut gone = Vec::new();
@@ -66,23 +80,47 @@ impl Offers {
     }
 }
 
-/// Fails if something of these parts of the interface no longer works as it did.
-pub(crate) fn check(parts: &[(&str, &Offers)]) {
+fn directory() -> PathBuf {
     // Crates at different depths include this file.
     let above = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors();
     let mut candidates = above.map(|root| root.join("docs/interface/released"));
-    let folder = candidates.find(|folder| folder.is_dir()).unwrap();
+    candidates.find(|directory| directory.is_dir()).unwrap()
+}
+
+/// Reads the records with this file name of all releases.
+fn read(name: &str) -> Offers {
+    let later = fs::read_dir(directory()).unwrap();
+    let all = later
+        .map(|entry| entry.unwrap().path())
+        .chain([directory()]);
+    let texts = all.filter_map(|release| fs::read_to_string(release.join(name)).ok());
+    Offers::parse(&texts.collect::<String>())
+}
+
+/// Appends what no release has recorded yet to the record of `version`.
+fn record(version: &str, name: &str, now: &Offers) {
+    assert!(
+        version.split('.').count() == 3,
+        "SWARMER_RELEASE must be a version such as 0.3.0"
+    );
+    let added = now.added(&read(name));
+    if !added.0.is_empty() {
+        let release = directory().join(version);
+        fs::create_dir_all(&release).unwrap();
+        let text = fs::read_to_string(release.join(name)).unwrap_or_default() + &added.text();
+        fs::write(release.join(name), Offers::parse(&text).text()).unwrap();
+    }
+}
+
+/// Fails if something of these parts of the interface no longer works as it did.
+pub(crate) fn check(parts: &[(&str, &Offers)]) {
     let (mut gone, mut asked) = (Vec::new(), Vec::new());
     for (name, now) in parts {
-        let path = folder.join(name);
-        let mut released = Offers::parse(&fs::read_to_string(&path).unwrap_or_default());
-        if std::env::var_os("SWARMER_RELEASE").is_some() {
-            for (name, facts) in &now.0 {
-                released.add(name, facts);
-            }
-            fs::write(&path, released.text()).unwrap();
+        if let Ok(version) = std::env::var("SWARMER_RELEASE") {
+            record(&version, name, now);
         }
-        assert!(!released.0.is_empty(), "{} is missing", path.display());
+        let released = read(name);
+        assert!(!released.0.is_empty(), "no release has a record {name}");
         gone.extend(now.gone(&released));
         asked.extend(now.asked(&released));
     }
