@@ -16,6 +16,8 @@ use swarmer_core::state::State;
 mod fields;
 #[path = "formats/records.rs"]
 mod records;
+#[path = "formats/records_0_3_0.rs"]
+mod records_0_3_0;
 #[path = "formats/samples.rs"]
 mod samples;
 

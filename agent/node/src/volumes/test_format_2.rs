@@ -1,9 +1,9 @@
-//! The messages that nodes of version 0.2.0 exchange while they move, back up or restore a volume.
+//! The messages that nodes of versions 0.2.0 and 0.3.0 exchange while they move, back up or restore a volume.
 
 use samples::{is_unchanged, round_trips, samples};
 use swarmer_copier::{Change, Pass};
 
-use super::orders::{CHANGES, JSON, Order};
+use super::orders::{CHANGES, JSON, Listing, Order, Stored, Unlocked};
 
 #[path = "../../tests/formats/samples.rs"]
 mod samples;
@@ -12,6 +12,9 @@ mod samples;
 fn released_volume_messages_are_unchanged() {
     round_trips::<Order>("volume command");
     round_trips::<Pass>("volume copier pass");
+    round_trips::<Listing>("volume backup listing");
+    round_trips::<Stored>("volume backup stored");
+    round_trips::<Unlocked>("volume repository unlocked");
     is_unchanged("volume stream tags", [JSON, CHANGES]);
 }
 

@@ -1,13 +1,16 @@
-//! Compares today's types with the JSON samples in `docs/interface/released/formats.txt`.
+//! Compares today's types with the JSON samples in the files `formats.txt` below `docs/interface/released/`.
 //!
-//! Each line of that file is `NAME: JSON`. The samples set every field and enum variant of a released format. They
+//! Each line of such a file is `NAME: JSON`. The samples set every field and enum variant of a released format. They
 //! contain no Rust names, so a type may be renamed as long as its serialized form stays the same.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-const SAMPLES: &str = include_str!("../../../../docs/interface/released/formats.txt");
+const SAMPLES: &str = concat!(
+    include_str!("../../../../docs/interface/released/formats.txt"),
+    include_str!("../../../../docs/interface/released/0.3.0/formats.txt"),
+);
 
 /// Returns all samples with this name. There must be at least one.
 pub(crate) fn samples(name: &str) -> Vec<Value> {
