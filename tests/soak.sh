@@ -5,8 +5,8 @@
 # The scheduled workflow runs each part as a job. If a part takes nearly an hour, divide it.
 set -u
 cd "$(dirname "$0")/.." || exit
-parts='keys images partitions volumes deploys recovery replacement hosts upgrades upgrades-0.2.0 others'
-parts="$parts engine-host engine-28"
+parts='keys images partitions volumes deploys recovery replacement hosts upgrades upgrades-0.2.0 upgrades-0.3.0'
+parts="$parts others engine-host engine-28"
 
 # Several parts repeat short tests of `make test-all`, with the release binary and more rounds of faults.
 keys='test(/::(kv_faults|histories)::/)'

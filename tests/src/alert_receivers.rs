@@ -65,7 +65,12 @@ impl Receiver {
     }
 
     pub fn start_on(kind: Kind, address: IpAddr) -> io::Result<Self> {
-        let listener = TcpListener::bind((address, 0))?;
+        Self::start_at(kind, SocketAddr::new(address, 0))
+    }
+
+    /// Listens on a fixed port, for a URL in stored data.
+    pub fn start_at(kind: Kind, address: SocketAddr) -> io::Result<Self> {
+        let listener = TcpListener::bind(address)?;
         listener.set_nonblocking(true)?;
         let (address, state) = (listener.local_addr()?, Arc::default());
         let shared = Arc::downgrade(&state);

@@ -9,8 +9,6 @@ use crate::process;
 
 /// What is kept of version 0.1.0; its README says how it was made.
 pub const V0_1_0: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/v0.1.0");
-/// The stored data of version 0.2.0; its README says how it was made.
-pub const V0_2_0: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/v0.2.0");
 /// The shell writes the file: if this process had it open, a child that another thread starts might
 /// inherit that, and the file could not be run.
 const UNPACK: &str =
@@ -52,11 +50,22 @@ pub fn swarmer_0_1_0() -> Result<PathBuf> {
     Ok(program)
 }
 
-/// The program of version 0.2.0, which `tests/fixtures/v0.2.0/build.sh` builds from git.
+/// The directory with the stored data of a release; its README says how the data was made.
+#[must_use]
+pub fn fixtures_of(version: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("fixtures/v{version}"))
+}
+
 pub fn swarmer_0_2_0() -> Result<PathBuf> {
-    let program = target_directory()?.join("swarmer-0.2.0");
+    built_release("0.2.0")
+}
+
+/// The program of a release, which the `build.sh` among its fixtures builds from git.
+fn built_release(version: &str) -> Result<PathBuf> {
+    let program = target_directory()?.join(format!("swarmer-{version}"));
     if !program.is_file() {
-        bail!("{} is missing: run {V0_2_0}/build.sh", program.display());
+        let script = fixtures_of(version).join("build.sh");
+        bail!("{} is missing: run {}", program.display(), script.display());
     }
     Ok(program)
 }
@@ -66,8 +75,16 @@ pub fn swarmer_0_2_0() -> Result<PathBuf> {
 pub fn old_release() -> Result<PathBuf> {
     match std::env::var("SWARMER_OLD_RELEASE").as_deref() {
         Err(_) | Ok("0.1.0") => swarmer_0_1_0(),
-        Ok("0.2.0") => swarmer_0_2_0(),
-        Ok(other) => bail!("SWARMER_OLD_RELEASE is {other:?}, but must be 0.1.0 or 0.2.0"),
+        Ok(version @ ("0.2.0" | "0.3.0")) => built_release(version),
+        Ok(other) => bail!("SWARMER_OLD_RELEASE is {other:?}, but must be 0.1.0, 0.2.0 or 0.3.0"),
+    }
+}
+
+/// Like [`old_release`], for a test that needs a program without the features of 0.3.0. It gets 0.1.0 instead of 0.3.0.
+pub fn release_before_0_3_0() -> Result<PathBuf> {
+    match std::env::var("SWARMER_OLD_RELEASE").as_deref() {
+        Ok("0.3.0") => swarmer_0_1_0(),
+        _ => old_release(),
     }
 }
 

@@ -14,7 +14,7 @@ mod orderly_stops;
 pub(crate) mod proxy;
 pub(crate) mod recovery;
 mod registrator;
-mod release_0_2_0;
+mod releases;
 pub(crate) mod replacement;
 mod restricted_tokens;
 mod servers_leave;

@@ -238,7 +238,7 @@ fn a_cluster_of_two_versions_is_recovered_on_its_newer_server() -> Result<()> {
     let phases = Phases::of("the lost servers and the worker run an old release");
     let cluster = Cluster::of(3).workers(1).prepare()?;
     let [s1, s2, s3, w1] = ["s1", "s2", "s3", "w1"].map(|name| cluster.node(name));
-    cluster.run_with(Some(&binary::old_release()?));
+    cluster.run_with(Some(&binary::release_before_0_3_0()?));
     s3.run_with(None);
     cluster.start_all()?;
     cluster.wait_serving()?;

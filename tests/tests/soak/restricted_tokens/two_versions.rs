@@ -15,7 +15,7 @@ fn t10_an_old_release_refuses_restricted_tokens() -> Result<()> {
     if !needs::met("t10_an_old_release_refuses_restricted_tokens", &programs) {
         return Ok(());
     }
-    let old = binary::old_release()?;
+    let old = binary::release_before_0_3_0()?;
     let cluster = Cluster::of(1).prepare()?;
     cluster.run_with(Some(&old));
     cluster.start_all()?;

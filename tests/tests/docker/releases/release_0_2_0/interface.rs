@@ -7,9 +7,10 @@ use anyhow::{Context, Result, ensure};
 use harness::swarm;
 use serde_json::{Value, json};
 
-use super::readers;
-use super::released::{self, Offers};
-use super::server::Server;
+use super::super::fields::add_fields;
+use super::super::readers;
+use super::super::released::{self, Offers};
+use super::super::server::Server;
 
 /// `blog` has all proxy labels of 0.2.0. The tasks of `broken` fail, and its container label causes a warning.
 /// The login is `ann:secret`.
@@ -177,29 +178,6 @@ fn requests_with_bodies(server: &Server) -> Result<Vec<(&'static str, Value)>> {
         ("PUT /v1/swarmer/volumes-copy/shop_db", schedule),
         ("PUT /v1/swarmer/upgrade/roll", upgrade),
     ])
-}
-
-/// Adds each field with its type, as in `GET /v1/swarmer/entry .Sites[].Service: string`.
-fn add_fields(path: &str, value: &Value, fields: &mut Offers) {
-    let kind = match value {
-        Value::Null => None,
-        Value::Bool(_) => Some("boolean"),
-        Value::Number(_) => Some("number"),
-        Value::String(_) => Some("string"),
-        Value::Array(items) => {
-            for item in items {
-                add_fields(&format!("{path}[]"), item, fields);
-            }
-            Some("list")
-        }
-        Value::Object(object) => {
-            for (key, field) in object {
-                add_fields(&format!("{path}.{key}"), field, fields);
-            }
-            Some("object")
-        }
-    };
-    fields.add(path.trim_end(), kind);
 }
 
 /// The labels that the agent has written, and the labels whose effect the proxy shows.

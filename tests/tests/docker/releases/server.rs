@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::os::unix::fs::symlink;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,17 +27,10 @@ const HOSTS: [&str; 4] = [
     "blog.example.com",
     "www.blog.example.com",
 ];
-/// The content of the volume `shop_db` on the server.
-pub(super) const VOLUME: &str = "/var/lib/docker/volumes/shop_db/_data";
 
 pub(super) fn needs() -> Vec<Need> {
     let programs = ["restic", "xz", "jq"].map(Need::Program);
     [lab::ENGINE_NEEDS, pebble::NEEDS, &programs].concat()
-}
-
-/// A file in `tests/fixtures/v0.2.0`.
-pub(super) fn fixture(name: &str) -> PathBuf {
-    Path::new(binary::V0_2_0).join(name)
 }
 
 pub(super) fn machine(node: &Node) -> Result<Arc<Machine>> {
@@ -57,6 +50,14 @@ pub(super) struct Server {
 impl Server {
     /// Starts Pebble, the proxy and the agents of a prepared cluster.
     pub(super) fn start(cluster: Cluster) -> Result<Self> {
+        let server = Self::without_agent(cluster)?;
+        server.cluster.start_all()?;
+        server.cluster.wait_serving()?;
+        Ok(server)
+    }
+
+    /// Starts only Pebble and the proxy.
+    pub(super) fn without_agent(cluster: Cluster) -> Result<Self> {
         let pebble = Pebble::start(&cluster, &HOSTS, CERTIFICATE_LIFETIME)?;
         let bin = cluster.folder().join("bin");
         fs::create_dir_all(&bin)?;
@@ -65,8 +66,6 @@ impl Server {
         let serve = "mkdir -p /run/swarmer-entry; exec swarmer entry serve";
         let log = cluster.folder().join("proxy.log");
         let proxy = Process::spawn("proxy", shell(&cluster, serve), &log)?;
-        cluster.start_all()?;
-        cluster.wait_serving()?;
         Ok(Self {
             _proxy: proxy,
             pebble,
@@ -78,9 +77,13 @@ impl Server {
         self.cluster.node("s1")
     }
 
+    pub(super) fn shell(&self, script: &str) -> Command {
+        shell(&self.cluster, script)
+    }
+
     /// Runs a shell script as root on the server, and returns its standard output.
     pub(super) fn sh(&self, script: &str) -> Result<String> {
-        run(&mut shell(&self.cluster, script))
+        run(&mut self.shell(script))
     }
 
     /// Runs `swarmer --json` with these arguments.

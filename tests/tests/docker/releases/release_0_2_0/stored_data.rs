@@ -1,96 +1,20 @@
 //! Today's program opens what a server of version 0.2.0 stored.
 
-use std::collections::BTreeMap;
-use std::fs;
-use std::os::unix::fs::PermissionsExt as _;
-use std::process::Command;
-use std::sync::Arc;
-
 use anyhow::{Context, Result, ensure};
-use harness::lab::Lab;
 use harness::needs::{self, Need};
 use harness::phases::Phases;
-use harness::process::run;
-use harness::{Cluster, binary};
 use serde_json::{Value, json};
 
-use super::interface;
-use super::server::{self, Server, VOLUME, fixture, machine};
-use crate::cluster::old_data::{A_YEAR_LATER, keeps};
-
-fn tar(act: &str) -> Command {
-    let mut tar = Command::new("tar");
-    tar.args(["--numeric-owner", act]);
-    tar.arg(fixture("data.tar.xz"));
-    tar
-}
-
-/// The stored cluster with a running engine, before its agent starts.
-fn unpack() -> Result<Cluster> {
-    let token = run(tar("-xJOf").arg("server.token"))?;
-    let lab = Arc::new(Lab::new()?);
-    let plan = Cluster::of(1).in_lab(&lab).docker().registry();
-    let cluster = plan.again(token.trim()).prepare()?;
-    let mut engine = cluster.engine("s1");
-    engine.import_busybox("busybox:test")?;
-    engine.terminate()?;
-    let disk = machine(cluster.node("s1"))?;
-    run(tar("-xJf").arg("-C").arg(disk.folder()).arg("lib"))?;
-    let mut others = tar("-xJf");
-    others.arg("-C").arg(cluster.folder());
-    run(others.args(["s1/registry", "acme-root.pem", "own.pem"]))?;
-    engine.power_on()?;
-    drop(engine);
-    Ok(cluster)
-}
-
-/// Sets the clock of the agent, the proxy and the commands a year ahead.
-///
-/// faketime does not affect Go programs. restic would therefore reject the agent's certificate as not yet valid,
-/// so a wrapper turns off that check.
-fn set_clock_ahead(cluster: &Cluster) -> Result<()> {
-    let directory = cluster.folder().join("wrappers");
-    fs::create_dir(&directory)?;
-    let (wrapper, restic) = (directory.join("restic"), binary::on_path("restic"));
-    let restic = restic.context("restic is not installed")?;
-    let script = format!(
-        "#!/bin/sh\nexec {} --insecure-tls \"$@\"\n",
-        restic.display()
-    );
-    fs::write(&wrapper, script)?;
-    fs::set_permissions(&wrapper, fs::Permissions::from_mode(0o755))?;
-    let path = format!("{}:/usr/sbin:/usr/bin:/sbin:/bin", directory.display());
-    let variables = A_YEAR_LATER.into_iter().chain([("PATH", path.as_str())]);
-    let variables = variables.map(|(name, value)| (name.to_owned(), value.to_owned()));
-    let node = cluster.node("s1");
-    node.reconfigure(|settings| settings.environment.extend(variables));
-    Ok(())
-}
-
-/// Removes the sentences that the agent composes for each response. Their wording may change.
-fn without_prose(value: &mut Value) {
-    match value {
-        Value::Object(fields) => {
-            fields.remove("changes");
-            fields.values_mut().for_each(without_prose);
-        }
-        Value::Array(items) => items.iter_mut().for_each(without_prose),
-        _ => {}
-    }
-}
+use super::super::fixture::{responds_as_before, set_clock_ahead};
+use super::super::server::{self, Server};
+use super::{FIXTURE, VOLUME, interface};
+use crate::cluster::old_data::keeps;
 
 fn check_stored_data(phases: &Phases, server: &Server) -> Result<()> {
     phases.phase("deploys, certificates, backups and the upgrade are listed as before");
-    let answers = fs::read(fixture("answers.json"))?;
-    let mut answers: BTreeMap<String, Value> = serde_json::from_slice(&answers)?;
-    for (route, then) in &mut answers {
-        without_prose(then);
-        server.wait(&format!("{route} responds as before"), || {
-            let now = server.request(route, "")?;
-            ensure!(keeps(&now, then), "{now}\nwas\n{then}");
-            Ok(())
-        })?;
-    }
+    let answers = FIXTURE.responses()?;
+    // The agent composes these sentences for each response, and their wording may change.
+    responds_as_before(server, &answers, &["changes"])?;
     let token = server.cluster.token();
     server.sh(&format!(
         "SWARMER_TOKEN={token} swarmer login s1 --dir operator"
@@ -165,10 +89,10 @@ fn the_data_scripts_and_interface_of_0_2_0_still_work() -> Result<()> {
         return Ok(());
     }
     let phases = Phases::of("today's program starts with the data of version 0.2.0");
-    let server = Server::start(unpack()?)?;
+    let server = Server::start(FIXTURE.unpack()?)?;
     check_stored_data(&phases, &server)?;
     phases.phase("a script written for 0.2.0 runs unchanged");
-    server.sh(&fixture("operator-script.sh").display().to_string())?;
+    server.sh(&FIXTURE.path("operator-script.sh").display().to_string())?;
     phases.phase("JSON fields, labels and metrics are as released");
     interface::check(&server)?;
     server.cluster.still_serves()
@@ -182,7 +106,7 @@ fn the_data_of_0_2_0_still_works_a_year_later() -> Result<()> {
         return Ok(());
     }
     let phases = Phases::of("today's program starts with the data of version 0.2.0, a year later");
-    let cluster = unpack()?;
+    let cluster = FIXTURE.unpack()?;
     set_clock_ahead(&cluster)?;
     let server = Server::start(cluster)?;
     check_stored_data(&phases, &server)?;

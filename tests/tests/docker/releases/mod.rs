@@ -1,11 +1,12 @@
-//! Compatibility with release 0.2.0: its stored data, its scripts and its interface. `tests/fixtures/v0.2.0/README.md`
-//! describes the data.
+//! Compatibility with the releases since 0.2.0: their stored data, their scripts and their interface. The README of
+//! each release in `tests/fixtures` describes its data.
 
-mod generate;
-mod interface;
+mod fields;
+mod fixture;
 mod package;
+mod release_0_2_0;
+mod release_0_3_0;
 mod server;
-mod stored_data;
 
 // The release records are shared with the CLI's tests, which use the other readers.
 #[allow(dead_code)]

@@ -1,0 +1,16 @@
+//! Release 0.2.0 added the deploy history, the proxy, pinned volumes and rolling upgrades.
+
+mod generate;
+mod interface;
+mod stored_data;
+
+use super::fixture::Fixture;
+
+const FIXTURE: Fixture = Fixture {
+    version: "0.2.0",
+    directories: &["lib/docker/volumes/shop_db"],
+    shares: &[],
+    files: &["acme-root.pem", "own.pem"],
+};
+/// The content of the volume `shop_db` on the server.
+const VOLUME: &str = "/var/lib/docker/volumes/shop_db/_data";
