@@ -17,6 +17,8 @@ use swarmer_plan::volumes::{Backup, BackupSize, Summary};
 
 /// The body of the response while no server leads. Consul has the same text.
 pub const NO_LEADER: &str = "No cluster leader";
+/// The code of that response, in the header `X-Swarmer-Error`.
+pub const NO_LEADER_CODE: &str = "no_leader";
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]

@@ -8,6 +8,7 @@ mod state_tests;
 pub mod access;
 pub mod alerts;
 pub mod audit;
+pub mod codes;
 pub mod deploys;
 pub mod disk_limits;
 pub mod health;

@@ -7,7 +7,7 @@ use std::sync::OnceLock;
 
 use clap::Args;
 use serde::de::DeserializeOwned;
-use swarmer_api::responses::NO_LEADER;
+use swarmer_api::responses::{NO_LEADER, NO_LEADER_CODE};
 use swarmer_core::config::{Config, Secret};
 use swarmer_core::model::duration::{NEVER, ago};
 use swarmer_runtime::http_client::{
@@ -384,9 +384,12 @@ pub async fn ask(client: &AgentClient, request: Request<'_>) -> Result<Answer, F
 pub(crate) async fn ask_anyway(client: &AgentClient, path: &str) -> Result<Answer, Failure> {
     // A linearizable read would first wait several seconds for an election.
     if !lacks_leader(client).await? {
-        match ask(client, Request::get(path)).await {
-            Err(Failure::Refused { text, .. }) if text == NO_LEADER => {}
-            answer => return answer,
+        let answer = client.send(Request::get(path)).await?;
+        if answer.is_success() {
+            return Ok(answer);
+        }
+        if !is_no_leader(&answer) {
+            return Err(refused(&answer));
         }
     }
     let more = if path.contains('?') { '&' } else { '?' };
@@ -397,6 +400,14 @@ pub(crate) async fn ask_anyway(client: &AgentClient, path: &str) -> Result<Answe
         answer.from
     ));
     Ok(answer)
+}
+
+/// Agents before 0.4.0 send only the text.
+fn is_no_leader(error: &Answer) -> bool {
+    match &error.error_code {
+        Some(code) => code == NO_LEADER_CODE,
+        None => error.text() == NO_LEADER,
+    }
 }
 
 async fn lacks_leader(client: &AgentClient) -> Result<bool, Failure> {

@@ -135,7 +135,7 @@ impl StackClient {
         let mut plan: StackPlan = connect::parse(&answer)?;
         if !plan.verifies {
             plan.problems
-                .push(StackProblem::warning(OLD_SERVER.to_owned()));
+                .push(StackProblem::warning("old_server", OLD_SERVER.to_owned()));
             plan.problems.extend(old_servers::refuse_jobs(&self.stack));
             if !self.options.show_values {
                 mask(&mut plan, &self.stack, None);

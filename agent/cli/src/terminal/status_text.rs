@@ -287,11 +287,11 @@ mod tests {
 
     #[test]
     fn consequences_are_listed_below_their_cause() {
-        let cause = Finding::fails("w1", "is unreachable");
+        let cause = Finding::fails("", "w1", "is unreachable");
         let findings = [
             cause.clone(),
-            Finding::fails("api", "is down"),
-            Finding::warns("web", "is slow")
+            Finding::fails("", "api", "is down"),
+            Finding::warns("", "web", "is slow")
                 .next("Wait.")
                 .caused_by(&cause),
         ];

@@ -185,7 +185,7 @@ fn problems_do_not_quote_secret_values() {
         let mut plan = plan(Some(&wanted), &wanted);
         plan.problems.push(StackProblem {
             service: Some("shop_web".to_owned()),
-            ..StackProblem::failure(message.to_owned())
+            ..StackProblem::failure("service_rejected", message.to_owned())
         });
         assert_eq!(masked(plan, &wanted, Some(&wanted)), expected);
     }

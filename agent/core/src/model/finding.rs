@@ -7,6 +7,9 @@ use serde::{Deserialize, Serialize};
 /// "worker-5 is unreachable", then the evidence, what it costs, and what to do next.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Finding {
+    /// The kind of problem, which programs compare instead of the wording. Nodes before 0.4.0 send none.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub code: String,
     pub severity: Severity,
     /// A node's name, or what else it is about.
     pub subject: String,
@@ -41,8 +44,9 @@ pub enum Severity {
 
 impl Finding {
     #[must_use]
-    pub fn fails(subject: impl Into<String>, problem: impl Into<String>) -> Self {
+    pub fn fails(code: &str, subject: impl Into<String>, problem: impl Into<String>) -> Self {
         Self {
+            code: code.to_owned(),
             severity: Severity::Fails,
             subject: subject.into(),
             problem: problem.into(),
@@ -56,10 +60,10 @@ impl Finding {
     }
 
     #[must_use]
-    pub fn warns(subject: impl Into<String>, problem: impl Into<String>) -> Self {
+    pub fn warns(code: &str, subject: impl Into<String>, problem: impl Into<String>) -> Self {
         Self {
             severity: Severity::Warns,
-            ..Self::fails(subject, problem)
+            ..Self::fails(code, subject, problem)
         }
     }
 

@@ -85,7 +85,8 @@ impl Deploys {
         plan.lasting = lasting(stack, &written);
         plan.verifies = true;
         let mixed = mixed_versions_warning(self.store.state().members());
-        plan.problems.extend(mixed.map(StackProblem::warning));
+        plan.problems
+            .extend(mixed.map(|what| StackProblem::warning("mixed_versions", what)));
         let has_succeeded = history.deploys.last().is_some_and(|newest| newest.ran);
         let runs = has_succeeded && !plan.changes() && goal.is_met(&observation, now);
         Ok((plan, runs))

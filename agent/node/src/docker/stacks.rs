@@ -303,8 +303,11 @@ impl LocalEngine {
         if let Some(back) = &options.back {
             let present = found.specs(&stack.name);
             let notes = as_today(stack, &present, &options.skipped, &back.rescaled);
-            plan.problems
-                .extend(notes.into_iter().map(StackProblem::warning));
+            plan.problems.extend(
+                notes
+                    .into_iter()
+                    .map(|what| StackProblem::warning("rollback_note", what)),
+            );
         }
         plan.problems.extend(problems(stack, found, options));
         self.pin_images(stack, found, options, &mut plan).await;
@@ -375,7 +378,7 @@ impl LocalEngine {
             let what = format!("Docker rejects service {}: {}", one.name, why?);
             Some(StackProblem {
                 service: Some(one.name.clone()),
-                ..StackProblem::failure(what)
+                ..StackProblem::failure("service_rejected", what)
             })
         });
         Ok(refused.collect())

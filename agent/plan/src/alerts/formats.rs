@@ -32,6 +32,7 @@ pub fn webhook(message: &Message) -> String {
             "began": rfc_3339(message.began),
             "title": title(message),
             "description": message.body(),
+            "code": message.code,
             "subject": message.subject,
             "problem": message.problem,
             "evidence": message.evidence,

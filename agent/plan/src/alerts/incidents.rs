@@ -51,6 +51,8 @@ pub(super) struct Incident {
 struct Report {
     id: String,
     began: u64,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    code: String,
     subject: String,
     problem: String,
     targets: BTreeSet<String>,
@@ -212,6 +214,7 @@ impl Incident {
         let report = self.report.get_or_insert_with(|| Report {
             id,
             began: message.began,
+            code: message.code.clone(),
             subject: message.subject.clone(),
             problem: message.problem.clone(),
             targets: BTreeSet::new(),
@@ -238,7 +241,7 @@ impl Report {
         let remaining: Vec<String> = remaining
             .map(|(_, one)| format!("Now {}", one.finding))
             .collect();
-        let mut finding = Finding::fails(&self.subject, &self.problem)
+        let mut finding = Finding::fails(&self.code, &self.subject, &self.problem)
             .since(seen.now.saturating_sub(self.began))
             .evidence(evidence);
         finding.severity = key.severity();

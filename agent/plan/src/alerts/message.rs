@@ -3,6 +3,8 @@
 use serde::{Deserialize, Serialize};
 use swarmer_core::model::{Finding, Severity};
 
+use crate::codes;
+
 /// The limits of a stored message: the bytes of each text, and the number of consequences.
 const LONGEST_TEXT: usize = 1000;
 const LONGEST_SENTENCE: usize = 300;
@@ -32,6 +34,9 @@ pub struct Message {
     /// When the message was created, and when the problem began, in Unix milliseconds.
     pub time: u64,
     pub began: u64,
+    /// The code of the finding. It is empty if a node before 0.4.0 reported the problem.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub code: String,
     pub subject: String,
     pub problem: String,
     pub evidence: String,
@@ -62,6 +67,7 @@ impl Message {
             cluster: cluster.to_owned(),
             time: now,
             began: now.saturating_sub(about.since.unwrap_or_default()),
+            code: sentence(&about.code),
             subject: sentence(&about.subject),
             problem: sentence(&about.problem),
             evidence: truncated(&about.evidence, LONGEST_TEXT),
@@ -74,7 +80,7 @@ impl Message {
     /// The message of `swarmer alert test`.
     #[must_use]
     pub fn test(cluster: &str, now: u64) -> Self {
-        let about = Finding::warns("this target", "receives the cluster's alerts")
+        let about = Finding::warns(codes::TEST, "this target", "receives the cluster's alerts")
             .evidence("`swarmer alert test` sent this message. No action is needed.");
         let incident = incident_id(cluster, "test", now);
         Self::new(Kind::Test, &incident, cluster, &about, now)

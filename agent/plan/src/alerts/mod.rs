@@ -16,6 +16,7 @@ mod problems;
 mod quorum;
 mod records;
 mod task_failures;
+mod topics;
 
 #[cfg(test)]
 mod simulation;

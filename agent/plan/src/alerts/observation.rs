@@ -9,6 +9,7 @@ use swarmer_core::state::State;
 use super::maintenance::Maintenance;
 use super::problems::{self, Key, Problem, SERVICE, WORKERS};
 use super::targets::Targets;
+use crate::codes;
 use crate::deploys::verdict::{DeployResult, Verdicts, verdict_of};
 use crate::deploys::{History, histories};
 use crate::spec::swarm::EngineRole;
@@ -120,7 +121,7 @@ impl Observation {
             unreachable,
             lacks_reports: members().any(|one| one.status == "alive" && one.report.is_empty()),
             lacks_swarm_leader: has_lost_manager
-                || findings.any(|one| one.to_string() == "the Swarm has no leader"),
+                || findings.any(|one| codes::code_of(one) == codes::SWARM_NO_LEADER),
         }
     }
 
@@ -162,7 +163,7 @@ impl Observation {
                 None if summary.state == "wanted" => break,
                 Some(DeployResult::Failed | DeployResult::RolledBack) if !is_rollback => {
                     let reason = report.reason.unwrap_or_default();
-                    let finding = Finding::fails(format!("deploy {number} of stack {stack}"), "failed")
+                    let finding = Finding::fails(codes::DEPLOY_FAILED, format!("deploy {number} of stack {stack}"), "failed")
                         .since(self.now.saturating_sub(deploy.begun))
                         .evidence(format!("It was started by {}. Reason: {reason}", deploy.by))
                         .cost(report.rollback.unwrap_or_default())

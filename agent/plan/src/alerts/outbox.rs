@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use swarmer_core::model::Finding;
 
 use super::message::{Kind, MOST_CONSEQUENCES, Message, incident_id};
+use crate::codes;
 
 /// Beyond this number, the oldest messages are replaced by a summary for each of their targets.
 pub(super) const MOST_MESSAGES: usize = 50;
@@ -113,7 +114,7 @@ impl Outbox {
         };
         titles.push(message.headline());
         titles.drain(..titles.len().saturating_sub(MOST_CONSEQUENCES));
-        let about = Finding::fails("this target", "has missed alerts")
+        let about = Finding::fails(codes::ALERTS_MISSED, "this target", "has missed alerts")
             .since(message.time.saturating_sub(began))
             .evidence(format!(
                 "Too many alerts were waiting, so this message replaces the oldest {count}. The newest of those are:"

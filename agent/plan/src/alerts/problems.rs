@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use swarmer_core::model::{Finding, Severity};
 
 use super::message::sentence;
+use super::topics::topic_and_level;
+use crate::codes;
 
 /// The topic of a service's tasks and checks.
 pub(super) const SERVICE: &str = "service";
@@ -23,32 +25,6 @@ pub(super) enum Level {
     Outage,
 }
 
-/// How a finding's problem begins, and its topic and level. Other findings have their first words as the topic,
-/// and their severity as the level. Failed backups and renewals are failures here, although status only warns.
-const KNOWN: [(&str, &str, Level); 21] = [
-    ("is down", SERVICE, Level::Outage),
-    ("fails on ", SERVICE, Level::Warning),
-    ("fails to answer requests", SERVICE, Level::Warning),
-    ("is unreachable", AVAILABILITY, Level::Outage),
-    ("are unreachable", AVAILABILITY, Level::Outage),
-    ("has been unreachable", AVAILABILITY, Level::Outage),
-    ("is restarting its agent", AVAILABILITY, Level::Failure),
-    ("is starting", AVAILABILITY, Level::Failure),
-    ("is not a Swarm manager yet", AVAILABILITY, Level::Failure),
-    ("is not in the Swarm yet", AVAILABILITY, Level::Failure),
-    ("does not have all images yet", AVAILABILITY, Level::Failure),
-    ("is paused in the Swarm", AVAILABILITY, Level::Warning),
-    ("was not backed up", "backup", Level::Failure),
-    ("is overdue for a backup", "backup", Level::Outage),
-    ("fails", "backup", Level::Failure),
-    ("is late", "backup", Level::Failure),
-    ("has stopped, because", "backup", Level::Outage),
-    ("is damaged", "damage", Level::Failure),
-    ("has a certificate that expires", "renewal", Level::Failure),
-    ("has an expired certificate", "renewal", Level::Outage),
-    ("has failed", JOB, Level::Failure),
-];
-
 /// The identity of a problem. It is stored as text.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Key {
@@ -59,25 +35,9 @@ pub(super) struct Key {
 
 impl Key {
     pub(super) fn of(finding: &Finding) -> Self {
-        let problem = finding.problem.as_str();
-        // A single word matches only the whole problem.
-        let mut known = KNOWN.iter();
-        let known = known.find(|(start, ..)| match start.contains(' ') {
-            true => problem.starts_with(start),
-            false => problem == *start,
-        });
-        let (topic, level) = match (known, finding.severity) {
-            (Some((_, topic, level)), _) => ((*topic).to_owned(), *level),
-            _ if problem.ends_with(" tasks running") => match problem.starts_with("has 0 ") {
-                true => (SERVICE.to_owned(), Level::Outage),
-                false => (SERVICE.to_owned(), Level::Failure),
-            },
-            _ if problem.ends_with(" voting servers") => (VOTERS.to_owned(), Level::Failure),
-            (None, Severity::Fails) => (first_words(problem), Level::Failure),
-            (None, Severity::Warns) => (first_words(problem), Level::Warning),
-        };
-        let subject = match problem {
-            "are unreachable" => WORKERS.to_owned(),
+        let (topic, level) = topic_and_level(finding);
+        let subject = match codes::code_of(finding) {
+            codes::WORKERS_UNREACHABLE => WORKERS.to_owned(),
             _ => sentence(&finding.subject),
         };
         Self {
@@ -122,13 +82,6 @@ impl Key {
             Level::Failure | Level::Outage => Severity::Fails,
         }
     }
-}
-
-/// The first three words, without the numbers and error messages that change while a problem lasts.
-fn first_words(problem: &str) -> String {
-    let words = problem.split(':').next().unwrap_or_default().split(' ');
-    let words = words.filter(|word| word.chars().all(char::is_alphabetic));
-    sentence(&words.take(3).collect::<Vec<_>>().join(" "))
 }
 
 /// Something that is wrong now.

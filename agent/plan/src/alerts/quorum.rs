@@ -11,6 +11,7 @@ use swarmer_core::state::epoch::epoch_of;
 
 use super::message::{Kind, Message, incident_id};
 use super::records::Alerts;
+use crate::codes;
 
 /// A server reports the loss when it has had no leader for this long.
 pub const QUORUM_WAIT: Duration = Duration::from_secs(30);
@@ -36,7 +37,7 @@ impl QuorumLoss {
         let servers = Vec::from_iter(servers).join(",");
         let key = format!("quorum/{}/{servers}", epoch_of(state));
         let id = incident_id(cluster_id, &key, alerts.quorum_restored);
-        let mut about = Finding::fails("the cluster", "has lost its quorum")
+        let mut about = Finding::fails(codes::QUORUM_LOST, "the cluster", "has lost its quorum")
             .since(duration::millis(lasted))
             .evidence(format!(
                 "Server {0} has no leader. Either most servers are down, or {0} is cut off from them.",
@@ -67,7 +68,7 @@ impl QuorumLoss {
             "The cluster has a leader again, after {}.",
             duration::age(lasted)
         );
-        let about = Finding::fails(&firing.subject, &firing.problem)
+        let about = Finding::fails(&firing.code, &firing.subject, &firing.problem)
             .since(lasted)
             .evidence(evidence);
         let message = Message::new(

@@ -3,6 +3,8 @@
 
 use swarmer_core::model::Finding;
 
+use crate::codes;
+
 /// A Swarm service that is not healthy.
 pub struct TaskFailure {
     pub service: String,
@@ -11,14 +13,15 @@ pub struct TaskFailure {
 }
 
 fn lacks_reason(finding: &Finding) -> bool {
-    finding.evidence.is_empty() && finding.problem.ends_with(" tasks running")
+    let lacks_tasks = [codes::SERVICE_NO_TASKS, codes::SERVICE_TASKS_MISSING];
+    finding.evidence.is_empty() && lacks_tasks.contains(&codes::code_of(finding))
 }
 
 /// Whether [`add_task_failures`] could add something.
 #[must_use]
 pub fn needs_task_failures(findings: &[Finding]) -> bool {
     let mut findings = findings.iter();
-    findings.any(|one| lacks_reason(one) || one.problem == "is unreachable")
+    findings.any(|one| lacks_reason(one) || codes::code_of(one) == codes::NODE_UNREACHABLE)
 }
 
 pub fn add_task_failures(findings: &mut Vec<Finding>, failures: &[TaskFailure]) {
@@ -34,10 +37,13 @@ pub fn add_task_failures(findings: &mut Vec<Finding>, failures: &[TaskFailure]) 
         } else if !has_running_task {
             let mut nodes = findings
                 .iter()
-                .filter(|one| one.problem == "is unreachable");
-            let node = nodes.find(|node| reason.starts_with(&format!("node {node}")));
-            let down =
-                node.map(|node| Finding::fails(service, "has no running task").caused_by(node));
+                .filter(|one| codes::code_of(one) == codes::NODE_UNREACHABLE);
+            let node = nodes
+                .find(|node| reason.starts_with(&format!("node {} is unreachable", node.subject)));
+            let down = node.map(|node| {
+                Finding::fails(codes::SERVICE_STRANDED, service, "has no running task")
+                    .caused_by(node)
+            });
             findings.extend(down);
         }
     }

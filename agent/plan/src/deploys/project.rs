@@ -147,7 +147,8 @@ impl Command {
             let what = format!(
                 "stack {stack} was made by `{other}`, which reads Compose files by other rules: keep using `{other}`, or check the plan and run `{self} --convert`"
             );
-            plan.problems.insert(0, StackProblem::failure(what));
+            plan.problems
+                .insert(0, StackProblem::failure("needs_convert", what));
         }
     }
 }
@@ -197,14 +198,14 @@ pub fn orphan_problems(
         });
         let name = short(&old.name);
         match (shared, orphans.contains(&old.name)) {
-            (Some((new, volume)), true) => Some(StackProblem::failure(format!(
+            (Some((new, volume)), true) => Some(StackProblem::failure("volume_second_writer", format!(
                 "service {name} is no longer in the project, but would keep writing to volume {volume} beside {new}: add --remove-orphans to remove {name} first"
             ))),
-            (Some((new, volume)), false) => Some(StackProblem::failure(format!(
+            (Some((new, volume)), false) => Some(StackProblem::failure("volume_second_writer", format!(
                 "service {name} is in an inactive profile, but would keep writing to volume {volume} beside {new}: activate its profile, or first run `swarmer scale {name}=0`"
             ))),
             (None, is_orphan) => is_orphan.then(|| {
-                StackProblem::warning(format!(
+                StackProblem::warning("service_orphaned", format!(
                     "service {name} is no longer in the project: add --remove-orphans to remove it"
                 ))
             }),

@@ -3,6 +3,7 @@
 
 use swarmer_core::model::{ClusterStatus, Finding, duration, size};
 
+use crate::codes;
 use crate::volumes::{BackupHealth, BackupSize, Failure, Shrinkage, backup_health};
 
 /// For how many milliseconds a repair or a thinning is reported.
@@ -31,7 +32,7 @@ fn with_cause(finding: Finding, failure: &Failure, now: u64) -> Finding {
 
 fn damage(name: &str, health: &BackupHealth, now: u64) -> Option<Finding> {
     if let Some(damage) = &health.damage {
-        let finding = Finding::fails(repository(name), "is damaged")
+        let finding = Finding::fails(codes::REPOSITORY_DAMAGED, repository(name), "is damaged")
             .set_apart(true)
             .cost("Its backups may not restore, including new ones.")
             .next(format!(
@@ -39,7 +40,11 @@ fn damage(name: &str, health: &BackupHealth, now: u64) -> Option<Finding> {
             ));
         return Some(with_cause(finding, damage, now));
     }
-    let finding = Finding::warns(repository(name), "was damaged and has been repaired");
+    let finding = Finding::warns(
+        codes::REPOSITORY_REPAIRED,
+        repository(name),
+        "was damaged and has been repaired",
+    );
     let advice = "Check its disk, and that no lifecycle rule deletes its files.";
     let repaired = health.repaired.as_ref();
     let finding = match health.incomplete.len() {
@@ -65,13 +70,21 @@ fn maintenance(name: &str, health: &BackupHealth, now: u64) -> Vec<Finding> {
     let retry = format!("Fix the cause, then run `swarmer volume backup {name}` to try again.");
     let mut findings = Vec::new();
     if let Some(failure) = &health.check_failure {
-        let finding = Finding::warns(repository(name), "could not be verified")
-            .cost("Damage to its backups would go unnoticed.");
+        let finding = Finding::warns(
+            codes::REPOSITORY_CHECK_FAILED,
+            repository(name),
+            "could not be verified",
+        )
+        .cost("Damage to its backups would go unnoticed.");
         findings.push(with_cause(finding.next(&retry), failure, now));
     }
     if let Some(failure) = &health.cleanup_failure {
-        let finding = Finding::warns(repository(name), "could not be cleaned up")
-            .cost("Expired backups are not deleted, so the repository keeps growing.");
+        let finding = Finding::warns(
+            codes::REPOSITORY_CLEANUP_FAILED,
+            repository(name),
+            "could not be cleaned up",
+        )
+        .cost("Expired backups are not deleted, so the repository keeps growing.");
         findings.push(with_cause(finding.next(&retry), failure, now));
     }
     let thinned = health.thinned;
@@ -80,7 +93,7 @@ fn maintenance(name: &str, health: &BackupHealth, now: u64) -> Vec<Finding> {
             thinned.deleted,
             duration::ago(now.saturating_sub(thinned.time)),
         );
-        let finding = Finding::warns(format!("volume {name}"), "has fewer backups than usual")
+        let finding = Finding::warns(codes::VOLUME_BACKUPS_THINNED, format!("volume {name}"), "has fewer backups than usual")
             .evidence(format!(
                 "The repository's disk was nearly full {ago}. Backups deleted early: {deleted}."
             ))
@@ -99,7 +112,7 @@ fn shrinkage(held: &Shrinkage, now: u64) -> Finding {
         Some(files) => format!("{} in {files} files", size(backup.bytes)),
         None => size(backup.bytes),
     };
-    Finding::warns(format!("volume {name}"), "has suddenly shrunk")
+    Finding::warns(codes::VOLUME_SHRUNK, format!("volume {name}"), "has suddenly shrunk")
         .since(now.saturating_sub(held.after.time))
         .evidence(format!(
             "It went from {} to {} between two backups. The earlier backup is held: it does not expire.",

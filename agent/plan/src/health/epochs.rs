@@ -2,6 +2,8 @@
 
 use swarmer_core::model::{ClusterStatus, Finding, facts, list};
 
+use crate::codes;
+
 pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
     let mut findings = Vec::new();
     let leader = status.members.iter().find(|member| member.leader);
@@ -9,7 +11,7 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
     if let Some(former) = former.filter(|names| !names.is_empty()) {
         let names = list(&former.split(',').collect::<Vec<_>>());
         findings.push(
-            Finding::fails("the cluster", format!("was recovered without {names}, whose old agents still run"))
+            Finding::fails(codes::OLD_SERVERS_RUNNING, "the cluster", format!("was recovered without {names}, whose old agents still run"))
                 .evidence("They answer with the cluster's state from before the recovery.")
                 .cost("If they have a quorum, they accept writes that this cluster never sees, and they may run your services a second time.")
                 .next("Save what you need from them, then reboot them: each sets its old state aside and joins as a new server. Upgrade a server of version 0.2.0 or older first. If `swarmer recover` was run on both sides, replace the machines of the side that you do not keep."),
@@ -19,7 +21,7 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
     let mut reported = reported.map(|member| member.reported(facts::RECOVERED_ELSEWHERE));
     if let Some(by) = reported.find(|by| !by.is_empty()) {
         findings.push(
-            Finding::fails("the cluster", format!("was recovered on {by} without these servers"))
+            Finding::fails(codes::CLUSTER_RECOVERED_ELSEWHERE, "the cluster", format!("was recovered on {by} without these servers"))
                 .cost("The workers follow the recovered cluster. Writes to these servers do not reach it.")
                 .next("Save what you need with `swarmer snapshot save`, then reboot these servers: each sets its state aside and joins the recovered cluster."),
         );

@@ -2,6 +2,8 @@
 
 use swarmer_core::model::{ClusterStatus, Finding, MemberSummary, facts, is_alive};
 
+use crate::codes;
+
 pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
     let alive = status.members.iter().filter(|member| is_alive(member));
     let servers = alive.filter_map(|member| {
@@ -33,6 +35,7 @@ fn after_recovery(status: &ClusterStatus) -> Vec<Finding> {
     if leader.reported(facts::SINGLE_REPLICA) == "true" && status.expect != Some(1) {
         findings.push(
             Finding::warns(
+                codes::REGISTRY_SINGLE_REPLICA,
                 "the cluster",
                 "stores images, backups and deploys on only one server",
             )
@@ -44,17 +47,25 @@ fn after_recovery(status: &ClusterStatus) -> Vec<Finding> {
     let lost = leader.reported(facts::IMAGES_LOST);
     if !lost.is_empty() {
         findings.push(
-            Finding::warns("the registry", "has lost images")
-                .evidence(format!("No server has all layers of {lost}."))
-                .cost("Nodes cannot pull these images.")
-                .next("Push them again, or remove them with `swarmer registry rm`."),
+            Finding::warns(
+                codes::REGISTRY_IMAGES_LOST,
+                "the registry",
+                "has lost images",
+            )
+            .evidence(format!("No server has all layers of {lost}."))
+            .cost("Nodes cannot pull these images.")
+            .next("Push them again, or remove them with `swarmer registry rm`."),
         );
     }
     findings
 }
 
 fn copies(status: &ClusterStatus, server: &MemberSummary, missing: &str) -> Finding {
-    let finding = Finding::fails(&server.name, "does not have all images yet");
+    let finding = Finding::fails(
+        codes::NODE_IMAGES_MISSING,
+        &server.name,
+        "does not have all images yet",
+    );
     let Some(since) = server.number::<u64>(facts::IMAGES_MISSING_SINCE) else {
         return finding.evidence("The server is still checking which images it has to replicate.");
     };
@@ -70,7 +81,11 @@ fn copies(status: &ClusterStatus, server: &MemberSummary, missing: &str) -> Find
 fn bucket(status: &ClusterStatus) -> Option<Finding> {
     let leader = status.members.iter().find(|member| member.leader)?;
     let why = leader.reported(facts::IMAGES_BUCKET);
-    let finding = Finding::warns("the registry's bucket", "is missing some images");
+    let finding = Finding::warns(
+        codes::REGISTRY_BUCKET_INCOMPLETE,
+        "the registry's bucket",
+        "is missing some images",
+    );
     (!why.is_empty()).then(|| {
         finding
             .evidence(why)

@@ -2,6 +2,8 @@
 
 use swarmer_core::model::{Amount, ClusterStatus, Finding, Resource};
 
+use crate::codes;
+
 /// From here on, in percent, there is still time to act.
 const WARNS: u64 = 80;
 
@@ -25,7 +27,7 @@ fn full(resource: Resource, stored: Amount, limit: Amount) -> Option<Finding> {
     }
     let problem = format!("has used {used} % of its storage limit for {resource}");
     Some(
-        Finding::warns("the cluster", problem)
+        Finding::warns(codes::STORAGE_LIMIT_NEAR, "the cluster", problem)
             .evidence(format!(
                 "Stored {resource}: {stored}. The limit is {limit}."
             ))

@@ -3,6 +3,7 @@
 use swarmer_core::model::duration::age;
 use swarmer_core::model::{ClusterStatus, Finding, MemberSummary, facts, is_alive};
 
+use crate::codes;
 use crate::disk_limits;
 
 /// A larger clock offset causes a warning, in milliseconds.
@@ -49,9 +50,9 @@ fn clock(member: &MemberSummary, usual: i64) -> Option<Finding> {
     let direction = if wrong > 0 { "ahead" } else { "behind" };
     let problem = format!("has a clock that is {} {direction}", age(by));
     let finding = if by < CLOCK_FAILS {
-        Finding::warns(&member.name, problem)
+        Finding::warns(codes::NODE_CLOCK_WRONG, &member.name, problem)
     } else {
-        Finding::fails(&member.name, problem)
+        Finding::fails(codes::NODE_CLOCK_WRONG, &member.name, problem)
             .cost("The node may reject valid certificates as expired or not yet valid.")
     };
     Some(finding.next(
@@ -66,7 +67,7 @@ fn authority(status: &ClusterStatus) -> Option<Finding> {
     let left = begins.saturating_mul(1000).saturating_sub(status.time);
     (left > 0 && status.time > 0).then(|| {
         let problem = format!("is not valid yet: it becomes valid in {}", age(left));
-        Finding::warns("the cluster's CA", problem)
+        Finding::warns(codes::CA_NOT_VALID_YET, "the cluster's CA", problem)
             .evidence("The clock of the machine that created the CA was ahead.")
             .cost("Until then, programs that check the CA's validity period reject the cluster's certificates. The agents are not affected.")
             .next("Wait until the CA becomes valid. Or, to get a new CA, run `swarmer snapshot save`, create the cluster again with correct clocks, and run `swarmer snapshot restore`.")
@@ -82,17 +83,17 @@ fn disk(member: &MemberSummary) -> Option<Finding> {
     let problem = format!("has {} MiB left on its disk", free >> 20);
     let next = "`swarmer docker -- system df` shows how much space images and containers use.";
     Some(if free < disk_limits::STATUS_FAILURE {
-        let finding = Finding::fails(&member.name, problem);
+        let finding = Finding::fails(codes::NODE_DISK_LOW, &member.name, problem);
         finding.cost("A full disk stops the agent.").next(next)
     } else {
-        Finding::warns(&member.name, problem).next(next)
+        Finding::warns(codes::NODE_DISK_LOW, &member.name, problem).next(next)
     })
 }
 
 fn firewall(member: &MemberSummary) -> Option<Finding> {
     let error = member.reported(facts::FIREWALL_ERROR);
     (!error.is_empty()).then(|| {
-        Finding::fails(&member.name, "cannot apply its firewall rules")
+        Finding::fails(codes::NODE_FIREWALL_FAILED, &member.name, "cannot apply its firewall rules")
             .evidence(error)
             .cost("The node's members-only ports may be open to everyone, or closed to new members.")
             .next("Fix the cause, or set `firewall: { enabled: false }` in the node's swarmer.yaml and restart its agent.")
@@ -111,10 +112,15 @@ fn certificate(member: &MemberSummary, now: u64) -> Option<Finding> {
         member.name
     );
     Some(if left == 0 {
-        Finding::fails(&member.name, "has an expired certificate").next(next)
+        Finding::fails(
+            codes::NODE_CERTIFICATE_EXPIRED,
+            &member.name,
+            "has an expired certificate",
+        )
+        .next(next)
     } else {
         let problem = format!("has a certificate that expires in {}", age(left));
-        let finding = Finding::warns(&member.name, problem);
+        let finding = Finding::warns(codes::NODE_CERTIFICATE_EXPIRING, &member.name, problem);
         finding
             .evidence("The certificate should have been renewed by now.")
             .next(next)

@@ -21,6 +21,8 @@ mod volumes;
 
 use swarmer_core::model::{ClusterStatus, Finding, MemberSummary, Severity, is_alive};
 
+use crate::codes;
+
 pub use causes::by_cause;
 pub use offsite::backups_line;
 
@@ -62,8 +64,12 @@ pub fn missing_machines(status: &ClusterStatus, expected: usize) -> Option<Findi
     let alive = status.members.iter().filter(|member| is_alive(member));
     let alive = alive.count();
     (alive < expected).then(|| {
-        Finding::fails("the cluster", format!("has {alive} of {expected} machines"))
-            .next("Start the missing machines, or wait until they have joined.")
+        Finding::fails(
+            codes::NODES_MISSING,
+            "the cluster",
+            format!("has {alive} of {expected} machines"),
+        )
+        .next("Start the missing machines, or wait until they have joined.")
     })
 }
 

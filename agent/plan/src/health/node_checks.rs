@@ -5,6 +5,7 @@ use std::net::IpAddr;
 
 use swarmer_core::model::{ClusterStatus, Finding, MemberSummary, NodeId, facts, is_alive, list};
 
+use crate::codes;
 use crate::node_checks::{Bridge, DnsSource, EngineDns, Firewall, Port, Problem};
 use crate::spec::swarm::EngineRole;
 
@@ -62,6 +63,7 @@ fn dns(status: &ClusterStatus, node: &MemberSummary, problem: &Problem) -> Optio
         Problem::HostDns { uses_resolved } => host_dns(status, node, uses_resolved),
         Problem::ContainerDns { found, agent } => container_dns(name, found, agent),
         Problem::NotListening { address } => Finding::warns(
+            codes::NODE_DNS_NOT_LISTENING,
             name,
             format!("does not answer its containers' DNS queries at {address}"),
         )
@@ -102,7 +104,7 @@ fn host_dns(status: &ClusterStatus, node: &MemberSummary, uses_resolved: bool) -
     } else {
         "The host's resolver"
     };
-    Finding::warns(name, format!("cannot resolve registry.service.{zone}"))
+    Finding::warns(codes::NODE_HOST_DNS_WRONG, name, format!("cannot resolve registry.service.{zone}"))
         .evidence(format!("{resolver} does not forward the cluster's names to the agent."))
         .cost("Docker on this node cannot pull images from the cluster's registry, so tasks that need them do not start.")
         .next(next)
@@ -133,7 +135,7 @@ fn container_dns(name: &str, found: EngineDns, agent: IpAddr) -> Finding {
             " To keep your own DNS servers for other names, list them as `dns.container_recursors` in swarmer.yaml."
         }
     };
-    Finding::warns(name, "does not give its containers the cluster's DNS")
+    Finding::warns(codes::NODE_CONTAINER_DNS_WRONG, name, "does not give its containers the cluster's DNS")
         .evidence(evidence)
         .cost(NO_CLUSTER_NAMES)
         .next(format!(
@@ -168,7 +170,7 @@ fn blocked_bridges(node: &MemberSummary, problems: &[Problem]) -> Option<Finding
     let (firewall, bridges) = (used?, Vec::from_iter(bridges));
     let problem = format!("has a firewall that keeps its containers from {what}");
     Some(
-        Finding::warns(&node.name, problem)
+        Finding::warns(codes::NODE_FIREWALL_BLOCKS_CONTAINERS, &node.name, problem)
             .evidence(format!(
                 "{} drops their packets on {}.",
                 program(firewall),
@@ -228,24 +230,28 @@ fn blocked_ports(
     let names: Vec<String> = ports.iter().map(ToString::to_string).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     Some(
-        Finding::warns(&node.name, "has a firewall that blocks ports of the Swarm")
-            .evidence(format!(
-                "{} drops packets from other nodes to {}.",
-                program(firewall),
-                list(&names)
-            ))
-            .cost(cost_of(&ports))
-            .next(run(
-                node,
-                firewall,
-                &format!("for node in {sources}; do {commands}; done"),
-            )),
+        Finding::warns(
+            codes::NODE_FIREWALL_BLOCKS_SWARM,
+            &node.name,
+            "has a firewall that blocks ports of the Swarm",
+        )
+        .evidence(format!(
+            "{} drops packets from other nodes to {}.",
+            program(firewall),
+            list(&names)
+        ))
+        .cost(cost_of(&ports))
+        .next(run(
+            node,
+            firewall,
+            &format!("for node in {sources}; do {commands}; done"),
+        )),
     )
 }
 
 fn unreachable_port(node: &MemberSummary, port: u16, from: &[&str]) -> Finding {
     let (name, address, port) = (&node.name, &node.address, Port::Tcp(port));
-    Finding::warns(name, format!("cannot be reached on the Swarm's port {port}"))
+    Finding::warns(codes::NODE_SWARM_PORT_UNREACHABLE, name, format!("cannot be reached on the Swarm's port {port}"))
         .evidence(format!(
             "Connections from {} to this port get no answer, although connections to the agent do.",
             list(from)

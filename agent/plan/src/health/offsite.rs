@@ -3,6 +3,7 @@
 
 use swarmer_core::model::{ClusterStatus, Finding, duration};
 
+use crate::codes;
 use crate::offsite::{Summary, summary};
 use crate::volumes::{Failure, pinned};
 
@@ -44,8 +45,8 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
 
 fn findings_of(offsite: &Summary, is_locked: bool, now: u64) -> Vec<Finding> {
     let health = &offsite.health;
-    let warn = |problem: &str, failure: &Failure| {
-        Finding::warns(SUBJECT, problem)
+    let warn = |code: &str, problem: &str, failure: &Failure| {
+        Finding::warns(code, SUBJECT, problem)
             .since(now.saturating_sub(failure.time))
             .evidence(format!("{}.", failure.why))
     };
@@ -62,41 +63,53 @@ fn findings_of(offsite: &Summary, is_locked: bool, now: u64) -> Vec<Finding> {
     let mut findings = Vec::new();
     findings.extend(match &health.failure {
         Some(failure) if health.taken_over => Some(
-            warn("has stopped, because its repository was taken over", failure)
+            warn(codes::OFFSITE_TAKEN_OVER, "has stopped, because its repository was taken over", failure)
                 .cost("This cluster is not backed up off-site.")
                 .next("If this cluster was replaced, shut it down. Otherwise run `swarmer backup to URL` with a new address."),
         ),
-        Some(failure) => Some(warn("fails", failure).cost(cost).next(RETRY)),
+        Some(failure) => Some(warn(codes::OFFSITE_FAILED, "fails", failure).cost(cost).next(RETRY)),
         None => is_late.then(|| {
-            Finding::warns(SUBJECT, "is late")
+            Finding::warns(codes::OFFSITE_LATE, SUBJECT, "is late")
                 .cost(cost)
                 .next("Run `swarmer backup now` to see why.")
         }),
     });
     if is_locked {
-        let finding = Finding::warns(SUBJECT, "cannot include the Swarm, which is autolocked")
-            .cost("A restore would not bring back services, networks and secrets.")
-            .next("Run `docker swarm update --autolock=false`, then `swarmer backup now`.");
+        let finding = Finding::warns(
+            codes::OFFSITE_SWARM_LOCKED,
+            SUBJECT,
+            "cannot include the Swarm, which is autolocked",
+        )
+        .cost("A restore would not bring back services, networks and secrets.")
+        .next("Run `docker swarm update --autolock=false`, then `swarmer backup now`.");
         findings.push(finding);
     }
     if !health.gaps.is_empty() {
-        let finding = Finding::warns(SUBJECT, "is incomplete");
+        let finding = Finding::warns(codes::OFFSITE_INCOMPLETE, SUBJECT, "is incomplete");
         findings.push(finding.evidence(health.gaps.join(" ")).next(RETRY));
     }
     let repaired = health.repaired.as_ref();
     if let Some(damage) = &health.damage {
-        let finding = warn("is damaged", damage)
+        let finding = warn(codes::OFFSITE_DAMAGED, "is damaged", damage)
             .cost("Its backups may not restore, including new ones.")
             .next("`swarmer backup now` tries to repair it. If the damage remains, run `swarmer backup to URL` with a new address.");
         findings.push(finding);
     } else if let Some(repaired) = repaired.filter(|one| now.abs_diff(one.time) < REPORTED_FOR) {
-        let finding = warn("was damaged and has been repaired", repaired)
-            .next("Check its disk, and that no lifecycle rule deletes its files.");
+        let finding = warn(
+            codes::OFFSITE_REPAIRED,
+            "was damaged and has been repaired",
+            repaired,
+        )
+        .next("Check its disk, and that no lifecycle rule deletes its files.");
         findings.push(finding);
     }
     if let Some(failure) = &health.maintenance_failure {
-        let finding = warn("could not be verified or cleaned up", failure)
-            .cost("Damage may go unnoticed, and the repository may keep growing.");
+        let finding = warn(
+            codes::OFFSITE_MAINTENANCE_FAILED,
+            "could not be verified or cleaned up",
+            failure,
+        )
+        .cost("Damage may go unnoticed, and the repository may keep growing.");
         findings.push(finding.next(RETRY));
     }
     findings

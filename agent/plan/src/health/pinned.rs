@@ -3,6 +3,7 @@
 use swarmer_core::model::{ClusterStatus, Finding, list};
 
 use super::{is_silent, servers};
+use crate::codes;
 use crate::volumes::{AWAITS_RESTORE, Kind, PIN_FINDINGS, Summary, backup_health, pinned};
 
 const HOUR: u64 = 3_600_000;
@@ -20,12 +21,16 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
             **kind != Kind::Backup && status.time.saturating_sub(failure.time) < HOUR
         });
         findings.extend(failures.map(|(kind, failure)| {
-            Finding::warns(&subject, format!("was not {}", kind.participle()))
-                .since(status.time.saturating_sub(failure.time))
-                .evidence(format!("{}.", failure.why))
+            Finding::warns(
+                failure_code(*kind),
+                &subject,
+                format!("was not {}", kind.participle()),
+            )
+            .since(status.time.saturating_sub(failure.time))
+            .evidence(format!("{}.", failure.why))
         }));
         if !volume.misuse.is_empty() {
-            let finding = Finding::warns(&subject, "is used unsafely")
+            let finding = Finding::warns(codes::VOLUME_USED_UNSAFELY, &subject, "is used unsafely")
                 .evidence(format!("{}.", volume.misuse.join("; ")))
                 .cost("Data can be lost or corrupted if a task starts without the volume, or if two tasks write to it at once.");
             findings.push(finding);
@@ -33,6 +38,16 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
     }
     findings.extend(of_pins(status));
     findings
+}
+
+fn failure_code(kind: Kind) -> &'static str {
+    match kind {
+        Kind::Pin => codes::VOLUME_PIN_FAILED,
+        Kind::Move => codes::VOLUME_MOVE_FAILED,
+        Kind::Backup => codes::VOLUME_BACKUP_FAILED,
+        Kind::Restore => codes::VOLUME_RESTORE_FAILED,
+        Kind::Cleanup => codes::VOLUME_CLEANUP_FAILED,
+    }
 }
 
 /// The findings of the leader's last review of the pins, as the cluster's leader reports them, or another server.
@@ -52,21 +67,29 @@ fn unusable(status: &ClusterStatus, volume: &Summary, subject: &str) -> Option<F
     let waits = waits.filter(|why| why.starts_with(AWAITS_RESTORE));
     if member.is_none() && (waits.is_some() || volume.doing == Some(Kind::Restore)) {
         let why = waits.map(|why| format!("{why}.")).unwrap_or_default();
-        let finding = Finding::fails(subject, "has not been restored yet").evidence(why);
+        let finding = Finding::fails(
+            codes::VOLUME_AWAITS_RESTORE,
+            subject,
+            "has not been restored yet",
+        )
+        .evidence(why);
         return Some(finding.cost("Its services start when the volume has its data."));
     }
     let finding = match (member, &volume.blocked) {
         (Some(member), _) if is_silent(member) => Finding::fails(
+            codes::VOLUME_NODE_UNREACHABLE,
             subject,
             format!("is unavailable: node {home} is unreachable"),
         )
         .since(member.since)
         .caused_by(&servers::unreachable(status, member)),
         (None, _) if volume.node.is_some() => Finding::fails(
+            codes::VOLUME_NODE_LEFT,
             subject,
             format!("was on {home}, which has left the cluster"),
         ),
-        (_, Some(why)) => Finding::fails(subject, "can't be used").evidence(format!("{why}.")),
+        (_, Some(why)) => Finding::fails(codes::VOLUME_BLOCKED, subject, "can't be used")
+            .evidence(format!("{why}.")),
         _ => return None,
     };
     let services: Vec<&str> = volume.services.iter().map(String::as_str).collect();
@@ -99,8 +122,15 @@ fn uncopied(status: &ClusterStatus, volume: &Summary, subject: &str) -> Option<F
     let failure = volume.failures.get(&Kind::Backup);
     let is_overdue = volume.every > 0 && age > volume.every.saturating_add(HOUR);
     let finding = match (is_overdue, failure) {
-        (true, _) => Finding::fails(subject, "is overdue for a backup").set_apart(true),
-        (false, Some(_)) => Finding::warns(subject, "was not backed up"),
+        (true, _) => Finding::fails(
+            codes::VOLUME_BACKUP_OVERDUE,
+            subject,
+            "is overdue for a backup",
+        )
+        .set_apart(true),
+        (false, Some(_)) => {
+            Finding::warns(codes::VOLUME_BACKUP_FAILED, subject, "was not backed up")
+        }
         (false, None) => return None,
     };
     let why = failure.map(|failure| format!("{}.", failure.why));

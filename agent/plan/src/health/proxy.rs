@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use swarmer_core::model::{ClusterStatus, Finding, facts, is_alive, list};
 use swarmer_core::proxy::protocol::{PORT, Trouble};
 
+use crate::codes;
 use crate::proxy::Unreachable;
 
 pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
@@ -15,7 +16,7 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
         serde_json::from_str::<Vec<(String, String)>>(&problems).unwrap_or_default()
     });
     let problems = problems.map(|(subject, problem)| {
-        Finding::fails(subject, problem)
+        Finding::fails(codes::PROXY_SITE_PROBLEM, subject, problem)
             .next("Run `swarmer proxy` to see all host names and certificates.")
     });
     let troubles = troubles(status);
@@ -29,8 +30,12 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
 /// task's own node is preferred to the error of a request.
 pub(super) fn failing_services(status: &ClusterStatus) -> Vec<Finding> {
     let finding = |service: String, node: &str, why: &str| {
-        Finding::warns(service, "fails to answer requests from the proxy")
-            .evidence(format!("On {node}: {why}."))
+        Finding::warns(
+            codes::SERVICE_NOT_ANSWERING,
+            service,
+            "fails to answer requests from the proxy",
+        )
+        .evidence(format!("On {node}: {why}."))
     };
     let alive = status.members.iter().filter(|member| is_alive(member));
     let diagnosed = alive.flat_map(|member| {
@@ -72,16 +77,25 @@ fn troubles(status: &ClusterStatus) -> Vec<(&str, Trouble)> {
 fn own_problem(node: &str, trouble: &Trouble) -> Option<Finding> {
     match trouble {
         Trouble::Port(port, why) => Some(
-            Finding::fails(node, format!("cannot open port {port} for the proxy"))
-                .evidence(why)
-                .next(format!(
-                    "Run `ss -ltnp sport = :{port}` on {node} to see which program uses the port."
-                )),
+            Finding::fails(
+                codes::PROXY_PORT_UNAVAILABLE,
+                node,
+                format!("cannot open port {port} for the proxy"),
+            )
+            .evidence(why)
+            .next(format!(
+                "Run `ss -ltnp sport = :{port}` on {node} to see which program uses the port."
+            )),
         ),
         Trouble::Stopped => Some(
-            Finding::fails(node, "does not serve web traffic: its proxy is not running").next(
-                format!("Run `systemctl status swarmer-entry.service` on {node} to see why."),
-            ),
+            Finding::fails(
+                codes::PROXY_STOPPED,
+                node,
+                "does not serve web traffic: its proxy is not running",
+            )
+            .next(format!(
+                "Run `systemctl status swarmer-entry.service` on {node} to see why."
+            )),
         ),
         Trouble::Peer(..) | Trouble::Service(..) => None,
     }
@@ -112,10 +126,12 @@ fn connections(status: &ClusterStatus, troubles: &[(&str, Trouble)]) -> Vec<Find
         let peers: Vec<&str> = same.map(|(peer, _)| *peer).collect();
         let finding = match (&nodes[..], &peers[..]) {
             ([node], [_, _, ..]) => Finding::fails(
+                codes::PROXY_CANNOT_FORWARD,
                 *node,
                 format!("cannot forward requests to the tasks on {}", list(&peers)),
             ),
             _ => Finding::fails(
+                codes::PROXY_UNREACHABLE,
                 *peer,
                 format!("cannot be reached by the proxy on {}", list(nodes)),
             )

@@ -4,6 +4,7 @@ use swarmer_core::model::duration::{NEVER, age};
 use swarmer_core::model::{ClusterStatus, Finding, MemberSummary, facts, is_alive, list};
 
 use super::{is_heard, is_silent, spare_servers};
+use crate::codes;
 
 /// If more workers than this are unreachable, they probably share a cause and get one finding.
 const SEVERAL: usize = 3;
@@ -12,7 +13,11 @@ const SEVERAL: usize = 3;
 pub(super) fn no_leader(status: &ClusterStatus) -> Option<Finding> {
     if status.cluster.is_none() {
         let waiting = status.waiting.clone().unwrap_or_default();
-        let finding = Finding::fails(&status.node, "is not a member of a cluster yet");
+        let finding = Finding::fails(
+            codes::NODE_NOT_MEMBER,
+            &status.node,
+            "is not a member of a cluster yet",
+        );
         return Some(
             finding
                 .evidence(waiting)
@@ -23,7 +28,7 @@ pub(super) fn no_leader(status: &ClusterStatus) -> Option<Finding> {
         return None;
     }
     let needed = status.expect.map_or(1, |expect| expect / 2 + 1);
-    let finding = Finding::fails("the cluster", "has no leader");
+    let finding = Finding::fails(codes::CLUSTER_NO_LEADER, "the cluster", "has no leader");
     let finding = match status.leader_contact {
         NEVER => finding,
         contact => finding.since(contact),
@@ -73,7 +78,7 @@ fn silent(member: &MemberSummary) -> Finding {
             "{evidence} It had tasks of {services}: `swarmer ps` shows whether they were replaced."
         );
     }
-    Finding::fails(&member.name, "is unreachable")
+    Finding::fails(codes::NODE_UNREACHABLE, &member.name, "is unreachable")
         .since(member.since)
         .evidence(evidence)
         .next(format!(
@@ -93,13 +98,17 @@ fn silent_workers(status: &ClusterStatus) -> Vec<Finding> {
     let names: Vec<&str> = workers.iter().map(|member| member.name.as_str()).collect();
     let since = workers.iter().map(|member| member.since).max();
     vec![
-        Finding::fails(format!("{} workers", workers.len()), "are unreachable")
-            .since(since.unwrap_or_default())
-            .evidence(format!(
-                "{} have stopped renewing their leases, so their services were removed from DNS.",
-                list(&names)
-            ))
-            .next("Look for a common cause, such as a shared switch, rack or availability zone."),
+        Finding::fails(
+            codes::WORKERS_UNREACHABLE,
+            format!("{} workers", workers.len()),
+            "are unreachable",
+        )
+        .since(since.unwrap_or_default())
+        .evidence(format!(
+            "{} have stopped renewing their leases, so their services were removed from DNS.",
+            list(&names)
+        ))
+        .next("Look for a common cause, such as a shared switch, rack or availability zone."),
     ]
 }
 
@@ -112,7 +121,7 @@ pub(super) fn unheard(status: &ClusterStatus) -> Option<Finding> {
         .collect();
     (!unheard.is_empty()).then(|| {
         let problem = format!("is new, and has not heard from {} yet", list(&unheard));
-        Finding::fails("the leader", problem)
+        Finding::fails(codes::LEADER_AWAITS_REPORTS, "the leader", problem)
     })
 }
 
@@ -129,6 +138,7 @@ fn missing_voters(status: &ClusterStatus) -> Option<Finding> {
         .map(|member| member.name.as_str())
         .collect();
     let finding = Finding::fails(
+        codes::VOTERS_MISSING,
         "the cluster",
         format!("has {voters} of {expect} voting servers"),
     );
@@ -156,10 +166,17 @@ fn missing_voters(status: &ClusterStatus) -> Option<Finding> {
 /// A node that answers, but is not in DNS yet or any more.
 fn not_serving(member: &MemberSummary) -> Option<Finding> {
     if member.status == "leaving" {
-        return Some(Finding::warns(&member.name, "is leaving the cluster").since(member.since));
+        return Some(
+            Finding::warns(codes::NODE_LEAVING, &member.name, "is leaving the cluster")
+                .since(member.since),
+        );
     }
     if member.status == "alive" && member.restarting {
-        let finding = Finding::fails(&member.name, "is restarting its agent");
+        let finding = Finding::fails(
+            codes::NODE_RESTARTING,
+            &member.name,
+            "is restarting its agent",
+        );
         return Some(finding.next(format!(
             "If the agent does not come back, check `systemctl status swarmer` on {}.",
             member.name
@@ -169,21 +186,26 @@ fn not_serving(member: &MemberSummary) -> Option<Finding> {
         return None;
     }
     if let Some(left) = member.proving {
-        let finding = Finding::fails(&member.name, "has been unreachable repeatedly");
+        let finding = Finding::fails(
+            codes::NODE_FLAPPING,
+            &member.name,
+            "has been unreachable repeatedly",
+        );
         return Some(finding.evidence(format!(
             "The node is reachable again. It returns to DNS if it stays reachable for another {}.",
             age(left)
         )));
     }
-    (member.health.as_deref() != Some("passing"))
-        .then(|| Finding::fails(&member.name, "is starting").since(member.since))
+    (member.health.as_deref() != Some("passing")).then(|| {
+        Finding::fails(codes::NODE_STARTING, &member.name, "is starting").since(member.since)
+    })
 }
 
 fn runs_twice(member: &MemberSummary) -> Option<Finding> {
     let copy = member.reported(facts::SECOND_ADDRESS);
     let problem = format!("runs twice, at {} and at {copy}", member.address);
     (!copy.is_empty()).then(|| {
-        Finding::warns(&member.name, problem)
+        Finding::warns(codes::NODE_RUNS_TWICE, &member.name, problem)
             .evidence("The agent at the second address uses a copy of this node's data directory. The cluster ignores that agent.")
             .next(format!(
                 "Stop the agent at {copy}, or start it with an empty data directory."

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use swarmer_core::model::{ClusterStatus, FailingInstance, FailingService, Finding, facts, list};
 
+use crate::codes;
 use crate::services::failures::Begun;
 
 pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
@@ -27,12 +28,24 @@ fn finding(service: &FailingService, now: u64, begun: Option<Option<&Begun>>) ->
     let mut nodes: Vec<&str> = service.failing.iter().map(|at| at.node.as_str()).collect();
     nodes.dedup();
     let finding = match service.passing {
-        0 => Finding::fails(name, format!("is down: it fails on {}", list(&nodes)))
-            .cost("DNS queries for the service return no addresses."),
-        1 => Finding::warns(name, format!("fails on {}", list(&nodes)))
-            .cost("One instance is healthy."),
-        more => Finding::warns(name, format!("fails on {}", list(&nodes)))
-            .cost(format!("{more} instances are healthy.")),
+        0 => Finding::fails(
+            codes::SERVICE_DOWN,
+            name,
+            format!("is down: it fails on {}", list(&nodes)),
+        )
+        .cost("DNS queries for the service return no addresses."),
+        1 => Finding::warns(
+            codes::SERVICE_CHECKS_FAILING,
+            name,
+            format!("fails on {}", list(&nodes)),
+        )
+        .cost("One instance is healthy."),
+        more => Finding::warns(
+            codes::SERVICE_CHECKS_FAILING,
+            name,
+            format!("fails on {}", list(&nodes)),
+        )
+        .cost(format!("{more} instances are healthy.")),
     };
     let seen = service.failing.first().map(FailingInstance::text);
     let mut seen = seen.unwrap_or_default();

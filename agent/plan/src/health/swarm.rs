@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use swarmer_core::model::{ClusterStatus, Finding, MemberSummary, facts, is_alive, list};
 
 use super::is_heard;
+use crate::codes;
 use crate::spec::swarm::{EngineRole, host};
 use crate::swarm::Waiting;
 
@@ -52,8 +53,12 @@ fn services(manager: &MemberSummary) -> Vec<Finding> {
     let lacking = lacking.split(',').filter_map(|one| one.rsplit_once('='));
     lacking
         .map(|(name, tasks)| {
+            let code = match tasks.starts_with("0/") {
+                true => codes::SERVICE_NO_TASKS,
+                false => codes::SERVICE_TASKS_MISSING,
+            };
             let tasks = tasks.replace('/', " of ");
-            Finding::fails(name, format!("has {tasks} tasks running"))
+            Finding::fails(code, name, format!("has {tasks} tasks running"))
                 .next(format!("Run `swarmer ps {name}` to see why."))
         })
         .collect()
@@ -71,12 +76,18 @@ fn copies(status: &ClusterStatus) -> Option<Finding> {
     if having >= servers.count().min(2) || status.time.saturating_sub(made) < COPY_TAKES {
         return None;
     }
-    let problem = match having {
-        0 => "has no snapshot of its state",
-        _ => "has its latest snapshot on only one server",
+    let (code, problem) = match having {
+        0 => (
+            codes::SWARM_SNAPSHOT_MISSING,
+            "has no snapshot of its state",
+        ),
+        _ => (
+            codes::SWARM_SNAPSHOT_SINGLE,
+            "has its latest snapshot on only one server",
+        ),
     };
     Some(
-        Finding::warns("the Swarm", problem)
+        Finding::warns(code, "the Swarm", problem)
             .cost("If all Swarm managers are lost, the Swarm's services and secrets are lost with them.")
             .next("Run `journalctl -u swarmer` on the servers to see why snapshots are missing."),
     )
@@ -96,7 +107,7 @@ fn not_copied(status: &ClusterStatus) -> Option<Finding> {
     });
     let (server, since) = failing.find(|(_, since)| *since >= COPY_FAILS)?;
     Some(
-        Finding::warns("the Swarm", "has changed since its latest snapshot")
+        Finding::warns(codes::SWARM_SNAPSHOT_OUTDATED, "the Swarm", "has changed since its latest snapshot")
             .since(since)
             .cost("If all Swarm managers are lost, these changes are lost with them.")
             .next(format!(
@@ -108,7 +119,7 @@ fn not_copied(status: &ClusterStatus) -> Option<Finding> {
 
 fn locked(status: &ClusterStatus) -> Option<Finding> {
     status.swarm.locked.then(|| {
-        Finding::warns("the Swarm", "has locked managers")
+        Finding::warns(codes::SWARM_LOCKED, "the Swarm", "has locked managers")
             .cost("A locked Swarm cannot be recovered after it loses its quorum, and each manager that restarts waits for the unlock key.")
             .next("To disable autolock, run `docker swarm update --autolock=false` on a server.")
     })
@@ -123,7 +134,7 @@ fn former_address(status: &ClusterStatus, member: &MemberSummary) -> Option<Find
     let listed = host(listed);
     (listed != member.address).then(|| {
         let problem = format!("is listed in the Swarm at {listed}, which is not its address");
-        Finding::warns(&member.name, problem)
+        Finding::warns(codes::SWARM_ADDRESS_OUTDATED, &member.name, problem)
             .cost("Other Docker Engines try to reach this manager at the old address.")
             .next(match status.swarm.managers.len() {
                 1 => "Add another server: Docker can only correct the address when the Swarm has other managers.",
@@ -144,7 +155,7 @@ fn hides(managers: &[&MemberSummary]) -> Option<Finding> {
     let named = reported.iter().map(|one| one.replacen('=', " has ", 1));
     let named: Vec<String> = named.collect();
     (!named.is_empty()).then(|| {
-        Finding::warns("the Swarm", "has networks that overlap with addresses used outside Docker")
+        Finding::warns(codes::SWARM_NETWORKS_OVERLAP, "the Swarm", "has networks that overlap with addresses used outside Docker")
             .evidence(format!("{}.", list(&named.iter().map(String::as_str).collect::<Vec<_>>())))
             .cost("Containers in these networks cannot reach outside hosts at these addresses.")
             .next("Give each of these networks another subnet in its Compose file (`ipam`), and deploy its stack again.")
@@ -159,7 +170,7 @@ fn paused(managers: &[&MemberSummary], member: &MemberSummary) -> Option<Finding
         !node.is_empty() && paused.split(',').any(|paused| paused == node)
     };
     managers.iter().any(is_paused).then(|| {
-        Finding::warns(&member.name, "is paused in the Swarm because it was unreachable")
+        Finding::warns(codes::NODE_PAUSED, &member.name, "is paused in the Swarm because it was unreachable")
             .cost("No new container starts on this node until its old containers have stopped. This prevents two containers from writing to the same volume.")
             .next("No action is needed: the node is resumed automatically.")
     })
@@ -170,7 +181,7 @@ fn has_unknown_swarm(member: &MemberSummary) -> bool {
 }
 
 fn unknown_swarm(name: &str) -> Finding {
-    Finding::fails(name, "has an engine that waits for the quorum of an earlier Swarm")
+    Finding::fails(codes::ENGINE_IN_OLD_SWARM, name, "has an engine that waits for the quorum of an earlier Swarm")
         .evidence("The engine is a manager of a Swarm that this agent did not create or join, and too few of that Swarm's managers are running.")
         .next(format!(
             "Start that Swarm's other managers. If they are lost and you need its services and secrets, run `docker swarm init --force-new-cluster` on {name}, \
@@ -193,7 +204,7 @@ fn no_leader(managers: &[&str], not_revived: &[(&MemberSummary, String)]) -> Fin
     let why: Vec<String> = why
         .map(|(member, why)| format!("{} is not recovering the Swarm yet: {why}.", member.name))
         .collect();
-    Finding::fails("the Swarm", "has no leader")
+    Finding::fails(codes::SWARM_NO_LEADER, "the Swarm", "has no leader")
         .evidence(evidence)
         .cost("Containers keep running, but none is started, moved or updated.")
         .next(match &why[..] {
@@ -208,7 +219,11 @@ fn engine(member: &MemberSummary) -> Option<Finding> {
         (EngineRole::Off | EngineRole::Manager | EngineRole::Left, _)
         | (EngineRole::Worker, "worker") => return None,
         (EngineRole::Silent, _) => {
-            let finding = Finding::fails(&member.name, "has a Docker Engine that does not answer");
+            let finding = Finding::fails(
+                codes::ENGINE_NOT_ANSWERING,
+                &member.name,
+                "has a Docker Engine that does not answer",
+            );
             finding
                 .cost("No container can be started on this node.")
                 .next("Run `systemctl status docker` on the node to see why.")
@@ -216,11 +231,21 @@ fn engine(member: &MemberSummary) -> Option<Finding> {
         (EngineRole::NoQuorum, _) if has_unknown_swarm(member) => {
             return Some(unknown_swarm(&member.name));
         }
-        (EngineRole::Blocked, _) => {
-            Finding::fails(&member.name, "has an engine that is not in the Swarm")
-        }
-        (_, "server") => Finding::fails(&member.name, "is not a Swarm manager yet"),
-        _ => Finding::fails(&member.name, "is not in the Swarm yet"),
+        (EngineRole::Blocked, _) => Finding::fails(
+            codes::ENGINE_OUTSIDE_SWARM,
+            &member.name,
+            "has an engine that is not in the Swarm",
+        ),
+        (_, "server") => Finding::fails(
+            codes::NODE_NOT_MANAGER_YET,
+            &member.name,
+            "is not a Swarm manager yet",
+        ),
+        _ => Finding::fails(
+            codes::NODE_NOT_IN_SWARM_YET,
+            &member.name,
+            "is not in the Swarm yet",
+        ),
     };
     Some(finding.evidence(said))
 }

@@ -5,6 +5,7 @@
 use semver::Version;
 use swarmer_core::model::{ClusterStatus, Finding, MemberSummary, list};
 
+use crate::codes;
 use crate::volumes::pinned;
 
 /// The first major and minor version that provides the guarantees.
@@ -30,13 +31,17 @@ pub(super) fn finding(status: &ClusterStatus) -> Option<Finding> {
         false => WITH_OLD_NODES.to_owned(),
     };
     let (major, minor) = PROTECTS_VOLUMES;
-    let finding = Finding::warns("pinned volumes", "are not fully protected yet")
-        .evidence(format!(
-            "A version older than {major}.{minor}.0 runs on {}.",
-            list(&names)
-        ))
-        .cost(cost)
-        .next("Upgrade the remaining nodes with `swarmer upgrade`.");
+    let finding = Finding::warns(
+        codes::VOLUMES_AWAIT_UPGRADE,
+        "pinned volumes",
+        "are not fully protected yet",
+    )
+    .evidence(format!(
+        "A version older than {major}.{minor}.0 runs on {}.",
+        list(&names)
+    ))
+    .cost(cost)
+    .next("Upgrade the remaining nodes with `swarmer upgrade`.");
     Some(finding.set_apart(true))
 }
 

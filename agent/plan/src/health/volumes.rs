@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use swarmer_core::model::{ClusterStatus, Finding, MemberSummary, facts, is_alive, list};
 
+use crate::codes;
 use crate::volumes::local::{InUse, in_use, places};
 use crate::volumes::{ImmovableMount, Summary, pinned};
 
@@ -40,7 +41,7 @@ fn without_data(
     };
     let made = volume.here.volume.made.saturating_mul(1000);
     Some(
-        Finding::fails(service, format!("runs on {here} without its data"))
+        Finding::fails(codes::SERVICE_WITHOUT_DATA, service, format!("runs on {here} without its data"))
             .since(status.time.saturating_sub(made))
             .evidence(format!(
                 "The service started on {here} with an empty volume {name}. The volume with the data is on {there}."
@@ -65,6 +66,7 @@ fn on_one_machine(in_use: &[InUse<'_>], pinned: &[Summary]) -> Option<Finding> {
         .map(|volume| volume.service.as_str())
         .collect();
     let finding = Finding::warns(
+        codes::VOLUME_NOT_PINNED,
         format!("the data of {}", list(&names)),
         "is on one machine only",
     );
@@ -91,6 +93,7 @@ fn in_anonymous_volumes(status: &ClusterStatus) -> Option<Finding> {
     let paths = mounts.iter();
     let paths = paths.map(|one| format!("{} has data in {}", one.service, one.target));
     let finding = Finding::warns(
+        codes::VOLUME_ANONYMOUS,
         format!("data of {}", list(&services)),
         "is in an anonymous volume",
     );

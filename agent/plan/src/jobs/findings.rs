@@ -4,6 +4,7 @@ use swarmer_core::model::{ClusterStatus, Finding, facts};
 use swarmer_core::state::State;
 
 use super::records::{Job, Run, RunState, all};
+use crate::codes;
 use crate::spec::job_labels::TIMEOUT_LABEL;
 
 /// The most findings in one report.
@@ -29,13 +30,13 @@ fn problem(name: &str, job: &Job) -> Option<(Finding, Option<u64>)> {
     let (finding, began) = if job.is_removed {
         return None;
     } else if let Some(error) = &job.error {
-        let finding = Finding::fails(subject, "cannot be scheduled")
+        let finding = Finding::fails(codes::JOB_INVALID, subject, "cannot be scheduled")
             .evidence(error)
             .cost("No scheduled run of the job starts.")
             .next("Correct the service, and deploy it with `swarmer deploy` or `swarmer up`.");
         (finding, None)
     } else if let Some(run) = job.last_result().filter(|run| run.state.is_failure()) {
-        let finding = Finding::fails(subject, "has failed")
+        let finding = Finding::fails(codes::JOB_FAILED, subject, "has failed")
             .evidence(failure(job, run))
             .cost("The run is not retried. The job runs again at its next due time.")
             .next(format!(
@@ -51,7 +52,7 @@ fn problem(name: &str, job: &Job) -> Option<(Finding, Option<u64>)> {
         if skipped < SKIPPED_BEFORE_WARNING {
             return None;
         }
-        let finding = Finding::warns(subject, "is skipping its runs")
+        let finding = Finding::warns(codes::JOB_SKIPPING_RUNS, subject, "is skipping its runs")
             .evidence(format!(
                 "The run of {} has not ended, so {skipped} due times were skipped.",
                 job.local_time(active.due)

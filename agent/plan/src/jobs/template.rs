@@ -14,10 +14,10 @@ pub fn prepare(stack: &mut Stack) -> Vec<StackProblem> {
     let mut problems = Vec::new();
     for (name, spec) in &mut stack.services {
         move_labels(spec);
-        let mut add = |problem: fn(String) -> StackProblem, what: String| {
+        let mut add = |problem: fn(&str, String) -> StackProblem, what: String| {
             problems.push(StackProblem {
                 service: Some(name.clone()),
-                ..problem(format!("{name}: {what}"))
+                ..problem("job_settings", format!("{name}: {what}"))
             });
         };
         if let Some(error) = label_error(spec) {

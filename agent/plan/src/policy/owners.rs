@@ -143,10 +143,10 @@ impl Owners {
                 continue;
             };
             problems.push(match wanted.0.is_docker_object() {
-                true => StackProblem::failure(format!(
+                true => StackProblem::failure("object_of_other_stack", format!(
                     "a deployer of stack {other} has created {wanted}, and has access to it: choose another name, or declare it with `external: true` to share it"
                 )),
-                false => StackProblem::warning(format!("a deployer of stack {other} also uses {wanted}")),
+                false => StackProblem::warning("object_shared", format!("a deployer of stack {other} also uses {wanted}")),
             });
         }
         problems

@@ -57,7 +57,12 @@ impl Outlook {
                 // A label such as `swarmer.team` does no harm to a service that does not use the proxy.
                 let uses_proxy = labels(spec).any(|(key, _)| misspelled(key).is_some());
                 let what = format!("{}: {}", problem.service, problem.what);
-                let problem = about(&problem.service, what, problem.closed && uses_proxy);
+                let problem = about(
+                    "proxy_label_invalid",
+                    &problem.service,
+                    what,
+                    problem.closed && uses_proxy,
+                );
                 outlook.problems.push(problem);
             }
         }
@@ -70,7 +75,7 @@ impl Outlook {
         own.retain(|site| wanted.contains_key(&site.name) && !site.closed && !is_traefik);
         if setting.is_none() && own.iter().any(|site| !site.places.is_empty()) {
             let disabled = "the proxy is disabled, so the stack's host names are not served yet: enable it with `swarmer proxy on --ca letsencrypt`";
-            let disabled = StackProblem::warning(disabled.to_owned());
+            let disabled = StackProblem::warning("proxy_disabled", disabled.to_owned());
             outlook.problems.push(disabled);
         }
         if setting.is_none() || is_traefik {
@@ -117,7 +122,7 @@ impl Outlook {
                     "{name}: {feature} needs Swarmer {needs} on every node, because older nodes block a service whose labels they do not understand. Upgrade these nodes first, or remove lost ones with `swarmer members remove`: {}",
                     older.join(", ")
                 );
-                self.problems.push(about(name, what, true));
+                self.problems.push(about("needs_upgrade", name, what, true));
             }
         }
     }
@@ -127,7 +132,12 @@ impl Outlook {
         let is_public = spec["Labels"][HOST].is_string();
         let mut report = |known: &str, what: String| {
             let would_be_open = is_public && !is_traefik && ACCESS_LABELS.contains(&known);
-            let problem = about(name, format!("{name}: {what}"), would_be_open);
+            let problem = about(
+                "proxy_label_ignored",
+                name,
+                format!("{name}: {what}"),
+                would_be_open,
+            );
             self.problems.push(problem);
         };
         for (key, _) in labels(container_spec(spec)) {
@@ -162,7 +172,8 @@ impl Outlook {
                     "{name} is removed, but {} needs it for forward authentication and will answer 503",
                     other.name
                 );
-                self.problems.push(StackProblem::warning(what));
+                self.problems
+                    .push(StackProblem::warning("auth_service_removed", what));
             }
         }
     }
@@ -184,17 +195,18 @@ impl Outlook {
                     "{name} publishes port {port}, which takes that port away from the proxy and all services behind it: use the label swarmer.host instead, or disable the proxy with `swarmer proxy off`"
                 );
                 // A service that already publishes the port can still be updated.
-                self.problems.push(about(name, what, !has_it));
+                self.problems
+                    .push(about("port_of_proxy", name, what, !has_it));
             }
         }
     }
 }
 
-fn about(service: &str, what: String, fails: bool) -> StackProblem {
+fn about(code: &str, service: &str, what: String, fails: bool) -> StackProblem {
     StackProblem {
         fails,
         service: Some(service.to_owned()),
-        ..StackProblem::warning(what)
+        ..StackProblem::warning(code, what)
     }
 }
 

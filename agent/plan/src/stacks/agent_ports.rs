@@ -61,7 +61,7 @@ impl UsedPorts<'_> {
                 problems.push(StackProblem {
                     fails: is_added(plan, name, port),
                     service: Some(name.clone()),
-                    ..StackProblem::warning(what)
+                    ..StackProblem::warning("port_of_agent", what)
                 });
             }
         }

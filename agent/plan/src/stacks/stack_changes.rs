@@ -56,6 +56,9 @@ impl StackPlan {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StackProblem {
+    /// The kind of problem, which programs compare instead of the wording. Servers before 0.4.0 send none.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub code: String,
     /// The deploy is refused. Otherwise the problem is a warning.
     pub fails: bool,
     pub what: String,
@@ -68,9 +71,13 @@ pub struct StackProblem {
 }
 
 impl StackProblem {
+    /// The registry has answered that a service's image does not exist.
+    pub const IMAGE_MISSING: &str = "image_missing";
+
     #[must_use]
-    pub fn failure(what: String) -> Self {
+    pub fn failure(code: &str, what: String) -> Self {
         Self {
+            code: code.to_owned(),
             fails: true,
             what,
             service: None,
@@ -79,10 +86,10 @@ impl StackProblem {
     }
 
     #[must_use]
-    pub fn warning(what: String) -> Self {
+    pub fn warning(code: &str, what: String) -> Self {
         Self {
             fails: false,
-            ..Self::failure(what)
+            ..Self::failure(code, what)
         }
     }
 }

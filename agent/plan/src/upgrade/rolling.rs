@@ -34,6 +34,9 @@ pub struct RollingUpgrade {
     pub machines: Vec<Machine>,
     /// The failures that existed when the upgrade began. They do not stop it.
     pub known: BTreeSet<String>,
+    /// The same failures as `CODE SUBJECT`, which does not depend on their wording. Versions before 0.4.0 drop it.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub known_codes: BTreeSet<String>,
     pub driver: Driver,
     /// The machines whose data may be lost.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
@@ -303,7 +306,11 @@ impl RollingUpgrade {
     /// The failures that are new since the upgrade began.
     #[must_use]
     pub fn obstacles(&self, status: &ClusterStatus) -> Vec<String> {
-        known_failures::new_failures(&self.known, in_the_way(status))
+        let mut failing = health::in_the_way(status);
+        failing.retain(|finding| {
+            known_failures::identity(finding).is_none_or(|id| !self.known_codes.contains(&id))
+        });
+        known_failures::new_failures(&self.known, failing.iter().map(ToString::to_string))
     }
 
     /// The member that took the place of `machine`: the same member if machines are not replaced, otherwise a new
@@ -351,11 +358,6 @@ impl Machine {
         let other_engine = !self.engine.is_empty() && !engine.is_empty() && self.engine != engine;
         self.version == version && !other_engine
     }
-}
-
-fn in_the_way(status: &ClusterStatus) -> impl Iterator<Item = String> {
-    let findings = health::in_the_way(status).into_iter();
-    findings.map(|finding| finding.to_string())
 }
 
 #[cfg(test)]

@@ -70,7 +70,7 @@ pub fn anonymous_volume_warnings(stack: &Stack, images: &ImageVolumes) -> Vec<St
             let volume = format!("{service}-{}", path.rsplit('/').next().unwrap_or_default());
             problems.push(StackProblem {
                 service: Some(name.clone()),
-                ..StackProblem::warning(format!(
+                ..StackProblem::warning("volume_anonymous", format!(
                     "{name} gets an anonymous volume at {path}, because {reason}. Each new task starts without that data, and it is not backed up: add `{volume}:{path}` to the service's `volumes` and `{volume}:` to the top-level `volumes`, or mount a tmpfs there if the data is temporary"
                 ))
             });

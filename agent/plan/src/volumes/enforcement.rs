@@ -11,6 +11,7 @@ use super::super::spec::pins::{Service, constraint};
 use super::pin_records::{PinState, StrayTask};
 use super::records::Volume;
 use super::view::{Node, VolumesInput};
+use crate::codes;
 
 /// For this long, status fails because a task wrote to another directory, unless an operator acknowledges it.
 const STRAY_REPORTED: u64 = 3_600_000;
@@ -180,7 +181,7 @@ impl Pin<'_> {
         if let Some(evidence) =
             quarantine(name).filter(|_| self.view.is_replaced(name, self.volume))
         {
-            found.push(Finding::fails(&subject, format!("was replaced on {owner}, and a task started on the new directory"))
+            found.push(Finding::fails(codes::VOLUME_REPLACED, &subject, format!("was replaced on {owner}, and a task started on the new directory"))
                 .evidence(evidence)
                 .cost("No task can start, and what that task wrote is not in the volume.")
                 .next(format!("To restore the newest backup, run `swarmer volume restore {name}`. To use the directory that was set aside, run `swarmer volume move {name} {owner}`.")));
@@ -199,7 +200,7 @@ impl Pin<'_> {
                     format!("The service mounts the volume {own} instead, so its tasks cannot run.")
                 }
             };
-            found.push(Finding::fails(&subject, problem)
+            found.push(Finding::fails(codes::VOLUME_NOT_MOUNTED, &subject, problem)
                 .evidence(quarantine(own).unwrap_or_default())
                 .cost(cost)
                 .next(format!("If the stack was renamed, give its volume `name: {name}` in the Compose file. To use {own} instead, correct the constraint.")));
@@ -217,7 +218,7 @@ impl Pin<'_> {
             let nodes = list(&nodes.iter().map(String::as_str).collect::<Vec<_>>());
             let problem =
                 format!("is pinned to {owner}, but {service} uses another directory on {nodes}");
-            found.push(Finding::fails(&subject, problem)
+            found.push(Finding::fails(codes::VOLUME_CONFLICT, &subject, problem)
                 .cost(format!("The data on {nodes} is not backed up, and the next task may start without it."))
                 .next(format!(
                     "To keep the directory that {service} uses, run `swarmer volume unpin {name}`, then `swarmer volume pin {name}`. To use the pinned data instead, run `docker service update --constraint-add '{pin}' {service}`."
@@ -227,7 +228,7 @@ impl Pin<'_> {
             let (node, service) = (node_name(id), &stray.service);
             let problem =
                 format!("is on {owner}, but a task of {service} used another directory on {node}");
-            found.push(Finding::fails(&subject, problem)
+            found.push(Finding::fails(codes::VOLUME_STRAY_TASK, &subject, problem)
                 .evidence(match &stray.set_aside {
                     Some(path) => format!("The task was stopped, and its directory was set aside as {path} on {node}."),
                     None => format!(
@@ -245,6 +246,7 @@ impl Pin<'_> {
         for mount in mounts.filter(|mount| mount.device.is_some()) {
             found.push(
                 Finding::warns(
+                    codes::VOLUME_EXCLUDES_MOUNT,
                     &subject,
                     format!("does not contain {} of {}", mount.target, mount.service),
                 )

@@ -79,10 +79,10 @@ impl StackPins<'_> {
             let state = self.pins.state(name, volume).filter(|_| is_mounted);
             let findings = state.into_iter().flat_map(|state| &state.findings);
             plan.problems.extend(findings.map(|one| {
-                StackProblem::warning(format!(
-                    "{} {}: see `swarmer status`",
-                    one.subject, one.problem
-                ))
+                StackProblem::warning(
+                    "volume_finding",
+                    format!("{} {}: see `swarmer status`", one.subject, one.problem),
+                )
             }));
         }
     }
@@ -151,9 +151,12 @@ impl StackPins<'_> {
         let node = string(&node["Description"]["Hostname"]);
         Some(StackProblem {
             service: Some(name.to_owned()),
-            ..StackProblem::failure(format!(
-                "service {name} cannot be updated now, because its volume {volume} is on {node}, whose agent is unreachable: the running task would stop, and no new one could start. Start the agent on {node}, then deploy again"
-            ))
+            ..StackProblem::failure(
+                "volume_node_unreachable",
+                format!(
+                    "service {name} cannot be updated now, because its volume {volume} is on {node}, whose agent is unreachable: the running task would stop, and no new one could start. Start the agent on {node}, then deploy again"
+                ),
+            )
         })
     }
 
@@ -168,7 +171,7 @@ impl StackPins<'_> {
             let (name, own) = (&service.name, service.unpinned_write()?);
             Some(StackProblem {
                 service: Some(name.clone()),
-                ..StackProblem::failure(format!(
+                ..StackProblem::failure("volume_not_mounted", format!(
                     "service {name} is pinned to the volume {pin}, but would start with the volume {own}: to use the data of {pin}, give the volume `name: {pin}` in the Compose file; to use {own}, add the constraint `{}`",
                     constraint(own)
                 ))

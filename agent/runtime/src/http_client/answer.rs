@@ -10,20 +10,21 @@ pub struct Answer {
     pub index: Option<u64>,
     /// `X-Consul-LastContact`: how many milliseconds ago the node heard the leader whose state this is.
     pub contact: Option<u64>,
+    /// `X-Swarmer-Error`: the stable code of an error. Agents before 0.4.0 send none.
+    pub error_code: Option<String>,
     pub body: Bytes,
     pub from: String,
 }
 
 impl Answer {
     pub(super) fn new(from: String, answer: hyper::Response<Bytes>) -> Self {
-        let number = |header: &str| -> Option<u64> {
-            let text = answer.headers().get(header)?;
-            text.to_str().ok()?.parse().ok()
-        };
+        let text = |header: &str| answer.headers().get(header)?.to_str().ok();
+        let number = |header: &str| -> Option<u64> { text(header)?.parse().ok() };
         Self {
             status: answer.status().as_u16(),
             index: number("x-consul-index"),
             contact: number("x-consul-lastcontact"),
+            error_code: text("x-swarmer-error").map(str::to_owned),
             body: answer.into_body(),
             from,
         }

@@ -223,6 +223,7 @@ fn status_fails_only_with_check_and_has_colours_only_on_a_terminal() {
     assert_eq!(checked.code, 1, "{checked:?}");
     let status: Value = serde_json::from_str(&checked.out).unwrap();
     assert_eq!(status["findings"][0]["severity"], "fails");
+    assert_eq!(status["findings"][0]["code"], "nodes_missing");
 
     for (line, has_colour) in [
         ("swarmer status --nodes 2", true),

@@ -208,7 +208,11 @@ impl Request {
 
     /// The answer without what differs from run to run.
     fn steady(&self, from: &Node, answer: &Response) -> String {
-        let headers = answer.headers.iter().filter(|(name, _)| name != "date");
+        // Version 0.1.0 has no error codes.
+        let headers = answer
+            .headers
+            .iter()
+            .filter(|(name, _)| name != "date" && name != "x-swarmer-error");
         let mut headers: Vec<String> = headers
             .map(|(name, value)| format!("{name}: {value}"))
             .collect();

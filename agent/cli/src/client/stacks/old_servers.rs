@@ -28,7 +28,7 @@ pub(super) fn refuse_jobs(stack: &Stack) -> impl Iterator<Item = StackProblem> {
         job_labels::move_labels(&mut spec);
         job_labels::is_template(&spec).then(|| StackProblem {
             service: Some(name.clone()),
-            ..StackProblem::failure(format!(
+            ..StackProblem::failure("needs_upgrade", format!(
                 "{name}: the label swarmer.cron needs Swarmer 0.3.0 on every node: upgrade the cluster first"
             ))
         })

@@ -119,8 +119,8 @@ mod tests {
 
     #[test]
     fn a_subject_is_shown_with_its_cause_or_its_consequences() {
-        let node = Finding::fails("w1", "is unreachable");
-        let service = |name| Finding::fails(name, "is down").caused_by(&node);
+        let node = Finding::fails("", "w1", "is unreachable");
+        let service = |name| Finding::fails("", name, "is down").caused_by(&node);
         let all = vec![node.clone(), service("web"), service("db")];
         assert_eq!(about(all.clone(), Some("w1")), all);
         assert_eq!(about(all.clone(), Some("web")), all[..2]);

@@ -142,7 +142,7 @@ impl Failure {
             };
             return StackProblem {
                 service: Some(service.to_owned()),
-                ..StackProblem::warning(what)
+                ..StackProblem::warning(StackProblem::IMAGE_MISSING, what)
             };
         }
         let host = registry_of(image);
@@ -153,9 +153,10 @@ impl Failure {
         let is_checked_rollback = options.back.is_some() && options.go_on.is_none();
         StackProblem {
             fails: is_checked_rollback && (is_refused(why) || is_unknown(why)),
-            ..StackProblem::warning(format!(
-                "cannot find image {image} in registry {host}: {why}{hint}"
-            ))
+            ..StackProblem::warning(
+                "image_lookup_failed",
+                format!("cannot find image {image} in registry {host}: {why}{hint}"),
+            )
         }
     }
 }

@@ -74,13 +74,15 @@ pub(in crate::docker) fn problems(
     let of_volumes = volumes::warnings(&services.collect::<Vec<_>>()).into_iter();
     let notes = of_volumes
         .chain(stack.notes.clone())
-        .map(StackProblem::warning);
-    let fails = fails.into_iter().map(StackProblem::failure);
+        .map(|what| StackProblem::warning("stack_note", what));
+    let fails = fails
+        .into_iter()
+        .map(|what| StackProblem::failure("stack_invalid", what));
     let unmet = stack.services.iter().filter_map(|(name, spec)| {
         let unmet = unmet(spec, &found.nodes)?;
         Some(StackProblem {
             fails: options.back.is_some(),
-            ..StackProblem::warning(format!(
+            ..StackProblem::warning("placement_unmet", format!(
                 "service {name} cannot start, because no available node meets its placement constraints: {unmet}"
             ))
         })
@@ -107,7 +109,7 @@ fn late_ports(stack: &Stack, found: &Found) -> Vec<StackProblem> {
             if let Some(((port, _), _)) = held.find(|(port, _)| ports(spec).contains(port)) {
                 problems.push(StackProblem {
                     service: Some(taker.clone()),
-                    ..StackProblem::failure(format!(
+                    ..StackProblem::failure("port_held", format!(
                         "service {taker} needs port {port}, but {giver} keeps it until its depends_on conditions \
                          hold: make {taker} depend on {giver} with `condition: service_started`"
                     ))
@@ -152,7 +154,7 @@ fn memory(stack: &Stack, found: &Found) -> Option<StackProblem> {
     let own: u64 = stack.services.values().map(reserved).sum();
     let mib = |bytes: u64| bytes / (1024 * 1024);
     (own > 0 && needed > has).then(|| {
-        StackProblem::warning(format!(
+        StackProblem::warning("memory_insufficient", format!(
             "the services would together reserve {} MiB of memory, but the nodes have only {} MiB: some replicas \
              will not start",
             mib(needed),

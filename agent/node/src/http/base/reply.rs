@@ -7,6 +7,7 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use serde::Serialize;
+use swarmer_api::responses::NO_LEADER_CODE;
 use swarmer_cluster::store::{HttpReply, StoreError};
 use swarmer_core::model::Refusal;
 use swarmer_runtime::disk::DiskError;
@@ -185,6 +186,27 @@ impl Problem {
         Self::Failed(why.to_string())
     }
 
+    /// The stable code in the header `X-Swarmer-Error`.
+    fn code(&self) -> &'static str {
+        match self {
+            Self::Bad(_) | Self::Query => "bad_request",
+            Self::Denied(_) | Self::Store(StoreError::Denied(_)) => "denied",
+            Self::Missing(_) => "not_found",
+            Self::Method { .. } => "method_not_allowed",
+            Self::TooLarge(_) | Self::Store(StoreError::TooLarge(_)) => "too_large",
+            Self::Failed(_) | Self::Disk(_) => "failed",
+            Self::Unsupported(_) => "unsupported",
+            Self::Busy => "busy",
+            Self::Starting => "starting",
+            Self::Refused(Refusal::Full { .. }) => "storage_limit",
+            Self::Refused(Refusal::AnswerLost) => "answer_lost",
+            Self::Store(StoreError::Unknown(_)) => "outcome_unknown",
+            Self::Refused(_) => "refused",
+            Self::Store(StoreError::NoLeader) => NO_LEADER_CODE,
+            Self::Store(StoreError::Behind { .. }) => "node_behind",
+        }
+    }
+
     pub(crate) fn reply(&self) -> Reply {
         let status = match self {
             Self::Bad(_) => StatusCode::BAD_REQUEST,
@@ -203,6 +225,7 @@ impl Problem {
             Self::Query => Reply::empty().status(status.as_u16()),
             other => Reply::text(status.as_u16(), other.to_string()),
         };
+        let reply = reply.with("x-swarmer-error", self.code());
         match self {
             Self::Method { allowed, .. } => reply.with("allow", format!("OPTIONS,{allowed}")),
             _ => reply,
@@ -234,6 +257,7 @@ mod tests {
             (500, &b"No cluster leader"[..])
         );
         assert_eq!(reply.headers["content-type"], TEXT);
+        assert_eq!(reply.headers["x-swarmer-error"], "no_leader");
         let reply = Problem::Method {
             method: "POST".into(),
             allowed: "GET,PUT".into(),

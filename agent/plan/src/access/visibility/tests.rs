@@ -104,7 +104,7 @@ fn a_deployers_status_has_no_other_stack() {
         name: name.to_owned(),
         ..FailingService::default()
     };
-    let other = Finding::fails("shop_eu_web", "is down");
+    let other = Finding::fails("", "shop_eu_web", "is down");
     let mut status = ClusterStatus {
         members: vec![MemberSummary {
             name: "w1".to_owned(),
@@ -115,17 +115,17 @@ fn a_deployers_status_has_no_other_stack() {
         }],
         failing: vec![failing("storefront"), failing("shop_eu_web")],
         findings: vec![
-            Finding::fails("w1", "is unreachable"),
-            Finding::fails("shop_web", "is down").caused_by(&other),
-            Finding::fails("job shop_eu_web", "has failed"),
+            Finding::fails("", "w1", "is unreachable"),
+            Finding::fails("", "shop_web", "is down").caused_by(&other),
+            Finding::fails("", "job shop_eu_web", "has failed"),
             other,
         ],
         ..ClusterStatus::default()
     };
     limit_status(&mut status, "shop", &services());
     let expected = [
-        Finding::fails("w1", "is unreachable"),
-        Finding::fails("shop_web", "is down"),
+        Finding::fails("", "w1", "is unreachable"),
+        Finding::fails("", "shop_web", "is down"),
     ];
     assert_eq!(status.findings, expected);
     assert_eq!(status.failing, [failing("storefront")]);

@@ -1,12 +1,16 @@
 //! Recognises the failures that already existed when a rolling upgrade began.
 //!
-//! The upgrade stores those findings as sentences. The server that words a later finding may run another
-//! version than the server that worded the stored one, so sentences are normalised before they are compared.
+//! The upgrade stores those findings by code and as sentences. Versions before 0.4.0 have only the sentences, and
+//! word them differently, so sentences are normalised before they are compared.
 
 use std::collections::BTreeSet;
 
-/// Phrases of 0.1.0 and 0.2.0, each with its current wording. Whoever rewords a finding that blocks an
-/// upgrade (see `health::in_the_way`) must add the released wording here.
+use swarmer_core::model::Finding;
+
+use crate::codes;
+
+/// Phrases of 0.1.0 and 0.2.0, each with its current wording. An upgrade that begins on servers without codes
+/// recognises a reworded finding (see `health::in_the_way`) only if its released wording is here.
 const REWORDED: [(&str, &str); 6] = [
     (" is on ", " is unavailable: node "),
     (", which is silent", " is unreachable"),
@@ -18,6 +22,14 @@ const REWORDED: [(&str, &str); 6] = [
         " is restarting its agent",
     ),
 ];
+
+/// The code and subject of a finding, if they identify the failure. The nodes that a new leader waits for are not
+/// in the subject, and after another election they are a new failure.
+pub(super) fn identity(finding: &Finding) -> Option<String> {
+    let code = codes::code_of(finding);
+    (!code.is_empty() && code != codes::LEADER_AWAITS_REPORTS)
+        .then(|| format!("{code} {}", without_numbers(&finding.subject)))
+}
 
 /// The findings among `failing` that are not in `known`, in their current wording.
 pub(super) fn new_failures(

@@ -168,11 +168,11 @@ fn a_silent_node_has_to_wait() {
 #[test]
 fn only_what_began_to_fail_later_is_in_the_way() {
     let mut status = status();
-    status.findings = vec![Finding::fails("old", "fails")];
+    status.findings = vec![Finding::fails("", "old", "fails")];
     let roll = plan(&status);
     assert_eq!(roll.obstacles(&status), Vec::<String>::new());
-    status.findings.push(Finding::fails("web", "fails"));
-    status.findings.push(Finding::warns("disk", "is full"));
+    status.findings.push(Finding::fails("", "web", "fails"));
+    status.findings.push(Finding::warns("", "disk", "is full"));
     assert_eq!(roll.obstacles(&status), ["web fails"]);
     let mut watcher = Watcher::default();
     let fails = roll.obstacles(&status);
@@ -354,6 +354,24 @@ fn a_node_that_was_removed_has_its_turn_under_its_new_id() {
 }
 
 #[test]
+fn a_known_failure_is_recognised_by_its_code_or_else_by_its_wording() {
+    let mut status = status();
+    status.findings = vec![Finding::fails("too_hot", "w1", "is hot")];
+    let mut roll = plan(&status);
+    status.findings = vec![
+        Finding::fails("too_hot", "w1", "overheats"),
+        Finding::fails("", "w1", "is hot"),
+        Finding::fails("too_hot", "w2", "overheats"),
+        Finding::fails("too_cold", "w1", "freezes"),
+    ];
+    assert_eq!(roll.obstacles(&status), ["w2 overheats", "w1 freezes"]);
+    // An older version has stored the upgrade.
+    roll.known_codes.clear();
+    status.findings = vec![Finding::fails("too_hot", "w1", "is hot")];
+    assert_eq!(roll.obstacles(&status), [""; 0]);
+}
+
+#[test]
 fn a_known_failure_may_change_its_numbers() {
     let mut roll = plan(&status());
     roll.known = BTreeSet::from([
@@ -362,8 +380,8 @@ fn a_known_failure_may_change_its_numbers() {
     ]);
     let mut status = status();
     status.findings = vec![
-        Finding::fails("2 workers", "are unreachable"),
-        Finding::fails("s2", "is unreachable"),
+        Finding::fails("", "2 workers", "are unreachable"),
+        Finding::fails("", "s2", "is unreachable"),
     ];
     assert_eq!(roll.obstacles(&status), ["s2 is unreachable"]);
 }

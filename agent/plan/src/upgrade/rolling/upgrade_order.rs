@@ -8,7 +8,8 @@ use std::time::Duration;
 use swarmer_core::model::{ClusterStatus, MemberSummary, NodeId, text};
 
 use super::in_place::{self, HostUpdate};
-use super::{Driver, Machine, RollingUpgrade, Step, UpgradeState, in_the_way};
+use super::{Driver, Machine, RollingUpgrade, Step, UpgradeState, known_failures};
+use crate::health;
 use crate::registry::Digest;
 use crate::volumes::local;
 
@@ -49,11 +50,16 @@ impl RollingUpgrade {
             new_engine: String::new(),
             update: HostUpdate::default(),
         };
+        let failing = health::in_the_way(status);
         let mut roll = Self {
             begun: now,
             state: UpgradeState::Running,
             machines: members.iter().copied().map(machine).collect(),
-            known: in_the_way(status).collect(),
+            known: failing.iter().map(ToString::to_string).collect(),
+            known_codes: failing
+                .iter()
+                .filter_map(known_failures::identity)
+                .collect(),
             driver,
             accepted: wishes.accepted.clone(),
             package: wishes.package.clone(),

@@ -26,7 +26,7 @@ pub(super) fn headline(spec: &Value) -> String {
 /// The specification of the service whose image this problem reports as missing, if it does.
 fn spec_of<'s>(problem: &StackProblem, stack: &'s Stack) -> Option<&'s Value> {
     let spec = stack.services.get(problem.service.as_ref()?)?;
-    problem.what.starts_with(&headline(spec)).then_some(spec)
+    (problem.code == StackProblem::IMAGE_MISSING).then_some(spec)
 }
 
 /// The images that the plan reports as missing from their registries.
@@ -116,7 +116,7 @@ mod tests {
             services: vec![service_changes("web", is_unchanged.then_some(&spec), &spec)],
             problems: vec![StackProblem {
                 service: Some("web".into()),
-                ..StackProblem::warning(headline(&spec))
+                ..StackProblem::warning(StackProblem::IMAGE_MISSING, "in any wording".to_owned())
             }],
             ..StackPlan::default()
         };

@@ -1,0 +1,253 @@
+//! The topic and level under which a finding's incident is stored.
+//!
+//! Version 0.3.0 computed both from the wording. Its findings keep those values, so that an incident stays open
+//! during an upgrade or a downgrade. A newer finding needs no entry here: its code is its topic.
+
+use swarmer_core::model::{Finding, Severity};
+
+use super::message::sentence;
+use super::problems::{AVAILABILITY, JOB, Level, SERVICE, VOTERS};
+use crate::codes::*;
+
+/// The findings that share a topic, or whose level is not their severity. Failed backups and renewals are failures
+/// here, although status only warns.
+const LEVELS: &[(&str, &str, Level)] = &[
+    (NODE_PAUSED, AVAILABILITY, Level::Warning),
+    (NODE_IMAGES_MISSING, AVAILABILITY, Level::Failure),
+    (NODE_NOT_IN_SWARM_YET, AVAILABILITY, Level::Failure),
+    (NODE_NOT_MANAGER_YET, AVAILABILITY, Level::Failure),
+    (NODE_RESTARTING, AVAILABILITY, Level::Failure),
+    (NODE_STARTING, AVAILABILITY, Level::Failure),
+    (NODE_FLAPPING, AVAILABILITY, Level::Outage),
+    (NODE_UNREACHABLE, AVAILABILITY, Level::Outage),
+    (WORKERS_UNREACHABLE, AVAILABILITY, Level::Outage),
+    (OFFSITE_FAILED, "backup", Level::Failure),
+    (OFFSITE_LATE, "backup", Level::Failure),
+    (VOLUME_BACKUP_FAILED, "backup", Level::Failure),
+    (OFFSITE_TAKEN_OVER, "backup", Level::Outage),
+    (VOLUME_BACKUP_OVERDUE, "backup", Level::Outage),
+    (OFFSITE_DAMAGED, "damage", Level::Failure),
+    (REPOSITORY_DAMAGED, "damage", Level::Failure),
+    (JOB_FAILED, JOB, Level::Failure),
+    (NODE_CERTIFICATE_EXPIRING, "renewal", Level::Failure),
+    (NODE_CERTIFICATE_EXPIRED, "renewal", Level::Outage),
+    (SERVICE_CHECKS_FAILING, SERVICE, Level::Warning),
+    (SERVICE_NOT_ANSWERING, SERVICE, Level::Warning),
+    (SERVICE_TASKS_MISSING, SERVICE, Level::Failure),
+    (SERVICE_DOWN, SERVICE, Level::Outage),
+    (SERVICE_NO_TASKS, SERVICE, Level::Outage),
+    (VOTERS_MISSING, VOTERS, Level::Failure),
+];
+
+/// The topics of the other findings of 0.3.0. They are stored, so they do not follow a new wording.
+const TOPICS: &[(&str, &str)] = &[
+    (ALERT_TARGET_FAILED, "does not accept"),
+    (CA_NOT_VALID_YET, "is not valid"),
+    (CLUSTER_NO_LEADER, "has no leader"),
+    (CLUSTER_RECOVERED_ELSEWHERE, "was recovered on"),
+    (ENGINE_IN_OLD_SWARM, "has an engine"),
+    (ENGINE_NOT_ANSWERING, "has a Docker"),
+    (ENGINE_OUTSIDE_SWARM, "has an engine"),
+    (HEARTBEAT_FAILED, "does not reach"),
+    (JOB_INVALID, "cannot be scheduled"),
+    (JOB_SKIPPING_RUNS, "is skipping its"),
+    (NODE_CLOCK_WRONG, "has a clock"),
+    (NODE_CONTAINER_DNS_WRONG, "does not give"),
+    (NODE_DISK_LOW, "has MiB left"),
+    (NODE_DNS_NOT_LISTENING, "does not answer"),
+    (NODE_FIREWALL_BLOCKS_CONTAINERS, "has a firewall"),
+    (NODE_FIREWALL_BLOCKS_SWARM, "has a firewall"),
+    (NODE_FIREWALL_FAILED, "cannot apply its"),
+    (NODE_HOST_DNS_WRONG, "cannot resolve"),
+    (NODE_LEAVING, "is leaving the"),
+    (NODE_NOT_MEMBER, "is not a"),
+    (NODE_RUNS_TWICE, "runs at and"),
+    (NODE_SWARM_PORT_UNREACHABLE, "cannot be reached"),
+    (OFFSITE_INCOMPLETE, "is incomplete"),
+    (OFFSITE_MAINTENANCE_FAILED, "could not be"),
+    (OFFSITE_REPAIRED, "was damaged and"),
+    (OFFSITE_SWARM_LOCKED, "cannot include the"),
+    (OLD_SERVERS_RUNNING, "was recovered without"),
+    (PROXY_CANNOT_FORWARD, "cannot forward requests"),
+    (PROXY_PORT_UNAVAILABLE, "cannot open port"),
+    (PROXY_STOPPED, "does not serve"),
+    (PROXY_UNREACHABLE, "cannot be reached"),
+    (REGISTRY_BUCKET_INCOMPLETE, "is missing some"),
+    (REGISTRY_IMAGES_LOST, "has lost images"),
+    (REGISTRY_SINGLE_REPLICA, "stores backups and"),
+    (REPOSITORY_CHECK_FAILED, "could not be"),
+    (REPOSITORY_CLEANUP_FAILED, "could not be"),
+    (REPOSITORY_REPAIRED, "was damaged and"),
+    (SERVICE_STRANDED, "has no running"),
+    (STORAGE_LIMIT_NEAR, "has used of"),
+    (SWARM_ADDRESS_OUTDATED, "is listed in"),
+    (SWARM_LOCKED, "has locked managers"),
+    (SWARM_NETWORKS_OVERLAP, "has networks that"),
+    (SWARM_NO_LEADER, "has no leader"),
+    (SWARM_SNAPSHOT_MISSING, "has no snapshot"),
+    (SWARM_SNAPSHOT_OUTDATED, "has changed since"),
+    (SWARM_SNAPSHOT_SINGLE, "has its latest"),
+    (VOLUME_ANONYMOUS, "is in an"),
+    (VOLUME_AWAITS_RESTORE, "has not been"),
+    (VOLUME_BACKUPS_THINNED, "has fewer backups"),
+    (VOLUME_BLOCKED, "be used"),
+    (VOLUME_CLEANUP_FAILED, "was not cleaned"),
+    (VOLUME_CONFLICT, "is pinned to"),
+    (VOLUME_EXCLUDES_MOUNT, "does not contain"),
+    (VOLUME_MOVE_FAILED, "was not moved"),
+    (VOLUME_NODE_LEFT, "was on which"),
+    (VOLUME_NODE_UNREACHABLE, "is unavailable"),
+    (VOLUME_NOT_MOUNTED, "is not mounted"),
+    (VOLUME_NOT_PINNED, "is on one"),
+    (VOLUME_PIN_FAILED, "was not pinned"),
+    (VOLUME_REPLACED, "was replaced on"),
+    (VOLUME_RESTORE_FAILED, "was not restored"),
+    (VOLUME_SHRUNK, "has suddenly shrunk"),
+    (VOLUME_STRAY_TASK, "is on but"),
+    (VOLUME_USED_UNSAFELY, "is used unsafely"),
+    (VOLUMES_AWAIT_UPGRADE, "are not fully"),
+];
+
+/// The stored topics of these findings contain a node's name or a label's error, so they still come from the wording.
+const BY_WORDING: [&str; 2] = [PROXY_SITE_PROBLEM, SERVICE_WITHOUT_DATA];
+
+/// How the problem of a finding without a code begins, and its topic and level. This table is frozen.
+const PHRASES: [(&str, &str, Level); 21] = [
+    ("is down", SERVICE, Level::Outage),
+    ("fails on ", SERVICE, Level::Warning),
+    ("fails to answer requests", SERVICE, Level::Warning),
+    ("is unreachable", AVAILABILITY, Level::Outage),
+    ("are unreachable", AVAILABILITY, Level::Outage),
+    ("has been unreachable", AVAILABILITY, Level::Outage),
+    ("is restarting its agent", AVAILABILITY, Level::Failure),
+    ("is starting", AVAILABILITY, Level::Failure),
+    ("is not a Swarm manager yet", AVAILABILITY, Level::Failure),
+    ("is not in the Swarm yet", AVAILABILITY, Level::Failure),
+    ("does not have all images yet", AVAILABILITY, Level::Failure),
+    ("is paused in the Swarm", AVAILABILITY, Level::Warning),
+    ("was not backed up", "backup", Level::Failure),
+    ("is overdue for a backup", "backup", Level::Outage),
+    ("fails", "backup", Level::Failure),
+    ("is late", "backup", Level::Failure),
+    ("has stopped, because", "backup", Level::Outage),
+    ("is damaged", "damage", Level::Failure),
+    ("has a certificate that expires", "renewal", Level::Failure),
+    ("has an expired certificate", "renewal", Level::Outage),
+    ("has failed", JOB, Level::Failure),
+];
+
+pub(super) fn topic_and_level(finding: &Finding) -> (String, Level) {
+    let (code, problem) = (code_of(finding), finding.problem.as_str());
+    let by_wording = code.is_empty() || BY_WORDING.contains(&code);
+    let listed = match by_wording {
+        // A single word matches only the whole problem.
+        true => PHRASES
+            .iter()
+            .find(|(start, ..)| match start.contains(' ') {
+                true => problem.starts_with(start),
+                false => problem == *start,
+            }),
+        false => LEVELS.iter().find(|(listed, ..)| *listed == code),
+    };
+    if let Some((_, topic, level)) = listed {
+        return ((*topic).to_owned(), *level);
+    }
+    let topic = match TOPICS.iter().find(|(listed, _)| *listed == code) {
+        Some((_, topic)) => (*topic).to_owned(),
+        None if by_wording => first_words(problem),
+        None => sentence(code),
+    };
+    match finding.severity {
+        Severity::Fails => (topic, Level::Failure),
+        Severity::Warns => (topic, Level::Warning),
+    }
+}
+
+/// The first three words, without the numbers and error messages that change while a problem lasts.
+fn first_words(problem: &str) -> String {
+    let words = problem.split(':').next().unwrap_or_default().split(' ');
+    let words = words.filter(|word| word.chars().all(char::is_alphabetic));
+    sentence(&words.take(3).collect::<Vec<_>>().join(" "))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::super::problems::Key;
+    use super::super::test_cluster::TestCluster;
+    use super::super::{Observation, formats};
+    use super::*;
+
+    fn key(finding: Value) -> String {
+        Key::of(&serde_json::from_value(finding).unwrap()).text()
+    }
+
+    #[test]
+    fn released_findings_keep_their_keys_without_a_code_and_in_any_wording() {
+        let mut seen = Vec::new();
+        for line in include_str!("released_keys.txt").lines().skip(1) {
+            let [code, severity, problem, expected] = line.split(" | ").collect::<Vec<_>>()[..]
+            else {
+                panic!("{line}");
+            };
+            let mut finding = json!({ "severity": severity, "subject": "x", "problem": problem });
+            assert_eq!(key(finding.clone()), expected, "without a code: {line}");
+            finding["code"] = code.into();
+            assert_eq!(key(finding.clone()), expected, "with its code: {line}");
+            if !BY_WORDING.contains(&code) {
+                finding["problem"] = "is down in other words".into();
+                assert_eq!(key(finding), expected, "reworded: {line}");
+            }
+            seen.push(code);
+        }
+        let listed = LEVELS.iter().map(|row| row.0);
+        for code in listed.chain(TOPICS.iter().map(|row| row.0)) {
+            assert!(seen.contains(&code), "{code} is not in released_keys.txt");
+        }
+    }
+
+    #[test]
+    fn an_unknown_code_is_its_own_topic() {
+        let finding = json!({ "code": "node_too_hot", "severity": "warns", "subject": "w1", "problem": "is down" });
+        assert_eq!(key(finding), "0/node_too_hot/w1");
+    }
+
+    /// Observes the cluster for a minute with changed findings, and returns the webhook requests.
+    fn webhooks(cluster: &mut TestCluster, change: fn(&mut Finding)) -> Vec<Value> {
+        for _ in 0..60 {
+            let targets = cluster.observation().targets;
+            cluster.status.findings.iter_mut().for_each(change);
+            let mut seen = Observation::of_status(&cluster.status);
+            seen.targets = targets;
+            cluster.alerts.observe(&seen);
+            cluster.status.time += 1000;
+        }
+        let waiting = cluster.alerts.outbox.waiting_for("ops");
+        let bodies =
+            waiting.map(|message| serde_json::from_str(&formats::webhook(message)).unwrap());
+        let bodies = bodies.collect();
+        cluster.receive("ops");
+        bodies
+    }
+
+    #[test]
+    fn an_incident_stays_open_through_a_downgrade_an_upgrade_and_a_rewording() {
+        let mut cluster = TestCluster::new();
+        cluster.set_status("w1", "failed");
+        let firing = webhooks(&mut cluster, |_| {});
+        let changes: [fn(&mut Finding); 2] = [
+            |finding| finding.code.clear(),
+            |finding| finding.problem = "does not respond".to_owned(),
+        ];
+        for change in changes {
+            assert_eq!(webhooks(&mut cluster, change), Vec::<Value>::new());
+        }
+        cluster.set_status("w1", "alive");
+        let resolved = webhooks(&mut cluster, |_| {});
+        assert_eq!((firing.len(), resolved.len()), (1, 1));
+        assert_eq!(firing[0]["incident"], resolved[0]["incident"]);
+        assert_eq!(firing[0]["code"], "node_unreachable");
+        assert_eq!(resolved[0]["code"], "node_unreachable");
+    }
+}
