@@ -133,10 +133,12 @@ fn lost(spec: &Value, stack: &str, text: &str) -> Vec<String> {
     };
     let again = read.services.into_values().next().unwrap_or_default();
     let changes = service_changes("", Some(spec), &again).changes.into_iter();
-    let changes = changes.filter(|change| change.key != ["security_opt"]);
+    // The file has all networks. A deploy can only add the service's name to their aliases.
+    let changes =
+        changes.filter(|change| change.key != ["security_opt"] && change.key != ["networks"]);
     let changes =
         changes.filter_map(|change| Some(format!("{}: {}", change.key.join("."), change.from?)));
-    // A deploy compares only some of the privileges, so they are all listed here.
+    // A plan names only the privileges that `security_opt` has, so they are all listed here.
     let privileges = line(&container_spec(spec)["Privileges"]);
     let privileges = (!privileges.is_empty()).then(|| format!("privileges: {privileges}"));
     changes.chain(privileges).collect()
@@ -166,9 +168,8 @@ impl Writer<'_> {
             for name in names.split(' ') {
                 let path = format!("{at}.{name}");
                 let found = spec.pointer(&format!("/{}", path.replace('.', "/")));
-                let key = compose_key(&path);
-                if let Some(value) = found.and_then(|value| renamed(&path, &key, value)) {
-                    put(&mut keys, &key, value);
+                if let Some(value) = found.and_then(|value| renamed(&path, value)) {
+                    put(&mut keys, &compose_key(&path), value);
                 }
             }
         }

@@ -2,25 +2,20 @@
 
 use serde_json::{Map, Value, json};
 use swarmer_plan::spec::json::{items, string};
-use swarmer_plan::spec::labels::{ALLOWED_NAMES, IMAGE_LABEL, STACK_LABEL};
-use swarmer_plan::stacks::stack_changes::DEFAULTS;
-use swarmer_plan::stacks::stack_changes::facts::{port_line, text};
+use swarmer_plan::stacks::stack_changes::canonical::{OWN_LABELS, default};
+use swarmer_plan::stacks::stack_changes::facts::{line, port_line, text};
 
 pub(super) type Entries = Map<String, Value>;
 
 /// `None`: it is what Docker does anyway.
-pub(super) fn renamed(path: &str, key: &[String], value: &Value) -> Option<Value> {
-    let said = text(path, value);
-    let key = key.join(".");
-    if DEFAULTS.contains(&(key.as_str(), said.as_str())) {
-        return None;
-    }
+pub(super) fn renamed(path: &str, value: &Value) -> Option<Value> {
+    let (said, default) = (text(path, value), default(path));
     let name = path.rsplit('.').next().unwrap_or_default();
+    // The engine does not fill in these defaults, so somebody has chosen the value.
+    let is_chosen = matches!(name, "Parallelism" | "Monitor" | "StopGracePeriod");
     match (name, value) {
-        // Here Docker's zero is not the default: all at once, and without a pause.
-        ("Parallelism", Value::Number(_)) => Some(value.clone()),
-        ("Delay", Value::Number(_)) if said.is_empty() => Some(json!("0s")),
-        _ if said.is_empty() => None,
+        _ if default.as_ref() == Some(value) && !is_chosen => None,
+        _ if line(value).is_empty() && !(value.is_number() && default.is_some()) => None,
         ("NanoCPUs" | "MemoryBytes", _) => Some(json!(said)),
         (_, Value::Number(number)) if number.to_string() != said => Some(json!(said)),
         _ => Some(value.clone()),
@@ -71,8 +66,7 @@ pub(super) fn dollars(value: Value) -> Value {
 
 pub(super) fn labels(all: &Value) -> Value {
     let own = all.as_object().into_iter().flatten();
-    let own =
-        own.filter(|(name, _)| ![STACK_LABEL, IMAGE_LABEL, ALLOWED_NAMES].contains(&name.as_str()));
+    let own = own.filter(|(name, _)| !OWN_LABELS.contains(&name.as_str()));
     own.map(|(name, text)| (name.clone(), text.clone()))
         .collect()
 }

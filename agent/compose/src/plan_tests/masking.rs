@@ -92,6 +92,19 @@ fn values_from_the_environment_are_masked_old_and_new() {
 }
 
 #[test]
+fn a_command_with_other_quotes_is_masked_like_any_other() {
+    for (words, expected) in [
+        ("echo a", r#"["run","echo","a"] -> ["run","echo a"]"#),
+        ("echo $VALUE", "(hidden) -> (hidden)"),
+        ("mysql -phunter2", "(hidden) -> (hidden)"),
+    ] {
+        let old = stack(&format!("command: run {words}"), "marked");
+        let new = stack(&format!("command: run '{words}'"), "marked");
+        assert_eq!(update(&old, &new), format!("command: {expected}"));
+    }
+}
+
+#[test]
 fn the_options_of_a_volume_are_masked_but_not_its_name() {
     let keys = "volumes: ['share:/share']";
     assert_eq!(

@@ -89,7 +89,7 @@ fn add_alias(context: &Context<'_>, service: &mut Service<'_>, alias: &str, orig
     let lists = networks.into_iter().flatten();
     for aliases in lists.filter_map(|network| network.get_mut("Aliases")?.as_array_mut()) {
         if !alias.is_empty() && aliases.iter().all(|known| known != alias) {
-            // The plan expects the service's own name to be the last alias.
+            // The service's own name stays the last alias, as in `docker stack deploy`.
             aliases.insert(aliases.len().saturating_sub(1), json!(alias));
             let text = format!("the {origin} {alias} becomes a network alias");
             context.notes.add(service.name, text);

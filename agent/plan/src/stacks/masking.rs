@@ -9,7 +9,7 @@ mod credentials;
 use std::cmp::Reverse;
 
 pub(crate) use self::credentials::is_credential;
-use super::stack_changes::{Change, StackPlan, service_changes};
+use super::stack_changes::{Change, StackPlan, is_command, service_changes};
 use crate::spec::job_labels;
 use crate::spec::stack::Stack;
 
@@ -117,6 +117,12 @@ impl<'s> Source<'s> {
     }
 
     fn origin(&self, key: &[String], text: &str) -> Origin {
+        // A plan shows a command as a list of words if only its quotes change.
+        if is_command(key)
+            && let Ok(words) = serde_json::from_str::<Vec<String>>(text)
+        {
+            return self.origin(key, &words.join(" "));
+        }
         let Some(free_text) = free_text_start(key, text).and_then(|start| text.get(start..)) else {
             return Origin::Public;
         };

@@ -88,8 +88,8 @@ pub fn as_today(
     for (name, spec) in &mut stack.services {
         data.extend(volumes(spec).map(str::to_owned));
         let count = |spec: &Value| {
-            let count = spec["Mode"]["Replicated"]["Replicas"].as_u64();
-            count.filter(|_| !is_template(spec))
+            let mode = &spec["Mode"]["Replicated"];
+            (mode.is_object() && !is_template(spec)).then(|| mode["Replicas"].as_u64().unwrap_or(1))
         };
         let Some(today) = present.get(name).filter(|_| !rescaled.contains(name)) else {
             continue;
@@ -118,6 +118,23 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn a_service_whose_file_has_no_replica_count_keeps_its_present_count() {
+        let with = |count: Value| {
+            let spec = json!({ "Mode": { "Replicated": { "Replicas": count } } });
+            BTreeMap::from([("web".to_owned(), spec)])
+        };
+        for count in [0, 3] {
+            let mut stack = Stack {
+                services: with(Value::Null),
+                ..Stack::default()
+            };
+            let none = BTreeSet::new();
+            as_today(&mut stack, &with(json!(count)), &none, &none);
+            assert_eq!(stack.services, with(json!(count)));
+        }
+    }
 
     #[test]
     fn jobs_replicas_and_data_stay_as_they_are_today() {

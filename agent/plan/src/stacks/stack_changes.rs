@@ -1,14 +1,17 @@
 //! What deploying a stack changes: its services, and in each one the keys of its Compose file.
 
+pub mod canonical;
 pub mod facts;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
-use facts::facts;
+use facts::{Fact, facts};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+
+use crate::spec::json::string;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StackPlan {
@@ -157,20 +160,6 @@ impl fmt::Display for Change {
     }
 }
 
-pub const DEFAULTS: [(&str, &str); 11] = [
-    ("deploy.mode", "replicated"),
-    ("deploy.max_concurrent", "1"),
-    ("deploy.total_completions", "1"),
-    ("deploy.replicas", "1"),
-    ("deploy.endpoint_mode", "vip"),
-    ("deploy.restart_policy.condition", "any"),
-    ("deploy.restart_policy.delay", "5s"),
-    ("deploy.update_config.failure_action", "pause"),
-    ("deploy.update_config.order", "stop-first"),
-    ("deploy.rollback_config.failure_action", "pause"),
-    ("deploy.rollback_config.order", "stop-first"),
-];
-
 /// A change of these keys of `deploy` replaces no task.
 const HARMLESS: [&str; 4] = ["replicas", "labels", "update_config", "rollback_config"];
 
@@ -198,7 +187,9 @@ pub fn service_changes(name: &str, present: Option<&Value>, wanted: &Value) -> S
     let old = present.map(facts).unwrap_or_default();
     let mut changes = Vec::new();
     for key in old.keys().chain(new.keys()).collect::<BTreeSet<_>>() {
-        changes.extend(compare(key, old.get(key), new.get(key), present.is_some()));
+        let (old, new) = (old.get(key), new.get(key));
+        let old = present.map_or_else(Vec::new, |_| or_default(old, new));
+        changes.extend(compare(key, &old, &or_default(new, Some(&old))));
     }
     let act = match (present, changes.is_empty()) {
         (None, _) => Act::Create,
@@ -222,51 +213,65 @@ fn has_lost_start_interval(spec: &Value) -> bool {
     period >= Duration::from_mins(30) && check["StartInterval"].is_null()
 }
 
-fn compare(
-    key: &[String],
-    old: Option<&BTreeSet<String>>,
-    new: Option<&BTreeSet<String>>,
-    exists: bool,
-) -> Vec<Change> {
-    let path = key.join(".");
-    let default = DEFAULTS.iter().find(|(name, _)| *name == path);
-    let default = default.map(|(_, text)| BTreeSet::from([(*text).to_owned()]));
-    let of =
-        |given: Option<&BTreeSet<String>>| given.or(default.as_ref()).cloned().unwrap_or_default();
-    let (mut old, mut new) = (if exists { of(old) } else { BTreeSet::new() }, of(new));
-    if path == "image" {
-        (old, new) = images(&old, &new);
-    }
-    let gone: Vec<&String> = old.difference(&new).collect();
-    let come: Vec<&String> = new.difference(&old).collect();
-    let change = |from: Option<&&String>, to: Option<&&String>| Change {
+/// Returns a key's facts in one specification. If only the `other` specification has the key, its default applies.
+fn or_default(own: Option<&Vec<Fact>>, other: Option<&Vec<Fact>>) -> Vec<Fact> {
+    let defaults = other.into_iter().flatten().filter_map(Fact::default);
+    own.cloned().unwrap_or_else(|| defaults.collect())
+}
+
+fn compare(key: &[String], old: &[Fact], new: &[Fact]) -> Vec<Change> {
+    let change = |from: Option<String>, to: Option<String>| Change {
         key: key.to_vec(),
-        from: from.map(|text| (*text).clone()),
-        to: to.map(|text| (*text).clone()),
+        from,
+        to,
     };
+    if key == ["image"] {
+        let (from, to) = images(old.first(), new.first());
+        return Vec::from_iter((from != to).then(|| change(from, to)));
+    }
+    let gone: Vec<&Fact> = old.iter().filter(|fact| !new.contains(fact)).collect();
+    let come: Vec<&Fact> = new.iter().filter(|fact| !old.contains(fact)).collect();
     if let ([from], [to]) = (gone.as_slice(), come.as_slice()) {
+        let (from, to) = distinct_texts(key, from, to);
         return vec![change(Some(from), Some(to))];
     }
-    let gone = gone.iter().map(|text| change(Some(text), None));
-    let come = come.iter().map(|text| change(None, Some(text)));
+    let gone = gone
+        .iter()
+        .map(|fact| change(Some(fact.text.clone()), None));
+    let come = come
+        .iter()
+        .map(|fact| change(None, Some(fact.text.clone())));
     gone.chain(come).collect()
 }
 
-/// Returns the image names without their digests. A tag that now has another digest counts as a change.
-fn images(old: &BTreeSet<String>, new: &BTreeSet<String>) -> (BTreeSet<String>, BTreeSet<String>) {
-    let split = |text: &str| match text.split_once('@') {
-        Some((name, digest)) => (name.to_owned(), Some(digest.to_owned())),
-        None => (text.to_owned(), None),
-    };
-    let (Some(old), Some(new)) = (old.first(), new.first()) else {
-        let names = |all: &BTreeSet<String>| all.iter().map(|text| split(text).0).collect();
-        return (names(old), names(new));
-    };
-    let ((old_name, old_digest), (mut new_name, new_digest)) = (split(old), split(new));
-    if old_name == new_name && new_digest.is_some() && old_digest != new_digest {
-        new_name.push_str(" (new digest)");
+/// Whether the key holds the words of a command.
+pub(super) fn is_command(key: &[String]) -> bool {
+    key == ["command"] || key == ["entrypoint"] || key == ["healthcheck", "test"]
+}
+
+/// The texts of two different facts. Commands that differ only in their quotes are shown as lists of words.
+fn distinct_texts(key: &[String], from: &Fact, to: &Fact) -> (String, String) {
+    match from.text == to.text {
+        false => (from.text.clone(), to.text.clone()),
+        true if is_command(key) => (from.value.to_string(), to.value.to_string()),
+        true => (from.text.clone(), format!("{} (changed)", to.text)),
     }
-    (BTreeSet::from([old_name]), BTreeSet::from([new_name]))
+}
+
+/// Returns the image names without their digests. A tag that now has another digest counts as a change.
+fn images<'f>(old: Option<&'f Fact>, new: Option<&'f Fact>) -> (Option<String>, Option<String>) {
+    let split = |fact: &'f Fact| {
+        let image = string(&fact.value);
+        image.split_once('@').unwrap_or((image, ""))
+    };
+    let (old, new) = (old.map(split), new.map(split));
+    let new = new.map(|(name, digest)| match old {
+        Some(old) if old.0 == name && !digest.is_empty() && old.1 != digest => {
+            format!("{name} (new digest)")
+        }
+        _ => name.to_owned(),
+    });
+    (old.map(|(name, _)| name.to_owned()), new)
 }
 
 /// Describes how often a job runs. Returns `None` for a service that is not a job.
@@ -356,5 +361,7 @@ fn how(act: Act, changes: &[Change], present: Option<&Value>, wanted: &Value) ->
     parts.join(" ")
 }
 
+#[cfg(test)]
+mod property_tests;
 #[cfg(test)]
 mod tests;

@@ -62,6 +62,35 @@ pub(super) fn says(output: &Output, success: bool, expected: &[&str]) -> Result<
     Ok(())
 }
 
+/// Changes only the service `old` of the running stack `text`.
+fn values_that_look_alike_are_deployed(site: &Site, text: &str) -> Result<()> {
+    let deploy = |keys: &str, expected: &str| {
+        let service = format!("  old: {{image: 'busybox:1', stop_signal: SIGKILL, {keys}}}\n");
+        let output = site.deploy(&text.replace(OLD, &service), &[], "1")?;
+        says(&output, true, &[expected])
+    };
+    let running = |format: &str| {
+        let list = ["ps", "--no-trunc", "-f", "name=site_old", "--format", format];
+        site.cluster.engine("s1").docker(&list)
+    };
+    // The shell runs `sleep 9999 1` only if both numbers are inside the quotes.
+    let (short, long) = ("command: sh -c 'sleep 9999' 1", "command: sh -c 'sleep 9999 1'");
+    deploy(short, "The replica is replaced")?;
+    deploy(long, r#"-> ["sh","-c","sleep 9999 1"]"#)?;
+    let command = running("{{.Command}}")?;
+    ensure!(command.contains("'sleep 9999 1'"), "{command}");
+
+    // Swarm would replace the first replica if it got the spelled-out default.
+    let first = running("{{.ID}}")?;
+    let more = format!("{long}, stop_grace_period: 10s, deploy: {{replicas: 2}}");
+    deploy(&more, "scales up from 1 to 2")?;
+    let both = running("{{.ID}}")?;
+    ensure!(both.contains(first.trim()), "{first} was replaced: {both}");
+
+    deploy(&format!("{long}, deploy: {{replicas: 0}}"), "2 -> 0")?;
+    deploy(long, "deploy.replicas: 0 -> 1")
+}
+
 #[test]
 fn a_stack_goes_through_its_changes() -> Result<()> {
     if !needs::met("a_stack_goes_through_its_changes", lab::ENGINE_NEEDS) {
@@ -98,6 +127,9 @@ fn a_stack_goes_through_its_changes() -> Result<()> {
         &["1 service is unchanged"],
     )?;
     ensure!(site.pages()? == "two two", "{}", site.pages()?);
+
+    phases.phase("a replica count of 0, and other quotes");
+    values_that_look_alike_are_deployed(&site, &changed)?;
 
     phases.phase("an image that is nowhere: it says so, and an instance goes on");
     let wrong = site.deploy(&changed, &["--timeout", "20s"], "none")?;

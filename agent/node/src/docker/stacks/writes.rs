@@ -21,7 +21,7 @@ use super::super::sequence::{Outdated as _, in_sequence};
 use super::super::specs::{update_path, with_label};
 use super::files::{FileKind, text};
 use super::problems::ports;
-use super::{FILES, Found, StackOptions, refer};
+use super::{FILES, Found, StackOptions, lasting_spec, refer};
 
 const POLL: Duration = Duration::from_millis(100);
 /// A port is not free at once after the update that gives it up.
@@ -182,8 +182,13 @@ impl LocalEngine {
                 let (forced, retry) = (forced.unwrap_or(0), options.retries.get(name));
                 let wanted = forced.max(retry.copied().unwrap_or(0));
                 // Any update runs a job again, and an earlier attempt may have been written after all.
-                if wanted == forced && found.changes(stack, name, &present).act == Act::Keep {
+                let changes = found.changes(stack, name, &present);
+                if wanted == forced && changes.act == Act::Keep {
                     return Ok(());
+                }
+                // Swarm replaces the tasks even if their template only has another order, or spells out a default.
+                if wanted == forced && !changes.replaces_tasks() {
+                    spec["TaskTemplate"] = lasting_spec(&present)["TaskTemplate"].take();
                 }
                 spec["TaskTemplate"]["ForceUpdate"] = json!(wanted);
                 ("service update", update_path(&present, ""))

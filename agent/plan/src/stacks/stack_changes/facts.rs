@@ -1,13 +1,16 @@
-//! What a service's specification says, in the words of Compose files.
+//! Splits a service's specification into facts: values that a deploy compares, each with the key and the text that
+//! a Compose file would have for it.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use swarmer_core::model::duration;
 
-use crate::spec::labels::{ALLOWED_NAMES, IMAGE_LABEL, STACK_LABEL};
+use super::canonical::{canonical, default, join};
+use super::name_in_file;
+use crate::spec::json::{items, string};
+use crate::spec::labels::STACK_LABEL;
 
 /// Where Docker's API keeps the keys of Compose files; a longer path stands before a shorter one.
 /// What is not here has the same name in snake case.
@@ -54,92 +57,110 @@ const KEYS: [(&str, &str); 25] = [
     ("", "deploy"),
 ];
 
-/// Docker fills these fields in.
-const IGNORED: [&str; 5] = [
-    "Name",
-    "TaskTemplate.ForceUpdate",
-    "TaskTemplate.Runtime",
-    "TaskTemplate.Placement.Platforms",
-    "TaskTemplate.ContainerSpec.Isolation",
-];
+/// One value of a specification. Facts are equal if their paths and values are: the text is only for display.
+#[derive(Clone, Debug)]
+pub(super) struct Fact {
+    /// The field in Docker's API, such as `Mode.Replicated.Replicas`.
+    path: String,
+    /// In its canonical form.
+    pub(super) value: Value,
+    pub(super) text: String,
+}
 
-/// The keys of the Compose file with their values. A key that holds a list has several values.
-pub(super) type Facts = BTreeMap<Vec<String>, BTreeSet<String>>;
+impl PartialEq for Fact {
+    fn eq(&self, other: &Self) -> bool {
+        self.path == other.path && self.value == other.value
+    }
+}
+
+impl Fact {
+    fn new(path: &str, value: &Value) -> Self {
+        let text = match (text(path, value), value) {
+            (text, _) if !text.is_empty() => text,
+            (_, Value::Null) => "(none)".to_owned(),
+            _ => "\"\"".to_owned(),
+        };
+        Self::with_text(path, value, text)
+    }
+
+    fn with_text(path: &str, value: &Value, text: String) -> Self {
+        Self {
+            path: path.to_owned(),
+            value: value.clone(),
+            text,
+        }
+    }
+
+    /// The fact that holds for a specification without this field, if the field has a default.
+    pub(super) fn default(&self) -> Option<Self> {
+        Some(Self::new(&self.path, &default(&self.path)?))
+    }
+}
+
+/// The facts by their keys in the Compose file. Each port, network, mount, config and secret is one fact.
+pub(super) type Facts = BTreeMap<Vec<String>, Vec<Fact>>;
 
 pub(super) fn facts(spec: &Value) -> Facts {
+    let name = string(&spec["Name"]);
+    let name = name_in_file(name, string(&spec["Labels"][STACK_LABEL])).unwrap_or(name);
     let mut facts = Facts::new();
-    walk("", spec, &mut facts);
+    walk("", &canonical(spec), name, &mut facts);
+    for list in facts.values_mut() {
+        list.sort_by(|one, other| one.text.cmp(&other.text));
+    }
     facts
 }
 
-fn walk(at: &str, value: &Value, facts: &mut Facts) {
-    if IGNORED.contains(&at) {
-        return;
-    }
-    let mut add = |key: Vec<String>, text: String| {
-        if !text.is_empty() {
-            facts.entry(key).or_default().insert(text);
+/// `service` is the service's name in the Compose file.
+fn walk(at: &str, value: &Value, service: &str, facts: &mut Facts) {
+    let mut add = |key: &[&str], fact: Fact| {
+        let key = key.iter().copied().map(str::to_owned).collect();
+        facts.entry(key).or_default().push(fact);
+    };
+    let entries = value.as_object().into_iter().flatten();
+    let mut add_items = |key: &str, text: &dyn Fn(&Value) -> String| {
+        for item in items(value) {
+            add(&[key], Fact::with_text(at, item, text(item)));
         }
     };
-    let own = |name: &str| vec![name.to_owned()];
-    let items = || value.as_array().into_iter().flatten();
     match at {
-        "TaskTemplate.ContainerSpec.Env" => {
-            for pair in items().filter_map(Value::as_str) {
-                let (name, value) = pair.split_once('=').unwrap_or((pair, "(none)"));
-                let value = if value.is_empty() { "\"\"" } else { value };
-                add(
-                    vec!["environment".to_owned(), name.to_owned()],
-                    value.to_owned(),
-                );
-            }
-        }
-        "Labels" | "TaskTemplate.ContainerSpec.Labels" => {
-            for (name, text) in value.as_object().into_iter().flatten() {
-                if ![STACK_LABEL, IMAGE_LABEL, ALLOWED_NAMES].contains(&name.as_str()) {
-                    let mut key = if at == "Labels" {
-                        own("deploy")
-                    } else {
-                        Vec::new()
-                    };
-                    key.extend(["labels".to_owned(), name.clone()]);
-                    add(key, line(text));
-                }
-            }
-        }
-        "Mode" => {
-            let modes = value.as_object().into_iter().flatten();
-            for (name, mode) in modes {
-                let known = facts.entry(compose_key(at)).or_default();
-                known.insert(snake_case(name).replace('_', "-"));
-                walk(&format!("{at}.{name}"), mode, facts);
-            }
-        }
-        "TaskTemplate.ContainerSpec.Privileges" => add(own("security_opt"), privileges_line(value)),
-        "EndpointSpec.Ports" => items().for_each(|port| add(own("ports"), port_line(port))),
-        "TaskTemplate.Networks" => items().for_each(|one| add(own("networks"), network_line(one))),
-        "TaskTemplate.ContainerSpec.Mounts" => {
-            items().for_each(|mount| add(own("volumes"), mount_line(mount)));
-        }
+        "EndpointSpec.Ports" => add_items("ports", &port_line),
+        "TaskTemplate.Networks" => add_items("networks", &|item| network_line(item, service)),
+        "TaskTemplate.ContainerSpec.Mounts" => add_items("volumes", &mount_line),
         "TaskTemplate.ContainerSpec.Secrets" => {
-            items().for_each(|file| add(own("secrets"), file_line(file, "SecretName")));
+            add_items("secrets", &|file| file_line(file, "SecretName"));
         }
         "TaskTemplate.ContainerSpec.Configs" => {
-            items().for_each(|file| add(own("configs"), file_line(file, "ConfigName")));
+            add_items("configs", &|file| file_line(file, "ConfigName"));
         }
-        _ => match value {
-            Value::Object(entries) => {
-                for (name, value) in entries {
-                    let at = if at.is_empty() {
-                        name.clone()
-                    } else {
-                        format!("{at}.{name}")
-                    };
-                    walk(&at, value, facts);
+        "TaskTemplate.ContainerSpec.Env" => {
+            entries.for_each(|(name, value)| add(&["environment", name], Fact::new(at, value)));
+        }
+        "TaskTemplate.ContainerSpec.Labels" => {
+            entries.for_each(|(name, value)| add(&["labels", name], Fact::new(at, value)));
+        }
+        "Labels" => {
+            entries
+                .for_each(|(name, value)| add(&["deploy", "labels", name], Fact::new(at, value)));
+        }
+        "TaskTemplate.ContainerSpec.Privileges" => {
+            let text = privileges_line(value);
+            add(&["security_opt"], Fact::with_text(at, value, text));
+        }
+        _ if value.is_object() => {
+            for (name, value) in entries {
+                if at == "Mode" {
+                    let mode = Fact::new(at, &json!(snake_case(name).replace('_', "-")));
+                    facts.entry(compose_key(at)).or_default().push(mode);
                 }
+                walk(&join(at, name), value, service, facts);
             }
-            _ => add(compose_key(at), text(at, value)),
-        },
+        }
+        _ if value.is_null() => {}
+        _ => {
+            let fact = Fact::new(at, value);
+            facts.entry(compose_key(at)).or_default().push(fact);
+        }
     }
 }
 
@@ -166,13 +187,13 @@ fn snake_case(name: &str) -> String {
     snake
 }
 
-/// The value as a Compose file would write it. It is empty for Docker's zero value.
+/// The value as a Compose file would write it.
 pub fn text(at: &str, value: &Value) -> String {
     let name = at.rsplit('.').next().unwrap_or_default();
-    let number = value.as_u64().unwrap_or(0);
+    let Some(number) = value.as_u64() else {
+        return line(value);
+    };
     match name {
-        "Nameservers" => addresses(value),
-        _ if number == 0 => line(value),
         "Delay" | "Monitor" | "Window" | "Interval" | "Timeout" | "StartPeriod"
         | "StartInterval" | "StopGracePeriod" => duration::format(Duration::from_nanos(number)),
         "NanoCPUs" => {
@@ -181,7 +202,7 @@ pub fn text(at: &str, value: &Value) -> String {
             text.trim_end_matches('0').trim_end_matches('.').to_owned()
         }
         "MemoryBytes" => size(number),
-        _ => line(value),
+        _ => number.to_string(),
     }
 }
 
@@ -213,13 +234,6 @@ pub fn line(value: &Value) -> String {
     }
 }
 
-/// A list of IP addresses in their canonical form, in which Docker 29 stores them.
-fn addresses(list: &Value) -> String {
-    let canonical = |text: String| text.parse::<IpAddr>().map_or(text, |ip| ip.to_string());
-    let items = list.as_array().into_iter().flatten();
-    items.map(line).map(canonical).collect::<Vec<_>>().join(" ")
-}
-
 /// `8080:80`, `53:53/udp`, `80 (host)`.
 pub fn port_line(port: &Value) -> String {
     let mut text = line(&port["TargetPort"]);
@@ -236,7 +250,7 @@ pub fn port_line(port: &Value) -> String {
     text
 }
 
-/// The settings that `security_opt` makes, without the defaults that Docker may fill in.
+/// The settings that `security_opt` makes, or else the privileges in Docker's words.
 fn privileges_line(privileges: &Value) -> String {
     let options = [
         (privileges["NoNewPrivileges"] == true, "no-new-privileges"),
@@ -253,15 +267,17 @@ fn privileges_line(privileges: &Value) -> String {
     let mut words: Vec<&str> = set.map(|(_, word)| *word).collect();
     let labels = line(&privileges["SELinuxContext"]);
     words.push(&labels);
-    words.join(" ").trim().to_owned()
+    match words.join(" ").trim() {
+        "" => line(privileges),
+        words => words.to_owned(),
+    }
 }
 
-fn network_line(network: &Value) -> String {
-    let mut aliases = network["Aliases"].as_array().cloned().unwrap_or_default();
-    // The last is the service's own name.
-    aliases.pop();
+/// Leaves out the alias that every service has: its own name.
+fn network_line(network: &Value, service: &str) -> String {
+    let aliases = items(&network["Aliases"]).filter(|alias| *alias != service);
     let options = line(&network["DriverOpts"]);
-    let more = [line(&Value::Array(aliases)), options].join(" ");
+    let more = [line(&aliases.cloned().collect()), options].join(" ");
     format!("{} {}", line(&network["Target"]), more.trim())
         .trim()
         .to_owned()
@@ -276,12 +292,8 @@ fn mount_line(mount: &Value) -> String {
     if mount["ReadOnly"] == true {
         text.push_str(":ro");
     }
-    let mut options = mount["VolumeOptions"].clone();
-    if let Some(labels) = options.get_mut("Labels").and_then(Value::as_object_mut) {
-        labels.remove(STACK_LABEL);
-    }
-    for more in [&mount["BindOptions"], &options, &mount["TmpfsOptions"]] {
-        let more = line(more);
+    for options in ["BindOptions", "VolumeOptions", "TmpfsOptions"] {
+        let more = line(&mount[options]);
         if !more.is_empty() {
             text.push_str(&format!(" {more}"));
         }

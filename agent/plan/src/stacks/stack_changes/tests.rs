@@ -145,3 +145,73 @@ fn a_start_interval_that_an_old_engine_has_dropped_is_no_change() {
         assert_eq!(act, expected, "{present}");
     }
 }
+
+/// `web` with this value at a path such as `Mode.Replicated`. `~` stands for the container's settings.
+fn web_with(path: &str, value: &Value) -> Value {
+    let (mut spec, path) = (web(), path.replace('~', "TaskTemplate.ContainerSpec"));
+    *path.split('.').fold(&mut spec, |at, name| &mut at[name]) = value.clone();
+    spec
+}
+
+#[test]
+#[rustfmt::skip]
+fn values_that_look_alike_are_a_change() {
+    let mount = |kind: &str| json!([{ "Type": kind, "Target": "/tmp" }]);
+    let network = |aliases: &[&str]| json!([{ "Target": "net", "Aliases": aliases }]);
+    for (path, present, wanted, expected) in [
+        // hashicorp/terraform-provider-docker#221
+        ("Mode.Replicated.Replicas", json!(1), json!(0), "deploy.replicas: 1 -> 0"),
+        ("Mode.Replicated.Replicas", json!(0), json!(null), "deploy.replicas: 0 -> 1"),
+        // portainer/portainer#466
+        ("~.Args", json!(["-c", "a", "b"]), json!(["-c", "a b"]), r#"command: ["-c","a","b"] -> ["-c","a b"]"#),
+        ("~.Command", json!(null), json!([""]), r#"entrypoint: """#),
+        // portainer/portainer#2118
+        ("TaskTemplate.Networks", network(&[]), network(&["web"]), "networks: net -> net (changed)"),
+        ("TaskTemplate.Networks", network(&["db"]), network(&["web"]), "networks: net db -> net"),
+        ("~.StopGracePeriod", json!(null), json!(0), "stop_grace_period: 10s -> 0s"),
+        ("TaskTemplate.RestartPolicy.Delay", json!(null), json!(0), "deploy.restart_policy.delay: 5s -> 0s"),
+        ("UpdateConfig", json!(null), json!({ "Parallelism": 0 }), "deploy.update_config.parallelism: 1 -> 0"),
+        ("~.Labels", json!({}), json!({ "backup": "" }), r#"labels.backup: """#),
+        ("~.Env", json!(["A="]), json!([r#"A="""#]), r#"environment.A: "" -> "" (changed)"#),
+        ("~.Mounts", mount("volume"), mount("tmpfs"), "volumes: /tmp -> /tmp (changed)"),
+    ] {
+        let found = service_changes("shop_web", Some(&web_with(path, &present)), &web_with(path, &wanted));
+        let lines: Vec<String> = found.changes.iter().map(Change::to_string).collect();
+        assert_eq!((found.act, lines.join("; ").as_str()), (Act::Update, expected));
+    }
+}
+
+#[test]
+#[rustfmt::skip]
+fn another_spelling_of_the_same_value_is_no_change() {
+    let (logs, tmp) = (json!({ "Source": "/log", "Target": "/log" }), json!({ "Target": "/tmp" }));
+    for (path, present, wanted) in [
+        // moby/moby#29676 and #30844
+        ("~.Env", json!(["B=2", "A=1"]), json!(["A=1", "B=2"])),
+        // docker/for-linux#893
+        ("~.Mounts", json!([logs, tmp]), json!([tmp, logs])),
+        // portainer/portainer#4907 and kreuzwerker/terraform-provider-docker#50
+        ("~.Image", json!("nginx:latest@sha256:aa"), json!("nginx:latest")),
+        // portainer/portainer#1378
+        ("TaskTemplate.RestartPolicy", json!({ "Condition": "any", "Delay": 5_000_000_000_u64 }), json!(null)),
+        // kreuzwerker/terraform-provider-docker#118
+        ("~.User", json!(""), json!(null)),
+        // kreuzwerker/terraform-provider-docker#28
+        ("~.DNSConfig", json!({ "Nameservers": [], "Search": [], "Options": [] }), json!(null)),
+        // hashicorp/terraform-provider-docker#291
+        ("EndpointSpec.Ports", json!([{ "TargetPort": 80, "Protocol": "tcp", "PublishMode": "ingress" }]), json!([{ "TargetPort": 80 }])),
+        // moby/moby#31115
+        ("~.Privileges", json!({ "CredentialSpec": null, "SELinuxContext": null, "NoNewPrivileges": false }), json!(null)),
+        // ansible/ansible#66146
+        ("~.Healthcheck", json!({ "Test": ["CMD", "true"] }), json!({ "Test": ["CMD", "true"], "StartPeriod": null })),
+        // ansible/ansible#51370
+        ("EndpointSpec", json!({ "Mode": "vip" }), json!(null)),
+        ("TaskTemplate.Placement.Constraints", json!(["a == 1", "b == 2"]), json!(["b == 2", "a == 1"])),
+        ("UpdateConfig.MaxFailureRatio", json!(1), json!(1.0)),
+        ("UpdateConfig.MaxFailureRatio", json!(0.333_333_34), json!(0.333_333_333_3)),
+        ("~.Init", json!(false), json!(null)),
+    ] {
+        let found = service_changes("shop_web", Some(&web_with(path, &present)), &web_with(path, &wanted));
+        assert_eq!((found.act, found.changes), (Act::Keep, Vec::new()), "{path}");
+    }
+}
