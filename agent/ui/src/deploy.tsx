@@ -4,7 +4,7 @@ import { useEffect } from "preact/hooks";
 import { Refused, ask, operator, stale, status, useAnswer } from "./api";
 import { type Given, add, baseName, begin, given, isDeployed } from "./compose";
 import { type DeployEntry, PollFailure, ResultDetails, labelOf } from "./deploy-result";
-import { Copy, ForOperators, Mark, Problem } from "./parts";
+import { Copy, ForOperators, Mark, Option, Problem } from "./parts";
 import { ServiceLink, Urls } from "./service-cells";
 
 interface Change {
@@ -96,10 +96,6 @@ function Changes({ service, stack, linked }: { service: Service; stack: string; 
       <p>{service.how}</p>
     </li>
   );
-}
-
-function Option({ label, checked }: { label: string; checked: Signal<boolean> }) {
-  return <label class="option"><input type="checkbox" checked={checked.value} onChange={(event) => (checked.value = event.currentTarget.checked)} />{label}</label>;
 }
 
 function Choose({ label }: { label: string }) {

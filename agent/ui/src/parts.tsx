@@ -1,5 +1,5 @@
 // The few parts that all pages are made of.
-import { signal } from "@preact/signals";
+import { type Signal, signal } from "@preact/signals";
 import type { ComponentChildren, VNode } from "preact";
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { type Finding, type State, WORDS, ago, status } from "./api";
@@ -68,6 +68,10 @@ export function Found({ finding }: { finding: Finding }) {
   );
 }
 
+export function Option({ label, checked }: { label: string; checked: Signal<boolean> }) {
+  return <label class="option"><input type="checkbox" checked={checked.value} onChange={(event) => (checked.value = event.currentTarget.checked)} />{label}</label>;
+}
+
 /** An act, and what it costs, before it happens. */
 export interface Question {
   title: string;
@@ -78,6 +82,8 @@ export interface Question {
   risk?: boolean;
   /** What to ask for with it. */
   field?: { label: string; value: string };
+  /** Gets the field's value before the act. It returns the risks that the operator must accept, or throws a refusal. */
+  check?: (value: string) => Promise<string[]>;
   /** Gets the field's value. */
   act: (value: string) => Promise<unknown>;
 }
@@ -85,10 +91,28 @@ export interface Question {
 const asked = signal<Question | null>(null);
 const refused = signal("");
 const typed = signal("");
+/** The result of the question's check for the typed value. */
+const risks = signal<string[]>([]);
+const accepted = signal(false);
 guard(() => !!asked.value?.field && typed.value !== asked.value.field.value);
 
+function setTyped(value: string) {
+  [typed.value, refused.value, risks.value, accepted.value] = [value, "", [], false];
+}
+
 export function confirm(question: Question) {
-  [asked.value, refused.value, typed.value] = [question, "", question.field?.value ?? ""];
+  asked.value = question;
+  setTyped(question.field?.value ?? "");
+}
+
+/** Runs the question's check, and shows the risks that the operator has not accepted yet. */
+async function mayAct(question: Question, value: string): Promise<boolean> {
+  const found = (await question.check?.(value)) ?? [];
+  // The operator may have cancelled, or typed another value, while the check ran.
+  if (asked.value !== question || typed.value.trim() !== value) return false;
+  if (found.every((risk) => accepted.value && risks.value.includes(risk))) return true;
+  [refused.value, risks.value, accepted.value] = ["", found, false];
+  return false;
 }
 
 /** Once closed, a dialog gives the focus back. */
@@ -108,7 +132,12 @@ export function Confirm() {
     // A second click must not do it again: two rollbacks are none.
     if (acting.current === question) return;
     acting.current = question;
-    await act(typed.value.trim()).then(close, (error: Error) => (refused.value = error.message));
+    const value = typed.value.trim();
+    try {
+      if (await mayAct(question, value)) await act(value).then(close);
+    } catch (error) {
+      refused.value = (error as Error).message;
+    }
     acting.current = null;
   };
   return (
@@ -117,11 +146,17 @@ export function Confirm() {
       <ul>
         {costs.map((cost) => <li key={cost}><Mark state="warn" /><span>{cost}</span></li>)}
       </ul>
-      {field && <input aria-label={field.label} value={typed.value} onInput={(event) => (typed.value = event.currentTarget.value)} onKeyDown={(event) => event.key === "Enter" && void go()} />}
+      {field && <input aria-label={field.label} value={typed.value} onInput={(event) => setTyped(event.currentTarget.value)} onKeyDown={(event) => event.key === "Enter" && void go()} />}
+      {risks.value.length > 0 && (
+        <>
+          <ul role="alert">{risks.value.map((text) => <li key={text}><Mark state="bad" /><span>{text}</span></li>)}</ul>
+          <Option label="I accept the risk" checked={accepted} />
+        </>
+      )}
       <Problem>{refused.value}</Problem>
       <footer>
         <button onClick={close}>Cancel</button>
-        <button class={risk ? "btn risk" : "btn main"} onClick={() => void go()}>{button}</button>
+        <button class={risk || risks.value.length ? "btn risk" : "btn main"} disabled={risks.value.length > 0 && !accepted.value} onClick={() => void go()}>{button}</button>
       </footer>
     </dialog>
   );

@@ -50,7 +50,7 @@ export function StackPage({ name }: { name: string }) {
     try {
       const plan: Plan = await (await put(`dry_run&back=${number}`)).json();
       const changed = plan.services.filter(({ act }) => act !== "keep" && act !== "leave");
-      const changes = changed.map(({ name, changes }) => `${name}: ${changes.map(({ key, from, to }) => `${key.join(".")} ${from ?? ""} → ${to ?? ""}`).join(", ")}`);
+      const changes = changed.map(({ name, changes, how }) => `${name}: ${changes.map(({ key, from, to }) => `${key.join(".")} ${from ?? ""} → ${to ?? ""}; `).join("")}${how}`);
       confirm({
         title: `Roll back ${name} to deploy ${number} on ${status.value?.stack}:${status.value?.dc}?`,
         costs: [...changes, ...plan.problems.map(({ what }) => what)],

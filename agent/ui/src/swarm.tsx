@@ -1,7 +1,7 @@
 // The Swarm's services, and the changes that operators can make to them.
 import { useSignal } from "@preact/signals";
 import { useEffect } from "preact/hooks";
-import { ask, seesSwarm, stale, status, useAnswer } from "./api";
+import { Refused, ask, seesSwarm, stale, status, useAnswer } from "./api";
 import { Copy, type Question, confirm, say } from "./parts";
 
 export type Health = "healthy" | "starting" | "failing" | "completed" | "stopped" | "scheduled";
@@ -41,37 +41,56 @@ export function useSwarm() {
   return useAnswer<SwarmService[]>(seesSwarm ? "swarmer/swarm/services/" : "");
 }
 
+interface ChangeCheck {
+  refusal: { problem: string; next: string } | null;
+  risks: string[];
+  start_first_risk: string | null;
+}
+
+/** Asks the server for the risks of a change, as `swarmer scale` and `swarmer restart` do. */
+async function checkChange(name: string, query: string): Promise<string[]> {
+  try {
+    const { refusal, risks, start_first_risk }: ChangeCheck = await (await ask(`swarmer/swarm/change-check/${encodeURIComponent(name)}?${query}`)).json();
+    if (refusal) throw new Error(`${refusal.problem}. ${refusal.next}`);
+    if (!start_first_risk) return risks;
+    return [...risks, query === "restart" ? `${start_first_risk} \`swarmer restart ${name}\` stops the old container first.` : start_first_risk];
+  } catch (error) {
+    if (!(error instanceof Refused && error.status === 404)) throw error;
+    return [`The server cannot check whether this change endangers data: it is older than version 0.4.0, or ${name} no longer exists.`];
+  }
+}
+
 /** What can be done to a service: a question, and the change in the words of the API. */
 function acts({ name, image, replicas, schedule }: SwarmService, cluster: string) {
-  const change = (query: string, done: string) => async () => {
-    await ask(`swarmer/swarm/services/${encodeURIComponent(name)}?${query}`, { method: "PUT" });
-    say(done);
-  };
+  const change = (query: (value: string) => string, done: (value: string) => string): Pick<Question, "check" | "act"> => ({
+    check: (value) => checkChange(name, query(value)),
+    act: (value) => ask(`swarmer/swarm/services/${encodeURIComponent(name)}?${query(value)}`, { method: "PUT" }).then(() => say(done(value))),
+  });
   const scale: Question = {
     title: `Scale ${name} on ${cluster} to how many replicas?`,
     costs: [],
     field: { label: "Replicas", value: String(replicas) },
     button: `Scale ${name}`,
-    act: (count) => change(`replicas=${encodeURIComponent(count)}`, `Scaling ${name} to ${count} ${count === "1" ? "replica" : "replicas"}`)(),
+    ...change((count) => `replicas=${encodeURIComponent(count)}`, (count) => `Scaling ${name} to ${count} ${count === "1" ? "replica" : "replicas"}`),
   };
   const update: Question = {
     title: `Update ${name} on ${cluster} to which image?`,
     costs: [schedule ? "The next run uses the new image." : "The service's replicas are replaced according to its update policy."],
     field: { label: "Image", value: withoutDigest(image) },
     button: `Update ${name}`,
-    act: (to) => change(`image=${encodeURIComponent(to)}`, `Updating ${name} to ${to}`)(),
+    ...change((to) => `image=${encodeURIComponent(to)}`, (to) => `Updating ${name} to ${to}`),
   };
   const restart: Question = {
     title: `Restart ${name} on ${cluster}?`,
     costs: ["The service's replicas are replaced according to its update policy."],
     button: `Restart ${name}`,
-    act: change("restart", `Restarting ${name}`),
+    ...change(() => "restart", () => `Restarting ${name}`),
   };
   const back: Question = {
     title: `Roll back ${name} on ${cluster}?`,
     costs: ["The service returns to the configuration that it had before its last update."],
     button: `Roll back ${name}`,
-    act: change("rollback", `Rolling back ${name}`),
+    ...change(() => "rollback", () => `Rolling back ${name}`),
   };
   const remove: Question = {
     title: `Remove ${name} from ${cluster}?`,

@@ -1,6 +1,7 @@
 // How far `swarmer upgrade` is: which machine, which step, for how long. The command runs on an operator's machine.
 import { type Member, Refused, type State, ago, ask, now, operator, stale, status, useAnswer } from "./api";
 import { Copy, Empty, ForOperators, Mark, type Question, Rows, confirm, say } from "./parts";
+import type { SwarmService } from "./swarm";
 
 /** In the words of `swarmer upgrade status`. */
 const STEPS = {
@@ -26,6 +27,8 @@ interface Machine {
   since: number;
   /** How many replicas these services are to have again. */
   more?: Record<string, number>;
+  /** In an in-place upgrade: the node's availability before the drain. */
+  update?: { availability: string | null };
   /** The new member. */
   successor?: string;
 }
@@ -81,13 +84,17 @@ async function change(to: (roll: Roll) => void, tries = 5): Promise<Kept> {
   }
 }
 
-/** Its tasks were to move: it takes tasks again, and its services have as many instances as before. */
-async function fill({ id, more = {} }: Machine) {
+/** Undoes the drain of a node, as `swarmer upgrade abort` does. */
+async function fill({ id, more = {}, update }: Machine) {
   const node = member(id);
   if (!node || !IN_SWARM.includes(node.report.engine_role ?? "")) return;
   const put = (path: string) => ask(`swarmer/swarm/${path}`, { method: "PUT" });
-  await put(`nodes/${encodeURIComponent(node.name)}?availability=active`);
-  for (const [service, replicas] of Object.entries(more)) await put(`services/${encodeURIComponent(service)}?replicas=${replicas}`);
+  await put(`nodes/${encodeURIComponent(node.name)}?availability=${update?.availability ?? "active"}`);
+  const services: SwarmService[] = await (await ask("swarmer/swarm/services/")).json();
+  for (const { name, replicas } of services) {
+    // The drain has added one replica. A service that was scaled or removed since then is left alone.
+    if (replicas !== null && more[name] === replicas - 1) await put(`services/${encodeURIComponent(name)}?replicas=${replicas - 1}`);
+  }
 }
 
 /** In this order: the command would move its tasks again until it knows that it is over. */

@@ -45,7 +45,7 @@ pub use local::LocalEngine;
 pub use pinned::VolumeUser;
 pub use proxy::{Admit, EngineProxy};
 pub use sequence::{Outdated, in_sequence};
-pub use services::{NewService, ServiceChange};
+pub use services::NewService;
 pub use stacks::{GoOn, RollbackOptions, StackOptions};
 pub use task_volumes::VolumeEvent;
 pub use updates::Updated;

@@ -42,12 +42,13 @@ mod tests {
     use axum::http::StatusCode;
     use futures_util::FutureExt as _;
     use serde_json::{Value, json};
+    use swarmer_plan::operations::change_check::ServiceChange;
     use swarmer_plan::spec::stack::Stack;
     use swarmer_plan::swarm::Availability;
     use tempfile::TempDir;
 
     use super::*;
-    use crate::docker::{GoOn, LocalEngine, ServiceChange, StackOptions, test_engine};
+    use crate::docker::{GoOn, LocalEngine, StackOptions, test_engine};
 
     /// One version counts for all objects.
     struct Swarm {

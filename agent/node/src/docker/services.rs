@@ -7,9 +7,13 @@ use std::collections::{BTreeMap, HashMap};
 
 use bollard::models::{Node, Service, Task, TaskState};
 use bollard::query_parameters::{ListNodesOptions, ListServicesOptionsBuilder, ListTasksOptions};
-use serde_json::json;
+use serde_json::{Value, json};
 use swarmer_api::swarm::{SwarmServiceStatus, TaskError};
+use swarmer_plan::operations::change_check::{ChangeCheck, ServiceChange, ServiceState};
+use swarmer_plan::operations::{selection, task};
 use swarmer_plan::spec::job_labels::is_template;
+use swarmer_plan::spec::json::string;
+use swarmer_plan::spec::one_off::is_run_of;
 use swarmer_runtime::http_client::escape_path;
 
 use super::error::EngineError;
@@ -27,18 +31,6 @@ pub struct NewService {
     pub replicas: i64,
     /// On which its containers listen. Each node publishes it, at a port that is free.
     pub port: Option<u16>,
-}
-
-/// A change of a service.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ServiceChange {
-    Replicas(i64),
-    /// With its digest, if a registry tells it: all nodes then run the same.
-    Image(String),
-    /// New tasks in place of the old ones, as its update policy says.
-    Restart,
-    /// Back to what it was before its last update.
-    RollBack,
 }
 
 impl LocalEngine {
@@ -92,6 +84,43 @@ impl LocalEngine {
         .await
     }
 
+    /// Returns what an operator must know before this change, and changes nothing.
+    pub async fn check_change(
+        &self,
+        name: &str,
+        change: &ServiceChange,
+        members: &ClusterNodes,
+    ) -> Result<ChangeCheck, EngineError> {
+        let path = format!("/services/{}", escape_path(name));
+        let (service, mut runs, nodes) = tokio::try_join!(
+            self.get("service inspect", &path),
+            self.runs(),
+            self.get_all("node ls", "/nodes"),
+        )?;
+        runs.retain(|run| is_run_of(selection::name(run), selection::name(&service)));
+        let ids = runs
+            .iter()
+            .chain([&service])
+            .map(|found| string(&found["ID"]));
+        let tasks = self.tasks_by("service", &Vec::from_iter(ids)).await?;
+        let tasks = task::Task::list(&tasks.into()).into_iter();
+        let (tasks, run_tasks): (Vec<_>, Vec<_>) =
+            tasks.partition(|task| service["ID"] == task.service_id);
+        let is_reachable = |id: &str| {
+            let is_ready = |node: &Value| node["ID"] == id && node["Status"]["State"] == "ready";
+            nodes.iter().any(is_ready) && members.get(id).is_none_or(|node| !node.unreachable)
+        };
+        let state = ServiceState {
+            service: &service,
+            tasks: &tasks,
+            run_tasks: &run_tasks,
+            nodes: &nodes,
+            is_reachable: &is_reachable,
+        };
+        Ok(state.check(change))
+    }
+
+    /// A new image gets its digest if a registry provides it, so that all nodes run the same image.
     pub async fn change_service(
         &self,
         name: &str,

@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use swarmer_plan::operations::change_check::ServiceChange;
 use swarmer_plan::volumes::VolumesInput;
 use swarmer_runtime::task::clock;
 
 use super::error::Result;
-use crate::docker::{LocalEngine, ServiceChange};
+use crate::docker::LocalEngine;
 
 const PATIENCE: Duration = Duration::from_secs(6);
 

@@ -1,6 +1,7 @@
 //! Decisions for the commands that operate on deployed services: `logs`, `exec`, `run`, `restart`, `scale` and
 //! `port-forward`. Services, tasks and nodes come in as Docker's JSON.
 
+pub mod change_check;
 pub mod logs;
 pub mod restart;
 pub mod run;
@@ -8,8 +9,10 @@ pub mod selection;
 pub mod stream;
 pub mod task;
 
+use serde::{Deserialize, Serialize};
+
 /// Why a command cannot be carried out.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Obstacle {
     pub problem: String,
     /// What the operator can do about it.

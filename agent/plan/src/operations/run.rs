@@ -13,7 +13,7 @@ use std::time::Duration;
 use serde_json::{Map, Value, json};
 
 use super::Obstacle;
-use super::restart::names_node;
+use super::change_check::names_node;
 use super::selection::{name, stack};
 use super::task::{Task, written_data};
 use crate::spec::json::{items, string};

@@ -245,6 +245,44 @@ async function showsTheRunsOfAJob(ui) {
   assert.deepEqual(ui.requests.filter(({ method }) => method === "PUT").map(({ path }) => path), ["swarmer/jobs/shop_report"]);
 }
 
+async function asksBeforeARiskyChange(ui) {
+  const [CHECK, CHANGE] = ["swarmer/swarm/change-check/shop_web", `${SERVICES}shop_web`];
+  const result = (more) => ({ refusal: null, risks: [], start_first_risk: null, ...more });
+  const changes = () => ui.requests.filter(({ method }) => method === "PUT").map(({ query }) => query.toString());
+  const button = (name) => ui.page.getByRole("button", { name, exact: true });
+  const accept = ui.page.getByLabel("I accept the risk");
+  await ui.open("services/shop_web", { [CHANGE]: {}, [CHECK]: ({ query }) => result({ risks: [`${query.get("replicas")} writers`] }) });
+  ui.requests = [];
+  await button("Scale…").click();
+  // Pressing Enter again accepts nothing, and an accepted risk does not cover another count.
+  for (const count of ["3", "4"]) {
+    await ui.page.getByLabel("Replicas", { exact: true }).fill(count);
+    await ui.page.keyboard.press("Enter");
+    await ui.text(`${count} writers`);
+    await Promise.all([ui.page.waitForResponse(/change-check/), ui.page.keyboard.press("Enter")]);
+    assert.ok(await button("Scale shop_web").isDisabled());
+    await ui.page.evaluate(() => fetch("../v1/flush").then(() => {}));
+    await accept.check();
+  }
+  await button("Scale shop_web").click();
+  await ui.text("Scaling shop_web to 4 replicas");
+
+  for (const [action, response, text] of [
+    ["Restart", result({ refusal: { problem: "its node is paused", next: "Activate it." } }), "its node is paused. Activate it."],
+    ["Restart", result({ start_first_risk: "two containers." }), "swarmer restart shop_web"],
+    ["Update", result({ risks: ["not pinned"] }), "not pinned"],
+    ["Roll back", 404, "older than version 0.4.0"],
+    ["Roll back", 500, "error 500"],
+  ]) {
+    ui.responses[CHECK] = response;
+    await button(`${action}…`).click();
+    await button(`${action} shop_web`).click();
+    await ui.page.getByRole("dialog").getByText(text).waitFor();
+    await button("Cancel").click();
+  }
+  assert.deepEqual(changes(), ["replicas=4"]);
+}
+
 async function isReadOnlyWithARestrictedToken(ui) {
   for (const [role, pages] of [["viewer", ["Overview", "Nodes", "Services", "Images", "Events"]], ["deployer", ["Overview", "Services"]]]) {
     await ui.open("services/shop_report", { ...WITH_JOB, [HISTORY]: [deploy(2), deploy(1)] }, `?${role}`);
@@ -264,7 +302,7 @@ export async function checkApplications(page, url) {
   await page.clock.install();
   await page.route("**/v1/**", (route) => ui.respond(route));
   await page.goto(`${url}/ui/#key=none`);
-  for (const check of [overviewStartsFromStacks, neverClaimsHealthWrongly, marksOnlyTheDeadNode, readsUsageOnlyWhileShown, showsTheServersResult, showsTheRunsOfAJob, isReadOnlyWithARestrictedToken]) {
+  for (const check of [overviewStartsFromStacks, neverClaimsHealthWrongly, marksOnlyTheDeadNode, readsUsageOnlyWhileShown, showsTheServersResult, showsTheRunsOfAJob, asksBeforeARiskyChange, isReadOnlyWithARestrictedToken]) {
     await check(ui).catch((error) => {
       throw new Error(`${check.name}: ${error.message}`);
     });

@@ -293,12 +293,13 @@ const acts = {
     const status = await (await fetch(`${url}/v1/swarmer/status`, { headers })).json();
     const members = status.members.map((member) => ({ ...member, report: { engine_role: "worker" } }));
     const steps = [{ is: "done" }, { is: "empties" }, { is: "waits" }, { is: "left_out", why: "it has data" }];
-    const machines = steps.map((step, at) => ({ name: `m${at}`, role: "worker", id: members[at].id, version: "0.1.0", engine: "", step, since: 0, more: { web: 1 } }));
+    const machines = steps.map((step, at) => ({ name: `m${at}`, role: "worker", id: members[at].id, version: "0.1.0", engine: "", step, since: 0, more: { web: 1, rescaled: 1, removed: 1 } }));
+    const services = [{ name: "web", replicas: 2 }, { name: "rescaled", replicas: 5 }].map((service) => ({ ...service, image: "app:1", running: 0, desired: 0, ended: 0, errors: [] }));
     const write = async (state, heard = Date.now()) => fetch(path, { method: "PUT", headers, body: JSON.stringify({ Index: (await kept()).Index, Roll: { begun: 0, state, machines, known: [], driver: { id: "a", heard } } }) });
     const says = (name) => page.getByRole("heading", { name }).waitFor();
     const [put, acts] = [[], []];
     await page.route("**/swarmer/status", (route) => route.fulfill({ json: { ...status, members } }));
-    await page.route("**/swarmer/swarm/**", (route) => (acts.push(route.request().url().split("/swarm/")[1]), route.fulfill({ json: [] })));
+    await page.route("**/swarmer/swarm/**", (route) => (acts.push(route.request().url().split("/swarm/")[1]), route.fulfill({ json: services })));
     // The command writes at the same moment.
     await page.route(path, async (route) => {
       if (route.request().method() === "PUT" && put.push(path) === 1) await write({ is: "running" });
@@ -383,6 +384,9 @@ const acts = {
     await page.getByRole("table", { name: "Tasks" }).getByRole("row", { name: /(s1|w1) running busybox:test \d+ (s|min) [\d.]+ % [\d.]+ MiB/ }).waitFor();
     await page.getByText("hello").first().waitFor();
     await act("Scale…", "Replicas", "2", "Scale greeter");
+    await page.getByRole("dialog").getByText("2 replicas of greeter would write to /tmp at the same time").waitFor();
+    await page.getByLabel("I accept the risk").check();
+    await page.getByRole("button", { name: "Scale greeter" }).click();
     await page.getByRole("heading", { name: "greeter: 2 of 2 replicas healthy" }).waitFor();
     await act("Restart…", "", "", "Restart greeter");
     await page.getByText("Restarting greeter").waitFor();

@@ -8,6 +8,14 @@ use crate::http::swarmer::{
 };
 
 #[rustfmt::skip]
+const SERVICE_CHANGES: &[(&str, &str)] = &[
+    ("replicas", "New number of replicas"),
+    ("image", "New image"),
+    ("restart", "Restart the service by replacing its replicas"),
+    ("rollback", "Roll the service back to its definition before the last update"),
+];
+
+#[rustfmt::skip]
 pub(super) fn reverse_proxy() -> Vec<Endpoint> {
     vec![
         operator("/v1/swarmer/entry")
@@ -34,14 +42,11 @@ pub(super) fn swarm_and_images() -> Vec<Endpoint> {
                 ("replicas", "Number of replicas (default: 1)"),
                 ("port", "Container port to publish; each node publishes it on a free host port"),
             ])
-            .on("PUT", swarm_services::update).says("Updates a Swarm service; give one of the query parameters").query(&[
-                ("replicas", "New number of replicas"),
-                ("image", "New image"),
-                ("restart", "Restart the service by replacing its replicas"),
-                ("rollback", "Roll the service back to its definition before the last update"),
-            ])
+            .on("PUT", swarm_services::update).says("Updates a Swarm service; give one of the query parameters").query(SERVICE_CHANGES)
             .on("DELETE", swarm_services::remove).says("Removes a Swarm service")
             .lists("Lists the Swarm's services with their stack, URLs, nodes, restarts and health, and the reason why a service is not healthy"),
+        operator("/v1/swarmer/swarm/change-check/{name}")
+            .on("GET", swarm_services::check).says("Returns the risks that an update of a Swarm service has for its data, or why it should not be made; give one of the query parameters").query(SERVICE_CHANGES),
         operator("/v1/swarmer/swarm/log/{name}")
             .on("GET", swarm_services::log).restricted().says("Returns a service's most recent log lines from all nodes").query(&[("lines", "Number of lines (default: 200)"), ("since", "Only lines since this time, in Unix seconds")]),
         operator("/v1/swarmer/swarm/nodes/{node}")

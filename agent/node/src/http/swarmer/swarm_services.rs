@@ -3,10 +3,12 @@
 use serde_json::json;
 use swarmer_compose::builds::platform;
 use swarmer_core::model::{NewEvent, Requester, Subject};
+use swarmer_plan::operations::change_check::ServiceChange;
 use swarmer_plan::swarm::Availability;
 
 use super::swarm_tasks;
-use crate::docker::{EngineError, NewService, ServiceChange};
+use crate::docker::services::cluster_nodes;
+use crate::docker::{EngineError, NewService};
 use crate::http::base::{Api, Outcome, Problem, Reply, Request, parse_uint, restricted};
 use crate::swarm::{EngineUnit, HandOverError, Seat, forget_pause, swarm_node_named};
 
@@ -103,6 +105,14 @@ fn replicas(request: &Request) -> Result<Option<i64>, Problem> {
     replicas.map_err(|_| Problem::bad("the number of replicas is too large"))
 }
 
+/// This is not a parameter of [`update`], because an older server would ignore the parameter and make the change.
+pub(crate) async fn check(api: Api, request: Request) -> Outcome {
+    let (name, change) = (name(&request)?, change(&request)?);
+    let members = cluster_nodes(&api.store().state());
+    let check = api.parts().manager()?.check_change(name, &change, &members);
+    Ok(Reply::json(request.pretty(), &Box::pin(check).await?))
+}
+
 pub(crate) async fn update(api: Api, request: Request) -> Outcome {
     let (name, change) = (name(&request)?, change(&request)?);
     let what = match &change {
@@ -119,7 +129,7 @@ pub(crate) async fn update(api: Api, request: Request) -> Outcome {
 fn change(request: &Request) -> Result<ServiceChange, Problem> {
     let query = &request.query;
     let changes = [
-        replicas(request)?.map(ServiceChange::Replicas),
+        replicas(request)?.map(|count| ServiceChange::Replicas(count.unsigned_abs())),
         query
             .some("image")
             .map(|name| ServiceChange::Image(name.to_owned())),

@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
+use swarmer_plan::operations::change_check::ServiceChange;
 use swarmer_plan::spec::one_off::is_run;
 use swarmer_plan::spec::pins::Service;
 use swarmer_plan::volumes::Node;
 use swarmer_runtime::task::clock;
 
 use super::Work;
-use crate::docker::{ServiceChange, in_sequence};
+use crate::docker::in_sequence;
 use crate::volumes::error::{Result, refused};
 use crate::volumes::link::Link;
 use crate::volumes::orders::{ContainerOrder, FolderOrder};

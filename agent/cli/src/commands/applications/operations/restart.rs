@@ -5,8 +5,10 @@ use std::time::Duration;
 use clap::Args;
 use serde_json::{Value, json};
 use swarmer_api::swarm::ServiceOverview;
-use swarmer_plan::deploys::finished::is_finished;
-use swarmer_plan::operations::restart::{Progress, plan_restart, plan_scale, progress};
+use swarmer_plan::operations::change_check::{
+    ChangeCheck, ServiceChange, ServiceState, nothing_to_restart,
+};
+use swarmer_plan::operations::restart::{Progress, progress};
 use swarmer_plan::operations::selection::{self, display_name, name};
 use swarmer_plan::operations::task::Task;
 use swarmer_plan::spec::job_labels::is_template;
@@ -24,6 +26,7 @@ use crate::failure::Failure;
 use crate::terminal::{consent, output};
 
 const SERVICES: &str = "/v1/swarmer/swarm/services/";
+const CHANGE_CHECK: &str = "/v1/swarmer/swarm/change-check/";
 
 #[derive(Args)]
 struct Options {
@@ -88,7 +91,6 @@ pub(crate) async fn restart(
     connect: &Connect<'_>,
 ) -> Result<(), Failure> {
     let services = Services::load(&arguments.options.project, connect).await?;
-    let nodes = services.list("/nodes").await?;
     let (mut changes, mut risks) = (Vec::new(), Vec::new());
     if arguments.grace.is_some() {
         output::note("--timeout is ignored: each service's stop_grace_period applies.");
@@ -102,14 +104,11 @@ pub(crate) async fn restart(
         let summary = Service::of(name, &service["Spec"]);
         let previous = services.tasks(&[name]).await?;
         let has_finished = previous.last().is_some_and(|task| task.state == "complete");
-        if is_finished(&service["Spec"]) {
-            output::note(&format!(
-                "{name} has finished. Run it again with `swarmer run {short}`."
-            ));
+        if let Some(obstacle) = nothing_to_restart(service, short) {
+            output::note(&format!("{}. {}", obstacle.problem, obstacle.next));
             continue;
         }
-        let is_scheduled = is_template(&service["Spec"]);
-        if !is_named && is_scheduled {
+        if !is_named && is_template(&service["Spec"]) {
             output::note(&format!(
                 "{name} is skipped, because it is a scheduled job."
             ));
@@ -121,16 +120,9 @@ pub(crate) async fn restart(
             ));
             continue;
         }
-        if summary.replicas == Some(0) && !is_scheduled {
-            output::note(&format!(
-                "{name} has no replicas. Start it with `swarmer scale {short}=1`."
-            ));
-            continue;
-        }
-        let plan = plan_restart(service, &previous, &nodes, |node| {
-            services.is_reachable(node)
-        })?;
-        risks.extend(plan.risk);
+        let query = "restart".to_owned();
+        let check = Box::pin(check(&services, service, &ServiceChange::Restart, &query)).await?;
+        risks.extend(check.risks);
         if let Some(project) = services.project().filter(|_| !is_named && name == short) {
             risks.push(format!(
                 "{name} is not a service of this project, {project}."
@@ -138,11 +130,11 @@ pub(crate) async fn restart(
         }
         changes.push(Change {
             name,
-            query: "restart".to_owned(),
+            query,
             done: format!("{name} was restarted"),
             previous,
             kept: 0,
-            changes_order: plan.changes_order,
+            changes_order: check.start_first_risk.is_some(),
         });
     }
     confirm("Restart anyway", &risks, &arguments.options, connect)?;
@@ -167,14 +159,17 @@ pub(crate) async fn scale(
         if changes.iter().any(|change| change.name == name) {
             return Err(Failure::usage(format!("{name} is named twice"), ""));
         }
-        let runs = services.all.iter().map(selection::name);
-        let runs: Vec<&str> = runs.filter(|run| is_run_of(run, name)).collect();
-        let has_run = services.tasks(&runs).await?.iter().any(Task::is_running);
-        risks.extend(plan_scale(service, u64::from(*count), has_run)?);
+        let change = ServiceChange::Replicas(u64::from(*count));
+        let query = format!("replicas={count}");
+        risks.extend(
+            Box::pin(check(&services, service, &change, &query))
+                .await?
+                .risks,
+        );
         let unit = if *count == 1 { "replica" } else { "replicas" };
         changes.push(Change {
             name,
-            query: format!("replicas={count}"),
+            query,
             done: format!("{name} was scaled to {count} {unit}"),
             previous: services.tasks(&[name]).await?,
             kept: usize::from(*count),
@@ -189,6 +184,39 @@ pub(crate) async fn scale(
         connect.json(),
     ))
     .await
+}
+
+/// Returns the server's check of a change, or fails with its refusal. `query` is the change in the route's words.
+async fn check(
+    services: &Services,
+    service: &Value,
+    change: &ServiceChange,
+    query: &str,
+) -> Result<ChangeCheck, Failure> {
+    let name = name(service);
+    let path = format!("{CHANGE_CHECK}{}?{query}", escape_path(name));
+    let check = match connect::read(&services.engines.agent, &path).await {
+        // Servers before version 0.4.0 do not have this route.
+        Err(Failure::Refused { status: 404, .. }) => {
+            let runs = services.all.iter().map(selection::name);
+            let runs: Vec<&str> = runs.filter(|run| is_run_of(run, name)).collect();
+            let (tasks, run_tasks) = (services.tasks(&[name]).await?, services.tasks(&runs).await?);
+            let nodes = services.list("/nodes").await?;
+            let state = ServiceState {
+                service,
+                tasks: &tasks,
+                run_tasks: &run_tasks,
+                nodes: &nodes,
+                is_reachable: &|node| services.is_reachable(node),
+            };
+            state.check(change)
+        }
+        answer => answer?,
+    };
+    match check.refusal {
+        Some(obstacle) => Err(obstacle.into()),
+        None => Ok(check),
+    }
 }
 
 fn confirm(

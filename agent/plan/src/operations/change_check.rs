@@ -1,0 +1,401 @@
+//! Decides whether a service can be scaled, restarted, updated or rolled back without endangering its data.
+//!
+//! A server runs this check, and both the CLI and the web UI show the result before they ask for the change. The CLI
+//! runs the check itself only for a server that is older than version 0.4.0.
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::Obstacle;
+use super::selection::name;
+use super::task::{Task, written_data};
+use crate::deploys::finished::is_finished;
+use crate::spec::job_labels::is_template;
+use crate::spec::json::string;
+use crate::spec::pins::Service;
+use crate::spec::replicas::Replicas;
+
+/// A change of one service, outside a deploy.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ServiceChange {
+    Replicas(u64),
+    Image(String),
+    /// Replaces the service's tasks according to its update policy.
+    Restart,
+    /// Restores the specification that the service had before its last update.
+    RollBack,
+}
+
+/// What an operator must know before a [`ServiceChange`].
+#[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ChangeCheck {
+    /// Why the change must not be made.
+    pub refusal: Option<Obstacle>,
+    /// What the operator has to confirm.
+    pub risks: Vec<String>,
+    /// One more risk, unless the client sets the update order to `stop-first` while the change lasts.
+    pub start_first_risk: Option<String>,
+}
+
+/// A service and its surroundings.
+pub struct ServiceState<'a> {
+    /// As Docker lists it.
+    pub service: &'a Value,
+    pub tasks: &'a [Task],
+    /// The tasks of the service's `swarmer run` commands.
+    pub run_tasks: &'a [Task],
+    /// Docker's list of nodes.
+    pub nodes: &'a [Value],
+    /// Takes a node's ID in the Swarm.
+    pub is_reachable: &'a dyn Fn(&str) -> bool,
+}
+
+impl ServiceState<'_> {
+    #[must_use]
+    pub fn check(&self, change: &ServiceChange) -> ChangeCheck {
+        let spec = &self.service["Spec"];
+        let checked = match change {
+            ServiceChange::Replicas(count) => self.scale(*count),
+            ServiceChange::Restart => self.restart(),
+            ServiceChange::Image(_) => Ok(self.replace_tasks(spec, "UpdateConfig")),
+            ServiceChange::RollBack => Ok(self.roll_back()),
+        };
+        checked.unwrap_or_else(|obstacle| ChangeCheck {
+            refusal: Some(obstacle),
+            ..ChangeCheck::default()
+        })
+    }
+
+    fn scale(&self, replicas: u64) -> Result<ChangeCheck, Obstacle> {
+        let (name, spec) = (name(self.service), &self.service["Spec"]);
+        // Scaling to 0 repairs a job to which plain Docker has given replicas. It never pauses the schedule.
+        let is_repair = replicas == 0 && spec["Mode"]["Replicated"]["Replicas"].as_u64() > Some(0);
+        if is_template(spec) && !is_repair {
+            return Err(scheduled_job(name, "scaled"));
+        }
+        if Replicas::of_spec(spec).is_none() {
+            return Err(match spec["Mode"].get("Global") {
+                Some(_) => Obstacle::new(
+                    format!(
+                        "{name} cannot be scaled: a global service runs one task on every node"
+                    ),
+                    "Change its `deploy.mode` or its placement constraints in the Compose file.",
+                ),
+                None => Obstacle::new(
+                    format!("{name} cannot be scaled: it is a job"),
+                    format!("To run it again, use `swarmer restart {name}`."),
+                ),
+            });
+        }
+        if is_finished(spec) && replicas > 0 {
+            return Err(Obstacle::new(
+                format!(
+                    "{name} cannot be scaled: its command has finished, and would be repeated forever"
+                ),
+                format!("To run it once more, use `swarmer run {name}`."),
+            ));
+        }
+        Ok(ChangeCheck {
+            risks: Vec::from_iter(self.second_writer(spec, replicas)),
+            ..ChangeCheck::default()
+        })
+    }
+
+    fn restart(&self) -> Result<ChangeCheck, Obstacle> {
+        let (name, spec) = (name(self.service), &self.service["Spec"]);
+        if is_template(spec) {
+            return Err(scheduled_job(name, "restarted"));
+        }
+        if let Some(obstacle) = nothing_to_restart(self.service, name) {
+            return Err(obstacle);
+        }
+        if let Some(problem) = self.stranded_data() {
+            return Err(Obstacle::new(
+                format!("{name} was not restarted: it {problem}"),
+                format!("Run `swarmer ps {name}` and `swarmer status` to see that node."),
+            ));
+        }
+        Ok(self.replace_tasks(spec, "UpdateConfig"))
+    }
+
+    /// Swarm restores the whole previous specification, with its replica count and its rollback policy.
+    fn roll_back(&self) -> ChangeCheck {
+        let (spec, previous) = (&self.service["Spec"], &self.service["PreviousSpec"]);
+        let mut check = match spec["TaskTemplate"] == previous["TaskTemplate"] {
+            true => ChangeCheck::default(),
+            false => self.replace_tasks(previous, "RollbackConfig"),
+        };
+        let replicas = Replicas::of_spec(previous).map_or(0, |replicas| replicas.asked);
+        check.risks.extend(self.second_writer(previous, replicas));
+        check
+    }
+
+    /// The risk of running `spec` with this many replicas.
+    fn second_writer(&self, spec: &Value, replicas: u64) -> Option<String> {
+        let (name, present) = (
+            name(self.service),
+            Replicas::of_service(self.service)?.asked,
+        );
+        let mut data = written_data(spec);
+        let has_run = self.run_tasks.iter().any(Task::is_running);
+        if has_run && present == 0 && replicas > 0 && !data.is_empty() {
+            return Some(format!(
+                "A `swarmer run` of {name} is still using {}.",
+                data.join(", ")
+            ));
+        }
+        // A template such as `{{.Task.Slot}}` gives each replica its own volume.
+        data.retain(|source| !(source.contains("{{") && source.contains(".Task.")));
+        if data.is_empty() || replicas < 2 || present >= 2 {
+            return None;
+        }
+        let mut risk = format!(
+            "{replicas} replicas of {name} would write to {} at the same time. That corrupts most databases.",
+            data.join(", ")
+        );
+        let volumes = Service::of(name, spec);
+        if volumes.pins.is_empty() && !volumes.writes.is_empty() {
+            risk.push_str(" A replica on another node would get separate, empty data.");
+        }
+        Some(risk)
+    }
+
+    /// The risks of replacing the service's tasks with tasks of `spec`. `policy` is the field with the update order.
+    fn replace_tasks(&self, spec: &Value, policy: &str) -> ChangeCheck {
+        let name = name(self.service);
+        let (data, volumes) = (written_data(spec), Service::of(name, spec));
+        if data.is_empty() || volumes.replicas == Some(0) {
+            return ChangeCheck::default();
+        }
+        let may_move = volumes.replicas == Some(1)
+            && self.usable_nodes().count() > 1
+            && volumes.pins.is_empty()
+            && !names_node(&volumes);
+        let unpinned = volumes.writes.first().filter(|_| may_move).map(|volume| {
+            format!("The volume {volume} is not pinned, so {name} may start on another node without its data. `swarmer volume pin {volume}` prevents that.")
+        });
+        let stranded = self
+            .stranded_data()
+            .map(|problem| format!("{name} {problem}."));
+        ChangeCheck {
+            refusal: None,
+            risks: stranded.into_iter().chain(unpinned).collect(),
+            start_first_risk: (spec[policy]["Order"] == "start-first").then(|| {
+                format!(
+                    "{name} has the update order start-first, so its old and its new container would write to {} at the same time. That corrupts most databases.",
+                    data.join(", ")
+                )
+            }),
+        }
+    }
+
+    /// The IDs of the nodes that accept new tasks.
+    fn usable_nodes(&self) -> impl Iterator<Item = &str> {
+        let active = self
+            .nodes
+            .iter()
+            .filter(|node| node["Spec"]["Availability"] == "active");
+        active
+            .map(|node| string(&node["ID"]))
+            .filter(|id| (self.is_reachable)(id))
+    }
+
+    /// Describes data that a new task could not reach. The text lacks its subject, the service.
+    fn stranded_data(&self) -> Option<String> {
+        let data = written_data(&self.service["Spec"]);
+        let mut running = self
+            .tasks
+            .iter()
+            .filter(|task| task.is_running() && task.is_wanted);
+        let is_stranded = running.any(|task| self.usable_nodes().all(|id| id != task.node));
+        (is_stranded && !data.is_empty()).then(|| {
+            format!(
+                "writes to {} on a node that is unreachable or accepts no new tasks",
+                data.join(", ")
+            )
+        })
+    }
+}
+
+/// Why a restart would start no task. `short` is the name by which the operator addresses the service.
+#[must_use]
+pub fn nothing_to_restart(service: &Value, short: &str) -> Option<Obstacle> {
+    let (name, spec) = (name(service), &service["Spec"]);
+    if is_finished(spec) {
+        let next = format!("Run it again with `swarmer run {short}`.");
+        return Some(Obstacle::new(format!("{name} has finished"), next));
+    }
+    (spec["Mode"]["Replicated"]["Replicas"] == 0 && !is_template(spec)).then(|| {
+        let next = format!("Start it with `swarmer scale {short}=1`.");
+        Obstacle::new(format!("{name} has no replicas"), next)
+    })
+}
+
+fn scheduled_job(name: &str, act: &str) -> Obstacle {
+    Obstacle::new(
+        format!("{name} cannot be {act}: it is a scheduled job"),
+        format!(
+            "To run it now, use `swarmer job run {name}`. To end its schedule, remove the service."
+        ),
+    )
+}
+
+/// Whether a constraint keeps the service on one node.
+pub(super) fn names_node(service: &Service) -> bool {
+    let mut equal = service
+        .constraints
+        .iter()
+        .filter_map(|one| one.split_once("=="));
+    equal.any(|(key, _)| matches!(key.trim(), "node.hostname" | "node.id"))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::ServiceChange::{Image, Restart, RollBack};
+    use super::*;
+
+    const PIN: &str = "node.labels.volume.db == here";
+
+    fn service(replicas: u64, mount: &Value, constraint: &str) -> Value {
+        json!({ "Spec": {
+            "Name": "db",
+            "Mode": { "Replicated": { "Replicas": replicas } },
+            "UpdateConfig": { "Order": "start-first" },
+            "TaskTemplate": {
+                "ContainerSpec": { "Mounts": [mount] },
+                "Placement": { "Constraints": [constraint] },
+            },
+        }})
+    }
+
+    fn mount(kind: &str, source: &str, read_only: bool) -> Value {
+        json!({ "Type": kind, "Source": source, "ReadOnly": read_only })
+    }
+
+    /// Checks a service whose task runs on `node`. The node `run` stands for a task of `swarmer run` instead.
+    fn check(service: &Value, node: &str, change: &ServiceChange) -> ChangeCheck {
+        let nodes = [
+            ("n1", "active"),
+            ("n2", "active"),
+            ("paused", "pause"),
+            ("dead", "active"),
+        ];
+        let task = [Task {
+            node: node.into(),
+            state: "running".into(),
+            container: "c".into(),
+            is_wanted: true,
+            ..Task::default()
+        }];
+        let (tasks, run_tasks) = task.split_at(usize::from(node != "run"));
+        let state = ServiceState {
+            service,
+            tasks,
+            run_tasks,
+            nodes: &nodes.map(|(id, state)| json!({ "ID": id, "Spec": { "Availability": state } })),
+            is_reachable: &|id| id != "dead",
+        };
+        state.check(change)
+    }
+
+    fn scale(service: &Value, replicas: u64) -> ChangeCheck {
+        check(service, "n1", &ServiceChange::Replicas(replicas))
+    }
+
+    /// Whether the order is a risk, and the number of other risks. `None`: the change is refused.
+    fn outline(check: &ChangeCheck) -> Option<(bool, usize)> {
+        let outline = (check.start_first_risk.is_some(), check.risks.len());
+        check.refusal.is_none().then_some(outline)
+    }
+
+    #[test]
+    fn replacing_a_task_asks_before_it_adds_a_writer_or_leaves_data_behind() {
+        let (volume, reader) = (mount("volume", "db", false), mount("volume", "db", true));
+        for (mount, constraint, node, expected, may_restart) in [
+            (&volume, PIN, "n1", (true, 0), true),
+            (&volume, "node.hostname == a", "n1", (true, 0), true),
+            // moby/moby#25446
+            (&volume, "node.role == worker", "n1", (true, 1), true),
+            (&volume, PIN, "paused", (true, 1), false),
+            (&volume, PIN, "dead", (true, 1), false),
+            (&reader, PIN, "dead", (false, 0), true),
+        ] {
+            let service = service(1, mount, constraint);
+            let found = [Image("db:2".into()), Restart];
+            let found = found.map(|change| outline(&check(&service, node, &change)));
+            let expected = [Some(expected), may_restart.then_some(expected)];
+            assert_eq!(found, expected, "{mount} {constraint} {node}");
+        }
+    }
+
+    #[test]
+    fn a_rollback_is_checked_with_the_previous_count_and_rollback_policy() {
+        for (replicas, image, order, expected) in [
+            (2, None, "start-first", (false, 1)),
+            (1, Some("db:1"), "stop-first", (false, 0)),
+            (1, Some("db:1"), "start-first", (true, 0)),
+        ] {
+            let volume = mount("volume", "db", false);
+            let mut previous = service(replicas, &volume, PIN)["Spec"].take();
+            previous["RollbackConfig"]["Order"] = json!(order);
+            if let Some(image) = image {
+                previous["TaskTemplate"]["ContainerSpec"]["Image"] = json!(image);
+            }
+            let mut service = service(1, &volume, PIN);
+            assert_eq!(check(&service, "n1", &RollBack), ChangeCheck::default());
+            service["PreviousSpec"] = previous;
+            let found = outline(&check(&service, "n1", &RollBack));
+            assert_eq!(found, Some(expected), "{service}");
+        }
+    }
+
+    #[test]
+    fn a_scheduled_job_is_neither_scaled_nor_restarted() {
+        let mut job = service(0, &mount("volume", "db", false), PIN);
+        let restarted = check(&job, "n1", &Restart).refusal.unwrap();
+        assert_eq!(restarted.problem, "db has no replicas");
+        job["Spec"]["Labels"] = json!({ "swarmer.cron": "@daily" });
+        let scaled = scale(&job, 1).refusal.unwrap();
+        assert_eq!(scaled.problem, "db cannot be scaled: it is a scheduled job");
+        let restarted = check(&job, "n1", &Restart).refusal.unwrap();
+        assert!(restarted.next.contains("`swarmer job run db`"));
+        assert_eq!(
+            check(&job, "n1", &Image("db:2".into())),
+            ChangeCheck::default()
+        );
+        assert!(scale(&job, 0).refusal.is_some());
+        job["Spec"]["Mode"]["Replicated"]["Replicas"] = json!(1);
+        assert_eq!(scale(&job, 0), ChangeCheck::default());
+    }
+
+    #[test]
+    fn scaling_asks_before_it_adds_a_second_writer() {
+        for (mount, from, to, risks) in [
+            // moby/moby#26445
+            (mount("volume", "db", false), 1, 2, 1),
+            (mount("volume", "db", false), 0, 3, 1),
+            (mount("volume", "db", false), 0, 1, 0),
+            (mount("volume", "db", false), 3, 2, 0),
+            (mount("volume", "db", true), 1, 2, 0),
+            (mount("volume", "", false), 1, 2, 0),
+            // colinmollenhour/mariadb-galera-swarm#69
+            (mount("volume", "db-{{.Task.Slot}}", false), 1, 2, 0),
+            (mount("volume", "{{.Service.Name}}", false), 1, 2, 1),
+            (mount("bind", "/srv/db", false), 1, 2, 1),
+            (mount("bind", "/run/docker.sock", false), 1, 2, 0),
+        ] {
+            let found = outline(&scale(&service(from, &mount, PIN), to));
+            assert_eq!(found, Some((false, risks)), "{mount} from {from} to {to}");
+        }
+        let stopped = service(0, &mount("volume", "db", false), PIN);
+        let beside_run = check(&stopped, "run", &ServiceChange::Replicas(1));
+        assert_eq!(outline(&beside_run), Some((false, 1)));
+        for (mode, expected) in [("Global", "global"), ("ReplicatedJob", "job")] {
+            let refused = scale(&json!({ "Spec": { "Mode": { mode: {} } } }), 2);
+            assert!(refused.refusal.unwrap().problem.contains(expected));
+        }
+    }
+}
