@@ -130,4 +130,36 @@ mod tests {
             assert_eq!(found, expected, "{image}");
         }
     }
+
+    #[test]
+    fn names_are_shortened_and_classified() {
+        // Columns: the image, `without_digest`, `repository`, and the predicates that hold.
+        let table = "\
+            nginx                      nginx:latest            nginx                name
+            docker.io/library/nginx:1  nginx:1                 nginx                name
+            index.docker.io/shop/web   shop/web:latest         shop/web             name below
+            shop/web:1@DIGEST          shop/web:1              shop/web             name below
+            shop/web@DIGEST            shop/web@DIGEST         shop/web             name below
+            r:5000/shop/web            r:5000/shop/web:latest  r:5000/shop/web      name internal below
+            r:5001/shop/web:1          r:5001/shop/web:1       r:5001/shop/web      name below
+            r:x/shop/web:1             r:x/shop/web:1          r:x/shop/web         name internal below
+            localhost/shop/web:1       localhost/shop/web:1    localhost/shop/web   name below
+            Registry.Service./b:1      Registry.Service./b:1   Registry.Service./b  name internal
+            a@r:5000/shop/web          a@r:5000/shop/web       a                    name internal below
+            r:5000                     r:5000                  r                    name
+            shop/web@                  shop/web:latest         shop/web
+            shop/web:1:2               shop/web:1:2            shop/web:1
+            DIGEST                     DIGEST                  sha256";
+        let table = table.replace("DIGEST", &format!("sha256:{}", "0f".repeat(32)));
+        for row in table.lines() {
+            let expected: Vec<&str> = row.split_whitespace().collect();
+            let image = expected[0];
+            let (short, repository) = (without_digest(image), repository(image));
+            let mut found = vec![image, &short, &repository];
+            found.extend(is_name(image).then_some("name"));
+            found.extend(is_internal(image, &BTreeSet::from([5000])).then_some("internal"));
+            found.extend(is_below("shop", image).then_some("below"));
+            assert_eq!(found, expected);
+        }
+    }
 }
