@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 use serde_json::{Value, json};
 use swarmer_core::config::write_yaml;
+use swarmer_plan::spec::image::ImageRef;
 use swarmer_plan::spec::json::{container_spec, items, string};
 use swarmer_plan::spec::labels::{IMAGE_LABEL, STACK_LABEL};
 use swarmer_plan::stacks::stack_changes::facts::{compose_key, line};
@@ -148,16 +149,11 @@ fn lost(spec: &Value, stack: &str, text: &str) -> Vec<String> {
 fn image(spec: &Value) -> &str {
     let image = string(&container_spec(spec)["Image"]);
     let given = string(&spec["Labels"][IMAGE_LABEL]);
-    let named = image.split('@').next().unwrap_or_default();
+    let named = ImageRef(image).without_digest();
     let is_given = image == given || named.strip_suffix(":latest").unwrap_or(named) == given;
-    let has_tag = named
-        .rsplit('/')
-        .next()
-        .is_some_and(|last| last.contains(':'));
-    match (is_given, has_tag) {
-        (true, _) => given,
-        (_, true) => named,
-        _ => image,
+    match is_given {
+        true => given,
+        false => ImageRef(image).short(),
     }
 }
 

@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 use swarmer_api::swarm::{NodeTask, SwarmNode};
+use swarmer_plan::spec::image::ImageRef;
 use swarmer_plan::spec::json::items;
 use swarmer_plan::swarm::Availability;
 use swarmer_runtime::http_client::{escape, escape_path};
@@ -26,7 +27,7 @@ impl LocalEngine {
             let image = text(&task["Spec"]["ContainerSpec"]["Image"]);
             Some(NodeTask {
                 service: text(&service["Spec"]["Name"]),
-                image: image.split('@').next().unwrap_or_default().to_owned(),
+                image: ImageRef(&image).without_digest().to_owned(),
                 state: text(&task["Status"]["State"]),
                 global: service["Spec"]["Mode"]["Global"].is_object(),
             })

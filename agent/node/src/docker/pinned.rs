@@ -7,6 +7,7 @@ use std::time::Duration;
 use bollard::query_parameters::{CreateImageOptionsBuilder, StopContainerOptionsBuilder};
 use futures_util::TryStreamExt as _;
 use serde_json::{Value, json};
+use swarmer_plan::spec::image::ImageRef;
 use swarmer_plan::spec::json::{TasksByService, unix_millis};
 use swarmer_plan::spec::pins::{HERE, Service, Tasks, constraint, label, set_pin};
 use swarmer_runtime::http_client::{Request, escape, escape_path};
@@ -113,10 +114,7 @@ impl LocalEngine {
     pub async fn pull(&self, image: &str) -> Result<(), EngineError> {
         let options = CreateImageOptionsBuilder::new().from_image(image).build();
         // Without a tag, Docker would pull all tags.
-        let is_one = image
-            .rsplit('/')
-            .next()
-            .is_some_and(|end| end.contains(':'));
+        let is_one = ImageRef(image).has_version();
         self.call("pull", PULL, async |docker| {
             if !is_one || docker.inspect_image(image).await.is_ok() {
                 return Ok(());

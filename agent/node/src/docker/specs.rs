@@ -4,6 +4,7 @@
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
+use swarmer_plan::spec::image::ImageRef;
 use swarmer_plan::spec::json::{items, string};
 use swarmer_plan::spec::latency::MAX_EXTRA_TIME;
 use swarmer_runtime::http_client::{AgentClient, Request, Target, escape, escape_path};
@@ -146,8 +147,7 @@ pub(super) fn with_label(label: &str, value: &str) -> String {
 fn with_tag(image: &str) -> String {
     let short = HUB.iter().find_map(|prefix| image.strip_prefix(prefix));
     let image = short.unwrap_or(image);
-    let last = image.rsplit('/').next().unwrap_or_default();
-    match last.contains([':', '@']) {
+    match ImageRef(image).has_version() {
         true => image.to_owned(),
         false => format!("{image}:latest"),
     }
@@ -155,10 +155,7 @@ fn with_tag(image: &str) -> String {
 
 /// Where an image comes from, as Docker's file of logins calls it.
 pub(super) fn registry_of(image: &str) -> &str {
-    match image.split_once('/') {
-        Some((host, _)) if host.contains(['.', ':']) || host == "localhost" => host,
-        _ => "docker.io",
-    }
+    ImageRef(image).host().unwrap_or("docker.io")
 }
 
 #[cfg(test)]

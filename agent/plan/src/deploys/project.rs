@@ -9,6 +9,7 @@ use swarmer_core::model::REGISTRY_SERVICE;
 use swarmer_core::state::Record;
 
 use crate::spec::choices::{Choices, ImageFacts};
+use crate::spec::image::ImageRef;
 use crate::spec::json::{container_spec, items, string};
 use crate::spec::labels::STACK_LABEL;
 use crate::spec::pins::Service;
@@ -156,7 +157,7 @@ impl Command {
 /// Whether an image is in the cluster's own registry, which can be asked without the Internet.
 #[must_use]
 pub fn is_in_cluster_registry(image: &str) -> bool {
-    let host = image.split_once('/').map_or("", |(host, _)| host);
+    let host = ImageRef(image).host().unwrap_or_default();
     host.starts_with(&format!("{REGISTRY_SERVICE}.service."))
 }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::registry::{ImageName, belongs_to_stack, manifest_key};
+use crate::spec::image::ImageRef;
 
 /// Docker Hub's names for itself and for its official images.
 const HUB: [&str; 4] = [
@@ -55,15 +56,14 @@ pub(super) fn is_name(image: &str) -> bool {
 
 /// Whether the image may be in the cluster's registry, which has several names and listens on `ports`.
 pub(super) fn is_internal(image: &str, ports: &BTreeSet<u16>) -> bool {
-    let Some((host, _)) = image.split_once('/') else {
+    let Some(host) = ImageRef(image).host() else {
         return false;
     };
-    let is_host = host.contains(['.', ':']) || host == "localhost";
     let port = host
         .rsplit_once(':')
         .map_or(Some(443), |(_, port)| port.parse().ok());
     let is_named = host.to_ascii_lowercase().starts_with("registry.service.");
-    is_host && (is_named || port.is_none_or(|port| ports.contains(&port)))
+    is_named || port.is_none_or(|port| ports.contains(&port))
 }
 
 /// Whether the image's host is a domain name, and none that evidently names a node or a service of the cluster.
@@ -92,24 +92,17 @@ pub(super) fn without_digest(image: &str) -> String {
     let image = HUB.iter().fold(image, |name, prefix| {
         name.strip_prefix(prefix).unwrap_or(name)
     });
-    let (name, digest) = image.split_once('@').unwrap_or((image, ""));
-    match name
-        .rsplit('/')
-        .next()
-        .is_some_and(|last| last.contains(':'))
-    {
-        true => name.to_owned(),
-        false if digest.is_empty() => format!("{name}:latest"),
-        false => image.to_owned(),
+    let image = ImageRef(image);
+    match image.tag().is_none() && image.digest().is_none_or(str::is_empty) {
+        true => format!("{}:latest", image.repository()),
+        false => image.short().to_owned(),
     }
 }
 
 /// The image's registry and repository, without tag and digest.
 #[must_use]
 pub fn repository(image: &str) -> String {
-    let name = without_digest(image);
-    let parts = name.split_once('@').or_else(|| name.rsplit_once(':'));
-    parts.map_or("", |(repository, _)| repository).to_owned()
+    ImageRef(&without_digest(image)).repository().to_owned()
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 use swarmer_core::model::REGISTRY_SERVICE;
 
 use super::digest::Digest;
+use crate::spec::image::ImageRef;
 
 const LONGEST_REPOSITORY: usize = 255;
 const LONGEST_TAG: usize = 128;
@@ -51,9 +52,7 @@ impl ImageName {
     /// As the engine reads it: a registry's host may stand before it, and is left out.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
-        Self::after_host(text, |host| {
-            host.contains(['.', ':']) || host == "localhost"
-        })
+        Self::after_host(text, |_| true)
     }
 
     /// As people name an image of this registry: `example.com/app` is a repository here, and another one
@@ -65,22 +64,18 @@ impl ImageName {
     }
 
     fn after_host(text: &str, is_host: impl Fn(&str) -> bool) -> Option<Self> {
-        let path = match text.split_once('/') {
-            Some((host, path)) if is_host(host) => path,
-            _ => text,
+        let path = match ImageRef(text).host().filter(|host| is_host(host)) {
+            Some(_) => ImageRef(text.split_once('/')?.1),
+            None => ImageRef(text),
         };
-        let (name, digest) = match path.split_once('@') {
-            Some((name, digest)) => (name, Some(Digest::parse(digest)?)),
-            None => (path, None),
+        let digest = match path.digest() {
+            Some(digest) => Some(Digest::parse(digest)?),
+            None => None,
         };
-        let (repository, tag) = match name.split_once(':') {
-            Some((repository, tag)) => (repository, Some(tag.to_owned())),
-            None => (name, None),
-        };
-        let is_valid = is_repository(repository) && tag.as_deref().is_none_or(is_tag);
+        let is_valid = is_repository(path.repository()) && path.tag().is_none_or(is_tag);
         is_valid.then(|| Self {
-            repository: repository.to_owned(),
-            tag,
+            repository: path.repository().to_owned(),
+            tag: path.tag().map(str::to_owned),
             digest,
         })
     }

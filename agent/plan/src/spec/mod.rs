@@ -3,6 +3,7 @@
 pub mod address;
 pub mod choices;
 pub mod container;
+pub mod image;
 pub mod job_labels;
 pub mod json;
 pub mod labels;

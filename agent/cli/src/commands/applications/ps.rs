@@ -10,6 +10,7 @@ use serde_json::Value;
 use swarmer_api::swarm::{ServiceOverview, TaskOverview};
 use swarmer_core::model::duration::age;
 use swarmer_plan::health::service_health::{Health, Mode};
+use swarmer_plan::spec::image::ImageRef;
 use swarmer_plan::spec::json::{items, string};
 use swarmer_runtime::http_client::{AgentClient, escape_path};
 use swarmer_runtime::task::clock;
@@ -170,7 +171,7 @@ fn render(listed: &[Listed], now: u64) -> String {
             replicas(service),
             health(service).to_owned(),
             restarts.map(|count| count.to_string()).unwrap_or_default(),
-            without_digest(&service.status.image),
+            ImageRef(&service.status.image).short().to_owned(),
             short_list(&service.nodes, ","),
             short_list(&service.urls, ","),
         ]);
@@ -216,17 +217,6 @@ fn health(service: &ServiceOverview) -> &'static str {
     }
 }
 
-/// An image that has no tag keeps its digest.
-fn without_digest(image: &str) -> String {
-    let has_tag = |name: &&str| {
-        name.rsplit('/')
-            .next()
-            .is_some_and(|last| last.contains(':'))
-    };
-    let name = image.split('@').next().filter(has_tag);
-    name.unwrap_or(image).to_owned()
-}
-
 fn task_table(tasks: &[TaskOverview], now: u64) -> Table {
     let mut table = Table::new(&[
         "TASK", "SLOT", "NODE", "STATE", "FOR", "CPU", "MEMORY", "IMAGE", "ERROR",
@@ -246,7 +236,7 @@ fn task_table(tasks: &[TaskOverview], now: u64) -> Table {
             age(now.saturating_sub(task.since)),
             cpu.unwrap_or_default(),
             task.usage.memory_bytes.map(size).unwrap_or_default(),
-            without_digest(&task.image),
+            ImageRef(&task.image).short().to_owned(),
             task.error.clone().unwrap_or_default(),
         ]);
     }

@@ -6,12 +6,12 @@ use swarmer_core::model::is_reserved;
 
 use super::Warnings;
 use crate::spec::container::{Container, Port};
+use crate::spec::image::ImageRef;
 
 /// The default name of a service: the last part of the image's name, without tag and digest.
 pub(super) fn name_of_image(image: &str) -> &str {
-    let image = image.split('@').next().unwrap_or_default();
-    let last = image.rsplit('/').next().unwrap_or_default();
-    last.split(':').next().unwrap_or_default()
+    let repository = ImageRef(image).repository();
+    repository.rsplit('/').next().unwrap_or_default()
 }
 
 /// `<host>:<container or Swarm service>:<port>`, and the protocol if it is not TCP. The prefix

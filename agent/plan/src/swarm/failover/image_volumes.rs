@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use super::FailoverView;
+use crate::spec::image::ImageRef;
 
 /// A node's fact: whether its Swarm containers have a volume, as JSON by service id and image.
 pub const TASK_VOLUMES: &str = "task_volumes";
@@ -23,8 +24,8 @@ pub fn task_volumes_fact<'a>(containers: impl Iterator<Item = (&'a str, &'a str,
 
 /// The key is the same for the image name in a specification and the normalized name in its containers.
 pub(super) fn image_key(service: &str, image: &str) -> String {
-    let image = match image.split_once('@') {
-        Some((_, digest)) => digest.get(..DIGEST_LENGTH).unwrap_or(digest),
+    let image = match ImageRef(image).digest() {
+        Some(digest) => digest.get(..DIGEST_LENGTH).unwrap_or(digest),
         None => {
             let name = image.strip_prefix("docker.io/").unwrap_or(image);
             let name = name.strip_prefix("library/").unwrap_or(name);

@@ -7,6 +7,7 @@ use futures_util::future::join_all;
 use serde_json::json;
 use swarmer_compose::Build;
 use swarmer_plan::deploys::project::is_in_cluster_registry;
+use swarmer_plan::spec::image::ImageRef;
 use swarmer_plan::spec::json::{items, string};
 use swarmer_runtime::http_client::{Request, escape, escape_path};
 
@@ -157,7 +158,7 @@ impl Builder<'_> {
 /// Removes a repository's other tags from a node, where earlier builds have left them. The registry has those images,
 /// and Docker refuses to remove one that a container uses.
 pub(super) async fn remove_other_tags(node: &Engine, image: &str) {
-    let repository = image.rsplit_once(':').map_or(image, |(name, _)| name);
+    let repository = ImageRef(image).repository();
     let filters = escape(&json!({ "reference": [repository] }).to_string());
     let path = format!("/images/json?filters={filters}");
     let listed = node.call(Request::get(&path)).await.unwrap_or_default();
