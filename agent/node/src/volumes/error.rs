@@ -47,6 +47,19 @@ pub enum VolumeError {
     Refused(String),
 }
 
+/// restic's errors arrive from other nodes as text, also from older versions, so only its wording identifies them.
+impl VolumeError {
+    /// Whether no key of the repository matches the password.
+    pub(crate) fn is_wrong_key(&self) -> bool {
+        matches!(self, Self::Refused(why) if why.contains("wrong password"))
+    }
+
+    /// Whether another restic process has locked the repository.
+    pub(crate) fn is_repository_locked(&self) -> bool {
+        self.to_string().contains("already locked")
+    }
+}
+
 impl Outdated for VolumeError {
     fn is_outdated(&self) -> bool {
         matches!(self, Self::Engine(error) if error.is_outdated())

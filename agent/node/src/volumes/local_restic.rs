@@ -14,7 +14,7 @@ use swarmer_plan::volumes::{
 use swarmer_runtime::pki::{DataKey, random};
 use swarmer_runtime::task::clock;
 
-use super::error::{Result, VolumeError, refused};
+use super::error::{Result, refused};
 use super::link::Link;
 use super::orders::{Damage, Listing, Order, ResticOrder};
 use super::record::{self, Environment};
@@ -170,7 +170,7 @@ impl LocalRestic {
             .await?;
         self.ask::<()>(name, &former, ResticOrder::TakeOver).await?;
         let listing: Listing = match self.ask(name, &own, ResticOrder::List).await {
-            Err(VolumeError::Refused(why)) if why.contains("wrong password") => {
+            Err(error) if error.is_wrong_key() => {
                 self.ask::<()>(name, &former, ResticOrder::AddKey(key))
                     .await?;
                 self.ask(name, &own, ResticOrder::List).await?

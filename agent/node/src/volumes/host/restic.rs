@@ -204,13 +204,11 @@ impl<'h> Restic<'h> {
         let is_of_volume = !self.directory.volume.is_empty();
         match finished.code != Some(0) && finished.stderr.contains("already") {
             true => match self.open_only().await {
-                Err(error) if is_of_volume && error.to_string().contains("wrong password") => {
-                    Err(refused(format!(
-                        "the repository already exists, and the key of this volume does not open it. If it belongs to a \
+                Err(error) if is_of_volume && error.is_wrong_key() => Err(refused(format!(
+                    "the repository already exists, and the key of this volume does not open it. If it belongs to a \
                      former cluster, take it over with `swarmer volume adopt {} URL`. Otherwise choose another address",
-                        self.directory.volume
-                    )))
-                }
+                    self.directory.volume
+                ))),
                 opened => opened,
             },
             false => self.stdout("init", finished).map(drop),

@@ -127,7 +127,7 @@ impl Work {
         error: &VolumeError,
         host: Option<&str>,
     ) {
-        if error.to_string().contains("already locked") {
+        if error.is_repository_locked() {
             return self.record_finished(attempt.volume, host).await;
         }
         let volume = self.volume(attempt.volume);

@@ -138,6 +138,22 @@ pub(super) fn version(stdout: &str) -> Option<(u32, u32)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::volumes::error::refused;
+
+    #[test]
+    fn a_wrong_key_and_a_lock_are_recognized_in_the_message_of_another_node() {
+        let locked = "unable to create lock in backend: repository is already locked exclusively by PID 7 on s1 by root (UID 0, GID 0)";
+        for (stderr, expected) in [
+            ("Fatal: wrong password or no key found", (true, false)),
+            (locked, (false, true)),
+            ("Fatal: There were 1 errors", (false, false)),
+        ] {
+            let reason = reason(stderr, "").unwrap();
+            let error = refused(format!("s2: restic backup failed: {reason}"));
+            let found = (error.is_wrong_key(), error.is_repository_locked());
+            assert_eq!(found, expected, "{stderr}");
+        }
+    }
 
     #[test]
     fn a_failure_has_restic_s_own_reason_and_no_password() {
