@@ -174,10 +174,10 @@ mod tests {
     use std::collections::BTreeMap;
 
     use swarmer_core::model::{
-        Amounts, BootId, CaRow, ClusterId, ClusterTime, Command, Genesis, KeyFingerprint, KvOp,
-        Member, MemberStatus, Name, NewEvent, NodeRow, Operator, Ports, QueryId, RemovalReason,
-        ServiceRow, Subject, TokenId,
+        BootId, ClusterTime, Command, KeyFingerprint, KvOp, Member, MemberStatus, Name, NewEvent,
+        NodeRow, Operator, Ports, QueryId, RemovalReason, ServiceRow, Subject, TokenId,
     };
+    use swarmer_core::state::test_harness;
 
     use super::*;
 
@@ -202,25 +202,16 @@ mod tests {
 
     /// The server `s1` and the worker `w1`; `w2` was removed.
     fn cluster() -> State {
-        let name = |text| Name::new(text).unwrap();
-        let genesis = Genesis {
-            cluster: ClusterId::from_u128(1),
-            stack: name("demo"),
-            dc: name("dev"),
-            expect: 1,
-            founders: vec![
+        let genesis = test_harness::genesis(
+            "demo",
+            "dev",
+            1,
+            vec![
                 member(SERVER, "s1", Role::Server),
                 member(WORKER, "w1", Role::Worker),
                 member(GONE, "w2", Role::Worker),
             ],
-            ca: CaRow {
-                cert_pem: String::new(),
-                sealed_key: Vec::new(),
-                sealed_join_key: Vec::new(),
-            },
-            tokens: Vec::new(),
-            limits: Amounts::LIMITS,
-        };
+        );
         let mut state = State::default();
         let ops = [
             Op::InitCluster(Box::new(genesis)),

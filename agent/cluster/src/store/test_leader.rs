@@ -9,10 +9,10 @@ use futures_util::future::BoxFuture;
 use super::Store;
 use super::leader::{Answer, Contact, HttpCall, HttpReply, Leader, Question, StoreError};
 use swarmer_core::model::{
-    Amounts, BootId, CaRow, ClusterId, ClusterTime, Command, Genesis, KeyFingerprint, LeaseEvent,
-    Member, MemberStatus, Name, NodeId, Op, Ports, Reply, Requester, Role,
+    BootId, ClusterTime, Command, KeyFingerprint, LeaseEvent, Member, MemberStatus, Name, NodeId,
+    Op, Ports, Reply, Requester, Role,
 };
-use swarmer_core::state::State;
+use swarmer_core::state::{State, test_harness};
 
 pub(crate) const BOOT: BootId = BootId(1);
 
@@ -30,20 +30,12 @@ impl Cluster {
     /// A cluster of these members, each alive in process [`BOOT`].
     pub fn of(members: Vec<Member>) -> Arc<Self> {
         let this = Arc::new(Self::default());
-        this.apply(Op::InitCluster(Box::new(Genesis {
-            cluster: ClusterId::from_u128(1),
-            stack: Name::new("vagrant").unwrap(),
-            dc: Name::new("dev").unwrap(),
-            expect: 3,
-            founders: Vec::new(),
-            ca: CaRow {
-                cert_pem: String::new(),
-                sealed_key: Vec::new(),
-                sealed_join_key: Vec::new(),
-            },
-            tokens: Vec::new(),
-            limits: Amounts::LIMITS,
-        })));
+        this.apply(Op::InitCluster(Box::new(test_harness::genesis(
+            "vagrant",
+            "dev",
+            3,
+            Vec::new(),
+        ))));
         for member in members {
             let node = member.id;
             this.apply(Op::MemberJoin(Box::new(member)));

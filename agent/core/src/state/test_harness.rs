@@ -114,22 +114,35 @@ pub fn lease(number: u128, boot: u64, event: LeaseEvent) -> Op {
     }
 }
 
+/// The cluster with the ID 1, no tokens and an empty CA.
+pub fn genesis(stack: &str, dc: &str, expect: u32, founders: Vec<Member>) -> Genesis {
+    Genesis {
+        cluster: ClusterId::from_u128(1),
+        stack: Name::new(stack).unwrap(),
+        dc: Name::new(dc).unwrap(),
+        expect,
+        founders,
+        ca: CaRow {
+            cert_pem: String::new(),
+            sealed_key: Vec::new(),
+            sealed_join_key: Vec::new(),
+        },
+        tokens: Vec::new(),
+        limits: Amounts::LIMITS,
+    }
+}
+
 pub fn init(cluster: u128) -> Op {
+    let founders =
+        (1..=3).map(|number| member(number, &format!("n{number}"), number.try_into().unwrap()));
     Op::InitCluster(Box::new(Genesis {
         cluster: ClusterId::from_u128(cluster),
-        stack: Name::new("vagrant").unwrap(),
-        dc: Name::new("dev").unwrap(),
-        expect: 3,
-        founders: (1..=3)
-            .map(|number| member(number, &format!("n{number}"), number.try_into().unwrap()))
-            .collect(),
         ca: CaRow {
             cert_pem: "PEM".to_owned(),
             sealed_key: b"sealed-ca-key".to_vec(),
             sealed_join_key: b"sealed-join-key".to_vec(),
         },
-        tokens: Vec::new(),
-        limits: Amounts::LIMITS,
+        ..genesis("vagrant", "dev", 3, founders.collect())
     }))
 }
 

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use hickory_proto::op::{Edns, Message, Query};
 use hickory_proto::rr::{Name as QName, RData, Record, RecordType};
 use swarmer_core::model::{
-    Amounts, BootId, CaRow, CheckDefinition, CheckRow, CheckStatus, ClusterId, ClusterTime,
-    Command, Genesis, KeyFingerprint, LeaseEvent, Member, MemberStatus, Name, NodeId, NodeRow, Op,
-    Ports, Registration, Role, SERF_HEALTH, ServiceRow, Weights,
+    BootId, CheckDefinition, CheckRow, CheckStatus, ClusterTime, Command, KeyFingerprint,
+    LeaseEvent, Member, MemberStatus, Name, NodeId, NodeRow, Op, Ports, Registration, Role,
+    SERF_HEALTH, ServiceRow, Weights,
 };
-use swarmer_core::state::State;
+use swarmer_core::state::{State, test_harness};
 
 use crate::bridges::LocalContainers;
 use crate::names::Zones;
@@ -37,20 +37,12 @@ impl World {
     /// A cluster with one server, `s1` at 10.0.0.1.
     pub(super) fn new() -> Self {
         let mut world = Self::default();
-        world.apply(Op::InitCluster(Box::new(Genesis {
-            cluster: ClusterId::from_u128(1),
-            stack: word(STACK),
-            dc: word(DC),
-            expect: 1,
-            founders: vec![member(1, "s1", "10.0.0.1", Role::Server)],
-            ca: CaRow {
-                cert_pem: String::new(),
-                sealed_key: Vec::new(),
-                sealed_join_key: Vec::new(),
-            },
-            tokens: Vec::new(),
-            limits: Amounts::LIMITS,
-        })));
+        world.apply(Op::InitCluster(Box::new(test_harness::genesis(
+            STACK,
+            DC,
+            1,
+            vec![member(1, "s1", "10.0.0.1", Role::Server)],
+        ))));
         world.rows(1, "s1", "10.0.0.1");
         world
     }

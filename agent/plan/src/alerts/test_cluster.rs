@@ -1,11 +1,10 @@
 //! A cluster for the tests of alerts. Its findings come from the real rules, so that a reworded finding is noticed.
 
 use swarmer_core::model::{
-    Amounts, BootId, CaRow, ClusterId, ClusterStatus, ClusterTime, Command, Genesis,
-    KeyFingerprint, LeaseEvent, Member, MemberStatus, MemberSummary, Name, NodeId, Op, Ports, Role,
-    facts,
+    BootId, ClusterStatus, ClusterTime, Command, KeyFingerprint, LeaseEvent, Member, MemberStatus,
+    MemberSummary, Name, NodeId, Op, Ports, Role, facts,
 };
-use swarmer_core::state::State;
+use swarmer_core::state::{State, test_harness};
 
 use super::{Alerts, Observation};
 use crate::health;
@@ -133,20 +132,12 @@ pub(super) fn state(version: &str) -> State {
         since: ClusterTime(0),
         version: version.to_owned(),
     };
-    let genesis = Genesis {
-        cluster: ClusterId::from_u128(1),
-        stack: Name::new("lab").unwrap(),
-        dc: Name::new("prod").unwrap(),
-        expect: 2,
-        founders: vec![server(1, version), server(2, "0.3.0")],
-        ca: CaRow {
-            cert_pem: String::new(),
-            sealed_key: Vec::new(),
-            sealed_join_key: Vec::new(),
-        },
-        tokens: Vec::new(),
-        limits: Amounts::LIMITS,
-    };
+    let genesis = test_harness::genesis(
+        "lab",
+        "prod",
+        2,
+        vec![server(1, version), server(2, "0.3.0")],
+    );
     let mut state = State::default();
     let init = Command::new(state.time(), Op::InitCluster(Box::new(genesis)));
     state.apply(1, &init, &mut Vec::new());

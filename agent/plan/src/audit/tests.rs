@@ -1,9 +1,6 @@
 use swarmer_core::model::grant::Grant;
-use swarmer_core::model::{
-    Amounts, CaRow, ClusterId, ClusterTime, Command, Genesis, Name, NodeId, Op, Operator, Reply,
-    TokenId,
-};
-use swarmer_core::state::State;
+use swarmer_core::model::{ClusterTime, Command, NodeId, Op, Operator, Reply, TokenId};
+use swarmer_core::state::{State, test_harness};
 
 use super::storage::{self, Filter};
 use super::*;
@@ -36,20 +33,7 @@ fn apply(state: &mut State, op: Op) -> Reply {
 }
 
 fn cluster() -> State {
-    let genesis = Genesis {
-        cluster: ClusterId::from_u128(1),
-        stack: Name::new("demo").unwrap(),
-        dc: Name::new("dev").unwrap(),
-        expect: 1,
-        founders: Vec::new(),
-        ca: CaRow {
-            cert_pem: String::new(),
-            sealed_key: Vec::new(),
-            sealed_join_key: Vec::new(),
-        },
-        tokens: Vec::new(),
-        limits: Amounts::LIMITS,
-    };
+    let genesis = test_harness::genesis("demo", "dev", 1, Vec::new());
     let mut state = State::default();
     apply(&mut state, Op::InitCluster(Box::new(genesis)));
     state

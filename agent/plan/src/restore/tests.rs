@@ -3,11 +3,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 use swarmer_core::config::Config;
 use swarmer_core::model::{
-    Amounts, CaRow, ClusterId, ClusterTime, Command, Genesis, KeyFingerprint, Member, MemberStatus,
-    Name, NodeId, Op, Operator, Ports, Role,
+    ClusterTime, Command, KeyFingerprint, Member, MemberStatus, Name, NodeId, Op, Operator, Ports,
+    Role,
 };
-use swarmer_core::state::State;
 use swarmer_core::state::epoch::{Epoch, Recovery};
+use swarmer_core::state::{State, test_harness};
 
 use super::*;
 use crate::deploys::verdict::{VERDICTS, Verdict};
@@ -224,20 +224,7 @@ fn busy_cluster() -> State {
     let volumes = Volumes {
         volumes: [("db".to_owned(), volume)].into(),
     };
-    let genesis = Genesis {
-        cluster: ClusterId::from_u128(1),
-        stack: Name::new("shop").unwrap(),
-        dc: Name::new("prod").unwrap(),
-        expect: 3,
-        founders: vec![server],
-        ca: CaRow {
-            cert_pem: String::new(),
-            sealed_key: Vec::new(),
-            sealed_join_key: Vec::new(),
-        },
-        tokens: Vec::new(),
-        limits: Amounts::LIMITS,
-    };
+    let genesis = test_harness::genesis("shop", "prod", 3, vec![server]);
     let mut state = State::default();
     for op in [
         Op::InitCluster(Box::new(genesis)),

@@ -2,7 +2,8 @@
 
 use super::test_network::Hub;
 use super::*;
-use swarmer_core::model::{Amounts, CaRow, ClusterId, Genesis, KvOp, Name};
+use swarmer_core::model::KvOp;
+use swarmer_core::state::test_harness;
 
 /// Long enough for an election on a busy machine.
 const SOON: Duration = Duration::from_secs(20);
@@ -19,20 +20,7 @@ fn id(number: usize) -> NodeId {
 }
 
 pub(crate) fn genesis() -> Op {
-    Op::InitCluster(Box::new(Genesis {
-        cluster: ClusterId::from_u128(1),
-        stack: Name::new("s").unwrap(),
-        dc: Name::new("d").unwrap(),
-        expect: 3,
-        founders: Vec::new(),
-        ca: CaRow {
-            cert_pem: String::new(),
-            sealed_key: Vec::new(),
-            sealed_join_key: Vec::new(),
-        },
-        tokens: Vec::new(),
-        limits: Amounts::LIMITS,
-    }))
+    Op::InitCluster(Box::new(test_harness::genesis("s", "d", 3, Vec::new())))
 }
 
 fn put(key: &str) -> Op {

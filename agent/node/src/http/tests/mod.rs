@@ -42,11 +42,10 @@ use swarmer_cluster::store::{
     Answer, Contact, HttpCall, HttpReply, Leader, Question, StatusReport, Store, StoreError,
 };
 use swarmer_core::model::{
-    Amount, Amounts, BootId, CaRow, ClusterId, ClusterTime, Command, Genesis, KeyFingerprint,
-    LeaseEvent, Member, MemberStatus, Name, NodeId, NodeRow, Op, Ports, Reply, Requester, Resource,
-    Role,
+    Amount, BootId, CaRow, ClusterId, ClusterTime, Command, Genesis, KeyFingerprint, LeaseEvent,
+    Member, MemberStatus, Name, NodeId, NodeRow, Op, Ports, Reply, Requester, Resource, Role,
 };
-use swarmer_core::state::State;
+use swarmer_core::state::{State, test_harness};
 use swarmer_plan::write_access::{self, Denial};
 use swarmer_runtime::pki::{Ca, DataKey, Token, seal};
 use swarmer_runtime::rpc::PeerLimits;
@@ -340,13 +339,8 @@ fn agent_of(id: NodeId, name: &str, role: Role, replica: bool) -> TestAgent {
 fn genesis() -> Op {
     Op::InitCluster(Box::new(Genesis {
         cluster: CLUSTER,
-        stack: Name::new("vagrant").unwrap(),
-        dc: Name::new("dev").unwrap(),
-        expect: 1,
-        founders: vec![member(NODE, "n1", Role::Server)],
         ca: SECRETS.authority.clone(),
-        tokens: Vec::new(),
-        limits: Amounts::LIMITS,
+        ..test_harness::genesis("vagrant", "dev", 1, vec![member(NODE, "n1", Role::Server)])
     }))
 }
 
