@@ -46,7 +46,7 @@ use swarmer_runtime::task::{Shutdown, TaskHandle, spawn};
 pub use bind::{DnsError, Protocols};
 pub use names::{Question, Subject, Zone, Zones};
 pub use nodes::Nodes;
-pub use stats::{Counter, DnsStats};
+pub use stats::DnsStats;
 
 use bind::Listener;
 use bridges::LocalContainers;

@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use hickory_proto::op::ResponseCode;
+use swarmer_runtime::metrics::Metric;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Transport {
@@ -28,58 +29,33 @@ pub struct DnsStats {
     crowded: AtomicU64,
 }
 
-/// One sample of Prometheus' text format: `name{label="value"} count`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Counter {
-    pub name: &'static str,
-    pub label: Option<(&'static str, &'static str)>,
-    pub count: u64,
-}
-
 impl DnsStats {
     #[must_use]
-    pub fn counters(&self) -> Vec<Counter> {
-        const QUERIES: &str = "swarmer_dns_queries_total";
-        const ANSWERS: &str = "swarmer_dns_answers_total";
-        let rows = [
-            (QUERIES, Some(("transport", "udp")), &self.udp),
-            (QUERIES, Some(("transport", "tcp")), &self.tcp),
-            (ANSWERS, Some(("rcode", "NOERROR")), &self.noerror),
-            (ANSWERS, Some(("rcode", "NXDOMAIN")), &self.nxdomain),
-            (ANSWERS, Some(("rcode", "SERVFAIL")), &self.servfail),
-            (ANSWERS, Some(("rcode", "REFUSED")), &self.refused),
-            (ANSWERS, Some(("rcode", "FORMERR")), &self.formerr),
-            (ANSWERS, Some(("rcode", "NOTIMP")), &self.notimp),
-            (ANSWERS, Some(("rcode", "other")), &self.other),
-            ("swarmer_dns_answers_cut_total", None, &self.truncated),
-            ("swarmer_dns_dropped_total", None, &self.dropped),
-            ("swarmer_dns_forwarded_total", None, &self.forwarded),
-            (
+    pub fn metrics(&self) -> Vec<Metric> {
+        let read = |count: &AtomicU64| count.load(Ordering::Relaxed);
+        let total = |name, count| Metric::counter(name, "").with(&[], read(count) as f64);
+        let queries = [("udp", read(&self.udp)), ("tcp", read(&self.tcp))];
+        let answers = [
+            ("NOERROR", read(&self.noerror)),
+            ("NXDOMAIN", read(&self.nxdomain)),
+            ("SERVFAIL", read(&self.servfail)),
+            ("REFUSED", read(&self.refused)),
+            ("FORMERR", read(&self.formerr)),
+            ("NOTIMP", read(&self.notimp)),
+            ("other", read(&self.other)),
+        ];
+        vec![
+            Metric::counter("swarmer_dns_queries_total", "").by("transport", queries),
+            Metric::counter("swarmer_dns_answers_total", "").by("rcode", answers),
+            total("swarmer_dns_answers_cut_total", &self.truncated),
+            total("swarmer_dns_dropped_total", &self.dropped),
+            total("swarmer_dns_forwarded_total", &self.forwarded),
+            total(
                 "swarmer_dns_upstream_failures_total",
-                None,
                 &self.upstream_failures,
             ),
-            ("swarmer_dns_crowded_total", None, &self.crowded),
-        ];
-        let read = |(name, label, count): (_, _, &AtomicU64)| Counter {
-            name,
-            label,
-            count: count.load(Ordering::Relaxed),
-        };
-        rows.map(read).to_vec()
-    }
-
-    /// Appends the counters in Prometheus' text format.
-    pub fn append(&self, out: &mut String) {
-        let mut family = "";
-        for Counter { name, label, count } in self.counters() {
-            if name != family {
-                family = name;
-                out.push_str(&format!("# TYPE {name} counter\n"));
-            }
-            let label = label.map(|(key, value)| format!("{{{key}=\"{value}\"}}"));
-            out.push_str(&format!("{name}{} {count}\n", label.unwrap_or_default()));
-        }
+            total("swarmer_dns_crowded_total", &self.crowded),
+        ]
     }
 
     pub(super) fn asked(&self, transport: Transport) {
@@ -139,8 +115,7 @@ mod tests {
         let stats = DnsStats::default();
         stats.asked(Transport::Tcp);
         stats.answered(ResponseCode::NXDomain);
-        let mut text = String::new();
-        stats.append(&mut text);
+        let text: String = stats.metrics().iter().map(Metric::to_string).collect();
         let start = "# TYPE swarmer_dns_queries_total counter\n\
              swarmer_dns_queries_total{transport=\"udp\"} 0\n\
              swarmer_dns_queries_total{transport=\"tcp\"} 1\n\

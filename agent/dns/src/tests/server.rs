@@ -74,10 +74,11 @@ impl Server {
     }
 
     pub(super) fn count(&self, name: &str) -> u64 {
-        let counters = self.stats.counters().into_iter();
-        counters
-            .filter(|counter| counter.name == name)
-            .map(|counter| counter.count)
+        let metrics = self.stats.metrics().into_iter();
+        metrics
+            .filter(|metric| metric.name == name)
+            .flat_map(|metric| metric.samples)
+            .map(|sample| sample.value as u64)
             .sum()
     }
 

@@ -216,7 +216,7 @@ fn pick_tls_config(
 /// Of the parts that count for themselves.
 fn metrics(dns: Arc<DnsStats>, entry: Arc<ProxyMetrics>) -> Vec<MetricsSource> {
     vec![
-        Box::new(move |text| dns.append(text)),
-        Box::new(move |text| entry.append(text)),
+        Box::new(move || dns.metrics()),
+        Box::new(move || entry.metrics()),
     ]
 }

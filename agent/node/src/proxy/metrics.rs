@@ -1,9 +1,8 @@
 //! The response counters of this node's proxy, for the agent's metrics.
 
-use std::fmt::Write as _;
-
 use parking_lot::Mutex;
 use swarmer_core::proxy::protocol::Answers;
+use swarmer_runtime::metrics::Metric;
 
 #[derive(Default)]
 pub struct ProxyMetrics(Mutex<Answers>);
@@ -13,21 +12,19 @@ impl ProxyMetrics {
         *self.0.lock() = answers;
     }
 
-    /// Appends the counters in Prometheus' text format.
-    pub fn append(&self, text: &mut String) {
+    pub fn metrics(&self) -> Vec<Metric> {
         let all = self.0.lock();
         if all.is_empty() {
-            return;
+            return Vec::new();
         }
-        let name = "swarmer_entry_responses_total";
         let help = "Responses of the proxy, by service and status class";
-        // Writing to a string can't fail.
-        let _ = writeln!(text, "# HELP {name} {help}\n# TYPE {name} counter");
+        let mut metric = Metric::counter("swarmer_entry_responses_total", help);
         for (service, counts) in all.iter() {
             for (class, count) in (1..).zip(counts) {
-                let labels = format!("service=\"{service}\",class=\"{class}xx\"");
-                let _ = writeln!(text, "{name}{{{labels}}} {count}");
+                let class = format!("{class}xx");
+                metric = metric.with(&[("service", service), ("class", &class)], *count as f64);
             }
         }
+        vec![metric]
     }
 }

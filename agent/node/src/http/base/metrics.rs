@@ -2,8 +2,10 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Appends another module's metrics, in the same format.
-pub type MetricsSource = Box<dyn Fn(&mut String) + Send + Sync>;
+use swarmer_runtime::metrics::Metric;
+
+/// Returns another module's metrics.
+pub type MetricsSource = Box<dyn Fn() -> Vec<Metric> + Send + Sync>;
 
 /// Of answers, by their status.
 pub(crate) const CLASSES: [&str; 5] = ["1xx", "2xx", "3xx", "4xx", "5xx"];

@@ -1,7 +1,5 @@
-//! `/metrics` in Prometheus' text format
-//! (<https://prometheus.io/docs/instrumenting/exposition_formats/>).
+//! The agent's metrics, `/metrics` and `/healthz`.
 
-use std::fmt::Write as _;
 use std::sync::atomic::Ordering;
 
 use super::cluster_status::cluster_status;
@@ -9,29 +7,29 @@ use crate::http::base::metrics::CLASSES;
 use crate::http::base::{Api, Outcome, Reply};
 use crate::proxy;
 use swarmer_core::model::{ClusterStatus, MemberStatus, Resource, Severity, facts};
+use swarmer_runtime::metrics::Metric;
 
 /// `GET /metrics`.
 pub(crate) async fn serve(api: Api) -> Outcome {
+    let text: String = all(&api).await.iter().map(Metric::to_string).collect();
     Ok(Reply {
-        body: page(&api).await.into(),
+        body: text.into(),
         ..Reply::empty().with("content-type", "text/plain; version=0.0.4; charset=utf-8")
     })
 }
 
-pub(crate) async fn page(api: &Api) -> String {
-    let mut page = Page(String::new());
-    page.of_this_agent(api);
-    page.of_the_cluster(api);
-    page.certificates(api);
+pub(super) async fn all(api: &Api) -> Vec<Metric> {
+    let mut all = Vec::from(of_this_agent(api));
+    all.extend(of_the_cluster(api));
+    all.extend(certificates(api));
     let status = cluster_status(api).await;
-    page.findings(&status);
+    all.push(findings(&status));
     if status.problem.is_none() {
-        page.stored(&status);
-        page.images(&status);
+        all.extend(stored(&status));
+        all.extend(images(&status));
     }
-    let sources = &api.metrics().sources;
-    sources.iter().for_each(|source| source(&mut page.0));
-    page.0
+    all.extend(api.metrics().sources.iter().flat_map(|source| source()));
+    all
 }
 
 /// `GET /healthz`: 503 while this node has no leader that a quorum answers, 200 otherwise.
@@ -47,149 +45,105 @@ pub(crate) async fn healthz(api: Api) -> Outcome {
     Ok(Reply::text(503, text))
 }
 
-struct Page(String);
+fn of_this_agent(api: &Api) -> [Metric; 3] {
+    let (role, name) = (api.node().role.to_string(), api.node().name.to_string());
+    let info = [
+        ("version", swarmer_cluster::VERSION),
+        ("role", &role),
+        ("node", &name),
+    ];
+    let answers = api.metrics().answers.iter();
+    let answers = answers.map(|counter| counter.load(Ordering::Relaxed));
+    let waiting = "Blocking queries that are currently waiting";
+    [
+        Metric::gauge("swarmer_info", "The agent's version and role").with(&info, 1.0),
+        Metric::counter(
+            "swarmer_http_responses_total",
+            "HTTP responses by status class",
+        )
+        .by("class", CLASSES.iter().zip(answers)),
+        Metric::gauge("swarmer_http_blocking_queries", waiting)
+            .with(&[], api.metrics().waiters() as f64),
+    ]
+}
 
-impl Page {
-    fn of_this_agent(&mut self, api: &Api) {
-        let node = api.node();
-        let info = "swarmer_info";
-        self.head(info, "gauge", "The agent's version and role");
-        let labels = format!(
-            "version=\"{}\",role=\"{}\",node=\"{}\"",
-            swarmer_cluster::VERSION,
-            node.role,
-            node.name
-        );
-        self.line(info, &labels, 1.0);
-        let answers = "swarmer_http_responses_total";
-        self.head(answers, "counter", "HTTP responses by status class");
-        for (class, counter) in CLASSES.iter().zip(&api.metrics().answers) {
-            let count = counter.load(Ordering::Relaxed) as f64;
-            self.line(answers, &format!("class=\"{class}\""), count);
-        }
-        let waiters = api.metrics().waiters() as f64;
-        let help = "Blocking queries that are currently waiting";
-        self.one("swarmer_http_blocking_queries", help, waiters);
-    }
+fn of_the_cluster(api: &Api) -> [Metric; 4] {
+    let state = api.store().state();
+    let contact = api.store().contact();
+    let members = [
+        ("alive", MemberStatus::Alive),
+        ("lapsed", MemberStatus::Lapsed),
+        ("failed", MemberStatus::Failed),
+        ("leaving", MemberStatus::Leaving),
+    ];
+    let members = members.map(|(word, status)| {
+        let such = state.members().filter(|member| member.status == status);
+        (word, such.count() as u64)
+    });
+    let known = "1 if this node knows of a Raft leader that has a quorum, otherwise 0";
+    let age = "Time since the last contact with the leader";
+    [
+        Metric::gauge("swarmer_state_index", "Last applied Raft index")
+            .with(&[], state.index() as f64),
+        Metric::gauge("swarmer_leader_known", known).with(&[], f64::from(contact.leader.is_some())),
+        Metric::gauge("swarmer_leader_contact_seconds", age)
+            .with(&[], contact.millis() as f64 / 1000.0),
+        Metric::gauge("swarmer_members", "Members by status").by("status", members),
+    ]
+}
 
-    fn of_the_cluster(&mut self, api: &Api) {
-        let state = api.store().state();
-        let contact = api.store().contact();
-        let index = state.index() as f64;
-        self.one("swarmer_state_index", "Last applied Raft index", index);
-        let known = if contact.leader.is_some() { 1.0 } else { 0.0 };
-        self.one(
-            "swarmer_leader_known",
-            "1 if this node knows of a Raft leader that has a quorum, otherwise 0",
-            known,
-        );
-        let age = contact.millis() as f64 / 1000.0;
-        let help = "Time since the last contact with the leader";
-        self.one("swarmer_leader_contact_seconds", help, age);
-        let members = "swarmer_members";
-        self.head(members, "gauge", "Members by status");
-        for (word, status) in [
-            ("alive", MemberStatus::Alive),
-            ("lapsed", MemberStatus::Lapsed),
-            ("failed", MemberStatus::Failed),
-            ("leaving", MemberStatus::Leaving),
-        ] {
-            let such = state.members().filter(|member| member.status == status);
-            self.line(members, &format!("status=\"{word}\""), such.count() as f64);
-        }
-    }
+/// Only servers know the certificates of services.
+fn certificates(api: &Api) -> Option<Metric> {
+    let all = proxy::certificates(&api.store().state()).unwrap_or_default();
+    let issued = all.iter().filter(|(_, (record, _))| record.is_there());
+    let ends = issued.map(|(name, (record, _))| (name, record.ends));
+    let help = "Expiry of a host name's certificate, as a Unix time";
+    let metric = Metric::gauge("swarmer_certificate_expires_seconds", help).by("name", ends);
+    (!metric.samples.is_empty()).then_some(metric)
+}
 
-    /// Of services. Only servers know them.
-    fn certificates(&mut self, api: &Api) {
-        let all = proxy::certificates(&api.store().state()).unwrap_or_default();
-        let all = all.iter().filter(|(_, (one, _))| one.is_there());
-        let all: Vec<(&String, f64)> = all
-            .map(|(name, (one, _))| (name, one.ends as f64))
-            .collect();
-        if all.is_empty() {
-            return;
-        }
-        let ends = "swarmer_certificate_expires_seconds";
-        self.head(
-            ends,
-            "gauge",
-            "Expiry of a host name's certificate, as a Unix time",
-        );
-        for (name, time) in all {
-            self.line(ends, &format!("name=\"{name}\""), time);
-        }
-    }
-
-    fn findings(&mut self, status: &ClusterStatus) {
-        let findings = "swarmer_findings";
-        self.head(findings, "gauge", "Findings of `swarmer status`");
-        for (word, severity) in [("fails", Severity::Fails), ("warns", Severity::Warns)] {
+fn findings(status: &ClusterStatus) -> Metric {
+    let counts =
+        [("fails", Severity::Fails), ("warns", Severity::Warns)].map(|(word, severity)| {
             let such = status.findings.iter().filter(|f| f.severity == severity);
-            self.line(
-                findings,
-                &format!("severity=\"{word}\""),
-                such.count() as f64,
-            );
-        }
-    }
+            (word, such.count() as u64)
+        });
+    Metric::gauge("swarmer_findings", "Findings of `swarmer status`").by("severity", counts)
+}
 
-    fn stored(&mut self, status: &ClusterStatus) {
-        for (name, help, amounts) in [
-            ("swarmer_stored", "Stored cluster data", &status.stored),
-            (
-                "swarmer_stored_limit",
-                "Limit for stored cluster data",
-                &status.limits,
-            ),
-        ] {
-            self.of_resources(name, help, |resource| amounts.of(resource).number);
-            let (name, help) = (format!("{name}_bytes"), format!("{help}, in bytes"));
-            self.of_resources(&name, &help, |resource| amounts.of(resource).bytes);
-        }
-    }
+fn stored(status: &ClusterStatus) -> impl Iterator<Item = Metric> {
+    let limit = "Limit for stored cluster data";
+    let rows = [
+        ("swarmer_stored", "Stored cluster data", &status.stored),
+        ("swarmer_stored_limit", limit, &status.limits),
+    ];
+    rows.into_iter().flat_map(|(name, help, amounts)| {
+        let numbers = Resource::ALL.map(|resource| (resource, amounts.of(resource).number));
+        let bytes = Resource::ALL.map(|resource| (resource, amounts.of(resource).bytes));
+        [
+            Metric::gauge(name, help).by("of", numbers),
+            Metric::gauge(&format!("{name}_bytes"), &format!("{help}, in bytes")).by("of", bytes),
+        ]
+    })
+}
 
-    /// What servers still have to copy of the registry's images.
-    fn images(&mut self, status: &ClusterStatus) {
-        for (name, help, fact) in [
-            (
-                "swarmer_images_missing",
-                "Image layers and manifests that a server has yet to replicate",
-                facts::IMAGES_MISSING,
-            ),
-            (
-                "swarmer_images_missing_bytes",
-                "Bytes of images that a server has yet to replicate",
-                facts::IMAGES_MISSING_BYTES,
-            ),
-        ] {
-            self.head(name, "gauge", help);
-            for member in &status.members {
-                if let Some(number) = member.number::<u64>(fact) {
-                    let labels = format!("node=\"{}\"", member.name);
-                    self.line(name, &labels, number as f64);
-                }
-            }
-        }
-    }
-
-    fn of_resources(&mut self, name: &str, help: &str, number: impl Fn(Resource) -> u64) {
-        self.head(name, "gauge", help);
-        for resource in Resource::ALL {
-            self.line(name, &format!("of=\"{resource}\""), number(resource) as f64);
-        }
-    }
-
-    fn head(&mut self, name: &str, kind: &str, help: &str) {
-        // Writing to a string can't fail.
-        let _ = writeln!(self.0, "# HELP {name} {help}\n# TYPE {name} {kind}");
-    }
-
-    fn line(&mut self, name: &str, labels: &str, value: f64) {
-        let _ = writeln!(self.0, "{name}{{{labels}}} {value}");
-    }
-
-    fn one(&mut self, name: &str, help: &str, value: f64) {
-        self.head(name, "gauge", help);
-        let _ = writeln!(self.0, "{name} {value}");
-    }
+/// What servers still have to copy of the registry's images.
+fn images(status: &ClusterStatus) -> [Metric; 2] {
+    [
+        (
+            "swarmer_images_missing",
+            "Image layers and manifests that a server has yet to replicate",
+            facts::IMAGES_MISSING,
+        ),
+        (
+            "swarmer_images_missing_bytes",
+            "Bytes of images that a server has yet to replicate",
+            facts::IMAGES_MISSING_BYTES,
+        ),
+    ]
+    .map(|(name, help, fact)| {
+        let members = status.members.iter();
+        let numbers = members.filter_map(|member| Some((&member.name, member.number(fact)?)));
+        Metric::gauge(name, help).by("node", numbers)
+    })
 }

@@ -47,6 +47,7 @@ use swarmer_core::model::{
 };
 use swarmer_core::state::{State, test_harness};
 use swarmer_plan::write_access::{self, Denial};
+use swarmer_runtime::metrics::Metric;
 use swarmer_runtime::pki::{Ca, DataKey, Token, seal};
 use swarmer_runtime::rpc::PeerLimits;
 use swarmer_runtime::task::clock;
@@ -323,7 +324,9 @@ fn agent_of(id: NodeId, name: &str, role: Role, replica: bool) -> TestAgent {
         Arc::clone(&local),
         parts,
         tokio::sync::watch::channel(String::new()).1,
-        vec![Box::new(|page| page.push_str("other_module 1\n"))],
+        vec![Box::new(|| {
+            vec![Metric::gauge("other_module", "").with(&[], 1.0)]
+        })],
     );
     TestAgent {
         server: Server::new(api.clone()),
