@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use ipnet::IpNet;
-use swarmer_plan::network::is_public;
+use swarmer_core::model::is_public;
 
 use super::candidate::Candidate;
 use super::host_problems::Problem;

@@ -3,8 +3,8 @@
 use std::net::{IpAddr, SocketAddr};
 
 use swarmer_core::config::{Config, DEFAULT_RPC_PORT, JoinSource, MAX_EXPECT, SecretSource};
-use swarmer_core::model::{ClusterStatus, MemberSummary, Name, Role};
-use swarmer_plan::network::{NetworkSettings, is_public};
+use swarmer_core::model::{ClusterStatus, MemberSummary, Name, Role, is_public};
+use swarmer_plan::network::NetworkSettings;
 
 use super::candidate::{self, Candidate, error, warning};
 use super::host_problems::Problem;

@@ -3,8 +3,8 @@
 use std::net::IpAddr;
 
 use futures_util::future::join_all;
+use swarmer_core::model::is_public;
 use swarmer_plan::network::esp::{self, EspReport, EspRequest};
-use swarmer_plan::network::is_public;
 use swarmer_runtime::pki::random;
 
 use super::plan::Plan;

@@ -4,8 +4,7 @@ use std::net::IpAddr;
 
 use futures_util::future::join_all;
 use ipnet::IpNet;
-use swarmer_core::model::Role;
-use swarmer_plan::network::is_public;
+use swarmer_core::model::{Role, is_public};
 
 use super::host::{self, Host};
 use super::network::NetworkTest;

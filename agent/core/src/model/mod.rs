@@ -7,6 +7,7 @@ pub mod grant;
 pub mod termination;
 pub mod text;
 
+mod address;
 mod amounts;
 mod catalog;
 pub mod cluster_status;
@@ -27,6 +28,7 @@ mod topic;
 mod txn;
 mod user_event;
 
+pub use address::is_public;
 pub use amounts::{Amount, Amounts, Resource, size};
 pub use catalog::{
     AGENT_SERVICE, CheckDefinition, CheckRow, CheckStatus, META_PAIRS, NODE_MAINTENANCE, NodeRow,

@@ -25,38 +25,3 @@ pub struct NetworkSettings {
     /// The addresses of the Swarm's nodes, including those that are not members. Empty if they are unknown.
     pub swarm_nodes: BTreeSet<IpAddr>,
 }
-
-/// Whether an address may be reachable from the Internet.
-#[must_use]
-pub fn is_public(address: IpAddr) -> bool {
-    match address {
-        IpAddr::V4(address) => {
-            // 100.64.0.0/10 is for carrier-grade NAT, and some VPNs use it.
-            let is_shared = matches!(address.octets(), [100, 64..=127, ..]);
-            !(address.is_private() || address.is_loopback() || address.is_link_local() || is_shared)
-        }
-        IpAddr::V6(address) => {
-            !(address.is_loopback() || address.is_unique_local() || address.is_unicast_link_local())
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn private_and_shared_addresses_are_not_public() {
-        for (address, expected) in [
-            ("203.0.113.2", true),
-            ("100.128.0.1", true),
-            ("2001:db8::1", true),
-            ("10.1.2.3", false),
-            ("100.100.0.1", false),
-            ("127.0.0.2", false),
-            ("fd00::1", false),
-        ] {
-            assert_eq!(is_public(address.parse().unwrap()), expected, "{address}");
-        }
-    }
-}

@@ -12,6 +12,7 @@ use hyper::header::{HOST, HeaderValue, PROXY_AUTHORIZATION};
 use hyper::{Request, Uri};
 use hyper_util::rt::TokioIo;
 use ipnet::IpNet;
+use swarmer_core::model::is_public;
 
 use super::client::Io;
 use super::connect::handshake;
@@ -68,7 +69,8 @@ impl Proxies {
             // Behind some proxies no public name resolves.
             _ => Vec::new(),
         };
-        let public = addresses.is_empty() || addresses.iter().any(|address| is_public(*address));
+        let is_remote = |address: &IpAddr| is_public(*address) && !address.is_unspecified();
+        let public = addresses.is_empty() || addresses.iter().any(is_remote);
         if !public || self.is_direct(uri.host().unwrap_or_default(), &addresses) {
             return Ok(None);
         }
@@ -132,20 +134,5 @@ impl Proxy {
         }
         let tunnel = hyper::upgrade::on(answer).await.map_err(broken)?;
         Ok(Box::new(TokioIo::new(tunnel)))
-    }
-}
-
-fn is_public(address: IpAddr) -> bool {
-    match address {
-        IpAddr::V4(ip) => {
-            // 100.64.0.0/10 is shared by a provider's customers (RFC 6598).
-            let shared = ip.octets()[0] == 100 && ip.octets()[1] & 0xc0 == 64;
-            let inner = ip.is_private() || ip.is_loopback() || ip.is_link_local();
-            !(inner || shared || ip.is_unspecified())
-        }
-        IpAddr::V6(ip) => {
-            let inner = ip.is_unique_local() || ip.is_loopback() || ip.is_unicast_link_local();
-            !(inner || ip.is_unspecified())
-        }
     }
 }

@@ -12,12 +12,11 @@ use swarmer_cli::failure::Failure;
 use swarmer_cli::terminal::{consent, output, progress};
 use swarmer_cli::text_file;
 use swarmer_core::config::{AdminNetwork, Config};
-use swarmer_core::model::Role;
+use swarmer_core::model::{Role, is_public};
 use swarmer_node::restore::{
     Download, Installed, Machine, RestoreError, Source, WorkDirectory, install,
     local_address_towards,
 };
-use swarmer_plan::network::is_public;
 use swarmer_plan::offsite::normal_address;
 use swarmer_plan::restore::NewConfiguration;
 use swarmer_runtime::http_client::{AgentClient, Target};
