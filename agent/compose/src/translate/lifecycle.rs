@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 use swarmer_core::config::diagnostics::Diagnostics;
 use swarmer_plan::spec::job_labels;
+use swarmer_plan::spec::json::endpoint_ports;
 use swarmer_plan::spec::stack::Condition;
 
 use super::super::deploy;
@@ -203,8 +204,8 @@ pub(super) fn update_order(
     has_exclusive_data: bool,
 ) {
     let is_on_node = |port: &Value| port["PublishMode"] == "host" && port["PublishedPort"] != 0;
-    let holds_node_port = service.uses_host_network()
-        || items(&service.spec["EndpointSpec"]["Ports"]).any(is_on_node);
+    let holds_node_port =
+        service.uses_host_network() || endpoint_ports(&service.spec).any(is_on_node);
     let order = &service.spec["UpdateConfig"]["Order"];
     if order == "start-first" && holds_node_port {
         let text = "the update order is start-first, but the old container holds a port of its node, so the new one needs another node";

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bollard::models::Service;
 use serde::Serialize;
 use serde_json::{Value, json};
-use swarmer_plan::spec::json::{items, string};
+use swarmer_plan::spec::json::{endpoint_ports, items, string};
 use swarmer_plan::spec::replicas::{PASSING, Replicas, TEMPORARY_REPLICAS, is_half_way};
 use swarmer_plan::swarm::{
     FailoverReason, ReplicatedService, TemporaryReplicas, WantedTask, task_volumes_fact,
@@ -210,7 +210,7 @@ pub(super) fn replicas_of(service: &Service) -> Option<Replicas> {
 fn version_before(found: &Value, wanted: Replicas) -> Option<Value> {
     let (now, mut before) = (&found["Spec"], found["PreviousSpec"].clone());
     let is_other = before.is_object() && before["TaskTemplate"] != now["TaskTemplate"];
-    let on_host = items(&now["EndpointSpec"]["Ports"]).any(|port| port["PublishMode"] == "host");
+    let on_host = endpoint_ports(now).any(|port| port["PublishMode"] == "host");
     if !is_other || before["EndpointSpec"] != now["EndpointSpec"] || on_host {
         return None;
     }

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 
 use super::super::stacks::observation::Observation;
-use crate::spec::json::items;
+use crate::spec::json::endpoint_ports;
 use crate::spec::stack::{Condition, Stack};
 use crate::stacks::stack_changes::StackPlan;
 
@@ -44,7 +44,7 @@ pub fn may_finish(
     };
     let services = stack.services.iter().filter(|(name, spec)| {
         let mut conditions = stack.depends_on.values().filter_map(|all| all.get(*name));
-        let is_server = items(&spec["EndpointSpec"]["Ports"]).next().is_some()
+        let is_server = endpoint_ports(spec).next().is_some()
             || spec["Labels"]["swarmer.host"].is_string()
             || conditions.any(|condition| *condition == Condition::Healthy)
             || present

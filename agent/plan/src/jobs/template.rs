@@ -5,7 +5,7 @@ use swarmer_core::config::distance;
 
 use super::schedule::Settings;
 use crate::spec::job_labels::{CRON_LABEL, LABELS, is_template, move_labels};
-use crate::spec::json::items;
+use crate::spec::json::{endpoint_ports, replica_count};
 use crate::spec::stack::{Condition, Stack};
 use crate::stacks::stack_changes::{Act, StackPlan, StackProblem};
 
@@ -81,7 +81,7 @@ fn conflict(spec: &Value) -> Option<String> {
         "runs one task, not one on each node: remove deploy.mode"
     } else if counts.iter().any(|count| count.as_u64() > Some(1)) {
         "runs one task: remove deploy.replicas"
-    } else if items(&spec["EndpointSpec"]["Ports"]).next().is_some() {
+    } else if endpoint_ports(spec).next().is_some() {
         "cannot publish ports: remove them, or define the job as a separate service"
     } else if spec["Labels"]["swarmer.host"].is_string() {
         "cannot serve requests: remove swarmer.host, or define the job as a separate service"
@@ -93,7 +93,7 @@ fn conflict(spec: &Value) -> Option<String> {
 
 /// Why a template in the Swarm cannot be scheduled.
 pub fn error(name: &str, spec: &Value) -> Option<String> {
-    let replicas = spec["Mode"]["Replicated"]["Replicas"].as_u64();
+    let replicas = replica_count(spec);
     let unscheduled = match replicas {
         Some(0) => None,
         Some(_) => Some(format!(

@@ -10,7 +10,7 @@ use super::images;
 use super::specs::{entries, has_driver_options, is_empty, is_reserved_label};
 use crate::proxy::{auth_service_names, misspelled, of_traefik, sites};
 use crate::services::registrator::given_names;
-use crate::spec::json::{container_spec, items, string};
+use crate::spec::json::{container_spec, endpoint_ports, items, string};
 use crate::spec::labels::{ALLOWED_NAMES, CACHE_LABEL, IMAGE_LABEL, SHARED_LABEL, STACK_LABEL};
 use crate::spec::pins::pinned_by;
 use crate::spec::stack::Stack;
@@ -198,9 +198,7 @@ pub(super) fn claims(spec: &Value) -> BTreeSet<Resource> {
     for mount in volume_mounts(spec).filter(is_declared) {
         add(Kind::Volume, string(&mount["Source"]));
     }
-    for port in
-        items(&spec["EndpointSpec"]["Ports"]).filter(|port| !is_empty(&port["PublishedPort"]))
-    {
+    for port in endpoint_ports(spec).filter(|port| !is_empty(&port["PublishedPort"])) {
         let protocol = port["Protocol"].as_str().filter(|name| !name.is_empty());
         let protocol = protocol.unwrap_or("tcp").to_lowercase();
         add(Kind::Port, &format!("{}/{protocol}", port["PublishedPort"]));

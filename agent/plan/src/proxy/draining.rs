@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use swarmer_core::state::Record;
 
-use crate::spec::json::{items, string, unix_millis};
+use crate::spec::json::{is_task_wanted, items, string, unix_millis};
 
 pub const DRAINING: Record<Draining> = Record::new("entry/draining");
 /// A container has received its stop signal long before its entry expires. In milliseconds.
@@ -44,15 +44,14 @@ impl Draining {
 /// milliseconds.
 #[must_use]
 pub fn stopping_containers(tasks: &[Value], now: u64) -> BTreeMap<String, String> {
-    let is_wanted = |task: &Value| !["shutdown", "remove"].contains(&string(&task["DesiredState"]));
     let has_grace = |task: &Value| {
         let age = now.checked_sub(unix_millis(&task["UpdatedAt"]));
         has_overlay(task)
             && age.is_some_and(|age| age < LAST_TASK_GRACE)
             && !running(tasks)
-                .any(|other| other["ServiceID"] == task["ServiceID"] && is_wanted(other))
+                .any(|other| other["ServiceID"] == task["ServiceID"] && is_task_wanted(other))
     };
-    let stopping = running(tasks).filter(|task| !is_wanted(task) && !has_grace(task));
+    let stopping = running(tasks).filter(|task| !is_task_wanted(task) && !has_grace(task));
     let stopping = stopping.filter_map(|task| {
         let container = task["Status"]["ContainerStatus"]["ContainerID"].as_str()?;
         Some((container.to_owned(), string(&task["NodeID"]).to_owned()))

@@ -12,7 +12,7 @@ use super::labels::{
 };
 use super::setting::Setting;
 use super::sites::{auth_service_names, sites};
-use crate::spec::json::container_spec;
+use crate::spec::json::{container_spec, endpoint_ports};
 use crate::spec::swarm::SwarmService;
 use crate::stacks::stack_changes::StackProblem;
 
@@ -181,10 +181,7 @@ impl Outlook {
     /// Docker sends all traffic for a published port to the service, so the proxy would silently get none.
     fn check_ports(&mut self, present: &[SwarmService], wanted: &BTreeMap<String, Value>) {
         for (name, spec) in wanted {
-            let ports = spec["EndpointSpec"]["Ports"].as_array();
-            let tcp = ports
-                .into_iter()
-                .flatten()
+            let tcp = endpoint_ports(spec)
                 .filter(|port| port["Protocol"].as_str().unwrap_or("tcp") == "tcp");
             let taken = tcp.filter_map(|port| port["PublishedPort"].as_u64());
             for port in taken.filter(|port| PORTS.contains(port)) {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::spec::json::{container_spec, items, string};
+use crate::spec::json::{container_spec, is_task_wanted, items, string};
 use crate::spec::pins::Service;
 
 /// No node meets this constraint. It stops global services and jobs, which cannot be scaled to 0.
@@ -115,8 +115,7 @@ fn names_nodes(constraint: &str) -> bool {
 pub fn is_at_rest(tasks: &[Value], own: &str, stopped: &BTreeSet<String>) -> bool {
     !tasks.iter().any(|task| {
         let state = string(&task["Status"]["State"]);
-        let is_waiting = ["new", "pending"].contains(&state)
-            && !["shutdown", "remove"].contains(&string(&task["DesiredState"]));
+        let is_waiting = ["new", "pending"].contains(&state) && is_task_wanted(task);
         let mut constraints = items(&task["Spec"]["Placement"]["Constraints"]);
         let could_start = is_waiting && !constraints.any(|one| one == STOPPED);
         task["NodeID"] == own && ON_A_NODE.contains(&state)

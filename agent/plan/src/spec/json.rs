@@ -30,6 +30,29 @@ pub fn container_spec(spec: &Value) -> &Value {
     &spec["TaskTemplate"]["ContainerSpec"]
 }
 
+/// The replica count in a service's specification, with temporary replicas. `None` in the other modes.
+#[must_use]
+pub fn replica_count(spec: &Value) -> Option<u64> {
+    spec["Mode"]["Replicated"]["Replicas"].as_u64()
+}
+
+/// The ports in a service's specification.
+pub fn endpoint_ports(spec: &Value) -> impl Iterator<Item = &Value> {
+    items(&spec["EndpointSpec"]["Ports"])
+}
+
+/// Whether Swarm has not asked this task to stop.
+#[must_use]
+pub fn is_task_wanted(task: &Value) -> bool {
+    !["shutdown", "remove"].contains(&string(&task["DesiredState"]))
+}
+
+/// Whether Swarm may schedule tasks on this node.
+#[must_use]
+pub fn is_schedulable(node: &Value) -> bool {
+    node["Status"]["State"] == "ready" && node["Spec"]["Availability"] == "active"
+}
+
 /// Tasks, grouped so that finding those of each service does not read all tasks again.
 pub struct TasksByService<'t>(BTreeMap<&'t str, Vec<&'t Value>>);
 

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::job_labels::is_template;
-use super::json::{container_spec, items};
+use super::json::{container_spec, endpoint_ports};
 
 /// The ID of the session that keeps the service alive, [`DETACHED`] or [`SCHEDULED`].
 pub const RUN_LABEL: &str = "swarmer:run";
@@ -49,7 +49,7 @@ pub fn is_run_of(run: &str, service: &str) -> bool {
 #[must_use]
 pub fn is_one_shot(spec: &Value) -> bool {
     let check = &container_spec(spec)["Healthcheck"]["Test"][0];
-    let is_server = items(&spec["EndpointSpec"]["Ports"]).next().is_some()
+    let is_server = endpoint_ports(spec).next().is_some()
         || check.is_string() && check != "NONE"
         || spec["Labels"]["swarmer.host"].is_string();
     is_never_restarted(spec) && !is_server

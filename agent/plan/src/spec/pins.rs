@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
-use crate::spec::json::{items, string};
+use crate::spec::json::{is_task_wanted, items, string};
 use crate::spec::labels::{CACHE_LABEL, SHARED_LABEL, STACK_LABEL};
 use crate::spec::one_off::{is_one_shot, is_run};
 use crate::spec::replicas::is_half_way;
@@ -78,7 +78,7 @@ impl Tasks {
         let has_state =
             |task: &Value, states: &[&str]| states.contains(&string(&task["Status"]["State"]));
         let wanted = own().filter(|task| {
-            !["shutdown", "remove"].contains(&string(&task["DesiredState"]))
+            is_task_wanted(task)
                 && !has_state(
                     task,
                     &["complete", "failed", "rejected", "shutdown", "orphaned"],

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use serde_json::Value;
 
-use super::json::{items, string};
+use super::json::{is_schedulable, items, string};
 use crate::spec::address::network;
 use crate::spec::pins::pinned_by;
 
@@ -16,10 +16,7 @@ pub fn unmet(spec: &Value, nodes: &Value) -> Option<String> {
     // The agents give a node that label when they see the service, and then the rest must fit that node.
     let all = nodes.as_array()?;
     wanted.retain(|one| pinned_by(one).is_none() || all.iter().any(|node| meets(node, one)));
-    let takes_tasks = |node: &&Value| {
-        node["Status"]["State"] == "ready" && node["Spec"]["Availability"] == "active"
-    };
-    let mut nodes = all.iter().filter(takes_tasks);
+    let mut nodes = all.iter().filter(|node| is_schedulable(node));
     let is_met = nodes.any(|node| wanted.iter().all(|one| meets(node, one)));
     (!is_met && !wanted.is_empty()).then(|| wanted.join(", "))
 }

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::spec::json::string;
+use crate::spec::json::{replica_count, string};
 
 /// A service's label, `ASKED+TEMPORARY`.
 pub const TEMPORARY_REPLICAS: &str = "swarmer:stand-ins";
@@ -42,7 +42,7 @@ impl Replicas {
     /// Reads a service's specification. `None`: the service is not replicated.
     #[must_use]
     pub fn of_spec(spec: &Value) -> Option<Self> {
-        let all = spec["Mode"]["Replicated"]["Replicas"].as_u64()?;
+        let all = replica_count(spec)?;
         Some(Self::read(all, spec["Labels"][TEMPORARY_REPLICAS].as_str()))
     }
 

@@ -13,6 +13,7 @@ use swarmer_core::proxy::protocol::PORT;
 use super::super::spec::json::{items, string};
 use super::super::spec::placement::meets;
 use super::stack_changes::{StackPlan, StackProblem};
+use crate::spec::json::endpoint_ports;
 use crate::spec::pins::pinned_by;
 use crate::spec::stack::Stack;
 
@@ -50,7 +51,7 @@ impl UsedPorts<'_> {
             let (all, allowed) = (items(self.nodes), allowed_nodes(spec, self.nodes));
             let everywhere = self.listeners(all);
             let where_it_runs = self.listeners(allowed.into_iter());
-            for port in items(&spec["EndpointSpec"]["Ports"]) {
+            for port in endpoint_ports(spec) {
                 let listeners = match port["PublishMode"] == "host" {
                     true => &where_it_runs,
                     false => &everywhere,

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use crate::spec::json::{items, string, unix_millis};
+use crate::spec::json::{is_task_wanted, items, string, unix_millis};
 use crate::spec::placement::meets;
 
 /// A change of one of these parts of a task's specification always replaces the task.
@@ -86,7 +86,7 @@ impl<'o> Task<'o> {
     /// Whether Swarm wants this task to run. It creates a replacement in the same transaction in which it
     /// stops wanting a task, unless the restart policy forbids that.
     pub(crate) fn is_wanted(self) -> bool {
-        !["shutdown", "remove"].contains(&string(&self.json["DesiredState"]))
+        is_task_wanted(self.json)
     }
 
     /// The state of a task is only trustworthy while its node is connected to the Swarm's leader.

@@ -3,7 +3,7 @@
 
 use serde_json::Value;
 
-use crate::spec::json::{container_spec, items};
+use crate::spec::json::{container_spec, items, replica_count};
 
 /// The names of those that may, of Docker's own list: replicated ones that keep nothing on their node, and of
 /// which an instance runs all the time.
@@ -11,7 +11,7 @@ use crate::spec::json::{container_spec, items};
 pub fn may_spread(services: &Value) -> Vec<String> {
     let specs = items(services).map(|service| &service["Spec"]);
     let specs = specs.filter(|spec| {
-        let replicas = spec["Mode"]["Replicated"]["Replicas"].as_u64();
+        let replicas = replica_count(spec);
         let replicas = replicas.unwrap_or(0);
         replicas > 0 && !keeps_data(spec) && stays_up(&spec["UpdateConfig"], replicas)
     });

@@ -11,7 +11,7 @@ use super::directory_check::mistaken_mounts;
 use super::holdings::{Holding, Holdings, ImmovableMount};
 use super::pin_records::Pins;
 use super::records::{Kind, Volume, Volumes};
-use crate::spec::json::string;
+use crate::spec::json::{is_schedulable, string};
 use crate::spec::placement::meets;
 
 /// A member whose engine is in the Swarm.
@@ -61,7 +61,7 @@ impl Node {
 
     #[must_use]
     pub fn takes_tasks(&self) -> bool {
-        self.swarm["Status"]["State"] == "ready" && self.swarm["Spec"]["Availability"] == "active"
+        is_schedulable(&self.swarm)
     }
 
     pub(super) fn stays(&self) -> bool {
