@@ -10,8 +10,6 @@ use swarmer_core::model::{CaRow, ClusterId, Genesis, JsonVersion, Name, NodeId};
 use swarmer_plan::membership::bootstrap::BootstrapState;
 use swarmer_runtime::disk::{DataDir, DiskError};
 
-use super::join_messages::FounderBundle;
-
 /// The node's private key, PKCS#8 DER.
 pub const NODE_KEY: &str = "node.key";
 const RAFT: &str = "raft";
@@ -164,4 +162,14 @@ pub fn set_aside(disk: &DataDir) -> Result<PathBuf, DiskError> {
     disk.rename(RAFT, &aside)?;
     forget(disk)?;
     Ok(disk.path(&aside))
+}
+
+/// What a founder starts its cluster with.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct FounderBundle {
+    pub genesis: Genesis,
+    /// The key that decrypts the CA.
+    pub data_key: [u8; 32],
+    /// This founder's certificate, PEM.
+    pub certificate: String,
 }

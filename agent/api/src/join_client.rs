@@ -11,7 +11,8 @@ use swarmer_runtime::pki::{Csr, Token, join_client_config};
 use swarmer_runtime::rpc::{self, Calls, RpcError};
 
 use super::credentials::NodeCredentials;
-use super::join_messages::{Description, FounderBundle, JoinCall, JoinReply, Login, VERSION};
+use super::join_messages::{Description, JoinCall, JoinReply, Login, VERSION};
+use crate::credentials::FounderBundle;
 use crate::join_messages;
 
 const DIAL: Duration = Duration::from_secs(2);

@@ -2,12 +2,13 @@
 //! "Formats" in `docs/internals/architecture.md` before changing them.
 
 use serde::{Deserialize, Serialize};
-use swarmer_core::model::{Genesis, Member, Role, TokenId};
+use swarmer_core::model::{Member, Role, TokenId};
 use swarmer_plan::membership::bootstrap::{Proposal, ServerInfo};
 use swarmer_runtime::pki::proof::{self, Binding};
 use swarmer_runtime::pki::{Csr, Token};
 
 use super::credentials::NodeCredentials;
+use crate::credentials::FounderBundle;
 
 /// The version of the token's proof and of these messages. Every MAC covers it.
 pub const VERSION: u16 = 1;
@@ -75,16 +76,6 @@ pub struct Description {
     pub ca: String,
     /// The HTTPS addresses of the servers.
     pub servers: Vec<std::net::SocketAddr>,
-}
-
-/// What a founder starts its cluster with.
-#[derive(Clone, Serialize, Deserialize)]
-pub struct FounderBundle {
-    pub genesis: Genesis,
-    /// The key that decrypts the CA.
-    pub data_key: [u8; 32],
-    /// This founder's certificate, PEM.
-    pub certificate: String,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -8,8 +8,8 @@ use std::time::SystemTime;
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use swarmer_api::credentials::{NodeCredentials, ServerSecrets};
-use swarmer_api::join_messages::{Description, FounderBundle, JoinReply, Login};
+use swarmer_api::credentials::{FounderBundle, NodeCredentials, ServerSecrets};
+use swarmer_api::join_messages::{Description, JoinReply, Login};
 use swarmer_core::model::{
     CaRow, ClusterId, Member, MemberStatus, NodeId, Op, Operator, Reply, Requester, Role, TokenId,
     TokenRow,

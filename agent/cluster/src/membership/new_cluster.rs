@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
 
-use swarmer_api::join_messages::FounderBundle;
+use swarmer_api::credentials::FounderBundle;
 use swarmer_core::model::{
     Amounts, CaRow, ClusterId, ClusterTime, Genesis, NodeId, Role, TokenId, TokenRow,
 };

@@ -1,5 +1,6 @@
+use swarmer_api::credentials::FounderBundle;
 use swarmer_api::join_client::JoinChannel;
-use swarmer_api::join_messages::{FounderBundle, JoinReply};
+use swarmer_api::join_messages::JoinReply;
 use swarmer_cluster::membership::join_server::Joiner;
 use swarmer_cluster::store::test_leader::member;
 use swarmer_core::model::{Member, TokenId};

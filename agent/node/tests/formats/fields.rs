@@ -7,8 +7,8 @@ use std::net::{IpAddr, SocketAddr};
 use serde_reflection::{
     ContainerFormat, Format, Named, Registry, Samples, Tracer, TracerConfig, VariantFormat,
 };
-use swarmer_api::credentials::{NodeCredentials, Record};
-use swarmer_api::join_messages::{FounderBundle, JoinCall, JoinReply};
+use swarmer_api::credentials::{FounderBundle, NodeCredentials, Record};
+use swarmer_api::join_messages::{JoinCall, JoinReply};
 use swarmer_cluster::peers::messages::*;
 use swarmer_cluster::raft::format;
 use swarmer_cluster::store::{Answer, Question, StoreError};

@@ -5,9 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 use futures_util::future::join_all;
-use swarmer_api::credentials::{self, NodeCredentials, ServerSecrets};
+use swarmer_api::credentials::{self, FounderBundle, NodeCredentials, ServerSecrets};
 use swarmer_api::join_client::JoinChannel;
-use swarmer_api::join_messages::FounderBundle;
 use swarmer_core::model::NodeId;
 use swarmer_plan::membership::bootstrap::{Answers, BootstrapState, Proposal, Step, plan};
 use swarmer_runtime::disk::DiskError;

@@ -2,7 +2,8 @@
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use swarmer_api::join_messages::{FounderBundle, JoinReply};
+use swarmer_api::credentials::FounderBundle;
+use swarmer_api::join_messages::JoinReply;
 use swarmer_core::model::{Member, Role, TokenId};
 use swarmer_plan::membership::bootstrap::{BootstrapState, Proposal, ServerInfo, may_promise};
 use swarmer_runtime::pki::{JoinKey, ProofKey};

@@ -10,9 +10,8 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use parking_lot::Mutex;
-use swarmer_api::credentials::{self, NodeCredentials, Record};
+use swarmer_api::credentials::{self, FounderBundle, NodeCredentials, Record};
 use swarmer_api::join_client::{JoinChannel, JoinError};
-use swarmer_api::join_messages::FounderBundle;
 use swarmer_clouds::Sources;
 use swarmer_core::model::{ClusterId, NodeId};
 use swarmer_plan::membership::bootstrap::{
