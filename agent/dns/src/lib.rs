@@ -35,12 +35,13 @@ mod tests;
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use swarmer_core::state::State;
 
 use futures_util::StreamExt as _;
+use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use ipnet::{IpNet, Ipv4Net};
 use swarmer_core::model::Name;
+use swarmer_core::state::State;
 use swarmer_runtime::task::{Shutdown, TaskHandle, spawn};
 
 pub use bind::{DnsError, Protocols};
@@ -166,7 +167,14 @@ impl Dns {
             .collect()
     }
 
-    pub async fn serve(self, shutdown: Shutdown) -> Result<(), DnsError> {
+    ///
+    /// The box keeps the server's code in this crate, so that it is compiled once and for speed.
+    #[must_use]
+    pub fn serve(self, shutdown: Shutdown) -> BoxFuture<'static, Result<(), DnsError>> {
+        Box::pin(self.serve_all(shutdown))
+    }
+
+    async fn serve_all(self, shutdown: Shutdown) -> Result<(), DnsError> {
         let limits = tcp::ConnectionLimits::new();
         let mut tasks = FuturesUnordered::new();
         for (Listener { address, tcp, udp }, responder) in self.listeners {

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::LocalBoxFuture;
 use swarmer_runtime::pki::PkiError;
 use swarmer_runtime::pki::proxy::web_config;
 use swarmer_runtime::task::spawn;
@@ -41,7 +42,15 @@ pub enum ProxyError {
 
 /// Serves until SIGTERM. The caller's runtime needs only one thread: it talks to the agent, accepts connections
 /// and keeps the connections to other nodes. Requests are served by worker threads.
-pub async fn run(socket: &Path) -> Result<(), ProxyError> {
+///
+/// Rust compiles a future in the crate that polls it. The box keeps the proxy's code in this crate, which is
+/// optimized for speed.
+#[must_use]
+pub fn run(socket: &Path) -> LocalBoxFuture<'_, Result<(), ProxyError>> {
+    Box::pin(run_proxy(socket))
+}
+
+async fn run_proxy(socket: &Path) -> Result<(), ProxyError> {
     let listener = agent::bind(socket).map_err(|cause| ProxyError::Socket {
         path: socket.to_owned(),
         cause,

@@ -5,5 +5,6 @@ pub mod inventory;
 pub mod leader_client;
 pub mod messages;
 pub mod pipeline;
+pub mod raft_calls;
 pub mod raft_network;
 pub mod request_ids;

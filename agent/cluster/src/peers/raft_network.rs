@@ -1,6 +1,8 @@
 //! Openraft's network: raft messages over our RPC.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,17 +18,18 @@ use openraft::raft::{
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::type_config::alias::{SnapshotOf, VoteOf};
+use swarmer_core::model::{ClusterId, NodeId};
+use swarmer_runtime::rpc::FrameStream;
+use swarmer_runtime::task;
 use tokio::sync::oneshot;
 
 use super::connections::{Peers, PeersError};
 use super::messages::{Call, CallReply, Envelope, Open, RaftCall, RaftReply, SnapshotAnswer};
 use super::pipeline::{Answer, Failure, Line, broken, pipeline};
+use crate::raft::handle::{Raft, StartError};
 use crate::raft::state_machine::SnapshotBytes;
 use crate::raft::types::{Peer, TypeConfig};
 use crate::store::Store;
-use swarmer_core::model::{ClusterId, NodeId};
-use swarmer_runtime::rpc::FrameStream;
-use swarmer_runtime::task;
 
 /// Snapshots are sent in parts of this size, so that they do not block other messages.
 const SNAPSHOT_PART: usize = 1024 * 1024;
@@ -46,6 +49,18 @@ pub struct Network {
     pub node: NodeId,
     pub peers: Arc<Peers>,
     pub store: Arc<Store>,
+}
+
+impl Network {
+    /// Starts Raft on this network. The box keeps openraft's code in this crate, which is optimized for speed.
+    #[must_use]
+    pub fn start_raft(
+        self,
+        folder: &Path,
+        founders: BTreeMap<NodeId, Peer>,
+    ) -> BoxFuture<'_, Result<Raft, StartError>> {
+        Raft::start(self.node, folder, Arc::clone(&self.store), self, founders).boxed()
+    }
 }
 
 impl RaftNetworkFactory<TypeConfig> for Network {

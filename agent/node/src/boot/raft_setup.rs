@@ -18,6 +18,7 @@ use swarmer_cluster::peers::connections::Peers;
 use swarmer_cluster::peers::follow::Follower;
 use swarmer_cluster::peers::leader_client::LeaderClient;
 use swarmer_cluster::peers::messages::ServerList;
+use swarmer_cluster::peers::raft_calls::RaftCalls;
 use swarmer_cluster::peers::raft_network::Network;
 use swarmer_cluster::raft::handle::Raft;
 use swarmer_cluster::raft::leader_memory::LeaderMemory;
@@ -36,7 +37,6 @@ use super::member::Joined;
 use crate::http::Caller;
 use crate::proxy::{CertificateRenewal, ProxyConfigServer, ProxyLeave};
 use crate::rpc_server::Services;
-use crate::rpc_server::raft_calls::RaftCalls;
 use crate::services::failures;
 use crate::swarm;
 use crate::swarm::copies::StoredCopies;
@@ -143,7 +143,7 @@ async fn start_raft(
     };
     let proposer = founders.keys().next() == Some(&me);
     let folder = credentials::start_raft(&agent.disk)?;
-    let raft = Raft::start(me, &folder, Arc::clone(&agent.store), network, founders).await?;
+    let raft = network.start_raft(&folder, founders).await?;
     if raft.is_new() && proposer {
         let _ = task::spawn("first election", elect_proposer(raft.clone()));
     } else if raft.is_new() {

@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
+use futures_util::future::LocalBoxFuture;
 use rustix::process::{Resource, getrlimit, setrlimit};
+use swarmer_core::config::Config;
+use swarmer_runtime::task::Tasks;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::agent::Agent;
@@ -10,8 +13,6 @@ use super::error::AgentError;
 use super::termination::{self, TerminationWatcher};
 use super::{firewall_setup, join, member};
 use crate::machine::stop::MachineStop;
-use swarmer_core::config::Config;
-use swarmer_runtime::task::Tasks;
 
 /// Tasks that have not ended this long after the shutdown began are aborted.
 const DRAIN: Duration = Duration::from_secs(8);
@@ -28,7 +29,14 @@ pub enum End {
 }
 
 /// Runs the agent until a signal, a leave, or the failure of a critical task.
-pub async fn run(config: Config) -> Result<End, AgentError> {
+///
+/// Rust compiles a future in the crate that polls it. The box keeps the agent's code in this crate.
+#[must_use]
+pub fn run(config: Config) -> LocalBoxFuture<'static, Result<End, AgentError>> {
+    Box::pin(run_agent(config))
+}
+
+async fn run_agent(config: Config) -> Result<End, AgentError> {
     for warning in config.warnings() {
         tracing::warn!("{warning}");
     }

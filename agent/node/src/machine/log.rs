@@ -168,7 +168,11 @@ const CRATES: [&str; 7] = [
 ];
 
 /// Modules of the crate `swarmer_node` in 0.3.0 and before, and where their code is now. Filters can name both.
-const MOVED: [(&str, &str); 9] = [
+const MOVED: [(&str, &str); 10] = [
+    (
+        "rpc_server::raft_calls",
+        "swarmer_cluster::peers::raft_calls",
+    ),
     ("dns", "swarmer_dns"),
     ("entry", "swarmer_node::proxy"),
     (

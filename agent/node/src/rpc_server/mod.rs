@@ -4,7 +4,6 @@
 pub mod authorization;
 mod epoch_check;
 pub mod inventory;
-pub mod raft_calls;
 
 use std::sync::{Arc, OnceLock};
 
@@ -12,7 +11,6 @@ use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use inventory::InventoryServer;
 use parking_lot::RwLock;
-use raft_calls::RaftCalls;
 use swarmer_cluster::leases::server::{LeaseKeeper, Renewer};
 use swarmer_cluster::membership::authority::Authority;
 use swarmer_cluster::membership::certificate::Certificates;
@@ -23,6 +21,7 @@ use swarmer_cluster::peers::leader_client::LeaderClient;
 use swarmer_cluster::peers::messages::{
     Call, CallError, CallReply, LeaseUpdate, Moved, Open, ServerList, server_addresses,
 };
+use swarmer_cluster::peers::raft_calls::RaftCalls;
 use swarmer_cluster::recovery::Recoveries;
 use swarmer_cluster::store::{Answer, HOLD, HttpCall, HttpReply, Leader as _, Question, Store};
 use swarmer_core::model::{NodeId, Role};

@@ -65,6 +65,8 @@ pub struct Incoming {
     address: SocketAddr,
 }
 
+type Answer<'a> = dyn Fn(bytes::Bytes) -> BoxFuture<'static, Vec<u8>> + Send + Sync + 'a;
+
 impl Incoming {
     /// Returns the connection's limits, which a handler raises after it has authenticated the peer itself.
     #[must_use]
@@ -85,20 +87,36 @@ impl Incoming {
     }
 
     /// Answers calls concurrently until the connection ends.
-    pub async fn answer<F>(self, answer: F)
+    pub fn answer<'a, F>(self, answer: F) -> BoxFuture<'a, ()>
     where
-        F: Fn(bytes::Bytes) -> BoxFuture<'static, Vec<u8>> + Send + Sync,
+        F: Fn(bytes::Bytes) -> BoxFuture<'static, Vec<u8>> + Send + Sync + 'a,
     {
-        drop(self.send_timeout);
-        let ended = answer_calls(self.first, self.reader, self.writer, answer).await;
-        if let Err(error) = ended {
-            tracing::debug!(peer = %self.address, %error, "an RPC connection ended");
-        }
+        self.answer_boxed(Box::new(answer))
+    }
+
+    /// This function is not generic, so it is compiled once, in this crate and for speed.
+    fn answer_boxed(self, answer: Box<Answer<'_>>) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            drop(self.send_timeout);
+            let ended = answer_calls(self.first, self.reader, self.writer, answer).await;
+            if let Err(error) = ended {
+                tracing::debug!(peer = %self.address, %error, "an RPC connection ended");
+            }
+        })
     }
 }
 
 /// Accepts connections until `shutdown` begins.
-pub async fn serve(
+pub fn serve(
+    listener: TcpListener,
+    pick: PickConfig,
+    handler: Arc<dyn Handler>,
+    shutdown: Shutdown,
+) -> BoxFuture<'static, ()> {
+    Box::pin(accept(listener, pick, handler, shutdown))
+}
+
+async fn accept(
     listener: TcpListener,
     pick: PickConfig,
     handler: Arc<dyn Handler>,

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::future::Future;
 use std::pin::Pin;
 
+use futures_util::future::BoxFuture;
 use tokio::runtime::Runtime;
 use tokio::task::{AbortHandle, JoinHandle};
 use tracing::Instrument as _;
@@ -30,7 +31,14 @@ pub fn spawn<F>(name: impl Into<Cow<'static, str>>, future: F) -> TaskHandle<F::
 where
     F: Future<Output: Send> + Send + 'static,
 {
-    let name = name.into();
+    spawn_boxed(name.into(), Box::pin(future))
+}
+
+/// Tokio's task code is compiled four times for each type of future, so all tasks with the same output share one type.
+fn spawn_boxed<T: Send + 'static>(
+    name: Cow<'static, str>,
+    future: BoxFuture<'static, T>,
+) -> TaskHandle<T> {
     // An error span exists at every log level.
     let span = tracing::error_span!(parent: None, "task", name = %name);
     #[expect(

@@ -2,8 +2,8 @@
 
 mod heartbeats;
 mod recovery;
-#[cfg(any(test, feature = "test-support"))]
-pub mod test_network;
+#[cfg(test)]
+pub(crate) mod test_network;
 mod writes;
 
 use std::collections::{BTreeMap, BTreeSet};

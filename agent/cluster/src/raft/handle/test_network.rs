@@ -1,5 +1,4 @@
 //! An in-memory network between servers of one process, with links that can be cut.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use std::collections::HashSet;
 use std::future::Future;
@@ -23,26 +22,26 @@ type Failure = RPCError<TypeConfig>;
 
 /// All servers that run, and the links that are cut.
 #[derive(Clone, Default)]
-pub struct Hub {
+pub(crate) struct Hub {
     nodes: Arc<Mutex<BTreeMap<NodeId, Inner>>>,
     cut: Arc<Mutex<HashSet<(NodeId, NodeId)>>>,
 }
 
 impl Hub {
     /// The network of one server.
-    pub fn wires(&self, from: NodeId) -> Wires {
+    pub(crate) fn wires(&self, from: NodeId) -> Wires {
         Wires {
             hub: self.clone(),
             from,
         }
     }
 
-    pub fn add(&self, raft: &Raft) {
+    pub(crate) fn add(&self, raft: &Raft) {
         let inner = raft.protocol().clone();
         self.nodes.lock().insert(raft.id(), inner);
     }
 
-    pub fn isolate(&self, node: NodeId) {
+    pub(crate) fn isolate(&self, node: NodeId) {
         let others: Vec<NodeId> = self.nodes.lock().keys().copied().collect();
         let mut cut = self.cut.lock();
         for other in others.into_iter().filter(|other| *other != node) {
@@ -51,12 +50,12 @@ impl Hub {
         }
     }
 
-    pub fn heal(&self) {
+    pub(crate) fn heal(&self) {
         self.cut.lock().clear();
     }
 }
 
-pub struct Wires {
+pub(crate) struct Wires {
     hub: Hub,
     from: NodeId,
 }
@@ -74,7 +73,7 @@ impl RaftNetworkFactory<TypeConfig> for Wires {
 }
 
 #[derive(Clone)]
-pub struct Wire {
+pub(crate) struct Wire {
     hub: Hub,
     from: NodeId,
     to: NodeId,

@@ -1,7 +1,6 @@
 //! The listeners: plain HTTP, TLS and a unix socket. Each identifies its callers; [`Server`] answers
 //! all of them.
 
-use std::convert::Infallible;
 use std::future::{Future, ready};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr};
@@ -10,21 +9,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
+use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
+use http_body_util::BodyExt as _;
 use hyper::Request;
 use hyper::body::Incoming;
 use hyper::header::HeaderMap;
-use hyper::server::conn::http1;
-use hyper::service::service_fn;
-use hyper_util::rt::{TokioIo, TokioTimer};
 use rustls::pki_types::CertificateDer;
 use swarmer_cluster::membership::restricted_tokens;
 use swarmer_core::config::ContainerAccess;
 use swarmer_core::model::{NodeId, Role, TokenId};
 use swarmer_plan::access::TokenRefusal;
+use swarmer_runtime::http_server::{self, Connection};
 use swarmer_runtime::pki::RestrictedToken;
 use swarmer_runtime::task::{ConnectionLimits, Place, Shutdown};
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream, UnixListener};
 use tokio::task::JoinSet;
 
@@ -32,13 +30,8 @@ use super::{Server, origin};
 use crate::http::base::body::BodyMemory;
 use crate::http::base::{Api, Caller};
 
-/// An idle connection is closed after this. Clients keep theirs for less (Go: 90 s), so it is they
-/// who close them; otherwise we might close one just when the next request arrives.
-const HEAD: Duration = Duration::from_secs(120);
 /// How long a TLS handshake may take.
 const HANDSHAKE: Duration = Duration::from_secs(10);
-/// Request line and headers must fit in this.
-const HEAD_BYTES: usize = 16 * 1024;
 /// Connections of programs on this host, and of clients with a certificate. Each blocking query needs
 /// one, and thousands are normal.
 const KNOWN: usize = 16_384;
@@ -302,34 +295,23 @@ async fn run<L, C, F>(
 async fn connection<S, C>(
     stream: S,
     server: &Server,
-    caller: impl Fn(&HeaderMap) -> C,
+    caller: impl Fn(&HeaderMap) -> C + Sync,
     memory: &BodyMemory,
     shutdown: &Shutdown,
 ) where
-    S: AsyncRead + AsyncWrite + Unpin,
-    C: Future<Output = Caller>,
+    S: Connection,
+    C: Future<Output = Caller> + Send,
 {
-    let service = service_fn(|request: Request<Incoming>| {
+    let answer = |request: Request<Incoming>| {
         let caller = caller(request.headers());
-        async move {
+        let response = async move {
             let (caller, own) = (caller.await, Some(memory.clone()));
             let answer = server.answer(request.map(Body::new), caller, own).await;
-            Ok::<_, Infallible>(memory.hold(answer))
-        }
-    });
-    let mut http = http1::Builder::new();
-    http.timer(TokioTimer::new())
-        .header_read_timeout(HEAD)
-        .max_buf_size(HEAD_BYTES);
-    let mut connection = std::pin::pin!(http.serve_connection(TokioIo::new(stream), service));
-    let done = tokio::select! {
-        done = connection.as_mut() => done,
-        () = shutdown.begun() => {
-            connection.as_mut().graceful_shutdown();
-            connection.await
-        }
+            Ok(memory
+                .hold(answer)
+                .map(|body| body.map_err(Into::into).boxed_unsync()))
+        };
+        response.boxed()
     };
-    if let Err(error) = done {
-        tracing::debug!("an HTTP connection ended with an error: {error}");
-    }
+    http_server::serve(Box::new(stream), &answer, shutdown).await;
 }

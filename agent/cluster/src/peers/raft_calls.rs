@@ -4,20 +4,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
+use futures_util::future::BoxFuture;
 use openraft::raft::AppendEntriesRequest;
 use openraft::type_config::alias::SnapshotOf;
 use openraft::vote::RaftLeaderId as _;
-use swarmer_cluster::peers::messages::{
-    AppendAnswer, CallError, Envelope, RaftCall, RaftReply, SnapshotAnswer,
-};
-use swarmer_cluster::raft::format::{Append, SnapshotHeader, Vote};
-use swarmer_cluster::raft::handle::Raft;
-use swarmer_cluster::raft::leader_memory::LeaderMemory;
-use swarmer_cluster::raft::snapshot::decode;
-use swarmer_cluster::raft::state_machine::SnapshotBytes;
-use swarmer_cluster::raft::types::TypeConfig;
 use swarmer_core::model::{ClusterId, NodeId};
 use swarmer_runtime::rpc::{FrameStream, RpcError};
+
+use crate::peers::messages::{
+    AppendAnswer, CallError, Envelope, RaftCall, RaftReply, SnapshotAnswer,
+};
+use crate::raft::format::{Append, SnapshotHeader, Vote};
+use crate::raft::handle::Raft;
+use crate::raft::leader_memory::LeaderMemory;
+use crate::raft::snapshot::decode;
+use crate::raft::state_machine::SnapshotBytes;
+use crate::raft::types::TypeConfig;
 
 /// A stream without appends for this long is abandoned. A healthy leader can be silent for long,
 /// and TCP keepalive notices a dead one.
@@ -71,7 +73,12 @@ impl RaftCalls {
     }
 
     /// Serves a stream of appends until it ends.
-    pub async fn appends(&self, stream: FrameStream) -> Result<(), RpcError> {
+    #[must_use]
+    pub fn appends(&self, stream: FrameStream) -> BoxFuture<'_, Result<(), RpcError>> {
+        Box::pin(self.serve_appends(stream))
+    }
+
+    async fn serve_appends(&self, stream: FrameStream) -> Result<(), RpcError> {
         let FrameStream { source, mut sink } = stream;
         let calls = self.clone();
         let requests = futures_util::stream::unfold((source, calls), |(mut source, calls)| async {
@@ -169,13 +176,13 @@ async fn receive(
 #[cfg(test)]
 mod tests {
     use futures_util::FutureExt as _;
-    use swarmer_cluster::raft::handle::test_network::Hub;
-    use swarmer_cluster::raft::snapshot::encode;
-    use swarmer_cluster::raft::types::SnapshotMeta;
-    use swarmer_cluster::store::Store;
     use swarmer_core::state::State;
 
     use super::*;
+    use crate::raft::handle::test_network::Hub;
+    use crate::raft::snapshot::encode;
+    use crate::raft::types::SnapshotMeta;
+    use crate::store::Store;
 
     /// Of node 1, whose files are in the folder.
     async fn calls() -> (RaftCalls, tempfile::TempDir) {
@@ -208,7 +215,7 @@ mod tests {
     #[tokio::test(flavor = "multi_thread")]
     async fn a_hostile_snapshot_ends_neither_the_process_nor_raft() {
         let (calls, _folder) = calls().await;
-        let vote = swarmer_cluster::raft::types::Vote::new_committed(9, NodeId::from_u128(2));
+        let vote = crate::raft::types::Vote::new_committed(9, NodeId::from_u128(2));
         let header = SnapshotHeader::from(SnapshotMeta::default());
         let snapshot = Arc::new(hostile_snapshot());
         let refused = calls.install(vote.into(), header, snapshot).await;
