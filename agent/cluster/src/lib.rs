@@ -5,6 +5,7 @@
 pub mod audit;
 pub mod leases;
 pub mod local_node;
+pub mod local_services;
 pub mod membership;
 pub mod peers;
 pub mod raft;

@@ -98,3 +98,9 @@ impl LocalNode {
         })
     }
 }
+
+/// The boot ID changes when the machine boots, but not when the agent restarts.
+pub fn boot_id() -> String {
+    let id = std::fs::read_to_string("/proc/sys/kernel/random/boot_id");
+    id.map(|id| id.trim().to_owned()).unwrap_or_default()
+}

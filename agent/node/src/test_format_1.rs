@@ -13,6 +13,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use swarmer_api::credentials::{self, NODE_KEY};
 use swarmer_cluster::local_node::LocalNode;
+use swarmer_cluster::local_services::LocalServices;
 use swarmer_cluster::membership::authority::sign_own;
 use swarmer_cluster::raft::log::LogStore;
 use swarmer_cluster::raft::snapshot::{self, Snapshots};
@@ -22,8 +23,6 @@ use swarmer_plan::services::sync::LocalRows;
 use swarmer_plan::{registry, swarm};
 use swarmer_runtime::disk::DataDir;
 use swarmer_runtime::pki::{DataKey, JoinKey, NodeKey, Token, Validity, open};
-
-use crate::services::local::LocalServices;
 
 const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/formats/1.data");
 /// When its certificates were made.

@@ -1,5 +1,5 @@
 //! What every part of the agent runs on: tasks and the clock, the data folder, keys and TLS, RPC,
-//! HTTP, metrics, and the service manager's socket.
+//! the HTTP client, metrics, and the service manager's socket.
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
 
 #[cfg(any(test, feature = "test-support"))]
@@ -7,7 +7,6 @@ pub mod test_fuzz;
 
 pub mod disk;
 pub mod http_client;
-pub mod http_server;
 pub mod metrics;
 pub mod nat;
 pub mod notify;

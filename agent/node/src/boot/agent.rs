@@ -8,12 +8,15 @@ use rustls::ServerConfig;
 use swarmer_clouds::Sources;
 use swarmer_cluster::audit::Delivery;
 use swarmer_cluster::local_node::LocalNode;
+use swarmer_cluster::local_services::LocalServices;
 use swarmer_cluster::membership::wait_reasons::WaitStatus;
 use swarmer_cluster::store::Store;
 use swarmer_cluster::store::report::Report;
 use swarmer_core::config::{Config, ContainerAccess};
 use swarmer_core::model::Role;
 use swarmer_dns::{Dns, DnsStats};
+use swarmer_http::base::metrics::MetricsSource;
+use swarmer_http::server::Server;
 use swarmer_runtime::disk::DataDir;
 use swarmer_runtime::pki::{ALPN_JOIN, ALPN_RPC, CertStore, PkiError, tls};
 use swarmer_runtime::rpc::{self, PickConfig};
@@ -27,12 +30,12 @@ use super::listeners::{self, MemberListeners};
 use super::run::stop_on_signals;
 use super::{address, bridges, docker_setup, join, local_node};
 use crate::docker::LocalEngine;
-use crate::http::{self, Api, MetricsSource, Parts};
+use crate::http::Api;
+use crate::http::parts::Parts;
 use crate::machine::stop::MachineStop;
 use crate::machine::systemd::{self, Manager};
 use crate::proxy::ProxyMetrics;
 use crate::rpc_server::RpcServer;
-use crate::services::local::LocalServices;
 
 /// On this socket root is an operator.
 pub(crate) const SOCKET: &str = "swarmer.sock";
@@ -55,7 +58,7 @@ pub(super) struct Agent {
     /// This machine's. Nothing is opened before the first call.
     pub(super) engine: Arc<LocalEngine>,
     pub(super) api: Api,
-    pub(super) http: Arc<http::Server>,
+    pub(super) http: Arc<Server>,
     pub(super) rpc_server: Arc<RpcServer>,
     /// Empty until the node has joined.
     pub(super) certificates: Arc<CertStore>,
@@ -108,7 +111,7 @@ impl Agent {
         );
         let audit = Delivery::open(Arc::clone(api.audit()), disk.clone());
         tasks.spawn("audit log", audit.run(tasks.shutdown().clone()));
-        let http = http::Server::new(api.clone());
+        let http = api.server();
         serve_http(&http, listeners.http, config.http.containers, &disk, &tasks)?;
 
         let agent = Self {
@@ -161,7 +164,7 @@ impl Agent {
 
 /// Plain HTTP on this host, and the same API on root's unix socket.
 fn serve_http(
-    server: &Arc<http::Server>,
+    server: &Arc<Server>,
     listeners: Vec<TcpListener>,
     containers: ContainerAccess,
     disk: &DataDir,
@@ -169,15 +172,22 @@ fn serve_http(
 ) -> Result<(), AgentError> {
     let shutdown = tasks.shutdown();
     for listener in listeners {
-        let serving = http::serve_plain(listener, containers, Arc::clone(server), shutdown.clone());
+        let serving = swarmer_http::server::listeners::serve_plain(
+            listener,
+            containers,
+            Arc::clone(server),
+            shutdown.clone(),
+        );
         tasks.critical("http", serving);
     }
     let path = disk.path(SOCKET);
-    let socket = http::bind_unix(&path).map_err(|source| AgentError::Socket {
-        path: path.display().to_string(),
-        source,
-    })?;
-    let serving = http::serve_unix(socket, Arc::clone(server), shutdown.clone());
+    let socket =
+        swarmer_http::server::listeners::bind_unix(&path).map_err(|source| AgentError::Socket {
+            path: path.display().to_string(),
+            source,
+        })?;
+    let serving =
+        swarmer_http::server::listeners::serve_unix(socket, Arc::clone(server), shutdown.clone());
     tasks.critical("socket", serving);
     Ok(())
 }

@@ -13,6 +13,7 @@ use swarmer_cluster::membership::swarm_status::SwarmStatus;
 use swarmer_cluster::peers::connections::Peers;
 use swarmer_cluster::peers::leader_client::LeaderClient;
 use swarmer_cluster::store::report::Report;
+use swarmer_http::server::listeners::{self, Holder, Tls};
 use swarmer_runtime::pki::{FrontCertificate, tls};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -24,7 +25,6 @@ use super::raft_setup::{self, RaftServer};
 use super::run::{self, End};
 use super::termination::{self, TerminationWatcher};
 use super::{alert_setup, docker_setup, offsite_setup, recovery_setup, volume_setup};
-use crate::http;
 use crate::node_checks::NodeChecks;
 use crate::proxy::ProxyLeave;
 use crate::services::{cloud_machine, sync};
@@ -202,7 +202,7 @@ fn serve_https(joined: &Joined<'_>, listener: TcpListener) -> Result<(), AgentEr
     let certificates = joined.certificates();
     let certificate = Arc::new(move |chain: &[CertificateDer<'_>]| {
         let identity = certificates.identify(chain.first()?).ok()?;
-        Some(http::Holder {
+        Some(Holder {
             role: identity.role,
             node: identity.node,
             token: identity.token,
@@ -210,7 +210,7 @@ fn serve_https(joined: &Joined<'_>, listener: TcpListener) -> Result<(), AgentEr
         })
     });
     let api = agent.api.clone();
-    let tls = http::Tls {
+    let tls = Tls {
         config: tls::https_server_config(Arc::clone(&agent.certificates))?,
         certificate,
         token: Arc::new(move |text: String| {
@@ -219,7 +219,7 @@ fn serve_https(joined: &Joined<'_>, listener: TcpListener) -> Result<(), AgentEr
         }),
     };
     let shutdown = agent.tasks.shutdown().clone();
-    let serving = http::serve_tls(listener, tls, Arc::clone(&agent.http), shutdown);
+    let serving = listeners::serve_tls(listener, tls, Arc::clone(&agent.http), shutdown);
     agent.tasks.critical("https", serving);
     Ok(())
 }

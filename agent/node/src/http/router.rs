@@ -9,16 +9,12 @@ mod consul;
 mod jobs;
 mod storage;
 
-use axum::Router;
-
-use super::base::{Api, Outcome, Problem, Request};
-use super::consul::left_out;
-use super::endpoint::Endpoint;
+use swarmer_http::endpoint::Endpoint;
 
 pub(crate) fn table() -> Vec<Endpoint> {
     let all = [
-        consul::keys(),
-        consul::catalog_and_health(),
+        swarmer_http::router::keys(),
+        swarmer_http::router::catalog_and_health(),
         consul::agent(),
         consul::others_of_consul(),
         cluster::swarmers(),
@@ -43,22 +39,4 @@ pub fn endpoints() -> Vec<String> {
     let mut lines: Vec<String> = table().iter().map(line).collect();
     lines.sort();
     lines
-}
-
-pub(crate) fn router(api: &Api) -> Router {
-    let router = table()
-        .into_iter()
-        .fold(Router::new(), |router, one| one.add_to(router, api));
-    router.fallback(missing)
-}
-
-async fn missing(request: Request) -> Outcome {
-    let path = &request.path;
-    let begin = if path.starts_with("/v1/") {
-        "not a recognized HTTP API endpoint"
-    } else {
-        "if attempting to use the HTTP API, ensure the path starts with '/v1/'"
-    };
-    let missing = || Problem::Missing(format!("Invalid URL path: {begin}\n"));
-    Err(left_out::find(path).unwrap_or_else(missing))
 }

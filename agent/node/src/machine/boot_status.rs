@@ -2,18 +2,13 @@
 
 use std::path::Path;
 
+use swarmer_cluster::local_node::boot_id;
 use swarmer_plan::upgrade::rolling::in_place::BootStatus;
 
 use super::systemd;
 
 /// systemd-logind keeps this file while a shutdown is scheduled, as by `shutdown -r +1`.
 const SCHEDULED: &str = "/run/systemd/shutdown/scheduled";
-
-/// The boot ID changes when the machine boots, but not when the agent restarts.
-pub(crate) fn boot_id() -> String {
-    let id = std::fs::read_to_string("/proc/sys/kernel/random/boot_id");
-    id.map(|id| id.trim().to_owned()).unwrap_or_default()
-}
 
 /// When the init process started, in clock ticks since the kernel's boot. This is field 22 of its `stat` file, and the
 /// command name in field 2 may contain spaces.

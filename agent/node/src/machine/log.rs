@@ -168,7 +168,9 @@ const CRATES: [&str; 7] = [
 ];
 
 /// Modules of the crate `swarmer_node` in 0.3.0 and before, and where their code is now. Filters can name both.
-const MOVED: [(&str, &str); 10] = [
+const MOVED: [(&str, &str); 12] = [
+    ("http", "swarmer_http"),
+    ("services::local", "swarmer_cluster::local_services"),
     (
         "rpc_server::raft_calls",
         "swarmer_cluster::peers::raft_calls",
@@ -213,7 +215,7 @@ fn targets(target: &str) -> Vec<String> {
     let module = match target.split_once("::") {
         Some(("swarmer" | "swarmer_node", module)) => module,
         None if target == "swarmer_node" => {
-            let crates = ["node", "cluster", "api", "dns", "copier"];
+            let crates = ["node", "cluster", "api", "dns", "copier", "http"];
             return crates.map(|name| format!("swarmer_{name}")).to_vec();
         }
         _ => return vec![target.to_owned()],
@@ -373,6 +375,10 @@ mod tests {
             ("swarmer_node=debug", raft),
             ("swarmer::volumes=debug", copier),
             ("swarmer_node::volumes::copier=debug", copier),
+            (
+                "swarmer::http=debug",
+                module_of::<swarmer_http::server::Server>(),
+            ),
             ("swarmer::machine=debug", module_path!()),
             ("swarmer::entry=debug", "swarmer_node::proxy"),
             ("swarmer_node::entry=debug", "swarmer_node::proxy"),

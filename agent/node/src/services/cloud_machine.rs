@@ -5,11 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use swarmer_clouds::Sources;
+use swarmer_cluster::local_services::LocalServices;
 use swarmer_core::model::BootId;
 use swarmer_plan::leases::silent_members;
 use swarmer_runtime::task::{Backoff, Shutdown};
-
-use crate::services::local::LocalServices;
 
 const FIRST: Duration = Duration::from_secs(2);
 const LONGEST_PAUSE: Duration = Duration::from_secs(60);

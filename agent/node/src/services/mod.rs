@@ -5,7 +5,6 @@ mod alias;
 pub mod checks;
 pub mod cloud_machine;
 pub mod failures;
-pub mod local;
 mod probe;
 pub mod registrator;
 mod script;

@@ -4,12 +4,11 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use swarmer_cluster::local_services::{LocalServices, SyncError};
 use swarmer_cluster::store::{Store, Watch};
 use swarmer_core::model::Topic;
 use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
 use tokio::sync::watch as signal;
-
-use super::local::{LocalServices, SyncError};
 
 /// The period, plus up to as much at random, so that not all agents of a cluster sync at once.
 const TICK: Duration = Duration::from_secs(60);

@@ -9,7 +9,7 @@ pub(crate) mod backup_state;
 mod coordinator;
 pub(crate) mod discard;
 pub(crate) mod error;
-mod host;
+pub(crate) mod host;
 pub mod import;
 mod jobs;
 mod leaving;

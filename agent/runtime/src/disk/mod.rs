@@ -9,7 +9,7 @@ mod error;
 mod folder;
 mod lock;
 mod secret;
-mod space;
+pub mod space;
 mod versioned;
 
 pub use atomic::{make_folder, read, remove, replace, replace_user_file};

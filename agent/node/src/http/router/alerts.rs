@@ -1,6 +1,7 @@
 //! The routes for alert targets.
 
-use crate::http::endpoint::{Endpoint, STALE, operator};
+use swarmer_http::endpoint::{Endpoint, STALE, operator};
+
 use crate::http::swarmer::alerts;
 
 #[rustfmt::skip]

@@ -1,10 +1,11 @@
 //! The routes for applications: the reverse proxy, the Swarm, stacks and images.
 
-use crate::http::base::limits::STACK_LIMIT;
-use crate::http::endpoint::{Endpoint, api, operator, servers};
-use crate::http::swarmer::stacks::projects;
+use swarmer_http::base::limits::STACK_LIMIT;
+use swarmer_http::endpoint::{Endpoint, api, operator, servers};
+
+use crate::http::swarmer::stacks::{self, projects};
 use crate::http::swarmer::{
-    images, members, network, proxy, snapshots, stacks, swarm_services, swarm_tasks,
+    images, members, network, proxy, snapshots, swarm_services, swarm_tasks,
 };
 
 #[rustfmt::skip]

@@ -1,6 +1,7 @@
 //! The route of the audit log.
 
-use crate::http::endpoint::{Endpoint, operator};
+use swarmer_http::endpoint::{Endpoint, operator};
+
 use crate::http::swarmer::audit;
 
 #[rustfmt::skip]

@@ -1,7 +1,8 @@
 //! The routes for the cluster itself: status, tokens, members and upgrades.
 
-use crate::http::base::limits::{SNAPSHOT_LIMIT, VALUE_LIMIT};
-use crate::http::endpoint::{Endpoint, STALE, api, open, operator};
+use swarmer_http::base::limits::{SNAPSHOT_LIMIT, VALUE_LIMIT};
+use swarmer_http::endpoint::{Endpoint, STALE, api, open, operator};
+
 use crate::http::swarmer::{
     cluster_status, identity, logins, members, openapi, recover, snapshots, this_agent, tokens,
     upgrades,

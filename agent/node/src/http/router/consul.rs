@@ -1,54 +1,14 @@
 //! The routes of Consul's API, and those outside `/v1/`.
 
-use crate::http::base::limits::{SNAPSHOT_LIMIT, TXN_LIMIT, VALUE_LIMIT};
-use crate::http::base::{Api, Outcome, Problem, Reply};
-use crate::http::consul::{
-    agent_checks, agent_info, agent_services, autopilot, catalog, health, kv, machine, queries,
-    register, session, status, txn, user_events,
-};
-use crate::http::endpoint::{Endpoint, api, here, open, operator};
+use swarmer_http::base::limits::SNAPSHOT_LIMIT;
+use swarmer_http::base::{Outcome, Problem, Reply};
+use swarmer_http::consul::{agent_checks, agent_info, agent_services, autopilot, machine, status};
+use swarmer_http::endpoint::{Endpoint, api, here, open, operator};
+
+use crate::http::Api;
 use crate::http::swarmer::{members, metrics, metrics_json, proxy, snapshots, this_agent, ui};
 
 const ALL: &str = "GET,PUT,POST,DELETE";
-
-#[rustfmt::skip] // A line is an endpoint.
-pub(super) fn keys() -> Vec<Endpoint> {
-    vec![
-        api("/v1/kv/{key}").relays_reads().up_to(VALUE_LIMIT).on("GET", kv::get).on("PUT", kv::put).on("DELETE", kv::delete),
-        api("/v1/txn").up_to(TXN_LIMIT).on("PUT", txn::run),
-        api("/v1/session/create").on("PUT", session::create),
-        api("/v1/session/destroy/{id}").on("PUT", session::destroy),
-        api("/v1/session/renew/{id}").on("PUT", session::renew),
-        api("/v1/session/info/{id}").relayed().on("GET", session::info),
-        api("/v1/session/node/{node}").relayed().on("GET", session::of_node),
-        api("/v1/session/list").relayed().on("GET", session::list),
-        api("/v1/event/fire/{name}").on("PUT", user_events::fire),
-        api("/v1/event/list").relayed().on("GET", user_events::list),
-    ]
-}
-
-#[rustfmt::skip]
-pub(super) fn catalog_and_health() -> Vec<Endpoint> {
-    vec![
-        api("/v1/catalog/register").on("PUT", register::register),
-        api("/v1/catalog/deregister").on("PUT", register::deregister),
-        api("/v1/catalog/datacenters").on("GET", catalog::datacenters).viewers(),
-        api("/v1/catalog/nodes").relayed_unless_stale().on("GET", catalog::nodes).viewers(),
-        api("/v1/catalog/services").relayed_unless_stale().on("GET", catalog::services).viewers(),
-        api("/v1/catalog/service/{name}").relayed_unless_stale().on("GET", catalog::service).viewers(),
-        api("/v1/catalog/connect/{name}").relayed_unless_stale().on("GET", catalog::nothing),
-        api("/v1/catalog/node/{node}").relayed_unless_stale().on("GET", catalog::node).viewers(),
-        api("/v1/catalog/node-services/{node}").relayed_unless_stale().on("GET", catalog::node_services),
-        api("/v1/catalog/gateway-services/{name}").relayed_unless_stale().on("GET", catalog::nothing),
-        api("/v1/health/node/{node}").relayed_unless_stale().on("GET", health::node).viewers(),
-        api("/v1/health/checks/{service}").relayed_unless_stale().on("GET", health::checks).viewers(),
-        api("/v1/health/service/{name}").relayed_unless_stale().on("GET", health::service).viewers(),
-        api("/v1/health/connect/{name}").relayed_unless_stale().on("GET", catalog::nothing),
-        api("/v1/health/ingress/{name}").relayed_unless_stale().on("GET", catalog::nothing),
-        api("/v1/health/state/{state}").relayed_unless_stale().on("GET", health::state).viewers(),
-        api("/v1/query/{id}").relays_reads().on("GET,POST,PUT,DELETE", queries::serve),
-    ]
-}
 
 #[rustfmt::skip]
 pub(super) fn agent() -> Vec<Endpoint> {

@@ -1,6 +1,7 @@
 //! The routes for scheduled jobs.
 
-use crate::http::endpoint::{Endpoint, STALE, operator};
+use swarmer_http::endpoint::{Endpoint, STALE, operator};
+
 use crate::http::swarmer::jobs;
 
 #[rustfmt::skip]

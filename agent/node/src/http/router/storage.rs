@@ -1,6 +1,7 @@
 //! The routes for pinned volumes and the off-site backup.
 
-use crate::http::endpoint::{Endpoint, STALE, operator};
+use swarmer_http::endpoint::{Endpoint, STALE, operator};
+
 use crate::http::swarmer::volumes::{self, backups, pins, restores};
 use crate::http::swarmer::{losses, offsite};
 

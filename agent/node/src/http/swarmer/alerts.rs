@@ -3,6 +3,7 @@
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use swarmer_api::responses::{AlertSettings, AlertTarget, AlertTest};
+use swarmer_http::base::{Outcome, Problem, Reply, Request, prepare_read, stamp_contact};
 use swarmer_plan::alerts::targets::{TARGETS, Target, TargetError, Targets};
 use swarmer_plan::alerts::{HEARTBEAT_NAME, Message, delivery_status};
 use swarmer_runtime::task::clock;
@@ -10,7 +11,7 @@ use swarmer_runtime::task::clock;
 use super::volumes::tell;
 use crate::alerts::send;
 use crate::alerts::targets::{decrypt_url, new_heartbeat, new_target};
-use crate::http::base::{Api, Outcome, Problem, Reply, Request, prepare_read, stamp_contact};
+use crate::http::Api;
 
 /// A forgotten mute ends after a week.
 const MAX_MUTE_SECONDS: u64 = 7 * 24 * 3600;
@@ -29,15 +30,6 @@ struct NewTarget {
 #[serde(deny_unknown_fields)]
 struct NewHeartbeat {
     url: String,
-}
-
-impl From<TargetError> for Problem {
-    fn from(error: TargetError) -> Self {
-        match error {
-            TargetError::Unknown(_) => Self::Missing(error.to_string()),
-            _ => Self::bad(error),
-        }
-    }
 }
 
 /// serde's error is dropped, because it may quote the URL.

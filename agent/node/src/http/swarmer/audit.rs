@@ -1,11 +1,12 @@
 //! `/v1/swarmer/audit`: lists the audit log.
 
 use swarmer_core::model::duration;
+use swarmer_http::base::read::Mode;
+use swarmer_http::base::{Outcome, Problem, Reply, Request, parse_uint, stamp_contact};
 use swarmer_plan::audit::storage::{self, Filter};
 use swarmer_runtime::task::clock;
 
-use crate::http::base::read::Mode;
-use crate::http::base::{Api, Outcome, Problem, Reply, Request, parse_uint, stamp_contact};
+use crate::http::Api;
 
 const DEFAULT_LIMIT: u64 = 200;
 

@@ -9,14 +9,15 @@ use swarmer_core::model::{
     CheckStatus, ClusterStatus, Member, MemberSummary, NodeId, Topic, facts, is_reserved,
 };
 use swarmer_core::state::State;
+use swarmer_http::base::{Outcome, Problem, Reply, Request, parse_uint, read};
+use swarmer_http::consul::status::lease_check;
 use swarmer_plan::access::visibility::limit_status;
 use swarmer_plan::health;
 use swarmer_plan::services::failures;
 use swarmer_plan::volumes::{VOLUMES, refresh_pinned};
 use swarmer_runtime::task::clock;
 
-use crate::http::base::{Api, Outcome, Problem, Reply, Request, parse_uint, read, restricted};
-use crate::http::consul::status::lease_check;
+use crate::http::Api;
 
 /// After this the reply contains only what this node knows itself.
 const PATIENCE: Duration = Duration::from_secs(3);
@@ -24,7 +25,7 @@ const PATIENCE: Duration = Duration::from_secs(3);
 pub(crate) async fn status(api: Api, request: Request) -> Outcome {
     let mut status = current_status(&api).await;
     if let Some(stack) = request.caller.deployer_stack() {
-        limit_status(&mut status, stack, &*restricted::services(&api).await);
+        limit_status(&mut status, stack, &*api.features().swarm_services().await);
     }
     Ok(Reply::json(request.pretty(), &status))
 }

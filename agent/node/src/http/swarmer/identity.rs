@@ -4,9 +4,10 @@ use std::net::SocketAddr;
 
 use swarmer_api::responses::Identity;
 use swarmer_core::model::Role;
+use swarmer_http::base::{Outcome, Problem, Reply, Request};
 use swarmer_plan::access::{TokenRefusal, restricted_token};
 
-use crate::http::base::{Api, Outcome, Problem, Reply, Request};
+use crate::http::Api;
 
 /// Returns the CA's certificate, whose fingerprint a restricted token contains.
 pub(crate) async fn token_ca(api: Api) -> Outcome {

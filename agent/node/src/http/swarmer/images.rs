@@ -2,9 +2,10 @@
 
 use serde_json::{Value, json};
 use swarmer_core::model::Requester;
+use swarmer_http::base::{Outcome, Problem, Reply, Request, parse_uint};
 use swarmer_plan::registry::{ImageName, ImageSummary, Retention, belongs_to_stack};
 
-use crate::http::base::{Api, Outcome, Problem, Reply, Request, parse_uint};
+use crate::http::Api;
 use crate::registry::{self, RemoveError, removal, set_policy};
 
 impl From<RemoveError> for Problem {

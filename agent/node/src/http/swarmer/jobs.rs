@@ -5,13 +5,14 @@ use swarmer_api::swarm::ServiceOverview;
 use swarmer_cluster::store::StoreError;
 use swarmer_core::model::Subject;
 use swarmer_core::state::{RecordError, State};
+use swarmer_http::base::{Outcome, Problem, Reply, Request, prepare_read, stamp_contact};
 use swarmer_plan::health::service_health::Health;
 use swarmer_plan::jobs::{self, JOBS, Job, Refusal, Run, RunState};
 use swarmer_runtime::pki::random;
 use swarmer_runtime::task::clock;
 
 use super::swarm_services::tell;
-use crate::http::base::{Api, Outcome, Problem, Reply, Request, prepare_read, stamp_contact};
+use crate::http::Api;
 
 /// The number of lines that are shown of a run that has not ended.
 const LIVE_LINES: u64 = 200;

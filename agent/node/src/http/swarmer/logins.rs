@@ -4,11 +4,12 @@
 use std::net::SocketAddr;
 
 use serde_json::json;
-
-use crate::http::base::logins::{CODE, Kind};
-use crate::http::base::{Api, Outcome, Problem, Reply, Request, Via};
 use swarmer_core::model::TokenId;
+use swarmer_http::base::logins::{CODE, Kind};
+use swarmer_http::base::{Outcome, Problem, Reply, Request, Via};
 use swarmer_runtime::pki::{Csr, random};
+
+use crate::http::Api;
 
 /// Creates a code, and returns the web UI's URL that contains it.
 pub(crate) async fn code(api: Api, request: Request) -> Outcome {

@@ -1,6 +1,8 @@
 //! `/v1/swarmer/recovery/losses`: what needs an operator's decision after a recovery.
 
-use crate::http::base::{Api, Outcome, Reply, Request};
+use swarmer_http::base::{Outcome, Reply, Request};
+
+use crate::http::Api;
 use crate::losses;
 
 pub(crate) async fn list(api: Api, request: Request) -> Outcome {

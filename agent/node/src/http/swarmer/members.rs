@@ -2,10 +2,11 @@
 
 use swarmer_core::config::MAX_EXPECT;
 use swarmer_core::model::{NodeId, Op, RemovalReason, Resource};
+use swarmer_http::base::{Outcome, Problem, Reply, Request, parse_uint};
 use swarmer_plan::membership::removal::Removal;
 
 use super::price;
-use crate::http::base::{Api, Outcome, Problem, Reply, Request, parse_uint};
+use crate::http::Api;
 use crate::swarm::{self, AdoptError};
 
 /// The member whose name or id ends the path.

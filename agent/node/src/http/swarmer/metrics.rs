@@ -2,12 +2,14 @@
 
 use std::sync::atomic::Ordering;
 
-use super::cluster_status::cluster_status;
-use crate::http::base::metrics::CLASSES;
-use crate::http::base::{Api, Outcome, Reply};
-use crate::proxy;
 use swarmer_core::model::{ClusterStatus, MemberStatus, Resource, Severity, facts};
+use swarmer_http::base::metrics::CLASSES;
+use swarmer_http::base::{Outcome, Reply};
 use swarmer_runtime::metrics::Metric;
+
+use super::cluster_status::cluster_status;
+use crate::http::Api;
+use crate::proxy;
 
 /// `GET /metrics`.
 pub(crate) async fn serve(api: Api) -> Outcome {

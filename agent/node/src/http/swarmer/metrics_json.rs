@@ -2,11 +2,12 @@
 //! (<https://developer.hashicorp.com/consul/api-docs/agent#view-metrics>).
 
 use serde_json::{Map, Value, json};
-
-use super::metrics;
-use crate::http::base::{Api, Outcome, Reply, Request};
+use swarmer_http::base::{Outcome, Reply, Request};
 use swarmer_runtime::metrics::{Metric, Sample};
 use swarmer_runtime::task::clock;
+
+use super::metrics;
+use crate::http::Api;
 
 pub(crate) async fn serve(api: Api, request: Request) -> Outcome {
     let accept = request.header("accept").unwrap_or_default();

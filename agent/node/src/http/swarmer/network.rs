@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use swarmer_core::state::RecordError;
+use swarmer_http::base::{Outcome, Problem, Reply, Request};
 use swarmer_plan::network::NetworkSettings;
 use swarmer_plan::network::encryption::{ENCRYPTION, Encryption, outdated_server};
 use swarmer_plan::network::firewall::{Observation, SwarmPeers};
 
 use super::volumes::tell;
-use crate::http::base::{Api, Outcome, Problem, Reply, Request};
+use crate::http::Api;
 
 /// A manager without a quorum does not answer. The other settings are useful without its answer.
 const ENGINE_TIMEOUT: Duration = Duration::from_secs(2);

@@ -3,11 +3,12 @@
 
 use serde::Deserialize;
 use serde_json::json;
+use swarmer_http::base::{Outcome, Problem, Reply, Request};
 use swarmer_plan::offsite::{self, OFFSITE, Offsite, Setting, Task, can_run_job, normal_address};
 use swarmer_runtime::pki::random;
 
 use super::volumes::tell;
-use crate::http::base::{Api, Outcome, Problem, Reply, Request};
+use crate::http::Api;
 use crate::offsite::setting::{NOT_SET_UP, destination, recovery_key};
 use crate::volumes::VolumeError;
 use crate::volumes::error::refused;

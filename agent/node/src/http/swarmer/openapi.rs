@@ -3,9 +3,9 @@
 use std::sync::LazyLock;
 
 use serde_json::{Map, Value, json};
+use swarmer_http::base::{Access, Outcome, Reply, Request};
+use swarmer_http::endpoint::{Act, Endpoint};
 
-use crate::http::base::{Access, Outcome, Reply, Request};
-use crate::http::endpoint::{Act, Endpoint};
 use crate::http::router;
 
 const ABOUT: &str = "Swarmer's own API. It is served beside the Consul API, on the same ports: 8500 (HTTP, on the node) and \

@@ -5,11 +5,12 @@ use std::collections::BTreeSet;
 use swarmer_api::reach;
 use swarmer_core::model::Price;
 use swarmer_core::state::State;
+use swarmer_http::base::{Problem, Request};
 use swarmer_plan::membership::expected_servers;
 use swarmer_plan::membership::removal::{self, Removal};
 
 use super::cluster_status::{cluster_status, current_status};
-use crate::http::base::{Api, Problem, Request};
+use crate::http::Api;
 
 /// The agents register these themselves, on another node if need be.
 const AGENTS_OWN: [&str; 2] = ["consul", "registry"];

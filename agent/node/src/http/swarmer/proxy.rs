@@ -5,9 +5,10 @@ use std::time::Duration;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use swarmer_core::model::{Member, Requester, Topic};
+use swarmer_http::base::{Outcome, Problem, Reply, Request};
 use swarmer_plan::proxy::{CA_OPTIONS, CHALLENGES, Inventory, Removal, Setting};
 
-use crate::http::base::{Api, Outcome, Problem, Reply, Request};
+use crate::http::Api;
 use crate::proxy::{self, ProxyCommands, ProxyError};
 
 /// How long a request for an unknown challenge token waits for the token to be replicated.

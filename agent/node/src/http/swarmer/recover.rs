@@ -6,9 +6,10 @@ use std::time::Duration;
 use swarmer_api::responses::Recovered;
 use swarmer_cluster::recovery::RecoveryError;
 use swarmer_core::model::NodeId;
+use swarmer_http::base::{Outcome, Problem, Reply, Request};
 use swarmer_runtime::task::{self, Chain};
 
-use crate::http::base::{Api, Outcome, Problem, Reply, Request};
+use crate::http::Api;
 
 const CONFIRMATION: Duration = Duration::from_secs(2);
 

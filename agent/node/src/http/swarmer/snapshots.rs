@@ -2,9 +2,10 @@
 
 use swarmer_api::archive;
 use swarmer_core::model::Op;
+use swarmer_http::base::read::Mode;
+use swarmer_http::base::{Outcome, Problem, Reply, Request, prepare_read, stamp_contact};
 
-use crate::http::base::read::Mode;
-use crate::http::base::{Api, Outcome, Problem, Reply, Request, prepare_read, stamp_contact};
+use crate::http::Api;
 use crate::swarm;
 
 const ARCHIVE: &str = "application/x-gzip";

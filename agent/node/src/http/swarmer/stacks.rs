@@ -16,7 +16,7 @@ use swarmer_api::responses::StackSummary;
 use swarmer_compose::ComposeFile;
 use swarmer_core::config::{self, ConfigErrors};
 use swarmer_core::model::{Subject, duration};
-use swarmer_core::state::RecordError;
+use swarmer_http::base::{Outcome, Problem, Reply, Request, parse_uint};
 use swarmer_plan::deploys::project::orphan_problems;
 use swarmer_plan::deploys::verdict::{DEFAULT_TIMEOUT, Verdict};
 use swarmer_plan::deploys::{DeploySummary, Progress};
@@ -26,7 +26,7 @@ use swarmer_runtime::task::clock;
 use super::swarm_services::tell;
 use crate::deploys::{Content, DeployError};
 use crate::docker::EngineError;
-use crate::http::base::{Api, Outcome, Problem, Reply, Request, parse_uint};
+use crate::http::Api;
 
 const ON_ITS_WAY: Duration = Duration::from_secs(1);
 const MAX_REQUEST_ID: usize = 64;
@@ -43,12 +43,6 @@ impl From<DeployError> for Problem {
             DeployError::Missing(..) | DeployError::NoneRan(_) => Self::Missing(error.to_string()),
             DeployError::Record(_) | DeployError::Content(_) => Self::Failed(error.to_string()),
         }
-    }
-}
-
-impl From<RecordError> for Problem {
-    fn from(error: RecordError) -> Self {
-        Self::Failed(error.to_string())
     }
 }
 

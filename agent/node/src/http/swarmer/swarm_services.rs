@@ -3,13 +3,14 @@
 use serde_json::json;
 use swarmer_compose::builds::platform;
 use swarmer_core::model::{NewEvent, Requester, Subject};
+use swarmer_http::base::{Outcome, Problem, Reply, Request, parse_uint, restricted};
 use swarmer_plan::operations::change_check::ServiceChange;
 use swarmer_plan::swarm::Availability;
 
 use super::swarm_tasks;
 use crate::docker::services::cluster_nodes;
 use crate::docker::{EngineError, NewService};
-use crate::http::base::{Api, Outcome, Problem, Reply, Request, parse_uint, restricted};
+use crate::http::Api;
 use crate::swarm::{EngineUnit, HandOverError, Seat, forget_pause, swarm_node_named};
 
 /// Unless `?lines=` says more.
@@ -65,7 +66,7 @@ pub(crate) async fn show(api: Api, request: Request) -> Outcome {
         return swarm_tasks::list_services(&api, &request).await;
     }
     let (engine, name) = (api.parts().manager()?, name(&request)?);
-    restricted::check_service(&api, &request, name).await?;
+    api.check_service(&request, name).await?;
     let is_masked = request.caller.grant.is_some();
     let mut file = engine.compose_file(name, is_masked).await?;
     if is_masked {
@@ -152,7 +153,7 @@ pub(crate) async fn remove(api: Api, request: Request) -> Outcome {
 
 pub(crate) async fn log(api: Api, request: Request) -> Outcome {
     let name = name(&request)?;
-    restricted::check_service(&api, &request, name).await?;
+    api.check_service(&request, name).await?;
     let lines = request.query.some("lines").map(parse_uint).transpose()?;
     let since = request.query.some("since").map(parse_uint).transpose()?;
     let log = api

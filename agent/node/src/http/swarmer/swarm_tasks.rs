@@ -7,9 +7,10 @@ use futures_util::future::join_all;
 use swarmer_api::swarm::TaskOverview;
 use swarmer_core::model::{Member, MemberStatus};
 use swarmer_core::proxy::site::Site;
+use swarmer_http::base::{Outcome, Problem, Reply, Request};
 
 use crate::docker::services::{UsageByTask, cluster_nodes};
-use crate::http::base::{Api, Outcome, Problem, Reply, Request, restricted};
+use crate::http::Api;
 use crate::proxy;
 
 pub(super) async fn list_services(api: &Api, request: &Request) -> Outcome {
@@ -43,7 +44,7 @@ fn is_unreachable(member: &Member) -> bool {
 
 pub(crate) async fn list_tasks(api: Api, request: Request) -> Outcome {
     let name = request.argument("Missing service name")?;
-    restricted::check_service(&api, &request, name).await?;
+    api.check_service(&request, name).await?;
     let engine = api.parts().manager()?;
     let members = cluster_nodes(&api.store().state());
     let (service_id, mut tasks) = Box::pin(engine.task_overviews(name, &members)).await?;

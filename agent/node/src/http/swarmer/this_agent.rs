@@ -5,9 +5,10 @@ use std::convert::Infallible;
 use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
 use futures_util::StreamExt as _;
+use swarmer_http::base::{Object, Outcome, Problem, Reply, Request};
 
 use super::log_lines::{self, Wanted};
-use crate::http::base::{Api, Object, Outcome, Problem, Reply, Request};
+use crate::http::Api;
 use crate::machine::log;
 
 /// The Docker Engine is about to start: answers when it may.

@@ -3,34 +3,15 @@
 use std::time::Duration;
 
 use swarmer_api::responses::{CreatedToken, TokenRole, TokenSummary};
-use swarmer_cluster::membership::authority::AuthorityError;
-use swarmer_cluster::membership::restricted_tokens::{self, RestrictedTokenError};
+use swarmer_cluster::membership::restricted_tokens;
 use swarmer_core::model::grant::Grant;
 use swarmer_core::model::{Role, TokenId, TokenRow, duration};
 use swarmer_core::state::State;
+use swarmer_http::base::{Object, Outcome, Problem, Reply, Request};
 use swarmer_plan::access::{self, RestrictedTokenRow};
 use swarmer_runtime::pki::Token;
 
-use crate::http::base::{Api, Object, Outcome, Problem, Reply, Request};
-
-impl From<AuthorityError> for Problem {
-    fn from(error: AuthorityError) -> Self {
-        match error {
-            AuthorityError::Store(error) => Self::Store(error),
-            other => Self::Failed(other.to_string()),
-        }
-    }
-}
-
-impl From<RestrictedTokenError> for Problem {
-    fn from(error: RestrictedTokenError) -> Self {
-        match error {
-            RestrictedTokenError::Store(error) => Self::Store(error),
-            RestrictedTokenError::Record(_) => Self::failed(error),
-            RestrictedTokenError::Refused(_) => Self::bad(error),
-        }
-    }
-}
+use crate::http::Api;
 
 fn restricted_view(id: TokenId, row: RestrictedTokenRow) -> TokenSummary {
     TokenSummary {

@@ -3,8 +3,7 @@
 use std::io::Read as _;
 
 use flate2::read::GzDecoder;
-
-use crate::http::base::{Outcome, Problem, Reply, Request};
+use swarmer_http::base::{Outcome, Problem, Reply, Request};
 
 /// Path, media type, gzipped content.
 static FILES: [(&str, &str, &[u8]); 3] = [

@@ -4,27 +4,15 @@ use serde_json::json;
 use swarmer_api::responses::{NOT_RESTARTED, PackageStatus, StoredUpgrade, UpgradeFinished};
 use swarmer_cluster::upgrade::{self, UpgradeError};
 use swarmer_core::model::{MemberStatus, Requester};
+use swarmer_http::base::{Outcome, Problem, Reply, Request, parse_uint};
 use swarmer_plan::registry::Digest;
 use swarmer_plan::upgrade::rolling::in_place::IN_PLACE;
 use swarmer_plan::upgrade::rolling::{ROLL, RollingUpgrade, UpgradeState};
 use swarmer_plan::upgrade::settings::Settings;
 
-use crate::http::base::{Api, Outcome, Problem, Reply, Request, parse_uint};
+use crate::http::Api;
 use crate::machine::boot_status;
 use crate::machine::package::{PackageError, program_was_replaced};
-
-impl From<UpgradeError> for Problem {
-    fn from(error: UpgradeError) -> Self {
-        match error {
-            UpgradeError::Store(error) => Self::Store(error),
-            UpgradeError::Older(_)
-            | UpgradeError::Changed
-            | UpgradeError::InPlaceUnfinished
-            | UpgradeError::Unfinished(_) => Self::Bad(error.to_string()),
-            UpgradeError::Record(_) => Self::Failed(error.to_string()),
-        }
-    }
-}
 
 /// Answers with the oldest version that can read what the cluster writes from now on.
 pub(crate) async fn finish(api: Api, request: Request) -> Outcome {

@@ -9,11 +9,12 @@ use serde_json::json;
 use swarmer_api::responses::VolumeDetails;
 use swarmer_core::model::{NodeId, Subject};
 use swarmer_core::state::State;
+use swarmer_http::base::{Outcome, Problem, Reply, Request, prepare_read, stamp_contact};
 use swarmer_plan::losses::AfterRecovery;
 use swarmer_plan::volumes::{BACKUP_STATES, Kind, PINS, Summary, VOLUMES, Volume, VolumeRequest};
 use swarmer_runtime::task::{Chain, clock};
 
-use crate::http::base::{Api, Outcome, Problem, Reply, Request, prepare_read, stamp_contact};
+use crate::http::Api;
 use crate::volumes::{VolumeError, backup_state, pinning, record};
 
 impl From<VolumeError> for Problem {

@@ -36,6 +36,7 @@ use futures_util::future::BoxFuture;
 use serde_json::Value;
 use swarmer_api::credentials::ServerSecrets;
 use swarmer_cluster::local_node::LocalNode;
+use swarmer_cluster::local_services::LocalServices;
 use swarmer_cluster::membership::authority::Authority;
 use swarmer_cluster::membership::new_cluster;
 use swarmer_cluster::store::{
@@ -46,6 +47,10 @@ use swarmer_core::model::{
     Member, MemberStatus, Name, NodeId, NodeRow, Op, Ports, Reply, Requester, Resource, Role,
 };
 use swarmer_core::state::{State, test_harness};
+use swarmer_http::base::Problem;
+use swarmer_http::base::{Caller, Via};
+use swarmer_http::server::Server;
+use swarmer_http::server::listeners::{Tls, bind_unix, serve_plain, serve_tls, serve_unix};
 use swarmer_plan::write_access::{self, Denial};
 use swarmer_runtime::metrics::Metric;
 use swarmer_runtime::pki::{Ca, DataKey, Token, seal};
@@ -53,11 +58,9 @@ use swarmer_runtime::rpc::PeerLimits;
 use swarmer_runtime::task::clock;
 use tempfile::TempDir;
 
-use super::base::Problem;
 use super::*;
 use crate::docker::LocalEngine;
 use crate::machine::stop::MachineStop;
-use crate::services::local::LocalServices;
 
 pub(super) const NODE: NodeId = NodeId::from_u128(1);
 pub(super) const WORKER: NodeId = NodeId::from_u128(2);
@@ -329,7 +332,7 @@ fn agent_of(id: NodeId, name: &str, role: Role, replica: bool) -> TestAgent {
         })],
     );
     TestAgent {
-        server: Server::new(api.clone()),
+        server: api.server(),
         api,
         store,
         local,

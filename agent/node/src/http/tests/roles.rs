@@ -7,11 +7,11 @@ use axum::http::HeaderMap;
 use swarmer_core::config::ContainerAccess;
 use swarmer_core::model::TokenId;
 use swarmer_core::model::grant::Grant;
+use swarmer_http::base::Request;
 use swarmer_plan::access::TokenRefusal;
 use tower_service::Service as _;
 
 use super::*;
-use crate::http::base::Request;
 
 fn callers() -> [(&'static str, Caller); 9] {
     let restricted = |grant| Caller::restricted(grant, TokenId([1; 8]));

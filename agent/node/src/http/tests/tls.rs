@@ -6,12 +6,13 @@ use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair};
 use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer, ServerName};
 use rustls::server::WebPkiClientVerifier;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
+use swarmer_core::model::TokenId;
+use swarmer_runtime::task::{self, Shutdown};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 
 use super::*;
-use swarmer_core::model::TokenId;
-use swarmer_runtime::task::{self, Shutdown};
+use swarmer_http::server::listeners::Holder;
 
 type Leaf = (CertificateDer<'static>, PrivatePkcs8KeyDer<'static>);
 

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarmer_cluster::local_services::LocalServices;
 use swarmer_cluster::store::Store;
 use swarmer_core::model::Ports;
 use swarmer_plan::services::checks::{CheckSpec, Checks, Step};
@@ -13,7 +14,6 @@ use swarmer_runtime::task::{Looper, Next, Round, Shutdown};
 use tokio::sync::watch as signal;
 use tokio::task::JoinSet;
 
-use super::local::LocalServices;
 use super::probe::{self, Finding, Means};
 use crate::docker::Containers;
 

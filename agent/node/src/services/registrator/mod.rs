@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt as _, StreamExt as _};
+use swarmer_cluster::local_services::LocalServices;
 use swarmer_core::config::Registrator;
 use swarmer_plan::proxy::Task;
 use swarmer_plan::services::registrator::{
@@ -23,7 +24,6 @@ use swarmer_runtime::disk::DiskError;
 use swarmer_runtime::task::{Backoff, Chain, Looper, Next, RepeatedLog, Round, Shutdown, clock};
 use tokio::sync::watch;
 
-use super::local::LocalServices;
 use crate::docker::{Containers, EngineError, Event, Events};
 use crate::swarm::{JoinInfo, JoinInfoError};
 

@@ -6,7 +6,7 @@ mod health_watch;
 mod new_volume;
 mod pause;
 mod protection;
-mod restic;
+pub(crate) mod restic;
 mod session;
 mod task_guard;
 mod volume_dir;

@@ -1,7 +1,7 @@
 //! Runs restic, 0.14 or later, for the backups of a volume and for the off-site backup.
 
 mod adoption;
-mod locks;
+pub(crate) mod locks;
 mod output;
 mod ownership;
 mod process;

@@ -9,6 +9,7 @@ use serde_json::json;
 use swarmer_cluster::peers::inventory;
 use swarmer_core::model::{Requester, Subject};
 use swarmer_core::state::State;
+use swarmer_http::base::{Outcome, Problem, Reply, Request, parse_uint};
 use swarmer_plan::deploys::executors::old_servers;
 use swarmer_plan::deploys::project::{
     Command, DiscardedVolume, ImageAnswer, ImageRequest, PROJECTS, ProjectState, Settings,
@@ -29,7 +30,7 @@ use super::{Source, carry_out, name, parsed};
 use crate::deploys::Content;
 use crate::docker::StackOptions;
 use crate::docker::stacks::images::facts;
-use crate::http::base::{Api, Outcome, Problem, Reply, Request, parse_uint};
+use crate::http::Api;
 use crate::proxy::{self, ProxyCommands};
 use crate::volumes::discard;
 use crate::volumes::import::Import;

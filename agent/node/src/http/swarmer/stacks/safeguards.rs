@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde_json::Value;
 use swarmer_cluster::peers::inventory::{self, Inventory};
 use swarmer_core::model::{NodeId, Ports};
+use swarmer_http::base::Problem;
 use swarmer_plan::proxy::Setting;
 use swarmer_plan::spec::stack::Stack;
 use swarmer_plan::stacks::agent_ports::UsedPorts;
@@ -17,7 +18,7 @@ use swarmer_plan::volumes::{
 
 use crate::deploys::Content;
 use crate::docker::stacks::images::missing;
-use crate::http::base::{Api, Problem};
+use crate::http::Api;
 use crate::proxy;
 
 /// An image's `VOLUME` only leads to a warning, so a deploy waits no longer than this for each lookup.

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 
 use serde::Deserialize;
+use swarmer_http::base::{Outcome, Problem, Reply, Request};
 use swarmer_plan::volumes::{Kind, Summary, Volume, VolumeRequest, backup_group};
 use swarmer_runtime::task::clock;
 
 use super::{details, named, tell};
-use crate::http::base::{Api, Outcome, Problem, Reply, Request};
+use crate::http::Api;
 use crate::volumes::record::{self, Environment};
 use crate::volumes::{LocalRestic, VolumeError, backup_state};
 

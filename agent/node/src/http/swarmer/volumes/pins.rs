@@ -3,9 +3,10 @@
 
 use serde_json::json;
 use swarmer_core::model::Subject;
+use swarmer_http::base::{Outcome, Reply, Request};
 
 use super::super::swarm_services::tell;
-use crate::http::base::{Api, Outcome, Reply, Request};
+use crate::http::Api;
 use crate::volumes::pinning;
 
 pub(crate) async fn show(api: Api, request: Request) -> Outcome {

@@ -2,13 +2,14 @@
 //! routes, so that a server of version 0.2.0 refuses the newer two instead of restoring in place.
 
 use swarmer_core::model::MemberStatus;
+use swarmer_http::base::{Outcome, Problem, Reply, Request, parse_uint};
 use swarmer_plan::volumes::{
     RestoreProgress, SeparateRestore, Volume, VolumeRequest, check_separate_name,
 };
 use swarmer_runtime::task::clock;
 
 use super::{ask, details, named, target, tell};
-use crate::http::base::{Api, Outcome, Problem, Reply, Request, parse_uint};
+use crate::http::Api;
 use crate::volumes::record;
 
 fn requested_time(request: &Request) -> Result<Option<u64>, Problem> {

@@ -23,7 +23,7 @@ struct Lock {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Holder {
+pub(crate) enum Holder {
     /// A process of this host that has ended.
     Ended,
     /// A process of this host that has ended, and whose ID another program has now.

@@ -1,0 +1,177 @@
+//! What the endpoints answer from.
+
+use std::any::Any;
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use axum::extract::FromRequestParts;
+use axum::http::request;
+use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
+use serde_json::{Map, Value};
+use swarmer_cluster::audit::Recorder;
+use swarmer_cluster::local_node::LocalNode;
+use swarmer_cluster::local_services::LocalServices;
+use swarmer_cluster::store::{Store, StoreError};
+use swarmer_core::model::{NodeId, Op, Reply as Committed, Requester};
+use swarmer_runtime::task::RepeatedLog;
+use tokio::sync::watch;
+
+use super::caller::Via;
+use super::logins::Logins;
+use super::metrics::{Metrics, MetricsSource};
+use super::reply::{Outcome, Problem, Reply};
+use super::request::Request;
+use super::turns::Turns;
+
+/// The agent's features, whose types this crate does not know.
+pub trait Features: Any + Send + Sync {
+    /// Docker's list of the Swarm's services. If the engine does not answer, returns the last known list, or null.
+    fn swarm_services(&self) -> BoxFuture<'_, Arc<Value>>;
+}
+
+/// Handlers take it by value: clones are the same.
+#[derive(Clone)]
+pub struct Api(Arc<Shared>);
+
+struct Shared {
+    node: Arc<LocalNode>,
+    store: Arc<Store>,
+    local: Arc<LocalServices>,
+    features: Arc<dyn Features>,
+    waits: watch::Receiver<String>,
+    metrics: Metrics,
+    turns: Turns,
+    logins: Logins,
+    audit: Arc<Recorder>,
+    unknown: Mutex<RepeatedLog>,
+}
+
+impl FromRequestParts<Self> for Api {
+    type Rejection = Infallible;
+
+    async fn from_request_parts(_: &mut request::Parts, api: &Self) -> Result<Self, Infallible> {
+        Ok(api.clone())
+    }
+}
+
+impl Api {
+    /// `waits`: what the node waits for before it is a member, empty if nothing. `metrics`: what
+    /// other modules add to `/metrics`.
+    #[must_use]
+    pub fn new(
+        node: Arc<LocalNode>,
+        store: Arc<Store>,
+        local: Arc<LocalServices>,
+        features: Arc<dyn Features>,
+        waits: watch::Receiver<String>,
+        metrics: Vec<MetricsSource>,
+    ) -> Self {
+        Self(Arc::new(Shared {
+            audit: Recorder::new(node.name.to_string(), Arc::clone(&store)),
+            node,
+            store,
+            local,
+            features,
+            waits,
+            metrics: Metrics::new(metrics),
+            turns: Turns::new(),
+            logins: Logins::default(),
+            unknown: Mutex::default(),
+        }))
+    }
+
+    /// Changes the state on behalf of the client that sent `request`.
+    pub async fn write(&self, request: &Request, op: Op) -> Result<Committed, StoreError> {
+        let client = Requester::Client(request.caller.role);
+        self.0.store.write_for(client, op).await
+    }
+
+    /// Changes the state as the operator who sent `request`.
+    pub async fn act(&self, request: &Request, op: Op) -> Outcome {
+        // Servers don't believe a worker which operator asks.
+        let by = match self.store().is_replica() {
+            true => Requester::Operator(request.caller.operator()),
+            false => Requester::Agent,
+        };
+        match self.store().write_for(by, op).await? {
+            Committed::Refused(refusal) => Err(Problem::Bad(refusal.to_string())),
+            _ => Ok(Reply::empty()),
+        }
+    }
+
+    /// Names the keys of a registration that nobody reads. As in Consul it succeeds.
+    pub(crate) fn log_unknown(
+        &self,
+        what: &str,
+        request: &Request,
+        unknown: fn(&Map<String, Value>) -> Vec<String>,
+    ) {
+        let keys = serde_json::from_slice(&request.body);
+        let keys = keys.map(|object| unknown(&object)).unwrap_or_default();
+        if keys.is_empty() {
+            return;
+        }
+        let text = format!("{what:?} was registered with an {}", keys.join("; and an "));
+        if self.0.unknown.lock().is_due(&text) {
+            tracing::warn!("{text}");
+        }
+    }
+
+    pub fn audit(&self) -> &Arc<Recorder> {
+        &self.0.audit
+    }
+
+    pub fn logins(&self) -> &Logins {
+        &self.0.logins
+    }
+
+    pub fn store(&self) -> &Store {
+        &self.0.store
+    }
+
+    pub fn shared_store(&self) -> Arc<Store> {
+        Arc::clone(&self.0.store)
+    }
+
+    pub fn local(&self) -> &LocalServices {
+        &self.0.local
+    }
+
+    pub fn node(&self) -> &LocalNode {
+        &self.0.node
+    }
+
+    /// The node whose agent the client asked: workers forward reads to a server.
+    pub(crate) fn asked_node(&self, request: &Request) -> NodeId {
+        let worker = request.caller.node;
+        let worker = worker.filter(|_| request.caller.via == Via::Rpc);
+        worker.unwrap_or(self.0.node.id)
+    }
+
+    pub fn features(&self) -> &Arc<dyn Features> {
+        &self.0.features
+    }
+
+    pub fn waits(&self) -> String {
+        self.0.waits.borrow().clone()
+    }
+
+    pub(crate) fn turns(&self) -> &Turns {
+        &self.0.turns
+    }
+
+    pub fn metrics(&self) -> &Metrics {
+        &self.0.metrics
+    }
+
+    /// Refuses requests for another data center.
+    pub fn check_dc(&self, request: &Request) -> Result<(), Problem> {
+        match request.query.some("dc") {
+            Some(dc) if !dc.eq_ignore_ascii_case(self.0.node.dc.as_str()) => {
+                Err(Problem::failed("No path to datacenter"))
+            }
+            _ => Ok(()),
+        }
+    }
+}

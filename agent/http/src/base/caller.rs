@@ -1,0 +1,244 @@
+//! Who sent a request, and which endpoints they may use.
+
+use swarmer_core::config::ContainerAccess;
+use swarmer_core::model::grant::Grant;
+use swarmer_core::model::{NodeId, Operator, Role, TokenId};
+use swarmer_plan::access::TokenRefusal;
+use swarmer_plan::services::checks::Reach;
+
+use super::reply::Problem;
+
+/// The way that a request came.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Via {
+    /// Plain HTTP from this host, or from a container on the host's own network.
+    Host,
+    /// Plain HTTP from a container, which may do this much.
+    Container(ContainerAccess),
+    /// Plain HTTP from another machine.
+    Elsewhere,
+    /// TLS on the admin address.
+    Tls,
+    /// The root-only unix socket.
+    Socket,
+    /// Another node's agent, over RPC.
+    Rpc,
+}
+
+impl Via {
+    /// Whether anybody could have read and changed the request, and nobody proved who sent it.
+    pub(crate) fn is_plain(self) -> bool {
+        matches!(self, Self::Host | Self::Container(_) | Self::Elsewhere)
+    }
+}
+
+/// Who sent a request. The listener decides that, never the request's content.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Caller {
+    /// The role that a certificate or a token proved.
+    pub role: Option<Role>,
+    /// The member that a certificate proved.
+    pub node: Option<NodeId>,
+    /// The token that the caller has sent, or with which an operator has logged in.
+    pub token: Option<TokenId>,
+    /// What a viewer's or deployer's token grants. Such a caller has no `role`.
+    pub grant: Option<Grant>,
+    /// Why the caller's viewer or deployer token was not accepted.
+    pub refused: Option<TokenRefusal>,
+    pub via: Via,
+}
+
+impl Caller {
+    /// A client of the plain HTTP port.
+    #[must_use]
+    pub fn plain(via: Via) -> Self {
+        Self {
+            role: None,
+            node: None,
+            token: None,
+            grant: None,
+            refused: None,
+            via,
+        }
+    }
+
+    #[must_use]
+    pub fn socket() -> Self {
+        Self {
+            role: Some(Role::Operator),
+            node: None,
+            token: None,
+            grant: None,
+            refused: None,
+            via: Via::Socket,
+        }
+    }
+
+    /// A TLS client; `proven`: by its certificate or token.
+    #[must_use]
+    pub fn tls(proven: Option<(Role, Option<NodeId>)>) -> Self {
+        Self {
+            role: proven.map(|(role, _)| role),
+            node: proven.and_then(|(_, node)| node),
+            token: None,
+            grant: None,
+            refused: None,
+            via: Via::Tls,
+        }
+    }
+
+    /// Another node's agent, known by its certificate.
+    #[must_use]
+    pub fn rpc(role: Role, node: NodeId) -> Self {
+        Self {
+            role: Some(role),
+            node: Some(node),
+            token: None,
+            grant: None,
+            refused: None,
+            via: Via::Rpc,
+        }
+    }
+
+    /// A TLS client with a valid viewer or deployer token.
+    #[must_use]
+    pub fn restricted(grant: Grant, token: TokenId) -> Self {
+        Self {
+            token: Some(token),
+            grant: Some(grant),
+            ..Self::tls(None)
+        }
+    }
+
+    #[must_use]
+    pub fn deployer_stack(&self) -> Option<&str> {
+        self.grant.as_ref()?.stack()
+    }
+
+    /// Returns false only for a deployer and an object outside its stack.
+    #[must_use]
+    pub fn sees_stack(&self, stack: Option<&str>) -> bool {
+        self.grant.is_none_or(|grant| grant.sees_stack(stack))
+    }
+
+    /// Refuses a deployer of another stack.
+    pub fn check_stack(&self, stack: &str) -> Result<(), Problem> {
+        match self.deployer_stack() {
+            Some(own) if own != stack => Err(Problem::Denied(format!(
+                "Permission denied: this deployer token is for the stack {own}, not for {stack}"
+            ))),
+            _ => Ok(()),
+        }
+    }
+
+    /// Whether this caller may use what is open to `access`, with this method.
+    #[must_use]
+    pub fn may(&self, access: Access, method: &str) -> bool {
+        match (access, self.via) {
+            (Access::Anyone, _) => true,
+            (_, Via::Elsewhere | Via::Container(ContainerAccess::Off)) => false,
+            (_, Via::Container(ContainerAccess::Read)) if !matches!(method, "GET" | "HEAD") => {
+                false
+            }
+            (Access::Api, Via::Host | Via::Container(_) | Via::Socket | Via::Rpc) => true,
+            (Access::Api, Via::Tls) => self.role.is_some(),
+            // Never on plain HTTP and never for another node, whatever its role.
+            (Access::Operator, Via::Host | Via::Container(_) | Via::Rpc) => false,
+            (Access::Operator, Via::Tls | Via::Socket) => self.role == Some(Role::Operator),
+            // Other nodes must not change this agent's own services.
+            (Access::ThisAgent, Via::Host | Via::Container(_) | Via::Socket) => true,
+            (Access::ThisAgent, Via::Tls) => self.role == Some(Role::Operator),
+            (Access::ThisAgent, Via::Rpc) => false,
+            (Access::Server, via) => {
+                matches!(via, Via::Tls | Via::Socket)
+                    && matches!(self.role, Some(Role::Server | Role::Operator))
+            }
+        }
+    }
+
+    /// The operator or deployer that events and histories name.
+    pub fn operator(&self) -> Operator {
+        self.token.map_or(Operator::Root, Operator::Token)
+    }
+
+    /// Where the checks that this caller registers may connect to.
+    pub fn reach(&self) -> Reach {
+        match self.via {
+            Via::Tls | Via::Socket | Via::Rpc => Reach::Anywhere,
+            Via::Host => Reach::Host,
+            Via::Container(_) | Via::Elsewhere => Reach::Container { own: None },
+        }
+    }
+}
+
+/// Who may use an endpoint.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Access {
+    /// Everybody: it reveals nothing about the cluster.
+    Anyone,
+    /// Programs on this host, containers as configured, members and operators.
+    Api,
+    /// Programs on this host, containers as configured, and operators.
+    ThisAgent,
+    /// Operators: their certificate or token on the TLS port, or root on this host.
+    Operator,
+    /// Operators, and servers on the TLS port.
+    Server,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn t6_operator_calls_need_an_operator_and_never_come_over_plain_http_or_rpc() {
+        let node = NodeId::from_u128(1);
+        let refused = [
+            Caller::plain(Via::Host),
+            Caller {
+                role: Some(Role::Operator),
+                ..Caller::plain(Via::Host)
+            },
+            Caller::plain(Via::Container(ContainerAccess::Full)),
+            Caller::rpc(Role::Server, node),
+            Caller::rpc(Role::Operator, node),
+            Caller::tls(None),
+            Caller::tls(Some((Role::Server, Some(node)))),
+            Caller::tls(Some((Role::Worker, Some(node)))),
+        ];
+        for caller in refused {
+            assert!(!caller.may(Access::Operator, "GET"), "{caller:?}");
+        }
+        assert!(Caller::socket().may(Access::Operator, "PUT"));
+        assert!(Caller::tls(Some((Role::Operator, None))).may(Access::Operator, "PUT"));
+    }
+
+    #[test]
+    fn the_tls_port_requires_a_certificate_or_a_token() {
+        assert!(!Caller::tls(None).may(Access::Api, "GET"));
+        assert!(Caller::tls(None).may(Access::Anyone, "GET"));
+        assert!(!Caller::tls(Some((Role::Worker, None))).may(Access::ThisAgent, "PUT"));
+    }
+
+    #[test]
+    fn t6_containers_may_do_what_the_configuration_says_and_other_machines_nothing() {
+        let container = |access| Via::Container(access);
+        // Read keys, write keys, register services, ask for health.
+        for (via, may) in [
+            (Via::Host, [true, true, true, true]),
+            (container(ContainerAccess::Full), [true, true, true, true]),
+            (container(ContainerAccess::Read), [true, false, false, true]),
+            (container(ContainerAccess::Off), [false, false, false, true]),
+            (Via::Elsewhere, [false, false, false, true]),
+        ] {
+            let caller = Caller::plain(via);
+            let found = [
+                caller.may(Access::Api, "GET"),
+                caller.may(Access::Api, "PUT"),
+                caller.may(Access::ThisAgent, "PUT"),
+                caller.may(Access::Anyone, "GET"),
+            ];
+            assert_eq!(found, may, "{via:?}");
+        }
+    }
+}

@@ -1,0 +1,56 @@
+//! The HTTP status of each error of the cluster and its records.
+
+use swarmer_cluster::membership::authority::AuthorityError;
+use swarmer_cluster::membership::restricted_tokens::RestrictedTokenError;
+use swarmer_cluster::upgrade::UpgradeError;
+use swarmer_core::state::RecordError;
+use swarmer_plan::alerts::targets::TargetError;
+
+use crate::base::Problem;
+
+impl From<TargetError> for Problem {
+    fn from(error: TargetError) -> Self {
+        match error {
+            TargetError::Unknown(_) => Self::Missing(error.to_string()),
+            _ => Self::bad(error),
+        }
+    }
+}
+
+impl From<RecordError> for Problem {
+    fn from(error: RecordError) -> Self {
+        Self::Failed(error.to_string())
+    }
+}
+
+impl From<AuthorityError> for Problem {
+    fn from(error: AuthorityError) -> Self {
+        match error {
+            AuthorityError::Store(error) => Self::Store(error),
+            other => Self::Failed(other.to_string()),
+        }
+    }
+}
+
+impl From<RestrictedTokenError> for Problem {
+    fn from(error: RestrictedTokenError) -> Self {
+        match error {
+            RestrictedTokenError::Store(error) => Self::Store(error),
+            RestrictedTokenError::Record(_) => Self::failed(error),
+            RestrictedTokenError::Refused(_) => Self::bad(error),
+        }
+    }
+}
+
+impl From<UpgradeError> for Problem {
+    fn from(error: UpgradeError) -> Self {
+        match error {
+            UpgradeError::Store(error) => Self::Store(error),
+            UpgradeError::Older(_)
+            | UpgradeError::Changed
+            | UpgradeError::InPlaceUnfinished
+            | UpgradeError::Unfinished(_) => Self::Bad(error.to_string()),
+            UpgradeError::Record(_) => Self::Failed(error.to_string()),
+        }
+    }
+}

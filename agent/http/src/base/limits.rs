@@ -1,0 +1,10 @@
+//! The largest request bodies that routes accept.
+
+/// The largest KV value, as in Consul.
+pub const VALUE_LIMIT: usize = 512 * 1024;
+/// The largest value fits, in base64.
+pub(crate) const TXN_LIMIT: usize = 2 * VALUE_LIMIT;
+/// A Compose file with its configs and secrets, which are 500 kB each at most.
+pub const STACK_LIMIT: usize = 16 * 1024 * 1024;
+/// Snapshots are read into memory before they are restored.
+pub const SNAPSHOT_LIMIT: usize = 1024 * 1024 * 1024;

@@ -1,0 +1,108 @@
+//! Lets a browser without a certificate, such as a phone's, act as an operator for an hour: a code that
+//! works once gets it a token. Both are known to this agent alone, and end with it.
+
+use std::time::{Duration, Instant};
+
+use base64::Engine as _;
+use base64::prelude::BASE64_URL_SAFE_NO_PAD;
+use parking_lot::Mutex;
+use ring::digest::{SHA256, digest};
+
+use swarmer_core::model::TokenId;
+use swarmer_core::state::State;
+use swarmer_runtime::pki::random;
+use swarmer_runtime::task::clock;
+
+pub const CODE: Duration = Duration::from_secs(5 * 60);
+const TOKEN: Duration = Duration::from_secs(60 * 60);
+/// Codes and tokens together; a new one ends the oldest.
+const MOST: usize = 100;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    Code,
+    Token,
+}
+
+struct Login {
+    kind: Kind,
+    /// So that neither time nor memory tells a secret.
+    hash: Vec<u8>,
+    /// The token of the operator who asked for it; `None`: root on this node.
+    by: Option<TokenId>,
+    until: Instant,
+}
+
+#[derive(Default)]
+pub struct Logins(Mutex<Vec<Login>>);
+
+impl Logins {
+    pub fn add(&self, kind: Kind, by: Option<TokenId>) -> String {
+        let secret = BASE64_URL_SAFE_NO_PAD.encode(random::bytes::<18>());
+        let mut all = self.0.lock();
+        if all.len() >= MOST {
+            all.remove(0);
+        }
+        let lasts = if kind == Kind::Code { CODE } else { TOKEN };
+        all.push(Login {
+            kind,
+            hash: hash(&secret),
+            by,
+            until: clock::now() + lasts,
+        });
+        secret
+    }
+
+    pub fn find(&self, kind: Kind, secret: &str) -> Option<Option<TokenId>> {
+        let mut all = self.0.lock();
+        let now = clock::now();
+        all.retain(|login| login.until > now);
+        let hash = hash(secret);
+        let at = all
+            .iter()
+            .position(|login| login.kind == kind && login.hash == hash)?;
+        Some(match kind {
+            Kind::Code => all.remove(at).by,
+            Kind::Token => all[at].by,
+        })
+    }
+
+    /// Whose token this is: that operator's, or root's. `None`: it is none, or not any more.
+    pub(crate) fn operator(&self, token: &str, state: &State) -> Option<Option<TokenId>> {
+        let by = self.find(Kind::Token, token)?;
+        by.is_none_or(|id| !state.is_revoked(id)).then_some(by)
+    }
+}
+
+fn hash(secret: &str) -> Vec<u8> {
+    digest(&SHA256, secret.as_bytes()).as_ref().to_vec()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_code_works_once_and_is_no_token() {
+        let (logins, by) = (Logins::default(), Some(TokenId([1; 8])));
+        let code = logins.add(Kind::Code, by);
+        assert_eq!(logins.operator(&code, &State::default()), None);
+        assert_eq!(logins.find(Kind::Code, &code), Some(by));
+        assert_eq!(logins.find(Kind::Code, &code), None);
+        let token = logins.add(Kind::Token, by);
+        assert_eq!(logins.operator(&token, &State::default()), Some(by));
+        assert_eq!(logins.operator(&token, &State::default()), Some(by));
+    }
+
+    #[test]
+    fn the_oldest_makes_room() {
+        let logins = Logins::default();
+        let first = logins.add(Kind::Code, None);
+        let more: Vec<String> = (0..MOST).map(|_| logins.add(Kind::Code, None)).collect();
+        assert_eq!(logins.find(Kind::Code, &first), None);
+        assert!(
+            more.iter()
+                .all(|code| logins.find(Kind::Code, code).is_some())
+        );
+    }
+}

@@ -1,0 +1,283 @@
+//! Replies, and the status and text of each error.
+
+use std::borrow::Cow;
+
+use axum::body::Body;
+use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use serde::Serialize;
+use swarmer_api::responses::NO_LEADER_CODE;
+use swarmer_cluster::store::{HttpReply, StoreError};
+use swarmer_core::model::Refusal;
+use swarmer_runtime::disk::DiskError;
+use swarmer_runtime::task::Chain;
+
+/// Without a charset: npm's client decodes nothing else.
+pub(crate) const JSON: &str = "application/json";
+/// As Go's content sniffing writes it.
+pub(crate) const TEXT: &str = "text/plain; charset=utf-8";
+/// With so much room most answers need not grow.
+const USUAL_BODY: usize = 1000;
+const USUAL_HEADERS: usize = 9;
+
+/// A reply without the headers that all replies have.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Reply {
+    pub status: u16,
+    pub headers: HeaderMap,
+    pub body: Bytes,
+}
+
+impl Reply {
+    /// 200 without a body or a media type.
+    pub fn empty() -> Self {
+        Self {
+            status: 200,
+            ..Self::default()
+        }
+    }
+
+    pub fn text(status: u16, text: impl Into<String>) -> Self {
+        Self {
+            status,
+            body: Bytes::from(text.into()),
+            ..Self::default()
+        }
+        .with("content-type", TEXT)
+    }
+
+    /// 200 with `value`, compact, or indented by four spaces and with a line feed at the end.
+    pub fn json(pretty: bool, value: &impl Serialize) -> Self {
+        Self {
+            status: 200,
+            headers: HeaderMap::with_capacity(USUAL_HEADERS),
+            body: to_json(pretty, value).into(),
+        }
+        .with("content-type", JSON)
+    }
+
+    pub fn status(mut self, status: u16) -> Self {
+        self.status = status;
+        self
+    }
+
+    /// Adds a header; its name is in lower case.
+    pub fn with(mut self, name: &'static str, value: impl Into<Cow<'static, str>>) -> Self {
+        let value = match value.into() {
+            Cow::Borrowed(text) => Ok(HeaderValue::from_static(text)),
+            Cow::Owned(text) => HeaderValue::try_from(text),
+        };
+        // A value from a client may be invalid in a header: then leave it out.
+        if let Ok(value) = value {
+            self.headers.append(HeaderName::from_static(name), value);
+        }
+        self
+    }
+}
+
+impl From<HttpReply> for Reply {
+    fn from(reply: HttpReply) -> Self {
+        let headers = reply.headers.into_iter().filter_map(|(name, value)| {
+            let name = HeaderName::try_from(name).ok()?;
+            Some((name, HeaderValue::try_from(value).ok()?))
+        });
+        Self {
+            status: reply.status,
+            headers: headers.collect(),
+            body: reply.body,
+        }
+    }
+}
+
+impl From<Reply> for HttpReply {
+    fn from(reply: Reply) -> Self {
+        let headers = reply
+            .headers
+            .iter()
+            .filter_map(|(name, value)| Some((name.to_string(), value.to_str().ok()?.to_owned())));
+        Self {
+            status: reply.status,
+            headers: headers.collect(),
+            body: reply.body,
+        }
+    }
+}
+
+impl IntoResponse for Reply {
+    fn into_response(self) -> Response {
+        let mut response = Response::new(Body::from(self.body));
+        *response.status_mut() =
+            StatusCode::from_u16(self.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+        *response.headers_mut() = self.headers;
+        response
+    }
+}
+
+impl IntoResponse for Problem {
+    fn into_response(self) -> Response {
+        self.reply().into_response()
+    }
+}
+
+fn to_json(pretty: bool, value: &impl Serialize) -> Vec<u8> {
+    let mut out = Vec::with_capacity(USUAL_BODY);
+    let done = if pretty {
+        let four = serde_json::ser::PrettyFormatter::with_indent(b"    ");
+        let mut writer = serde_json::Serializer::with_formatter(&mut out, four);
+        let done = value.serialize(&mut writer);
+        out.push(b'\n');
+        done
+    } else {
+        serde_json::to_writer(&mut out, value)
+    };
+    // Never an error: all keys are strings, and writing to a vector can't fail.
+    debug_assert!(done.is_ok(), "{done:?}");
+    out
+}
+
+/// Errors. Clients compare the texts, so nothing may be added to them.
+#[derive(Debug, thiserror::Error)]
+pub enum Problem {
+    /// 400: the request is wrong in itself.
+    #[error("{0}")]
+    Bad(String),
+    /// 403.
+    #[error("{0}")]
+    Denied(String),
+    /// 404.
+    #[error("{0}")]
+    Missing(String),
+    /// 405, with the methods that are allowed.
+    #[error("method {method} not allowed")]
+    Method { method: String, allowed: String },
+    /// 413.
+    #[error("{0}")]
+    TooLarge(String),
+    /// 500: the request can't be done.
+    #[error("{0}")]
+    Failed(String),
+    /// 501.
+    #[error("{0}")]
+    Unsupported(String),
+    /// 503.
+    #[error("too many large requests and responses are in progress: try again")]
+    Busy,
+    /// 503.
+    #[error("this server is starting or waiting for its cluster: try again, or use another server")]
+    Starting,
+    /// 500 with an empty body: the query can't be decoded.
+    #[error("")]
+    Query,
+    #[error(transparent)]
+    Refused(#[from] Refusal),
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    #[error("{}", Chain(.0))]
+    Disk(#[from] DiskError),
+}
+
+impl Problem {
+    pub fn bad(why: impl ToString) -> Self {
+        Self::Bad(why.to_string())
+    }
+
+    pub fn failed(why: impl ToString) -> Self {
+        Self::Failed(why.to_string())
+    }
+
+    /// The stable code in the header `X-Swarmer-Error`.
+    fn code(&self) -> &'static str {
+        match self {
+            Self::Bad(_) | Self::Query => "bad_request",
+            Self::Denied(_) | Self::Store(StoreError::Denied(_)) => "denied",
+            Self::Missing(_) => "not_found",
+            Self::Method { .. } => "method_not_allowed",
+            Self::TooLarge(_) | Self::Store(StoreError::TooLarge(_)) => "too_large",
+            Self::Failed(_) | Self::Disk(_) => "failed",
+            Self::Unsupported(_) => "unsupported",
+            Self::Busy => "busy",
+            Self::Starting => "starting",
+            Self::Refused(Refusal::Full { .. }) => "storage_limit",
+            Self::Refused(Refusal::AnswerLost) => "answer_lost",
+            Self::Store(StoreError::Unknown(_)) => "outcome_unknown",
+            Self::Refused(_) => "refused",
+            Self::Store(StoreError::NoLeader) => NO_LEADER_CODE,
+            Self::Store(StoreError::Behind { .. }) => "node_behind",
+        }
+    }
+
+    pub fn reply(&self) -> Reply {
+        let status = match self {
+            Self::Bad(_) => StatusCode::BAD_REQUEST,
+            Self::Denied(_) | Self::Store(StoreError::Denied(_)) => StatusCode::FORBIDDEN,
+            Self::Missing(_) => StatusCode::NOT_FOUND,
+            Self::Method { .. } => StatusCode::METHOD_NOT_ALLOWED,
+            Self::TooLarge(_) => StatusCode::PAYLOAD_TOO_LARGE,
+            Self::Unsupported(_) => StatusCode::NOT_IMPLEMENTED,
+            Self::Busy | Self::Starting => StatusCode::SERVICE_UNAVAILABLE,
+            Self::Refused(Refusal::Full { .. }) => StatusCode::INSUFFICIENT_STORAGE,
+            Self::Failed(_) | Self::Query | Self::Refused(_) | Self::Store(_) | Self::Disk(_) => {
+                StatusCode::INTERNAL_SERVER_ERROR
+            }
+        };
+        let reply = match self {
+            Self::Query => Reply::empty().status(status.as_u16()),
+            other => Reply::text(status.as_u16(), other.to_string()),
+        };
+        let reply = reply.with("x-swarmer-error", self.code());
+        match self {
+            Self::Method { allowed, .. } => reply.with("allow", format!("OPTIONS,{allowed}")),
+            _ => reply,
+        }
+    }
+}
+
+pub type Outcome = Result<Reply, Problem>;
+
+/// Whether a command took effect, or why it was refused.
+pub fn done(reply: swarmer_core::model::Reply) -> Result<bool, Problem> {
+    match reply {
+        swarmer_core::model::Reply::Bool(yes) => Ok(yes),
+        swarmer_core::model::Reply::Refused(refusal) => Err(refusal.into()),
+        swarmer_core::model::Reply::Txn(outcome) => Ok(outcome.errors.is_empty()),
+        swarmer_core::model::Reply::Done | swarmer_core::model::Reply::Index(_) => Ok(true),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn errors_are_bare_text() {
+        let reply = Problem::from(StoreError::NoLeader).reply();
+        assert_eq!(
+            (reply.status, &reply.body[..]),
+            (500, &b"No cluster leader"[..])
+        );
+        assert_eq!(reply.headers["content-type"], TEXT);
+        assert_eq!(reply.headers["x-swarmer-error"], "no_leader");
+        let reply = Problem::Method {
+            method: "POST".into(),
+            allowed: "GET,PUT".into(),
+        }
+        .reply();
+        assert_eq!(
+            (reply.status, &reply.body[..]),
+            (405, &b"method POST not allowed"[..])
+        );
+        assert_eq!(reply.headers["allow"], "OPTIONS,GET,PUT");
+    }
+
+    #[test]
+    fn json_is_compact_unless_pretty() {
+        let value = serde_json::json!({"a": [true]});
+        assert_eq!(&Reply::json(false, &value).body[..], br#"{"a":[true]}"#);
+        let pretty = Reply::json(true, &value);
+        assert_eq!(
+            &pretty.body[..],
+            b"{\n    \"a\": [\n        true\n    ]\n}\n"
+        );
+    }
+}

@@ -1,0 +1,70 @@
+//! Consul's endpoints that Swarmer leaves out. Clients read a 404 as "there is no such thing", so
+//! these say that they are not supported, and what to use instead.
+
+use crate::base::Problem;
+
+const LEFT_OUT: &[(&str, &str)] = &[
+    (
+        "/v1/agent/connect/authorize",
+        "connect to services directly, or over an encrypted Docker network",
+    ),
+    (
+        "/v1/coordinate/",
+        "there are no network coordinates; `?near=NODE` only lists that node first",
+    ),
+    (
+        "/v1/discovery-chain/",
+        "look services up with /v1/health/service/ or DNS",
+    ),
+    (
+        "/v1/exported-services",
+        "data centers are separate clusters that cannot be federated or peered",
+    ),
+    (
+        "/v1/imported-services",
+        "data centers are separate clusters that cannot be federated or peered",
+    ),
+    (
+        "/v1/internal/",
+        "use /v1/catalog/ and /v1/health/, or `swarmer status`",
+    ),
+    (
+        "/v1/operator/area",
+        "data centers are separate clusters that cannot be federated or peered",
+    ),
+    (
+        "/v1/operator/keyring",
+        "there is no gossip keyring; agents use TLS and renew their certificates automatically",
+    ),
+    (
+        "/v1/operator/raft/peer",
+        "remove a server with /v1/agent/force-leave/ or `swarmer members remove`",
+    ),
+    (
+        "/v1/operator/segment",
+        "there are no network segments; all nodes must be able to reach each other",
+    ),
+    (
+        "/v1/operator/usage",
+        "get usage statistics from `swarmer status` or /metrics",
+    ),
+    (
+        "/v1/operator/utilization",
+        "get usage statistics from `swarmer status` or /metrics",
+    ),
+    (
+        "/v1/peering",
+        "data centers are separate clusters that cannot be federated or peered",
+    ),
+];
+
+/// The error for one of these paths.
+pub(crate) fn find(path: &str) -> Option<Problem> {
+    let (left_out, instead) = LEFT_OUT
+        .iter()
+        .find(|(prefix, _)| path.starts_with(prefix))?;
+    let left_out = left_out.trim_end_matches('/');
+    Some(Problem::Unsupported(format!(
+        "{left_out} is not supported by Swarmer: {instead}"
+    )))
+}

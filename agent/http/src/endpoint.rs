@@ -1,0 +1,387 @@
+//! What the table of endpoints is made of, and what every request passes on its way to a handler: the
+//! methods, who may, the body's limit, and whether a server must answer instead.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use axum::Router;
+use axum::extract::Request as HttpRequest;
+use axum::handler::Handler;
+use axum::response::{IntoResponse as _, Response};
+use futures_util::FutureExt as _;
+use futures_util::future::{BoxFuture, Map, ready};
+use swarmer_cluster::store::HttpCall;
+use swarmer_core::config::ContainerAccess;
+use swarmer_core::model::grant::{Grant, RestrictedRole};
+use swarmer_plan::access::TokenRefusal;
+use tower_service::Service;
+
+use super::base::body::{self, BodyError};
+use super::base::{Access, Api, Caller, Problem, Reply, Request, Via, restricted};
+
+/// A service with all its checks is far smaller.
+const JSON_LIMIT: usize = 128 * 1024;
+/// Consul's error text contains it.
+const LIMIT_URL: &str = "https://developer.hashicorp.com/consul/docs/install/performance#kv-store";
+
+pub const STALE: &[(&str, &str)] = &[(
+    "stale",
+    "Answer from this server's own state, which works without a leader but may be outdated",
+)];
+
+/// Whether a worker forwards the request to a server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Relay {
+    Never,
+    Always,
+    /// Writes are proposed from here, with a request id, so that a retry takes effect once.
+    Reads,
+    UnlessStale,
+}
+
+type Answer = Box<dyn Fn(HttpRequest, Api) -> BoxFuture<'static, Response> + Send + Sync>;
+
+/// What a method does, for the description of the API.
+#[derive(Clone, Copy, Debug)]
+pub struct Act {
+    pub method: &'static str,
+    pub what: &'static str,
+    /// The parameters of its query, and what each means.
+    pub query: &'static [(&'static str, &'static str)],
+    /// An example.
+    pub body: &'static str,
+    /// The restricted roles that may use it, in addition to the endpoint's `access`.
+    pub roles: &'static [RestrictedRole],
+}
+
+pub struct Endpoint {
+    /// `{name}` is its argument: the rest of the path with its slashes, or nothing.
+    pub path: &'static str,
+    pub access: Access,
+    pub acts: Vec<Act>,
+    /// What GET answers if the argument is missing; empty: an error.
+    pub list: &'static str,
+    relay: Relay,
+    limit: usize,
+    /// One for each of `acts`.
+    answers: Vec<Answer>,
+}
+
+/// Programs on this host, containers as configured, members and operators may use it.
+pub fn api(path: &'static str) -> Endpoint {
+    Endpoint {
+        path,
+        access: Access::Api,
+        acts: Vec::new(),
+        list: "",
+        relay: Relay::Never,
+        limit: JSON_LIMIT,
+        answers: Vec::new(),
+    }
+}
+
+/// For all but other nodes: it changes what is this agent's own.
+pub fn here(path: &'static str) -> Endpoint {
+    let access = Access::ThisAgent;
+    Endpoint {
+        access,
+        ..api(path)
+    }
+}
+
+pub fn operator(path: &'static str) -> Endpoint {
+    let access = Access::Operator;
+    Endpoint {
+        access,
+        ..api(path)
+    }
+}
+
+/// For operators, and for servers that collect an answer from several nodes.
+pub fn servers(path: &'static str) -> Endpoint {
+    let access = Access::Server;
+    Endpoint {
+        access,
+        ..api(path)
+    }
+}
+
+/// For everybody: it reveals nothing about the cluster.
+pub fn open(path: &'static str) -> Endpoint {
+    let access = Access::Anyone;
+    Endpoint {
+        access,
+        ..api(path)
+    }
+}
+
+impl Endpoint {
+    /// `methods`, separated by commas, are answered by `handler`.
+    pub fn on<H, T>(mut self, methods: &'static str, handler: H) -> Self
+    where
+        H: Handler<T, Api, Future = BoxFuture<'static, Response>>,
+        T: 'static,
+    {
+        for method in methods.split(',') {
+            let handler = handler.clone();
+            let answer = move |request, api| handler.clone().call(request, api);
+            self.answers.push(Box::new(answer));
+            self.acts.push(Act {
+                method,
+                what: "",
+                query: &[],
+                body: "",
+                roles: &[],
+            });
+        }
+        self
+    }
+
+    /// What the last method does.
+    pub fn says(self, what: &'static str) -> Self {
+        self.last(|act| act.what = what)
+    }
+
+    pub fn query(self, query: &'static [(&'static str, &'static str)]) -> Self {
+        self.last(|act| act.query = query)
+    }
+
+    pub fn body(self, body: &'static str) -> Self {
+        self.last(|act| act.body = body)
+    }
+
+    /// Opens the last method to viewers.
+    pub fn viewers(self) -> Self {
+        self.last(|act| act.roles = &[RestrictedRole::Viewer])
+    }
+
+    /// Opens the last method to deployers. Its handler must limit a deployer to its own stack.
+    pub fn deployers(self) -> Self {
+        self.last(|act| act.roles = &[RestrictedRole::Deployer])
+    }
+
+    /// Opens the last method to viewers and deployers. Its handler must limit a deployer to its own stack.
+    pub fn restricted(self) -> Self {
+        self.last(|act| act.roles = &[RestrictedRole::Viewer, RestrictedRole::Deployer])
+    }
+
+    /// Whether the caller may use this method. A restricted caller has no role, so `may` gives it only what is
+    /// open to everybody.
+    fn admits(&self, caller: &Caller, method: &str) -> bool {
+        let is_listed = |grant: Grant| {
+            let mut acts = self.acts.iter();
+            acts.any(|act| act.method == method && act.roles.contains(&grant.role()))
+        };
+        caller.may(self.access, method) || caller.grant.is_some_and(is_listed)
+    }
+
+    pub fn lists(mut self, what: &'static str) -> Self {
+        self.list = what;
+        self
+    }
+
+    fn last(mut self, change: impl FnOnce(&mut Act)) -> Self {
+        if let Some(act) = self.acts.last_mut() {
+            change(act);
+        }
+        self
+    }
+
+    pub fn relayed(mut self) -> Self {
+        self.relay = Relay::Always;
+        self
+    }
+
+    pub(crate) fn relays_reads(mut self) -> Self {
+        self.relay = Relay::Reads;
+        self
+    }
+
+    pub fn relayed_unless_stale(mut self) -> Self {
+        self.relay = Relay::UnlessStale;
+        self
+    }
+
+    pub fn up_to(mut self, limit: usize) -> Self {
+        self.limit = limit;
+        self
+    }
+
+    /// Replaces every handler with one that does nothing, so that a test can try all routes.
+    #[cfg(any(test, feature = "test-support"))]
+    pub fn without_handlers(mut self) -> Self {
+        for answer in &mut self.answers {
+            *answer = Box::new(|_, _| ready(Reply::empty().into_response()).boxed());
+        }
+        self
+    }
+
+    /// The path before its argument.
+    pub fn begin(&self) -> &'static str {
+        self.path.split('{').next().unwrap_or_default()
+    }
+
+    /// As in the header `Allow`.
+    pub fn methods(&self) -> String {
+        let methods: Vec<&str> = self.acts.iter().map(|act| act.method).collect();
+        methods.join(",")
+    }
+
+    /// Adds it to `router`. An argument may be missing, with the slash before it.
+    pub fn add_to(self, router: Router, api: &Api) -> Router {
+        let begin = self.begin();
+        let has_argument = self.path != begin;
+        let gate = Gate(Arc::new(Inner {
+            api: api.clone(),
+            endpoint: self,
+        }));
+        let router = router.route_service(begin, gate.clone());
+        if !has_argument {
+            return router;
+        }
+        let router = router.route_service(&format!("{begin}{{*argument}}"), gate.clone());
+        match begin.trim_end_matches('/') {
+            // Consul has this path without an argument, too.
+            "/v1/config" => router,
+            bare => router.route_service(bare, gate),
+        }
+    }
+}
+
+/// The way to every handler of one endpoint.
+#[derive(Clone)]
+struct Gate(Arc<Inner>);
+
+struct Inner {
+    api: Api,
+    endpoint: Endpoint,
+}
+
+impl Service<HttpRequest> for Gate {
+    type Response = Response;
+    type Error = Infallible;
+    type Future = Map<BoxFuture<'static, Response>, fn(Response) -> Result<Response, Infallible>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: HttpRequest) -> Self::Future {
+        let answer = Inner::pass(&self.0, request);
+        let answer = answer.unwrap_or_else(|problem| ready(problem.into_response()).boxed());
+        answer.map(Ok)
+    }
+}
+
+impl Inner {
+    /// Thousands of reads may wait at the same time, so nothing of this waits with them.
+    fn pass(
+        gate: &Arc<Self>,
+        mut http: HttpRequest,
+    ) -> Result<BoxFuture<'static, Response>, Problem> {
+        let endpoint = &gate.endpoint;
+        let request = Request::read(&mut http)?;
+        let method = request.method.as_str();
+        if method == "OPTIONS" {
+            let allow = format!("OPTIONS,{}", endpoint.methods());
+            return Ok(ready(Reply::empty().with("allow", allow).into_response()).boxed());
+        }
+        let number = endpoint.acts.iter().position(|act| act.method == method);
+        let answer = number.and_then(|number| endpoint.answers.get(number));
+        let answer = answer.ok_or_else(|| Problem::Method {
+            method: method.to_owned(),
+            allowed: endpoint.methods(),
+        })?;
+        if !endpoint.admits(&request.caller, method) {
+            return Err(refusal(&request.caller));
+        }
+        request.tail_at = endpoint.begin().len().min(request.path.len());
+        if let Some(grant) = request.caller.grant
+            && request.method == "GET"
+        {
+            restricted::check_query(request)?;
+            // Only servers accept restricted tokens, so the request is never relayed.
+            let (api, pretty) = (gate.api.clone(), request.pretty());
+            let answer = answer(http, api.clone());
+            return Ok(
+                async move { restricted::mask(&api, grant, pretty, answer.await).await }.boxed(),
+            );
+        }
+        if request.method == "GET" && !gate.relays(request) {
+            return Ok(answer(http, gate.api.clone()));
+        }
+        let (gate, number) = (Arc::clone(gate), number.unwrap_or_default());
+        let answer = async move { gate.take(number, http).await.into_response() };
+        Ok(answer.boxed())
+    }
+
+    /// Reads the body, and answers or asks a server to.
+    async fn take(&self, number: usize, mut http: HttpRequest) -> Result<Response, Problem> {
+        let limit = self.endpoint.limit;
+        let body = std::mem::take(http.body_mut());
+        let request = Request::read(&mut http)?;
+        let mut _share = None;
+        if request.method != "GET" {
+            let taken = body::take(body, request.memory.as_ref(), limit).await;
+            (request.body, _share) = taken.map_err(|error| no_body(limit, &error))?;
+        }
+        match self.endpoint.answers.get(number) {
+            Some(answer) if !self.relays(request) => Ok(answer(http, self.api.clone()).await),
+            _ => {
+                let call = HttpCall {
+                    uri: std::mem::take(&mut request.uri),
+                    headers: std::mem::take(&mut request.headers),
+                };
+                drop(http);
+                let reply = self.api.store().leader()?.http(call).await?;
+                Ok(Reply::from(reply).into_response())
+            }
+        }
+    }
+
+    /// Whether a server must answer instead. Workers have a copy of the catalog, but neither keys nor
+    /// sessions, and only stale reads may be answered from that copy (R6).
+    fn relays(&self, request: &Request) -> bool {
+        let query = &request.query;
+        let stale = query.has("stale") || query.has("cached");
+        !self.api.store().is_replica()
+            && match self.endpoint.relay {
+                Relay::Never => false,
+                Relay::Always => true,
+                Relay::Reads => request.method == "GET",
+                Relay::UnlessStale => !stale,
+            }
+    }
+}
+
+fn refusal(caller: &Caller) -> Problem {
+    match caller.refused {
+        Some(TokenRefusal::NoLeader) => return Problem::Starting,
+        Some(why) => return Problem::Denied(format!("Permission denied: {why}")),
+        None => {}
+    }
+    let why = match (caller.via, caller.role) {
+        _ if caller.grant == Some(Grant::Viewer) => "this request requires operator access; a viewer token can only read the status, services, history and logs".into(),
+        _ if caller.grant.is_some() => format!("a deployer token cannot make this request; it can only deploy, roll back and read the stack {}", caller.deployer_stack().unwrap_or_default()),
+        (Via::Container(ContainerAccess::Off), _) => "containers may not use the API on this node; to allow reads, set `http: {containers: read}` in this node's swarmer.yaml".into(),
+        (Via::Container(ContainerAccess::Read), _) => "containers have read-only access on this node; to let them register services and write keys, set `http: {containers: full}` in this node's swarmer.yaml".into(),
+        (Via::Elsewhere, _) => "this port only serves this host and its containers; use the TLS port from other machines".into(),
+        (Via::Host | Via::Container(ContainerAccess::Full), _) => "this request requires an operator's certificate or token on the TLS port, or root on a server's Unix socket".into(),
+        (Via::Rpc, _) => "this request cannot be forwarded between nodes; send it directly to the node".into(),
+        (Via::Tls | Via::Socket, None) => "this port requires a certificate of this cluster or a token".into(),
+        (Via::Tls | Via::Socket, Some(role)) => format!("this request requires operator access, but the caller is a {role}"),
+    };
+    Problem::Denied(format!("Permission denied: {why}"))
+}
+
+/// The error for a body that is too large or incomplete.
+fn no_body(limit: usize, error: &BodyError) -> Problem {
+    match *error {
+        BodyError::Broken => Problem::bad("the request body was incomplete or timed out"),
+        BodyError::NoMemory => Problem::Busy,
+        BodyError::TooLarge(length) => Problem::TooLarge(format!(
+            "Request body({length} bytes) too large, max size: {limit} bytes. See {LIMIT_URL}."
+        )),
+    }
+}

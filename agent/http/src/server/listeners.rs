@@ -1,0 +1,353 @@
+//! The listeners: plain HTTP, TLS and a unix socket. Each identifies its callers; [`Server`] answers
+//! all of them. They return boxed futures, so that they are compiled in this crate.
+
+use std::convert::Infallible;
+use std::future::{Future, ready};
+use std::io;
+use std::net::{IpAddr, Ipv4Addr};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Body;
+use futures_util::future::BoxFuture;
+use hyper::Request;
+use hyper::body::Incoming;
+use hyper::header::HeaderMap;
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use rustls::pki_types::CertificateDer;
+use swarmer_cluster::membership::restricted_tokens;
+use swarmer_core::config::ContainerAccess;
+use swarmer_core::model::{NodeId, Role, TokenId};
+use swarmer_plan::access::TokenRefusal;
+use swarmer_runtime::pki::RestrictedToken;
+use swarmer_runtime::task::{ConnectionLimits, Place, Shutdown};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::{TcpListener, TcpStream, UnixListener};
+use tokio::task::JoinSet;
+
+use super::{Server, origin};
+use crate::base::body::BodyMemory;
+use crate::base::{Api, Caller};
+
+/// An idle connection is closed after this. Clients keep theirs for less (Go: 90 s), so it is they
+/// who close them; otherwise we might close one just when the next request arrives.
+const HEAD: Duration = Duration::from_secs(120);
+/// How long a TLS handshake may take.
+const HANDSHAKE: Duration = Duration::from_secs(10);
+/// Request line and headers must fit in this.
+const HEAD_BYTES: usize = 16 * 1024;
+/// Connections of programs on this host, and of clients with a certificate. Each blocking query needs
+/// one, and thousands are normal.
+const KNOWN: usize = 16_384;
+/// Connections of containers, in all and of each.
+const CONTAINERS: (usize, usize) = (8192, 1024);
+/// Connections over TLS without a certificate, in all and from one address.
+const UNKNOWN: (usize, usize) = (2048, 256);
+/// How long running requests may take when the agent stops.
+const DRAIN: Duration = Duration::from_secs(2);
+/// The pause after a failed accept, for example with too many open files.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// What a client certificate proves.
+pub struct Holder {
+    pub role: Role,
+    pub node: NodeId,
+    /// The token that an operator logged in with.
+    pub token: Option<TokenId>,
+    /// Returns, with the reason, when the certificate is no longer accepted.
+    pub ended: BoxFuture<'static, String>,
+}
+
+/// Who has a client certificate; `None`: it is not valid in this cluster.
+pub type CertificateCheck = Arc<dyn Fn(&[CertificateDer<'_>]) -> Option<Holder> + Send + Sync>;
+pub type TokenCheck =
+    Arc<dyn Fn(String) -> BoxFuture<'static, Option<(Role, TokenId)>> + Send + Sync>;
+
+#[derive(Clone)]
+pub struct Tls {
+    /// Requests a client certificate, but does not require one.
+    pub config: Arc<rustls::ServerConfig>,
+    /// Called once for each connection with a client certificate.
+    pub certificate: CertificateCheck,
+    /// Called for each request with a token, on connections without a certificate.
+    pub token: TokenCheck,
+}
+
+/// Plain HTTP. Bind it to loopback or to Docker's bridge, nowhere else. `containers`: what these may
+/// do.
+#[must_use]
+pub fn serve_plain(
+    listener: TcpListener,
+    containers: ContainerAccess,
+    server: Arc<Server>,
+    shutdown: Shutdown,
+) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let limits = ConnectionLimits::new(KNOWN, CONTAINERS);
+        let admit = |address: IpAddr| match address.is_loopback() {
+            true => limits.admit_known(),
+            false => limits.admit(address),
+        };
+        let stop = shutdown.clone();
+        let serve = move |stream, memory: BodyMemory, place| {
+            let (server, stop) = (Arc::clone(&server), stop.clone());
+            async move {
+                let caller = origin::caller(&stream, containers);
+                connection(stream, &server, |_| ready(caller), &memory, &stop).await;
+                drop::<Place>(place);
+            }
+        };
+        run(listener, shutdown, admit, serve).await;
+    })
+}
+
+/// HTTP over TLS, for members, operators, and clients with a token.
+#[must_use]
+pub fn serve_tls(
+    listener: TcpListener,
+    tls: Tls,
+    server: Arc<Server>,
+    shutdown: Shutdown,
+) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let limits = ConnectionLimits::new(KNOWN, UNKNOWN);
+        let stop = shutdown.clone();
+        let serve = move |stream, memory: BodyMemory, place| {
+            let (tls, server, stop) = (tls.clone(), Arc::clone(&server), stop.clone());
+            async move { tls_connection(stream, place, &tls, &server, &memory, &stop).await }
+        };
+        run(listener, shutdown, |address| limits.admit(address), serve).await;
+    })
+}
+
+async fn tls_connection(
+    stream: TcpStream,
+    place: Place,
+    tls: &Tls,
+    server: &Server,
+    memory: &BodyMemory,
+    stop: &Shutdown,
+) {
+    let acceptor = tokio_rustls::TlsAcceptor::from(Arc::clone(&tls.config));
+    let Ok(Ok(stream)) = tokio::time::timeout(HANDSHAKE, acceptor.accept(stream)).await else {
+        return;
+    };
+    let shown = stream.get_ref().1.peer_certificates();
+    let holder = shown.and_then(|chain| (tls.certificate)(chain));
+    // Clients with a token keep their address's share.
+    let place = match holder {
+        Some(_) => place.authenticated(),
+        None => Some(place),
+    };
+    let Some(_place) = place else {
+        return;
+    };
+    let known = holder.as_ref().map(|holder| Caller {
+        token: holder.token,
+        ..Caller::tls(Some((holder.role, Some(holder.node))))
+    });
+    let caller = |headers: &HeaderMap| {
+        let token = token(headers).map(str::to_owned);
+        async move {
+            match (known, token) {
+                (Some(known), _) => known,
+                (None, Some(token)) => with_token(token, tls, &server.api).await,
+                (None, None) => Caller::tls(None),
+            }
+        }
+    };
+    let ended = async {
+        match holder {
+            Some(holder) => {
+                let why = holder.ended.await;
+                tracing::info!(id = %holder.node, why, "closing an HTTPS connection");
+            }
+            None => std::future::pending().await,
+        }
+    };
+    let end = Shutdown::new();
+    let mut serving = std::pin::pin!(connection(stream, server, caller, memory, &end));
+    tokio::select! {
+        () = &mut serving => return,
+        () = stop.begun() => {}
+        () = ended => {}
+    }
+    // What ends a certificate may be its holder's own request, which still gets its answer.
+    end.begin();
+    let _ = tokio::time::timeout(DRAIN, serving).await;
+}
+
+async fn with_token(token: String, tls: &Tls, api: &Api) -> Caller {
+    if RestrictedToken::is_restricted(&token) {
+        let mut checked = restricted_tokens::check(api.store(), &token);
+        // Another server may have created the token a moment ago.
+        if checked == Err(TokenRefusal::Unknown) && api.store().linearize().await.is_ok() {
+            checked = restricted_tokens::check(api.store(), &token);
+        }
+        return match checked {
+            Ok((grant, id)) => Caller::restricted(grant, id),
+            Err(why) => Caller {
+                // The audit log shows who still uses a token that has ended.
+                token: (RestrictedToken::parse(&token).ok())
+                    .filter(|_| matches!(why, TokenRefusal::Expired | TokenRefusal::Revoked))
+                    .map(|token| token.id()),
+                refused: Some(why),
+                ..Caller::tls(None)
+            },
+        };
+    }
+    let by = api.logins().operator(&token, &api.store().state());
+    let shown = match by {
+        Some(by) => Some((Role::Operator, by)),
+        None => (tls.token)(token).await.map(|(role, id)| (role, Some(id))),
+    };
+    Caller {
+        token: shown.and_then(|(_, id)| id),
+        ..Caller::tls(shown.map(|(role, _)| (role, None)))
+    }
+}
+
+/// HTTP on a unix socket that only root can open: its callers are operators.
+#[must_use]
+pub fn serve_unix(
+    listener: UnixListener,
+    server: Arc<Server>,
+    shutdown: Shutdown,
+) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let limits = ConnectionLimits::new(KNOWN, (0, 0));
+        let stop = shutdown.clone();
+        let serve = move |stream, memory: BodyMemory, place| {
+            let (server, stop) = (Arc::clone(&server), stop.clone());
+            async move {
+                connection(stream, &server, |_| ready(Caller::socket()), &memory, &stop).await;
+                drop::<Place>(place);
+            }
+        };
+        run(listener, shutdown, |_| limits.admit_known(), serve).await;
+    })
+}
+
+/// Makes a unix socket that only its owner can open, in place of one that an earlier process left.
+pub fn bind_unix(path: &Path) -> io::Result<UnixListener> {
+    use std::os::unix::fs::PermissionsExt as _;
+    match std::fs::remove_file(path) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+        _ => {}
+    }
+    // Nobody can connect between the two steps: the folder is the agent's own.
+    let listener = UnixListener::bind(path)?;
+    std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o600))?;
+    Ok(listener)
+}
+
+fn token(headers: &HeaderMap) -> Option<&str> {
+    if let Some(token) = headers.get("x-consul-token") {
+        return token.to_str().ok();
+    }
+    let (scheme, rest) = headers
+        .get("authorization")?
+        .to_str()
+        .ok()?
+        .split_once(' ')?;
+    let bearer = scheme.eq_ignore_ascii_case("bearer");
+    rest.split_whitespace().next().filter(|_| bearer)
+}
+
+trait Accept: Send + Sync {
+    type Stream: Send;
+    /// The next connection, and its client's address.
+    fn next(&self) -> impl Future<Output = io::Result<(Self::Stream, IpAddr)>> + Send;
+}
+
+impl Accept for TcpListener {
+    type Stream = TcpStream;
+    async fn next(&self) -> io::Result<(TcpStream, IpAddr)> {
+        let (stream, client) = self.accept().await?;
+        let _ = stream.set_nodelay(true);
+        Ok((stream, client.ip()))
+    }
+}
+
+impl Accept for UnixListener {
+    type Stream = tokio::net::UnixStream;
+    async fn next(&self) -> io::Result<(Self::Stream, IpAddr)> {
+        let (stream, _) = self.accept().await?;
+        Ok((stream, Ipv4Addr::LOCALHOST.into()))
+    }
+}
+
+/// Accepts until the shutdown begins, then gives the connections [`DRAIN`] to finish. Closes those
+/// that are not admitted.
+async fn run<L, C, F>(
+    listener: L,
+    shutdown: Shutdown,
+    admit: impl Fn(IpAddr) -> Option<Place>,
+    serve: C,
+) where
+    L: Accept,
+    C: Fn(L::Stream, BodyMemory, Place) -> F,
+    F: Future<Output = ()> + Send + 'static,
+{
+    let (mut connections, shares) = (JoinSet::new(), BodyMemory::shares());
+    loop {
+        let accepted = tokio::select! {
+            () = shutdown.begun() => break,
+            Some(_) = connections.join_next() => continue,
+            accepted = listener.next() => accepted,
+        };
+        match accepted {
+            Ok((stream, client)) => {
+                if let Some(place) = admit(client) {
+                    connections.spawn(serve(stream, BodyMemory::new(&shares, client), place));
+                }
+            }
+            Err(error) => {
+                tracing::warn!("cannot accept an HTTP connection: {error}");
+                tokio::time::sleep(ACCEPT_PAUSE).await;
+            }
+        }
+    }
+    let _ = tokio::time::timeout(DRAIN, async {
+        while connections.join_next().await.is_some() {}
+    })
+    .await;
+}
+
+async fn connection<S, C>(
+    stream: S,
+    server: &Server,
+    caller: impl Fn(&HeaderMap) -> C,
+    memory: &BodyMemory,
+    shutdown: &Shutdown,
+) where
+    S: AsyncRead + AsyncWrite + Unpin,
+    C: Future<Output = Caller>,
+{
+    let service = service_fn(|request: Request<Incoming>| {
+        let caller = caller(request.headers());
+        async move {
+            let (caller, own) = (caller.await, Some(memory.clone()));
+            let answer = server.answer(request.map(Body::new), caller, own).await;
+            Ok::<_, Infallible>(memory.hold(answer))
+        }
+    });
+    let mut http = http1::Builder::new();
+    http.timer(TokioTimer::new())
+        .header_read_timeout(HEAD)
+        .max_buf_size(HEAD_BYTES);
+    let mut connection = std::pin::pin!(http.serve_connection(TokioIo::new(stream), service));
+    let done = tokio::select! {
+        done = connection.as_mut() => done,
+        () = shutdown.begun() => {
+            connection.as_mut().graceful_shutdown();
+            connection.await
+        }
+    };
+    if let Err(error) = done {
+        tracing::debug!("an HTTP connection ended with an error: {error}");
+    }
+}
