@@ -1,4 +1,4 @@
-//! The files in the data folder that say which cluster this node belongs to, or how far it has got
+//! The files in the data directory that say which cluster this node belongs to, or how far it has got
 //! with a bootstrap.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,7 +26,7 @@ const VERSION: JsonVersion = JsonVersion::FIRST;
 /// file.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct NodeCredentials {
-    /// The folder may have become another node's since.
+    /// The directory may have become another node's since.
     pub node: NodeId,
     pub cluster: ClusterId,
     /// Stack and data center; the config must name the same.
@@ -122,27 +122,27 @@ pub fn load_founder_bundle(disk: &DataDir) -> Result<Option<FounderBundle>, Disk
     disk.read_versioned(FOUNDER, VERSION)
 }
 
-/// The raft folder of this node, created if raft starts for the first time. A file beside it says
-/// that raft has started, so that a lost folder is not taken for a first start (R2).
+/// The raft directory of this node, created if raft starts for the first time. A file beside it says
+/// that raft has started, so that a lost directory is not taken for a first start (R2).
 pub fn start_raft(disk: &DataDir) -> Result<PathBuf, DiskError> {
-    let folder = disk.folder(&raft_folder(disk.node_id()))?;
+    let directory = disk.directory(&raft_directory(disk.node_id()))?;
     disk.write_versioned(STARTED, VERSION, &disk.node_id())?;
-    Ok(folder)
+    Ok(directory)
 }
 
-/// Whether this node's raft folder is lost. The node may have cast votes and acknowledged writes
+/// Whether this node's raft directory is lost. The node may have cast votes and acknowledged writes
 /// that it no longer knows of, so it must not take part in raft under its id again (R2).
 pub fn has_lost_raft(disk: &DataDir) -> Result<bool, DiskError> {
     let node = disk.node_id();
     let started: Option<NodeId> = disk.read_versioned(STARTED, VERSION)?;
-    Ok(started == Some(node) && !disk.path(&raft_folder(node)).is_dir())
+    Ok(started == Some(node) && !disk.path(&raft_directory(node)).is_dir())
 }
 
-fn raft_folder(node: NodeId) -> String {
+fn raft_directory(node: NodeId) -> String {
     format!("{RAFT}/{node}")
 }
 
-/// The ids that nodes with this data folder had before.
+/// The ids that nodes with this data directory had before.
 pub fn load_former(disk: &DataDir) -> Result<BTreeSet<NodeId>, DiskError> {
     Ok(disk.read_versioned(FORMER, VERSION)?.unwrap_or_default())
 }

@@ -73,6 +73,7 @@ impl LocalNode {
 }
 
 #[cfg(any(test, feature = "test-support"))]
+#[allow(clippy::unwrap_used)]
 impl LocalNode {
     /// The node of `member`, with the timing of a test.
     pub fn of(member: &Member) -> std::sync::Arc<Self> {

@@ -124,7 +124,7 @@ fn lost(spec: &Value, stack: &str, text: &str) -> Vec<String> {
         name: "it",
         text,
         stack,
-        folder: None,
+        directory: None,
         variable: &|_| None,
         file: &|_| None,
     };

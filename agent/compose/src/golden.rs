@@ -70,7 +70,7 @@ fn read(text: &str) -> Result<Stack, String> {
         name: "x.yml",
         text,
         stack: "x",
-        folder: Some("/srv/x"),
+        directory: Some("/srv/x"),
         variable: &variable,
         file: &|name| (name.trim_start_matches("./") == "a.env").then(|| FILE.to_vec()),
     };

@@ -58,7 +58,7 @@ pub struct ComposeFile<'a> {
     /// The stack's name. It is the prefix of every name in Docker.
     pub stack: &'a str,
     /// The directory against which the relative paths of bind mounts are resolved.
-    pub folder: Option<&'a str>,
+    pub directory: Option<&'a str>,
     pub variable: &'a dyn Fn(&str) -> Option<String>,
     /// The content of the file at this path.
     pub file: &'a dyn Fn(&str) -> Option<Vec<u8>>,

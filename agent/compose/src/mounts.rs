@@ -126,7 +126,7 @@ pub(super) fn spec(
     match mount.kind.as_str() {
         "bind" => {
             let home = (sections.file.variable)("HOME");
-            let Some(path) = absolute(&source, sections.file.folder, home) else {
+            let Some(path) = absolute(&source, sections.file.directory, home) else {
                 keys.wrong(
                     field,
                     "an absolute path, because a bind mount refers to a path on the nodes",
@@ -170,16 +170,19 @@ pub(super) fn spec(
 }
 
 /// As in Docker, `~` is the home directory of the user who deploys.
-fn absolute(path: &str, folder: Option<&str>, home: Option<String>) -> Option<String> {
+fn absolute(path: &str, directory: Option<&str>, home: Option<String>) -> Option<String> {
     if path.starts_with('/') {
         return Some(path.to_owned());
     }
-    let (folder, path) = match path.strip_prefix('~') {
+    let (directory, path) = match path.strip_prefix('~') {
         Some(rest) if rest.is_empty() || rest.starts_with('/') => (home?, rest),
         Some(_) => return None,
-        None => (folder?.to_owned(), path),
+        None => (directory?.to_owned(), path),
     };
-    let mut parts: Vec<&str> = folder.split('/').filter(|part| !part.is_empty()).collect();
+    let mut parts: Vec<&str> = directory
+        .split('/')
+        .filter(|part| !part.is_empty())
+        .collect();
     for part in path.split('/') {
         match part {
             "" | "." => {}

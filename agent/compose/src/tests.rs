@@ -14,7 +14,7 @@ fn read_with(text: &str, variables: &[(&str, &str)]) -> Result<Stack, String> {
         name: "shop.yml",
         text,
         stack: "shop",
-        folder: Some("/srv/shop"),
+        directory: Some("/srv/shop"),
         variable: &variable,
         file: &file,
     };
@@ -125,7 +125,7 @@ fn lines_of_an_env_file_are_dockers() {
             name: "shop.yml",
             text: "services: {web: {image: nginx, env_file: ./a.env}}",
             stack: "shop",
-            folder: None,
+            directory: None,
             variable: &|name| (name == "HERE").then(|| "1".to_owned()),
             file: &|_| Some(content.to_vec()),
         };
@@ -249,7 +249,7 @@ fn a_changed_key_has_its_line() {
         name: "shop.yml",
         text,
         stack: "shop",
-        folder: None,
+        directory: None,
         variable: &|_| None,
         file: &|_| None,
     };

@@ -60,13 +60,13 @@ impl Attributes {
         Ok(fs::futimens(file, &self.times())?)
     }
 
-    pub(super) fn apply_to_symlink(&self, folder: &File, name: &[u8]) -> io::Result<()> {
+    pub(super) fn apply_to_symlink(&self, directory: &File, name: &[u8]) -> io::Result<()> {
         // For chown, the ID -1 means "unchanged".
         let [user, group] = <[u32; 2]>::from(self.owner).map(|id| (id != u32::MAX).then_some(id));
         let (user, group) = (user.map(Uid::from_raw), group.map(Gid::from_raw));
         let itself = AtFlags::SYMLINK_NOFOLLOW;
-        fs::chownat(folder, name, user, group, itself)?;
-        Ok(fs::utimensat(folder, name, &self.times(), itself)?)
+        fs::chownat(directory, name, user, group, itself)?;
+        Ok(fs::utimensat(directory, name, &self.times(), itself)?)
     }
 
     fn times(&self) -> Timestamps {

@@ -21,7 +21,7 @@ const FILES: &str = "files";
 const TOKEN: &str = "token";
 
 pub struct Mirror {
-    folder: PathBuf,
+    directory: PathBuf,
     data: File,
     files: File,
 }
@@ -32,32 +32,32 @@ fn name_of((device, inode): FileId) -> String {
 
 impl Mirror {
     /// Returns the token with which the mirror in this directory was sealed.
-    pub fn token(folder: &Path) -> Option<u64> {
-        fs::read_to_string(folder.join(TOKEN)).ok()?.parse().ok()
+    pub fn token(directory: &Path) -> Option<u64> {
+        fs::read_to_string(directory.join(TOKEN)).ok()?.parse().ok()
     }
 
     /// Opens the mirror. Its content is deleted unless `keep` says that the sender knows that content.
-    pub fn open(folder: &Path, keep: bool) -> io::Result<Self> {
+    pub fn open(directory: &Path, keep: bool) -> io::Result<Self> {
         if !keep {
-            Self::remove(folder)?;
-            fs::create_dir_all(folder.join(DATA))?;
-            fs::create_dir_all(folder.join(FILES))?;
+            Self::remove(directory)?;
+            fs::create_dir_all(directory.join(DATA))?;
+            fs::create_dir_all(directory.join(FILES))?;
         }
-        disk::remove(&folder.join(TOKEN)).map_err(io::Error::other)?;
+        disk::remove(&directory.join(TOKEN)).map_err(io::Error::other)?;
         Ok(Self {
-            folder: folder.to_owned(),
-            data: File::open(folder.join(DATA))?,
-            files: File::open(folder.join(FILES))?,
+            directory: directory.to_owned(),
+            data: File::open(directory.join(DATA))?,
+            files: File::open(directory.join(FILES))?,
         })
     }
 
-    pub fn remove(folder: &Path) -> io::Result<()> {
-        disk::remove(&folder.join(TOKEN)).map_err(io::Error::other)?;
-        remove_all(folder)
+    pub fn remove(directory: &Path) -> io::Result<()> {
+        disk::remove(&directory.join(TOKEN)).map_err(io::Error::other)?;
+        remove_all(directory)
     }
 
     pub fn apply(&self, changes: Vec<Change>) -> io::Result<()> {
-        self.check_room()?;
+        self.check_free_space()?;
         changes.into_iter().try_for_each(|change| match change {
             Change::Version(VERSION) => Ok(()),
             Change::Version(_) => Err(io::Error::other(
@@ -87,18 +87,18 @@ impl Mirror {
     /// Marks the mirror as complete, so that the next transfer only needs to send changes.
     pub fn seal(self, token: u64) -> io::Result<()> {
         self.sync()?;
-        fs::write(self.folder.join(TOKEN), token.to_string())
+        fs::write(self.directory.join(TOKEN), token.to_string())
     }
 
     /// Syncs the mirror to disk, and returns the directory that equals the sender's.
     pub fn into_data(self) -> io::Result<PathBuf> {
-        remove_all(&self.folder.join(FILES))?;
+        remove_all(&self.directory.join(FILES))?;
         self.sync()?;
-        Ok(self.folder.join(DATA))
+        Ok(self.directory.join(DATA))
     }
 
-    fn check_room(&self) -> io::Result<()> {
-        let disk::Space { total, free, .. } = disk::space(&self.folder)?;
+    fn check_free_space(&self) -> io::Result<()> {
+        let disk::Space { total, free, .. } = disk::space(&self.directory)?;
         if free >= disk_limits::volume_reserve(total) {
             return Ok(());
         }
@@ -115,22 +115,22 @@ impl Mirror {
     }
 
     fn unlink(&self, path: &[u8]) -> io::Result<()> {
-        let (folder, name) = parent_in(&self.data, path)?;
-        Ok(match raw::unlinkat(&folder, name, AtFlags::empty()) {
-            Err(Errno::ISDIR) => raw::unlinkat(&folder, name, AtFlags::REMOVEDIR),
+        let (directory, name) = parent_in(&self.data, path)?;
+        Ok(match raw::unlinkat(&directory, name, AtFlags::empty()) {
+            Err(Errno::ISDIR) => raw::unlinkat(&directory, name, AtFlags::REMOVEDIR),
             other => other,
         }?)
     }
 
     fn add(&self, path: &[u8], entry: FileKind) -> io::Result<()> {
-        let (folder, name) = parent_in(&self.data, path)?;
+        let (directory, name) = parent_in(&self.data, path)?;
         Ok(match entry {
-            FileKind::Folder => raw::mkdirat(folder, name, Mode::RWXU),
+            FileKind::Folder => raw::mkdirat(directory, name, Mode::RWXU),
             FileKind::File(id) => {
-                raw::linkat(&self.files, name_of(id), folder, name, AtFlags::empty())
+                raw::linkat(&self.files, name_of(id), directory, name, AtFlags::empty())
             }
-            FileKind::Symlink(target) => raw::symlinkat(target, folder, name),
-            FileKind::Pipe => raw::mknodat(folder, name, FileType::Fifo, Mode::RWXU, 0),
+            FileKind::Symlink(target) => raw::symlinkat(target, directory, name),
+            FileKind::Pipe => raw::mknodat(directory, name, FileType::Fifo, Mode::RWXU, 0),
         }?)
     }
 
@@ -139,8 +139,8 @@ impl Mirror {
             .metadata()?
             .is_symlink()
         {
-            let (folder, name) = parent_in(&self.data, path)?;
-            return attributes.apply_to_symlink(&folder, name);
+            let (directory, name) = parent_in(&self.data, path)?;
+            return attributes.apply_to_symlink(&directory, name);
         }
         attributes.apply(&open_in(&self.data, path, OFlags::RDONLY)?)
     }

@@ -71,6 +71,12 @@ struct Walk<'a> {
     pass: Pass,
 }
 
+impl Default for Sender {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
 impl Sender {
     /// Creates the sender for an empty mirror.
     pub fn new() -> Self {
@@ -104,11 +110,11 @@ impl Sender {
     /// Sends what has changed. `live` means that programs may write during the pass.
     pub fn pass(
         &mut self,
-        folder: &Path,
+        directory: &Path,
         live: bool,
         send: &mut dyn FnMut(Vec<Change>) -> io::Result<()>,
     ) -> io::Result<Pass> {
-        let root = File::open(folder)?;
+        let root = File::open(directory)?;
         if live {
             // A dirty page of a memory-mapped file can change without a new ctime. The sync write-protects all
             // pages, so the next write to any of them updates the ctime.
@@ -208,9 +214,9 @@ impl Walk<'_> {
             self.record(path, (FileKind::File(id), stamp));
             return Ok(new);
         } else if kind.is_dir() {
-            let folder = reopen(self.root, path, &about)?;
-            attributes = Attributes::of(&folder, &about)?;
-            for one in Dir::new(folder)? {
+            let directory = reopen(self.root, path, &about)?;
+            attributes = Attributes::of(&directory, &about)?;
+            for one in Dir::new(directory)? {
                 match one?.file_name().to_bytes() {
                     b"." | b".." => {}
                     name => {

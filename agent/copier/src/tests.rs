@@ -268,11 +268,11 @@ fn a_file_that_is_briefly_out_of_reach_is_found_again() {
 #[test]
 fn v3_a_mirror_has_no_token_while_it_changes() {
     let Pair { disk, mirror, .. } = Pair::new();
-    let folder = disk.path().join("to");
+    let directory = disk.path().join("to");
     mirror.seal(7).unwrap();
-    assert_eq!(Mirror::token(&folder), Some(7));
-    Mirror::open(&folder, true).unwrap();
-    assert_eq!(Mirror::token(&folder), None);
+    assert_eq!(Mirror::token(&directory), Some(7));
+    Mirror::open(&directory, true).unwrap();
+    assert_eq!(Mirror::token(&directory), None);
 }
 
 #[test]

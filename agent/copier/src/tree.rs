@@ -41,10 +41,10 @@ pub(super) fn split_path(path: &[u8]) -> (&[u8], &[u8]) {
     }
 }
 
-/// Whether anything in `folder` was written, created or removed after `reference` was last modified.
-pub fn has_changed_since(folder: &Path, reference: &Metadata) -> io::Result<bool> {
+/// Whether anything in `directory` was written, created or removed after `reference` was last modified.
+pub fn has_changed_since(directory: &Path, reference: &Metadata) -> io::Result<bool> {
     let (root, since) = (
-        File::open(folder)?,
+        File::open(directory)?,
         (reference.mtime(), reference.mtime_nsec()),
     );
     let mut paths = vec![b".".to_vec()];

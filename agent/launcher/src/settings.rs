@@ -52,10 +52,10 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// The value of `registry` that stores images in `folder`.
+    /// The value of `registry` that stores images in `directory`.
     #[must_use]
-    pub fn filesystem(folder: &Path) -> String {
-        format!("{{ filesystem: {} }}", quoted(folder))
+    pub fn filesystem(directory: &Path) -> String {
+        format!("{{ filesystem: {} }}", quoted(directory))
     }
 }
 

@@ -1,5 +1,5 @@
-//! The data folder of a server as version 0.1.0 left it, `tests/formats/1.data`: every later version
-//! opens it whole. Files that only one room reads are tested there, with [`data_folder`].
+//! The data directory of a server as version 0.1.0 left it, `tests/formats/1.data`: every later version
+//! opens it whole. Files that only one room reads are tested there, with [`data_directory`].
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -29,11 +29,11 @@ const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/formats/1.data"
 const MADE: Duration = Duration::from_secs(1_766_000_000);
 
 /// A copy to work on.
-pub(crate) fn data_folder() -> (tempfile::TempDir, DataDir) {
-    let folder = tempfile::tempdir().unwrap();
-    copy(Path::new(FOLDER), folder.path());
-    let disk = DataDir::open(folder.path()).unwrap();
-    (folder, disk)
+pub(crate) fn data_directory() -> (tempfile::TempDir, DataDir) {
+    let directory = tempfile::tempdir().unwrap();
+    copy(Path::new(FOLDER), directory.path());
+    let disk = DataDir::open(directory.path()).unwrap();
+    (directory, disk)
 }
 
 fn copy(from: &Path, to: &Path) {
@@ -50,8 +50,12 @@ fn copy(from: &Path, to: &Path) {
 
 /// The cluster's state in its snapshot. There was every command before it.
 pub(crate) fn state(disk: &DataDir) -> State {
-    let folder = credentials::start_raft(disk).unwrap().join("snapshot");
-    let bytes = Snapshots::open(&folder).unwrap().read().unwrap().unwrap();
+    let directory = credentials::start_raft(disk).unwrap().join("snapshot");
+    let bytes = Snapshots::open(&directory)
+        .unwrap()
+        .read()
+        .unwrap()
+        .unwrap();
     snapshot::decode(&bytes, "the snapshot").unwrap().1
 }
 
@@ -86,7 +90,7 @@ fn assert_file_kept<T: Serialize>(name: &str, read: &T) {
 
 #[test]
 fn its_json_files_keep_all_that_they_say() {
-    let (_folder, disk) = data_folder();
+    let (_directory, disk) = data_directory();
     let node = disk.node_id();
     assert_eq!(node.to_string(), "a0000000-0000-4000-8000-000000000001");
     assert_file_kept("credentials.json", &credentials::load(&disk).unwrap());
@@ -108,7 +112,7 @@ fn its_json_files_keep_all_that_they_say() {
 
 #[test]
 fn its_services_are_registered_again() {
-    let (_folder, disk) = data_folder();
+    let (_directory, disk) = data_directory();
     let state = state(&disk);
     let node = state.catalog().node("server-1").unwrap();
     let local = LocalServices::open(node.as_ref().clone(), Some(disk)).unwrap();
@@ -119,7 +123,7 @@ fn its_services_are_registered_again() {
 /// versions would have two states.
 #[tokio::test]
 async fn its_log_gives_the_state_that_it_gave() {
-    let (_folder, disk) = data_folder();
+    let (_directory, disk) = data_directory();
     let raft = credentials::start_raft(&disk).unwrap();
     let mut log = LogStore::open(&raft.join("log")).unwrap();
     let mut replayed = State::default();
@@ -146,7 +150,7 @@ async fn its_log_gives_the_state_that_it_gave() {
 
 #[test]
 fn its_secrets_open() {
-    let (_folder, disk) = data_folder();
+    let (_directory, disk) = data_directory();
     let text = String::from_utf8(disk.read("token").unwrap().unwrap()).unwrap();
     let token = Token::parse(&text).unwrap();
     let credentials = credentials::load(&disk).unwrap().unwrap();
@@ -196,7 +200,7 @@ fn again<T: Serialize + DeserializeOwned>(key: &'static str, text: &[u8]) -> Val
 
 #[test]
 fn its_state_s_internal_entries_keep_all_that_they_say() {
-    let (_folder, disk) = data_folder();
+    let (_directory, disk) = data_directory();
     let state = state(&disk);
     let kinds: [(&'static str, Again); 9] = [
         ("swarm/intent", again::<swarm::Intent>),

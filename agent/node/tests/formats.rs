@@ -1,5 +1,5 @@
 //! Everything that outlives the process or crosses the wire is read as it was recorded in
-//! `formats/`. "Formats" in `docs/internals/architecture.md` says what may change. A data folder is opened in
+//! `formats/`. "Formats" in `docs/internals/architecture.md` says what may change. A data directory is opened in
 //! `src/test_format_1.rs`.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 

@@ -1,4 +1,4 @@
-//! What every part of the agent runs on: tasks and the clock, the data folder, keys and TLS, RPC,
+//! What every part of the agent runs on: tasks and the clock, the data directory, keys and TLS, RPC,
 //! the HTTP client, metrics, and the service manager's socket.
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
 

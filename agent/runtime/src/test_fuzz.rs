@@ -28,13 +28,13 @@ const ODD: [&[u8]; 7] = [
 
 /// `seeds`: good inputs of each kind.
 pub fn run(target: &str, seeds: Vec<Vec<u8>>, decode: impl Fn(&[u8])) {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/corpus");
-    let folder = folder.join(target);
-    let kept = fs::read_dir(&folder).into_iter().flatten();
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/corpus");
+    let directory = directory.join(target);
+    let kept = fs::read_dir(&directory).into_iter().flatten();
     let kept = kept.map(|file| fs::read(file.unwrap().path()).unwrap());
     let corpus: Vec<Vec<u8>> = seeds.into_iter().chain(kept).collect();
     for input in &corpus {
-        attempt(&folder, input, &decode);
+        attempt(&directory, input, &decode);
     }
     let seconds = env::var("SWARMER_FUZZ").ok();
     let seconds = seconds.map(|text| text.parse().expect("SWARMER_FUZZ is a number of seconds"));
@@ -45,13 +45,13 @@ pub fn run(target: &str, seeds: Vec<Vec<u8>>, decode: impl Fn(&[u8])) {
         None => tried < INPUTS,
     };
     while goes_on(tried) {
-        attempt(&folder, &damaged(&corpus, &mut random), &decode);
+        attempt(&directory, &damaged(&corpus, &mut random), &decode);
         tried += 1;
     }
     eprintln!("{target}: tried {tried} inputs");
 }
 
-fn attempt(folder: &PathBuf, input: &[u8], decode: &impl Fn(&[u8])) {
+fn attempt(directory: &PathBuf, input: &[u8], decode: &impl Fn(&[u8])) {
     let start = clock::now();
     let done = catch_unwind(AssertUnwindSafe(|| decode(input)));
     let took = start.elapsed();
@@ -61,8 +61,8 @@ fn attempt(folder: &PathBuf, input: &[u8], decode: &impl Fn(&[u8])) {
     let sum = input.iter().fold(7_u64, |sum, byte| {
         sum.wrapping_mul(31).wrapping_add(u64::from(*byte))
     });
-    let file = folder.join(format!("{sum:016x}"));
-    fs::create_dir_all(folder).unwrap();
+    let file = directory.join(format!("{sum:016x}"));
+    fs::create_dir_all(directory).unwrap();
     fs::write(&file, input).unwrap();
     eprintln!("kept {} ({took:?})", file.display());
     done.unwrap_or_else(|panic| resume_unwind(panic));

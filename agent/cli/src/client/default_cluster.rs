@@ -68,11 +68,11 @@ impl Logins {
 pub(crate) fn choose(cluster: &str) -> Result<String, Failure> {
     let files = OperatorFiles::find(cluster)?;
     let cluster = match cluster.contains('/') {
-        true => fs::canonicalize(files.folder())
+        true => fs::canonicalize(files.directory())
             .map_err(|error| Failure::file("find", cluster, error))?
             .display()
             .to_string(),
-        false => name_of(files.folder()).unwrap_or_default(),
+        false => name_of(files.directory()).unwrap_or_default(),
     };
     let root = operator_files::root()?;
     let path = root.join(FILE);
@@ -81,7 +81,7 @@ pub(crate) fn choose(cluster: &str) -> Result<String, Failure> {
         cluster,
     };
     let write = || {
-        disk::make_folder(&root)?;
+        disk::make_directory(&root)?;
         disk::replace_user_file(&path, &serde_json::to_vec(&choice)?, 0o644)
     };
     write().map_err(|error| Failure::file("write", path.display(), error))?;

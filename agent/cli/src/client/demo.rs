@@ -15,7 +15,7 @@ pub(crate) fn is_running() -> bool {
         variables.is_ok_and(|all| all.split(|byte| *byte == 0).any(|one| one == home))
     };
     command_lines().any(|(pid, line)| {
-        demo_of(&line).is_some_and(|folder| record_file(folder).exists()) && is_ours(pid)
+        demo_of(&line).is_some_and(|directory| record_file(directory).exists()) && is_ours(pid)
     })
 }
 

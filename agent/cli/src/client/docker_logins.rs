@@ -48,9 +48,10 @@ pub(crate) fn of(hosts: &BTreeSet<String>) -> Result<BTreeMap<String, String>, F
     if hosts.is_empty() {
         return Ok(BTreeMap::new());
     }
-    let folder = std::env::var_os("DOCKER_CONFIG").map(PathBuf::from);
-    let folder = folder.or_else(|| Some(PathBuf::from(std::env::var_os("HOME")?).join(".docker")));
-    let Some(path) = folder.map(|folder| folder.join("config.json")) else {
+    let directory = std::env::var_os("DOCKER_CONFIG").map(PathBuf::from);
+    let directory =
+        directory.or_else(|| Some(PathBuf::from(std::env::var_os("HOME")?).join(".docker")));
+    let Some(path) = directory.map(|directory| directory.join("config.json")) else {
         return Ok(BTreeMap::new());
     };
     let text = match text_file::load(&path) {

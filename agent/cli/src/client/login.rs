@@ -163,7 +163,7 @@ pub(super) async fn certificate(files: &OperatorFiles) -> Result<String, Failure
         return Ok(stored);
     }
     let cluster = files.cluster()?;
-    let recent = FAILED.lock().get(files.folder()).cloned();
+    let recent = FAILED.lock().get(files.directory()).cloned();
     let cause = match recent.filter(|(at, _)| clock::now() - *at < RETRY_AFTER) {
         Some((_, cause)) => cause,
         None => match renew(files, &cluster).await {
@@ -174,7 +174,7 @@ pub(super) async fn certificate(files: &OperatorFiles) -> Result<String, Failure
                     other => other.to_string(),
                 };
                 let failed = (clock::now(), cause.clone());
-                FAILED.lock().insert(files.folder().to_owned(), failed);
+                FAILED.lock().insert(files.directory().to_owned(), failed);
                 cause
             }
         },

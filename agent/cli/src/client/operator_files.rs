@@ -111,7 +111,7 @@ pub(crate) struct Addresses {
 
 #[derive(Clone, Debug)]
 pub struct OperatorFiles {
-    folder: PathBuf,
+    directory: PathBuf,
 }
 
 impl OperatorFiles {
@@ -143,16 +143,16 @@ impl OperatorFiles {
         Ok(Self::at(root()?.join(stack.as_str()).join(dc.as_str())))
     }
 
-    pub(crate) fn at(folder: PathBuf) -> Self {
-        Self { folder }
+    pub(crate) fn at(directory: PathBuf) -> Self {
+        Self { directory }
     }
 
-    pub(crate) fn folder(&self) -> &Path {
-        &self.folder
+    pub(crate) fn directory(&self) -> &Path {
+        &self.directory
     }
 
     fn path(&self, name: &str) -> PathBuf {
-        self.folder.join(name)
+        self.directory.join(name)
     }
 
     fn read(&self, name: &str) -> Result<String, Failure> {
@@ -324,7 +324,7 @@ impl OperatorFiles {
             return Err(Failure::not(
                 format!(
                     "{} contains an operator's login, which is not replaced",
-                    self.folder.display()
+                    self.directory.display()
                 ),
                 "Set SWARMER_TOKEN for single commands instead, or add --dir DIR to store this login elsewhere.",
             ));
@@ -339,8 +339,8 @@ impl OperatorFiles {
         fs::DirBuilder::new()
             .recursive(true)
             .mode(0o700)
-            .create(&self.folder)
-            .map_err(|error| Failure::file("create", self.folder.display(), error))
+            .create(&self.directory)
+            .map_err(|error| Failure::file("create", self.directory.display(), error))
     }
 
     /// Remembers the address of the login, which may outlive all current servers.
@@ -427,10 +427,10 @@ mod tests {
     /// As `swarmer login` of version 0.1.0 wrote it, and as its next command did.
     #[test]
     fn the_cluster_file_of_0_1_0_is_read() {
-        let folder = tempfile::tempdir().unwrap();
-        let files = OperatorFiles::at(folder.path().to_owned());
+        let directory = tempfile::tempdir().unwrap();
+        let files = OperatorFiles::at(directory.path().to_owned());
         let text = r#"{"version": 1, "stack": "shop", "dc": "dc1", "servers": ["10.0.0.1:8501"]}"#;
-        fs::write(folder.path().join("cluster.json"), text).unwrap();
+        fs::write(directory.path().join("cluster.json"), text).unwrap();
         let found = files.cluster().unwrap();
         assert_eq!((found.stack.as_str(), found.dc.as_str()), ("shop", "dc1"));
         assert_eq!(found.dns(), ["10.0.0.1:53".parse().unwrap()]);
@@ -438,7 +438,7 @@ mod tests {
             '}',
             r#", "dns": ["10.0.0.2:8600"], "docker": ["10.0.0.2:1"]}"#,
         );
-        fs::write(folder.path().join("cluster.json"), text).unwrap();
+        fs::write(directory.path().join("cluster.json"), text).unwrap();
         let found = files.cluster().unwrap();
         assert_eq!(found.servers, ["10.0.0.1:8501".parse().unwrap()]);
         assert_eq!(found.dns(), ["10.0.0.2:8600".parse().unwrap()]);
@@ -447,10 +447,10 @@ mod tests {
 
     #[test]
     fn a_server_that_catches_up_does_not_bring_old_addresses_back() {
-        let folder = tempfile::tempdir().unwrap();
-        let files = OperatorFiles::at(folder.path().to_owned());
+        let directory = tempfile::tempdir().unwrap();
+        let files = OperatorFiles::at(directory.path().to_owned());
         let text = r#"{"version": 1, "stack": "shop", "dc": "dc1", "servers": ["10.0.0.1:8501"]}"#;
-        fs::write(folder.path().join("cluster.json"), text).unwrap();
+        fs::write(directory.path().join("cluster.json"), text).unwrap();
         for (address, applied, kept) in [
             ("10.0.0.2:8501", 70, "10.0.0.2:8501"),
             ("10.0.0.1:8501", 9, "10.0.0.2:8501"),

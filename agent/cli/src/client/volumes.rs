@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use swarmer_core::model::size;
-use swarmer_plan::volumes::{Kind, Summary};
+use swarmer_plan::volumes::{Summary, VolumeJobKind};
 use swarmer_runtime::http_client::{AgentClient, escape_path};
 
 use super::connect;
@@ -38,7 +38,7 @@ pub fn environment(names: &[String]) -> Result<BTreeMap<String, String>, Failure
 pub(crate) async fn wait_for_job(
     client: &AgentClient,
     volume: &str,
-    kind: Kind,
+    kind: VolumeJobKind,
 ) -> Result<Summary, Failure> {
     let poll = async || {
         let found: Summary = connect::read(client, &path("", volume)).await?;

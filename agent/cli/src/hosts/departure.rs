@@ -97,11 +97,11 @@ pub(crate) fn plan(
     for (host, status) in hosts {
         departures.push(match status {
             Some(status) if !ends_cluster => {
-                let price = removal::price(status, &status.node, &[], Removal::Leaves);
-                if let (Some(_), Some(cost)) = (&price.loses, price.costs.first()) {
+                let impact = removal::impact(status, &status.node, &[], Removal::Leaves);
+                if let (Some(_), Some(cost)) = (&impact.loses, impact.costs.first()) {
                     accept(host.error(cost, "Repair the cluster first, or add --force to accept this loss."))?;
                 }
-                Departure::Leave { costs: price.costs }
+                Departure::Leave { costs: impact.costs }
             }
             _ => {
                 if status.is_none() && host.membership().is_some() && !ends_cluster {

@@ -278,14 +278,14 @@ async fn finish(plan: &Plan, before: &ClusterStatus) -> Result<(), Failure> {
         .iter()
         .map(|node| node.name.as_str())
         .collect();
-    let failing = health::in_the_way(before)
+    let failing = health::upgrade_blockers(before)
         .into_iter()
         .map(|finding| finding.subject);
     let ignored: Vec<String> = failing
         .filter(|subject| !names.contains(&subject.as_str()))
         .collect();
     wait::healthy(plan, observer, &ignored).await?;
-    let state = match health::in_the_way(&observer.status().await?).as_slice() {
+    let state = match health::upgrade_blockers(&observer.status().await?).as_slice() {
         [] => "The cluster is healthy.",
         _ => "The cluster has other problems: run `swarmer status`.",
     };

@@ -71,7 +71,7 @@ impl Operator {
             ),
             format!(
                 "Choose another name with --stack NAME, or extend that cluster with `swarmer members add`. If it no longer exists, remove {}.",
-                files.folder().display()
+                files.directory().display()
             ),
         ))
     }
@@ -106,12 +106,12 @@ impl Operator {
                 .await?;
             let token: Token = token.trim().parse()?;
             swarmer_runtime::nat::set(translated.clone());
-            login::log_in(&cluster.servers, &token, Some(files.folder()), true).await?;
+            login::log_in(&cluster.servers, &token, Some(files.directory()), true).await?;
             files.save_nat(&translated)?;
         }
         files.save_nat(&files.nat().into_iter().chain(translated).collect())?;
-        self.hand_over(files.folder())?;
-        Ok(Some(files.folder().to_owned()))
+        self.hand_over(files.directory())?;
+        Ok(Some(files.directory().to_owned()))
     }
 
     /// Gives the files that root has created to the user who called sudo.

@@ -217,7 +217,7 @@ async fn undo(host: &Host, departure: &Departure) -> Result<(), Failure> {
 
 async fn leave(host: &Host, force: bool, limit: Duration) -> Result<(), Failure> {
     let status = host.status().await?;
-    let loss = removal::price(&status, &status.node, &[], Removal::Leaves).loses;
+    let loss = removal::impact(&status, &status.node, &[], Removal::Leaves).loses;
     let accepted = loss
         .filter(|_| force)
         .map(|loss| format!(" --force {loss}"));

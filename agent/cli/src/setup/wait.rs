@@ -68,7 +68,7 @@ pub(super) async fn healthy(
     let mut was_healthy = false;
     let missing = async || {
         let status = Box::pin(observer.status()).await?;
-        let mut findings = health::in_the_way(&status);
+        let mut findings = health::upgrade_blockers(&status);
         findings.retain(|finding| !ignored.contains(&finding.subject));
         let texts: Vec<String> = findings.iter().map(ToString::to_string).collect();
         let missing = not_joined(plan, &status).or((!texts.is_empty()).then(|| texts.join("; ")));

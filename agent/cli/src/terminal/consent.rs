@@ -8,7 +8,7 @@ use super::raw_mode::RawMode;
 use super::{output, progress};
 use crate::failure::Failure;
 use swarmer_core::config::Secret;
-use swarmer_core::model::Price;
+use swarmer_core::model::Impact;
 
 /// The options of commands that may cost the cluster its quorum.
 #[derive(Args)]
@@ -23,18 +23,18 @@ pub(crate) struct Consent {
 
 impl Consent {
     /// Shows what `act` costs and asks; returns the query that accepts the price.
-    pub(crate) fn to(&self, act: &str, price: &Price, json: bool) -> Result<String, Failure> {
-        let Some(loss) = &price.loses else {
-            confirm(act, &price.costs, self.yes, json)?;
+    pub(crate) fn to(&self, act: &str, impact: &Impact, json: bool) -> Result<String, Failure> {
+        let Some(loss) = &impact.loses else {
+            confirm(act, &impact.costs, self.yes, json)?;
             return Ok(String::new());
         };
         if self.force.as_ref() != Some(loss) {
             return Err(Failure::not(
-                format!("nothing was changed. {act}? {}", price.costs.join(" ")),
+                format!("nothing was changed. {act}? {}", impact.costs.join(" ")),
                 format!("To accept this loss, add --force {loss}."),
             ));
         }
-        confirm(act, &price.costs, self.yes, json)?;
+        confirm(act, &impact.costs, self.yes, json)?;
         Ok(format!("?force={loss}"))
     }
 }

@@ -22,7 +22,7 @@ use state_store::StateStore;
 use swarmer_api::responses::UpgradeFinished;
 use swarmer_core::model::{ClusterStatus, MemberSummary};
 use swarmer_plan::upgrade::rolling::{
-    Driver, Machine, RollingUpgrade, Step, UpgradeRequest, UpgradeState,
+    Driver, Machine, RollingUpgrade, UpgradeRequest, UpgradeState, UpgradeStep,
 };
 use swarmer_runtime::http_client::Request;
 use swarmer_runtime::pki::random;
@@ -226,7 +226,10 @@ async fn fill_emptied(
         let is_leaving = |one: &MemberSummary| one.id == machine.id && one.status == "leaving";
         matches!(
             machine.step,
-            Step::Empties | Step::Leaves | Step::Updates | Step::Returns
+            UpgradeStep::Empties
+                | UpgradeStep::Leaves
+                | UpgradeStep::Updates
+                | UpgradeStep::Returns
         ) && !status.members.iter().any(is_leaving)
     };
     let mut filled = false;
@@ -235,7 +238,7 @@ async fn fill_emptied(
             true => acts.restore(machine).await?,
             false => acts.fill(machine).await?,
         }
-        machine.begins(Step::Waits, clock::unix_millis());
+        machine.begins(UpgradeStep::Waits, clock::unix_millis());
         filled = true;
     }
     Ok(filled)
@@ -284,7 +287,7 @@ async fn ask(
         },
     };
     let lines = text::plan(roll, &outlook);
-    let count = roll.names_at(&Step::Waits).len();
+    let count = roll.names_at(&UpgradeStep::Waits).len();
     if count == 0 {
         return Err(Failure::not(lines.join("\n"), "no machine can be upgraded"));
     }

@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use swarmer_api::swarm::{SwarmNode, SwarmServiceStatus};
-use swarmer_core::model::{ClusterStatus, MemberSummary, NodeId, Price, facts};
+use swarmer_core::model::{ClusterStatus, Impact, MemberSummary, NodeId, facts};
 use swarmer_plan::spec::swarm::EngineRole;
 use swarmer_plan::swarm::EngineVersion;
 use swarmer_plan::upgrade::drain::{self, Moving, Next};
-use swarmer_plan::upgrade::rolling::{Machine, RollingUpgrade, Step};
+use swarmer_plan::upgrade::rolling::{Machine, RollingUpgrade, UpgradeStep};
 use swarmer_plan::volumes::local::Volume;
 use swarmer_runtime::http_client::{AgentClient, Request, escape_path};
 
@@ -137,7 +137,9 @@ impl<'a> NodeActions<'a> {
         let node: SwarmNode = connect::read(&server, &path(&name)).await?;
         let mut here = running(&node);
         // The tasks on the nodes that are drained in parallel are about to stop, too.
-        let emptied = roll.in_hand().filter(|one| one.step == Step::Empties);
+        let emptied = roll
+            .in_hand()
+            .filter(|one| one.step == UpgradeStep::Empties);
         let others: Vec<Machine> = emptied.filter(|one| one.id != member.id).cloned().collect();
         for other in &others {
             let mut members = self.status.members.iter();
@@ -224,9 +226,9 @@ impl<'a> NodeActions<'a> {
     /// Asks the node to leave.
     pub(super) async fn leave(&self, member: &MemberSummary) -> Result<(), Failure> {
         let node = self.client(member)?;
-        let price: Price = connect::read(&node, LEAVE).await?;
-        if let Some(loss) = &price.loses {
-            let costs = price.costs.join(" ");
+        let impact: Impact = connect::read(&node, LEAVE).await?;
+        if let Some(loss) = &impact.loses {
+            let costs = impact.costs.join(" ");
             return Err(Failure::not(
                 format!("the node cannot leave, because the {loss} would be lost. {costs}"),
                 "",

@@ -9,7 +9,7 @@ use swarmer_api::digest::digest_of;
 use swarmer_api::responses::PackageStatus;
 use swarmer_core::model::{ClusterStatus, MemberSummary};
 use swarmer_plan::registry::{Algorithm, Digest};
-use swarmer_plan::upgrade::rolling::Step;
+use swarmer_plan::upgrade::rolling::UpgradeStep;
 use swarmer_runtime::http_client::{AgentClient, Request, escape};
 
 use super::node_actions::client_of;
@@ -137,8 +137,8 @@ impl<'h> Host<'h> {
     }
 
     /// It gets the package, and has that or the one before in the end. `within`: until its agent is to be whole.
-    pub(super) async fn step(&self, step: &Step, took: Duration, within: Duration) -> Led {
-        let installs = *step == Step::Installs;
+    pub(super) async fn step(&self, step: &UpgradeStep, took: Duration, within: Duration) -> Led {
+        let installs = *step == UpgradeStep::Installs;
         let led = match installs {
             false => self.give(within).await,
             true => self.look().await,
@@ -160,7 +160,7 @@ impl<'h> Host<'h> {
         let (digest, seconds) = (escape(self.package.as_str()), within.as_secs());
         let path = format!("{PACKAGE}?digest={digest}&seconds={seconds}");
         match connect::ask(&self.node, Request::put(&path, "")).await {
-            Ok(_) => Ok(Led::To(Step::Installs)),
+            Ok(_) => Ok(Led::To(UpgradeStep::Installs)),
             Err(Failure::Refused { status: 404, .. }) => Ok(Led::Waits(format!(
                 "this node runs Swarmer {}, which does not support --deb; install the package on it with apt",
                 self.member.version
@@ -182,7 +182,7 @@ impl<'h> Host<'h> {
                 "the node kept or rolled back to its previous package: {}",
                 last.why
             )),
-            Some(_) if answer.problem.is_empty() => Led::To(Step::IsWatched),
+            Some(_) if answer.problem.is_empty() => Led::To(UpgradeStep::IsWatched),
             Some(_) => Led::Waits(answer.problem),
         })
     }

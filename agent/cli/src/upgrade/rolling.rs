@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use swarmer_core::model::{ClusterStatus, MemberSummary, NodeId};
 use swarmer_plan::health::spare_servers;
 use swarmer_plan::membership::removal::may_have_last_copies;
-use swarmer_plan::upgrade::rolling::{Machine, RollingUpgrade, Step, UpgradeState};
+use swarmer_plan::upgrade::rolling::{Machine, RollingUpgrade, UpgradeState, UpgradeStep};
 use swarmer_runtime::task::clock;
 
 use super::current_node::CurrentNode;
@@ -66,7 +66,7 @@ pub(super) struct Orchestrator<'c> {
 pub(super) enum Led {
     /// The step is not finished, for this reason.
     Waits(String),
-    To(Step),
+    To(UpgradeStep),
     /// An error stops the upgrade.
     Stops(String),
 }
@@ -84,7 +84,9 @@ impl<'c> Orchestrator<'c> {
         kept: StateStore<'c>,
         roll: RollingUpgrade,
     ) -> Self {
-        let replaced = roll.in_hand().filter(|one| one.step == Step::IsReplaced);
+        let replaced = roll
+            .in_hand()
+            .filter(|one| one.step == UpgradeStep::IsReplaced);
         Self {
             connect,
             options,
@@ -219,7 +221,7 @@ impl<'c> Orchestrator<'c> {
         let mut taken = Vec::new();
         for (id, name) in next {
             let step = match self.roll.must_stay(status, id, &taken) {
-                Some(why) => Step::LeftOut { why },
+                Some(why) => UpgradeStep::LeftOut { why },
                 None => self.roll.first_step(),
             };
             taken.push(id);
@@ -245,7 +247,10 @@ impl<'c> Orchestrator<'c> {
                 self.said.remove("");
                 self.leads_since = None;
                 // In earlier steps, a new member may be the replacement of another machine.
-                let is_there = matches!(step, Step::Joins | Step::IsWatched | Step::Done);
+                let is_there = matches!(
+                    step,
+                    UpgradeStep::Joins | UpgradeStep::IsWatched | UpgradeStep::Done
+                );
                 let successor = self.roll.successor(machine, status);
                 let successor = successor.map(|new| new.id).filter(|_| is_there);
                 let text = text::step(&step, self.roll.in_place);
@@ -284,7 +289,7 @@ impl<'c> Orchestrator<'c> {
             return Ok(led);
         }
         let member = status.members.iter().find(|one| one.id == machine.id);
-        if machine.step == Step::Empties && member.is_some() {
+        if machine.step == UpgradeStep::Empties && member.is_some() {
             let moving = self.move_volumes(machine.id, status).await;
             if let Some(led) = moving.unwrap_or_else(|why| Some(Led::Waits(why.to_string()))) {
                 return Ok(led);
@@ -292,12 +297,14 @@ impl<'c> Orchestrator<'c> {
         }
         let acts = NodeActions::of(self.connect, status, &self.roll);
         match (&machine.step, member) {
-            (Step::Empties | Step::Leaves, None) => Ok(Led::To(Step::IsReplaced)),
-            (Step::Empties, Some(member)) => {
+            (UpgradeStep::Empties | UpgradeStep::Leaves, None) => {
+                Ok(Led::To(UpgradeStep::IsReplaced))
+            }
+            (UpgradeStep::Empties, Some(member)) => {
                 let late = took >= self.options.drain;
                 match acts.empty(&mut self.roll, member, late).await {
-                    Ok(true) if self.roll.in_place => Ok(Led::To(Step::Updates)),
-                    Ok(true) => Ok(Led::To(Step::Leaves)),
+                    Ok(true) if self.roll.in_place => Ok(Led::To(UpgradeStep::Updates)),
+                    Ok(true) => Ok(Led::To(UpgradeStep::Leaves)),
                     Ok(false) => {
                         self.keep(status).await?;
                         Ok(Led::Waits("draining".to_owned()))
@@ -306,26 +313,28 @@ impl<'c> Orchestrator<'c> {
                     Err(failure) => Ok(Led::Stops(failure.to_string())),
                 }
             }
-            (Step::Leaves, Some(member)) => self.leave(member, status, took).await,
-            (Step::Fetches | Step::Installs, _) => {
+            (UpgradeStep::Leaves, Some(member)) => self.leave(member, status, took).await,
+            (UpgradeStep::Fetches | UpgradeStep::Installs, _) => {
                 let (Some(member), Some(package)) = (member, &self.roll.package) else {
                     return Ok(Led::Stops("the node has left the cluster".to_owned()));
                 };
                 if let Some(why) =
-                    quorum_obstacle(status, member).filter(|_| machine.step == Step::Fetches)
+                    quorum_obstacle(status, member).filter(|_| machine.step == UpgradeStep::Fetches)
                 {
                     return Ok(Led::Waits(why.to_owned()));
                 }
                 let host = Host::new(self.connect, member, package)?;
                 Ok(host.step(&machine.step, took, self.options.joins).await)
             }
-            (Step::IsReplaced, _) => self.replace(machine, status).await,
-            (Step::Joins, _) => self.joins(machine, status, took).await,
-            (Step::IsWatched, _) => self.watch(machine, status, took).await,
-            (Step::Updates | Step::Returns, _) => Ok(Led::Stops(
+            (UpgradeStep::IsReplaced, _) => self.replace(machine, status).await,
+            (UpgradeStep::Joins, _) => self.joins(machine, status, took).await,
+            (UpgradeStep::IsWatched, _) => self.watch(machine, status, took).await,
+            (UpgradeStep::Updates | UpgradeStep::Returns, _) => Ok(Led::Stops(
                 "the stored step is only valid with --in-place".to_owned(),
             )),
-            (Step::Waits | Step::Done | Step::LeftOut { .. }, _) => Ok(Led::To(Step::Done)),
+            (UpgradeStep::Waits | UpgradeStep::Done | UpgradeStep::LeftOut { .. }, _) => {
+                Ok(Led::To(UpgradeStep::Done))
+            }
         }
     }
 

@@ -59,7 +59,7 @@ impl<'c> StateStore<'c> {
         let slot = |route, file, is_stored_by| Slot {
             route,
             is_stored_by,
-            file: files.folder().join(file),
+            file: files.directory().join(file),
             index: 0,
             seen: Vec::new(),
         };
@@ -75,7 +75,7 @@ impl<'c> StateStore<'c> {
                 "upgrade-in-place.json",
                 in_place::is_supported_by,
             ),
-            settings: files.folder().join(SETTINGS_FILE),
+            settings: files.directory().join(SETTINGS_FILE),
         })
     }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use swarmer_core::model::duration::{self, age};
 use swarmer_core::model::{ClusterStatus, MemberSummary};
-use swarmer_plan::upgrade::rolling::{RollingUpgrade, Step, UpgradeState};
+use swarmer_plan::upgrade::rolling::{RollingUpgrade, UpgradeState, UpgradeStep};
 
 use crate::terminal::table::Table;
 
@@ -48,7 +48,7 @@ pub(super) fn plan(roll: &RollingUpgrade, outlook: &Outlook<'_>) -> Vec<String> 
     };
     let mut lines = vec![format!(
         "{order}: {}. {each} is monitored for {}.",
-        roll.names_at(&Step::Waits).join(", "),
+        roll.names_at(&UpgradeStep::Waits).join(", "),
         duration::format(bake)
     )];
     lines.push(format!(
@@ -56,7 +56,7 @@ pub(super) fn plan(roll: &RollingUpgrade, outlook: &Outlook<'_>) -> Vec<String> 
         duration::format(roll.watching_takes(bake, outlook.together))
     ));
     for machine in &roll.machines {
-        if let Step::LeftOut { why } = &machine.step {
+        if let UpgradeStep::LeftOut { why } = &machine.step {
             let name = &machine.name;
             lines.push(match roll.in_place {
                 true => format!("Skipping {name}: {why}."),
@@ -120,10 +120,10 @@ pub(super) fn end(
     status: &ClusterStatus,
     unknown: Option<String>,
 ) -> Vec<String> {
-    let done = roll.names_at(&Step::Done).len();
+    let done = roll.names_at(&UpgradeStep::Done).len();
     let mut lines = vec![format!("done: {done} nodes upgraded")];
     for machine in roll.machines.iter().filter(|_| roll.in_place) {
-        if let Step::LeftOut { why } = &machine.step {
+        if let UpgradeStep::LeftOut { why } = &machine.step {
             lines.push(format!("Skipped {}: {why}.", machine.name));
         }
     }
@@ -155,26 +155,26 @@ fn lost(roll: &RollingUpgrade) -> Vec<String> {
     [head.to_owned()].into_iter().chain(lost).collect()
 }
 
-pub(super) fn step(step: &Step, in_place: bool) -> String {
+pub(super) fn step(step: &UpgradeStep, in_place: bool) -> String {
     match step {
-        Step::Waits => "pending".to_owned(),
-        Step::Empties => "draining".to_owned(),
-        Step::Leaves => "leaving the cluster".to_owned(),
-        Step::IsReplaced => "being replaced".to_owned(),
-        Step::Updates => "updating the host".to_owned(),
-        Step::Returns => "waiting for the node to return".to_owned(),
-        Step::Joins if in_place => "checking the cluster's health".to_owned(),
-        Step::Joins => "waiting for the new node".to_owned(),
-        Step::Fetches => "downloading the package".to_owned(),
-        Step::Installs => "installing the package".to_owned(),
-        Step::IsWatched => "monitoring".to_owned(),
-        Step::Done => "done".to_owned(),
-        Step::LeftOut { why } => format!("skipped: {why}"),
+        UpgradeStep::Waits => "pending".to_owned(),
+        UpgradeStep::Empties => "draining".to_owned(),
+        UpgradeStep::Leaves => "leaving the cluster".to_owned(),
+        UpgradeStep::IsReplaced => "being replaced".to_owned(),
+        UpgradeStep::Updates => "updating the host".to_owned(),
+        UpgradeStep::Returns => "waiting for the node to return".to_owned(),
+        UpgradeStep::Joins if in_place => "checking the cluster's health".to_owned(),
+        UpgradeStep::Joins => "waiting for the new node".to_owned(),
+        UpgradeStep::Fetches => "downloading the package".to_owned(),
+        UpgradeStep::Installs => "installing the package".to_owned(),
+        UpgradeStep::IsWatched => "monitoring".to_owned(),
+        UpgradeStep::Done => "done".to_owned(),
+        UpgradeStep::LeftOut { why } => format!("skipped: {why}"),
     }
 }
 
 pub(super) fn state(roll: &RollingUpgrade, now: u64) -> String {
-    let (done, all) = (roll.names_at(&Step::Done).len(), roll.machines.len());
+    let (done, all) = (roll.names_at(&UpgradeStep::Done).len(), roll.machines.len());
     let word = match &roll.state {
         UpgradeState::Running => "upgrading".to_owned(),
         UpgradeState::Paused => "paused".to_owned(),

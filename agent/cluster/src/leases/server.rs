@@ -160,8 +160,8 @@ impl LeaseKeeper {
             let (leader, memory) = (Arc::clone(&self.leader), Arc::clone(&self.memory));
             let lease = self.lease;
             let _ = task::spawn("leases of the previous leader", async move {
-                let call = Call::SilentNodes(before.term);
-                if let Some(CallReply::SilentNodes(unheard)) =
+                let call = Call::UnreachableNodes(before.term);
+                if let Some(CallReply::UnreachableNodes(unheard)) =
                     leader.call_server(before.leader, &call, lease).await
                 {
                     let unheard = unheard.into_iter();

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use swarmer_clouds::{MachineStatus, Provider, ProviderError};
 use swarmer_core::model::{NodeId, Op, RemovalReason, Topic};
-use swarmer_plan::leases::silent_members::{CloudQuery, SilentMember, is_gone, next_query};
+use swarmer_plan::leases::silent_members::{CloudQuery, UnreachableMember, is_gone, next_query};
 use swarmer_runtime::task::{Backoff, Looper, Next, RepeatedLog, Round, Shutdown, clock};
 
 use super::leader_context::{LeaderContext, LeaderError, unless_deposed};
@@ -135,7 +135,7 @@ impl CloudChecks {
     /// Calls `look` with all members except this node.
     fn with_others<T>(
         &self,
-        look: impl FnOnce(&mut dyn Iterator<Item = SilentMember<'_>>) -> T,
+        look: impl FnOnce(&mut dyn Iterator<Item = UnreachableMember<'_>>) -> T,
     ) -> T {
         let state = self.context.store.state();
         let nothing = BTreeMap::new();
@@ -146,7 +146,7 @@ impl CloudChecks {
         });
         let me = self.context.raft.id();
         let others = state.members().filter(|member| member.id != me);
-        let mut members = others.map(|member| SilentMember {
+        let mut members = others.map(|member| UnreachableMember {
             member,
             heard: heard.get(&member.id).copied(),
             meta: state

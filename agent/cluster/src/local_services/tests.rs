@@ -53,9 +53,9 @@ fn check(id: &str, service: &str) -> LocalCheck {
 
 #[tokio::test]
 async fn definitions_survive_a_restart() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let open = || {
-        let data = DataDir::open(folder.path()).unwrap();
+        let data = DataDir::open(directory.path()).unwrap();
         LocalServices::open(node(data.node_id()), Some(data)).unwrap()
     };
     let local = open();
@@ -106,8 +106,8 @@ async fn ids_are_compared_without_case() {
 
 #[tokio::test]
 async fn after_concurrent_writes_the_newest_rows_are_on_disk() {
-    let folder = tempfile::tempdir().unwrap();
-    let data = DataDir::open(folder.path()).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let data = DataDir::open(directory.path()).unwrap();
     let local = LocalServices::open(node(data.node_id()), Some(data.clone())).unwrap();
     let writes = (0..20).map(|n| {
         let local = Arc::clone(&local);
@@ -169,9 +169,9 @@ fn wanted(id: &str, origin: &str, with_check: bool) -> RegistratorStep {
 
 #[tokio::test]
 async fn the_registrators_services_survive_a_restart_and_stay_its_own() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let open = || {
-        let data = DataDir::open(folder.path()).unwrap();
+        let data = DataDir::open(directory.path()).unwrap();
         LocalServices::open(node(NodeId::from_u128(1)), Some(data)).unwrap()
     };
     let local = open();

@@ -57,7 +57,8 @@ pub enum Call {
     Renew(Vec<u8>),
     Servers,
     /// To the leader of an earlier term: which nodes were silent then? Servers only.
-    SilentNodes(u64),
+    #[serde(rename = "SilentNodes")]
+    UnreachableNodes(u64),
     /// The caller's address, a port or its version is not what its row says.
     Moved(Box<Member>),
 }
@@ -81,8 +82,9 @@ pub enum CallReply {
     Certificate(String),
     /// To `Servers`.
     Servers(ServerList),
-    /// To `SilentNodes`: each node, and for how many milliseconds it had been silent.
-    SilentNodes(Vec<(NodeId, u64)>),
+    /// To `UnreachableNodes`: each node, and for how many milliseconds it had been silent.
+    #[serde(rename = "SilentNodes")]
+    UnreachableNodes(Vec<(NodeId, u64)>),
     /// To `Moved`.
     Moved(Moved),
 }
@@ -177,7 +179,7 @@ pub enum Open {
     Follow,
     /// The copy of the Swarm's state with this digest. Items back: its bytes. Servers only.
     SwarmCopy(String),
-    /// Orders about a volume, from a server to any member. Items: see `volumes/orders.rs`.
+    /// Commands about a volume, from a server to any member. Items: see `volumes/commands.rs`.
     Volume,
     /// Asks any member which of these images its engine has. Servers only. One item back: an
     /// [`Inventory`](super::inventory::Inventory). Version 0.2.0 closes the stream instead.

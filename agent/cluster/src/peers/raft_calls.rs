@@ -184,19 +184,19 @@ mod tests {
     use crate::raft::types::SnapshotMeta;
     use crate::store::Store;
 
-    /// Of node 1, whose files are in the folder.
+    /// Of node 1, whose files are in the directory.
     async fn calls() -> (RaftCalls, tempfile::TempDir) {
         let id = NodeId::from_u128(1);
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let wires = Hub::default().wires(id);
         let nobody = std::collections::BTreeMap::new();
-        let raft = Raft::start(id, folder.path(), Store::new(true), wires, nobody);
+        let raft = Raft::start(id, directory.path(), Store::new(true), wires, nobody);
         let calls = RaftCalls {
             cluster: ClusterId::from_u128(7),
             raft: raft.await.unwrap(),
             memory: Arc::new(LeaderMemory::default()),
         };
-        (calls, folder)
+        (calls, directory)
     }
 
     /// It announces 2^40 keys, and its checksum is right.
@@ -214,7 +214,7 @@ mod tests {
 
     #[tokio::test(flavor = "multi_thread")]
     async fn a_hostile_snapshot_ends_neither_the_process_nor_raft() {
-        let (calls, _folder) = calls().await;
+        let (calls, _directory) = calls().await;
         let vote = crate::raft::types::Vote::new_committed(9, NodeId::from_u128(2));
         let header = SnapshotHeader::from(SnapshotMeta::default());
         let snapshot = Arc::new(hostile_snapshot());
@@ -227,7 +227,7 @@ mod tests {
     #[tokio::test(flavor = "multi_thread")]
     async fn r2_messages_with_a_wrong_cluster_recipient_or_sender_are_refused() {
         let id = NodeId::from_u128;
-        let (calls, _folder) = calls().await;
+        let (calls, _directory) = calls().await;
         let fine = Envelope {
             cluster: calls.cluster,
             from: id(2),

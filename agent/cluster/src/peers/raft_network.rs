@@ -56,10 +56,17 @@ impl Network {
     #[must_use]
     pub fn start_raft(
         self,
-        folder: &Path,
+        directory: &Path,
         founders: BTreeMap<NodeId, Peer>,
     ) -> BoxFuture<'_, Result<Raft, StartError>> {
-        Raft::start(self.node, folder, Arc::clone(&self.store), self, founders).boxed()
+        Raft::start(
+            self.node,
+            directory,
+            Arc::clone(&self.store),
+            self,
+            founders,
+        )
+        .boxed()
     }
 }
 

@@ -123,11 +123,11 @@ pub struct Snapshots {
 }
 
 impl Snapshots {
-    /// Opens (or makes) `folder`.
-    pub fn open(folder: &Path) -> Result<Self, SnapshotError> {
-        disk::make_folder(folder)?;
+    /// Opens (or makes) `directory`.
+    pub fn open(directory: &Path) -> Result<Self, SnapshotError> {
+        disk::make_directory(directory)?;
         Ok(Self {
-            file: folder.join("latest.snapshot"),
+            file: directory.join("latest.snapshot"),
             latest: Arc::default(),
         })
     }
@@ -183,8 +183,8 @@ mod tests {
 
     #[test]
     fn a_snapshot_replaces_the_one_before() {
-        let folder = tempfile::tempdir().unwrap();
-        let snapshots = Snapshots::open(folder.path()).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let snapshots = Snapshots::open(directory.path()).unwrap();
         assert!(snapshots.read().unwrap().is_none());
         snapshots.write(b"one", 1).unwrap();
         snapshots.write(b"two", 2).unwrap();
@@ -193,8 +193,8 @@ mod tests {
 
     #[test]
     fn r3_an_older_snapshot_does_not_replace_a_later_one() {
-        let folder = tempfile::tempdir().unwrap();
-        let snapshots = Snapshots::open(folder.path()).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let snapshots = Snapshots::open(directory.path()).unwrap();
         let builder = snapshots.clone();
         snapshots.write(b"installed", 20).unwrap();
         builder.write(b"built meanwhile", 10).unwrap();
@@ -203,8 +203,8 @@ mod tests {
 
     #[test]
     fn r3_snapshots_written_at_the_same_time_leave_the_latest_one_complete() {
-        let folder = tempfile::tempdir().unwrap();
-        let snapshots = Snapshots::open(folder.path()).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let snapshots = Snapshots::open(directory.path()).unwrap();
         std::thread::scope(|scope| {
             for index in 0..16_u8 {
                 let snapshots = snapshots.clone();

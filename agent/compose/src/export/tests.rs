@@ -6,14 +6,14 @@ use swarmer_plan::stacks::stack_changes::{Act, Change};
 
 use super::*;
 
-fn read(text: &str, stack: &str, folder: &Path) -> Stack {
+fn read(text: &str, stack: &str, directory: &Path) -> Stack {
     let file = ComposeFile {
         name: stack,
         text,
         stack,
-        folder: Some("/srv"),
+        directory: Some("/srv"),
         variable: &|name| (name == "SWARMER_CA").then(|| "password.txt".to_owned()),
-        file: &|name| Some(fs::read(folder.join(name)).unwrap_or_default()),
+        file: &|name| Some(fs::read(directory.join(name)).unwrap_or_default()),
     };
     file.read()
         .unwrap_or_else(|errors| panic!("{errors}\n{text}"))

@@ -11,7 +11,7 @@ fn conflicts(keys: &str, is_running: bool) -> Vec<StackProblem> {
         name: "shop.yml",
         text: &format!("services: {{web: {{image: nginx, {keys}}}}}"),
         stack: "shop",
-        folder: None,
+        directory: None,
         variable: &|_| None,
         file: &|_| None,
     };

@@ -3,7 +3,7 @@ use swarmer_plan::jobs::{job_of, prepare, run_spec, template};
 use swarmer_plan::operations::run::is_abandoned;
 use swarmer_plan::spec::job_labels::{TIME_ZONE_LABEL, is_template};
 use swarmer_plan::spec::one_off::is_run;
-use swarmer_plan::spec::pins::Service;
+use swarmer_plan::spec::pins::ServiceVolumes;
 use swarmer_plan::spec::stack::Stack;
 use swarmer_plan::stacks::rollback;
 
@@ -18,7 +18,7 @@ fn prepared(keys: &str) -> (Stack, String) {
         name: "stack.yml",
         text: &text,
         stack: "shop",
-        folder: None,
+        directory: None,
         variable: &|_| None,
         file: &|_| None,
     };
@@ -38,7 +38,9 @@ fn a_deploy_writes_a_template_that_a_rollback_restores() {
         let (mut stack, problems) = prepared(keys);
         assert_eq!(problems, "", "{keys}");
         assert_eq!(template::error(NAME, &stack.services[NAME]), None, "{keys}");
-        assert!(rollback::jobs(&stack).is_empty() && rollback::lasting(&stack, &[NAME]).is_empty());
+        assert!(
+            rollback::jobs(&stack).is_empty() && rollback::irreversible(&stack, &[NAME]).is_empty()
+        );
         let (before, present) = (stack.clone(), prepared("deploy: {replicas: 2}").0.services);
         let none = std::collections::BTreeSet::new();
         rollback::as_today(&mut stack, &present, &none, &none);
@@ -113,7 +115,7 @@ fn a_run_has_the_template_s_pinned_volumes_but_is_not_part_of_the_stack() {
     let (stack, _) = prepared("labels: {swarmer.cron: '@daily'}, volumes: ['data:/data']");
     let name = run_spec::service_name(NAME, "202612270300");
     let spec = run_spec(&stack.services[NAME], &name, |volume| volume == "shop_data");
-    let service = Service::of(&name, &spec);
+    let service = ServiceVolumes::of(&name, &spec);
     assert_eq!(name, "shop_report-run-202612270300");
     assert!(service.pins.contains("shop_data") && service.stack.is_none());
     assert!(!is_template(&spec) && job_of(&spec) == Some(NAME));

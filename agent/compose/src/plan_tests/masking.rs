@@ -18,7 +18,7 @@ volumes:\n  data:\n  share: {{driver_opts: {{o: 'addr=${{VALUE}}'}}}}"
         name: "shop.yml",
         text,
         stack: "shop",
-        folder: None,
+        directory: None,
         variable: &|name| name.starts_with("VALUE").then(|| value.to_owned()),
         file: &|_| Some(format!("FROM_FILE={value}").into_bytes()),
     };

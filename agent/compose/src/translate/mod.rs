@@ -80,7 +80,7 @@ impl LoadedProject {
             name: "",
             text: "",
             stack: &self.name,
-            folder: Some(&self.directory),
+            directory: Some(&self.directory),
             variable: &|name| self.variable(name, inputs.variable),
             file: &|path| configs::read(inputs.files, path),
         };

@@ -1,11 +1,11 @@
-//! Writes an ISO 9660 image (ECMA-119) with a few small files in its root folder, and Joliet for
+//! Writes an ISO 9660 image (ECMA-119) with a few small files in its root directory, and Joliet for
 //! their long names. So no program like `genisoimage` needs to be installed.
 
 const SECTOR: usize = 2048;
 /// Sectors of the system area, which is empty.
 const RESERVED: usize = 16;
 /// After the primary descriptor, the Joliet descriptor, the terminator, and two path tables and a
-/// folder for each descriptor.
+/// directory for each descriptor.
 const FIRST_FILE: u32 = 25;
 const TERMINATOR: u8 = 255;
 /// Joliet's escape sequence for UCS-2, level 3.
@@ -13,23 +13,23 @@ const JOLIET: &[u8] = b"%/E";
 const PRIMARY: Sectors = Sectors {
     little_table: 19,
     big_table: 20,
-    folder: 23,
+    directory: 23,
 };
 const SUPPLEMENTARY: Sectors = Sectors {
     little_table: 21,
     big_table: 22,
-    folder: 24,
+    directory: 24,
 };
-/// The length of a path table that contains only the root folder.
+/// The length of a path table that contains only the root directory.
 const TABLE: u32 = 10;
 const IS_FOLDER: u8 = 2;
 
-/// Where the path tables and the folder of a descriptor are.
+/// Where the path tables and the directory of a descriptor are.
 #[derive(Clone, Copy)]
 struct Sectors {
     little_table: u32,
     big_table: u32,
-    folder: u32,
+    directory: u32,
 }
 
 struct Extent<'f> {
@@ -39,7 +39,7 @@ struct Extent<'f> {
     size: u32,
 }
 
-/// `files`: ISO 9660 name, Joliet name and content, sorted by name. A folder has one sector, which
+/// `files`: ISO 9660 name, Joliet name and content, sorted by name. A directory has one sector, which
 /// is enough for about 20 files.
 pub(super) fn image(volume: &str, files: &[(&str, &str, &[u8])]) -> Vec<u8> {
     let mut content = Vec::new();
@@ -61,11 +61,11 @@ pub(super) fn image(volume: &str, files: &[(&str, &str, &[u8])]) -> Vec<u8> {
     image.extend(descriptor(2, volume, total, SUPPLEMENTARY));
     image.extend(terminator());
     for sectors in [PRIMARY, SUPPLEMENTARY] {
-        image.extend(table(sectors.folder.to_le_bytes(), 1u16.to_le_bytes()));
-        image.extend(table(sectors.folder.to_be_bytes(), 1u16.to_be_bytes()));
+        image.extend(table(sectors.directory.to_le_bytes(), 1u16.to_le_bytes()));
+        image.extend(table(sectors.directory.to_be_bytes(), 1u16.to_be_bytes()));
     }
     for (sectors, is_joliet) in [(PRIMARY, false), (SUPPLEMENTARY, true)] {
-        image.extend(folder(sectors.folder, &extents, is_joliet));
+        image.extend(directory(sectors.directory, &extents, is_joliet));
     }
     image.extend(content);
     image
@@ -127,7 +127,7 @@ fn descriptor(kind: u8, volume: &str, total: u32, sectors: Sectors) -> Vec<u8> {
     out.extend([0; 4]);
     out.extend(sectors.big_table.to_be_bytes());
     out.extend([0; 4]);
-    out.extend(record(&[0], sectors.folder, count(SECTOR), IS_FOLDER));
+    out.extend(record(&[0], sectors.directory, count(SECTOR), IS_FOLDER));
     // Volume set, publisher, preparer, application; copyright, abstract and bibliographic file.
     out.extend(text("", 4 * 128 + 3 * 37));
     for _ in 0..4 {
@@ -146,17 +146,17 @@ fn terminator() -> Vec<u8> {
     out
 }
 
-/// ECMA-119 9.4, for the root folder, which is its own parent.
-fn table(folder: [u8; 4], parent: [u8; 2]) -> Vec<u8> {
+/// ECMA-119 9.4, for the root directory, which is its own parent.
+fn table(directory: [u8; 4], parent: [u8; 2]) -> Vec<u8> {
     let mut out = vec![1, 0];
-    out.extend(folder);
+    out.extend(directory);
     out.extend(parent);
     out.extend([0, 0]);
     pad(&mut out);
     out
 }
 
-fn folder(own: u32, extents: &[Extent<'_>], is_joliet: bool) -> Vec<u8> {
+fn directory(own: u32, extents: &[Extent<'_>], is_joliet: bool) -> Vec<u8> {
     let size = count(SECTOR);
     let mut out = record(&[0], own, size, IS_FOLDER);
     out.extend(record(&[1], own, size, IS_FOLDER));
@@ -209,7 +209,7 @@ mod tests {
         little as usize
     }
 
-    /// Names and contents in the folder of the descriptor in this sector.
+    /// Names and contents in the directory of the descriptor in this sector.
     fn listing(image: &[u8], descriptor: usize) -> Vec<(Vec<u8>, Vec<u8>)> {
         let root = descriptor * SECTOR + 156;
         let (mut at, size) = (number(image, root + 2) * SECTOR, number(image, root + 10));

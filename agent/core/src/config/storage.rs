@@ -159,9 +159,9 @@ pub(super) fn storage() -> Key<Storage> {
         .rule("maxProperties", 1)
         .and_then(default(), |keys: StorageKeys, _| match keys {
             StorageKeys {
-                filesystem: Some(folder),
+                filesystem: Some(directory),
                 s3: None,
-            } => Some(Storage::Filesystem(folder)),
+            } => Some(Storage::Filesystem(directory)),
             StorageKeys {
                 filesystem: None,
                 s3: Some(s3),

@@ -69,7 +69,7 @@ pub const SWARM_COPY: &str = "swarm_copy";
 pub const SWARM_NOT_COPIED: &str = "swarm_not_copied";
 /// Why this server does not revive the Swarm, which has lost its managers.
 pub const NOT_REVIVED: &str = "not_revived";
-/// Where an agent with a copy of the node's data folder runs. The leader adds it.
+/// Where an agent with a copy of the node's data directory runs. The leader adds it.
 pub const SECOND_ADDRESS: &str = "second_address";
 /// The state of the node's engine in the Swarm, for people.
 pub const SWARM: &str = "swarm";

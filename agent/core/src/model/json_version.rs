@@ -1,4 +1,4 @@
-//! Versions of JSON that outlives its writer: files of the data folder, internal entries.
+//! Versions of JSON that outlives its writer: files of the data directory, internal entries.
 //!
 //! A new field needs no new version. Give it a default (`#[serde(default)]`): files of older programs
 //! do not have it. Those programs ignore it, and lose it when they write the value again. Only what

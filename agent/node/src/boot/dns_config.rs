@@ -99,7 +99,7 @@ mod tests {
 
     #[test]
     fn the_recursors_that_0_1_0_kept_are_read() {
-        let (_folder, disk) = crate::test_format_1::data_folder();
+        let (_directory, disk) = crate::test_format_1::data_directory();
         let kept: Option<Vec<SocketAddr>> = disk.read_versioned(RECURSORS, VERSION).unwrap();
         assert_eq!(kept.unwrap()[0], "192.0.2.53:53".parse().unwrap());
     }

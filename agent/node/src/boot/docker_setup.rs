@@ -80,13 +80,13 @@ pub(super) fn registry(joined: &Joined<'_>, listener: TcpListener) -> Result<(),
 /// This server's images, and what looks after them.
 fn images(joined: &Joined<'_>, peers: Peers) -> Result<Images, AgentError> {
     let (agent, tasks) = (joined.agent, &joined.agent.tasks);
-    let folder = agent.config.images();
+    let directory = agent.config.images();
     let bucket = match &agent.config.registry.storage {
         Storage::S3(s3) => Some(Arc::new(Bucket::new(s3, read_secret)?)),
         Storage::Filesystem(_) => None,
     };
-    let images = Images::open(&folder, peers, bucket.clone());
-    let images = images.map_err(|cause| AgentError::Images { folder, cause })?;
+    let images = Images::open(&directory, peers, bucket.clone());
+    let images = images.map_err(|cause| AgentError::Images { directory, cause })?;
     let (node, report) = (Arc::clone(&agent.node), Arc::clone(&joined.report));
     let upkeep = UpkeepLoop::run(images.clone(), node, report, tasks.shutdown());
     tasks.critical("images", upkeep);

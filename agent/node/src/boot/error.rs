@@ -62,9 +62,9 @@ pub enum AgentError {
     },
     #[error("registry.storage.s3: {0}")]
     Bucket(#[from] BucketError),
-    #[error("registry.storage: cannot store images in {folder}: {cause}")]
+    #[error("registry.storage: cannot store images in {directory}: {cause}")]
     Images {
-        folder: PathBuf,
+        directory: PathBuf,
         cause: std::io::Error,
     },
     #[error(
@@ -80,18 +80,18 @@ pub enum AgentError {
     #[error(transparent)]
     Task(#[from] TaskFailure),
     #[error(
-        "the data directory {folder} belongs to a node of cluster {found}, but the configuration file is for cluster {wanted}; set another data_dir, or wipe this directory"
+        "the data directory {directory} belongs to a node of cluster {found}, but the configuration file is for cluster {wanted}; set another data_dir, or wipe this directory"
     )]
     OtherCluster {
-        folder: String,
+        directory: String,
         found: String,
         wanted: String,
     },
     #[error(
-        "the Raft directory under {folder} is missing, so this server has lost the votes and writes that it acknowledged as node {node}; it has discarded that node ID, and joins as a new server when you start it again"
+        "the Raft directory under {directory} is missing, so this server has lost the votes and writes that it acknowledged as node {node}; it has discarded that node ID, and joins as a new server when you start it again"
     )]
     LostRaft {
-        folder: String,
+        directory: String,
         node: swarmer_core::model::NodeId,
     },
     #[error("cannot install signal handlers: {0}")]

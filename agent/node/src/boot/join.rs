@@ -73,10 +73,10 @@ async fn rejoin(
     mut credentials: NodeCredentials,
 ) -> Result<Option<NodeCredentials>, AgentError> {
     let (node, disk, shutdown) = (&agent.node, &agent.disk, agent.tasks.shutdown());
-    let folder = || disk.root().display().to_string();
+    let directory = || disk.root().display().to_string();
     if credentials.place != (node.stack.clone(), node.dc.clone()) {
         return Err(AgentError::OtherCluster {
-            folder: folder(),
+            directory: directory(),
             found: format!("{}.{}", credentials.place.1, credentials.place.0),
             wanted: format!("{}.{}", node.dc, node.stack),
         });
@@ -84,7 +84,7 @@ async fn rejoin(
     if credentials.server.is_some() && credentials::has_lost_raft(disk)? {
         credentials::forget(disk)?;
         return Err(AgentError::LostRaft {
-            folder: folder(),
+            directory: directory(),
             node: node.id,
         });
     }
@@ -110,7 +110,7 @@ async fn rejoin(
     Ok(Some(credentials))
 }
 
-/// `false`: another agent runs with this node's data folder, and this one stops.
+/// `false`: another agent runs with this node's data directory, and this one stops.
 async fn is_alone(agent: &Agent, credentials: &NodeCredentials) -> Result<bool, AgentError> {
     let (node, certificates) = (&agent.node, &agent.certificates);
     certificates.trust(&credentials.ca)?;

@@ -195,7 +195,7 @@ impl Fetch {
 mod tests {
     #[test]
     fn the_token_that_0_1_0_kept_is_found() {
-        let (_folder, disk) = crate::test_format_1::data_folder();
+        let (_directory, disk) = crate::test_format_1::data_directory();
         let kept = disk.read(super::KEPT).unwrap().unwrap();
         assert!(kept.starts_with(b"swarmer-server-"));
     }

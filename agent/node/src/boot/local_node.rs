@@ -1,4 +1,4 @@
-//! This node, as its config, its data folder and its host describe it.
+//! This node, as its config, its data directory and its host describe it.
 
 use std::net::IpAddr;
 

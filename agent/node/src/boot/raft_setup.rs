@@ -142,8 +142,8 @@ async fn start_raft(
         None => BTreeMap::new(),
     };
     let proposer = founders.keys().next() == Some(&me);
-    let folder = credentials::start_raft(&agent.disk)?;
-    let raft = network.start_raft(&folder, founders).await?;
+    let directory = credentials::start_raft(&agent.disk)?;
+    let raft = network.start_raft(&directory, founders).await?;
     if raft.is_new() && proposer {
         let _ = task::spawn("first election", elect_proposer(raft.clone()));
     } else if raft.is_new() {

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use swarmer_cluster::store::Watch;
 use swarmer_core::model::Topic;
-use swarmer_plan::deploys::executors::{Executors, Turn};
+use swarmer_plan::deploys::executors::{Action, Executors};
 use swarmer_plan::deploys::rollout::Failure;
 use swarmer_plan::deploys::verdict::{DEFAULT_TIMEOUT, VERDICTS, Verdict, verdict_of};
 use swarmer_plan::deploys::{DEPLOYS, Deploy, History};
@@ -56,7 +56,7 @@ impl Round for Executor {
         self.read_changes();
         for (stack, (_, history)) in &self.read {
             if self.deploys.turn(history).0.is_some() {
-                self.go_on(stack.clone());
+                self.may_continue(stack.clone());
             }
         }
         if clock::now().duration_since(self.swept) > SWEEP {
@@ -91,7 +91,7 @@ impl Executor {
     }
 
     /// Each stack has its own task: one that waits for a network must not keep others waiting.
-    fn go_on(&self, stack: String) {
+    fn may_continue(&self, stack: String) {
         let (deploys, busy) = (Arc::clone(&self.deploys), Arc::clone(&self.busy));
         let log = Arc::clone(&self.log);
         if !busy.lock().insert(stack.clone()) {
@@ -112,7 +112,7 @@ impl Executor {
 
 impl Deploys {
     /// Also returns the verdict of the newest deploy.
-    fn turn(&self, history: &History) -> (Option<Turn>, Verdict) {
+    fn turn(&self, history: &History) -> (Option<Action>, Verdict) {
         let state = self.store.state();
         let newest = history.deploys.last();
         let verdict = newest.and_then(|newest| verdict_of(&state, newest));
@@ -131,18 +131,18 @@ impl Deploys {
                 return Ok(());
             };
             match turn {
-                Turn::Replicate(number) => {
+                Action::Replicate(number) => {
                     if let Some(deploy) = history.find(number) {
                         self.keep(deploy).await?;
                     }
                     let kept = |deploy: &mut Deploy| deploy.kept.extend([me]);
                     self.change_row(stack, number, kept).await?;
                 }
-                Turn::TakeOver => {
+                Action::TakeOver => {
                     let name = |deploy: &mut Deploy| deploy.carrier = me;
                     self.change_row(stack, newest.number, name).await?;
                 }
-                Turn::Adopt => {
+                Action::Adopt => {
                     let verdict = Verdict::new(clock::unix_millis(), DEFAULT_TIMEOUT);
                     let create = VERDICTS
                         .named(&newest.content)
@@ -151,19 +151,19 @@ impl Deploys {
                         return Ok(());
                     }
                 }
-                Turn::Execute => {
+                Action::Execute => {
                     execution = Box::pin(self.execute(stack, newest, &verdict, execution)).await?;
                 }
-                Turn::Expire => {
+                Action::Expire => {
                     let failure = Failure::timeout("no server has written it to the Swarm");
                     self.conclude(stack, newest, Err(failure)).await?;
                 }
-                Turn::Record => {
+                Action::Record => {
                     let copy = |deploy: &mut Deploy| verdict.copy_to(deploy);
                     self.change_row(stack, newest.number, copy).await?;
                 }
-                Turn::RollBack => self.roll_back(stack, newest, &verdict).await?,
-                Turn::Forget => {
+                Action::RollBack => self.roll_back(stack, newest, &verdict).await?,
+                Action::Forget => {
                     self.forget_project(stack).await?;
                     let forget = DEPLOYS.named(stack).put(None, Some(index))?;
                     return Ok(self.store.write(forget).await.map(drop)?);

@@ -104,7 +104,7 @@ impl Deploys {
     }
 
     /// Accepts a deploy, and returns its number. `verdict` has its deadline and options.
-    pub async fn ask(
+    pub async fn enqueue(
         &self,
         content: &Content,
         plan: &StackPlan,

@@ -11,7 +11,7 @@ use swarmer_plan::jobs;
 use swarmer_plan::policy::limit_service_names;
 use swarmer_plan::spec::json::string;
 use swarmer_plan::stacks::observation::Observation;
-use swarmer_plan::stacks::rollback::lasting;
+use swarmer_plan::stacks::rollback::irreversible;
 use swarmer_plan::stacks::stack_changes::{StackPlan, StackProblem};
 use swarmer_plan::volumes::{PINS, StackPins, VOLUMES};
 use swarmer_runtime::task::clock;
@@ -82,7 +82,7 @@ impl Deploys {
         limit_service_names(stack, &plan, &observation.services, options.by_deployer);
         let written = plan.services.iter().filter(|one| one.is_written());
         let written: Vec<&str> = written.map(|one| one.name.as_str()).collect();
-        plan.lasting = lasting(stack, &written);
+        plan.irreversible = irreversible(stack, &written);
         plan.verifies = true;
         let mixed = mixed_versions_warning(self.store.state().members());
         plan.problems

@@ -68,7 +68,7 @@ impl Deploys {
             undoes: Some(failed.number),
             ..Verdict::new(clock::unix_millis(), rollback_timeout(verdict.timeout()))
         };
-        self.ask(&content, &plan, failed.operator, &own).await?;
+        self.enqueue(&content, &plan, failed.operator, &own).await?;
         Ok(None)
     }
 

@@ -8,7 +8,7 @@ use futures_util::FutureExt as _;
 use serde_json::Value;
 use swarmer_core::model::{NewEvent, Requester, Subject, duration};
 use swarmer_plan::deploys::executors::Executors;
-use swarmer_plan::deploys::rollout::{Failure, Goal, Rollout, Step, Time};
+use swarmer_plan::deploys::rollout::{Failure, Goal, Rollout, RolloutStep, Time};
 use swarmer_plan::deploys::verdict::{Verdict, verdict_of};
 use swarmer_plan::deploys::{Deploy, Progress};
 use swarmer_plan::spec::json::string;
@@ -18,7 +18,7 @@ use swarmer_plan::stacks::stack_changes::Act;
 use swarmer_runtime::task::clock;
 
 use super::{Content, DeployError, Deploys};
-use crate::docker::{EngineError, GoOn};
+use crate::docker::{EngineError, MayContinue};
 use crate::proxy;
 
 const POLL: Duration = Duration::from_millis(200);
@@ -86,7 +86,7 @@ impl Deploys {
     /// Begins to follow a deploy, of which another executor may have written a part.
     async fn resume(&self, deploy: &Deploy, verdict: &Verdict) -> Result<Execution, DeployError> {
         let mut content = self.content(deploy).await?;
-        content.options.go_on = Some(self.is_still_mine(&content.stack.name, deploy.number));
+        content.options.may_continue = Some(self.is_still_mine(&content.stack.name, deploy.number));
         content.options.overlay = super::overlay::defaults(&self.store.state(), self.node)?;
         let mut goal = Goal::of(&content.stack, &content.options.skipped);
         goal.updated = deploy
@@ -139,11 +139,11 @@ impl Deploys {
             elapsed: duration::millis(elapsed),
         };
         let mut step = rollout.next(&observation, time);
-        if step == Step::Succeed {
+        if step == RolloutStep::Succeed {
             step = self.check_proxy(deploy, stack, time.unix).await?;
         }
         match step {
-            Step::Apply { services, is_last } => {
+            RolloutStep::Apply { services, is_last } => {
                 execution.waiting = None;
                 self.change_verdict(deploy, |verdict| {
                     verdict.attempted.extend(services.iter().cloned());
@@ -162,8 +162,8 @@ impl Deploys {
                 }
                 self.add_events(deploy, &services, is_last).await;
             }
-            Step::Finish(service) => self.finish(deploy, &service).await?,
-            Step::Wait(mut waiting) => {
+            RolloutStep::Finish(service) => self.finish(deploy, &service).await?,
+            RolloutStep::Wait(mut waiting) => {
                 if execution.waiting.as_ref() != Some(&waiting) {
                     execution.waiting = Some(waiting.clone());
                     mask_texts(stack, &mut waiting);
@@ -176,8 +176,8 @@ impl Deploys {
                 })
                 .await;
             }
-            Step::Succeed => self.conclude(&stack.name, deploy, Ok(())).await?,
-            Step::Fail(failure) => self.conclude(&stack.name, deploy, Err(failure)).await?,
+            RolloutStep::Succeed => self.conclude(&stack.name, deploy, Ok(())).await?,
+            RolloutStep::Fail(failure) => self.conclude(&stack.name, deploy, Err(failure)).await?,
         }
         Ok(())
     }
@@ -188,7 +188,7 @@ impl Deploys {
         deploy: &Deploy,
         stack: &Stack,
         now: u64,
-    ) -> Result<Step, DeployError> {
+    ) -> Result<RolloutStep, DeployError> {
         let mut unreachable = proxy::unreachable(&self.store).await;
         unreachable.retain(|(_, one)| stack.services.contains_key(&one.service));
         let verdict = verdict_of(&self.store.state(), deploy);
@@ -198,7 +198,7 @@ impl Deploys {
             .filter(|(_, one)| one.starting && has_time);
         let starting: Vec<String> = starting.map(|(node, one)| one.describe(node)).collect();
         if !starting.is_empty() {
-            return Ok(Step::Wait(starting));
+            return Ok(RolloutStep::Wait(starting));
         }
         if !unreachable.is_empty() {
             let warnings: Vec<String> = unreachable
@@ -208,7 +208,7 @@ impl Deploys {
             self.change_verdict(deploy, |verdict| verdict.add_warnings(&warnings))
                 .await?;
         }
-        Ok(Step::Succeed)
+        Ok(RolloutStep::Succeed)
     }
 
     /// The exit may also be a server's mistake, so the operator is told about it.
@@ -271,7 +271,7 @@ impl Deploys {
     }
 
     /// Asked before each write to the Swarm, because this server may have been paused meanwhile.
-    fn is_still_mine(&self, stack: &str, number: u64) -> GoOn {
+    fn is_still_mine(&self, stack: &str, number: u64) -> MayContinue {
         let (store, me, stack) = (Arc::clone(&self.store), self.node, stack.to_owned());
         Arc::new(move || {
             let (store, stack) = (Arc::clone(&store), stack.clone());

@@ -46,7 +46,7 @@ pub use pinned::VolumeUser;
 pub use proxy::{Admit, EngineProxy};
 pub use sequence::{Outdated, in_sequence};
 pub use services::NewService;
-pub use stacks::{GoOn, RollbackOptions, StackOptions};
+pub use stacks::{MayContinue, RollbackOptions, StackOptions};
 pub use task_volumes::VolumeEvent;
 pub use updates::Updated;
 pub use volumes::LocalVolume;

@@ -9,7 +9,7 @@ use futures_util::TryStreamExt as _;
 use serde_json::{Value, json};
 use swarmer_plan::spec::image::ImageRef;
 use swarmer_plan::spec::json::{TasksByService, unix_millis};
-use swarmer_plan::spec::pins::{HERE, Service, Tasks, constraint, label, set_pin};
+use swarmer_plan::spec::pins::{HERE, ServiceVolumes, Tasks, constraint, label, set_pin};
 use swarmer_runtime::http_client::{Request, escape, escape_path};
 
 use super::error::EngineError;
@@ -139,7 +139,7 @@ impl LocalEngine {
     pub async fn services_with_volumes(
         &self,
         is_of_interest: impl Fn(&str) -> bool,
-    ) -> Result<Vec<Service>, EngineError> {
+    ) -> Result<Vec<ServiceVolumes>, EngineError> {
         let body = self.send("service ls", Request::get("/services")).await?;
         let all = self
             .polled
@@ -162,7 +162,7 @@ impl LocalEngine {
         };
         let tasks = self.polled.tasks.list(tasks)?;
         let tasks = TasksByService::new(tasks.iter());
-        let services = all.iter().map(|(raw, service)| Service {
+        let services = all.iter().map(|(raw, service)| ServiceVolumes {
             tasks: Tasks::of(raw, tasks.of(raw)),
             ..service.clone()
         });
@@ -173,7 +173,7 @@ impl LocalEngine {
     /// listed, because the decision may then be wrong.
     pub async fn set_pins(
         &self,
-        service: &Service,
+        service: &ServiceVolumes,
         volumes: &BTreeSet<String>,
         pinned: bool,
     ) -> Result<(), EngineError> {
@@ -223,13 +223,13 @@ impl LocalEngine {
 }
 
 /// The services in Docker's listing that mount a volume or have its constraint, without their tasks.
-fn with_volumes(listing: &[u8]) -> Vec<(Value, Service)> {
+fn with_volumes(listing: &[u8]) -> Vec<(Value, ServiceVolumes)> {
     let listed: Vec<Value> = serde_json::from_slice(listing).unwrap_or_default();
     let all = listed.into_iter().map(|raw| {
-        let service = Service {
+        let service = ServiceVolumes {
             version: raw["Version"]["Index"].as_u64().unwrap_or(0),
             created: unix_millis(&raw["CreatedAt"]),
-            ..Service::of(&text(&raw["Spec"]["Name"]), &raw["Spec"])
+            ..ServiceVolumes::of(&text(&raw["Spec"]["Name"]), &raw["Spec"])
         };
         (raw, service)
     });

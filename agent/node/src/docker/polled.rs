@@ -17,7 +17,7 @@ use super::failover::ReplicatedServices;
 /// The last response to each listing that is polled often and grows with the number of services.
 #[derive(Default)]
 pub(super) struct Polled {
-    pub(super) services: LastResponse<Vec<(Value, pins::Service)>>,
+    pub(super) services: LastResponse<Vec<(Value, pins::ServiceVolumes)>>,
     pub(super) services_with_counts: LastResponse<(ReplicatedServices, Vec<Service>)>,
     pub(super) tasks: LastResponse<Vec<Value>>,
     pub(super) task_volumes: LastResponse<String>,

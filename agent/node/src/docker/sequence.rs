@@ -48,7 +48,7 @@ mod tests {
     use tempfile::TempDir;
 
     use super::*;
-    use crate::docker::{GoOn, LocalEngine, StackOptions, test_engine};
+    use crate::docker::{LocalEngine, MayContinue, StackOptions, test_engine};
 
     /// One version counts for all objects.
     struct Swarm {
@@ -97,8 +97,8 @@ mod tests {
     }
 
     fn engine(late: usize) -> (LocalEngine, Arc<Mutex<Swarm>>, TempDir) {
-        let folder = tempfile::tempdir().unwrap();
-        let socket = folder.path().join("docker.sock");
+        let directory = tempfile::tempdir().unwrap();
+        let socket = directory.path().join("docker.sock");
         let swarm = Arc::new(Mutex::new(Swarm {
             version: 100,
             late,
@@ -108,17 +108,20 @@ mod tests {
         test_engine::serve(&socket, move |request| {
             served.lock().unwrap().answer(request)
         });
-        (LocalEngine::new(&socket), swarm, folder)
+        (LocalEngine::new(&socket), swarm, directory)
     }
 
-    async fn deploy(engine: &LocalEngine, go_on: Option<GoOn>) -> Result<(), EngineError> {
+    async fn deploy(
+        engine: &LocalEngine,
+        may_continue: Option<MayContinue>,
+    ) -> Result<(), EngineError> {
         let stack = Stack {
             name: "shop".into(),
             services: [("web".into(), spec("a:2"))].into(),
             ..Stack::default()
         };
         let options = StackOptions {
-            go_on,
+            may_continue,
             ..StackOptions::default()
         };
         let all = stack.services.keys().cloned().collect();
@@ -127,7 +130,7 @@ mod tests {
 
     #[tokio::test]
     async fn changes_are_written_once_although_swarm_writes_in_between() {
-        let (engine, swarm, _folder) = engine(0);
+        let (engine, swarm, _directory) = engine(0);
         let changes = [
             deploy(&engine, None).boxed(),
             engine.change_service("web", ServiceChange::Restart).boxed(),
@@ -142,25 +145,25 @@ mod tests {
 
     #[tokio::test]
     async fn a_deploy_that_is_always_late_ends() {
-        let (engine, swarm, _folder) = engine(usize::MAX);
+        let (engine, swarm, _directory) = engine(usize::MAX);
         assert!(deploy(&engine, None).await.unwrap_err().is_outdated());
         assert_eq!(swarm.lock().unwrap().written, 0);
     }
 
     #[tokio::test]
     async fn d1_a_deploy_does_not_write_over_a_newer_one() {
-        let (engine, swarm, _folder) = engine(0);
+        let (engine, swarm, _directory) = engine(0);
         let seen = Arc::clone(&swarm);
         // The newer one begins and writes right after this one was told that it may write the service.
         let asked = AtomicUsize::new(0);
-        let go_on: GoOn = Arc::new(move || {
+        let may_continue: MayContinue = Arc::new(move || {
             let before = asked.fetch_add(1, Ordering::Relaxed);
             if before == 1 {
                 seen.lock().unwrap().version = 200;
             }
             std::future::ready(before <= 1).boxed()
         });
-        let stopped = deploy(&engine, Some(go_on)).await.unwrap_err();
+        let stopped = deploy(&engine, Some(may_continue)).await.unwrap_err();
         assert!(matches!(stopped, EngineError::Stopped), "{stopped}");
         assert_eq!(swarm.lock().unwrap().written, 0);
     }
@@ -173,11 +176,11 @@ mod tests {
         };
         // The first check precedes the networks and configs, and the second one the removal.
         for (allowed, is_last, removed) in [(1, true, 0), (9, false, 0), (9, true, 1)] {
-            let (engine, swarm, _folder) = engine(0);
+            let (engine, swarm, _directory) = engine(0);
             let asked = AtomicUsize::new(0);
             let options = StackOptions {
                 prune: true,
-                go_on: Some(Arc::new(move || {
+                may_continue: Some(Arc::new(move || {
                     std::future::ready(asked.fetch_add(1, Ordering::Relaxed) < allowed).boxed()
                 })),
                 ..StackOptions::default()

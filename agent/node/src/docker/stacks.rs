@@ -43,7 +43,7 @@ pub(super) const NETWORKS: &str = "/networks?filters=%7B%22scope%22%3A%5B%22swar
 pub(super) const FILES: [FileKind; 2] = [FileKind::Config, FileKind::Secret];
 
 /// Whether a deploy may write its next service.
-pub type GoOn = Arc<dyn Fn() -> BoxFuture<'static, bool> + Send + Sync>;
+pub type MayContinue = Arc<dyn Fn() -> BoxFuture<'static, bool> + Send + Sync>;
 
 #[derive(Clone, Debug, Default)]
 pub struct RollbackOptions {
@@ -93,7 +93,7 @@ pub struct StackOptions {
     #[serde(skip)]
     pub overlay: OverlayDefaults,
     #[serde(skip)]
-    pub go_on: Option<GoOn>,
+    pub may_continue: Option<MayContinue>,
 }
 
 /// The stack, with all that the Swarm has of it.

@@ -76,8 +76,8 @@ mod tests {
     async fn has_surplus(changed_ago: u64, tasks: &[(u64, &str)]) -> bool {
         let task = |(slot, wanted): &(u64, &str)| json!({ "ServiceID": "w", "Slot": slot, "DesiredState": wanted });
         let tasks: Value = tasks.iter().map(task).collect();
-        let folder = tempfile::tempdir().unwrap();
-        let socket = folder.path().join("docker.sock");
+        let directory = tempfile::tempdir().unwrap();
+        let socket = directory.path().join("docker.sock");
         test_engine::serve(&socket, move |request| match request.uri().path() {
             path if path.ends_with("/tasks") => (StatusCode::OK, tasks.clone()),
             _ => (StatusCode::OK, json!({ "ApiVersion": "1.41" })),

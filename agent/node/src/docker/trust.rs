@@ -41,13 +41,13 @@ pub fn write(
     ];
     let files: Vec<_> = files.into_iter().chain(front).collect();
     for registry in registries {
-        let folder = root.join(registry);
-        fs::create_dir_all(&folder).map_err(|source| TrustError {
-            path: folder.clone(),
+        let directory = root.join(registry);
+        fs::create_dir_all(&directory).map_err(|source| TrustError {
+            path: directory.clone(),
             source,
         })?;
         for (name, text, mode) in &files {
-            let path = folder.join(name);
+            let path = directory.join(name);
             replace(&path, text, *mode).map_err(|source| TrustError { path, source })?;
         }
     }

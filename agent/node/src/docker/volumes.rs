@@ -15,7 +15,7 @@ const ANONYMOUS: usize = 64;
 pub struct LocalVolume {
     pub name: String,
     /// The directory that containers mount. Its parent belongs to Docker.
-    pub folder: PathBuf,
+    pub directory: PathBuf,
     /// The Swarm service that uses the volume. It is empty for a plain container, and `None` if the volume is unused.
     pub used_by: Option<String>,
     /// The volume was created with the label of a cache.
@@ -53,7 +53,7 @@ pub(super) fn local(listed: Vec<Volume>, running: &[ContainerSummary]) -> Vec<Lo
                 .get(CACHE_LABEL)
                 .is_some_and(|it| it == "true"),
             name: volume.name,
-            folder: volume.mountpoint.into(),
+            directory: volume.mountpoint.into(),
         })
         .collect()
 }

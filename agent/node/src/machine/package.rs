@@ -76,7 +76,7 @@ impl Package {
             Some(last) => return Err(PackageError::Busy(last.digest)),
             None => {}
         }
-        let next = self.disk.folder(FOLDER)?.join(NEXT);
+        let next = self.disk.directory(FOLDER)?.join(NEXT);
         self.registry.save(digest, next).await?;
         self.disk.remove(RESULT)?;
         // Written last: the unit waits for it.

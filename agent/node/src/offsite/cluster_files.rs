@@ -84,7 +84,7 @@ impl Files {
     pub(super) fn write(self, directory: &Path, mut manifest: Manifest) -> Result<Manifest> {
         for (name, bytes) in self.0 {
             let path = directory.join(&name);
-            disk::make_folder(path.parent().unwrap_or(directory))?;
+            disk::make_directory(path.parent().unwrap_or(directory))?;
             disk::replace(&path, &bytes, 0o600)?;
             manifest.files.insert(name, sum(&bytes));
         }

@@ -60,7 +60,7 @@ impl Job<'_> {
                 requests += 1;
                 record::change(store, |all| {
                     for name in refresh(all, &pins, since).request {
-                        record::find(all, &name)?.wish = Some(VolumeRequest::Backup);
+                        record::find(all, &name)?.request = Some(VolumeRequest::Backup);
                     }
                     Ok(())
                 })

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use swarmer_core::proxy::protocol::Keys;
 use swarmer_plan::proxy::traefik_file;
-use swarmer_runtime::disk::{DiskError, make_folder, remove, replace};
+use swarmer_runtime::disk::{DiskError, make_directory, remove, replace};
 
 /// The file is on a tmpfs, so that private keys are never written to disk unencrypted.
 const FILE: &str = "/run/swarmer/traefik/swarmer.yml";
@@ -29,8 +29,8 @@ pub(super) fn keep<'k>(
     if std::fs::read(path).is_ok_and(|known| known == text.as_bytes()) {
         return Ok(());
     }
-    if let Some(folder) = path.parent() {
-        make_folder(folder)?;
+    if let Some(directory) = path.parent() {
+        make_directory(directory)?;
     }
     replace(path, text.as_bytes(), 0o600)?;
     tracing::info!("wrote the TLS certificates for Traefik to {FILE}");

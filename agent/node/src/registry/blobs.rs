@@ -1,7 +1,7 @@
 //! Content by its digest on this server's disk, and uploads on their way there.
 //!
 //! A power cut takes nothing that was acknowledged: content is synced, then it gets its name by a rename,
-//! then the folder is synced, and only then it counts.
+//! then the directory is synced, and only then it counts.
 
 use std::cell::Cell;
 use std::collections::{BTreeSet, HashMap};
@@ -49,7 +49,7 @@ pub(super) enum Purpose {
 
 pub(super) struct Blobs {
     root: PathBuf,
-    /// Locked: the folder is this server's alone.
+    /// Locked: the directory is this server's alone.
     _only: File,
     open: Mutex<HashMap<Uuid, Open>>,
     /// The content that clients have deleted since [`Self::begin_replication`]. The lock is also held while content is
@@ -57,7 +57,7 @@ pub(super) struct Blobs {
     deleted: Arc<Mutex<BTreeSet<Digest>>>,
 }
 
-fn sync_folder(path: &Path) -> io::Result<()> {
+fn sync_directory(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
 }
 
@@ -70,7 +70,7 @@ pub(super) async fn blocking<T: Send + 'static>(
 }
 
 impl Blobs {
-    /// Makes the folders, so that a blob needs only its own folder synced. Blocks.
+    /// Makes the directories, so that a blob needs only its own directory synced. Blocks.
     pub(super) fn open(root: &Path) -> io::Result<Self> {
         fs::create_dir_all(root)?;
         let only = File::create(root.join(LOCK))?;
@@ -84,16 +84,16 @@ impl Blobs {
             }
         })?;
         for algorithm in Algorithm::ALL {
-            let folder = root.join(BLOBS).join(algorithm.as_str());
+            let directory = root.join(BLOBS).join(algorithm.as_str());
             for byte in 0..=u8::MAX {
-                fs::create_dir_all(folder.join(format!("{byte:02x}")))?;
+                fs::create_dir_all(directory.join(format!("{byte:02x}")))?;
             }
-            sync_folder(&folder)?;
+            sync_directory(&directory)?;
         }
         fs::create_dir_all(root.join(UPLOADS))?;
-        sync_folder(&root.join(BLOBS))?;
-        sync_folder(root)?;
-        root.parent().map_or(Ok(()), sync_folder)?;
+        sync_directory(&root.join(BLOBS))?;
+        sync_directory(root)?;
+        root.parent().map_or(Ok(()), sync_directory)?;
         Ok(Self {
             root: root.to_owned(),
             _only: only,
@@ -104,8 +104,8 @@ impl Blobs {
 
     pub(super) fn path(&self, digest: &Digest) -> PathBuf {
         let (algorithm, hex) = (digest.algorithm().as_str(), digest.hex());
-        let folder = self.root.join(BLOBS).join(algorithm);
-        folder.join(&hex[..2]).join(hex)
+        let directory = self.root.join(BLOBS).join(algorithm);
+        directory.join(&hex[..2]).join(hex)
     }
 
     fn upload_path(&self, id: Uuid) -> PathBuf {
@@ -167,8 +167,8 @@ impl Blobs {
     pub(super) fn list(&self) -> io::Result<Vec<Digest>> {
         let mut found = Vec::new();
         for algorithm in Algorithm::ALL {
-            for folder in fs::read_dir(self.root.join(BLOBS).join(algorithm.as_str()))? {
-                let names = fs::read_dir(folder?.path())?.flatten();
+            for directory in fs::read_dir(self.root.join(BLOBS).join(algorithm.as_str()))? {
+                let names = fs::read_dir(directory?.path())?.flatten();
                 let names = names.map(|file| file.file_name());
                 let digests = names.filter_map(|name| {
                     Digest::parse(&format!("{}:{}", algorithm.as_str(), name.display()))
@@ -214,7 +214,7 @@ impl Blobs {
         space(&self.root).is_ok_and(|disk| disk.free < disk_limits::registry_low(disk.total))
     }
 
-    pub(super) fn check_room(&self) -> io::Result<()> {
+    pub(super) fn check_free_space(&self) -> io::Result<()> {
         let Space { total, free, .. } = space(&self.root)?;
         if free >= disk_limits::registry_reserve(total) {
             return Ok(());
@@ -235,7 +235,7 @@ impl Blobs {
         let to = self.path(digest);
         fs::rename(file, &to)?;
         File::open(&to)?.set_modified(clock::wall())?;
-        to.parent().map_or(Ok(()), sync_folder)
+        to.parent().map_or(Ok(()), sync_directory)
     }
 
     /// How much of an upload is here, also after a restart.
@@ -256,7 +256,7 @@ impl Blobs {
         from: u64,
         mut body: Receiver<Piece>,
     ) -> io::Result<u64> {
-        self.check_room()?;
+        self.check_free_space()?;
         let slot = Arc::clone(self.open.lock().entry(id).or_default());
         let mut slot = slot.lock().await;
         let known = slot.take().filter(|upload| upload.length() == from);
@@ -268,7 +268,7 @@ impl Blobs {
             }
         };
         while let Some(pieces) = next(&mut body).await? {
-            self.check_room()?;
+            self.check_free_space()?;
             upload = blocking(move || upload.write(&pieces).map(|()| upload)).await?;
         }
         let length = upload.length();
@@ -312,7 +312,7 @@ impl Blobs {
             }
             fs::rename(&from, &to)?;
             drop(deleted);
-            to.parent().map_or(Ok(()), sync_folder)
+            to.parent().map_or(Ok(()), sync_directory)
         })
         .await
     }

@@ -22,9 +22,9 @@ pub struct Images {
 
 impl Images {
     /// Blocks.
-    pub fn open(folder: &Path, peers: Peers, bucket: Option<Arc<Bucket>>) -> io::Result<Self> {
+    pub fn open(directory: &Path, peers: Peers, bucket: Option<Arc<Bucket>>) -> io::Result<Self> {
         Ok(Self {
-            blobs: Arc::new(Blobs::open(folder)?),
+            blobs: Arc::new(Blobs::open(directory)?),
             index: Index::new(Arc::clone(peers.store())),
             peers,
             bucket,

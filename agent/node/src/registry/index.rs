@@ -161,7 +161,7 @@ impl Index {
         let mut record = record.clone();
         record.own_name &= known.is_none_or(|known| known.own_name);
         let text = serde_json::to_vec(&record).map_err(Refusal::manifest)?;
-        self.check_room(text.len())?;
+        self.check_free_space(text.len())?;
         self.write(key, Some(text.into())).await?;
         for (tag, record) in tags {
             let key = tag_key(repository, &tag);
@@ -172,7 +172,7 @@ impl Index {
         Ok(())
     }
 
-    fn check_room(&self, more: usize) -> Result<(), Refusal> {
+    fn check_free_space(&self, more: usize) -> Result<(), Refusal> {
         let state = self.store.state();
         let entries = state.internal_under(PREFIX);
         let taken: usize = entries.map(|(key, value, _)| key.len() + value.len()).sum();

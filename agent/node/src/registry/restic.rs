@@ -71,10 +71,10 @@ impl Images {
         head(StatusCode::OK, &[])
     }
 
-    fn restic_list(&self, folder: &str) -> Answer {
-        let files = self.index.restic_files(folder).into_iter();
+    fn restic_list(&self, directory: &str) -> Answer {
+        let files = self.index.restic_files(directory).into_iter();
         let files =
-            files.map(|(key, file)| json!({ "name": key[folder.len()..], "size": file.size }));
+            files.map(|(key, file)| json!({ "name": key[directory.len()..], "size": file.size }));
         let list = files.collect::<Value>().to_string();
         Ok(Response::builder()
             .header(CONTENT_TYPE, LIST)
@@ -119,7 +119,7 @@ impl Images {
     }
 
     /// Whether this server's disk will be full soon; an error if it is.
-    pub(crate) fn is_short_of_room(&self) -> std::io::Result<bool> {
-        self.blobs.check_room().map(|()| self.blobs.is_low())
+    pub(crate) fn is_short_of_space(&self) -> std::io::Result<bool> {
+        self.blobs.check_free_space().map(|()| self.blobs.is_low())
     }
 }

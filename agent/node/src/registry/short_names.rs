@@ -165,12 +165,12 @@ mod tests {
     #[tokio::test]
     async fn what_version_0_1_0_stored_under_a_short_name_is_found_until_it_is_pushed_again() {
         let cluster = Cluster::of(vec![member(1, Role::Server)]);
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let _ = rustls::crypto::ring::default_provider().install_default();
         let tls = ClientConfig::builder().with_root_certificates(RootCertStore::empty());
         let tls = Arc::new(tls.with_no_client_auth());
         let peers = Peers::new(NodeId::from_u128(1), cluster.store(), tls, 1);
-        let images = Images::open(folder.path(), peers, None).unwrap();
+        let images = Images::open(directory.path(), peers, None).unwrap();
         for (tag, byte) in [("1", 1), ("2", 2), ("3", 3), ("4", 4)] {
             store_as_0_1_0(&cluster, "web", tag, byte);
         }

@@ -1,4 +1,4 @@
-//! Takes over what CNCF Distribution has stored, in a folder or in a bucket.
+//! Takes over what CNCF Distribution has stored, in a directory or in a bucket.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -9,7 +9,7 @@ use swarmer_runtime::task::clock;
 use super::answer::Refusal;
 use super::images::Images;
 
-/// In the folder of the images.
+/// In the directory of the images.
 const OLD: &str = "docker";
 
 /// A manifest that Distribution has stored, with the tags that mean it.
@@ -63,7 +63,7 @@ impl Images {
 
     /// Imports the directory that Distribution had on this server, and deletes it. After an error, the directory
     /// stays, and the next call continues the import.
-    pub(super) async fn take_over_folder(&self) -> io::Result<()> {
+    pub(super) async fn take_over_directory(&self) -> io::Result<()> {
         let old = self.blobs.root().join(OLD);
         if !old.exists() {
             return Ok(());
@@ -104,9 +104,9 @@ impl Images {
     }
 }
 
-fn walk(folder: &Path) -> io::Result<Vec<PathBuf>> {
+fn walk(directory: &Path) -> io::Result<Vec<PathBuf>> {
     let mut files = Vec::new();
-    for entry in fs::read_dir(folder)? {
+    for entry in fs::read_dir(directory)? {
         let entry = entry?;
         match entry.file_type()?.is_dir() {
             true => files.extend(walk(&entry.path())?),
@@ -152,9 +152,9 @@ mod tests {
         let images = Images::open(directory.path(), peers, None).unwrap();
 
         cluster.leaderless.store(true, Ordering::SeqCst);
-        assert!(images.take_over_folder().await.is_err());
+        assert!(images.take_over_directory().await.is_err());
         cluster.leaderless.store(false, Ordering::SeqCst);
-        images.take_over_folder().await.unwrap();
+        images.take_over_directory().await.unwrap();
         assert!(
             images
                 .index

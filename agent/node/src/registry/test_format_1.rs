@@ -12,13 +12,13 @@ use super::bucket::SavedIndex;
 use super::bucket_loop::TAKEN;
 use super::index::Index;
 use super::policy;
-use crate::test_format_1::{data_folder, state};
+use crate::test_format_1::{data_directory, state};
 
 const HEX: &str = "3b4821fd4001bd6152e4647d9997192fe50f7d552a7edd9aafbc50ba0fcf4235";
 
 #[test]
 fn content_and_uploads_are_found() {
-    let (_folder, disk) = data_folder();
+    let (_directory, disk) = data_directory();
     let blobs = Blobs::open(&disk.path("registry")).unwrap();
     let digest = Digest::parse(&format!("sha256:{HEX}")).unwrap();
     assert_eq!(blobs.list().unwrap(), std::slice::from_ref(&digest));
@@ -34,7 +34,7 @@ fn content_and_uploads_are_found() {
 
 #[test]
 fn repositories_and_the_policy_are_known() {
-    let (_folder, disk) = data_folder();
+    let (_directory, disk) = data_directory();
     let store = Store::new(false);
     store.replace(state(&disk), 1);
     let rule = Retention {

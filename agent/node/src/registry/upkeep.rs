@@ -175,7 +175,7 @@ impl Round for UpkeepLoop {
                 return Ok(Next::After(AFTER_CHANGE));
             }
         }
-        let imported = self.images.take_over_folder().await;
+        let imported = self.images.take_over_directory().await;
         if let Err(error) = &imported {
             tracing::warn!(%error, "cannot import the images of the previous registry (CNCF Distribution)");
         }

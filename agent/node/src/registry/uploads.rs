@@ -149,7 +149,11 @@ impl Images {
     }
 
     fn begin_on(&self, id: Uuid, others: &[Peer]) -> Upload {
-        let here = self.blobs.check_room().is_ok().then(|| self.peers.me());
+        let here = self
+            .blobs
+            .check_free_space()
+            .is_ok()
+            .then(|| self.peers.me());
         let servers = here.into_iter().chain(others.iter().map(|peer| peer.id));
         let mut servers: Vec<NodeId> = servers.take(self.peers.copies()).collect();
         if servers.is_empty() {

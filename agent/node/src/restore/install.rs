@@ -110,7 +110,7 @@ fn awaited_volumes(
 ) -> BTreeMap<String, AwaitedVolume> {
     let all = volumes.volumes.iter().filter_map(|(name, volume)| {
         let volume = AwaitedVolume {
-            lost_node: volume.home.as_ref()?.node,
+            lost_node: volume.owner.as_ref()?.node,
             backup_time: awaited.get(name)?.time,
         };
         Some((name.clone(), volume))

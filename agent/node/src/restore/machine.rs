@@ -49,8 +49,8 @@ impl WorkDirectory {
         }
         let created = (!data_dir.exists()).then(|| data_dir.to_owned());
         let path = data_dir.join(WORK);
-        disk::make_folder(data_dir)?;
-        disk::make_folder(&path)?;
+        disk::make_directory(data_dir)?;
+        disk::make_directory(&path)?;
         let lock = File::open(&path).map_err(cannot("open", &path))?;
         flock(&lock, FlockOperation::NonBlockingLockExclusive).map_err(|_| {
             refused("another `swarmer restore` is running on this machine: wait until it has ended")
@@ -60,7 +60,7 @@ impl WorkDirectory {
             let _ = fs::remove_dir_all(entry.path());
         }
         let run = path.join(random::u64().to_string());
-        disk::make_folder(&run)?;
+        disk::make_directory(&run)?;
         Ok(Self {
             path,
             run,

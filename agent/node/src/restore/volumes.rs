@@ -50,14 +50,14 @@ pub(super) fn awaited(
 ) -> Result<BTreeMap<String, AwaitedRestore>> {
     let mut all = BTreeMap::new();
     for (name, part) in &backups.parts {
-        let Some(home) = volumes.volumes.get(name).and_then(|one| one.home.as_ref()) else {
+        let Some(owner) = volumes.volumes.get(name).and_then(|one| one.owner.as_ref()) else {
             continue;
         };
         let environment = part.external.clone();
         let environment = environment.unwrap_or_else(|| offsite.environment().clone());
         let address = environment.get(ADDRESS).cloned().unwrap_or_default();
         let awaited = AwaitedRestore {
-            lost_mark: home.mark,
+            lost_mark: owner.mark,
             time: part.time,
             snapshot: part.snapshot.clone(),
             bytes: part.bytes,

@@ -28,7 +28,7 @@ pub fn call(role: Role, node: NodeId, call: &Call) -> Result<(), CallError> {
             | Call::Moved(_),
         ) => Ok(()),
         (Role::Worker, Call::Raft(..)) => Err(denied(role, "send Raft messages")),
-        (Role::Worker, Call::ReadIndex | Call::Lease(_) | Call::SilentNodes(_)) => {
+        (Role::Worker, Call::ReadIndex | Call::Lease(_) | Call::UnreachableNodes(_)) => {
             Err(denied(role, "make RPC calls that are reserved for servers"))
         }
         (Role::Operator, _) => Err(denied(role, "connect to the RPC port: use the HTTPS API")),

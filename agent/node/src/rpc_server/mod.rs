@@ -326,7 +326,7 @@ impl Services {
                 )
             }
             Call::Servers => CallReply::Servers(self.servers()),
-            Call::SilentNodes(term) => CallReply::SilentNodes(self.leases.unheard(term)),
+            Call::UnreachableNodes(term) => CallReply::UnreachableNodes(self.leases.unheard(term)),
             Call::Moved(now) => {
                 let moved = new_address::accept(&self.store, &now).await;
                 let moved = moved.map_err(|error| CallError::Failed(error.to_string()))?;

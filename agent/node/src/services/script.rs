@@ -184,8 +184,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_command_ends_when_its_check_is_given_up() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("pids");
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("pids");
         let line = format!("sleep 600 & echo $$ $! >{}; wait", file.display());
         let read = || std::fs::read_to_string(&file).unwrap_or_default();
         let started = async {

@@ -49,8 +49,8 @@ async fn set_facts(inventory: Inventory, report: &Report) {
 /// Returns the volumes that are in use or have data, in a fixed order. Nobody misses a cache, so it is left out.
 fn with_data(found: Vec<LocalVolume>) -> Vec<Volume> {
     let volumes = found.into_iter().filter_map(|volume| {
-        let made = made(&volume.folder)?;
-        let counts = volume.used_by.is_some() || !is_empty(&volume.folder);
+        let made = made(&volume.directory)?;
+        let counts = volume.used_by.is_some() || !is_empty(&volume.directory);
         (counts && !volume.is_cache).then_some(Volume {
             name: volume.name,
             made,
@@ -68,8 +68,8 @@ fn with_data(found: Vec<LocalVolume>) -> Vec<Volume> {
 
 /// When Docker created the volume, in Unix seconds. The API of Docker 20.10 reports the data directory's last
 /// change instead.
-fn made(folder: &Path) -> Option<u64> {
-    let around = fs::metadata(folder.parent()?).ok()?;
+fn made(directory: &Path) -> Option<u64> {
+    let around = fs::metadata(directory.parent()?).ok()?;
     let since = around
         .modified()
         .ok()?
@@ -78,8 +78,8 @@ fn made(folder: &Path) -> Option<u64> {
 }
 
 /// A directory that the agent may not read counts as having data, because a program has changed its permissions.
-fn is_empty(folder: &Path) -> bool {
-    match fs::read_dir(folder) {
+fn is_empty(directory: &Path) -> bool {
+    match fs::read_dir(directory) {
         Ok(mut entries) => entries.next().is_none(),
         Err(error) => error.kind() != ErrorKind::PermissionDenied,
     }
@@ -93,14 +93,14 @@ mod tests {
     fn an_unused_volume_counts_if_it_has_data() {
         let disk = tempfile::tempdir().unwrap();
         let volume = |name: &str, used_by: Option<&str>, file: bool| {
-            let folder = disk.path().join(name).join("_data");
-            fs::create_dir_all(&folder).unwrap();
+            let directory = disk.path().join(name).join("_data");
+            fs::create_dir_all(&directory).unwrap();
             if file {
-                fs::write(folder.join("file"), "x").unwrap();
+                fs::write(directory.join("file"), "x").unwrap();
             }
             LocalVolume {
                 name: name.into(),
-                folder,
+                directory,
                 used_by: used_by.map(str::to_owned),
                 is_cache: name == "cache",
             }
@@ -112,7 +112,7 @@ mod tests {
             volume("new", Some("db"), false),
             LocalVolume {
                 name: "elsewhere".into(),
-                folder: disk.path().join("none/_data"),
+                directory: disk.path().join("none/_data"),
                 used_by: None,
                 is_cache: false,
             },

@@ -109,7 +109,7 @@ fn root(record: Option<&LocalRecord>) -> PathBuf {
 }
 
 /// `recorded`: where the engine kept its data when its agent saw it last. With `userns-remap` that is a
-/// folder below its `data-root`, which `named` is, unless dockerd's command line names it.
+/// directory below its `data-root`, which `named` is, unless dockerd's command line names it.
 fn root_of(recorded: Option<&str>, named: Option<&str>) -> PathBuf {
     let recorded = recorded.filter(|root| !root.is_empty()).map(Path::new);
     let moved = |root: &&Path| named.is_some_and(|named| !root.starts_with(named));
@@ -196,9 +196,9 @@ mod tests {
     #[test]
     fn only_a_manager_s_swarm_counts() {
         let root = tempfile::tempdir().unwrap();
-        let folder = root.path().join("swarm/certificates");
+        let directory = root.path().join("swarm/certificates");
         assert_eq!(managed_swarm(root.path()), None);
-        fs::create_dir_all(&folder).unwrap();
+        fs::create_dir_all(&directory).unwrap();
         for (role, found) in [
             ("swarm-manager", Some("S".to_owned())),
             ("swarm-worker", None),
@@ -210,7 +210,7 @@ mod tests {
             name.push(rcgen::DnType::CommonName, "node");
             let key = rcgen::KeyPair::generate().unwrap();
             let certificate = subject.self_signed(&key).unwrap().pem();
-            fs::write(folder.join("swarm-node.crt"), certificate).unwrap();
+            fs::write(directory.join("swarm-node.crt"), certificate).unwrap();
             assert_eq!(managed_swarm(root.path()), found, "{role}");
         }
     }

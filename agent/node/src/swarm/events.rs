@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use swarmer_core::model::{NewEvent, Subject};
 use swarmer_core::state::State;
-use swarmer_plan::swarm::{FailoverReason, Records, Source, Step};
+use swarmer_plan::swarm::{FailoverReason, Records, Source, SwarmStep};
 
 /// What this step does, if people want to know it. `silence`: for how long no engine has worked as a
 /// manager.
 pub(super) fn event(
-    step: &Step,
+    step: &SwarmStep,
     me: &str,
     silence: Duration,
     records: &Records,
@@ -35,8 +35,8 @@ pub(super) fn event(
         })
     };
     match step {
-        Step::Init(_) => swarm(format!("the Swarm was set up on {me}"), String::new()),
-        Step::Revive(source, _) => {
+        SwarmStep::Init(_) => swarm(format!("the Swarm was set up on {me}"), String::new()),
+        SwarmStep::Revive(source, _) => {
             let from = match source {
                 Source::Engine => "from that node's own Swarm state",
                 Source::Copy => "from the newest snapshot of its state",
@@ -49,14 +49,14 @@ pub(super) fn event(
             );
             swarm(format!("the Swarm was recovered on {me}, {from}"), seen)
         }
-        Step::Promote(engine) => about(engine, "becomes a Swarm manager"),
-        Step::Demote(engine) => about(engine, "is no longer a Swarm manager"),
-        Step::Remove(engine) => about(engine, "was removed from the Swarm"),
+        SwarmStep::Promote(engine) => about(engine, "becomes a Swarm manager"),
+        SwarmStep::Demote(engine) => about(engine, "is no longer a Swarm manager"),
+        SwarmStep::Remove(engine) => about(engine, "was removed from the Swarm"),
         _ => failover_event(step, records, state),
     }
 }
 
-fn failover_event(step: &Step, records: &Records, state: &State) -> Option<NewEvent> {
+fn failover_event(step: &SwarmStep, records: &Records, state: &State) -> Option<NewEvent> {
     let name_of = |engine: &str| {
         let mut nodes = records.nodes.iter().flat_map(|at| at.value.nodes.values());
         let node = nodes.find(|node| node.swarm == engine);
@@ -69,8 +69,8 @@ fn failover_event(step: &Step, records: &Records, state: &State) -> Option<NewEv
         cause: node.and_then(|node| state.events().absence(node)),
     };
     let change = match step {
-        Step::SetTemporaryReplicas(change) => change,
-        Step::DeclineFailover(declined) => {
+        SwarmStep::SetTemporaryReplicas(change) => change,
+        SwarmStep::DeclineFailover(declined) => {
             let node = name_of(&declined.node);
             let what = format!("gets no temporary replicas for its tasks on {node}");
             let seen = declined.reason.to_string();

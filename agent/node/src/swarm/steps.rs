@@ -4,7 +4,7 @@ use swarmer_core::model::Op;
 use swarmer_core::state::Record;
 use swarmer_plan::swarm::{
     CHANGING, CLUSTER, COPY, FAILOVERS, INTENT, Indexed, Intent, LocalRecord, MANAGERS, NODES,
-    PAUSED, REVIVAL, Records, SERVICES, STOPPING, Source, Step, TOKENS,
+    PAUSED, REVIVAL, Records, SERVICES, STOPPING, Source, SwarmStep, TOKENS,
 };
 use swarmer_runtime::task::Chain;
 
@@ -17,71 +17,75 @@ const NOT_IN_RAFT: &str = "can't find manager in raft memberlist";
 
 impl SwarmLoop {
     /// Does one step; `false`: something has changed since the plan was made, so make a new one.
-    pub(super) async fn perform(&self, step: Step, records: &Records) -> Result<bool, WorkError> {
+    pub(super) async fn perform(
+        &self,
+        step: SwarmStep,
+        records: &Records,
+    ) -> Result<bool, WorkError> {
         let engine = &self.engine;
         tracing::debug!(?step, "swarm");
         match step {
-            Step::RecordIntent { engine, expect } => {
+            SwarmStep::RecordIntent { engine, expect } => {
                 let node = self.node;
                 return self.write(INTENT, &Intent { node, engine }, expect).await;
             }
-            Step::RecordCluster(cluster) => {
+            SwarmStep::RecordCluster(cluster) => {
                 return self.write(CLUSTER, &cluster.value, cluster.index).await;
             }
-            Step::ForgetCluster(index) => return self.put(CLUSTER.put(None, Some(index))?).await,
-            Step::RecordTokens(new) => {
+            SwarmStep::ForgetCluster(index) => {
+                return self.put(CLUSTER.put(None, Some(index))?).await;
+            }
+            SwarmStep::RecordTokens(new) => {
                 return self.write(TOKENS, &new, index(&records.tokens)).await;
             }
-            Step::RecordNodes(new) => return self.write(NODES, &new, index(&records.nodes)).await,
-            Step::RecordServices(new) => {
+            SwarmStep::RecordNodes(new) => {
+                return self.write(NODES, &new, index(&records.nodes)).await;
+            }
+            SwarmStep::RecordServices(new) => {
                 return self.write(SERVICES, &new, index(&records.services)).await;
             }
-            Step::RecordManagers(new) => {
+            SwarmStep::RecordManagers(new) => {
                 return self.write(MANAGERS, &new, index(&records.managers)).await;
             }
-            Step::RecordPaused(new) => {
+            SwarmStep::RecordPaused(new) => {
                 return self.write(PAUSED, &new, index(&records.paused)).await;
             }
-            Step::RecordChanging(new) => {
+            SwarmStep::RecordChanging(new) => {
                 return self.write(CHANGING, &new, index(&records.changing)).await;
             }
-            Step::RecordFailovers(new) => {
+            SwarmStep::RecordFailovers(new) => {
                 return self.write(FAILOVERS, &new, index(&records.failovers)).await;
             }
-            Step::RecordRevival(next) => {
+            SwarmStep::RecordRevival(next) => {
                 return self.write(REVIVAL, &next.value, next.index).await;
             }
-            Step::EndStop(index) => return self.put(STOPPING.put(None, Some(index))?).await,
-            Step::Shut => self.firewall.shut().await?,
-            Step::Open => self.open_ports().await?,
-            Step::Snapshot(cluster) => self.snapshot(cluster).await?,
-            Step::Restore(digest) => return self.restore(digest).await,
-            Step::Revive(source, generation) => {
+            SwarmStep::EndStop(index) => return self.put(STOPPING.put(None, Some(index))?).await,
+            SwarmStep::Shut => self.firewall.shut().await?,
+            SwarmStep::Open => self.open_ports().await?,
+            SwarmStep::Snapshot(cluster) => self.snapshot(cluster).await?,
+            SwarmStep::Restore(digest) => return self.restore(digest).await,
+            SwarmStep::Revive(source, generation) => {
                 let force = source != Source::New;
                 self.init(generation, force).await?;
             }
-            Step::Label(generation) => engine.label(generation).await?,
-            Step::Forward(forwarded) => self.firewall.forward(&forwarded).await?,
-            Step::SaveRecord(record) => self.remember(Some(record)).await?,
-            Step::DeleteRecord => self.remember(None).await?,
-            Step::Init(intent) => {
-                if !self.may_init(&intent).await? {
-                    return Ok(false);
-                }
-                self.init(0, false).await?;
-            }
-            Step::Join(offer) => engine.join(&offer, self.advertise).await?,
-            Step::Leave { force } => engine.leave(force).await?,
-            Step::Promote(node) => engine.change(&node, NodeChange::Promote).await?,
-            Step::Demote(node) => self.demote(&node).await?,
-            Step::Drain(node) => engine.change(&node, NodeChange::Drain).await?,
-            Step::Pause(node) => engine.change(&node, NodeChange::Pause).await?,
-            Step::Activate(node) => engine.change(&node, NodeChange::Activate).await?,
-            Step::Remove(node) => engine.change(&node, NodeChange::Remove).await?,
-            Step::SetTemporaryReplicas(new) => {
+            SwarmStep::Label(generation) => engine.label(generation).await?,
+            SwarmStep::Forward(forwarded) => self.firewall.forward(&forwarded).await?,
+            SwarmStep::SaveRecord(record) => self.remember(Some(record)).await?,
+            SwarmStep::DeleteRecord => self.remember(None).await?,
+            SwarmStep::Init(intent) if !self.may_init(&intent).await? => return Ok(false),
+            SwarmStep::Init(_) => self.init(0, false).await?,
+            SwarmStep::Join(offer) => engine.join(&offer, self.advertise).await?,
+            SwarmStep::Leave { force } => engine.leave(force).await?,
+            SwarmStep::Promote(node) => engine.change(&node, NodeChange::Promote).await?,
+            SwarmStep::Demote(node) => self.demote(&node).await?,
+            SwarmStep::Drain(node) => engine.change(&node, NodeChange::Drain).await?,
+            SwarmStep::Pause(node) => engine.change(&node, NodeChange::Pause).await?,
+            SwarmStep::Activate(node) => engine.change(&node, NodeChange::Activate).await?,
+            SwarmStep::Remove(node) => engine.change(&node, NodeChange::Remove).await?,
+            SwarmStep::SetTemporaryReplicas(new) => {
                 return Ok(engine.set_temporary_replicas(&new).await?);
             }
-            Step::DeclineFailover(_) => {}
+            SwarmStep::DeclineFailover(_) => {}
         }
         Ok(true)
     }

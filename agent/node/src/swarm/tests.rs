@@ -183,7 +183,7 @@ struct Running {
     engine: Arc<FakeEngine>,
     status: watch::Receiver<SwarmStatus>,
     _task: task::AbortOnDrop,
-    _folder: tempfile::TempDir,
+    _directory: tempfile::TempDir,
 }
 
 fn run(cluster: &Arc<Cluster>, world: &Arc<Mutex<World>>, number: u8, role: Role) -> Running {
@@ -193,8 +193,8 @@ fn run(cluster: &Arc<Cluster>, world: &Arc<Mutex<World>>, number: u8, role: Role
         swarm: Mutex::default(),
         there: Mutex::new(true),
     });
-    let folder = tempfile::tempdir().unwrap();
-    let disk = DataDir::open(folder.path()).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let disk = DataDir::open(directory.path()).unwrap();
     let (node, store) = (LocalNode::of(&member(number, role)), cluster.store());
     let (mut this, status) = SwarmLoop::new(
         &node,
@@ -220,7 +220,7 @@ fn run(cluster: &Arc<Cluster>, world: &Arc<Mutex<World>>, number: u8, role: Role
         engine,
         status,
         _task: task,
-        _folder: folder,
+        _directory: directory,
     }
 }
 
@@ -314,7 +314,7 @@ async fn a_stopped_engine_joins_later_and_a_node_that_left_is_removed_from_the_s
 
 #[test]
 fn a_node_of_0_1_0_remembers_how_it_came_into_its_swarm() {
-    let (_folder, disk) = crate::test_format_1::data_folder();
+    let (_directory, disk) = crate::test_format_1::data_directory();
     let found: Option<LocalRecord> = disk.read_versioned(MEMORY, MEMORY_VERSION).unwrap();
     let expected = LocalRecord {
         listed: true,

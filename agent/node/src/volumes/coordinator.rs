@@ -11,12 +11,12 @@ use swarmer_cluster::store::Watch;
 use swarmer_cluster::store::report::Report;
 use swarmer_core::model::{NodeId, Topic, facts};
 use swarmer_core::state::State;
-use swarmer_plan::spec::pins::{Service, groups, misuse};
+use swarmer_plan::spec::pins::{ServiceVolumes, groups, misuse};
 use swarmer_plan::swarm::{NODES, Nodes};
 use swarmer_plan::volumes as plan;
 use swarmer_plan::volumes::{
-    Failure, Holdings, IdleRound, Job, Kind, Node, PINS, Pins, RecordIndexes, StrayTask, Volumes,
-    VolumesInput, next,
+    Failure, Holdings, IdleRound, Job, Node, PINS, Pins, RecordIndexes, StrayTask, VolumeJobKind,
+    Volumes, VolumesInput, next,
 };
 use swarmer_runtime::pki::random;
 use swarmer_runtime::task::{self, AbortOnDrop, Looper, Next, Round, Shutdown, clock};
@@ -50,7 +50,7 @@ pub(crate) struct Coordinator {
     records: Arc<Records>,
     idle: Option<IdleRound>,
     /// The running jobs, by job ID.
-    running: BTreeMap<u64, (Kind, AbortOnDrop)>,
+    running: BTreeMap<u64, (VolumeJobKind, AbortOnDrop)>,
     holdings: BTreeMap<NodeId, (Instant, Holdings)>,
     /// By service: the tasks that had started in the last round.
     started: BTreeMap<String, BTreeSet<String>>,
@@ -137,7 +137,7 @@ impl Coordinator {
         &mut self,
         members: &Nodes,
         records: &Records,
-        services: &[Service],
+        services: &[ServiceVolumes],
         listed: &[Value],
     ) -> Result {
         let (recorded, pins) = (&records.volumes, &records.pins);
@@ -153,7 +153,7 @@ impl Coordinator {
             return Ok(());
         }
         let mut idle = volumes.volumes.values().filter(|one| one.job.is_none());
-        if idle.any(|volume| volume.home.is_none() || volume.wish.is_some()) {
+        if idle.any(|volume| volume.owner.is_none() || volume.request.is_some()) {
             self.holdings.clear();
         }
         let nodes = self.survey(members, listed).await;
@@ -180,7 +180,7 @@ impl Coordinator {
         };
         let mut all = groups(volumes.volumes.keys(), services);
         // The group with the oldest backup comes first.
-        let newest = |name: &String| Some(volumes.volumes.get(name)?.copies.last()?.time);
+        let newest = |name: &String| Some(volumes.volumes.get(name)?.backups.last()?.time);
         all.sort_by_key(|group| group.first().and_then(newest));
         for group in all {
             if group.iter().all(is_at_rest) && !group.iter().any(is_unpinning) {
@@ -204,17 +204,17 @@ impl Coordinator {
 
     /// Lets a service that is scaled up from 0 start while a backup, a check or a repair of its volumes runs.
     fn label_during_backup(&mut self, view: &VolumesInput<'_>, group: &BTreeSet<String>) {
-        let Some(ticket) = plan::backup_that_delays_start(view, group) else {
+        let Some(job_id) = plan::backup_that_delays_start(view, group) else {
             return;
         };
-        if !self.running.contains_key(&ticket) || self.labelling.contains_key(&ticket) {
+        if !self.running.contains_key(&job_id) || self.labelling.contains_key(&job_id) {
             return;
         }
         let mut volumes = view.volumes.select(group);
-        volumes.retain(|_, volume| volume.ticket() == Some(ticket));
+        volumes.retain(|_, volume| volume.job_id() == Some(job_id));
         let work = Work {
             context: Arc::clone(&self.context),
-            ticket,
+            job_id,
             volumes,
             services: view.services_of(group).cloned().collect(),
             nodes: view.nodes.to_vec(),
@@ -223,15 +223,15 @@ impl Coordinator {
             "label during a backup",
             Box::pin(work.label_during_backup()),
         );
-        self.labelling.insert(ticket, task.abort_on_drop());
+        self.labelling.insert(job_id, task.abort_on_drop());
     }
 
     /// Forgets the holdings of the nodes on which a task has started, because Docker may have created an empty
     /// directory for it, and of those on which a stray task is stopping. It also forgets old holdings, and those
     /// of unreachable nodes.
-    fn expire_holdings(&mut self, members: &Nodes, services: &[Service], pins: &Pins) {
+    fn expire_holdings(&mut self, members: &Nodes, services: &[ServiceVolumes], pins: &Pins) {
         let (before, mut expired) = (std::mem::take(&mut self.started), BTreeSet::new());
-        for Service { name, tasks, .. } in services {
+        for ServiceVolumes { name, tasks, .. } in services {
             if before.get(name) != Some(&tasks.started) {
                 expired.extend(&tasks.nodes);
             }
@@ -251,7 +251,7 @@ impl Coordinator {
     }
 
     /// Records new pins and the services of each volume, and takes over the jobs of other servers.
-    fn learn(&self, all: &mut Volumes, services: &[Service], pins: &Pins) -> Result {
+    fn learn(&self, all: &mut Volumes, services: &[ServiceVolumes], pins: &Pins) -> Result {
         for name in services
             .iter()
             .flat_map(|one| one.pins.intersection(&one.mounts))
@@ -270,7 +270,7 @@ impl Coordinator {
         all.drop_jobs(|id| !self.running.contains_key(&id), clock::unix_millis());
         all.clear_interruptions(services);
         all.volumes
-            .retain(|_, one| one.home.is_some() || !one.services.is_empty());
+            .retain(|_, one| one.owner.is_some() || !one.services.is_empty());
         Ok(())
     }
 
@@ -301,28 +301,28 @@ impl Coordinator {
     /// Records the decision and starts its job, unless the volumes have changed in the meantime.
     async fn follow(&mut self, view: &VolumesInput<'_>, group: &BTreeSet<String>) -> Result {
         let kinds = self.running.values().map(|(kind, _)| *kind);
-        let backups = kinds.filter(|kind| *kind == Kind::Backup).count();
+        let backups = kinds.filter(|kind| *kind == VolumeJobKind::Backup).count();
         let decision = match next(view, group) {
             plan::Next::Start(Job::Backup { .. }) if backups >= BACKUPS_AT_ONCE => {
                 plan::Next::Nothing
             }
             other => other,
         };
-        if matches!(decision, plan::Next::Refuse(Kind::Move, _)) {
+        if matches!(decision, plan::Next::Refuse(VolumeJobKind::Move, _)) {
             let forced = group.intersection(&view.pins.forced_moves).cloned();
             pinning::end_forced_moves(&self.context.store, forced.collect()).await?;
         }
-        let (before, ticket) = (view.volumes.select(group), random::u64());
+        let (before, job_id) = (view.volumes.select(group), random::u64());
         let mut after = before.clone();
         for volume in after.values_mut() {
             match &decision {
                 plan::Next::Nothing => volume.blocked = None,
                 plan::Next::Blocked(why) => {
                     volume.blocked = Some(why.clone());
-                    volume.failures.remove(&Kind::Pin);
+                    volume.failures.remove(&VolumeJobKind::Pin);
                 }
                 plan::Next::Start(job) => {
-                    (volume.blocked, volume.job) = (None, Some((job.kind(), ticket)))
+                    (volume.blocked, volume.job) = (None, Some((job.kind(), job_id)))
                 }
                 plan::Next::Refuse(kind, why) => {
                     let (time, why) = (view.now, why.clone());
@@ -348,8 +348,8 @@ impl Coordinator {
             (Ok(_) | Err(VolumeError::Replaced), _) => return Ok(()),
             (Err(error), _) => return Err(error),
         };
-        let mut services: Vec<Service> = view.services_of(group).cloned().collect();
-        if job.kind() == Kind::Restore || after.values().any(|volume| volume.stopped) {
+        let mut services: Vec<ServiceVolumes> = view.services_of(group).cloned().collect();
+        if job.kind() == VolumeJobKind::Restore || after.values().any(|volume| volume.stopped) {
             // A shutdown or an earlier job may have stopped a database, which then exits successfully too.
             for service in &mut services {
                 service.tasks.have_completed &= service.is_job;
@@ -357,14 +357,14 @@ impl Coordinator {
         }
         let work = Work {
             context: Arc::clone(&self.context),
-            ticket,
+            job_id,
             volumes: after,
             services,
             nodes: view.nodes.to_vec(),
         };
         let kind = job.kind();
         let running = task::spawn("job on volumes", Box::pin(work.run(job)));
-        self.running.insert(ticket, (kind, running.abort_on_drop()));
+        self.running.insert(job_id, (kind, running.abort_on_drop()));
         Ok(())
     }
 }
@@ -386,12 +386,12 @@ impl Round for Coordinator {
         let state = self.context.store.state();
         let records = self.read_records(&state)?;
         let count = self.running.len();
-        self.running.retain(|ticket, (_, job)| {
+        self.running.retain(|job_id, (_, job)| {
             let mut all = records.volumes.volumes.values();
-            !job.is_finished() && all.any(|volume| volume.ticket() == Some(*ticket))
+            !job.is_finished() && all.any(|volume| volume.job_id() == Some(*job_id))
         });
         self.labelling
-            .retain(|ticket, task| !task.is_finished() && self.running.contains_key(ticket));
+            .retain(|job_id, task| !task.is_finished() && self.running.contains_key(job_id));
         self.separate_restores.stop_replaced(&state)?;
         let (members, _) = NODES.read_or_default(&state)?;
         let leads = match members.nodes.get(&self.context.node) {

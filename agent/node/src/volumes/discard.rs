@@ -9,9 +9,9 @@ use swarmer_plan::volumes::Node;
 use swarmer_runtime::pki::random;
 use swarmer_runtime::task::clock;
 
+use super::commands::{ContainerCommand, DirectoryCommand, VolumeCommand};
 use super::error::{Result, refused};
 use super::link::Link;
-use super::orders::{ContainerOrder, FolderOrder, Order};
 use super::{pinning, record, survey};
 use crate::docker::LocalEngine;
 
@@ -31,7 +31,7 @@ pub(crate) async fn discard(
         return Err(refused(format!("service {} uses the volume", user.name)));
     }
     let pinned = record::read(store).await?.volumes.remove(name);
-    let owner = pinned.as_ref().and_then(|volume| volume.home.as_ref());
+    let owner = pinned.as_ref().and_then(|volume| volume.owner.as_ref());
     if let Some(owner) = owner.filter(|owner| store.state().member(owner.node).is_some())
         && !survey::is_reachable(&store.state(), owner.node)
     {
@@ -75,14 +75,14 @@ async fn unpin(store: &Store, engine: &LocalEngine, name: &str) -> Result {
 
 async fn set_aside(store: &Arc<Store>, node: &Node, name: &str) -> Result<Option<String>> {
     let mut link = Link::open(store, survey::member_tls(store)?, node.id).await?;
-    link.ask::<()>(Order::Lock(name.to_owned(), random::u64()))
+    link.ask::<()>(VolumeCommand::Lock(name.to_owned(), random::u64()))
         .await?;
     let deadline = clock::now() + TIMEOUT;
     loop {
         // The tasks of the removed services may still be stopping. The node refuses any other container.
-        let users: Vec<(String, String)> = link.containers(ContainerOrder::List).await?;
+        let users: Vec<(String, String)> = link.containers(ContainerCommand::List).await?;
         if users.iter().all(|(_, service)| service.is_empty()) || clock::now() > deadline {
-            return link.folder(FolderOrder::Discard).await;
+            return link.directory(DirectoryCommand::Discard).await;
         }
         tokio::time::sleep(POLL).await;
     }

@@ -9,16 +9,16 @@ use std::sync::Arc;
 use bytes::Bytes;
 use swarmer_cluster::store::Store;
 use swarmer_core::model::NodeId;
-use swarmer_plan::spec::pins::Service;
+use swarmer_plan::spec::pins::ServiceVolumes;
 use swarmer_plan::volumes::{
-    Home, ImportPosition, Node, VolumesInput, check_unused, import_target,
+    ImportPosition, Node, Owner, VolumesInput, check_unused, import_target,
 };
 use swarmer_runtime::pki::{DataKey, random};
 use swarmer_runtime::task::clock;
 
+use super::commands::{CHANGES, CopierCommand, DirectoryCommand, VolumeCommand};
 use super::error::{Result, refused};
 use super::link::Link;
-use super::orders::{CHANGES, CopierOrder, FolderOrder, Order};
 use super::{pinning, record, survey};
 use crate::docker::LocalEngine;
 
@@ -30,11 +30,11 @@ pub(crate) struct Import<'a> {
 
 impl Import<'_> {
     /// Chooses the node for these services, and creates an empty mirror there.
-    pub(crate) async fn begin(&self, services: &[Service]) -> Result<ImportPosition> {
+    pub(crate) async fn begin(&self, services: &[ServiceVolumes]) -> Result<ImportPosition> {
         let nodes = survey::all(self.store, self.engine).await?;
         let node = self.decide(&nodes, services, import_target).await?;
         let mut link = self.lock(node).await?;
-        link.copier::<()>(CopierOrder::Receive { keep: false })
+        link.copier::<()>(CopierCommand::Receive { keep: false })
             .await?;
         seal(link).await
     }
@@ -60,16 +60,16 @@ impl Import<'_> {
         let nodes = survey::all(self.store, self.engine).await?;
         self.decide(&nodes, &[], check_unused).await?;
         let (mut link, mark) = (self.resume(position).await?, random::u64());
-        link.folder::<Option<String>>(FolderOrder::Install(mark))
+        link.directory::<Option<String>>(DirectoryCommand::Install(mark))
             .await?;
-        link.folder::<()>(FolderOrder::Release).await?;
+        link.directory::<()>(DirectoryCommand::Release).await?;
         let pins = pinning::read(self.store).await?;
         let mut new = pins.new_volume(
             self.volume,
             record::new_password(key)?,
             clock::unix_millis(),
         );
-        new.home = Some(Home {
+        new.owner = Some(Owner {
             node: link.node,
             name: link.name.clone(),
             mark,
@@ -79,7 +79,7 @@ impl Import<'_> {
                 .volumes
                 .entry(self.volume.to_owned())
                 .or_insert_with(|| new.clone());
-            match volume.home == new.home {
+            match volume.owner == new.owner {
                 true => Ok(()),
                 false => Err(refused(format!(
                     "another deploy has created volume {} meanwhile",
@@ -93,7 +93,7 @@ impl Import<'_> {
     async fn decide<T>(
         &self,
         nodes: &[Node],
-        services: &[Service],
+        services: &[ServiceVolumes],
         decision: fn(&VolumesInput<'_>, &str) -> std::result::Result<T, String>,
     ) -> Result<T> {
         let view = VolumesInput {
@@ -108,7 +108,7 @@ impl Import<'_> {
 
     async fn lock(&self, node: NodeId) -> Result<Link> {
         let mut link = Link::open(self.store, survey::member_tls(self.store)?, node).await?;
-        link.ask::<()>(Order::Lock(self.volume.to_owned(), random::u64()))
+        link.ask::<()>(VolumeCommand::Lock(self.volume.to_owned(), random::u64()))
             .await?;
         Ok(link)
     }
@@ -127,12 +127,12 @@ impl Import<'_> {
             ))
         })?;
         let mut link = self.lock(node).await?;
-        if link.copier::<Option<u64>>(CopierOrder::Token).await? != Some(position.token) {
+        if link.copier::<Option<u64>>(CopierCommand::Token).await? != Some(position.token) {
             return Err(refused(
                 "the upload was interrupted, or another upload has replaced it",
             ));
         }
-        link.copier::<()>(CopierOrder::Receive { keep: true })
+        link.copier::<()>(CopierCommand::Receive { keep: true })
             .await?;
         Ok(link)
     }
@@ -140,7 +140,7 @@ impl Import<'_> {
 
 async fn seal(mut link: Link) -> Result<ImportPosition> {
     let token = random::u64();
-    link.copier::<()>(CopierOrder::Seal(token)).await?;
+    link.copier::<()>(CopierCommand::Seal(token)).await?;
     Ok(ImportPosition {
         node: link.name,
         token,

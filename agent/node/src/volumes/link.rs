@@ -14,8 +14,10 @@ use swarmer_core::model::{MemberStatus, NodeId};
 use swarmer_runtime::pki::PeerIdentity;
 use swarmer_runtime::rpc::{self, FrameStream};
 
+use super::commands::{
+    self, CHANGES, ContainerCommand, CopierCommand, DirectoryCommand, VolumeCommand,
+};
 use super::error::{Result, VolumeError, refused};
-use super::orders::{self, CHANGES, ContainerOrder, CopierOrder, FolderOrder, Order};
 
 const DIAL: Duration = Duration::from_secs(3);
 /// Orders may take hours, so they have no timeout. Instead, the node's lease is checked at this interval.
@@ -65,38 +67,41 @@ impl Link {
         })
     }
 
-    pub(super) async fn ask<T: DeserializeOwned>(&mut self, order: Order) -> Result<T> {
-        self.send(orders::json(&order)?.into()).await?;
+    pub(super) async fn ask<T: DeserializeOwned>(&mut self, order: VolumeCommand) -> Result<T> {
+        self.send(commands::json(&order)?.into()).await?;
         let item = self.next().await?;
         // A node that answers has read all the changes that were sent to it.
         self.stream.sink.allow_slow_receiver(false);
         self.answer(&item)
     }
 
-    pub(super) async fn folder<T: DeserializeOwned>(&mut self, order: FolderOrder) -> Result<T> {
-        self.ask(Order::Folder(order)).await
+    pub(super) async fn directory<T: DeserializeOwned>(
+        &mut self,
+        order: DirectoryCommand,
+    ) -> Result<T> {
+        self.ask(VolumeCommand::Folder(order)).await
     }
 
     pub(super) async fn containers<T: DeserializeOwned>(
         &mut self,
-        order: ContainerOrder,
+        order: ContainerCommand,
     ) -> Result<T> {
-        if self.skips_pause && matches!(order, ContainerOrder::Pause | ContainerOrder::Resume) {
+        if self.skips_pause && matches!(order, ContainerCommand::Pause | ContainerCommand::Resume) {
             return Ok(serde_json::from_value(serde_json::Value::Null)?);
         }
-        self.ask(Order::Containers(order)).await
+        self.ask(VolumeCommand::Containers(order)).await
     }
 
-    pub(super) async fn copier<T: DeserializeOwned>(&mut self, order: CopierOrder) -> Result<T> {
-        self.ask(Order::Copier(order)).await
+    pub(super) async fn copier<T: DeserializeOwned>(&mut self, order: CopierCommand) -> Result<T> {
+        self.ask(VolumeCommand::Copier(order)).await
     }
 
     /// Relays one pass from this node to `mirror`, and returns when this node has read the whole volume. Only changes
     /// are relayed, because a worker must not be able to give orders.
     pub(super) async fn pass_to(&mut self, mirror: &mut Self, live: bool) -> Result<Pass> {
         mirror.stream.sink.allow_slow_receiver(true);
-        let order = Order::Copier(CopierOrder::Pass { live });
-        self.send(orders::json(&order)?.into()).await?;
+        let order = VolumeCommand::Copier(CopierCommand::Pass { live });
+        self.send(commands::json(&order)?.into()).await?;
         loop {
             let item = tokio::select! {
                 item = self.next() => item?,

@@ -14,9 +14,9 @@ use swarmer_plan::volumes::{
 use swarmer_runtime::pki::{DataKey, random};
 use swarmer_runtime::task::clock;
 
+use super::commands::{Damage, Listing, ResticCommand, VolumeCommand};
 use super::error::{Result, refused};
 use super::link::Link;
-use super::orders::{Damage, Listing, Order, ResticOrder};
 use super::record::{self, Environment};
 use super::{backup_state, pinning};
 use crate::registry::Images;
@@ -35,16 +35,17 @@ impl LocalRestic {
         &self,
         volume: &str,
         environment: &Environment,
-        order: ResticOrder,
+        order: ResticCommand,
     ) -> Result<T> {
         let tls = self.store.member_tls();
         let tls = tls.ok_or_else(|| {
             refused("this server cannot run restic, because it has no Docker Engine")
         })?;
         let mut link = Link::open(&self.store, tls, self.node).await?;
-        link.ask::<()>(Order::Scratch(volume.to_owned(), random::u64()))
+        link.ask::<()>(VolumeCommand::Scratch(volume.to_owned(), random::u64()))
             .await?;
-        link.ask(Order::Restic(environment.clone(), order)).await
+        link.ask(VolumeCommand::Restic(environment.clone(), order))
+            .await
     }
 
     /// Also finds an unpinned volume whose backups are kept.
@@ -65,16 +66,16 @@ impl LocalRestic {
         }
         let environment = record::environment(&self.key, &volume, &Repository::default())?;
         // With the old index, the next backup would not store the content of the lost packs again.
-        self.ask::<()>(name, &environment, ResticOrder::Repair(Damage::default()))
+        self.ask::<()>(name, &environment, ResticCommand::Repair(Damage::default()))
             .await?;
         let volume = self.find(name).await?;
         let Some(volume) = volume.filter(|volume| volume.repository.is_own()) else {
             return Ok(());
         };
         let (files, mut incomplete) = (images.restic_file_names(name), BTreeSet::new());
-        for Backup { time, snapshot, .. } in &volume.copies {
+        for Backup { time, snapshot, .. } in &volume.backups {
             let prefix = format!("snapshots/{snapshot}");
-            let order = ResticOrder::IsComplete(snapshot.clone());
+            let order = ResticCommand::IsComplete(snapshot.clone());
             let exists = files.iter().any(|file| file.starts_with(&prefix));
             if !exists || !self.ask::<bool>(name, &environment, order).await? {
                 incomplete.insert(*time);
@@ -95,7 +96,7 @@ impl LocalRestic {
         let seen = format!(
             "incomplete backups: {} of {}",
             incomplete.len(),
-            volume.copies.len()
+            volume.backups.len()
         );
         self.add_event(
             format!("the backup repository of volume {name} has lost files"),
@@ -109,7 +110,7 @@ impl LocalRestic {
     async fn start_new_repository(&self, images: &Images, name: &str) -> Result {
         let clear = |volume: Option<&mut Volume>| {
             if let Some(volume) = volume.filter(|volume| volume.repository.is_own()) {
-                volume.copies.clear();
+                volume.backups.clear();
             }
         };
         record::change(&self.store, |all| {
@@ -166,14 +167,15 @@ impl LocalRestic {
         let mut former = own.clone();
         former.insert(record::PASSWORD.to_owned(), former_key.to_owned());
         // The first listing refuses a wrong key or a foreign repository before anything is changed.
-        self.ask::<Listing>(name, &former, ResticOrder::List)
+        self.ask::<Listing>(name, &former, ResticCommand::List)
             .await?;
-        self.ask::<()>(name, &former, ResticOrder::TakeOver).await?;
-        let listing: Listing = match self.ask(name, &own, ResticOrder::List).await {
+        self.ask::<()>(name, &former, ResticCommand::TakeOver)
+            .await?;
+        let listing: Listing = match self.ask(name, &own, ResticCommand::List).await {
             Err(error) if error.is_wrong_key() => {
-                self.ask::<()>(name, &former, ResticOrder::AddKey(key))
+                self.ask::<()>(name, &former, ResticCommand::AddKey(key))
                     .await?;
-                self.ask(name, &own, ResticOrder::List).await?
+                self.ask(name, &own, ResticCommand::List).await?
             }
             listing => listing?,
         };

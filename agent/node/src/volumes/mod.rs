@@ -6,6 +6,7 @@
 //! the record has the job's ID, and a node serves one job at a time (safety.md, V1 to V4).
 
 pub(crate) mod backup_state;
+mod commands;
 mod coordinator;
 pub(crate) mod discard;
 pub(crate) mod error;
@@ -15,7 +16,6 @@ mod jobs;
 mod leaving;
 mod link;
 mod local_restic;
-mod orders;
 pub(crate) mod pinning;
 pub(crate) mod record;
 mod survey;

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 use swarmer_cluster::store::Store;
 use swarmer_core::model::{NewEvent, Requester, Subject};
-use swarmer_plan::spec::pins::{HERE, Service, label};
-use swarmer_plan::volumes::{Kind, PINS, PinProgress, Pins, Review, VolumesInput, review};
+use swarmer_plan::spec::pins::{HERE, ServiceVolumes, label};
+use swarmer_plan::volumes::{PINS, PinProgress, Pins, Review, VolumeJobKind, VolumesInput, review};
 use swarmer_runtime::pki::DataKey;
 use swarmer_runtime::task::{Chain, clock};
 
@@ -93,7 +93,7 @@ pub(crate) async fn unpin(store: &Store, engine: &LocalEngine, name: &str) -> Re
     record::find(&mut record::read(store).await?, name)?;
     let services = engine.services_with_volumes(|one| one == name).await?;
     let mut constrained = services.iter().filter(|one| one.pins.contains(name));
-    if let Some(Service { name: job, .. }) = constrained.find(|one| would_run_again(one)) {
+    if let Some(ServiceVolumes { name: job, .. }) = constrained.find(|one| would_run_again(one)) {
         return Err(refused(format!(
             "the job {job} has the volume's constraint, and removing it would run the job again: first run `docker service rm {job}`"
         )));
@@ -102,7 +102,7 @@ pub(crate) async fn unpin(store: &Store, engine: &LocalEngine, name: &str) -> Re
     change(store, unpinning).await.map(drop)
 }
 
-fn would_run_again(service: &Service) -> bool {
+fn would_run_again(service: &ServiceVolumes) -> bool {
     service.tasks.have_completed || service.is_job && service.replicas.is_none()
 }
 
@@ -118,11 +118,11 @@ pub(crate) async fn progress(
     let Some(volume) = record::read(store).await?.volumes.remove(name) else {
         return Ok(PinProgress::Unpinned);
     };
-    let failure = volume.failures.get(&Kind::Pin).map(|one| &one.why);
+    let failure = volume.failures.get(&VolumeJobKind::Pin).map(|one| &one.why);
     if let Some(reason) = volume.blocked.as_ref().or(failure).cloned() {
         return Ok(PinProgress::Blocked { reason });
     }
-    let (Some(home), Some(state)) = (&volume.home, pins.state(name, &volume)) else {
+    let (Some(owner), Some(state)) = (&volume.owner, pins.state(name, &volume)) else {
         return Ok(PinProgress::Pinning);
     };
     let (nodes, services) = tokio::try_join!(
@@ -132,7 +132,7 @@ pub(crate) async fn progress(
     let has_label = nodes
         .iter()
         .any(|node| node["Spec"]["Labels"][label(name)] == HERE);
-    let is_ready = |service: &Service| {
+    let is_ready = |service: &ServiceVolumes| {
         let is_exempt = service.is_job
             || service.tasks.have_completed
             || state.conflicts.contains_key(&service.name);
@@ -141,7 +141,7 @@ pub(crate) async fn progress(
     let mut users = services.iter().filter(|one| one.mounts.contains(name));
     Ok(match users.all(is_ready) {
         true => PinProgress::Pinned {
-            node: home.name.clone(),
+            node: owner.name.clone(),
         },
         false => PinProgress::Pinning,
     })
@@ -176,7 +176,12 @@ pub(super) async fn enforce(context: &Context, view: &VolumesInput<'_>) -> Resul
 }
 
 /// A failure is tried again in the next round, and must not hold up other services.
-async fn set_pins(context: &Context, service: &Service, volumes: &BTreeSet<String>, pinned: bool) {
+async fn set_pins(
+    context: &Context,
+    service: &ServiceVolumes,
+    volumes: &BTreeSet<String>,
+    pinned: bool,
+) {
     if let Err(error) = context.engine.set_pins(service, volumes, pinned).await {
         let error = Chain(&error).to_string();
         tracing::warn!(
@@ -224,7 +229,7 @@ pub(super) async fn continue_unpin(
             let labels = [(name.to_owned(), false)];
             context.engine.label_volumes(node, &labels).await?;
         }
-        if volume.home.is_some() {
+        if volume.owner.is_some() {
             change(&context.store, |pins| pins.keep_unpinned(name, volume)).await?;
         }
         record::change(&context.store, |all| match all.volumes.remove(name) {

@@ -12,9 +12,9 @@ use swarmer_core::state::State;
 use swarmer_plan::swarm::{NODES, Nodes};
 use swarmer_plan::volumes::{Holdings, Node};
 
+use super::commands::VolumeCommand;
 use super::error::{Result, refused};
 use super::link::Link;
-use super::orders::Order;
 use crate::docker::LocalEngine;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -30,7 +30,12 @@ pub(super) async fn look(
     tls: &Arc<ClientConfig>,
     node: NodeId,
 ) -> Option<Holdings> {
-    let look = async { Link::open(store, tls, node).await?.ask(Order::Look).await };
+    let look = async {
+        Link::open(store, tls, node)
+            .await?
+            .ask(VolumeCommand::Look)
+            .await
+    };
     tokio::time::timeout(TIMEOUT, look).await.ok()?.ok()
 }
 

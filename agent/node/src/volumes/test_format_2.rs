@@ -3,14 +3,14 @@
 use samples::{is_unchanged, round_trips, samples};
 use swarmer_copier::{Change, Pass};
 
-use super::orders::{CHANGES, JSON, Listing, Order, Stored, Unlocked};
+use super::commands::{CHANGES, JSON, Listing, Stored, Unlocked, VolumeCommand};
 
 #[path = "../../tests/formats/samples.rs"]
 mod samples;
 
 #[test]
 fn released_volume_messages_are_unchanged() {
-    round_trips::<Order>("volume command");
+    round_trips::<VolumeCommand>("volume command");
     round_trips::<Pass>("volume copier pass");
     round_trips::<Listing>("volume backup listing");
     round_trips::<Stored>("volume backup stored");

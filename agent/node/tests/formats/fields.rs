@@ -107,7 +107,7 @@ fn registry(json: bool) -> Registry {
         // Answers that commands and programs of other versions read.
         trace!(
             tracer,
-            samples, Severity, ClusterStatus, EventSummary, Price
+            samples, Severity, ClusterStatus, EventSummary, Impact
         );
     }
     tracer.registry().expect("trace these enums by themselves")

@@ -9,7 +9,7 @@ use super::problems::{AVAILABILITY, Key, Level, SERVICE, VOTERS, WORKERS};
 use crate::deploys::Deploy;
 use crate::stacks::stack_changes::Act;
 use crate::upgrade::rolling::{RollingUpgrade, UpgradeState};
-use crate::volumes::{Kind, pinned};
+use crate::volumes::{VolumeJobKind, pinned};
 
 /// An upgrade whose command has not reported for this many milliseconds was interrupted.
 const INTERRUPTED_AFTER: u64 = 120_000;
@@ -47,7 +47,7 @@ impl Maintenance {
         let mut lost = status.members.iter().filter(|one| one.status != "alive");
         self.explains_workers = lost.all(|one| nodes.contains(one.name.as_str()));
         for volume in pinned(status) {
-            if nodes.contains(volume.home.as_str()) || volume.doing == Some(Kind::Move) {
+            if nodes.contains(volume.owner.as_str()) || volume.doing == Some(VolumeJobKind::Move) {
                 self.subjects.insert(format!("volume {}", volume.name));
                 self.subjects.extend(volume.services);
             }

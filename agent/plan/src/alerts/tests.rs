@@ -15,7 +15,7 @@ use crate::deploys::verdict::{Outcome, VERDICTS, Verdict};
 use crate::deploys::{DEPLOYS, Deploy, History};
 use crate::stacks::stack_changes::Act;
 use crate::upgrade::rolling::{RollingUpgrade, UpgradeState};
-use crate::volumes::{Failure, Kind as Job, Summary};
+use crate::volumes::{Failure, Summary, VolumeJobKind as Job};
 
 const NOTHING: [&str; 0] = [];
 const WEB_DOWN: &str = "web has 0 of 2 tasks running";

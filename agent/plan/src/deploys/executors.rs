@@ -28,7 +28,7 @@ pub struct Executors {
 
 /// What one server does next about the deploys of a stack.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Turn {
+pub enum Action {
     /// Fetch the content of the deploy with this number, and record that this server has it.
     Replicate(u64),
     /// Become the executor of the newest deploy, because the former one is gone.
@@ -79,10 +79,10 @@ impl Executors {
         history: &History,
         verdict: Option<&Verdict>,
         now: u64,
-    ) -> Option<Turn> {
+    ) -> Option<Action> {
         if let Some(removed) = history.removed {
             let is_long_ago = now.saturating_sub(removed) > AFTER_REMOVAL;
-            return (self.all.first() == Some(&me) && is_long_ago).then_some(Turn::Forget);
+            return (self.all.first() == Some(&me) && is_long_ago).then_some(Action::Forget);
         }
         let newest = history.deploys.last()?;
         let own = self.is_responsible(me, newest);
@@ -93,7 +93,7 @@ impl Executors {
         };
         own.flatten().or_else(|| {
             let lacking = history.deploys.iter().rev().find(is_mine)?;
-            Some(Turn::Replicate(lacking.number))
+            Some(Action::Replicate(lacking.number))
         })
     }
 
@@ -111,29 +111,29 @@ impl Executors {
         newest: &Deploy,
         verdict: Option<&Verdict>,
         now: u64,
-    ) -> Option<Turn> {
+    ) -> Option<Action> {
         let is_unwritten = newest.progress == Progress::Wanted;
         let Some(verdict) = verdict else {
             let is_recent = now.saturating_sub(newest.begun) < duration::millis(DEFAULT_TIMEOUT);
             let is_open = newest.progress == Progress::Done && !newest.ran && is_recent;
-            return (is_unwritten || is_open).then_some(Turn::Adopt);
+            return (is_unwritten || is_open).then_some(Action::Adopt);
         };
         if verdict.outcome.is_some() {
             let mut recorded = newest.clone();
             verdict.copy_to(&mut recorded);
             // A 0.2.0 executor may set `ran` again and again, so only a success is worth another write.
             if recorded.progress != newest.progress || recorded.ran && !newest.ran {
-                return Some(Turn::Record);
+                return Some(Action::Record);
             }
-            return verdict.wants_rollback().then_some(Turn::RollBack);
+            return verdict.wants_rollback().then_some(Action::RollBack);
         }
         if !is_unwritten || newest.carrier == me && self.lacks(newest) == 0 {
-            return Some(Turn::Execute);
+            return Some(Action::Execute);
         }
         if !self.all.contains(&newest.carrier) && self.copies(newest) > 0 {
-            return Some(Turn::TakeOver);
+            return Some(Action::TakeOver);
         }
-        (now >= verdict.deadline).then_some(Turn::Expire)
+        (now >= verdict.deadline).then_some(Action::Expire)
     }
 
     fn copies(&self, deploy: &Deploy) -> usize {
@@ -202,22 +202,22 @@ mod tests {
         };
         let (all, without) = ([A, B, C], [A, C]);
         assert_eq!(turn(&history, B, &all), None, "only it has the content");
-        assert_eq!(turn(&history, A, &all), Some(Turn::Replicate(1)));
+        assert_eq!(turn(&history, A, &all), Some(Action::Replicate(1)));
         assert_eq!(turn(&history, C, &all), None, "one more is enough");
         assert_eq!(turn(&history, A, &without), None, "nobody has it");
         let late = servers(&without, &without).turn(A, &history, Some(&verdict), verdict.deadline);
-        assert_eq!(late, Some(Turn::Expire));
+        assert_eq!(late, Some(Action::Expire));
         history.deploys[0].kept.insert(C);
-        assert_eq!(turn(&history, B, &all), Some(Turn::Execute));
-        assert_eq!(turn(&history, A, &without), Some(Turn::TakeOver));
+        assert_eq!(turn(&history, B, &all), Some(Action::Execute));
+        assert_eq!(turn(&history, A, &without), Some(Action::TakeOver));
         history.deploys[0].carrier = A;
-        assert_eq!(turn(&history, A, &without), Some(Turn::Replicate(1)));
+        assert_eq!(turn(&history, A, &without), Some(Action::Replicate(1)));
         history.deploys[0].kept.insert(A);
-        assert_eq!(turn(&history, A, &without), Some(Turn::Execute));
+        assert_eq!(turn(&history, A, &without), Some(Action::Execute));
         assert_eq!(turn(&history, C, &without), None);
         history.deploys[0].progress = Progress::Done;
-        assert_eq!(turn(&history, A, &without), Some(Turn::Execute));
-        assert_eq!(turn(&history, C, &[C]), Some(Turn::Execute));
+        assert_eq!(turn(&history, A, &without), Some(Action::Execute));
+        assert_eq!(turn(&history, C, &[C]), Some(Action::Execute));
     }
 
     #[test]
@@ -229,9 +229,12 @@ mod tests {
             history.deploys[0].kept.insert(C);
             mixed.turn(C, &history, verdict, now)
         };
-        assert_eq!(turn(Progress::Wanted, None, 0), Some(Turn::Adopt));
+        assert_eq!(turn(Progress::Wanted, None, 0), Some(Action::Adopt));
         assert_eq!(turn(Progress::Wanted, Some(&verdict), 0), None);
-        assert_eq!(turn(Progress::Done, Some(&verdict), 0), Some(Turn::Execute));
+        assert_eq!(
+            turn(Progress::Done, Some(&verdict), 0),
+            Some(Action::Execute)
+        );
         assert_eq!(turn(Progress::Done, None, verdict.deadline), None);
         assert_eq!(mixed.after(C), C, "a deploy is never handed to B");
     }
@@ -250,14 +253,14 @@ mod tests {
         let mut history = history(Progress::Wanted);
         let alone = servers(&[B], &[B]);
         let turn = |history: &History, verdict: &Verdict| alone.turn(B, history, Some(verdict), 0);
-        assert_eq!(turn(&history, &verdict), Some(Turn::Record));
+        assert_eq!(turn(&history, &verdict), Some(Action::Record));
         verdict.copy_to(&mut history.deploys[0]);
-        assert_eq!(turn(&history, &verdict), Some(Turn::RollBack));
+        assert_eq!(turn(&history, &verdict), Some(Action::RollBack));
         verdict.declined = Some("a job has run".into());
         assert_eq!(turn(&history, &verdict), None);
         history.removed = Some(0);
         assert_eq!(alone.turn(B, &history, None, AFTER_REMOVAL), None);
         let forget = alone.turn(B, &history, None, AFTER_REMOVAL + 1);
-        assert_eq!(forget, Some(Turn::Forget));
+        assert_eq!(forget, Some(Action::Forget));
     }
 }

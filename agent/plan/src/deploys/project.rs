@@ -12,7 +12,7 @@ use crate::spec::choices::{Choices, ImageFacts};
 use crate::spec::image::ImageRef;
 use crate::spec::json::{container_spec, items, string};
 use crate::spec::labels::STACK_LABEL;
-use crate::spec::pins::Service;
+use crate::spec::pins::ServiceVolumes;
 use crate::spec::stack::Stack;
 use crate::stacks::stack_changes::{Act, StackPlan, StackProblem, name_in_file};
 
@@ -165,7 +165,7 @@ pub fn is_in_cluster_registry(image: &str) -> bool {
 pub fn own_volumes<'s>(stack: &str, specs: impl Iterator<Item = &'s Value>) -> BTreeSet<String> {
     let mut volumes = BTreeSet::new();
     for spec in specs {
-        let local = Service::of("", spec).mounts;
+        let local = ServiceVolumes::of("", spec).mounts;
         let mounts = items(&container_spec(spec)["Mounts"]);
         let own = mounts.filter(|mount| mount["VolumeOptions"]["Labels"][STACK_LABEL] == stack);
         let own = own.map(|mount| string(&mount["Source"]).to_owned());
@@ -185,12 +185,12 @@ pub fn orphan_problems(
 ) -> Vec<StackProblem> {
     let short = |name: &str| name_in_file(name, &stack.name).unwrap_or(name).to_owned();
     let writes = |spec: Option<&Value>| {
-        spec.map(|spec| Service::of("", spec).writes)
+        spec.map(|spec| ServiceVolumes::of("", spec).writes)
             .unwrap_or_default()
     };
     let left = plan.services.iter().filter(|one| one.act == Act::Leave);
     let problems = left.filter_map(|planned| {
-        let old = Service::of(&planned.name, present.get(&planned.name)?);
+        let old = ServiceVolumes::of(&planned.name, present.get(&planned.name)?);
         let is_running = !old.is_job && old.replicas != Some(0);
         let shared = stack.services.iter().find_map(|(name, spec)| {
             let mut added = &writes(Some(spec)) - &writes(present.get(name));

@@ -43,7 +43,7 @@ pub struct Failure {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Step {
+pub enum RolloutStep {
     /// Write these services. If `is_last`, no other service remains to be written.
     Apply {
         services: BTreeSet<String>,
@@ -238,12 +238,12 @@ impl Rollout {
         self.goal.services.is_empty()
     }
 
-    pub fn next(&mut self, observation: &Observation, time: Time) -> Step {
+    pub fn next(&mut self, observation: &Observation, time: Time) -> RolloutStep {
         self.remember(observation, time.elapsed);
         if let Some(service) = self.newly_finished(observation)
             && time.unix < self.deadline
         {
-            return Step::Finish(service.clone());
+            return RolloutStep::Finish(service.clone());
         }
         let observed_for = |task: Task<'_>| {
             let since = self.states.get(task.id());
@@ -259,8 +259,8 @@ impl Rollout {
         if let Some(failure) = failure(&services) {
             let since = *self.failing_since.get_or_insert(time.elapsed);
             return match time.elapsed.saturating_sub(since) >= CONFIRMED {
-                true => Step::Fail(failure),
-                false => Step::Wait(vec![failure.reason]),
+                true => RolloutStep::Fail(failure),
+                false => RolloutStep::Wait(vec![failure.reason]),
             };
         }
         self.failing_since = None;
@@ -270,7 +270,7 @@ impl Rollout {
             .collect();
         let is_finished = |(one, _): &(Readiness, bool)| one.stage == Stage::Finished;
         if unwritten.is_empty() && services.values().all(is_finished) {
-            return Step::Succeed;
+            return RolloutStep::Succeed;
         }
         let mut waiting = missing(&services);
         let mut ready = BTreeSet::new();
@@ -281,11 +281,11 @@ impl Rollout {
             }
         }
         if self.is_late(&services, unwritten.is_empty(), time) {
-            return Step::Fail(timeout(&services, &waiting));
+            return RolloutStep::Fail(timeout(&services, &waiting));
         }
         match ready.is_empty() {
-            true => Step::Wait(waiting),
-            false => Step::Apply {
+            true => RolloutStep::Wait(waiting),
+            false => RolloutStep::Apply {
                 is_last: ready.len() == unwritten.len(),
                 services: ready,
             },

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::verdict::Verdicts;
 use super::{Changed, Deploy, History, Progress};
 use crate::spec::stack::Stack;
-use crate::stacks::rollback::lasting;
+use crate::stacks::rollback::irreversible;
 use crate::stacks::stack_changes::{Act, StackPlan};
 
 #[derive(Debug, PartialEq, Eq)]
@@ -38,11 +38,11 @@ pub fn plan(
         changes.filter(move |one| may_have_written(verdicts, attempt, &one.service))
     });
     let names: Vec<&str> = written.clone().map(|one| one.service.as_str()).collect();
-    let mut lasting = BTreeSet::from_iter(lasting(stack, &names));
+    let mut irreversible = BTreeSet::from_iter(irreversible(stack, &names));
     let jobs = jobs_since(history, verdicts, target);
-    lasting.extend(jobs.map(|(job, _)| format!("the effects of job {job}")));
-    if !lasting.is_empty() {
-        return Err(cannot_revert(&Vec::from_iter(lasting)));
+    irreversible.extend(jobs.map(|(job, _)| format!("the effects of job {job}")));
+    if !irreversible.is_empty() {
+        return Err(cannot_revert(&Vec::from_iter(irreversible)));
     }
     let services = |fits: fn(&Changed) -> bool| {
         let found = written.clone().filter(|one| fits(one));
@@ -61,8 +61,8 @@ pub fn objection(plan: &StackPlan, target: u64) -> Option<String> {
     if let Some(problem) = plan.problems.iter().find(|problem| problem.fails) {
         return Some(problem.what.clone());
     }
-    if !plan.lasting.is_empty() {
-        return Some(cannot_revert(&plan.lasting));
+    if !plan.irreversible.is_empty() {
+        return Some(cannot_revert(&plan.irreversible));
     }
     (!plan.changes()).then(|| format!("its services still have the definitions of deploy {target}"))
 }
@@ -91,8 +91,8 @@ fn may_have_written(verdicts: &Verdicts, deploy: &Deploy, service: &str) -> bool
     attempted.is_none_or(|all| all.contains(service))
 }
 
-fn cannot_revert(lasting: &[String]) -> String {
-    format!("a rollback cannot revert {}", lasting.join(", "))
+fn cannot_revert(irreversible: &[String]) -> String {
+    format!("a rollback cannot revert {}", irreversible.join(", "))
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@
 
 use swarmer_core::model::{ClusterStatus, Finding, MemberSummary, facts};
 
-use super::{is_silent, servers};
+use super::{is_unreachable, servers};
 use crate::volumes::pinned;
 
 /// Groups the findings about services that do not work. If a service had a task or its volume on a node
@@ -20,7 +20,10 @@ pub(super) fn group_symptoms(status: &ClusterStatus, mut symptoms: Vec<Finding>)
     };
     let mut grouped: Vec<Finding> = Vec::new();
     for symptom in symptoms {
-        let mut dead = status.members.iter().filter(|member| is_silent(member));
+        let mut dead = status
+            .members
+            .iter()
+            .filter(|member| is_unreachable(member));
         let cause = match dead.find(|node| depends_on(&symptom.subject, node)) {
             Some(node) => Some(servers::unreachable(status, node)),
             None => {
@@ -55,7 +58,7 @@ mod tests {
     use swarmer_core::proxy::protocol::Trouble;
 
     use super::super::tests::{fails, report, whole};
-    use super::super::{findings, in_the_way, summary};
+    use super::super::{findings, summary, upgrade_blockers};
     use super::*;
     use crate::volumes::Summary;
 
@@ -127,7 +130,7 @@ mod tests {
         report(&mut status.members[3], facts::SWARM_TASKS, "api,web");
         let volume = Summary {
             name: "data".into(),
-            home: "w1".into(),
+            owner: "w1".into(),
             node: Some(NodeId::from_u128(7)),
             services: ["db".to_owned()].into(),
             ..Summary::default()
@@ -145,7 +148,7 @@ mod tests {
         status.findings = findings(&status);
         assert_eq!(summary(&status.findings), "w1 is unreachable, and 1 more");
         assert!(status.findings[0].evidence.contains("tasks of api and web"));
-        assert_eq!(in_the_way(&status).len(), 4);
+        assert_eq!(upgrade_blockers(&status).len(), 4);
     }
 
     #[test]

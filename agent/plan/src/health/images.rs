@@ -96,7 +96,7 @@ fn bucket(status: &ClusterStatus) -> Option<Finding> {
 #[cfg(test)]
 mod tests {
     use super::super::tests::{report, whole};
-    use super::super::{findings, in_the_way};
+    use super::super::{findings, upgrade_blockers};
     use super::*;
 
     #[test]
@@ -106,7 +106,10 @@ mod tests {
         report(&mut status.members[0], facts::SINGLE_REPLICA, "true");
         report(&mut status.members[0], facts::IMAGES_LOST, "shop:2");
         status.findings = findings(&status);
-        assert_eq!((status.findings.len(), in_the_way(&status).len()), (2, 0));
+        assert_eq!(
+            (status.findings.len(), upgrade_blockers(&status).len()),
+            (2, 0)
+        );
         assert!(status.findings[1].evidence.contains("shop:2"));
         status.expect = Some(1);
         assert_eq!(after_recovery(&status).len(), 1);

@@ -85,7 +85,7 @@ pub fn spare_servers(status: &ClusterStatus) -> usize {
 /// failed for other reasons, which the new nodes may mend. After an election also that the leader has
 /// heard every member: one may have died with the old leader.
 #[must_use]
-pub fn in_the_way(status: &ClusterStatus) -> Vec<Finding> {
+pub fn upgrade_blockers(status: &ClusterStatus) -> Vec<Finding> {
     let fails = |finding: &&Finding| finding.severity == Severity::Fails && !finding.apart;
     let findings = status.findings.iter().filter(fails).cloned();
     let unheard = match servers::no_leader(status) {
@@ -111,7 +111,7 @@ fn is_heard(member: &MemberSummary) -> bool {
     is_alive(member) && !member.report.is_empty()
 }
 
-fn is_silent(member: &MemberSummary) -> bool {
+fn is_unreachable(member: &MemberSummary) -> bool {
     matches!(member.status.as_str(), "lapsed" | "failed")
 }
 

@@ -291,8 +291,8 @@ fn run(node: &MemberSummary, firewall: Firewall, commands: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::super::in_the_way;
     use super::super::tests::{report, whole};
+    use super::super::upgrade_blockers;
     use super::*;
 
     const W1: usize = 3;
@@ -374,7 +374,7 @@ mod tests {
                 finding.subject == "w1" && finding.next.contains(fix),
                 "{finding:#?}"
             );
-            assert_eq!(in_the_way(&status), []);
+            assert_eq!(upgrade_blockers(&status), []);
         }
     }
 

@@ -2,9 +2,9 @@
 
 use swarmer_core::model::{ClusterStatus, Finding, list};
 
-use super::{is_silent, servers};
+use super::{is_unreachable, servers};
 use crate::codes;
-use crate::volumes::{AWAITS_RESTORE, Kind, PIN_FINDINGS, Summary, backup_health, pinned};
+use crate::volumes::{AWAITS_RESTORE, PIN_FINDINGS, Summary, VolumeJobKind, backup_health, pinned};
 
 const HOUR: u64 = 3_600_000;
 
@@ -18,7 +18,7 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
         }
         // An operator's request is not retried, so its failure is reported for an hour.
         let failures = volume.failures.iter().filter(|(kind, failure)| {
-            **kind != Kind::Backup && status.time.saturating_sub(failure.time) < HOUR
+            **kind != VolumeJobKind::Backup && status.time.saturating_sub(failure.time) < HOUR
         });
         findings.extend(failures.map(|(kind, failure)| {
             Finding::warns(
@@ -40,13 +40,13 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
     findings
 }
 
-fn failure_code(kind: Kind) -> &'static str {
+fn failure_code(kind: VolumeJobKind) -> &'static str {
     match kind {
-        Kind::Pin => codes::VOLUME_PIN_FAILED,
-        Kind::Move => codes::VOLUME_MOVE_FAILED,
-        Kind::Backup => codes::VOLUME_BACKUP_FAILED,
-        Kind::Restore => codes::VOLUME_RESTORE_FAILED,
-        Kind::Cleanup => codes::VOLUME_CLEANUP_FAILED,
+        VolumeJobKind::Pin => codes::VOLUME_PIN_FAILED,
+        VolumeJobKind::Move => codes::VOLUME_MOVE_FAILED,
+        VolumeJobKind::Backup => codes::VOLUME_BACKUP_FAILED,
+        VolumeJobKind::Restore => codes::VOLUME_RESTORE_FAILED,
+        VolumeJobKind::Cleanup => codes::VOLUME_CLEANUP_FAILED,
     }
 }
 
@@ -60,12 +60,12 @@ fn of_pins(status: &ClusterStatus) -> Vec<Finding> {
 }
 
 fn unusable(status: &ClusterStatus, volume: &Summary, subject: &str) -> Option<Finding> {
-    let (name, home) = (&volume.name, &volume.home);
+    let (name, owner) = (&volume.name, &volume.owner);
     let mut members = status.members.iter();
     let member = members.find(|member| Some(member.id) == volume.node);
     let waits = volume.blocked.as_ref();
     let waits = waits.filter(|why| why.starts_with(AWAITS_RESTORE));
-    if member.is_none() && (waits.is_some() || volume.doing == Some(Kind::Restore)) {
+    if member.is_none() && (waits.is_some() || volume.doing == Some(VolumeJobKind::Restore)) {
         let why = waits.map(|why| format!("{why}.")).unwrap_or_default();
         let finding = Finding::fails(
             codes::VOLUME_AWAITS_RESTORE,
@@ -76,17 +76,17 @@ fn unusable(status: &ClusterStatus, volume: &Summary, subject: &str) -> Option<F
         return Some(finding.cost("Its services start when the volume has its data."));
     }
     let finding = match (member, &volume.blocked) {
-        (Some(member), _) if is_silent(member) => Finding::fails(
+        (Some(member), _) if is_unreachable(member) => Finding::fails(
             codes::VOLUME_NODE_UNREACHABLE,
             subject,
-            format!("is unavailable: node {home} is unreachable"),
+            format!("is unavailable: node {owner} is unreachable"),
         )
         .since(member.since)
         .caused_by(&servers::unreachable(status, member)),
         (None, _) if volume.node.is_some() => Finding::fails(
             codes::VOLUME_NODE_LEFT,
             subject,
-            format!("was on {home}, which has left the cluster"),
+            format!("was on {owner}, which has left the cluster"),
         ),
         (_, Some(why)) => Finding::fails(codes::VOLUME_BLOCKED, subject, "can't be used")
             .evidence(format!("{why}.")),
@@ -109,9 +109,9 @@ fn unusable(status: &ClusterStatus, volume: &Summary, subject: &str) -> Option<F
     };
     Some(match (volume.node, &volume.newest) {
         (None, _) => finding.set_apart(true),
-        (_, Some(_)) => finding.next(format!("If possible, start node {home} again with its original disk. {loss}")),
+        (_, Some(_)) => finding.next(format!("If possible, start node {owner} again with its original disk. {loss}")),
         (_, None) => finding.next(format!(
-            "Start node {home} again with its original disk. {loss} To abandon the data, run `swarmer volume forget {name}`."
+            "Start node {owner} again with its original disk. {loss} To abandon the data, run `swarmer volume forget {name}`."
         )),
     })
 }
@@ -119,7 +119,7 @@ fn unusable(status: &ClusterStatus, volume: &Summary, subject: &str) -> Option<F
 fn uncopied(status: &ClusterStatus, volume: &Summary, subject: &str) -> Option<Finding> {
     let newest = volume.newest.as_ref().map(|copy| copy.time);
     let age = status.time.saturating_sub(newest.unwrap_or(volume.since));
-    let failure = volume.failures.get(&Kind::Backup);
+    let failure = volume.failures.get(&VolumeJobKind::Backup);
     let is_overdue = volume.every > 0 && age > volume.every.saturating_add(HOUR);
     let finding = match (is_overdue, failure) {
         (true, _) => Finding::fails(

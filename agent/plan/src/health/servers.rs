@@ -3,7 +3,7 @@
 use swarmer_core::model::duration::{NEVER, age};
 use swarmer_core::model::{ClusterStatus, Finding, MemberSummary, facts, is_alive, list};
 
-use super::{is_heard, is_silent, spare_servers};
+use super::{is_heard, is_unreachable, spare_servers};
 use crate::codes;
 
 /// If more workers than this are unreachable, they probably share a cause and get one finding.
@@ -48,7 +48,7 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
     let mut findings: Vec<Finding> = status
         .members
         .iter()
-        .filter(|member| member.role == "server" && is_silent(member))
+        .filter(|member| member.role == "server" && is_unreachable(member))
         .map(|server| silent(server).cost(spare(status)))
         .collect();
     findings.extend(silent_workers(status));
@@ -90,7 +90,7 @@ fn silent(member: &MemberSummary) -> Finding {
 fn silent_workers(status: &ClusterStatus) -> Vec<Finding> {
     let workers = status.members.iter();
     let workers: Vec<&MemberSummary> = workers
-        .filter(|member| member.role != "server" && is_silent(member))
+        .filter(|member| member.role != "server" && is_unreachable(member))
         .collect();
     if workers.len() <= SEVERAL {
         return workers.into_iter().map(silent).collect();
@@ -145,7 +145,7 @@ fn missing_voters(status: &ClusterStatus) -> Option<Finding> {
     let mut finding = finding.cost(spare(status));
     let lost = status.members.iter();
     let lost: Vec<&MemberSummary> = lost
-        .filter(|member| member.role == "server" && !member.voter && is_silent(member))
+        .filter(|member| member.role == "server" && !member.voter && is_unreachable(member))
         .collect();
     if let Some(server) = lost.first().filter(|_| voters + lost.len() >= expect) {
         finding = finding.caused_by(&silent(server));

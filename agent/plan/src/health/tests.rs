@@ -417,7 +417,7 @@ fn waits_for(change: impl FnOnce(&mut ClusterStatus)) -> Vec<String> {
     status.members[0].leader = true;
     change(&mut status);
     status.findings = findings(&status);
-    in_the_way(&status)
+    upgrade_blockers(&status)
         .iter()
         .map(ToString::to_string)
         .collect()

@@ -50,7 +50,7 @@ mod tests {
     use swarmer_core::model::facts;
 
     use super::super::tests::{report, whole};
-    use super::super::{findings, in_the_way};
+    use super::super::{findings, upgrade_blockers};
     use super::*;
 
     #[test]
@@ -68,7 +68,7 @@ mod tests {
             report(&mut status.members[0], facts::VOLUMES_PINNED, volumes);
             status.findings = findings(&status);
             assert_eq!(status.findings.len(), usize::from(expected.is_some()));
-            assert_eq!(in_the_way(&status), []);
+            assert_eq!(upgrade_blockers(&status), []);
             for (found, (name, is_server)) in status.findings.iter().zip(expected) {
                 assert!(found.evidence.ends_with(&format!("runs on {name}.")));
                 assert!(found.cost.contains(WITH_OLD_NODES));

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use crate::spec::json::{items, string};
 use crate::spec::labels::STACK_LABEL;
 use crate::spec::one_off::{LONGEST_PREFIX, RUN_LABEL, RUN_STACK_LABEL, SCHEDULED, run_name_with};
-use crate::spec::pins::{Service, constraint, set_pin};
+use crate::spec::pins::{ServiceVolumes, constraint, set_pin};
 use crate::spec::replicas::FAILOVER_LABEL;
 
 /// The name of the run's template.
@@ -73,7 +73,7 @@ pub fn run_spec(template: &Value, name: &str, is_pinned: impl Fn(&str) -> bool) 
     });
     disable(&mut spec);
     // The template lacks the constraint of a volume that was pinned a moment ago.
-    let service = Service::of(name, &spec);
+    let service = ServiceVolumes::of(name, &spec);
     for volume in service.mounts.difference(&service.pins) {
         if is_pinned(volume) {
             set_pin(&mut spec, volume, Some(&constraint(volume)));

@@ -16,8 +16,8 @@ use super::template;
 use crate::spec::job_labels::TIMEOUT_LABEL;
 use crate::spec::json::{container_spec, string, unix_millis};
 use crate::spec::labels::STACK_LABEL;
-use crate::spec::pins::Service;
-use crate::volumes::{Kind, VolumeRequest, Volumes};
+use crate::spec::pins::ServiceVolumes;
+use crate::volumes::{VolumeJobKind, VolumeRequest, Volumes};
 
 const MINUTE: u64 = 60_000;
 /// A run fails if no node has accepted it after this long. It would otherwise block all later runs.
@@ -50,9 +50,9 @@ pub struct Observation {
 /// The volumes that are being moved or restored, or are about to be. That would stop a run that uses them.
 #[must_use]
 pub fn busy_volumes(volumes: &Volumes) -> BTreeSet<String> {
-    let stops_tasks = |kind| matches!(kind, Kind::Move | Kind::Restore);
+    let stops_tasks = |kind| matches!(kind, VolumeJobKind::Move | VolumeJobKind::Restore);
     let busy = volumes.volumes.iter().filter(|(_, volume)| {
-        let requested = volume.wish.as_ref().map(VolumeRequest::kind);
+        let requested = volume.request.as_ref().map(VolumeRequest::kind);
         requested.is_some_and(stops_tasks) || volume.job.is_some_and(|(kind, _)| stops_tasks(kind))
     });
     busy.map(|(name, _)| name.clone()).collect()
@@ -209,7 +209,7 @@ fn start_run<'a>(
     let timeout = job.settings.timeout().ok().flatten();
     let run = job.active_mut().filter(|run| run.started.is_none())?;
     let service = swarm.service(name, run);
-    let mounts = Service::of(name, &service.or(swarm.template(name))?["Spec"]).mounts;
+    let mounts = ServiceVolumes::of(name, &service.or(swarm.template(name))?["Spec"]).mounts;
     let busy = mounts.intersection(&swarm.busy_volumes).next();
     run.message = busy.map(|volume| format!("volume {volume} is being moved or restored"));
     if busy.is_some() {

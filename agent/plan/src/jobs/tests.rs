@@ -5,8 +5,8 @@ use super::simulation::{DAY, HOUR, MINUTE, NAME, SECOND, World, at};
 use super::*;
 use crate::spec::job_labels::{CRON_LABEL, TIME_ZONE_LABEL, TIMEOUT_LABEL};
 use crate::spec::one_off::is_run;
-use crate::spec::pins::Service;
-use crate::volumes::{Kind, Volume, VolumeRequest, Volumes, pre_backup_services};
+use crate::spec::pins::ServiceVolumes;
+use crate::volumes::{Volume, VolumeJobKind, VolumeRequest, Volumes, pre_backup_services};
 
 const NIGHTLY: (&str, &str) = (CRON_LABEL, "0 3 * * *");
 const EVERY_MINUTE: (&str, &str) = (CRON_LABEL, "* * * * *");
@@ -210,9 +210,9 @@ fn only_the_end_of_the_output_is_kept() {
 
 #[test]
 fn a_run_waits_while_its_volume_is_moved_or_restored() {
-    for (name, job, wish, waits) in [
-        ("data", Some((Kind::Move, 1)), None, true),
-        ("data", Some((Kind::Restore, 1)), None, true),
+    for (name, job, request, waits) in [
+        ("data", Some((VolumeJobKind::Move, 1)), None, true),
+        ("data", Some((VolumeJobKind::Restore, 1)), None, true),
         (
             "data",
             None,
@@ -221,17 +221,17 @@ fn a_run_waits_while_its_volume_is_moved_or_restored() {
         ),
         (
             "data",
-            Some((Kind::Backup, 1)),
+            Some((VolumeJobKind::Backup, 1)),
             Some(VolumeRequest::Backup),
             false,
         ),
-        ("other", Some((Kind::Move, 1)), None, false),
+        ("other", Some((VolumeJobKind::Move, 1)), None, false),
     ] {
         let mut world = World::new("2026-12-27 02:59", &[NIGHTLY, (TIMEOUT_LABEL, "5m")]);
         world.swarm.templates[0]["Spec"]["TaskTemplate"]["ContainerSpec"]["Mounts"] =
             json!([{ "Type": "volume", "Source": "data", "Target": "/data" }]);
         let volume = Volume {
-            wish,
+            request,
             job,
             ..Volume::default()
         };
@@ -277,12 +277,12 @@ fn a_pre_backup_command_never_runs_in_a_run() {
         (&[RUN, "shop_db"][..], &["shop_db"][..]),
         (&[RUN], &["shop_db", "shop_web"]),
     ] {
-        let writer = |name: &&str| Service {
+        let writer = |name: &&str| ServiceVolumes {
             name: (*name).to_owned(),
             writes: ["data".to_owned()].into(),
-            ..Service::default()
+            ..ServiceVolumes::default()
         };
-        let services: Vec<Service> = writers.iter().map(writer).collect();
+        let services: Vec<ServiceVolumes> = writers.iter().map(writer).collect();
         let found = pre_backup_services("data", &volume, &services);
         assert_eq!(Vec::from_iter(found), expected);
     }

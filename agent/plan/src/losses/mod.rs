@@ -55,12 +55,12 @@ pub struct LossesInput<'a> {
 #[must_use]
 pub fn losses(input: LossesInput<'_>) -> Losses {
     let volumes = input.volumes.volumes.iter().filter_map(|(name, volume)| {
-        let home = volume.home.as_ref()?;
+        let owner = volume.owner.as_ref()?;
         let incomplete = input.backups.incomplete_in_group(name, input.volumes);
-        let mut backups = volume.copies.iter();
-        (!input.members.contains(&home.node)).then(|| LostVolume {
+        let mut backups = volume.backups.iter();
+        (!input.members.contains(&owner.node)).then(|| LostVolume {
             name: name.clone(),
-            node: home.name.clone(),
+            node: owner.name.clone(),
             backup: backups
                 .rfind(|one| !incomplete.contains(&one.time))
                 .cloned(),

@@ -4,7 +4,7 @@ use swarmer_core::state::epoch::Epoch;
 use super::*;
 use crate::deploys::{Deploy, Progress};
 use crate::registry::{Algorithm, ManifestRecord, TagRecord};
-use crate::volumes::{Home, Volume};
+use crate::volumes::{Owner, Volume};
 
 const SURVIVOR: NodeId = NodeId::from_u128(1);
 const LOST: NodeId = NodeId::from_u128(2);
@@ -18,13 +18,13 @@ fn volume(node: NodeId, service: &str) -> Volume {
     };
     let name = "s".to_owned();
     Volume {
-        home: Some(Home {
+        owner: Some(Owner {
             node,
             name,
             mark: 0,
         }),
         services: [service.to_owned()].into(),
-        copies: [1, 2, 3].map(backup).into(),
+        backups: [1, 2, 3].map(backup).into(),
         ..Volume::default()
     }
 }

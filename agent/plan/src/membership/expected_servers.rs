@@ -1,10 +1,10 @@
 //! What follows from another number of servers that should vote.
 
-use swarmer_core::model::{ClusterStatus, Price};
+use swarmer_core::model::{ClusterStatus, Impact};
 
 /// `voters`: how many shall vote from now on.
 #[must_use]
-pub fn price(status: &ClusterStatus, voters: usize) -> Price {
+pub fn impact(status: &ClusterStatus, voters: usize) -> Impact {
     let servers = status.members.iter().filter(|node| node.role == "server");
     let servers = servers.count();
     let vote = status.voters.len();
@@ -29,9 +29,9 @@ pub fn price(status: &ClusterStatus, voters: usize) -> Price {
             may_fail(voters)
         ));
     }
-    Price {
+    Impact {
         costs,
-        ..Price::default()
+        ..Impact::default()
     }
 }
 
@@ -84,7 +84,7 @@ mod tests {
             ),
             (5, &["has 3 of these 5 servers; 2 more must join"]),
         ] {
-            let costs = price(&status, voters).costs;
+            let costs = impact(&status, voters).costs;
             assert_eq!(costs.len(), says.len(), "{voters}: {costs:?}");
             for (cost, text) in costs.iter().zip(says) {
                 assert!(cost.contains(text), "{voters}: {text:?} is not in {cost:?}");

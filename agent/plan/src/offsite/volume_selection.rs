@@ -6,7 +6,7 @@ use swarmer_core::model::duration;
 
 use super::manifest::VolumePart;
 use super::snapshots::{CLUSTER_HOST, Snapshot, VOLUME_HOST, backups};
-use crate::volumes::{Backup, BackupStates, Kind, Pins, Volumes, backup_group};
+use crate::volumes::{Backup, BackupStates, Pins, VolumeJobKind, Volumes, backup_group};
 
 /// Returns each volume's part of the newest backup that is complete for its whole group. If a group has no such
 /// backup, each volume's own newest complete one is taken. A volume without any is left out.
@@ -17,7 +17,7 @@ pub fn newest_backups(all: &Volumes, states: &BackupStates) -> BTreeMap<String, 
             return Vec::new();
         };
         let incomplete = states.of(name, volume).health.incomplete;
-        let newest_first = volume.copies.iter().rev();
+        let newest_first = volume.backups.iter().rev();
         newest_first
             .filter(|backup| !incomplete.contains(&backup.time))
             .collect()
@@ -127,13 +127,13 @@ pub struct Refresh {
 pub fn refresh(all: &Volumes, pins: &Pins, since: u64) -> Refresh {
     let mut refresh = Refresh::default();
     for (name, volume) in &all.volumes {
-        let is_fresh = volume.copies.last().is_some_and(|one| one.time >= since);
-        let has_data = volume.home.is_some() && pins.awaited(name, volume).is_none();
+        let is_fresh = volume.backups.last().is_some_and(|one| one.time >= since);
+        let has_data = volume.owner.is_some() && pins.awaited(name, volume).is_none();
         if is_fresh || volume.schedule.every == 0 || !has_data {
             continue;
         }
-        let failure = volume.failures.get(&Kind::Backup);
-        if volume.wish.is_some() || volume.job.is_some() {
+        let failure = volume.failures.get(&VolumeJobKind::Backup);
+        if volume.request.is_some() || volume.job.is_some() {
             refresh.waiting.push(name.clone());
         } else if let Some(failure) = failure.filter(|failure| failure.time >= since) {
             refresh.failed.insert(name.clone(), failure.why.clone());
@@ -149,7 +149,7 @@ mod tests {
     use swarmer_core::model::NodeId;
 
     use super::*;
-    use crate::volumes::{AwaitedRestore, Failure, Home, Volume};
+    use crate::volumes::{AwaitedRestore, Failure, Owner, Volume};
 
     fn volumes(rows: &[(&str, &str, &[u64])]) -> Volumes {
         let backup = |time: &u64| Backup {
@@ -161,13 +161,13 @@ mod tests {
         let mut all = Volumes::default();
         for (name, service, times) in rows {
             let volume = Volume {
-                home: Some(Home {
+                owner: Some(Owner {
                     node: NodeId::from(1),
                     name: "s1".to_owned(),
                     mark: 1,
                 }),
                 services: [(*service).to_owned()].into(),
-                copies: times.iter().map(backup).collect(),
+                backups: times.iter().map(backup).collect(),
                 ..Volume::default()
             };
             all.volumes.insert((*name).to_owned(), volume);
@@ -286,9 +286,9 @@ mod tests {
         for (name, time) in [("failed", 10), ("failed earlier", 9)] {
             let why = "no space".to_owned();
             let failures = &mut all.volumes.get_mut(name).unwrap().failures;
-            failures.insert(Kind::Backup, Failure { time, why });
+            failures.insert(VolumeJobKind::Backup, Failure { time, why });
         }
-        all.volumes.get_mut("busy").unwrap().job = Some((Kind::Move, 1));
+        all.volumes.get_mut("busy").unwrap().job = Some((VolumeJobKind::Move, 1));
         all.volumes.get_mut("off").unwrap().schedule.every = 0;
         let (mut pins, mut awaited) = (Pins::default(), AwaitedRestore::default());
         awaited.lost_mark += 1;

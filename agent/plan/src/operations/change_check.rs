@@ -12,7 +12,7 @@ use super::task::{Task, written_data};
 use crate::deploys::finished::is_finished;
 use crate::spec::job_labels::is_template;
 use crate::spec::json::string;
-use crate::spec::pins::Service;
+use crate::spec::pins::ServiceVolumes;
 use crate::spec::replicas::Replicas;
 
 /// A change of one service, outside a deploy.
@@ -154,7 +154,7 @@ impl ServiceState<'_> {
             "{replicas} replicas of {name} would write to {} at the same time. That corrupts most databases.",
             data.join(", ")
         );
-        let volumes = Service::of(name, spec);
+        let volumes = ServiceVolumes::of(name, spec);
         if volumes.pins.is_empty() && !volumes.writes.is_empty() {
             risk.push_str(" A replica on another node would get separate, empty data.");
         }
@@ -164,7 +164,7 @@ impl ServiceState<'_> {
     /// The risks of replacing the service's tasks with tasks of `spec`. `policy` is the field with the update order.
     fn replace_tasks(&self, spec: &Value, policy: &str) -> ChangeCheck {
         let name = name(self.service);
-        let (data, volumes) = (written_data(spec), Service::of(name, spec));
+        let (data, volumes) = (written_data(spec), ServiceVolumes::of(name, spec));
         if data.is_empty() || volumes.replicas == Some(0) {
             return ChangeCheck::default();
         }
@@ -242,7 +242,7 @@ fn scheduled_job(name: &str, act: &str) -> Obstacle {
 }
 
 /// Whether a constraint keeps the service on one node.
-pub(super) fn names_node(service: &Service) -> bool {
+pub(super) fn names_node(service: &ServiceVolumes) -> bool {
     let mut equal = service
         .constraints
         .iter()

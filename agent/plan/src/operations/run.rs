@@ -18,7 +18,7 @@ use super::selection::{name, stack};
 use super::task::{Task, written_data};
 use crate::spec::json::{items, string};
 use crate::spec::one_off::{DETACHED, RUN_LABEL, RUN_STACK_LABEL, SCHEDULED, is_run};
-use crate::spec::pins::{Service, constraint, set_pin};
+use crate::spec::pins::{ServiceVolumes, constraint, set_pin};
 use crate::spec::replicas::FAILOVER_LABEL;
 use crate::volumes::Summary;
 
@@ -187,7 +187,7 @@ impl Run<'_> {
 
     /// The pinned volumes that the service uses. A job may lack their constraints.
     fn pins(&self) -> impl Iterator<Item = &Summary> {
-        let service = Service::of(name(self.service), &self.service["Spec"]);
+        let service = ServiceVolumes::of(name(self.service), &self.service["Spec"]);
         let all = self.pinned_volumes.iter();
         all.filter(move |volume| service.uses(&volume.name))
     }
@@ -211,7 +211,7 @@ impl Run<'_> {
                 "Try again when `swarmer volume ls` shows the volume as ok.",
             ));
         }
-        let service = Service::of(name, spec);
+        let service = ServiceVolumes::of(name, spec);
         if self.pins().next().is_some() || !service.pins.is_empty() {
             return Ok(constraints);
         }

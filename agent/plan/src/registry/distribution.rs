@@ -1,4 +1,4 @@
-//! The files of CNCF Distribution, which stored images before, and in whose folders S3 keeps them.
+//! The files of CNCF Distribution, which stored images before, and in whose directories S3 keeps them.
 //!
 //! `docker/registry/v2/blobs/sha256/ab/abcd…/data` is content;
 //! `docker/registry/v2/repositories/NAME/_manifests/` has `revisions/sha256/…/link` for each manifest and

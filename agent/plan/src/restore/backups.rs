@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::offsite::OffsiteBackup;
-use crate::spec::pins::{Service, groups};
+use crate::spec::pins::{ServiceVolumes, groups};
 use crate::volumes::Volumes;
 
 /// Returns the backup whose ID begins with `wanted`, or else the newest one. `backups` has the oldest first.
@@ -40,7 +40,7 @@ pub fn choose_backup<'b>(
 /// The groups of volumes that were backed up together, according to the services that the state records for them.
 #[must_use]
 pub fn recorded_groups(all: &Volumes) -> Vec<BTreeSet<String>> {
-    let mut services: BTreeMap<&String, Service> = BTreeMap::new();
+    let mut services: BTreeMap<&String, ServiceVolumes> = BTreeMap::new();
     for (name, volume) in &all.volumes {
         for service in &volume.services {
             services

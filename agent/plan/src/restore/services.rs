@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::spec::json::{container_spec, is_task_wanted, items, string};
-use crate::spec::pins::Service;
+use crate::spec::pins::ServiceVolumes;
 
 /// No node meets this constraint. It stops global services and jobs, which cannot be scaled to 0.
 const STOPPED: &str = "node.labels.swarmer.data==restored";
@@ -31,7 +31,7 @@ pub struct StoppedService {
 /// Changes a service's specification for the restored Swarm, and returns why the service stays stopped, if it does.
 /// `restored` has the pinned volumes that have a backup. Their constraints keep a service waiting for them.
 pub fn prepare_service(spec: &mut Value, restored: &BTreeSet<String>) -> Option<StoppedService> {
-    let service = Service::of(string(&spec["Name"]), spec);
+    let service = ServiceVolumes::of(string(&spec["Name"]), spec);
     // The restored Swarm would start an interrupted run of a scheduled job again.
     if crate::jobs::job_of(spec).is_some() {
         crate::jobs::disable(spec);
@@ -69,7 +69,11 @@ pub fn prepare_service(spec: &mut Value, restored: &BTreeSet<String>) -> Option<
     })
 }
 
-fn missing_data(service: &Service, spec: &Value, restored: &BTreeSet<String>) -> Vec<String> {
+fn missing_data(
+    service: &ServiceVolumes,
+    spec: &Value,
+    restored: &BTreeSet<String>,
+) -> Vec<String> {
     let volumes = service.mounts.iter().filter_map(|volume| {
         match (service.pins.contains(volume), restored.contains(volume)) {
             (true, true) => None,

@@ -109,7 +109,7 @@ impl NewCluster<'_> {
         for (name, volume) in &mut pins.unpinned {
             cancel_jobs(volume);
             if volume.repository.is_own() {
-                volume.copies.clear();
+                volume.backups.clear();
                 backups.remove(name);
             }
         }
@@ -121,7 +121,7 @@ impl NewCluster<'_> {
                 record_backups(volume, listing);
             } else {
                 // Without a recorded backup, no cleanup deletes a snapshot from before the restore.
-                volume.copies.clear();
+                volume.backups.clear();
                 backups.remove(name);
             }
         }
@@ -177,7 +177,7 @@ impl NewCluster<'_> {
 }
 
 fn cancel_jobs(volume: &mut Volume) {
-    (volume.job, volume.wish, volume.blocked) = (None, None, None);
+    (volume.job, volume.request, volume.blocked) = (None, None, None);
     volume.stopped = false;
     volume.failures.clear();
 }
@@ -185,7 +185,7 @@ fn cancel_jobs(volume: &mut Volume) {
 /// A volume's own repository may have newer backups than the state. The next cleanup would delete unknown ones.
 pub(super) fn record_backups(volume: &mut Volume, listing: &BTreeMap<u64, String>) {
     let backups = listing.iter().map(|(seconds, id)| {
-        let mut recorded = volume.copies.iter();
+        let mut recorded = volume.backups.iter();
         let known = recorded.find(|backup| id.starts_with(&backup.snapshot));
         known.cloned().unwrap_or_else(|| Backup {
             time: seconds.saturating_mul(1000),
@@ -194,7 +194,7 @@ pub(super) fn record_backups(volume: &mut Volume, listing: &BTreeMap<u64, String
             asked: false,
         })
     });
-    volume.copies = backups.collect();
+    volume.backups = backups.collect();
 }
 
 fn put<T: Serialize>(record: &Record<T>, value: &T) -> Result<Op, RecordError> {

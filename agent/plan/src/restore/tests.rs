@@ -13,7 +13,7 @@ use super::*;
 use crate::deploys::verdict::{VERDICTS, Verdict};
 use crate::deploys::{DEPLOYS, Deploy, History, Progress};
 use crate::offsite::OffsiteBackup;
-use crate::volumes::{Backup, Kind, VOLUMES, Volume, VolumeRequest, Volumes};
+use crate::volumes::{Backup, VOLUMES, Volume, VolumeJobKind, VolumeRequest, Volumes};
 
 const PIN: &str = "node.labels.volume.db == here";
 
@@ -154,7 +154,7 @@ fn an_incomplete_backup_is_refused_and_older_ones_are_offered() {
 fn all_snapshots_in_the_repository_of_a_volume_are_recorded() {
     let mut volume = Volume::default();
     for (time, snapshot) in [(1500, "a"), (2500, "b")] {
-        volume.copies.push(Backup {
+        volume.backups.push(Backup {
             time,
             snapshot: snapshot.into(),
             paused: 0,
@@ -163,7 +163,7 @@ fn all_snapshots_in_the_repository_of_a_volume_are_recorded() {
     }
     let listing = [(2, "b2"), (3, "c3"), (4, "d4")].map(|(time, id)| (time, id.to_owned()));
     state::record_backups(&mut volume, &listing.into());
-    let times = volume.copies.iter().map(|backup| backup.time);
+    let times = volume.backups.iter().map(|backup| backup.time);
     assert!(times.eq([2500, 3000, 4000]));
 }
 
@@ -187,9 +187,9 @@ fn busy_cluster() -> State {
     let (server, worker) = (member(1, "s1", Role::Server), member(2, "w1", Role::Worker));
     let volume = Volume {
         stopped: true,
-        job: Some((Kind::Move, 1)),
-        wish: Some(VolumeRequest::Move(server.id)),
-        copies: vec![Backup {
+        job: Some((VolumeJobKind::Move, 1)),
+        request: Some(VolumeRequest::Move(server.id)),
+        backups: vec![Backup {
             time: 1,
             snapshot: "a".into(),
             paused: 0,

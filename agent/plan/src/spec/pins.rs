@@ -107,7 +107,7 @@ impl Tasks {
 
 /// The parts of a service's specification that concern volumes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Service {
+pub struct ServiceVolumes {
     pub name: String,
     /// `None` if the service belongs to no stack.
     pub stack: Option<String>,
@@ -140,7 +140,7 @@ pub struct Service {
     pub tasks: Tasks,
 }
 
-impl Service {
+impl ServiceVolumes {
     #[must_use]
     pub fn of(name: &str, spec: &Value) -> Self {
         let task = &spec["TaskTemplate"];
@@ -208,7 +208,7 @@ impl Service {
 /// Groups the volumes that must have the same owner, because a service is pinned to several of them.
 pub fn groups<'a>(
     volumes: impl Iterator<Item = &'a String>,
-    services: &[Service],
+    services: &[ServiceVolumes],
 ) -> Vec<BTreeSet<String>> {
     let mut groups: Vec<_> = volumes.map(|one| BTreeSet::from([one.clone()])).collect();
     for service in services {
@@ -221,9 +221,9 @@ pub fn groups<'a>(
 
 /// Describes in sentences how these services endanger a pinned volume's data.
 #[must_use]
-pub fn misuse(volume: &str, services: &[Service]) -> Vec<String> {
+pub fn misuse(volume: &str, services: &[ServiceVolumes]) -> Vec<String> {
     let (mut found, mut writers) = (Vec::new(), Vec::new());
-    let is_user = |one: &&Service| one.mounts.contains(volume) && !is_run(&one.name);
+    let is_user = |one: &&ServiceVolumes| one.mounts.contains(volume) && !is_run(&one.name);
     for service in services.iter().filter(is_user) {
         let name = service.name.as_str();
         if !service.pins.contains(volume) {

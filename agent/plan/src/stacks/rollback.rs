@@ -46,20 +46,20 @@ pub fn volumes(spec: &Value) -> impl Iterator<Item = &str> {
 
 /// What going back does not undo, once these services of the stack have been written.
 #[must_use]
-pub fn lasting(stack: &Stack, written: &[&str]) -> Vec<String> {
+pub fn irreversible(stack: &Stack, written: &[&str]) -> Vec<String> {
     let written = written
         .iter()
         .filter_map(|name| stack.services.get_key_value(*name));
-    let (mut lasting, jobs) = (BTreeSet::new(), jobs(stack));
+    let (mut irreversible, jobs) = (BTreeSet::new(), jobs(stack));
     for (name, spec) in written {
         // Even a service that looks like a server may do its work only once.
         if jobs.contains(name) || is_never_restarted(spec) {
-            lasting.insert(format!("the effects of job {name}"));
+            irreversible.insert(format!("the effects of job {name}"));
         }
         let used = volumes(spec).filter(|_| !is_template(spec));
-        lasting.extend(used.map(|volume| format!("the data in {volume}")));
+        irreversible.extend(used.map(|volume| format!("the data in {volume}")));
     }
-    lasting.into_iter().collect()
+    irreversible.into_iter().collect()
 }
 
 /// Makes an earlier stack fit what runs now, and says what stays. `present`: the stack's services, by name.
@@ -177,9 +177,9 @@ mod tests {
         as_today(&mut stack, &today, &BTreeSet::new(), &rescaled);
         assert_eq!(stack.services["shop_web"], service("web:1", 2));
         assert_eq!(stack.services["shop_migrate"], job("web:1"));
-        let lasting = lasting(&then, &["shop_web", "shop_migrate", "other"]);
+        let irreversible = irreversible(&then, &["shop_web", "shop_migrate", "other"]);
         assert_eq!(
-            lasting,
+            irreversible,
             ["the data in shop_db", "the effects of job shop_migrate"]
         );
     }

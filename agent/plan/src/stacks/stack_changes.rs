@@ -22,7 +22,8 @@ pub struct StackPlan {
     pub problems: Vec<StackProblem>,
     /// The effects that a rollback would not undo.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub lasting: Vec<String>,
+    #[serde(rename = "lasting")]
+    pub irreversible: Vec<String>,
     /// The deploy's number, once the cluster has taken it over.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub number: Option<u64>,

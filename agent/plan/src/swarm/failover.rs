@@ -23,9 +23,9 @@ pub use service::{ReplicatedService, UpdateState};
 
 use capacity::{Capacity, Slots};
 
-use super::pausing::is_silent;
+use super::pausing::is_unreachable;
 use super::types::{Availability, Nodes, SwarmNode, SwarmView};
-use super::view::{Step, SwarmInput};
+use super::view::{SwarmInput, SwarmStep};
 
 /// What failover needs to know besides the Swarm's nodes. Only the Swarm leader's agent fills in all of it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -134,17 +134,19 @@ pub struct Failovers {
 }
 
 /// The steps of the agent on the Swarm leader's node.
-pub(super) fn steps(view: &SwarmInput<'_>, swarm: &SwarmView, nodes: &Nodes) -> Vec<Step> {
+pub(super) fn steps(view: &SwarmInput<'_>, swarm: &SwarmView, nodes: &Nodes) -> Vec<SwarmStep> {
     let seen = &swarm.failover;
     if seen.needs_tasks() && seen.tasks.is_none() {
         return Vec::new();
     }
     let silent = swarm.nodes.iter();
-    let silent = silent.filter(|node| is_silent(view, nodes, node));
+    let silent = silent.filter(|node| is_unreachable(view, nodes, node));
     let dead = silent.filter(|node| node.down || seen.unreachable.contains(&node.id));
     // After an election no node is ready for some seconds, so readiness is not required.
     let takes_tasks = |node: &&SwarmNode| {
-        node.availability == Availability::Active && !node.down && !is_silent(view, nodes, node)
+        node.availability == Availability::Active
+            && !node.down
+            && !is_unreachable(view, nodes, node)
     };
     let tasks = seen.tasks.as_deref().unwrap_or_default();
     let (changing, recorded) = (&view.records.changing, &view.records.failovers);
@@ -168,13 +170,13 @@ pub(super) fn steps(view: &SwarmInput<'_>, swarm: &SwarmView, nodes: &Nodes) -> 
     let services = changes.iter().map(|one| one.service.clone()).collect();
     let mut steps = Vec::new();
     if services != changing.services {
-        steps.push(Step::RecordChanging(Changing { services }));
+        steps.push(SwarmStep::RecordChanging(Changing { services }));
     }
-    steps.extend(changes.into_iter().map(Step::SetTemporaryReplicas));
+    steps.extend(changes.into_iter().map(SwarmStep::SetTemporaryReplicas));
     if planner.after != recorded {
-        steps.push(Step::RecordFailovers(planner.after));
+        steps.push(SwarmStep::RecordFailovers(planner.after));
     }
-    steps.extend(planner.declined.into_iter().map(Step::DeclineFailover));
+    steps.extend(planner.declined.into_iter().map(SwarmStep::DeclineFailover));
     steps
 }
 

@@ -9,16 +9,16 @@ use swarmer_core::model::MemberStatus;
 
 use super::super::spec::swarm::host;
 use super::types::{EngineState, JoinOffer};
-use super::view::{Step, SwarmInput};
+use super::view::{SwarmInput, SwarmStep};
 
 /// From the address where a manager is looked for to the one where it, or another, is.
 pub type Forwarded = BTreeMap<Ipv4Addr, Ipv4Addr>;
 
 /// The step that changes what is forwarded on this node, if it should change.
-pub(super) fn step(view: &SwarmInput<'_>) -> Option<Step> {
+pub(super) fn step(view: &SwarmInput<'_>) -> Option<SwarmStep> {
     let wanted = view.offer.map(|offer| wanted(view, offer));
     let wanted = wanted.unwrap_or_default();
-    (view.forwarded != Some(&wanted)).then_some(Step::Forward(wanted))
+    (view.forwarded != Some(&wanted)).then_some(SwarmStep::Forward(wanted))
 }
 
 fn wanted(view: &SwarmInput<'_>, offer: &JoinOffer) -> Forwarded {

@@ -14,7 +14,7 @@ use super::revival::{Progress, Revival, Source};
 use super::revive::may_revive;
 use super::status::{Status, Waiting};
 use super::types::{EngineState, LocalRecord, Origin, SwarmId, SwarmView};
-use super::view::{Plan, Step, SwarmInput};
+use super::view::{Plan, SwarmInput, SwarmStep};
 
 /// A manager that has not answered for this long is not just waiting for an election.
 const NO_ELECTION: Duration = Duration::from_secs(30);
@@ -28,7 +28,7 @@ pub(super) fn plan(view: &SwarmInput<'_>) -> Option<Plan> {
     match revival.filter(|at| at.value.holder() == Some(view.me)) {
         Some(at) => Some(revive(view, at)),
         _ if view.fenced => Some(behind_the_fence(view)),
-        _ if is_older(view) => Some(outdated(view, vec![Step::Shut])),
+        _ if is_older(view) => Some(outdated(view, vec![SwarmStep::Shut])),
         _ => begin(view),
     }
 }
@@ -38,7 +38,7 @@ fn begin(view: &SwarmInput<'_>) -> Option<Plan> {
     let source = may_revive(view).ok().filter(|_| view.leaving.is_none())?;
     let (me, outlook) = (view.members.get(&view.me)?, view.outlook?);
     let next = view.records.next_revival(me, source, outlook.now);
-    let steps = vec![Step::RecordRevival(next)];
+    let steps = vec![SwarmStep::RecordRevival(next)];
     Some(Plan::new(Status::Waiting(Waiting::Reviving), steps))
 }
 
@@ -46,7 +46,7 @@ fn begin(view: &SwarmInput<'_>) -> Option<Plan> {
 fn revive(view: &SwarmInput<'_>, at: &Indexed<Revival>) -> Plan {
     let revival = &at.value;
     let end = |progress| {
-        Step::RecordRevival(Indexed {
+        SwarmStep::RecordRevival(Indexed {
             value: revival.with(progress),
             index: at.index,
         })
@@ -62,20 +62,20 @@ fn revive(view: &SwarmInput<'_>, at: &Indexed<Revival>) -> Plan {
         }
         // The call has worked, although it ended with an error: the label was not written in time.
         (Some(swarm), _) if is_recorded(&swarm.cluster) && was_revived(view, revival, swarm) => {
-            vec![Step::Label(revival.generation)]
+            vec![SwarmStep::Label(revival.generation)]
         }
         // It has a quorum again.
         (Some(swarm), _) if is_recorded(&swarm.cluster) && swarm.generation == revival.before => {
             vec![save(view, revival), end(Progress::Dropped)]
         }
         (Some(_), Source::Adopted) => {
-            vec![save(view, revival), Step::Label(revival.generation)]
+            vec![save(view, revival), SwarmStep::Label(revival.generation)]
         }
         (None, Source::Adopted) => vec![end(Progress::Dropped)],
         (None, Source::Engine) if view.engine.local == EngineState::Inactive => {
             vec![end(Progress::Dropped)]
         }
-        _ if !view.fenced => vec![Step::Shut],
+        _ if !view.fenced => vec![SwarmStep::Shut],
         _ => call(view, revival),
     };
     Plan::new(Status::Waiting(Waiting::Reviving), steps)
@@ -106,36 +106,36 @@ fn is_stuck(view: &SwarmInput<'_>, revival: &Revival) -> bool {
 }
 
 /// The Swarm's ports are shut.
-fn call(view: &SwarmInput<'_>, revival: &Revival) -> Vec<Step> {
+fn call(view: &SwarmInput<'_>, revival: &Revival) -> Vec<SwarmStep> {
     let mut steps = Vec::new();
     // An engine that gets stuck in the call falls back to the snapshot, which must not be older than its own state.
     if revival.source == Source::Engine && !has_tried(view, revival) {
-        steps.extend(view.recorded().map(|id| Step::Snapshot(id.to_owned())));
+        steps.extend(view.recorded().map(|id| SwarmStep::Snapshot(id.to_owned())));
     }
     // On disk first: after a crash, the agent must know that it may have made the call.
     steps.push(save(view, revival));
     let restore = revival.source == Source::Copy;
     match view.engine.local {
         EngineState::Inactive if restore => match view.copy {
-            Some(copy) => steps.push(Step::Restore(copy.digest.clone())),
+            Some(copy) => steps.push(SwarmStep::Restore(copy.digest.clone())),
             None => return Vec::new(),
         },
         // A worker of the Swarm that lost its managers.
-        _ if restore && !view.engine.manager => return vec![Step::Leave { force: true }],
+        _ if restore && !view.engine.manager => return vec![SwarmStep::Leave { force: true }],
         // When it is out, the lock is free for a revival from the copy.
         _ if is_stuck(view, revival) && (view.copy.is_some() || revival.source == Source::New) => {
-            return vec![Step::Leave { force: true }];
+            return vec![SwarmStep::Leave { force: true }];
         }
         _ => {}
     }
-    steps.push(Step::Revive(revival.source, revival.generation));
+    steps.push(SwarmStep::Revive(revival.source, revival.generation));
     steps
 }
 
 /// Another Swarm becomes the cluster's.
-fn replace_cluster(view: &SwarmInput<'_>, cluster: &str) -> Step {
+fn replace_cluster(view: &SwarmInput<'_>, cluster: &str) -> SwarmStep {
     let before = view.records.cluster.as_ref();
-    Step::RecordCluster(Indexed {
+    SwarmStep::RecordCluster(Indexed {
         value: SwarmId {
             cluster: cluster.to_owned(),
         },
@@ -149,10 +149,10 @@ fn behind_the_fence(view: &SwarmInput<'_>) -> Plan {
     let newest = view.records.generation();
     let half_demoted = view.records.is_half_demoted(view.me);
     if view.engine.local == EngineState::Inactive || generation == newest && !half_demoted {
-        return Plan::new(Status::Waiting(Waiting::Reviving), vec![Step::Open]);
+        return Plan::new(Status::Waiting(Waiting::Reviving), vec![SwarmStep::Open]);
     }
     if newer_works(view) {
-        let leave = vec![Step::Leave { force: true }, Step::DeleteRecord];
+        let leave = vec![SwarmStep::Leave { force: true }, SwarmStep::DeleteRecord];
         return outdated(view, leave);
     }
     begin(view).unwrap_or_else(|| outdated(view, Vec::new()))
@@ -178,7 +178,7 @@ fn newer_works(view: &SwarmInput<'_>) -> bool {
     outlook.is_some_and(|outlook| outlook.works_elsewhere(view.me, newest))
 }
 
-fn outdated(view: &SwarmInput<'_>, steps: Vec<Step>) -> Plan {
+fn outdated(view: &SwarmInput<'_>, steps: Vec<SwarmStep>) -> Plan {
     let revival = view.records.revival.as_ref();
     let status = revival.map_or(Waiting::Leaving, |at| {
         Waiting::Outdated(at.value.name.clone())
@@ -187,7 +187,7 @@ fn outdated(view: &SwarmInput<'_>, steps: Vec<Step>) -> Plan {
 }
 
 /// What this node remembers of its engine while it revives the Swarm.
-fn save(view: &SwarmInput<'_>, revival: &Revival) -> Step {
+fn save(view: &SwarmInput<'_>, revival: &Revival) -> SwarmStep {
     let recorded = view.recorded().unwrap_or_default();
     let node = view.engine.node.as_str();
     let record = match revival.source {
@@ -209,7 +209,7 @@ fn save(view: &SwarmInput<'_>, revival: &Revival) -> Step {
     } else {
         revival.generation
     };
-    Step::SaveRecord(LocalRecord {
+    SwarmStep::SaveRecord(LocalRecord {
         generation,
         root: view.engine.root.clone(),
         ..record

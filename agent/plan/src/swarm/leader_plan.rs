@@ -10,7 +10,7 @@ use super::super::spec::swarm::host;
 use super::types::{
     Availability, Managers, NodeEntry, Nodes, SwarmNode, SwarmServices, SwarmView, Tokens,
 };
-use super::view::{Step, SwarmInput};
+use super::view::{SwarmInput, SwarmStep};
 use super::{failover, pausing};
 
 /// How long a leaving leader waits for its containers to stop before it demotes itself.
@@ -22,7 +22,7 @@ pub(super) fn alone(swarm: &SwarmView, node: &str) -> bool {
 }
 
 /// The steps, if this node's engine leads the Swarm; otherwise none.
-pub(super) fn steps(view: &SwarmInput<'_>, swarm: &SwarmView) -> Vec<Step> {
+pub(super) fn steps(view: &SwarmInput<'_>, swarm: &SwarmView) -> Vec<SwarmStep> {
     let leads = swarm
         .nodes
         .iter()
@@ -39,7 +39,7 @@ pub(super) fn steps(view: &SwarmInput<'_>, swarm: &SwarmView) -> Vec<Step> {
     let mut steps = Vec::new();
     let tokens = plan.tokens();
     if view.records.tokens.as_ref().map(|at| &at.value) != Some(&tokens) {
-        steps.push(Step::RecordTokens(tokens));
+        steps.push(SwarmStep::RecordTokens(tokens));
     }
     let services = SwarmServices {
         services: swarm.services.clone(),
@@ -47,16 +47,16 @@ pub(super) fn steps(view: &SwarmInput<'_>, swarm: &SwarmView) -> Vec<Step> {
     };
     let before = view.records.services.as_ref().map(|at| &at.value);
     if before.unwrap_or(&SwarmServices::default()) != &services {
-        steps.push(Step::RecordServices(services));
+        steps.push(SwarmStep::RecordServices(services));
     }
     let managers = plan.managers();
     if view.records.managers.as_ref().map(|at| &at.value) != Some(&managers) {
-        steps.push(Step::RecordManagers(managers));
+        steps.push(SwarmStep::RecordManagers(managers));
     }
     let nodes = plan.nodes();
     if view.records.nodes.as_ref().map(|at| &at.value) != Some(&nodes) {
         // Removals and promotions depend on the recorded nodes.
-        steps.push(Step::RecordNodes(nodes));
+        steps.push(SwarmStep::RecordNodes(nodes));
         return steps;
     }
     steps.extend(pausing::steps(view, swarm, &nodes));
@@ -185,18 +185,18 @@ impl<'a> SwarmLeaderPlan<'a> {
         Nodes { nodes }
     }
 
-    fn drains(&self, nodes: &Nodes) -> Vec<Step> {
+    fn drains(&self, nodes: &Nodes) -> Vec<SwarmStep> {
         let leaving = nodes.nodes.iter().filter(|(id, _)| self.is_leaving(id));
         leaving
             .filter_map(|(_, entry)| self.node(&entry.swarm))
             .filter(|node| node.ready && node.availability != Availability::Drain)
-            .map(|node| Step::Drain(node.id.clone()))
+            .map(|node| SwarmStep::Drain(node.id.clone()))
             .collect()
     }
 
     /// One change at a time: dead nodes are removed first, then managers that leave the cluster or
     /// must join again are demoted, then servers are promoted.
-    fn change(&self, nodes: &Nodes) -> Option<Step> {
+    fn change(&self, nodes: &Nodes) -> Option<SwarmStep> {
         let mut others = self
             .swarm
             .nodes
@@ -204,9 +204,9 @@ impl<'a> SwarmLeaderPlan<'a> {
             .filter(|node| node.id != self.view.engine.node);
         if let Some(gone) = others.find(|node| self.is_dead(nodes, node)) {
             return Some(if gone.manager {
-                Step::Demote(gone.id.clone())
+                SwarmStep::Demote(gone.id.clone())
             } else {
-                Step::Remove(gone.id.clone())
+                SwarmStep::Remove(gone.id.clone())
             });
         }
         // After a revival, lost managers are listed but do not count any more.
@@ -223,7 +223,7 @@ impl<'a> SwarmLeaderPlan<'a> {
         // The Swarm's leader last: its demotion causes an election.
         let first = going.min_by_key(|node| node.leader);
         if let Some(node) = first.filter(|_| may_demote(managers, living)) {
-            return Some(Step::Demote(node.id.clone()));
+            return Some(SwarmStep::Demote(node.id.clone()));
         }
         if !may_promote(managers, living) {
             return None;
@@ -232,7 +232,7 @@ impl<'a> SwarmLeaderPlan<'a> {
             .nodes
             .iter()
             .find(|(id, entry)| self.is_due(nodes, id, entry));
-        candidate.map(|(_, entry)| Step::Promote(entry.swarm.clone()))
+        candidate.map(|(_, entry)| SwarmStep::Promote(entry.swarm.clone()))
     }
 
     /// Whether the node's tasks were told to stop. A demoted engine loses its session with the managers for many

@@ -43,7 +43,7 @@ pub use types::{
     Availability, EngineInfo, EngineState, Intent, JoinOffer, LocalRecord, Managers, NodeEntry,
     Nodes, Origin, SwarmCopy, SwarmId, SwarmNode, SwarmServices, SwarmView, Tokens,
 };
-pub use view::{Plan, Step, SwarmInput};
+pub use view::{Plan, SwarmInput, SwarmStep};
 
 use swarmer_core::model::{MemberStatus, Role};
 
@@ -117,7 +117,7 @@ fn join(view: &SwarmInput<'_>) -> Plan {
         generation: offer.generation,
         ..LocalRecord::new(Origin::Joined, cluster, "")
     };
-    let steps = vec![Step::SaveRecord(record), Step::Join(offer)];
+    let steps = vec![SwarmStep::SaveRecord(record), SwarmStep::Join(offer)];
     Plan::new(Status::Waiting(Waiting::Joining), steps)
 }
 
@@ -127,7 +127,7 @@ fn without_token(view: &SwarmInput<'_>) -> Plan {
     let gone = view.records.tokens.is_none() && !matches!(claim(view), Claim::Held(_));
     match &view.records.cluster {
         Some(cluster) if view.role == Role::Server && gone => {
-            let steps = vec![Step::ForgetCluster(cluster.index)];
+            let steps = vec![SwarmStep::ForgetCluster(cluster.index)];
             Plan::new(Status::Waiting(Waiting::Creating), steps)
         }
         _ => Plan::waiting(Waiting::Managers),
@@ -139,7 +139,10 @@ fn create(view: &SwarmInput<'_>) -> Plan {
     match claim(view) {
         Claim::Mine(intent) => {
             let record = LocalRecord::new(Origin::Created, "", "");
-            let steps = vec![Step::SaveRecord(record), Step::Init(intent.clone())];
+            let steps = vec![
+                SwarmStep::SaveRecord(record),
+                SwarmStep::Init(intent.clone()),
+            ];
             Plan::new(Status::Waiting(Waiting::Creating), steps)
         }
         Claim::Free { expect } => record_intent(view, expect),
@@ -174,7 +177,10 @@ fn adopt(view: &SwarmInput<'_>) -> Plan {
                 value: swarm,
                 index: 0,
             };
-            let steps = vec![Step::SaveRecord(record), Step::RecordCluster(first)];
+            let steps = vec![
+                SwarmStep::SaveRecord(record),
+                SwarmStep::RecordCluster(first),
+            ];
             Plan::new(Status::Waiting(Waiting::Creating), steps)
         }
         Claim::Free { expect } => record_intent(view, expect),
@@ -205,7 +211,7 @@ fn claim<'a>(view: &SwarmInput<'a>) -> Claim<'a> {
 
 fn record_intent(view: &SwarmInput<'_>, expect: u64) -> Plan {
     let engine = view.engine.id.clone();
-    let steps = vec![Step::RecordIntent { engine, expect }];
+    let steps = vec![SwarmStep::RecordIntent { engine, expect }];
     Plan::new(Status::Waiting(Waiting::Creating), steps)
 }
 
@@ -264,7 +270,7 @@ fn stay(view: &SwarmInput<'_>) -> Plan {
     if let Some(cluster) = view.recorded() {
         let record = local_record(view, cluster);
         if view.record != Some(&record) {
-            steps.push(Step::SaveRecord(record));
+            steps.push(SwarmStep::SaveRecord(record));
         }
     }
     steps.extend(
@@ -408,7 +414,7 @@ fn leaving(view: &SwarmInput<'_>) -> Plan {
 }
 
 fn leave(force: bool) -> Plan {
-    let steps = vec![Step::Leave { force }, Step::DeleteRecord];
+    let steps = vec![SwarmStep::Leave { force }, SwarmStep::DeleteRecord];
     Plan::new(Status::Waiting(Waiting::Leaving), steps)
 }
 

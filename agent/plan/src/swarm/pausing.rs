@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use swarmer_core::model::MemberStatus;
 
 use super::types::{Availability, Nodes, SwarmNode, SwarmView};
-use super::view::{Step, SwarmInput};
+use super::view::{SwarmInput, SwarmStep};
 
 /// The Swarm nodes, by their ids there, that the agents have paused. What a person has paused or
 /// drained is not among them, and stays as it is.
@@ -18,19 +18,21 @@ pub struct Paused {
 }
 
 /// The steps of the agent on the Swarm leader's node.
-pub(super) fn steps(view: &SwarmInput<'_>, swarm: &SwarmView, nodes: &Nodes) -> Vec<Step> {
+pub(super) fn steps(view: &SwarmInput<'_>, swarm: &SwarmView, nodes: &Nodes) -> Vec<SwarmStep> {
     let recorded = view.records.paused.as_ref().map(|at| &at.value);
     let before = recorded.cloned().unwrap_or_default();
     let mut after = Paused::default();
     let mut changes = Vec::new();
     for node in &swarm.nodes {
-        let is_silent = is_silent(view, nodes, node);
+        let is_unreachable = is_unreachable(view, nodes, node);
         let ours = before.nodes.contains(&node.id);
         match node.availability {
-            Availability::Active if is_silent => changes.push(Step::Pause(node.id.clone())),
+            Availability::Active if is_unreachable => {
+                changes.push(SwarmStep::Pause(node.id.clone()))
+            }
             Availability::Pause if ours => {
-                if !is_silent && node.ready && node.outdated_tasks == 0 {
-                    changes.push(Step::Activate(node.id.clone()));
+                if !is_unreachable && node.ready && node.outdated_tasks == 0 {
+                    changes.push(SwarmStep::Activate(node.id.clone()));
                 }
             }
             _ => continue,
@@ -38,13 +40,13 @@ pub(super) fn steps(view: &SwarmInput<'_>, swarm: &SwarmView, nodes: &Nodes) -> 
         after.nodes.insert(node.id.clone());
     }
     // Recorded first, so that the next leader knows who has paused it.
-    let record = (after != before).then_some(Step::RecordPaused(after));
+    let record = (after != before).then_some(SwarmStep::RecordPaused(after));
     record.into_iter().chain(changes).collect()
 }
 
 /// Whether containers may run on a node that nobody can stop now: its agent's lease has lapsed, or its
 /// engine does not answer the Swarm's managers. Nodes that belong to no member are not touched.
-pub(super) fn is_silent(view: &SwarmInput<'_>, nodes: &Nodes, node: &SwarmNode) -> bool {
+pub(super) fn is_unreachable(view: &SwarmInput<'_>, nodes: &Nodes, node: &SwarmNode) -> bool {
     let mut entries = nodes.nodes.iter();
     let owner = entries.find(|(_, entry)| entry.swarm == node.id);
     let member = owner.and_then(|(owner, _)| view.members.get(owner));

@@ -12,7 +12,7 @@ use swarmer_core::model::{Member, MemberStatus, NodeId, Role};
 use super::leader_plan::may_demote;
 use super::records::{Indexed, Records};
 use super::types::SwarmView;
-use super::view::{Step, SwarmInput};
+use super::view::{SwarmInput, SwarmStep};
 
 /// An engine that answers so long after the last change of its record runs again, or was not stopped: its
 /// demotion may take up to 9 s before it stops. One that is promoted sooner after that needs half a minute
@@ -82,9 +82,9 @@ pub fn must_hand_over(swarm: &SwarmView, engine: &str) -> bool {
 }
 
 /// The step that ends the record of this node's stop, if its engine is back.
-pub(super) fn step(view: &SwarmInput<'_>) -> Option<Step> {
+pub(super) fn step(view: &SwarmInput<'_>) -> Option<SwarmStep> {
     let known_for = view.stopping.filter(|_| view.role == Role::Server)?;
     let stop = view.records.stop_of(view.me)?;
     let changing = stop.value.half_demoted && view.engine.manager;
-    (known_for >= IS_BACK_AFTER && !changing).then_some(Step::EndStop(stop.index))
+    (known_for >= IS_BACK_AFTER && !changing).then_some(SwarmStep::EndStop(stop.index))
 }

@@ -56,7 +56,7 @@ pub struct SwarmInput<'a> {
 
 /// Carried out in order. After the first failure, plan again.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Step {
+pub enum SwarmStep {
     /// Record that this node creates the Swarm on this engine, if the index of the record is
     /// `expect` (0: absent).
     RecordIntent {
@@ -120,12 +120,12 @@ pub enum Step {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Plan {
-    pub steps: Vec<Step>,
+    pub steps: Vec<SwarmStep>,
     pub status: Status,
 }
 
 impl Plan {
-    pub(super) fn new(status: Status, steps: Vec<Step>) -> Self {
+    pub(super) fn new(status: Status, steps: Vec<SwarmStep>) -> Self {
         Self { steps, status }
     }
 

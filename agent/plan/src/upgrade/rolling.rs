@@ -87,7 +87,7 @@ pub struct Machine {
     /// The previous versions of the agent and, for a node in the Swarm, of the engine.
     pub version: String,
     pub engine: String,
-    pub step: Step,
+    pub step: UpgradeStep,
     /// When this step began.
     pub since: u64,
     /// The services that have an extra replica during the drain, with their original replica counts.
@@ -106,7 +106,7 @@ pub struct Machine {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", tag = "is")]
-pub enum Step {
+pub enum UpgradeStep {
     Waits,
     /// The node is being drained.
     Empties,
@@ -140,10 +140,14 @@ impl RollingUpgrade {
         let replaces_again = !self.in_place && matches!(self.state, UpgradeState::Stopped { .. });
         for machine in &mut self.machines {
             let step = match &machine.step {
-                Step::Installs => Step::Fetches,
+                UpgradeStep::Installs => UpgradeStep::Fetches,
                 // The `--replace` command has run, but no machine has joined.
-                Step::Joins if replaces_again && machine.successor.is_none() => Step::IsReplaced,
-                Step::LeftOut { .. } if accepted.contains(&machine.name) => Step::Waits,
+                UpgradeStep::Joins if replaces_again && machine.successor.is_none() => {
+                    UpgradeStep::IsReplaced
+                }
+                UpgradeStep::LeftOut { .. } if accepted.contains(&machine.name) => {
+                    UpgradeStep::Waits
+                }
                 step => step.clone(),
             };
             machine.begins(step, driver.heard);
@@ -170,7 +174,7 @@ impl RollingUpgrade {
         for machine in self
             .machines
             .iter_mut()
-            .filter(|one| one.step == Step::Waits)
+            .filter(|one| one.step == UpgradeStep::Waits)
         {
             let is_there = status.members.iter().any(|one| one.id == machine.id);
             let mut others = status.members.iter();
@@ -187,21 +191,21 @@ impl RollingUpgrade {
         for machine in self
             .machines
             .iter_mut()
-            .filter(|one| one.step == Step::Waits)
+            .filter(|one| one.step == UpgradeStep::Waits)
         {
             if !status.members.iter().any(|one| one.id == machine.id) {
                 let why = "it is no longer in the cluster".to_owned();
-                machine.step = Step::LeftOut { why };
+                machine.step = UpgradeStep::LeftOut { why };
             }
         }
     }
 
     /// The first step for each machine.
     #[must_use]
-    pub fn first_step(&self) -> Step {
+    pub fn first_step(&self) -> UpgradeStep {
         match self.package {
-            Some(_) => Step::Fetches,
-            None => Step::Empties,
+            Some(_) => UpgradeStep::Fetches,
+            None => UpgradeStep::Empties,
         }
     }
 
@@ -223,7 +227,7 @@ impl RollingUpgrade {
 
     /// The names of the machines at this step, in their order.
     #[must_use]
-    pub fn names_at(&self, step: &Step) -> Vec<&str> {
+    pub fn names_at(&self, step: &UpgradeStep) -> Vec<&str> {
         let machines = self.machines.iter().filter(|one| one.step == *step);
         machines.map(|one| one.name.as_str()).collect()
     }
@@ -246,7 +250,10 @@ impl RollingUpgrade {
             let mut members = status.members.iter();
             members.find(|member| member.id == machine.id)
         };
-        let waiting = self.machines.iter().filter(|one| one.step == Step::Waits);
+        let waiting = self
+            .machines
+            .iter()
+            .filter(|one| one.step == UpgradeStep::Waits);
         let answering = waiting.filter(|one| member(one).is_some_and(cluster_status::is_alive));
         let mut answering: Vec<&Machine> = answering.collect();
         let is_local = |one: &Machine| Some(one.id) == self.local_node;
@@ -257,7 +264,7 @@ impl RollingUpgrade {
             )
         });
         let together = |one: &Machine| {
-            one.role != "server" && !is_local(one) && !self.names_at(&Step::Done).is_empty()
+            one.role != "server" && !is_local(one) && !self.names_at(&UpgradeStep::Done).is_empty()
         };
         let most = match answering.first() {
             Some(first) if together(first) => most.max(1),
@@ -272,7 +279,8 @@ impl RollingUpgrade {
     /// are upgraded in parallel, so they wait for it.
     #[must_use]
     pub fn is_waited_for(&self) -> Option<&Machine> {
-        let is_away = |one: &&Machine| !matches!(one.step, Step::Joins | Step::IsWatched);
+        let is_away =
+            |one: &&Machine| !matches!(one.step, UpgradeStep::Joins | UpgradeStep::IsWatched);
         self.in_hand().find(is_away)
     }
 
@@ -306,7 +314,7 @@ impl RollingUpgrade {
     /// The failures that are new since the upgrade began.
     #[must_use]
     pub fn obstacles(&self, status: &ClusterStatus) -> Vec<String> {
-        let mut failing = health::in_the_way(status);
+        let mut failing = health::upgrade_blockers(status);
         failing.retain(|finding| {
             known_failures::identity(finding).is_none_or(|id| !self.known_codes.contains(&id))
         });
@@ -345,10 +353,13 @@ impl RollingUpgrade {
 impl Machine {
     #[must_use]
     pub fn is_in_hand(&self) -> bool {
-        !matches!(self.step, Step::Waits | Step::Done | Step::LeftOut { .. })
+        !matches!(
+            self.step,
+            UpgradeStep::Waits | UpgradeStep::Done | UpgradeStep::LeftOut { .. }
+        )
     }
 
-    pub fn begins(&mut self, step: Step, now: u64) {
+    pub fn begins(&mut self, step: UpgradeStep, now: u64) {
         (self.step, self.since) = (step, now);
     }
 

@@ -2,7 +2,7 @@
 
 use super::backup_state::BackupStates;
 use super::pin_records::Pins;
-use super::records::{Backup, Kind, Repository, Volume, Volumes};
+use super::records::{Backup, Repository, Volume, VolumeJobKind, Volumes};
 use super::summary::Summary;
 
 /// Returns why the volume cannot adopt the repository now.
@@ -59,16 +59,16 @@ pub fn adopt(
 ) {
     // A running backup would record its own repository and clear the list.
     let job = all.volumes.get(name).and_then(|volume| volume.job);
-    let backup_job = job.filter(|(kind, _)| *kind == Kind::Backup);
+    let backup_job = job.filter(|(kind, _)| *kind == VolumeJobKind::Backup);
     for volume in all.volumes.values_mut() {
         volume.job.take_if(|job| Some(*job) == backup_job);
     }
     if let Some(volume) = all.volumes.get_mut(name) {
         volume.repository = repository.clone();
         volume.schedule.to = repository.clone();
-        volume.copies = backups.to_vec();
+        volume.backups = backups.to_vec();
         volume.bytes = bytes;
-        volume.failures.remove(&Kind::Backup);
+        volume.failures.remove(&VolumeJobKind::Backup);
     }
 }
 
@@ -84,7 +84,7 @@ mod tests {
         }
     }
 
-    fn volumes(job: Option<(Kind, u64)>) -> Volumes {
+    fn volumes(job: Option<(VolumeJobKind, u64)>) -> Volumes {
         let volume = Volume {
             job,
             ..Volume::default()
@@ -103,7 +103,7 @@ mod tests {
             paused: 0,
             asked: false,
         };
-        let mut all = volumes(Some((Kind::Backup, 7)));
+        let mut all = volumes(Some((VolumeJobKind::Backup, 7)));
         adopt(
             &mut all,
             "db",
@@ -153,6 +153,13 @@ mod tests {
             refusal("log", "/mnt/db", &all).is_some_and(|why| why.contains("volume db already"))
         );
         assert!(refusal("log", "", &all).is_some());
-        assert!(refusal("log", "/mnt/log", &volumes(Some((Kind::Restore, 7)))).is_some());
+        assert!(
+            refusal(
+                "log",
+                "/mnt/log",
+                &volumes(Some((VolumeJobKind::Restore, 7)))
+            )
+            .is_some()
+        );
     }
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-use super::super::spec::pins::Service;
+use super::super::spec::pins::ServiceVolumes;
 use crate::spec::json::{container_spec, items, string};
 use crate::spec::labels::CACHE_LABEL;
 use crate::spec::stack::Stack;
@@ -30,7 +30,7 @@ fn normalized(path: &str) -> String {
 fn long_running(stack: &Stack) -> impl Iterator<Item = (&String, &Value)> {
     let services = stack.services.iter();
     services.filter(|(name, spec)| {
-        !Service::of(name, spec).is_job && !crate::spec::job_labels::is_template(spec)
+        !ServiceVolumes::of(name, spec).is_job && !crate::spec::job_labels::is_template(spec)
     })
 }
 

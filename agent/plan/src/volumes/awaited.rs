@@ -8,9 +8,9 @@ use serde::{Deserialize, Serialize};
 use swarmer_core::model::size;
 
 use super::super::spec::pins::groups;
-use super::next::{Job, Next};
 use super::pin_records::Pins;
-use super::records::{Kind, Repository, Volume};
+use super::records::{Repository, Volume, VolumeJobKind};
+use super::scheduler::{Job, Next};
 use super::view::{Node, VolumesInput};
 
 /// The beginning of [`Volume::blocked`] for a volume that waits for its backup.
@@ -36,7 +36,7 @@ impl Pins {
     /// The backup that the volume still waits for.
     #[must_use]
     pub fn awaited(&self, name: &str, volume: &Volume) -> Option<&AwaitedRestore> {
-        let mark = volume.home.as_ref()?.mark;
+        let mark = volume.owner.as_ref()?.mark;
         let found = self.awaited.get(name);
         found.filter(|awaited| awaited.lost_mark == mark)
     }
@@ -48,7 +48,7 @@ impl Pins {
 pub(super) fn next(view: &VolumesInput<'_>, names: &BTreeSet<String>) -> Option<Next> {
     let decision = decide(view, names)?;
     let all = &view.volumes.volumes;
-    let is_restoring = |volume: &Volume| matches!(volume.job, Some((Kind::Restore, _)));
+    let is_restoring = |volume: &Volume| matches!(volume.job, Some((VolumeJobKind::Restore, _)));
     let first = groups(all.keys(), view.services)
         .into_iter()
         .find(|group| matches!(decide(view, group), Some(Next::Start(_))));
@@ -68,14 +68,17 @@ fn decide(view: &VolumesInput<'_>, names: &BTreeSet<String>) -> Option<Next> {
         || volumes().filter_map(|(name, one)| Some((name, one, view.pins.awaited(name, one)?)));
     let (name, volume, backup) = awaited().next()?;
     let blocked = |why: &str| Next::Blocked(format!("{AWAITS_RESTORE}, because {why}"));
-    let failure = volume.failures.get(&Kind::Restore);
+    let failure = volume.failures.get(&VolumeJobKind::Restore);
     if failure.is_some_and(|failure| view.now.abs_diff(failure.time) < RETRY_AFTER) {
         return Some(blocked(
             "the last attempt failed. It is repeated every minute",
         ));
     }
     let is_ready = |node: &Node| node.stays() && node.takes_tasks();
-    let server = view.keeper(name, volume).ok().and_then(|id| view.node(id));
+    let server = view
+        .backup_server(name, volume)
+        .ok()
+        .and_then(|id| view.node(id));
     let Some(server) = server.filter(|_| view.nodes.iter().any(is_ready)) else {
         return Some(Next::Nothing);
     };
@@ -94,7 +97,7 @@ fn decide(view: &VolumesInput<'_>, names: &BTreeSet<String>) -> Option<Next> {
     let suitable = candidates.clone().filter(|node| objection(node).is_none());
     Some(match suitable.max_by_key(|node| usable(node)) {
         Some(node) => Next::Start(Job::Restore {
-            keeper: server.id,
+            backup_server: server.id,
             to: node.id,
             time: backup.time,
             lost: false,
@@ -133,9 +136,9 @@ mod tests {
     use serde_json::json;
     use swarmer_core::model::NodeId;
 
-    use super::super::{Failure, Holdings, Home, Volumes};
+    use super::super::{Failure, Holdings, Owner, Volumes};
     use super::*;
-    use crate::spec::pins::Service;
+    use crate::spec::pins::ServiceVolumes;
 
     const GB: u64 = 1_000_000_000;
 
@@ -143,7 +146,7 @@ mod tests {
     struct Restored {
         volumes: Volumes,
         pins: Pins,
-        services: Vec<Service>,
+        services: Vec<ServiceVolumes>,
         nodes: Vec<Node>,
     }
 
@@ -152,13 +155,13 @@ mod tests {
         fn new(free: &[u64]) -> Self {
             let mut this = Self::default();
             for name in ["a", "b"] {
-                let home = Some(Home {
+                let owner = Some(Owner {
                     node: NodeId::from_u128(99),
                     name: "lost".into(),
                     mark: 7,
                 });
                 let volume = Volume {
-                    home,
+                    owner,
                     ..Volume::default()
                 };
                 let awaited = AwaitedRestore {
@@ -222,10 +225,10 @@ mod tests {
     #[test]
     fn a_group_needs_the_space_and_the_constraints_of_all_its_parts() {
         let mut cluster = Restored::new(&[30]);
-        cluster.services.push(Service {
+        cluster.services.push(ServiceVolumes {
             name: "db".into(),
             pins: ["a".into(), "b".into()].into(),
-            ..Service::default()
+            ..ServiceVolumes::default()
         });
         assert!(cluster.next(&["a", "b"]).contains("needs 40"));
         cluster.services[0].constraints = vec!["node.role == worker".into()];
@@ -239,17 +242,17 @@ mod tests {
         let (time, why) = (90_000, "damaged".to_owned());
         cluster
             .volume("a")
-            .end(Kind::Restore, Some(Failure { time, why }));
+            .end(VolumeJobKind::Restore, Some(Failure { time, why }));
         assert!(cluster.next(&["a"]).contains("the last attempt failed"));
         assert_eq!(cluster.next(&["b"]), "restore on n0");
-        cluster.volume("a").job = Some((Kind::Restore, 1));
+        cluster.volume("a").job = Some((VolumeJobKind::Restore, 1));
         assert_eq!(cluster.next(&["b"]), "Nothing");
     }
 
     #[test]
     fn v4_a_volume_that_has_a_new_directory_is_never_restored_again() {
         let mut cluster = Restored::new(&[30]);
-        cluster.volume("a").home.as_mut().unwrap().mark = 8;
+        cluster.volume("a").owner.as_mut().unwrap().mark = 8;
         assert!(cluster.next(&["a"]).contains("unreachable"));
     }
 }

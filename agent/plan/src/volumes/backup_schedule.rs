@@ -31,7 +31,7 @@ impl Default for Schedule {
 /// Whether the volume's schedule calls for a backup at `now`, in Unix milliseconds.
 pub(super) fn is_backup_due(volume: &Volume, now: u64) -> bool {
     let every = volume.schedule.every;
-    let (then, pause) = match volume.copies.last() {
+    let (then, pause) = match volume.backups.last() {
         Some(newest) => (newest.time, every),
         None => (volume.since, every.min(FIRST_BACKUP)),
     };

@@ -76,7 +76,7 @@ struct PreviousSettings {
 }
 
 fn newest(volume: &Volume) -> Option<u64> {
-    volume.copies.last().map(|backup| backup.time)
+    volume.backups.last().map(|backup| backup.time)
 }
 
 impl BackupStates {
@@ -84,8 +84,8 @@ impl BackupStates {
     #[must_use]
     pub fn of(&self, name: &str, volume: &Volume) -> BackupState {
         let mut state = self.volumes.get(name).cloned().unwrap_or_default();
-        let exists = |time: u64| volume.copies.iter().any(|backup| backup.time == time);
-        if volume.copies.is_empty() {
+        let exists = |time: u64| volume.backups.iter().any(|backup| backup.time == time);
+        if volume.backups.is_empty() {
             state.health = BackupHealth::default();
         }
         state.health.held.retain(|held| exists(held.backup));
@@ -155,7 +155,7 @@ impl BackupState {
         shrunk: &[Shrinkage],
         short: bool,
     ) -> usize {
-        let mut backups = volume.copies.clone();
+        let mut backups = volume.backups.clone();
         if volume.changes_repository() || backups.is_empty() {
             backups.clear();
             *self = Self {
@@ -245,13 +245,13 @@ mod tests {
             thinned = state.add(volume, (&backup, size), &shrunk, short);
             held.clone_from(&state.health.held);
         });
-        volume.copies.push(backup);
-        volume.copies = kept_or_held(&volume.copies, short, &held);
+        volume.backups.push(backup);
+        volume.backups = kept_or_held(&volume.backups, short, &held);
         thinned
     }
 
     fn times(volume: &Volume) -> Vec<u64> {
-        volume.copies.iter().map(|backup| backup.time).collect()
+        volume.backups.iter().map(|backup| backup.time).collect()
     }
 
     #[test]

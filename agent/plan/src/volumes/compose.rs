@@ -5,13 +5,13 @@ use std::ops::Range;
 
 use serde_yaml::Value;
 
-use super::super::spec::pins::{Service, constraint, misuse};
+use super::super::spec::pins::{ServiceVolumes, constraint, misuse};
 
 const PATH: [&str; 3] = ["deploy", "placement", "constraints"];
 
 /// The constraints that a service with one replica needs to stay with its data.
 #[must_use]
-pub fn missing_pins(service: &Service) -> Vec<String> {
+pub fn missing_pins(service: &ServiceVolumes) -> Vec<String> {
     let applies = service.replicas == Some(1) && !service.writes.is_empty();
     let missing = service.mounts.difference(&service.pins);
     let missing = missing.filter(|volume| applies && !service.caches.contains(*volume));
@@ -20,7 +20,7 @@ pub fn missing_pins(service: &Service) -> Vec<String> {
 
 /// The warnings of a deploy plan about the stack's named volumes and bind mounts.
 #[must_use]
-pub fn warnings(services: &[Service]) -> Vec<String> {
+pub fn warnings(services: &[ServiceVolumes]) -> Vec<String> {
     let pinned: BTreeSet<&String> = services.iter().flat_map(|one| &one.pins).collect();
     let misused = pinned
         .into_iter()
@@ -36,8 +36,8 @@ pub fn warnings(services: &[Service]) -> Vec<String> {
             format!("{name} is pinned to the volume {pin}, but no service of this stack mounts that volume: volume names begin with the stack's name, as in STACK_VOLUME")
         }));
         let binds = service.binds.iter().filter(|_| !service.pins.is_empty());
-        found.extend(binds.map(|folder| {
-            format!("{name} can move to another node with its pinned volumes, but the bind-mounted host directory {folder} would stay behind")
+        found.extend(binds.map(|directory| {
+            format!("{name} can move to another node with its pinned volumes, but the bind-mounted host directory {directory} would stay behind")
         }));
         let host = service.constraints.iter().find(|one| names_a_host(one));
         let host = host.filter(|_| !service.pins.is_empty());

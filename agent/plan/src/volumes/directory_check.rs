@@ -4,7 +4,7 @@
 use serde::{Deserialize, Serialize};
 use swarmer_core::model::NodeId;
 
-use super::super::spec::pins::Service;
+use super::super::spec::pins::ServiceVolumes;
 use super::pin_records::{Pins, StrayTask};
 use super::records::{Volume, VolumeRequest, Volumes};
 use crate::spec::one_off::is_run;
@@ -81,11 +81,11 @@ pub struct DirectoryCheck<'a> {
 /// That happens when a stack or a volume is renamed. A service may follow a volume of its own stack, though.
 pub(super) fn mistaken_mounts<'s>(
     volumes: &Volumes,
-    services: &[Service],
-    service: &'s Service,
+    services: &[ServiceVolumes],
+    service: &'s ServiceVolumes,
     pin: &str,
 ) -> Vec<&'s String> {
-    let is_sibling = |other: &&Service| {
+    let is_sibling = |other: &&ServiceVolumes| {
         other.name == service.name || service.stack.is_some() && other.stack == service.stack
     };
     let mut siblings = services.iter().filter(is_sibling);
@@ -112,7 +112,7 @@ impl DirectoryCheck<'_> {
     }
 
     #[must_use]
-    pub fn verdict(&self, directory: &Directory, services: &[Service]) -> Verdict {
+    pub fn verdict(&self, directory: &Directory, services: &[ServiceVolumes]) -> Verdict {
         match self.volumes.volumes.get(&directory.volume) {
             Some(volume) => self.of_pinned(directory, volume),
             None if self.needs_services(directory) => self.of_unpinned(directory, services),
@@ -122,13 +122,13 @@ impl DirectoryCheck<'_> {
 
     fn of_pinned(&self, directory: &Directory, volume: &Volume) -> Verdict {
         let name = &directory.volume;
-        let Some(home) = &volume.home else {
+        let Some(owner) = &volume.owner else {
             return Verdict::Allowed;
         };
         if self.pins.unpinning.contains(name) || directory.has_options {
             return Verdict::Allowed;
         }
-        if directory.mark == Some(home.mark) {
+        if directory.mark == Some(owner.mark) {
             return match volume.services.is_empty() {
                 true => Verdict::Allowed,
                 false => Verdict::Pinned,
@@ -140,7 +140,7 @@ impl DirectoryCheck<'_> {
         };
         let service = directory.service.as_ref();
         let is_chosen =
-            home.node == self.node && volume.wish == Some(VolumeRequest::Move(self.node));
+            owner.node == self.node && volume.request == Some(VolumeRequest::Move(self.node));
         let mut contested = state.conflicts.values().flatten();
         if is_chosen || service.is_some_and(|one| state.conflicts.contains_key(one)) {
             Verdict::Allowed
@@ -151,8 +151,8 @@ impl DirectoryCheck<'_> {
         }
     }
 
-    fn of_unpinned(&self, directory: &Directory, services: &[Service]) -> Verdict {
-        let is_mistaken = |service: &&Service| {
+    fn of_unpinned(&self, directory: &Directory, services: &[ServiceVolumes]) -> Verdict {
+        let is_mistaken = |service: &&ServiceVolumes| {
             self.volumes.volumes.iter().any(|(pin, volume)| {
                 let state = self.pins.state(pin, volume);
                 state.is_some_and(|state| !state.tolerated.contains(&service.name))
@@ -164,7 +164,8 @@ impl DirectoryCheck<'_> {
         let users = services
             .iter()
             .filter(|one| one.mounts.contains(&directory.volume));
-        let (mistaken, others): (Vec<&Service>, Vec<&Service>) = users.partition(is_mistaken);
+        let (mistaken, others): (Vec<&ServiceVolumes>, Vec<&ServiceVolumes>) =
+            users.partition(is_mistaken);
         let Some(name) = &directory.service else {
             return match (mistaken.is_empty(), others.is_empty()) {
                 (_, false) => Verdict::Allowed,
@@ -172,7 +173,7 @@ impl DirectoryCheck<'_> {
                 (false, true) => Verdict::Wrong,
             };
         };
-        let is_stopped = |one: &&Service| one.name == *name && self.is_new(directory, one);
+        let is_stopped = |one: &&ServiceVolumes| one.name == *name && self.is_new(directory, one);
         match (mistaken.iter().any(is_stopped), others.is_empty()) {
             (false, _) => Verdict::Allowed,
             (true, false) => Verdict::Contested,
@@ -182,7 +183,7 @@ impl DirectoryCheck<'_> {
 
     /// Whether the service is only just starting on this directory. A service that has worked with its directory
     /// may look mistaken later, for example when its sibling is removed. Status reports it, but it keeps running.
-    fn is_new(&self, directory: &Directory, service: &Service) -> bool {
+    fn is_new(&self, directory: &Directory, service: &ServiceVolumes) -> bool {
         let service_age = self.now.saturating_sub(service.created);
         let oldest = NEW.min(service_age.saturating_add(CLOCK_SKEW));
         directory.age.is_some_and(|age| age <= oldest) || directory.is_empty && service_age <= NEW

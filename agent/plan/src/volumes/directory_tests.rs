@@ -4,7 +4,7 @@ use swarmer_core::model::NodeId;
 
 use super::*;
 use crate::spec::labels::STACK_LABEL;
-use crate::spec::pins::{Service, constraint};
+use crate::spec::pins::{ServiceVolumes, constraint};
 
 const W1: NodeId = NodeId::from_u128(1);
 const W2: NodeId = NodeId::from_u128(2);
@@ -12,7 +12,7 @@ const HOUR: u64 = 3_600_000;
 const NOW: u64 = 100 * HOUR;
 
 /// A service of this stack that mounts this volume, and has the constraint of `old_db`.
-fn service(stack: &str, name: &str, volume: &str) -> Service {
+fn service(stack: &str, name: &str, volume: &str) -> ServiceVolumes {
     let spec = json!({
         "Labels": { STACK_LABEL: stack }, "Mode": { "Replicated": {} },
         "TaskTemplate": {
@@ -20,14 +20,14 @@ fn service(stack: &str, name: &str, volume: &str) -> Service {
             "Placement": { "Constraints": [constraint("old_db")] },
         },
     });
-    Service::of(name, &spec)
+    ServiceVolumes::of(name, &spec)
 }
 
 /// The volume `old_db` is pinned to w1 with the mark 7. The stack `new` is a renamed `old`.
 struct World {
     volumes: Volumes,
     pins: Pins,
-    services: Vec<Service>,
+    services: Vec<ServiceVolumes>,
     nodes: [Node; 2],
 }
 
@@ -51,7 +51,7 @@ impl World {
             nodes: [node(W1, "w1"), node(W2, "w2")],
         };
         world.volume().services.insert("old_db".into());
-        world.volume().home = Some(Home {
+        world.volume().owner = Some(Owner {
             node: W1,
             name: "w1".into(),
             mark: 7,
@@ -132,7 +132,7 @@ impl World {
 #[test]
 fn v1_a_task_is_stopped_only_on_a_directory_that_is_known_to_be_wrong() {
     type Case = (fn(&mut World), usize, Option<u64>, Verdict);
-    let chosen: fn(&mut World) = |world| world.volume().wish = Some(VolumeRequest::Move(W1));
+    let chosen: fn(&mut World) = |world| world.volume().request = Some(VolumeRequest::Move(W1));
     let cases: [Case; 14] = [
         (|_| {}, 0, Some(7), Pinned),
         // A machine has joined again as a new node, with its disk.
@@ -141,7 +141,7 @@ fn v1_a_task_is_stopped_only_on_a_directory_that_is_known_to_be_wrong() {
         (|_| {}, 0, None, Wrong),
         (|_| {}, 1, None, Wrong),
         (|_| {}, 1, Some(6), Wrong),
-        (|world| world.volume().home = None, 1, None, Allowed),
+        (|world| world.volume().owner = None, 1, None, Allowed),
         (|world| world.pins.reviewed.clear(), 1, None, Allowed),
         (|world| world.volume().since += 1, 1, None, Allowed),
         (
@@ -294,9 +294,9 @@ fn v4_status_names_a_directory_that_the_leader_set_aside_before_the_node_did() {
 #[test]
 fn v1_a_replaced_directory_loses_its_label_during_a_backup_but_not_during_a_move() {
     for (kind, mark, expected) in [
-        (Kind::Backup, Some(7), 0),
-        (Kind::Backup, None, 1),
-        (Kind::Move, None, 0),
+        (VolumeJobKind::Backup, Some(7), 0),
+        (VolumeJobKind::Backup, None, 1),
+        (VolumeJobKind::Move, None, 0),
     ] {
         let mut world = World::new();
         world.volume().job = Some((kind, 1));

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use swarmer_core::model::{Finding, list};
 
-use super::super::spec::pins::{Service, constraint};
+use super::super::spec::pins::{ServiceVolumes, constraint};
 use super::pin_records::{PinState, StrayTask};
 use super::records::Volume;
 use super::view::{Node, VolumesInput};
@@ -28,7 +28,7 @@ pub struct Review {
 pub fn review(view: &VolumesInput<'_>) -> Review {
     let mut review = Review::default();
     for (name, volume) in &view.volumes.volumes {
-        let Some(home) = &volume.home else { continue };
+        let Some(home) = &volume.owner else { continue };
         let owner = view.node(home.node);
         let pin = Pin {
             view,
@@ -43,7 +43,7 @@ pub fn review(view: &VolumesInput<'_>) -> Review {
         let constrained: BTreeSet<&String> = constrained.map(|one| &one.name).collect();
         state.tolerated.retain(|one| constrained.contains(one));
         state.findings = pin.findings(&state, &home.name);
-        let is_due = |one: &&Service| {
+        let is_due = |one: &&ServiceVolumes| {
             !view.pins.unpinning.contains(name)
                 && !state.conflicts.contains_key(&one.name)
                 && !view.volumes.are_apart(&one.mounts)
@@ -67,7 +67,7 @@ struct Pin<'a> {
 }
 
 impl Pin<'_> {
-    fn unconstrained(&self) -> impl Iterator<Item = &Service> {
+    fn unconstrained(&self) -> impl Iterator<Item = &ServiceVolumes> {
         let all = self.view.services.iter();
         all.filter(|one| one.mounts.contains(self.name) && !one.pins.contains(self.name))
     }
@@ -81,7 +81,7 @@ impl Pin<'_> {
     }
 
     /// The nodes on which the service's tasks do not see the pinned directory.
-    fn wrong_nodes(&self, service: &Service) -> BTreeSet<String> {
+    fn wrong_nodes(&self, service: &ServiceVolumes) -> BTreeSet<String> {
         // Holdings lag behind a job, so the directory only counts as replaced once the volume is blocked.
         let is_replaced =
             self.volume.blocked.is_some() && self.view.is_replaced(self.name, self.volume);
@@ -118,7 +118,7 @@ impl Pin<'_> {
         }
     }
 
-    fn may_constrain(&self, service: &Service) -> bool {
+    fn may_constrain(&self, service: &ServiceVolumes) -> bool {
         let tasks = &service.tasks;
         if service.is_job || tasks.have_completed {
             return false;

@@ -5,7 +5,7 @@
 
 use serde_json::Value;
 
-use super::super::spec::pins::Service;
+use super::super::spec::pins::ServiceVolumes;
 use super::backup_schedule::is_backup_due;
 use super::records::Volume;
 use super::view::{Node, VolumesInput};
@@ -21,7 +21,7 @@ pub type RecordIndexes = [u64; 2];
 pub struct IdleRound {
     indexes: RecordIndexes,
     swarm_nodes: Vec<Value>,
-    services: Vec<Service>,
+    services: Vec<ServiceVolumes>,
     nodes: Vec<Node>,
     time: u64,
 }
@@ -36,7 +36,10 @@ impl IdleRound {
         view: &VolumesInput<'_>,
     ) -> Option<Self> {
         let is_idle = |one: &Volume| {
-            one.home.is_some() && one.job.is_none() && one.wish.is_none() && one.failures.is_empty()
+            one.owner.is_some()
+                && one.job.is_none()
+                && one.request.is_none()
+                && one.failures.is_empty()
         };
         let is_idle = view.volumes.volumes.values().all(is_idle)
             && view.pins.unpinning.is_empty()
@@ -75,7 +78,8 @@ mod tests {
     use swarmer_core::model::NodeId;
 
     use super::super::{
-        Failure, Holding, Holdings, Home, Kind, PinState, Pins, StrayTask, VolumeRequest, Volumes,
+        Failure, Holding, Holdings, Owner, PinState, Pins, StrayTask, VolumeJobKind, VolumeRequest,
+        Volumes,
     };
     use super::*;
 
@@ -84,7 +88,7 @@ mod tests {
         swarm_nodes: Vec<Value>,
         volumes: Volumes,
         pins: Pins,
-        services: Vec<Service>,
+        services: Vec<ServiceVolumes>,
         nodes: Vec<Node>,
         now: u64,
     }
@@ -94,13 +98,13 @@ mod tests {
     impl Input {
         /// Creates the volume `db`, whose first backup is due at 90 s, and applies the change.
         fn with(change: Change) -> Self {
-            let home = Home {
+            let owner = Owner {
                 node: NodeId::default(),
                 name: "s1".into(),
                 mark: 7,
             };
             let volume = Volume {
-                home: Some(home),
+                owner: Some(owner),
                 since: 30_000,
                 ..Volume::default()
             };
@@ -111,7 +115,7 @@ mod tests {
                     volumes: [("db".to_owned(), volume)].into(),
                 },
                 pins: Pins::default(),
-                services: vec![Service::default()],
+                services: vec![ServiceVolumes::default()],
                 nodes: vec![Node {
                     holdings: Some(Holdings::default()),
                     ..Node::default()
@@ -186,13 +190,13 @@ mod tests {
     #[test]
     fn a_round_with_work_in_progress_is_never_idle() {
         let changes: [Change; 7] = [
-            |input| input.volume().home = None,
-            |input| input.volume().job = Some((Kind::Backup, 1)),
-            |input| input.volume().wish = Some(VolumeRequest::Move(NodeId::default())),
+            |input| input.volume().owner = None,
+            |input| input.volume().job = Some((VolumeJobKind::Backup, 1)),
+            |input| input.volume().request = Some(VolumeRequest::Move(NodeId::default())),
             |input| {
                 let (time, why) = (39_000, "the disk is full".to_owned());
                 let failures = &mut input.volume().failures;
-                failures.insert(Kind::Cleanup, Failure { time, why });
+                failures.insert(VolumeJobKind::Cleanup, Failure { time, why });
             },
             |input| input.pins.unpinning.extend(["db".to_owned()]),
             |input| {

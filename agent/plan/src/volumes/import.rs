@@ -19,8 +19,8 @@ pub struct ImportPosition {
 /// Refuses a volume that has data, or may have some on an unreachable node: data is never replaced or merged (V4).
 pub fn check_unused(view: &VolumesInput<'_>, name: &str) -> Result<(), String> {
     let recorded = view.volumes.volumes.get(name);
-    if let Some(home) = recorded.and_then(|volume| volume.home.as_ref()) {
-        return Err(format!("volume {name} already exists on {}", home.name));
+    if let Some(owner) = recorded.and_then(|volume| volume.owner.as_ref()) {
+        return Err(format!("volume {name} already exists on {}", owner.name));
     }
     for node in view.nodes {
         let holding = node.holding(name);
@@ -49,11 +49,11 @@ pub fn import_target(view: &VolumesInput<'_>, name: &str) -> Result<NodeId, Stri
     let mut recorded = group
         .iter()
         .filter_map(|other| view.volumes.volumes.get(other));
-    let owner = recorded.find_map(|volume| Some(volume.home.as_ref()?.node));
+    let owner = recorded.find_map(|volume| Some(volume.owner.as_ref()?.node));
     let has_data = |node: &&Node| group.iter().any(|other| node.holding(other).has_data);
     match owner.or_else(|| Some(view.nodes.iter().find(has_data)?.id)) {
         Some(node) => view.checked(&group, node),
-        None => view.best_home(&group, None, |_| false),
+        None => view.best_owner(&group, None, |_| false),
     }
 }
 
@@ -63,7 +63,7 @@ mod tests {
 
     use super::super::{Holding, Holdings, Pins, Volumes};
     use super::*;
-    use crate::spec::pins::Service;
+    use crate::spec::pins::ServiceVolumes;
 
     /// A node with data in these volumes. `None`: the node is unreachable.
     fn node(number: u128, volumes: Option<&[&str]>) -> Node {
@@ -107,10 +107,10 @@ mod tests {
             (None, &[], Err("n2 is unreachable")),
         ];
         for (on_second, constraints, expected) in cases {
-            let service = Service {
+            let service = ServiceVolumes {
                 pins: ["data".to_owned(), "logs".to_owned()].into(),
                 constraints: constraints.iter().map(|one| (*one).to_owned()).collect(),
-                ..Service::default()
+                ..ServiceVolumes::default()
             };
             let view = VolumesInput {
                 volumes: &Volumes::default(),

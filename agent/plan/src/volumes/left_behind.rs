@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::super::spec::pins::Service;
+use super::super::spec::pins::ServiceVolumes;
 use super::holdings::ImmovableMount;
 use super::view::Node;
 
@@ -32,7 +32,7 @@ impl fmt::Display for LeftBehind<'_> {
 
 /// The data of `services` that stays on `node` when the volumes for which `moves` is true leave it.
 pub fn left_behind<'a>(
-    services: impl Iterator<Item = &'a Service>,
+    services: impl Iterator<Item = &'a ServiceVolumes>,
     moves: impl Fn(&str) -> bool,
     node: &'a Node,
 ) -> Vec<LeftBehind<'a>> {

@@ -148,7 +148,7 @@ pub(crate) fn only_on(status: &ClusterStatus, node: &str) -> Vec<String> {
     let moves = |name: &str| {
         pinned
             .iter()
-            .any(|one| one.name == name && one.home == node)
+            .any(|one| one.name == name && one.owner == node)
     };
     let places = places(status);
     let in_use = in_use(status, &places);

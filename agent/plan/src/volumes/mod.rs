@@ -21,11 +21,11 @@ pub mod left_behind;
 pub mod local;
 mod lost_packs;
 mod move_result;
-pub mod next;
 mod passes;
 mod pin_records;
 mod records;
 mod restores;
+mod scheduler;
 mod separate_restore;
 mod stack_pins;
 mod summary;
@@ -57,14 +57,14 @@ pub use import::{ImportPosition, check_unused, import_target};
 pub use left_behind::{LeftBehind, left_behind};
 pub use lost_packs::PackSearch;
 pub use move_result::{LONGEST_START, TaskStart, prevents_start, required_host_paths, task_start};
-pub use next::{Job, Next, backup_that_delays_start, next};
 pub use passes::{LONGEST_STOP, WriteActivity, final_pass_refusal, is_last_live_pass};
 pub use pin_records::{NOT_PINNABLE, PIN_FINDINGS, PINS, PinProgress, PinState, Pins, StrayTask};
 pub use records::{
-    Backup, Failure, Home, Kind, Repository, VOLUMES, Volume, VolumeRequest, Volumes,
+    Backup, Failure, Owner, Repository, VOLUMES, Volume, VolumeJobKind, VolumeRequest, Volumes,
     pre_backup_services,
 };
 pub use restores::{RESTORES, Restores, UndoPoint, UndoState};
+pub use scheduler::{Job, Next, backup_that_delays_start, next};
 pub use separate_restore::{RestorePlan, RestoreProgress, SeparateRestore, check_separate_name};
 pub use stack_pins::StackPins;
 pub(crate) use summary::reported;

@@ -125,7 +125,7 @@ impl Pins {
         let kept = Volume {
             key: volume.key.clone(),
             schedule: volume.schedule.clone(),
-            copies: volume.copies.clone(),
+            backups: volume.backups.clone(),
             repository: volume.repository.clone(),
             ..Volume::default()
         };

@@ -2,7 +2,7 @@ use serde_json::{Value, json};
 use swarmer_core::model::NodeId;
 
 use super::*;
-use crate::spec::pins::Service;
+use crate::spec::pins::ServiceVolumes;
 use crate::spec::stack::Stack;
 use crate::stacks::observation::Observation;
 use crate::stacks::stack_changes::{Act, StackPlan, service_changes};
@@ -25,7 +25,7 @@ fn spec(constraints: &[&str]) -> Value {
 struct World {
     volumes: Volumes,
     pins: Pins,
-    service: Service,
+    service: ServiceVolumes,
     nodes: [Node; 2],
 }
 
@@ -41,10 +41,10 @@ impl World {
         let mut world = Self {
             volumes: Volumes::default(),
             pins: Pins::default(),
-            service: Service::of("shop", &spec(&[])),
+            service: ServiceVolumes::of("shop", &spec(&[])),
             nodes: [node(W1, "w1"), node(W2, "w2")],
         };
-        world.volume().home = Some(Home {
+        world.volume().owner = Some(Owner {
             node: W1,
             name: "w1".into(),
             mark: 7,
@@ -142,7 +142,7 @@ impl World {
         pins.after_plan(&mut stack, &mut plan);
         (
             plan,
-            Service::of("shop", &stack.services["shop"])
+            ServiceVolumes::of("shop", &stack.services["shop"])
                 .pins
                 .contains("db"),
         )
@@ -168,7 +168,7 @@ fn a_dropped_constraint_is_put_back_unless_that_restarts_a_task_on_the_right_dat
     assert!(!with(
         |world| world.pins.unpinning = ["db".to_owned()].into()
     ));
-    assert!(!with(|world| world.volume().home = None));
+    assert!(!with(|world| world.volume().owner = None));
     assert!(with(|world| {
         world.nodes[0].swarm["Spec"]["Labels"] = json!({});
         world.data(0).mark = None;
@@ -280,7 +280,7 @@ fn a_renamed_stack_does_not_start_on_an_empty_volume() {
     renamed["TaskTemplate"]["ContainerSpec"]["Mounts"][0]["Source"] = json!("new_db");
     let mut world = World::reviewed();
     assert!(world.deploy(None, renamed.clone(), false).0.problems[0].fails);
-    world.service = Service::of("shop", &renamed);
+    world.service = ServiceVolumes::of("shop", &renamed);
     world.nodes[0].swarm["Spec"]["Labels"] = json!({});
     world.is_constrained();
     assert_eq!(world.next(), Next::Nothing);
@@ -290,7 +290,7 @@ fn a_renamed_stack_does_not_start_on_an_empty_volume() {
 #[test]
 fn v1_the_directory_in_use_is_the_data() {
     let mut world = World::new();
-    world.volume().home = None;
+    world.volume().owner = None;
     world.run_on("w2");
     world.data(1).in_use = true;
     assert_eq!(world.next(), Next::Start(Job::Adopt("db".into(), W2)));
@@ -327,7 +327,7 @@ fn data_outside_the_volume_blocks_a_move_but_no_evacuation() {
     });
     world.is_constrained();
     assert_eq!(world.problems(), "does not contain /srv/data of shop");
-    world.volume().wish = Some(VolumeRequest::Move(W2));
+    world.volume().request = Some(VolumeRequest::Move(W2));
     let moves = |world: &World| matches!(world.next(), Next::Start(Job::Move { .. }));
     assert!(moves(&world));
     world.pins.checked_moves.insert("db".into());
@@ -347,7 +347,7 @@ fn an_unpinned_volume_blocks_a_move_unless_it_is_forced_or_evacuates_the_node() 
         world.service.mounts.insert("logs".into());
         let logs = world.holdings(0).volumes.entry("logs".into()).or_default();
         logs.has_data = true;
-        world.volume().wish = Some(VolumeRequest::Evacuate(Vec::new()));
+        world.volume().request = Some(VolumeRequest::Evacuate(Vec::new()));
         change(&mut world);
         let services = [&world.service].into_iter();
         let left = left_behind(services, |volume| volume == "db", &world.nodes[0]);
@@ -364,7 +364,7 @@ fn an_unpinned_volume_blocks_a_move_unless_it_is_forced_or_evacuates_the_node() 
     let forced = with(|world| world.pins.forced_moves = ["db".to_owned()].into());
     assert_eq!(forced, moves);
     let drained = with(|world| {
-        world.volume().wish = None;
+        world.volume().request = None;
         world.nodes[0].swarm["Spec"]["Availability"] = json!("drain");
     });
     assert_eq!(drained, moves);
@@ -373,12 +373,15 @@ fn an_unpinned_volume_blocks_a_move_unless_it_is_forced_or_evacuates_the_node() 
 #[test]
 fn v1_a_sidecar_does_not_decide_where_a_constrained_service_has_its_data() {
     let mut world = World::new();
-    world.volume().home = None;
+    world.volume().owner = None;
     world.data(0).mark = None;
     world.run_on("w2");
     let sidecar = world.holdings(1).volumes.entry("db".into()).or_default();
     sidecar.in_use = true;
-    let services = [Service::of("db", &spec(&[PIN])), world.service.clone()];
+    let services = [
+        ServiceVolumes::of("db", &spec(&[PIN])),
+        world.service.clone(),
+    ];
     let view = VolumesInput {
         services: &services,
         ..world.view()
@@ -391,7 +394,7 @@ fn v1_a_sidecar_does_not_decide_where_a_constrained_service_has_its_data() {
 fn a_service_with_volumes_on_two_nodes_gets_no_constraints() {
     let mut world = World::reviewed();
     let other = world.volumes.volumes.entry("other".into()).or_default();
-    other.home = Some(Home {
+    other.owner = Some(Owner {
         node: W2,
         name: "w2".into(),
         mark: 8,
@@ -405,7 +408,7 @@ fn a_service_with_volumes_on_two_nodes_gets_no_constraints() {
         json!(["db", "other"].map(|name| json!({ "Type": "volume", "Source": name })));
     for (owner, expected) in [(W2, false), (W1, true)] {
         let other = world.volumes.volumes.get_mut("other").unwrap();
-        other.home.as_mut().unwrap().node = owner;
+        other.owner.as_mut().unwrap().node = owner;
         for is_rollback in [false, true] {
             assert_eq!(world.deploy(None, file.clone(), is_rollback).1, expected);
         }

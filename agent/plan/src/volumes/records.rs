@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use swarmer_core::model::NodeId;
 use swarmer_core::state::Record;
 
-use super::super::spec::pins::Service;
+use super::super::spec::pins::ServiceVolumes;
 use super::backup_schedule::Schedule;
 use crate::spec::one_off::is_run;
 
@@ -24,7 +24,8 @@ pub struct Volumes {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Volume {
-    pub home: Option<Home>,
+    #[serde(rename = "home")]
+    pub owner: Option<Owner>,
     /// When the volume was pinned.
     pub since: u64,
     /// Whether the volume's services are stopped for a move or a restore. No node has its label meanwhile.
@@ -37,14 +38,16 @@ pub struct Volume {
     pub key: String,
     pub schedule: Schedule,
     /// The backups, oldest first.
-    pub copies: Vec<Backup>,
+    #[serde(rename = "copies")]
+    pub backups: Vec<Backup>,
     /// The repository that holds the backups. It changes to the schedule's when the first backup there succeeds.
     pub repository: Repository,
-    pub wish: Option<VolumeRequest>,
+    #[serde(rename = "wish")]
+    pub request: Option<VolumeRequest>,
     /// The kind and the random ID of the only job that may change the volume.
-    pub job: Option<(Kind, u64)>,
+    pub job: Option<(VolumeJobKind, u64)>,
     /// The failure of the last job of each kind, if that job failed.
-    pub failures: BTreeMap<Kind, Failure>,
+    pub failures: BTreeMap<VolumeJobKind, Failure>,
     /// A sentence that says why the volume's services cannot run.
     pub blocked: Option<String>,
     /// Sentences that say how services endanger the data.
@@ -54,7 +57,11 @@ pub struct Volume {
 /// The services in whose container the pre-backup command may run: those that can write to the volume, if any. Runs
 /// are left out, because their image may lack the command, and they may end at any time.
 #[must_use]
-pub fn pre_backup_services(name: &str, volume: &Volume, services: &[Service]) -> BTreeSet<String> {
+pub fn pre_backup_services(
+    name: &str,
+    volume: &Volume,
+    services: &[ServiceVolumes],
+) -> BTreeSet<String> {
     let writers = services.iter().filter(|one| one.writes.contains(name));
     let mut found: BTreeSet<String> = writers.map(|one| one.name.clone()).collect();
     if found.iter().all(|service| is_run(service)) {
@@ -65,7 +72,7 @@ pub fn pre_backup_services(name: &str, volume: &Volume, services: &[Service]) ->
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Home {
+pub struct Owner {
     pub node: NodeId,
     /// The node's name, which remains known after the node has left the cluster.
     pub name: String,
@@ -122,7 +129,7 @@ pub enum VolumeRequest {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Kind {
+pub enum VolumeJobKind {
     Pin,
     Move,
     #[serde(rename = "copy")]
@@ -131,7 +138,7 @@ pub enum Kind {
     Cleanup,
 }
 
-impl Kind {
+impl VolumeJobKind {
     #[must_use]
     pub fn participle(self) -> &'static str {
         match self {
@@ -146,11 +153,11 @@ impl Kind {
 
 impl VolumeRequest {
     #[must_use]
-    pub fn kind(&self) -> Kind {
+    pub fn kind(&self) -> VolumeJobKind {
         match self {
-            Self::Move(_) | Self::Evacuate(_) => Kind::Move,
-            Self::Backup => Kind::Backup,
-            Self::Restore { .. } => Kind::Restore,
+            Self::Move(_) | Self::Evacuate(_) => VolumeJobKind::Move,
+            Self::Backup => VolumeJobKind::Backup,
+            Self::Restore { .. } => VolumeJobKind::Restore,
         }
     }
 }
@@ -164,21 +171,24 @@ pub struct Failure {
 impl Volume {
     #[must_use]
     pub fn is_on(&self, node: NodeId) -> bool {
-        self.home.as_ref().is_some_and(|home| home.node == node)
+        self.owner.as_ref().is_some_and(|owner| owner.node == node)
     }
 
     #[must_use]
-    pub fn ticket(&self) -> Option<u64> {
-        self.job.map(|(_, ticket)| ticket)
+    pub fn job_id(&self) -> Option<u64> {
+        self.job.map(|(_, job_id)| job_id)
     }
 
     /// Records the end of a job, and clears the request for a job of that kind.
-    pub fn end(&mut self, kind: Kind, failure: Option<Failure>) {
+    pub fn end(&mut self, kind: VolumeJobKind, failure: Option<Failure>) {
         self.job = None;
-        match (self.wish.take_if(|wish| wish.kind() == kind), &failure) {
+        match (
+            self.request.take_if(|request| request.kind() == kind),
+            &failure,
+        ) {
             // The owner's machine may still be terminated.
             (Some(VolumeRequest::Evacuate(_)), Some(_)) if self.schedule.every > 0 => {
-                self.wish = Some(VolumeRequest::Backup)
+                self.request = Some(VolumeRequest::Backup)
             }
             // A mistyped address must not stop the backups.
             (Some(VolumeRequest::Backup), Some(_)) => self.schedule.to = self.repository.clone(),
@@ -195,10 +205,14 @@ impl Volumes {
     /// Whether these volumes have different owners. No node could run a service with all their constraints.
     #[must_use]
     pub fn are_apart(&self, names: &BTreeSet<String>) -> bool {
-        let homes = names
+        let owners = names
             .iter()
-            .filter_map(|name| self.volumes.get(name)?.home.as_ref());
-        homes.map(|home| home.node).collect::<BTreeSet<_>>().len() > 1
+            .filter_map(|name| self.volumes.get(name)?.owner.as_ref());
+        owners
+            .map(|owner| owner.node)
+            .collect::<BTreeSet<_>>()
+            .len()
+            > 1
     }
 
     /// Returns copies of the records of these volumes. A name without a record is left out.
@@ -213,7 +227,7 @@ impl Volumes {
     #[must_use]
     pub fn is_at_rest(&self, name: &str, before: &Self) -> bool {
         let [now, before] = [self, before].map(|all| all.volumes.get(name));
-        let [request, earlier] = [now, before].map(|volume| volume?.wish.as_ref());
+        let [request, earlier] = [now, before].map(|volume| volume?.request.as_ref());
         request == earlier && now.iter().chain(&before).all(|one| one.job.is_none())
     }
 
@@ -221,16 +235,17 @@ impl Volumes {
     /// restore fails, because nothing else would tell the operator if its services never start.
     pub fn drop_jobs(&mut self, is_dropped: impl Fn(u64) -> bool, time: u64) {
         let requested = self.volumes.values().filter_map(|volume| {
-            let request = volume.wish.as_ref()?;
+            let request = volume.request.as_ref()?;
             volume.job.filter(|(kind, _)| *kind == request.kind())
         });
-        let requested: BTreeSet<(Kind, u64)> = requested.collect();
+        let requested: BTreeSet<(VolumeJobKind, u64)> = requested.collect();
         for volume in self.volumes.values_mut() {
             let Some(job @ (kind, _)) = volume.job.take_if(|(_, id)| is_dropped(*id)) else {
                 continue;
             };
             // A restore is complete when it has released the services, whereas a move also waits for their tasks.
-            let is_unfinished = kind == Kind::Move || kind == Kind::Restore && volume.stopped;
+            let is_unfinished =
+                kind == VolumeJobKind::Move || kind == VolumeJobKind::Restore && volume.stopped;
             if is_unfinished && !requested.contains(&job) {
                 let why = INTERRUPTED.to_owned();
                 volume.failures.insert(kind, Failure { time, why });
@@ -239,8 +254,8 @@ impl Volumes {
     }
 
     /// Removes the failures that [`Self::drop_jobs`] has recorded, for the volumes whose services run.
-    pub fn clear_interruptions(&mut self, services: &[Service]) {
-        let is_settled = |one: &Service| {
+    pub fn clear_interruptions(&mut self, services: &[ServiceVolumes]) {
+        let is_settled = |one: &ServiceVolumes| {
             let has_started = !one.tasks.started.is_empty() || one.tasks.have_completed;
             has_started || one.is_job || one.replicas == Some(0)
         };
@@ -253,24 +268,24 @@ impl Volumes {
     }
 
     /// Records a request, and cancels the job that works on the volume, together with that job's request.
-    pub fn ask(&mut self, name: &str, wish: &VolumeRequest, time: u64) {
-        let running = self.volumes.get(name).and_then(Volume::ticket);
+    pub fn ask(&mut self, name: &str, request: &VolumeRequest, time: u64) {
+        let running = self.volumes.get(name).and_then(Volume::job_id);
         let cancelled = self.volumes.iter().filter(|(other, volume)| {
-            *other == name || running.is_some() && volume.ticket() == running
+            *other == name || running.is_some() && volume.job_id() == running
         });
         let cancelled: BTreeSet<String> = cancelled.map(|(other, _)| other.clone()).collect();
         self.drop_jobs(|id| Some(id) == running, time);
         for (other, volume) in &mut self.volumes {
-            if let Some(before) = volume.wish.take_if(|_| cancelled.contains(other)) {
+            if let Some(before) = volume.request.take_if(|_| cancelled.contains(other)) {
                 let why = format!(
                     "cancelled because a newer request asked for volume {name} to be {}",
-                    wish.kind().participle()
+                    request.kind().participle()
                 );
                 volume.failures.insert(before.kind(), Failure { time, why });
             }
             if other == name {
-                volume.failures.remove(&wish.kind());
-                volume.wish = Some(wish.clone());
+                volume.failures.remove(&request.kind());
+                volume.request = Some(request.clone());
             }
         }
     }
@@ -290,7 +305,7 @@ mod tests {
         assert!(!requested.is_at_rest("db", &idle));
         assert!(requested.is_at_rest("db", &requested));
         let mut busy = idle.clone();
-        busy.volumes.get_mut("db").unwrap().job = Some((Kind::Backup, 7));
+        busy.volumes.get_mut("db").unwrap().job = Some((VolumeJobKind::Backup, 7));
         assert!(!busy.is_at_rest("db", &idle) && !idle.is_at_rest("db", &busy));
     }
 }

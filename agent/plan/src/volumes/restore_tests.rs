@@ -4,7 +4,7 @@ use serde_json::json;
 use swarmer_core::model::NodeId;
 
 use super::*;
-use crate::spec::pins::Service;
+use crate::spec::pins::ServiceVolumes;
 
 const S1: NodeId = NodeId::from_u128(1);
 const W1: NodeId = NodeId::from_u128(2);
@@ -21,9 +21,9 @@ fn nodes() -> Vec<Node> {
     [(S1, "s1"), (W1, "w1"), (W2, "w2")].map(node).into()
 }
 
-fn on_w1(mark: u64) -> Home {
+fn on_w1(mark: u64) -> Owner {
     let name = "w1".to_owned();
-    Home {
+    Owner {
         node: W1,
         name,
         mark,
@@ -31,7 +31,7 @@ fn on_w1(mark: u64) -> Home {
 }
 
 /// The volume `db`, with one backup.
-fn db(home: Home) -> BTreeMap<String, Volume> {
+fn db(owner: Owner) -> BTreeMap<String, Volume> {
     let backup = Backup {
         time: 5,
         snapshot: "abc".into(),
@@ -39,8 +39,8 @@ fn db(home: Home) -> BTreeMap<String, Volume> {
         asked: false,
     };
     let volume = Volume {
-        home: Some(home),
-        copies: vec![backup],
+        owner: Some(owner),
+        backups: vec![backup],
         ..Volume::default()
     };
     [("db".to_owned(), volume)].into()
@@ -126,7 +126,7 @@ fn v4_a_restore_that_failed_after_replacing_the_directory_can_be_undone() {
         (true, false, None, 10),
         (false, true, None, 10),
     ] {
-        (volume.stopped, volume.wish) = (stopped, request);
+        (volume.stopped, volume.request) = (stopped, request);
         volume.blocked = is_blocked.then(String::new);
         let next = restores.undo_state("db", &volume).next;
         assert_eq!(next.unwrap().time, expected, "{stopped} {is_blocked}");
@@ -136,16 +136,21 @@ fn v4_a_restore_that_failed_after_replacing_the_directory_can_be_undone() {
 #[test]
 fn a_dropped_job_without_a_request_fails_until_its_services_run() {
     for (kind, stopped, request, fails) in [
-        (Kind::Move, false, None, true),
-        (Kind::Move, true, Some(VolumeRequest::Move(W2)), false),
-        (Kind::Restore, true, None, true),
-        (Kind::Restore, false, None, false),
-        (Kind::Backup, false, None, false),
+        (VolumeJobKind::Move, false, None, true),
+        (
+            VolumeJobKind::Move,
+            true,
+            Some(VolumeRequest::Move(W2)),
+            false,
+        ),
+        (VolumeJobKind::Restore, true, None, true),
+        (VolumeJobKind::Restore, false, None, false),
+        (VolumeJobKind::Backup, false, None, false),
     ] {
         let mut volume = db(on_w1(1))["db"].clone();
         (volume.job, volume.stopped) = (Some((kind, 8)), stopped);
         let mut log = volume.clone();
-        log.wish = request;
+        log.request = request;
         let volumes = [("db".to_owned(), volume), ("log".to_owned(), log)].into();
         let mut all = Volumes { volumes };
         let has_failed = |all: &Volumes| all.volumes["db"].failures.contains_key(&kind);
@@ -156,9 +161,9 @@ fn a_dropped_job_without_a_request_fails_until_its_services_run() {
         assert!(all.volumes.values().all(|one| one.job.is_none()));
 
         all.volumes.get_mut("db").unwrap().stopped = false;
-        let mut services = [Service {
+        let mut services = [ServiceVolumes {
             pins: ["db".to_owned()].into(),
-            ..Service::default()
+            ..ServiceVolumes::default()
         }];
         all.clear_interruptions(&services);
         assert_eq!(has_failed(&all), fails, "{kind:?}");
@@ -174,7 +179,7 @@ fn v4_an_undo_is_never_taken_for_the_restore_of_a_backup() {
     let request = point(5, 1).request();
     assert!(matches!(request, VolumeRequest::Restore { time, .. } if time != 5));
     let mut volumes = db(on_w1(2));
-    volumes.get_mut("db").unwrap().wish = Some(request);
+    volumes.get_mut("db").unwrap().request = Some(request);
     let decision = with_view(volumes, &nodes(), |view| {
         next(view, &["db".to_owned()].into())
     });
@@ -184,7 +189,7 @@ fn v4_an_undo_is_never_taken_for_the_restore_of_a_backup() {
 #[test]
 fn an_undo_after_a_move_returns_to_the_node_that_has_the_data() {
     let moved = || {
-        db(Home {
+        db(Owner {
             node: W2,
             name: "w2".into(),
             mark: 9,
@@ -286,11 +291,11 @@ fn a_repeated_request_joins_the_restore_and_an_unnoticed_one_fails() {
 #[test]
 fn a_service_that_is_scaled_up_does_not_wait_for_a_backup() {
     for (replicas, kind, stopped, mark, expected) in [
-        (1, Kind::Backup, false, 1, Some(8)),
-        (0, Kind::Backup, false, 1, None),
-        (1, Kind::Restore, false, 1, None),
-        (1, Kind::Backup, true, 1, None),
-        (1, Kind::Backup, false, 2, None),
+        (1, VolumeJobKind::Backup, false, 1, Some(8)),
+        (0, VolumeJobKind::Backup, false, 1, None),
+        (1, VolumeJobKind::Restore, false, 1, None),
+        (1, VolumeJobKind::Backup, true, 1, None),
+        (1, VolumeJobKind::Backup, false, 2, None),
     ] {
         let (mut volumes, mut nodes) = (db(on_w1(1)), nodes());
         let volume = volumes.get_mut("db").unwrap();
@@ -306,11 +311,11 @@ fn a_service_that_is_scaled_up_does_not_wait_for_a_backup() {
             .volumes
             .insert("db".to_owned(), holding);
         let group = std::collections::BTreeSet::from(["db".to_owned()]);
-        let services = &[Service {
+        let services = &[ServiceVolumes {
             pins: group.clone(),
             mounts: group.clone(),
             replicas: Some(replicas),
-            ..Service::default()
+            ..ServiceVolumes::default()
         }];
         let found = with_view(volumes, &nodes, |view| {
             backup_that_delays_start(&VolumesInput { services, ..*view }, &group)

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use swarmer_core::state::Record;
 
-use super::records::{Home, Volume, VolumeRequest};
+use super::records::{Owner, Volume, VolumeRequest};
 use super::separate_restore::SeparateRestore;
 use super::view::VolumesInput;
 
@@ -35,7 +35,7 @@ pub struct UndoPoint {
     /// The time of the backup that was restored.
     pub backup: u64,
     /// By volume: its owner before the restore, and the mark of its directory there.
-    pub previous: BTreeMap<String, Home>,
+    pub previous: BTreeMap<String, Owner>,
     /// Where the undo has put the data that it replaced, each as `NODE:PATH`.
     pub set_aside: Vec<String>,
 }
@@ -55,9 +55,9 @@ pub(super) fn undone_by(time: u64) -> Option<u64> {
     (time & UNDO != 0).then_some(time & !UNDO)
 }
 
-fn is_in_use(previous: &Home, volume: &Volume) -> bool {
-    let home = volume.home.as_ref();
-    home.is_some_and(|home| home.mark == previous.mark)
+fn is_in_use(previous: &Owner, volume: &Volume) -> bool {
+    let owner = volume.owner.as_ref();
+    owner.is_some_and(|owner| owner.mark == previous.mark)
 }
 
 impl UndoPoint {
@@ -72,7 +72,7 @@ impl UndoPoint {
 
     /// Returns the owners after the undo, for those volumes of the view that the restore has replaced. The view
     /// must contain one group only. The data is not copied, so the volumes return to the node that has it.
-    pub fn owners(&self, view: &VolumesInput<'_>) -> Result<BTreeMap<String, Home>, String> {
+    pub fn owners(&self, view: &VolumesInput<'_>) -> Result<BTreeMap<String, Owner>, String> {
         let volumes = &view.volumes.volumes;
         let (group, mut owners) = (volumes.keys().cloned().collect(), BTreeMap::new());
         for (name, home) in self
@@ -89,7 +89,7 @@ impl UndoPoint {
             })?;
             owners.insert(
                 name.clone(),
-                Home {
+                Owner {
                     node,
                     ..home.clone()
                 },
@@ -98,7 +98,7 @@ impl UndoPoint {
         let first = owners.values().next();
         let first = first.ok_or("the restore did not replace any of these volumes")?;
         for (name, volume) in volumes {
-            let owner = owners.get(name).or(volume.home.as_ref());
+            let owner = owners.get(name).or(volume.owner.as_ref());
             if owner.is_some_and(|owner| owner.node != first.node) {
                 return Err(format!(
                     "the data from before the restore is on node {0}, but its services also need volume {name}, which would be on another node: first run `swarmer volume move {name} {0}`",
@@ -118,14 +118,14 @@ impl Restores {
             let found = points.find(|point| {
                 let previous = point.previous.get(name);
                 point.time >= volume.since
-                    && previous.is_some_and(|home| is_in_use(home, volume) == in_use)
+                    && previous.is_some_and(|owner| is_in_use(owner, volume) == in_use)
             });
             found.cloned()
         };
         let (next, undone) = (newest(false), newest(true));
         // A restore that fails after it has replaced the directory leaves the previous mark in the record.
         let is_unfinished = undone.as_ref().is_some_and(|point| {
-            volume.stopped && (volume.blocked.is_some() || volume.wish == Some(point.request()))
+            volume.stopped && (volume.blocked.is_some() || volume.request == Some(point.request()))
         });
         match is_unfinished {
             true => UndoState {

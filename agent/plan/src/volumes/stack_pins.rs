@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use super::super::spec::pins::{Service, Tasks, constraint, label, pinned_by, set_pin};
+use super::super::spec::pins::{ServiceVolumes, Tasks, constraint, label, pinned_by, set_pin};
 use super::pin_records::Pins;
 use super::records::Volumes;
 use crate::spec::json::{items, string};
@@ -105,7 +105,7 @@ impl StackPins<'_> {
 
     /// The pinned volumes that a service mounts without their constraint.
     fn missing(&self, name: &str, spec: &Value, pinned: &BTreeSet<String>) -> Vec<String> {
-        let service = Service::of(name, spec);
+        let service = ServiceVolumes::of(name, spec);
         if self.volumes.are_apart(&service.mounts) {
             return Vec::new();
         }
@@ -124,8 +124,11 @@ impl StackPins<'_> {
             return state.conflicts.contains_key(service);
         }
         let present = self.service(service);
-        let unconstrained =
-            present.filter(|one| !Service::of(service, &one["Spec"]).pins.contains(volume));
+        let unconstrained = present.filter(|one| {
+            !ServiceVolumes::of(service, &one["Spec"])
+                .pins
+                .contains(volume)
+        });
         unconstrained.is_some_and(|present| {
             let used = Tasks::of(present, &self.present.tasks).nodes;
             let mut nodes = self.present.nodes.iter();
@@ -140,7 +143,9 @@ impl StackPins<'_> {
     /// update, and could not start the next one, because that node is paused.
     fn on_unreachable_node(&self, name: &str) -> Option<StackProblem> {
         let present = self.service(name)?;
-        let volume = Service::of(name, &present["Spec"]).pins.pop_first()?;
+        let volume = ServiceVolumes::of(name, &present["Spec"])
+            .pins
+            .pop_first()?;
         let used = Tasks::of(present, &self.present.tasks).nodes;
         let node = self.present.nodes.iter().find(|node| {
             let id = string(&node["ID"]);
@@ -161,7 +166,7 @@ impl StackPins<'_> {
     }
 
     /// A new service that is pinned to another stack's volume, and not to its own, would start empty.
-    fn renamed(&self, services: &[Service]) -> Vec<StackProblem> {
+    fn renamed(&self, services: &[ServiceVolumes]) -> Vec<StackProblem> {
         let new = services
             .iter()
             .filter(|one| self.service(&one.name).is_none());
@@ -181,7 +186,8 @@ impl StackPins<'_> {
     }
 }
 
-fn services(stack: &Stack) -> Vec<Service> {
+fn services(stack: &Stack) -> Vec<ServiceVolumes> {
     let all = stack.services.iter();
-    all.map(|(name, spec)| Service::of(name, spec)).collect()
+    all.map(|(name, spec)| ServiceVolumes::of(name, spec))
+        .collect()
 }

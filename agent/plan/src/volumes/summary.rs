@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use swarmer_core::model::{ClusterStatus, NodeId, duration, facts};
 
 use super::backup_state::BackupHealth;
-use super::records::{Backup, Failure, Kind, Volume, VolumeRequest, Volumes};
+use super::records::{Backup, Failure, Volume, VolumeJobKind, VolumeRequest, Volumes};
 
 /// The fields mean the same as in [`Volume`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -15,7 +15,8 @@ use super::records::{Backup, Failure, Kind, Volume, VolumeRequest, Volumes};
 pub struct Summary {
     pub name: String,
     /// The owner's name. It is empty until the volume has an owner.
-    pub home: String,
+    #[serde(rename = "home")]
+    pub owner: String,
     pub node: Option<NodeId>,
     pub since: u64,
     pub services: BTreeSet<String>,
@@ -23,8 +24,8 @@ pub struct Summary {
     pub every: u64,
     pub newest: Option<Backup>,
     /// The requested job, or else the running one.
-    pub doing: Option<Kind>,
-    pub failures: BTreeMap<Kind, Failure>,
+    pub doing: Option<VolumeJobKind>,
+    pub failures: BTreeMap<VolumeJobKind, Failure>,
     pub blocked: Option<String>,
     pub misuse: Vec<String>,
     /// Only the API sets this. Status reports have it in a fact of its own: see [`backup_health`].
@@ -39,17 +40,17 @@ fn is_healthy(health: &BackupHealth) -> bool {
 impl Summary {
     #[must_use]
     pub fn of(name: &str, volume: &Volume) -> Self {
-        let home = volume.home.as_ref();
-        let asked = volume.wish.as_ref().map(VolumeRequest::kind);
+        let owner = volume.owner.as_ref();
+        let asked = volume.request.as_ref().map(VolumeRequest::kind);
         Self {
             name: name.to_owned(),
-            home: home.map(|home| home.name.clone()).unwrap_or_default(),
-            node: home.map(|home| home.node),
+            owner: owner.map(|owner| owner.name.clone()).unwrap_or_default(),
+            node: owner.map(|owner| owner.node),
             since: volume.since,
             services: volume.services.clone(),
             bytes: volume.bytes,
             every: volume.schedule.every,
-            newest: volume.copies.last().cloned(),
+            newest: volume.backups.last().cloned(),
             doing: asked.or(volume.job.map(|(kind, _)| kind)),
             failures: volume.failures.clone(),
             blocked: volume.blocked.clone(),
@@ -61,7 +62,10 @@ impl Summary {
     /// Whether the volume is getting a new owner.
     #[must_use]
     pub fn is_moving(&self) -> bool {
-        matches!(self.doing, Some(Kind::Move | Kind::Restore))
+        matches!(
+            self.doing,
+            Some(VolumeJobKind::Move | VolumeJobKind::Restore)
+        )
     }
 
     /// Describes in a sentence what is lost if the volume's owner does not return.
@@ -142,20 +146,20 @@ pub(crate) fn reported<T: DeserializeOwned + Default>(status: &ClusterStatus, fa
 mod tests {
     use swarmer_core::model::MemberSummary;
 
-    use super::super::records::Home;
+    use super::super::records::Owner;
     use super::*;
-    use crate::membership::removal::{Removal, price};
+    use crate::membership::removal::{Removal, impact};
 
     #[test]
     fn a_volume_that_was_just_restored_elsewhere_is_not_lost_with_its_old_node() {
         let on = |number: u128| {
-            let home = Home {
+            let owner = Owner {
                 node: NodeId::from_u128(number),
                 name: format!("s{number}"),
                 mark: 1,
             };
             let volume = Volume {
-                home: Some(home),
+                owner: Some(owner),
                 ..Volume::default()
             };
             let mut all = Volumes::default();
@@ -175,7 +179,7 @@ mod tests {
             ..ClusterStatus::default()
         };
         let is_lost = |status: &ClusterStatus, node: &str| {
-            let costs = price(status, node, &[], Removal::IsRemoved).costs;
+            let costs = impact(status, node, &[], Removal::IsRemoved).costs;
             costs.iter().any(|cost| cost.contains("Volume db is lost"))
         };
         assert!(is_lost(&status, "s2"));

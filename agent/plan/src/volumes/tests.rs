@@ -5,7 +5,7 @@ use serde_json::json;
 use swarmer_core::model::NodeId;
 
 use super::*;
-use crate::spec::pins::{Service, groups, misuse};
+use crate::spec::pins::{ServiceVolumes, groups, misuse};
 
 const S1: NodeId = NodeId::from_u128(1);
 const W1: NodeId = NodeId::from_u128(2);
@@ -14,7 +14,7 @@ const MINUTE: u64 = 60_000;
 
 struct World {
     volume: Volume,
-    service: Service,
+    service: ServiceVolumes,
     /// The nodes s1, w1 and w2.
     nodes: Vec<Node>,
     now: u64,
@@ -48,7 +48,7 @@ impl World {
         });
         Self {
             volume: Volume::default(),
-            service: Service::of("shop", &spec),
+            service: ServiceVolumes::of("shop", &spec),
             nodes: vec![
                 node(S1, "s1", "manager"),
                 node(W1, "w1", "worker"),
@@ -61,12 +61,12 @@ impl World {
     /// Creates a volume that is on w1 and was backed up a minute ago.
     fn settled() -> Self {
         let mut world = Self::new();
-        world.volume.home = Some(Home {
+        world.volume.owner = Some(Owner {
             node: W1,
             name: "w1".into(),
             mark: 7,
         });
-        world.volume.copies.push(copy(0));
+        world.volume.backups.push(copy(0));
         world.data(1, "db").mark = Some(7);
         world.nodes[1].swarm["Spec"]["Labels"] = json!({ "volume.db": "here" });
         world
@@ -113,9 +113,9 @@ fn v1_the_first_home_is_where_the_data_is() {
     world.starts(adopt(W1));
     world.data(2, "db");
     world.says("the volume has data on w1 and w2");
-    world.volume.wish = Some(VolumeRequest::Move(S1));
+    world.volume.request = Some(VolumeRequest::Move(S1));
     world.says("the volume has data on w1 and w2");
-    world.volume.wish = Some(VolumeRequest::Move(W2));
+    world.volume.request = Some(VolumeRequest::Move(W2));
     world.starts(adopt(W2));
 
     let mut world = World::new();
@@ -132,22 +132,22 @@ fn v1_a_lost_home_is_replaced_only_on_request() {
     world.says("directory on w1 is missing");
     world.nodes[1].holdings = None;
     world.says("the volume's node w1 is unreachable");
-    world.volume.wish = Some(VolumeRequest::Move(W2));
+    world.volume.request = Some(VolumeRequest::Move(W2));
     world.says("the volume's node w1 is unreachable");
     let (time, lost) = (0, true);
-    world.volume.wish = Some(VolumeRequest::Restore {
+    world.volume.request = Some(VolumeRequest::Restore {
         time,
         to: None,
         lost,
     });
     world.starts(Job::Restore {
-        keeper: S1,
+        backup_server: S1,
         to: W2,
         time,
         lost,
     });
     // The owner's disk has returned under another node ID.
-    world.volume.wish = None;
+    world.volume.request = None;
     world.data(2, "db").mark = Some(7);
     world.starts(Job::Adopt("db".into(), W2));
 }
@@ -156,7 +156,7 @@ fn v1_a_lost_home_is_replaced_only_on_request() {
 fn v2_after_a_job_that_broke_off_the_services_start_first() {
     let mut world = World::settled();
     world.volume.stopped = true;
-    world.volume.wish = Some(VolumeRequest::Move(W2));
+    world.volume.request = Some(VolumeRequest::Move(W2));
     world.starts(Job::Label);
 }
 
@@ -172,9 +172,9 @@ fn v4_only_a_former_home_s_folder_is_set_aside() {
 #[test]
 fn a_volume_moves_only_where_its_service_starts_with_all_its_data() {
     let mut world = World::settled();
-    world.volume.wish = Some(VolumeRequest::Move(S1));
+    world.volume.request = Some(VolumeRequest::Move(S1));
     world.says("s1 does not meet the constraint `node.role == worker` of shop");
-    world.volume.wish = None;
+    world.volume.request = None;
     world.nodes[1].swarm["Spec"]["Availability"] = json!("drain");
     world.starts(Job::Move {
         to: W2,
@@ -188,40 +188,42 @@ fn a_volume_moves_only_where_its_service_starts_with_all_its_data() {
 fn copies_follow_the_schedule_and_wait_after_a_failure() {
     let mut world = World::settled();
     world.now = 15 * MINUTE;
-    world.starts(Job::Backup { keeper: S1 });
+    world.starts(Job::Backup { backup_server: S1 });
     let (time, why) = (world.now, "full".to_owned());
-    world.volume.end(Kind::Backup, Some(Failure { time, why }));
+    world
+        .volume
+        .end(VolumeJobKind::Backup, Some(Failure { time, why }));
     assert_eq!(world.next(), Next::Nothing);
     world.now += 5 * MINUTE;
-    world.starts(Job::Backup { keeper: S1 });
+    world.starts(Job::Backup { backup_server: S1 });
     world.volume.schedule.every = 0;
     assert_eq!(world.next(), Next::Nothing);
 }
 
 #[test]
 fn hourly_and_daily_copies_stay_for_a_month_of_copies() {
-    let mut copies = Vec::new();
+    let mut backups = Vec::new();
     for quarter in 0..30 * 96 {
-        copies.push(copy(quarter * 15 * MINUTE));
-        copies = kept(&copies, false);
+        backups.push(copy(quarter * 15 * MINUTE));
+        backups = kept(&backups, false);
     }
     let newest = (30 * 96 - 1) * 15 * MINUTE;
-    let ages = |copies: &[Backup]| -> Vec<u64> {
-        copies
+    let ages = |backups: &[Backup]| -> Vec<u64> {
+        backups
             .iter()
             .rev()
             .map(|copy| (newest - copy.time) / MINUTE / 60)
             .collect()
     };
     assert_eq!(
-        ages(&copies),
+        ages(&backups),
         [0; 3]
             .into_iter()
             .chain(0..24)
             .chain((1..7).map(|day| day * 24))
             .collect::<Vec<_>>()
     );
-    assert_eq!(ages(&kept(&copies, true)), [0, 1, 24]);
+    assert_eq!(ages(&kept(&backups, true)), [0, 1, 24]);
     let asked = Backup {
         asked: true,
         ..copy(0)
@@ -238,16 +240,16 @@ fn no_wish_ends_without_a_word_and_who_can_not_move_is_copied() {
     all.ask("db", &VolumeRequest::Backup, 1);
     all.ask("db", &VolumeRequest::Evacuate(Vec::new()), 2);
     let volume = all.volumes.get_mut("db").unwrap();
-    let failure = volume.failures[&Kind::Backup].clone();
+    let failure = volume.failures[&VolumeJobKind::Backup].clone();
     assert_eq!(
         failure.why,
         "cancelled because a newer request asked for volume db to be moved"
     );
-    volume.end(Kind::Move, Some(failure.clone()));
-    assert_eq!(volume.wish, Some(VolumeRequest::Backup));
+    volume.end(VolumeJobKind::Move, Some(failure.clone()));
+    assert_eq!(volume.request, Some(VolumeRequest::Backup));
     volume.schedule.to.shown = "s3:mistyped".into();
-    volume.end(Kind::Backup, Some(failure));
-    assert!(volume.wish.is_none() && volume.schedule.to.is_own());
+    volume.end(VolumeJobKind::Backup, Some(failure));
+    assert!(volume.request.is_none() && volume.schedule.to.is_own());
 }
 
 #[test]
@@ -267,9 +269,9 @@ fn passes_end_when_they_are_short_or_get_no_shorter() {
 #[test]
 fn volumes_of_one_service_belong_together() {
     let set = |names: &str| names.split(' ').map(str::to_owned).collect::<BTreeSet<_>>();
-    let services = ["a b", "c d", "b c"].map(|pins| Service {
+    let services = ["a b", "c d", "b c"].map(|pins| ServiceVolumes {
         pins: set(pins),
-        ..Service::default()
+        ..ServiceVolumes::default()
     });
     assert_eq!(
         groups(set("a b c d e").iter(), &services),
@@ -280,8 +282,8 @@ fn volumes_of_one_service_belong_together() {
 #[test]
 fn second_writers_are_named() {
     let one = World::new().service;
-    let with = |change: fn(&mut Service)| {
-        let mut other = Service {
+    let with = |change: fn(&mut ServiceVolumes)| {
+        let mut other = ServiceVolumes {
             name: "other".into(),
             ..one.clone()
         };
@@ -340,12 +342,12 @@ fn a_pin_is_added_to_a_file_as_it_is_written() {
 fn a_run_holds_off_a_move_but_not_a_drain() {
     let mut world = World::settled();
     world.service.name = "shop-run-0123456789ab".into();
-    world.volume.wish = Some(VolumeRequest::Move(W2));
+    world.volume.request = Some(VolumeRequest::Move(W2));
     let to = |urgent| Job::Move { to: W2, urgent };
     world.starts(to(false));
     world.service.tasks.nodes.insert("w1".into());
     world.says("`swarmer run` is using the volume");
-    world.volume.wish = None;
+    world.volume.request = None;
     world.nodes[1].swarm["Spec"]["Availability"] = json!("drain");
     world.starts(to(true));
     let writers = [World::new().service, world.service];

@@ -6,11 +6,11 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 use swarmer_core::model::NodeId;
 
-use super::super::spec::pins::{HERE, Service, label};
+use super::super::spec::pins::{HERE, ServiceVolumes, label};
 use super::directory_check::mistaken_mounts;
 use super::holdings::{Holding, Holdings, ImmovableMount};
 use super::pin_records::Pins;
-use super::records::{Kind, Volume, Volumes};
+use super::records::{Volume, VolumeJobKind, Volumes};
 use crate::spec::json::{is_schedulable, string};
 use crate::spec::placement::meets;
 
@@ -29,7 +29,7 @@ pub struct Node {
 pub struct VolumesInput<'a> {
     pub volumes: &'a Volumes,
     pub pins: &'a Pins,
-    pub services: &'a [Service],
+    pub services: &'a [ServiceVolumes],
     pub nodes: &'a [Node],
     /// The current time, in Unix milliseconds.
     pub now: u64,
@@ -50,8 +50,8 @@ impl Node {
 
     /// Whether the volume's current directory is on this node's disk.
     pub(super) fn has(&self, name: &str, volume: &Volume) -> bool {
-        let home = volume.home.as_ref();
-        home.is_some_and(|home| self.holding(name).mark == Some(home.mark))
+        let owner = volume.owner.as_ref();
+        owner.is_some_and(|owner| self.holding(name).mark == Some(owner.mark))
     }
 
     #[must_use]
@@ -79,19 +79,26 @@ impl<'a> VolumesInput<'a> {
         self.nodes.iter().find(|node| node.id == id)
     }
 
-    pub fn services_of(&self, group: &BTreeSet<String>) -> impl Iterator<Item = &'a Service> {
+    pub fn services_of(
+        &self,
+        group: &BTreeSet<String>,
+    ) -> impl Iterator<Item = &'a ServiceVolumes> {
         let all = self.services.iter();
         all.filter(|service| !service.pins.is_disjoint(group))
     }
 
     /// The services that use the volume and are not scaled to zero.
-    pub(super) fn active_users(&self, name: &str) -> impl Iterator<Item = &'a Service> {
+    pub(super) fn active_users(&self, name: &str) -> impl Iterator<Item = &'a ServiceVolumes> {
         let all = self.services.iter();
         all.filter(move |one| one.uses(name) && one.replicas != Some(0))
     }
 
     /// The volume that a service mounts instead of the volume `name`, which its constraint names.
-    pub(super) fn mistaken_pin<'s>(&self, service: &'s Service, name: &str) -> Option<&'s String> {
+    pub(super) fn mistaken_pin<'s>(
+        &self,
+        service: &'s ServiceVolumes,
+        name: &str,
+    ) -> Option<&'s String> {
         let holdings = || self.nodes.iter().flat_map(|node| &node.holdings);
         let mut mounts = mistaken_mounts(self.volumes, self.services, service, name).into_iter();
         mounts.find(|own| !holdings().any(|all| all.with_options.contains(*own)))
@@ -99,7 +106,7 @@ impl<'a> VolumesInput<'a> {
 
     /// Whether the owner reports that the volume's directory is missing, or is not the pinned one.
     pub(super) fn is_replaced(&self, name: &str, volume: &Volume) -> bool {
-        let owner = volume.home.as_ref().and_then(|home| self.node(home.node));
+        let owner = volume.owner.as_ref().and_then(|home| self.node(home.node));
         owner.is_some_and(|owner| owner.holdings.is_some() && !owner.has(name, volume))
     }
 
@@ -119,7 +126,9 @@ impl<'a> VolumesInput<'a> {
     /// may take so long that the tasks on a replaced directory cannot wait for its end.
     pub fn stray_labels(&self, swarm: &Value, is_at_rest: impl Fn(&String) -> bool) -> Vec<String> {
         let stray = self.volumes.volumes.iter().filter(|(name, volume)| {
-            let is_in_backup = volume.job.is_some_and(|(kind, _)| kind == Kind::Backup);
+            let is_in_backup = volume
+                .job
+                .is_some_and(|(kind, _)| kind == VolumeJobKind::Backup);
             is_at_rest(name) && !self.may_have_label(swarm, name, volume)
                 || is_in_backup && self.is_replaced(name, volume)
         });
@@ -130,14 +139,14 @@ impl<'a> VolumesInput<'a> {
     /// are removed or scaled to zero has none, so that its directory is checked before the next task starts.
     #[must_use]
     pub fn may_have_label(&self, swarm: &Value, name: &str, volume: &Volume) -> bool {
-        let Some(home) = &volume.home else {
+        let Some(owner) = &volume.owner else {
             return true;
         };
-        let home = self
-            .node(home.node)
-            .filter(|home| home.swarm["ID"] == swarm["ID"]);
+        let owner = self
+            .node(owner.node)
+            .filter(|owner| owner.swarm["ID"] == swarm["ID"]);
         self.active_users(name).next().is_some()
-            && home.is_some_and(|home| home.holdings.is_none() || home.has(name, volume))
+            && owner.is_some_and(|owner| owner.holdings.is_none() || owner.has(name, volume))
     }
 
     /// Returns why the services of these volumes cannot run on a node.
@@ -149,7 +158,7 @@ impl<'a> VolumesInput<'a> {
         if !node.takes_tasks() {
             return Some(format!("{name} does not accept new tasks"));
         }
-        let mut services: Vec<&Service> = self.services_of(group).collect();
+        let mut services: Vec<&ServiceVolumes> = self.services_of(group).collect();
         if services.is_empty() {
             // The services of a volume that is just being pinned do not have its constraint yet.
             services.extend(
@@ -177,7 +186,7 @@ impl<'a> VolumesInput<'a> {
     }
 
     /// Chooses an owner other than `not`: first by preference, then by the fewest volumes, then by free space.
-    pub(super) fn best_home(
+    pub(super) fn best_owner(
         &self,
         group: &BTreeSet<String>,
         not: Option<NodeId>,
@@ -200,11 +209,11 @@ impl<'a> VolumesInput<'a> {
     }
 
     /// Chooses the backup server, which has the mirror and runs restic. The owner is the last choice.
-    pub(super) fn keeper(&self, name: &str, volume: &Volume) -> Result<NodeId, String> {
+    pub(super) fn backup_server(&self, name: &str, volume: &Volume) -> Result<NodeId, String> {
         let servers = self.nodes.iter().filter(|node| node.server && node.stays());
         let best = servers.max_by_key(|node| {
             let is_other = !volume.is_on(node.id);
-            let failure = volume.failures.get(&Kind::Backup);
+            let failure = volume.failures.get(&VolumeJobKind::Backup);
             let has_failed =
                 failure.is_some_and(|one| one.why.starts_with(&format!("{}: ", node.name)));
             (

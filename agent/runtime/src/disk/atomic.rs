@@ -15,7 +15,7 @@ pub fn replace(path: &Path, bytes: &[u8], mode: u32) -> Result<(), DiskError> {
 }
 
 /// Like [`replace`], for a file in a user's directory. Several processes may write it at the same
-/// time. The directory is not synced, because shared folders and some network file systems refuse that.
+/// time. The directory is not synced, because shared directories and some network file systems refuse that.
 pub fn replace_user_file(path: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
     let suffix = std::process::id().to_string();
     Ok(replace_through(&suffix, path, bytes, mode)?)
@@ -64,9 +64,9 @@ pub fn read(path: &Path) -> Result<Option<Vec<u8>>, DiskError> {
     }
 }
 
-/// Creates a folder (0700) and its parents, durably. If it exists, its parent is synced all the same:
+/// Creates a directory (0700) and its parents, durably. If it exists, its parent is synced all the same:
 /// a process that crashed may have created it without that.
-pub fn make_folder(path: &Path) -> Result<(), DiskError> {
+pub fn make_directory(path: &Path) -> Result<(), DiskError> {
     let new: Vec<&Path> = path.ancestors().take_while(|p| !p.exists()).collect();
     fs::DirBuilder::new()
         .recursive(true)
@@ -75,7 +75,7 @@ pub fn make_folder(path: &Path) -> Result<(), DiskError> {
         .map_err(DiskError::io("create the directory", path))?;
     if new.is_empty() {
         return match sync_parent(path) {
-            // Somebody else created it in a folder that this process cannot open.
+            // Somebody else created it in a directory that this process cannot open.
             Err(error) if error.is_not_permitted() => Ok(()),
             synced => synced,
         };
@@ -106,7 +106,7 @@ fn write_new(path: &Path, bytes: &[u8], mode: u32) -> Result<(), DiskError> {
     file.sync_all().map_err(DiskError::io("sync", path))
 }
 
-/// A rename or a new entry is durable only with its folder.
+/// A rename or a new entry is durable only with its directory.
 fn sync_parent(path: &Path) -> Result<(), DiskError> {
     let Some(parent) = path.parent() else {
         return Ok(());
@@ -117,7 +117,7 @@ fn sync_parent(path: &Path) -> Result<(), DiskError> {
         parent
     };
     File::open(parent)
-        .and_then(|folder| folder.sync_all())
+        .and_then(|directory| directory.sync_all())
         .map_err(DiskError::io("sync the directory", parent))
 }
 

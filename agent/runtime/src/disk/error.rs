@@ -1,4 +1,4 @@
-//! Errors of the data folder.
+//! Errors of the data directory.
 
 use std::io;
 use std::path::PathBuf;

@@ -1,4 +1,4 @@
-//! The lock that lets one agent use a data folder.
+//! The lock that lets one agent use a data directory.
 
 use std::fs::{File, OpenOptions};
 use std::io::{Read as _, Seek as _, Write as _};
@@ -18,9 +18,9 @@ pub(super) struct Lock {
     _held: File,
 }
 
-/// Takes the lock of `folder` without waiting, and writes this process's id into it.
-pub(super) fn take(folder: &Path) -> Result<Lock, DiskError> {
-    let path = folder.join(NAME);
+/// Takes the lock of `directory` without waiting, and writes this process's id into it.
+pub(super) fn take(directory: &Path) -> Result<Lock, DiskError> {
+    let path = directory.join(NAME);
     let mut file = OpenOptions::new()
         .read(true)
         .write(true)
@@ -36,7 +36,7 @@ pub(super) fn take(folder: &Path) -> Result<Lock, DiskError> {
             // The pid is only for the error's text.
             let _ = file.take(32).read_to_string(&mut text);
             return Err(DiskError::InUse {
-                path: folder.to_owned(),
+                path: directory.to_owned(),
                 holder: text.trim().parse().ok(),
             });
         }

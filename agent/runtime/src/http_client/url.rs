@@ -70,8 +70,8 @@ pub(super) fn resolve(base: &str, to: &str) -> String {
         return format!("{scheme}://{authority}{to}");
     }
     let path = path.split(['?', '#']).next().unwrap_or_default();
-    let folder = path.rfind('/').map_or("/", |at| &path[..=at]);
-    format!("{scheme}://{authority}{folder}{to}")
+    let directory = path.rfind('/').map_or("/", |at| &path[..=at]);
+    format!("{scheme}://{authority}{directory}{to}")
 }
 
 #[cfg(test)]

@@ -63,7 +63,10 @@ impl Location {
     /// The directory of the demo that a subcommand is meant for. Without `--dir`, the user's own demo without engines
     /// comes before the machine's demo with engines.
     pub(super) fn directory(&self) -> PathBuf {
-        let (own, shared) = (default_folder(), PathBuf::from(docker::DEFAULT_DIRECTORY));
+        let (own, shared) = (
+            default_directory(),
+            PathBuf::from(docker::DEFAULT_DIRECTORY),
+        );
         match &self.dir {
             Some(named) => named.clone(),
             None if !record_file(&own).exists() && docker::exists(&shared) => shared,
@@ -74,17 +77,17 @@ impl Location {
 
 impl Arguments {
     /// The directory of a new demo.
-    pub(super) fn folder(&self) -> PathBuf {
+    pub(super) fn directory(&self) -> PathBuf {
         match &self.dir {
             Some(named) => named.clone(),
             None if self.docker => docker::DEFAULT_DIRECTORY.into(),
-            None => default_folder(),
+            None => default_directory(),
         }
     }
 }
 
 /// Each user has a fixed directory, so that `demo stop` finds it.
-fn default_folder() -> PathBuf {
+fn default_directory() -> PathBuf {
     let user = rustix::process::geteuid().as_raw();
     std::env::temp_dir().join(format!("swarmer-demo-{user}"))
 }

@@ -8,7 +8,7 @@ use swarmer_cli::client::demo::record_file;
 use super::arguments::Action;
 use super::error::DemoError;
 use super::record::Demo;
-use super::{docker, folder, guide, processes};
+use super::{directory, docker, guide, processes};
 
 pub(super) async fn run(action: &Action, as_json: bool) -> Result<(), DemoError> {
     let directory = match action {
@@ -70,7 +70,7 @@ pub(super) async fn run(action: &Action, as_json: bool) -> Result<(), DemoError>
 async fn stop(directory: &Path) -> Result<usize, DemoError> {
     let demo = Demo::load(directory)?;
     // A `swarmer demo` in the foreground ends when this file is gone.
-    folder::remove(&record_file(&demo.dir))?;
+    directory::remove(&record_file(&demo.dir))?;
     match processes::stop_all(&demo.dir).await {
         Ok(stopped) => demo.remove_files().map(|()| stopped),
         Err(error) => demo.save().and(Err(error)),

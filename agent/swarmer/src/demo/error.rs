@@ -26,10 +26,10 @@ pub(crate) enum DemoError {
     #[error("{0} is not a directory that you own; choose another with --dir")]
     Foreign(PathBuf),
     #[error(
-        "the path {folder} is too long for Unix sockets ({length} bytes, the limit is {limit}); choose a shorter one with --dir"
+        "the path {directory} is too long for Unix sockets ({length} bytes, the limit is {limit}); choose a shorter one with --dir"
     )]
     LongPath {
-        folder: String,
+        directory: String,
         length: usize,
         limit: usize,
     },

@@ -2,8 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
+use super::directory;
 use super::error::DemoError;
-use super::folder;
 use swarmer_core::model::Role;
 use swarmer_runtime::pki::Token;
 
@@ -27,7 +27,7 @@ pub(super) fn write_tokens(demo: &Path) -> Result<Token, DemoError> {
             _ => server.derive(role)?,
         };
         let text = format!("{}\n", token.expose());
-        folder::write(&token_file(demo, role), &text)?;
+        directory::write(&token_file(demo, role), &text)?;
     }
     Ok(server)
 }
@@ -35,5 +35,5 @@ pub(super) fn write_tokens(demo: &Path) -> Result<Token, DemoError> {
 pub(super) fn remove_tokens(demo: &Path) -> Result<(), DemoError> {
     [Role::Server, Role::Worker, Role::Operator]
         .into_iter()
-        .try_for_each(|role| folder::remove(&token_file(demo, role)))
+        .try_for_each(|role| directory::remove(&token_file(demo, role)))
 }

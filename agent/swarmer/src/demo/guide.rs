@@ -184,17 +184,17 @@ fn try_it(text: &mut String, demo: &Demo, first: &DemoNode, last: &DemoNode, swa
 fn operate(text: &mut String, demo: &Demo, first: &DemoNode, swarmer: &str) {
     let token = files::token_file(&demo.dir, Role::Operator);
     let token = quoted_path(&token);
-    let folder = quoted_path(&demo.dir.join(OPERATOR));
+    let directory = quoted_path(&demo.dir.join(OPERATOR));
     let socket = quoted_path(&first.socket);
     text.push_str("\nOpen the web UI with operator access:\n");
     let _ = writeln!(text, "  {swarmer} ui --socket {socket}");
     text.push_str("\nLog in as an operator, over TLS:\n");
     let _ = writeln!(
         text,
-        "  {swarmer} login {} --token-file {token} --dir {folder}",
+        "  {swarmer} login {} --token-file {token} --dir {directory}",
         first.rpc
     );
-    let _ = writeln!(text, "  {swarmer} token list --cluster {folder}");
+    let _ = writeln!(text, "  {swarmer} token list --cluster {directory}");
 }
 
 fn failures(text: &mut String, demo: &Demo, first: &DemoNode, last: &DemoNode, swarmer: &str) {

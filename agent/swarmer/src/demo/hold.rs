@@ -22,7 +22,7 @@ pub(super) async fn until_stopped(demo: &Demo, children: Vec<Child>) -> Result<(
     eprintln!("stopping");
     processes::stop_all(&demo.dir).await?;
     match demo.named {
-        true => super::folder::remove(&record_file(&demo.dir)),
+        true => super::directory::remove(&record_file(&demo.dir)),
         false => demo.remove_files(),
     }
 }

@@ -6,11 +6,11 @@
 
 mod arguments;
 mod control;
+mod directory;
 mod dns_probe;
 mod docker;
 mod error;
 mod files;
-mod folder;
 mod guide;
 mod hold;
 mod node;

@@ -8,14 +8,14 @@ use swarmer_core::model::Role;
 use swarmer_launcher::{self as launcher, Block, Settings};
 
 use super::error::DemoError;
-use super::{files, folder};
+use super::{directory, files};
 
 #[derive(Clone, Debug)]
 pub(super) struct Node {
     pub(super) name: String,
     pub(super) role: Role,
     pub(super) settings: Settings,
-    folder: PathBuf,
+    directory: PathBuf,
 }
 
 /// The nodes of the demo in the folder `demo`, servers first.
@@ -25,7 +25,7 @@ pub(super) fn plan(demo: &Path, servers: u8, workers: u8, block: &Block) -> Vec<
     let join: Vec<String> = join.map(|server| server.to_string()).collect();
     let node = |role, number: u8| {
         let name = format!("{role}-{number}");
-        let folder = demo.join(&name);
+        let directory = demo.join(&name);
         let (of_settings, host) = match role {
             Role::Server => (launcher::Role::Server, number),
             _ => (launcher::Role::Worker, servers + number),
@@ -39,11 +39,11 @@ pub(super) fn plan(demo: &Path, servers: u8, workers: u8, block: &Block) -> Vec<
             address: block.address(host),
             join: join.clone(),
             token: format!("file:{}", files::token_file(demo, role).display()),
-            data_dir: folder.join("data"),
+            data_dir: directory.join("data"),
             ports,
             recursors: "auto".to_owned(),
             docker: "{ enabled: false }".to_owned(),
-            registry: Some(Settings::filesystem(&folder.join("images"))),
+            registry: Some(Settings::filesystem(&directory.join("images"))),
             more: "log: { format: text }".to_owned(),
             environment: BTreeMap::new(),
         };
@@ -51,7 +51,7 @@ pub(super) fn plan(demo: &Path, servers: u8, workers: u8, block: &Block) -> Vec<
             name,
             role,
             settings,
-            folder,
+            directory,
         }
     };
     let servers = (1..=servers).map(|number| node(Role::Server, number));
@@ -62,7 +62,7 @@ pub(super) fn plan(demo: &Path, servers: u8, workers: u8, block: &Block) -> Vec<
 impl Node {
     /// Makes its folder and writes its `swarmer.yaml`.
     pub(super) fn write(&self) -> Result<(), DemoError> {
-        folder::make(&self.folder)?;
+        directory::make(&self.directory)?;
         let file = self.config();
         let text = format!(
             "# {} of a demo; start it with\n#   swarmer agent --config {}\n{}",
@@ -70,15 +70,15 @@ impl Node {
             file.display(),
             self.settings
         );
-        folder::write(&file, &text)
+        directory::write(&file, &text)
     }
 
     pub(super) fn config(&self) -> PathBuf {
-        self.folder.join("swarmer.yaml")
+        self.directory.join("swarmer.yaml")
     }
 
     pub(super) fn log(&self) -> PathBuf {
-        self.folder.join("agent.log")
+        self.directory.join("agent.log")
     }
 
     pub(super) fn at(&self, port: u16) -> SocketAddr {

@@ -77,22 +77,22 @@ pub(super) fn last_lines(log: &Path) -> String {
     format!("  ({})\n  {lines}", log.display())
 }
 
-/// Stops every node of the demo in `folder`, however it was started. Returns how many there were.
-pub(super) async fn stop_all(folder: &Path) -> Result<usize, DemoError> {
-    let ended = running(folder).len();
+/// Stops every node of the demo in `directory`, however it was started. Returns how many there were.
+pub(super) async fn stop_all(directory: &Path) -> Result<usize, DemoError> {
+    let ended = running(directory).len();
     for (signal, patience) in [(Signal::TERM, GRACE), (Signal::KILL, KILLED)] {
-        for pid in running(folder) {
+        for pid in running(directory) {
             let _ = kill_process(pid, signal);
         }
         let begun = clock::now();
         while clock::now().saturating_duration_since(begun) < patience {
-            if running(folder).is_empty() {
+            if running(directory).is_empty() {
                 return Ok(ended);
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
-    let left: Vec<String> = running(folder)
+    let left: Vec<String> = running(directory)
         .into_iter()
         .map(|pid| pid.as_raw_nonzero().to_string())
         .collect();
@@ -103,13 +103,13 @@ pub(super) async fn stop_all(folder: &Path) -> Result<usize, DemoError> {
 }
 
 /// The processes whose command line is that of a node of this demo.
-fn running(folder: &Path) -> Vec<Pid> {
-    let nodes = command_lines().filter(|(_, line)| is_node(line, folder));
+fn running(directory: &Path) -> Vec<Pid> {
+    let nodes = command_lines().filter(|(_, line)| is_node(line, directory));
     nodes.map(|(pid, _)| pid).collect()
 }
 
-fn is_node(line: &[u8], folder: &Path) -> bool {
-    demo_of(line) == Some(folder)
+fn is_node(line: &[u8], directory: &Path) -> bool {
+    demo_of(line) == Some(directory)
 }
 
 #[cfg(test)]
@@ -118,7 +118,7 @@ mod tests {
 
     #[test]
     fn only_agents_of_this_demo_are_found() {
-        let folder = Path::new("/tmp/demo");
+        let directory = Path::new("/tmp/demo");
         let line = |words: &[&str]| words.join("\0").into_bytes();
         let node = [
             "/x/swarmer",
@@ -127,7 +127,7 @@ mod tests {
             "/tmp/demo/server-1/swarmer.yaml",
             "",
         ];
-        assert!(is_node(&line(&node), folder));
+        assert!(is_node(&line(&node), directory));
         for other in [
             &[
                 "/x/swarmer",
@@ -141,7 +141,7 @@ mod tests {
             &["/x/swarmer", "agent", "--config"],
             &[""],
         ] {
-            assert!(!is_node(&line(other), folder), "{other:?}");
+            assert!(!is_node(&line(other), directory), "{other:?}");
         }
     }
 }

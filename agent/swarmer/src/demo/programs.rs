@@ -11,7 +11,7 @@ const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/s
 /// Finds `name` in `PATH`.
 pub(super) fn find(name: &str) -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_else(|| DEFAULT_PATH.into());
-    let mut places = std::env::split_paths(&path).map(|folder| folder.join(name));
+    let mut places = std::env::split_paths(&path).map(|directory| directory.join(name));
     places.find(|place| place.is_file())
 }
 

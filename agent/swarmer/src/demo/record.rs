@@ -9,7 +9,7 @@ use swarmer_core::model::Role;
 
 use super::error::DemoError;
 use super::node::Node;
-use super::{files, folder};
+use super::{directory, files};
 
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Demo {
@@ -94,7 +94,7 @@ impl Demo {
     }
 
     pub(super) fn save(&self) -> Result<(), DemoError> {
-        folder::write(&record_file(&self.dir), &self.json()?)
+        directory::write(&record_file(&self.dir), &self.json()?)
     }
 
     pub(super) fn json(&self) -> Result<String, DemoError> {
@@ -109,13 +109,13 @@ impl Demo {
 
     pub(super) fn remove_files(&self) -> Result<(), DemoError> {
         for node in &self.nodes {
-            folder::remove(&self.dir.join(&node.name))?;
+            directory::remove(&self.dir.join(&node.name))?;
         }
         files::remove_tokens(&self.dir)?;
-        folder::remove(&self.ca)?;
+        directory::remove(&self.ca)?;
         // Written by the `login` command in the guide.
-        folder::remove(&self.dir.join(OPERATOR))?;
-        folder::remove(&record_file(&self.dir))?;
+        directory::remove(&self.dir.join(OPERATOR))?;
+        directory::remove(&record_file(&self.dir))?;
         // Fails if there are other files in it; they stay.
         let _ = std::fs::remove_dir(&self.dir);
         Ok(())

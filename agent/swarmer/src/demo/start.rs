@@ -15,14 +15,14 @@ use super::arguments::Arguments;
 use super::error::DemoError;
 use super::node::{self, Node};
 use super::record::{Demo, DemoNode};
-use super::{docker, files, folder, processes, programs, ready, services};
+use super::{directory, docker, files, processes, programs, ready, services};
 
 /// Starts the nodes, and returns once they serve. If that fails, no process is left.
 pub(super) async fn start(
     arguments: &Arguments,
     with_services: bool,
 ) -> Result<(Demo, Vec<Child>), DemoError> {
-    let dir = folder::open(&arguments.folder())?;
+    let dir = directory::open(&arguments.directory())?;
     let has_engines = docker::exists(&dir);
     if has_engines || record_file(&dir).exists() {
         return Err(DemoError::taken(&dir, arguments.dir.is_some(), has_engines));
@@ -99,7 +99,7 @@ async fn serve(
     if let Some(node) = nodes.first() {
         let client = AgentClient::new(Target::Plain(node.http().to_string()));
         let ca: Ca = get(&client, "/v1/swarmer/ca").await?;
-        folder::write(&demo.ca, &ca.certificate)?;
+        directory::write(&demo.ca, &ca.certificate)?;
         let leader: String = get(&client, "/v1/status/leader").await?;
         let leader = nodes.iter().find(|node| node.rpc().to_string() == leader);
         demo.leader = leader.map(|node| node.name.clone());
@@ -125,7 +125,7 @@ async fn clean_up(demo: &Demo, mut children: Vec<Child>) -> Result<(), DemoError
     }
     match demo.named {
         // The logs stay.
-        true => folder::remove(&record_file(&demo.dir)),
+        true => directory::remove(&record_file(&demo.dir)),
         false => demo.remove_files(),
     }
 }

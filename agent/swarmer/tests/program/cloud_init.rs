@@ -91,8 +91,8 @@ fn concurrent_commands_make_one_token_readable_only_by_its_owner() {
     assert_eq!(tokens, [fs::read_to_string(&path).unwrap().trim()]);
     assert_eq!(mode(&path), 0o600);
     assert_eq!(mode(path.parent().unwrap()), 0o700);
-    let folder = fs::read_dir(path.parent().unwrap()).unwrap();
-    assert_eq!(folder.count(), 1, "no temporary file is left");
+    let directory = fs::read_dir(path.parent().unwrap()).unwrap();
+    assert_eq!(directory.count(), 1, "no temporary file is left");
 }
 
 #[test]

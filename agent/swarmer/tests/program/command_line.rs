@@ -78,9 +78,9 @@ impl User {
     }
 
     fn log_in(&self, demo: &Demo, options: &str) -> Ran {
-        let (rpc, folder) = (demo.text(0, "rpc"), demo.dir.path().display());
+        let (rpc, directory) = (demo.text(0, "rpc"), demo.dir.path().display());
         self.ok(&format!(
-            "swarmer login {rpc} --token-file {folder}/operator.token {options}"
+            "swarmer login {rpc} --token-file {directory}/operator.token {options}"
         ))
     }
 }

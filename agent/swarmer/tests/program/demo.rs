@@ -56,12 +56,12 @@ fn eventually(what: &str, holds: impl Fn() -> bool) {
     }
 }
 
-/// The processes whose command line names `folder`.
-fn processes_of(folder: &Path) -> Vec<String> {
-    let folder = folder.to_str().unwrap();
+/// The processes whose command line names `directory`.
+fn processes_of(directory: &Path) -> Vec<String> {
+    let directory = directory.to_str().unwrap();
     let entries = fs::read_dir("/proc").unwrap().flatten();
     let lines = entries.filter_map(|entry| fs::read_to_string(entry.path().join("cmdline")).ok());
-    lines.filter(|line| line.contains(folder)).collect()
+    lines.filter(|line| line.contains(directory)).collect()
 }
 
 #[test]
@@ -319,10 +319,10 @@ fn what_a_demo_prints_works() {
     let guide = succeed(&["demo", "--detach", "--dir", path]);
     let shell = |line: &str| {
         let path = std::env::var("PATH").unwrap_or_default();
-        let folder = Path::new(SWARMER).parent().unwrap().display();
+        let directory = Path::new(SWARMER).parent().unwrap().display();
         let mut command = Command::new("timeout");
         command.args(["20", "sh", "-c", line]);
-        command.env("PATH", format!("{folder}:{path}")).output()
+        command.env("PATH", format!("{directory}:{path}")).output()
     };
     let lines = guide.lines().filter_map(|line| line.strip_prefix("  "));
     let mut done = 0;

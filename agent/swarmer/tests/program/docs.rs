@@ -33,8 +33,8 @@ fn every_command_that_is_named_exists() {
 }
 
 /// Collects the names of the tests below a directory, except those that are marked `#[ignore]`.
-fn tests(folder: &Path, found: &mut Vec<String>) {
-    for entry in fs::read_dir(folder).unwrap() {
+fn tests(directory: &Path, found: &mut Vec<String>) {
+    for entry in fs::read_dir(directory).unwrap() {
         let path = entry.unwrap().path();
         if path.is_dir() && !path.ends_with("node_modules") {
             tests(&path, found);
@@ -58,8 +58,8 @@ fn tests(folder: &Path, found: &mut Vec<String>) {
 #[test]
 fn every_safety_rule_has_a_test() {
     let mut found = Vec::new();
-    for folder in ["agent", "tests"] {
-        tests(&root().join(folder), &mut found);
+    for directory in ["agent", "tests"] {
+        tests(&root().join(directory), &mut found);
     }
     let page = fs::read_to_string(root().join("docs/internals/safety.md")).unwrap();
     let rows = page.lines().filter_map(|line| line.strip_prefix("| "));

@@ -34,10 +34,10 @@ fn swarmer(arguments: &[&str]) -> String {
 
 /// Compares with the recorded file, or writes it if `SWARMER_RECORD` is set.
 fn recorded(name: &str, now: &str) {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/interface");
-    let path = folder.join(name);
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/interface");
+    let path = directory.join(name);
     if std::env::var_os("SWARMER_RECORD").is_some() {
-        fs::create_dir_all(&folder).unwrap();
+        fs::create_dir_all(&directory).unwrap();
         fs::write(&path, now).unwrap();
     }
     let before = fs::read_to_string(&path).unwrap_or_default();
@@ -141,9 +141,9 @@ struct Demo(tempfile::TempDir);
 
 impl Drop for Demo {
     fn drop(&mut self) {
-        let folder = self.0.path().to_str().unwrap();
+        let directory = self.0.path().to_str().unwrap();
         let _ = Command::new(env!("CARGO_BIN_EXE_swarmer"))
-            .args(["demo", "stop", "--dir", folder])
+            .args(["demo", "stop", "--dir", directory])
             .output();
     }
 }
@@ -151,7 +151,7 @@ impl Drop for Demo {
 #[test]
 fn metrics_answers_and_the_data_folder_are_as_recorded_and_as_released() {
     let demo = Demo(tempfile::tempdir().unwrap());
-    let folder = demo.0.path().to_str().unwrap();
+    let directory = demo.0.path().to_str().unwrap();
     let started = swarmer(&[
         "demo",
         "--servers",
@@ -161,7 +161,7 @@ fn metrics_answers_and_the_data_folder_are_as_recorded_and_as_released() {
         "--detach",
         "--json",
         "--dir",
-        folder,
+        directory,
     ]);
     let started: Value = serde_json::from_str(&started).unwrap();
     let (mut metrics, mut files) = (String::new(), String::new());
@@ -245,8 +245,8 @@ fn metric_names(page: &str) -> Vec<String> {
 }
 
 /// Files below a folder, with `ID` and `N` where names vary.
-fn list(root: &Path, folder: &Path, paths: &mut BTreeSet<String>) {
-    for entry in fs::read_dir(folder).unwrap() {
+fn list(root: &Path, directory: &Path, paths: &mut BTreeSet<String>) {
+    for entry in fs::read_dir(directory).unwrap() {
         let path = entry.unwrap().path();
         if path.is_dir() {
             list(root, &path, paths);

@@ -63,13 +63,13 @@ impl StackClient {
     ) -> Result<Failure, Failure> {
         let name = &self.stack.name;
         let deploys: Vec<DeploySummary> = connect::read(&self.client, &self.path).await?;
-        let declined = match failed.lasting.join(", ") {
+        let declined = match failed.irreversible.join(", ") {
             _ if failed.number.is_none() => Some("this deploy changed nothing".to_owned()),
             _ if deploys.first().map(|newest| newest.number) != failed.number => {
                 Some("a newer deploy has replaced this one".to_owned())
             }
-            lasting if lasting.is_empty() => None,
-            lasting => Some(format!("a rollback cannot revert {lasting}")),
+            irreversible if irreversible.is_empty() => None,
+            irreversible => Some(format!("a rollback cannot revert {irreversible}")),
         };
         if let Some(why) = declined {
             return Ok(Failure::not(

@@ -146,9 +146,9 @@ fn name_of(file: &Path) -> Result<String, Failure> {
     if !COMMON_NAMES.contains(&first) {
         return valid(&own, file);
     }
-    let folder = folder_of(file)?;
-    let folder = folder.file_name().unwrap_or_default();
-    valid(&folder.to_string_lossy(), file)
+    let directory = directory_of(file)?;
+    let directory = directory.file_name().unwrap_or_default();
+    valid(&directory.to_string_lossy(), file)
 }
 
 /// Makes a name that Docker would refuse valid, in the same way as Compose.
@@ -169,7 +169,7 @@ fn valid(name: &str, file: &Path) -> Result<String, Failure> {
     }
 }
 
-fn folder_of(file: &Path) -> Result<PathBuf, Failure> {
+fn directory_of(file: &Path) -> Result<PathBuf, Failure> {
     let file =
         std::path::absolute(file).map_err(|error| Failure::file("find", file.display(), error))?;
     Ok(file.parent().unwrap_or(Path::new("/")).to_owned())
@@ -177,7 +177,7 @@ fn folder_of(file: &Path) -> Result<PathBuf, Failure> {
 
 /// Returns the request's body, with the file and everything that it refers to on this machine, and its stack.
 fn read(file: &Path, text: &str, name: &str) -> Result<(Value, Stack), Failure> {
-    let folder = folder_of(file)?;
+    let directory = directory_of(file)?;
     let (variables, files) = (RefCell::new(BTreeMap::new()), RefCell::new(BTreeMap::new()));
     let variable = |name: &str| {
         let value = std::env::var(name).ok()?;
@@ -187,18 +187,18 @@ fn read(file: &Path, text: &str, name: &str) -> Result<(Value, Stack), Failure> 
         Some(value)
     };
     let content = |path: &str| {
-        let content = std::fs::read(folder.join(path)).ok()?;
+        let content = std::fs::read(directory.join(path)).ok()?;
         files
             .borrow_mut()
             .insert(path.to_owned(), STANDARD.encode(&content));
         Some(content)
     };
-    let (label, folder) = (file.display().to_string(), folder.display().to_string());
+    let (label, directory) = (file.display().to_string(), directory.display().to_string());
     let compose = ComposeFile {
         name: &label,
         text,
         stack: name,
-        folder: Some(&folder),
+        directory: Some(&directory),
         variable: &variable,
         file: &content,
     };
@@ -208,7 +208,7 @@ fn read(file: &Path, text: &str, name: &str) -> Result<(Value, Stack), Failure> 
         "name": label,
         "variables": variables,
         "files": files,
-        "folder": folder,
+        "folder": directory,
     });
     Ok((body, stack))
 }

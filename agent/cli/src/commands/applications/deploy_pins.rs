@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 use swarmer_core::config::encode_like;
-use swarmer_plan::spec::pins::Service;
+use swarmer_plan::spec::pins::ServiceVolumes;
 use swarmer_plan::spec::stack::Stack;
 use swarmer_plan::stacks::stack_changes::name_in_file;
 use swarmer_plan::volumes::{missing_pins, with_pins};
@@ -24,7 +24,7 @@ pub(crate) fn offer(
 ) -> Result<Option<String>, Failure> {
     let (mut changed, mut lines) = (text.to_owned(), Vec::new());
     for (name, spec) in &stack.services {
-        let pins = missing_pins(&Service::of(name, spec));
+        let pins = missing_pins(&ServiceVolumes::of(name, spec));
         let (short, shown) = (
             name_in_file(name, &stack.name).unwrap_or(name),
             pins.join(", "),
@@ -62,7 +62,7 @@ pub(crate) fn pinned_volumes(stack: &Stack) -> Vec<String> {
     let services = stack
         .services
         .iter()
-        .map(|(name, spec)| Service::of(name, spec));
+        .map(|(name, spec)| ServiceVolumes::of(name, spec));
     services.flat_map(|one| &one.pins & &one.mounts).collect()
 }
 

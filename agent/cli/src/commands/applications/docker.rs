@@ -123,17 +123,17 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     let engines = engines(arguments, &connect, &files).await?;
     let engine = first_that_answers(&engines, &files, cluster).await?;
     let host = format!("tcp://{}", engine.at);
-    let folder = std::path::absolute(files.folder())
-        .map_err(|error| Failure::file("find", files.folder().display(), error))?;
+    let directory = std::path::absolute(files.directory())
+        .map_err(|error| Failure::file("find", files.directory().display(), error))?;
     let Some(program) = program else {
-        return print(&host, engine, &folder, connect.json());
+        return print(&host, engine, &directory, connect.json());
     };
     let mut command = Command::new(program);
     command
         .args(&words)
         .env("DOCKER_HOST", host)
         .env("DOCKER_TLS_VERIFY", "1")
-        .env("DOCKER_CERT_PATH", folder)
+        .env("DOCKER_CERT_PATH", directory)
         .env_remove("DOCKER_CONTEXT");
     progress::hide();
     // exec: signals, terminal and exit code are docker's own.
@@ -142,7 +142,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
 
 fn program() -> Result<PathBuf, Failure> {
     let path = std::env::var_os("PATH").unwrap_or_default();
-    let mut found = std::env::split_paths(&path).map(|folder| folder.join(DOCKER));
+    let mut found = std::env::split_paths(&path).map(|directory| directory.join(DOCKER));
     found.find(|file| file.is_file()).ok_or_else(|| {
         Failure::not(
             "the docker command is not installed on this machine",
@@ -239,14 +239,14 @@ async fn first_that_answers<'e>(
     ))
 }
 
-fn print(host: &str, engine: &Engine, folder: &Path, as_json: bool) -> Result<(), Failure> {
-    let folder = folder.display().to_string();
+fn print(host: &str, engine: &Engine, directory: &Path, as_json: bool) -> Result<(), Failure> {
+    let directory = directory.display().to_string();
     if as_json {
         return output::json(&json!({
-            "node": engine.node, "host": host, "tls_verify": true, "cert_path": folder,
+            "node": engine.node, "host": host, "tls_verify": true, "cert_path": directory,
         }));
     }
-    let quoted = folder.replace('\'', r"'\''");
+    let quoted = directory.replace('\'', r"'\''");
     output::line(&format!(
         "export DOCKER_HOST='{host}'\nexport DOCKER_TLS_VERIFY='1'\nexport DOCKER_CERT_PATH='{quoted}'\nunset DOCKER_CONTEXT"
     ))

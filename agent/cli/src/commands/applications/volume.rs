@@ -12,7 +12,7 @@ use restore::RestoreArguments;
 use serde_json::{Value, json};
 use swarmer_api::responses::VolumeDetails;
 use swarmer_core::model::duration;
-use swarmer_plan::volumes::{Kind, Summary};
+use swarmer_plan::volumes::{Summary, VolumeJobKind};
 use swarmer_runtime::http_client::{AgentClient, Request, escape};
 use swarmer_runtime::task::clock;
 
@@ -137,13 +137,13 @@ pub(crate) async fn run(command: &VolumeCommand, connect: &Connect<'_>) -> Resul
             force,
         } => (
             volume,
-            Kind::Move,
+            VolumeJobKind::Move,
             path("-move", volume) + &to(node) + if *force { "&force" } else { "&check" },
             String::new(),
         ),
         VolumeCommand::Backup(backup) => (
             &backup.volume,
-            Kind::Backup,
+            VolumeJobKind::Backup,
             path("-copy", &backup.volume),
             schedule(backup)?,
         ),
@@ -178,7 +178,7 @@ fn report_group(
     for other in others {
         let (name, volume) = (&other.name, &done.name);
         output::line(&match backup.map(|backup| backup.every) {
-            None => format!("{name} is on {}", other.home),
+            None => format!("{name} is on {}", other.owner),
             // A server of version 0.2.0 only changes the interval of the named volume.
             Some(Some(every)) if every != other.every => format!(
                 "The interval of {name} is unchanged, and {volume} is backed up with it. Repeat the command for {name}."
@@ -219,11 +219,11 @@ fn report(command: &VolumeCommand, done: &Summary, json: bool) -> Result<(), Fai
                 node: Some(node), ..
             },
             _,
-        ) if !node.eq_ignore_ascii_case(&done.home) && node.parse().ok() != done.node => {
+        ) if !node.eq_ignore_ascii_case(&done.owner) && node.parse().ok() != done.node => {
             Err(Failure::not(
                 format!(
                     "{volume} is now on {}, not on the requested node, because a newer request overrode this one",
-                    done.home
+                    done.owner
                 ),
                 "",
             ))
@@ -241,7 +241,7 @@ fn report(command: &VolumeCommand, done: &Summary, json: bool) -> Result<(), Fai
             size(done.bytes.unwrap_or(0)),
             backup.paused
         )),
-        _ => output::line(&format!("{volume} is on {}", done.home)),
+        _ => output::line(&format!("{volume} is on {}", done.owner)),
     }
 }
 
@@ -312,7 +312,7 @@ fn volumes(all: &[Summary]) -> String {
         };
         table.row([
             volume.name.clone(),
-            volume.home.clone(),
+            volume.owner.clone(),
             volume.bytes.map(size).unwrap_or_default(),
             volume
                 .newest

@@ -69,22 +69,22 @@ fn read(path: &Path) -> Result<String, Failure> {
 /// The cluster's own token file, and its text.
 fn default_token(stack: &Name, dc: &Name) -> Result<(PathBuf, String), Failure> {
     let files = OperatorFiles::of(stack, dc)?;
-    let path = files.folder().join(FILE);
+    let path = files.directory().join(FILE);
     if !path.exists() {
-        make(files.folder(), &path)?;
+        make(files.directory(), &path)?;
     }
     let text = read(&path)?;
     Ok((path, text))
 }
 
 /// Atomically: of two commands that do this at the same time, one makes the token and both use it.
-fn make(folder: &Path, path: &Path) -> Result<(), Failure> {
+fn make(directory: &Path, path: &Path) -> Result<(), Failure> {
     fs::DirBuilder::new()
         .recursive(true)
         .mode(0o700)
-        .create(folder)
-        .map_err(|error| Failure::file("create", folder.display(), error))?;
-    let beside = folder.join(format!("{FILE}.{}", std::process::id()));
+        .create(directory)
+        .map_err(|error| Failure::file("create", directory.display(), error))?;
+    let beside = directory.join(format!("{FILE}.{}", std::process::id()));
     let text = format!("{}\n", Token::generate_server().expose());
     let made = fs::OpenOptions::new()
         .write(true)

@@ -8,7 +8,7 @@ use crate::client::connect::{self, Connect};
 use crate::failure::Failure;
 use crate::terminal::consent::Consent;
 use crate::terminal::output;
-use swarmer_core::model::Price;
+use swarmer_core::model::Impact;
 use swarmer_runtime::http_client::Request;
 
 const PATH: &str = "/v1/swarmer/leave";
@@ -33,15 +33,15 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         }
         (_, false) => connect.operator()?,
     };
-    let price = connect::read::<Price>(&client, PATH).await;
-    let price = price.map_err(|failure| match (failure, &arguments.node) {
+    let impact = connect::read::<Impact>(&client, PATH).await;
+    let impact = impact.map_err(|failure| match (failure, &arguments.node) {
         (Failure::Client(error), Some(node)) => Failure::not(
             format!("cannot ask {node} to leave: {error}"),
             format!("if the node is permanently gone, run `swarmer members remove {node}`"),
         ),
         (failure, _) => failure,
     })?;
-    let name = &price.node;
+    let name = &impact.node;
     if let Some(node) = &arguments.node
         && !node.eq_ignore_ascii_case(name)
     {
@@ -53,7 +53,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         ));
     }
     let act = format!("Make {name} leave the cluster permanently");
-    let accepted = arguments.consent.to(&act, &price, connect.json())?;
+    let accepted = arguments.consent.to(&act, &impact, connect.json())?;
     connect::ask(&client, Request::put(&format!("{PATH}{accepted}"), "")).await?;
     match connect.json() {
         true => output::json(&json!({"leaving": name})),

@@ -67,7 +67,7 @@ fn report(
         dc,
         servers,
     } = session;
-    let directory = files.folder().display().to_string();
+    let directory = files.directory().display().to_string();
     if connect.json() {
         return output::json(&json!({
             "stack": stack, "dc": dc, "dir": directory, "servers": servers,

@@ -11,7 +11,7 @@ use crate::terminal::consent::{Consent, confirm};
 use crate::terminal::output;
 use crate::terminal::status_text;
 use crate::terminal::table::Table;
-use swarmer_core::model::Price;
+use swarmer_core::model::Impact;
 use swarmer_core::model::duration::age;
 use swarmer_runtime::http_client::{Request, escape_path};
 
@@ -88,10 +88,10 @@ async fn list(connect: &Connect<'_>) -> Result<(), Failure> {
 async fn remove(name: &str, consent: &Consent, connect: &Connect<'_>) -> Result<(), Failure> {
     let path = format!("/v1/swarmer/members/remove/{}", escape_path(name));
     let client = connect.operator()?;
-    let price: Price = connect::read(&client, &path).await?;
-    let name = &price.node;
+    let impact: Impact = connect::read(&client, &path).await?;
+    let name = &impact.node;
     let act = format!("Remove {name} from the cluster");
-    let accepted = consent.to(&act, &price, connect.json())?;
+    let accepted = consent.to(&act, &impact, connect.json())?;
     connect::ask(&client, Request::put(&format!("{path}{accepted}"), "")).await?;
     match connect.json() {
         true => output::json(&json!({"removed": name})),
@@ -102,10 +102,10 @@ async fn remove(name: &str, consent: &Consent, connect: &Connect<'_>) -> Result<
 async fn expect(voters: u32, yes: bool, connect: &Connect<'_>) -> Result<(), Failure> {
     let path = format!("/v1/swarmer/members/expect/{voters}");
     let client = connect.operator()?;
-    let price: Price = connect::read(&client, &path).await?;
-    if !price.costs.is_empty() {
+    let impact: Impact = connect::read(&client, &path).await?;
+    if !impact.costs.is_empty() {
         let act = format!("Set the number of voting servers to {voters}");
-        confirm(&act, &price.costs, yes, connect.json())?;
+        confirm(&act, &impact.costs, yes, connect.json())?;
     }
     connect::ask(&client, Request::put(&path, "")).await?;
     match connect.json() {

@@ -203,8 +203,8 @@ mod tests {
 
     #[test]
     fn an_error_names_the_file_that_is_not_a_snapshot() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("x.snap");
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("x.snap");
         write(&file, b"not a snapshot").unwrap();
         let failure = check(&file, &read(&file).unwrap()).unwrap_err();
         assert!(failure.to_string().contains("x.snap: "), "{failure}");

@@ -109,7 +109,7 @@ async fn wait(arguments: &Arguments, connect: &Connect<'_>) -> Result<ClusterSta
     let mut reported = String::new();
     let poll = async || {
         let waiting = match fetch(arguments, connect).await {
-            Ok(status) => match &health::in_the_way(&status)[..] {
+            Ok(status) => match &health::upgrade_blockers(&status)[..] {
                 [] => return Ok(Poll::Done(status)),
                 findings => sentence(findings),
             },

@@ -137,13 +137,13 @@ fn summary(arguments: &Arguments, of: &str, plan: &Plan) -> String {
 
 /// Root has another home folder, so the command names the folder of the files.
 fn needs_root(arguments: &Arguments, files: &OperatorFiles) -> Failure {
-    let folder = std::path::absolute(files.folder()).unwrap_or(files.folder().to_owned());
+    let directory = std::path::absolute(files.directory()).unwrap_or(files.directory().to_owned());
     let undo = if arguments.undo { " --undo" } else { "" };
     Failure::not(
         "changing this machine's trust store requires root",
         format!(
             "run `sudo swarmer trust {}{undo}`, or preview the changes without root by using --dry-run",
-            folder.display()
+            directory.display()
         ),
     )
 }

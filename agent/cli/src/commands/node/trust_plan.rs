@@ -19,7 +19,7 @@ const AGENT_KEY: &str = "client.key";
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Family {
     /// For the administrator's own CAs, below the root.
-    folder: &'static str,
+    directory: &'static str,
     ending: &'static str,
     /// Makes the system reload them.
     pub(crate) command: &'static str,
@@ -28,13 +28,13 @@ pub(crate) struct Family {
 const FAMILIES: [Family; 2] = [
     // Debian, Ubuntu, Alpine.
     Family {
-        folder: "usr/local/share/ca-certificates",
+        directory: "usr/local/share/ca-certificates",
         ending: "crt",
         command: "update-ca-certificates",
     },
     // Fedora, Red Hat and derivatives.
     Family {
-        folder: "etc/pki/ca-trust/source/anchors",
+        directory: "etc/pki/ca-trust/source/anchors",
         ending: "pem",
         command: "update-ca-trust",
     },
@@ -42,7 +42,7 @@ const FAMILIES: [Family; 2] = [
 
 pub(crate) fn family(root: &Path) -> Option<Family> {
     let known = FAMILIES.into_iter();
-    let mut known = known.filter(|family| root.join(family.folder).is_dir());
+    let mut known = known.filter(|family| root.join(family.directory).is_dir());
     known.next()
 }
 
@@ -85,16 +85,20 @@ impl Step {
     pub(crate) fn apply(&self, ca: &str) -> io::Result<()> {
         match self.act {
             Act::Write | Act::Replace => {
-                if let Some(folder) = self.file.parent() {
-                    fs::create_dir_all(folder)?;
+                if let Some(directory) = self.file.parent() {
+                    fs::create_dir_all(directory)?;
                 }
                 disk::replace_user_file(&self.file, ca.as_bytes(), 0o644)
             }
             Act::Remove => {
                 fs::remove_file(&self.file)?;
                 // Only if nothing else is in it.
-                if let Some(folder) = self.file.parent().filter(|folder| is_registry(folder)) {
-                    let _ = fs::remove_dir(folder);
+                if let Some(directory) = self
+                    .file
+                    .parent()
+                    .filter(|directory| is_registry(directory))
+                {
+                    let _ = fs::remove_dir(directory);
                 }
                 Ok(())
             }
@@ -106,16 +110,16 @@ impl Step {
 /// The file in the system's trust store for the cluster `stack:dc`.
 pub(crate) fn system_file(root: &Path, family: Family, stack: &str, dc: &str) -> PathBuf {
     let name = format!("swarmer-{stack}-{dc}.{}", family.ending);
-    root.join(family.folder).join(name)
+    root.join(family.directory).join(name)
 }
 
 /// The files for Docker: one for each name of the registry.
 pub(crate) fn docker_files(root: &Path, stack: &str, dc: &str, port: u16) -> Vec<PathBuf> {
     let zones = [format!("{dc}.{stack}"), stack.to_owned(), dc.to_owned()];
-    let folder = |zone: &String| format!("registry.service.{zone}:{port}");
+    let directory = |zone: &String| format!("registry.service.{zone}:{port}");
     zones
         .iter()
-        .map(|zone| root.join(DOCKER).join(folder(zone)).join(DOCKER_CA))
+        .map(|zone| root.join(DOCKER).join(directory(zone)).join(DOCKER_CA))
         .collect()
 }
 
@@ -133,7 +137,7 @@ pub(crate) fn install(file: PathBuf, ca: &str) -> Step {
 pub(crate) fn remove(file: PathBuf) -> Step {
     let agent = file
         .parent()
-        .is_some_and(|folder| is_registry(folder) && folder.join(AGENT_KEY).exists());
+        .is_some_and(|directory| is_registry(directory) && directory.join(AGENT_KEY).exists());
     let act = match file.exists() {
         true if agent => Act::LeaveToAgent,
         true => Act::Remove,
@@ -142,8 +146,10 @@ pub(crate) fn remove(file: PathBuf) -> Step {
     Step { file, act }
 }
 
-fn is_registry(folder: &Path) -> bool {
-    folder.parent().is_some_and(|above| above.ends_with(DOCKER))
+fn is_registry(directory: &Path) -> bool {
+    directory
+        .parent()
+        .is_some_and(|above| above.ends_with(DOCKER))
 }
 
 #[cfg(test)]

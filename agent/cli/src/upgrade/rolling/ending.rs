@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use swarmer_core::model::ClusterStatus;
-use swarmer_plan::upgrade::rolling::{Machine, Step, UpgradeState};
+use swarmer_plan::upgrade::rolling::{Machine, UpgradeState, UpgradeStep};
 use swarmer_runtime::task::clock;
 
 use super::Orchestrator;
@@ -20,7 +20,7 @@ impl Orchestrator<'_> {
     /// Once a new server is whole, its engine is to lead the Swarm, and not an older one. True: the managers are
     /// changing.
     pub(super) async fn hand_over(&mut self, status: &ClusterStatus) -> Result<bool, Failure> {
-        let is_new = |one: &Machine| one.role == "server" && one.step == Step::Done;
+        let is_new = |one: &Machine| one.role == "server" && one.step == UpgradeStep::Done;
         let since = *self.leads_since.get_or_insert_with(clock::now);
         if since.elapsed() > LEADS_WITHIN || !self.roll.machines.iter().any(is_new) {
             return Ok(false);
@@ -51,7 +51,7 @@ impl Orchestrator<'_> {
 
     pub(super) async fn end(&mut self, status: &ClusterStatus) -> Result<bool, Failure> {
         self.roll.leave_out_removed(status);
-        let silent: Vec<&str> = self.roll.names_at(&Step::Waits);
+        let silent: Vec<&str> = self.roll.names_at(&UpgradeStep::Waits);
         if !silent.is_empty() {
             let names = silent.join(", ");
             self.roll.state = UpgradeState::Paused;

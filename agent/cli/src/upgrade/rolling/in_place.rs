@@ -6,7 +6,7 @@ use swarmer_core::model::{ClusterStatus, MemberSummary};
 use swarmer_plan::upgrade::rolling::in_place::{
     self, BootStatus, CommandState, Decision, HostState, Progress,
 };
-use swarmer_plan::upgrade::rolling::{Machine, Step, UpgradeState};
+use swarmer_plan::upgrade::rolling::{Machine, UpgradeState, UpgradeStep};
 use swarmer_runtime::task::clock;
 
 use super::{Led, Orchestrator};
@@ -31,16 +31,16 @@ impl Orchestrator<'_> {
             return Ok(Some(Led::Stops(why.to_owned())));
         };
         let result = match machine.step {
-            Step::Empties if machine.update.availability.is_some() => return Ok(None),
-            Step::Empties => self.prepare_drain(member, status).await,
-            Step::Updates => {
+            UpgradeStep::Empties if machine.update.availability.is_some() => return Ok(None),
+            UpgradeStep::Empties => self.prepare_drain(member, status).await,
+            UpgradeStep::Updates => {
                 let obstacle = super::quorum_obstacle(status, member);
                 return self
                     .update(machine, member, status, obstacle)
                     .await
                     .map(Some);
             }
-            Step::Returns => self.reactivate(member, status).await,
+            UpgradeStep::Returns => self.reactivate(member, status).await,
             _ => return Ok(None),
         };
         Ok(Some(
@@ -56,7 +56,10 @@ impl Orchestrator<'_> {
         self.wake();
         // What is saved meanwhile only reaches the operator's files, and must count as newer than the cluster's record.
         self.roll.driver.heard = clock::unix_millis();
-        let updating = self.roll.in_hand().filter(|one| one.step == Step::Updates);
+        let updating = self
+            .roll
+            .in_hand()
+            .filter(|one| one.step == UpgradeStep::Updates);
         for machine in updating.cloned().collect::<Vec<_>>() {
             if let Some(member) = status.members.iter().find(|one| one.id == machine.id) {
                 let obstacle = Some("waiting for the cluster");
@@ -74,7 +77,7 @@ impl Orchestrator<'_> {
         status: &ClusterStatus,
     ) -> Result<Led, Failure> {
         if !in_place::can_drain(status, member.id) {
-            return Ok(Led::To(Step::Updates));
+            return Ok(Led::To(UpgradeStep::Updates));
         }
         let acts = NodeActions::of(self.connect, status, &self.roll);
         let current = acts.swarm_node(member).await?.availability;
@@ -82,7 +85,7 @@ impl Orchestrator<'_> {
             let before = in_place::availability_to_restore(status, member, &current);
             machine.update.availability = Some(before);
         }
-        Ok(Led::To(Step::Empties))
+        Ok(Led::To(UpgradeStep::Empties))
     }
 
     /// Runs the command, unless there is an `obstacle`, and waits until the host is back.
@@ -124,7 +127,7 @@ impl Orchestrator<'_> {
                         _ => "the host did not reboot",
                     },
                 )?;
-                Led::To(Step::Returns)
+                Led::To(UpgradeStep::Returns)
             }
             Decision::CommandFailed => {
                 self.change(machine, |one| one.update.progress = Progress::Due);
@@ -205,7 +208,7 @@ impl Orchestrator<'_> {
             }
             acts.restore(machine).await?;
         }
-        Ok(Led::To(Step::Joins))
+        Ok(Led::To(UpgradeStep::Joins))
     }
 
     fn change(&mut self, machine: &Machine, change: impl FnOnce(&mut Machine)) {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use swarmer_core::model::{ClusterStatus, MemberSummary};
-use swarmer_plan::upgrade::rolling::{Machine, Step};
+use swarmer_plan::upgrade::rolling::{Machine, UpgradeStep};
 use swarmer_runtime::task::clock;
 
 use super::{Led, Orchestrator};
@@ -29,7 +29,7 @@ impl Orchestrator<'_> {
             .map(|text| text.replace("{name}", name));
         let hand = self.hands.entry(machine.id).or_default();
         match hand.made()? {
-            Some(code) if code.success() => return Ok(Led::To(Step::Joins)),
+            Some(code) if code.success() => return Ok(Led::To(UpgradeStep::Joins)),
             Some(code) => {
                 return Ok(Led::Stops(format!(
                     "the --replace command failed with {code}"
@@ -42,7 +42,7 @@ impl Orchestrator<'_> {
             |new: &MemberSummary| new.name == *name || command.is_none() || hand.is_inherited();
         let successor = self.roll.successor(machine, status);
         if !hand.is_making() && successor.is_some_and(is_its_own) {
-            return Ok(Led::To(Step::Joins));
+            return Ok(Led::To(UpgradeStep::Joins));
         }
         let Some(command) = command else {
             return Ok(Led::Waits(format!(
@@ -108,7 +108,7 @@ impl Orchestrator<'_> {
         }
         match check::fails(self.options.check).await {
             Some(why) => Ok(stops(why)),
-            None => Ok(Led::To(Step::IsWatched)),
+            None => Ok(Led::To(UpgradeStep::IsWatched)),
         }
     }
 
@@ -132,10 +132,10 @@ impl Orchestrator<'_> {
             Some(why) if hand.misses + 1 >= MISSES => return Ok(Led::Stops(why)),
             Some(_) => hand.misses + 1,
         };
-        let is_first = self.roll.names_at(&Step::Done).is_empty();
+        let is_first = self.roll.names_at(&UpgradeStep::Done).is_empty();
         let bake = self.options.bake * if is_first { 2 } else { 1 };
         match took >= bake && obstacles.is_empty() && hand.misses == 0 {
-            true => Ok(Led::To(Step::Done)),
+            true => Ok(Led::To(UpgradeStep::Done)),
             false => Ok(Led::Waits(text::step(&machine.step, self.roll.in_place))),
         }
     }

@@ -1,7 +1,7 @@
 //! A machine's pinned volumes move before it is drained, since that would stop their services for the whole copy.
 
 use swarmer_core::model::{ClusterStatus, NodeId};
-use swarmer_plan::volumes::{Kind, Summary, pinned};
+use swarmer_plan::volumes::{Summary, VolumeJobKind, pinned};
 use swarmer_runtime::http_client::Request;
 use swarmer_runtime::task::clock;
 
@@ -28,7 +28,7 @@ impl Orchestrator<'_> {
             return Ok(None);
         };
         let (name, hand) = (&volume.name, self.hands.entry(node).or_default());
-        match volume.failures.get(&Kind::Move) {
+        match volume.failures.get(&VolumeJobKind::Move) {
             _ if volume.is_moving() => {}
             Some(failure) if hand.moving.as_ref() == Some(name) => {
                 return Ok(Some(Led::Stops(format!(

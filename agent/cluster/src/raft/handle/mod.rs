@@ -104,11 +104,11 @@ pub struct RaftView {
 }
 
 impl Raft {
-    /// Opens the log and the snapshot in `folder` and starts raft as `id`. If the log is empty, all
+    /// Opens the log and the snapshot in `directory` and starts raft as `id`. If the log is empty, all
     /// `founders` become voters.
     pub async fn start<N>(
         id: NodeId,
-        folder: &Path,
+        directory: &Path,
         store: Arc<Store>,
         network: N,
         founders: BTreeMap<NodeId, Peer>,
@@ -117,12 +117,12 @@ impl Raft {
         N: RaftNetworkFactory<TypeConfig>,
         N::Network: openraft::network::NetSnapshot<TypeConfig, SnapshotData = SnapshotBytes>,
     {
-        Self::start_as(id, folder, store, network, founders, config()).await
+        Self::start_as(id, directory, store, network, founders, config()).await
     }
 
     async fn start_as<N>(
         id: NodeId,
-        folder: &Path,
+        directory: &Path,
         store: Arc<Store>,
         network: N,
         founders: BTreeMap<NodeId, Peer>,
@@ -132,11 +132,11 @@ impl Raft {
         N: RaftNetworkFactory<TypeConfig>,
         N::Network: openraft::network::NetSnapshot<TypeConfig, SnapshotData = SnapshotBytes>,
     {
-        let mut log = LogStore::open(&folder.join("log"))?;
+        let mut log = LogStore::open(&directory.join("log"))?;
         let new = first_entry::write(&mut log, founders)
             .await
             .map_err(StartError::FirstEntry)?;
-        let snapshots = Snapshots::open(&folder.join("snapshot"))?;
+        let snapshots = Snapshots::open(&directory.join("snapshot"))?;
         let machine = Machine::open(Arc::clone(&store), snapshots)?;
         let config = config
             .validate()

@@ -1,4 +1,4 @@
-//! Three servers' raft in one process: real logs in temporary folders, links that can be cut.
+//! Three servers' raft in one process: real logs in temporary directories, links that can be cut.
 
 use super::test_network::Hub;
 use super::*;
@@ -10,7 +10,7 @@ const SOON: Duration = Duration::from_secs(20);
 /// The servers 1 to 3.
 struct Trio {
     hub: Hub,
-    folders: Vec<tempfile::TempDir>,
+    directories: Vec<tempfile::TempDir>,
     rafts: Vec<Raft>,
     config: fn() -> Config,
 }
@@ -58,10 +58,10 @@ impl Trio {
 
     /// Three founders before their first election.
     async fn founders(config: fn() -> Config) -> Self {
-        let folders = (0..3).map(|_| tempfile::tempdir().unwrap()).collect();
+        let directories = (0..3).map(|_| tempfile::tempdir().unwrap()).collect();
         let mut trio = Self {
             hub: Hub::default(),
-            folders,
+            directories,
             rafts: Vec::new(),
             config,
         };
@@ -70,12 +70,19 @@ impl Trio {
     }
 
     async fn start(&mut self) {
-        for (number, folder) in (1..).zip(&self.folders) {
+        for (number, directory) in (1..).zip(&self.directories) {
             let (id, wires) = (id(number), self.hub.wires(id(number)));
             let store = Store::new(true);
             let founders = (1..=3).map(|number| (self::id(number), Peer::default()));
             let founders = founders.collect();
-            let raft = Raft::start_as(id, folder.path(), store, wires, founders, (self.config)());
+            let raft = Raft::start_as(
+                id,
+                directory.path(),
+                store,
+                wires,
+                founders,
+                (self.config)(),
+            );
             self.rafts.push(raft.await.unwrap());
         }
         self.rafts.iter().for_each(|raft| self.hub.add(raft));

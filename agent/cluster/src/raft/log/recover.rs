@@ -34,7 +34,7 @@ pub(super) struct Kept {
 /// Reads or creates the log in `dir`.
 pub(super) fn recover(dir: &Path) -> Result<Recovered, LogError> {
     // Readable by root only: the log contains secrets, such as the Swarm's tokens.
-    disk::make_folder(dir)?;
+    disk::make_directory(dir)?;
     let numbers = Segment::list(dir)?;
     let mut found = Recovered {
         segments: VecDeque::new(),
@@ -47,7 +47,7 @@ pub(super) fn recover(dir: &Path) -> Result<Recovered, LogError> {
         found.begin(dir)?;
         return Ok(found);
     };
-    // A killed process may have created the newest segment without syncing the folder.
+    // A killed process may have created the newest segment without syncing the directory.
     segment::sync_dir(dir)?;
     for (number, wanted) in numbers.iter().zip(*first..) {
         if *number != wanted {

@@ -33,7 +33,7 @@ fn read(stack: &str, text: &str) -> Stack {
         name: "compose.yml",
         text,
         stack,
-        folder: Some("/ci"),
+        directory: Some("/ci"),
         variable: &|_| None,
         file: &|_| Some(b"content".to_vec()),
     };

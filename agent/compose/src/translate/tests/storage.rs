@@ -2,7 +2,7 @@
 
 use serde_json::json;
 use swarmer_plan::spec::choices::{ImageFacts, MountKind};
-use swarmer_plan::spec::pins::{Service, constraint};
+use swarmer_plan::spec::pins::{ServiceVolumes, constraint};
 use swarmer_plan::volumes::warnings;
 
 use super::*;
@@ -15,7 +15,7 @@ fn volume_names(done: &Translation) -> Vec<&str> {
 fn plan_warnings(done: &Translation) -> Vec<String> {
     let services = done.stack.services.iter();
     warnings(&Vec::from_iter(
-        services.map(|(name, spec)| Service::of(name, spec)),
+        services.map(|(name, spec)| ServiceVolumes::of(name, spec)),
     ))
 }
 

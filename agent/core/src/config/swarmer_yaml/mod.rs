@@ -215,9 +215,9 @@ impl Config {
     /// Parses the file. `file_name` appears in the errors.
     pub fn parse(file_name: &str, text: &str) -> Result<Self, ConfigErrors> {
         let mut config = parse_file(file_name, text, Self::check)?;
-        if let Storage::Filesystem(folder) = &mut config.registry.storage {
+        if let Storage::Filesystem(directory) = &mut config.registry.storage {
             // The default is relative.
-            *folder = config.data_dir.join(&folder);
+            *directory = config.data_dir.join(&directory);
         }
         Ok(config)
     }
@@ -226,7 +226,7 @@ impl Config {
     #[must_use]
     pub fn images(&self) -> PathBuf {
         match &self.registry.storage {
-            Storage::Filesystem(folder) => folder.clone(),
+            Storage::Filesystem(directory) => directory.clone(),
             Storage::S3(_) => self.data_dir.join(IMAGES),
         }
     }

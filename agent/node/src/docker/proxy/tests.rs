@@ -22,7 +22,7 @@ struct Node {
     proxy: EngineProxy,
     client: Arc<ClientConfig>,
     socket: PathBuf,
-    _folder: tempfile::TempDir,
+    _directory: tempfile::TempDir,
 }
 
 fn node(admit: impl Fn() -> Result<Duration, String> + Send + Sync + 'static) -> Node {
@@ -36,8 +36,8 @@ fn node(admit: impl Fn() -> Result<Duration, String> + Send + Sync + 'static) ->
     let tls = ServerConfig::builder().with_no_client_auth();
     let tls = Arc::new(tls.with_single_cert(vec![own], key.into()).unwrap());
     let client = ClientConfig::builder().with_root_certificates(roots);
-    let folder = tempfile::tempdir().unwrap();
-    let socket = folder.path().join("docker.sock");
+    let directory = tempfile::tempdir().unwrap();
+    let socket = directory.path().join("docker.sock");
     let admit: Admit = Arc::new(move |_| {
         let time = admit()?;
         let ended = async move {
@@ -51,7 +51,7 @@ fn node(admit: impl Fn() -> Result<Duration, String> + Send + Sync + 'static) ->
         proxy: EngineProxy::new(tls, admit, socket.clone(), audit),
         client: Arc::new(client.with_no_client_auth()),
         socket,
-        _folder: folder,
+        _directory: directory,
     }
 }
 

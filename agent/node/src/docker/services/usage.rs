@@ -128,9 +128,9 @@ mod tests {
     async fn a_node_that_never_answers_has_no_usage_after_the_timeout() {
         let frozen = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let tls = client_builder().with_root_certificates(rustls::RootCertStore::empty());
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let reader = UsageReader {
-            engine: Arc::new(LocalEngine::new(&folder.path().join("docker.sock"))),
+            engine: Arc::new(LocalEngine::new(&directory.path().join("docker.sock"))),
             tls: Arc::new(tls.with_no_client_auth()),
         };
         let begun = swarmer_runtime::task::clock::now();

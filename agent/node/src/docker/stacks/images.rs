@@ -34,7 +34,7 @@ impl LocalEngine {
             let stays = found.service(name).is_some_and(|one| one["Spec"] == **spec);
             let image = &container_spec(spec)["Image"];
             // The executor of a deploy keeps the digest that the plan has resolved.
-            let is_known = options.go_on.is_some() && text(image).contains('@');
+            let is_known = options.may_continue.is_some() && text(image).contains('@');
             !stays && !is_known && !options.unbuilt.contains(*name)
         };
         let asked = stack.services.iter_mut().filter(is_asked);
@@ -150,7 +150,7 @@ impl Failure {
             true => format!("; check the image's name, or run `docker login {host}`"),
             false => String::new(),
         };
-        let is_checked_rollback = options.back.is_some() && options.go_on.is_none();
+        let is_checked_rollback = options.back.is_some() && options.may_continue.is_none();
         StackProblem {
             fails: is_checked_rollback && (is_refused(why) || is_unknown(why)),
             ..StackProblem::warning(

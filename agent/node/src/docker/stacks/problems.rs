@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 use swarmer_plan::spec::json::{container_spec, items, string};
-use swarmer_plan::spec::pins::Service;
+use swarmer_plan::spec::pins::ServiceVolumes;
 use swarmer_plan::spec::placement::unmet;
 use swarmer_plan::spec::stack::Stack;
 use swarmer_plan::stacks::stack_changes::StackProblem;
@@ -67,10 +67,8 @@ pub(in crate::docker) fn problems(
             .filter(|(_, file)| file.content.is_empty() && file.spec["Driver"].is_null());
         fails.extend(empty.map(|(name, _)| format!("Docker refuses the empty {kind} {name}")));
     }
-    let services = stack
-        .services
-        .iter()
-        .map(|(name, spec)| Service::of(name, spec));
+    let specs = stack.services.iter();
+    let services = specs.map(|(name, spec)| ServiceVolumes::of(name, spec));
     let of_volumes = volumes::warnings(&services.collect::<Vec<_>>()).into_iter();
     let notes = of_volumes
         .chain(stack.notes.clone())

@@ -37,7 +37,7 @@ const NO_LOGIN: &str = "e30=";
 impl StackOptions {
     /// Rule D1: fails unless this is still the stack's newest deploy, and this server its executor.
     async fn may_write(&self) -> Result<(), EngineError> {
-        match &self.go_on {
+        match &self.may_continue {
             Some(may_go_on) if !may_go_on().await => Err(EngineError::Stopped),
             _ => Ok(()),
         }

@@ -8,7 +8,7 @@ use swarmer_plan::alerts::targets::{TARGETS, Target, TargetError, Targets};
 use swarmer_plan::alerts::{HEARTBEAT_NAME, Message, delivery_status};
 use swarmer_runtime::task::clock;
 
-use super::volumes::tell;
+use super::volumes::record_event;
 use crate::alerts::send;
 use crate::alerts::targets::{decrypt_url, new_heartbeat, new_target};
 use crate::http::Api;
@@ -79,7 +79,7 @@ async fn change(
     };
     let targets = api.store().update(TARGETS, update).await?;
     if changed {
-        tell(api, request, event).await;
+        record_event(api, request, event).await;
     }
     Ok(settings(api, request, &targets))
 }

@@ -57,7 +57,7 @@ pub(crate) async fn remove(api: Api, request: Request) -> Outcome {
     } else {
         ""
     };
-    tell(&api, &request, &gone, seen).await;
+    record_event(&api, &request, &gone, seen).await;
     Ok(Reply::json(request.pretty(), &gone))
 }
 
@@ -78,12 +78,12 @@ pub(crate) async fn prune(api: Api, request: Request) -> Outcome {
     let engine = api.parts().manager().ok();
     let gone = images.prune(&[rule], engine, only_say).await?;
     if !only_say {
-        tell(&api, &request, &gone, "").await;
+        record_event(&api, &request, &gone, "").await;
     }
     Ok(Reply::json(request.pretty(), &gone))
 }
 
-async fn tell(api: &Api, request: &Request, gone: &[ImageSummary], seen: &str) {
+async fn record_event(api: &Api, request: &Request, gone: &[ImageSummary], seen: &str) {
     if !gone.is_empty() {
         let by = Requester::Operator(request.caller.operator());
         api.store().add_event(by, removal(gone, seen)).await;

@@ -11,7 +11,7 @@ use swarmer_plan::jobs::{self, JOBS, Job, Refusal, Run, RunState};
 use swarmer_runtime::pki::random;
 use swarmer_runtime::task::clock;
 
-use super::swarm_services::tell;
+use super::swarm_services::record_event;
 use crate::http::Api;
 
 /// The number of lines that are shown of a run that has not ended.
@@ -111,7 +111,7 @@ pub(crate) async fn run(api: Api, request: Request) -> Outcome {
     if let Some(run) = run.as_ref().filter(is_new) {
         let what = format!("run {} of job {name} was started manually", run.id);
         let subject = Subject::Service(name.to_owned());
-        tell(&api, &request, subject, what, String::new()).await;
+        record_event(&api, &request, subject, what, String::new()).await;
     }
     Ok(Reply::json(request.pretty(), &run))
 }

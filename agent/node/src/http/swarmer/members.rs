@@ -5,7 +5,7 @@ use swarmer_core::model::{NodeId, Op, RemovalReason, Resource};
 use swarmer_http::base::{Outcome, Problem, Reply, Request, parse_uint};
 use swarmer_plan::membership::removal::Removal;
 
-use super::price;
+use super::impact;
 use crate::http::Api;
 use crate::swarm::{self, AdoptError};
 
@@ -25,11 +25,11 @@ pub(super) fn member_named(api: &Api, node: &str) -> Result<NodeId, Problem> {
 pub(crate) async fn remove(api: Api, request: Request) -> Outcome {
     let id = member(&api, &request)?;
     let name = api.store().state().name_of(id);
-    let price = price::of_removal(&api, &name, Removal::IsRemoved).await;
+    let impact = impact::of_removal(&api, &name, Removal::IsRemoved).await;
     if request.method == "GET" {
-        return Ok(Reply::json(request.pretty(), &price));
+        return Ok(Reply::json(request.pretty(), &impact));
     }
-    price::check_accepted(&price, &request)?;
+    impact::check_accepted(&impact, &request)?;
     api.act(&request, Op::MemberRemove(id, RemovalReason::Asked))
         .await
 }
@@ -47,19 +47,19 @@ pub(crate) async fn expect(api: Api, request: Request) -> Outcome {
         return Err(wrong());
     }
     if request.method == "GET" {
-        let price = price::of_expecting(&api, expect).await;
-        return Ok(Reply::json(request.pretty(), &price));
+        let impact = impact::of_expecting(&api, expect).await;
+        return Ok(Reply::json(request.pretty(), &impact));
     }
     api.act(&request, Op::SetExpect(expect)).await
 }
 
 /// This node leaves. Does not wait for the end.
 pub(crate) async fn leave(api: Api, request: Request) -> Outcome {
-    let price = price::of_removal(&api, api.node().name.as_str(), Removal::Leaves).await;
+    let impact = impact::of_removal(&api, api.node().name.as_str(), Removal::Leaves).await;
     if request.method == "GET" {
-        return Ok(Reply::json(request.pretty(), &price));
+        return Ok(Reply::json(request.pretty(), &impact));
     }
-    price::check_accepted(&price, &request)?;
+    impact::check_accepted(&impact, &request)?;
     api.parts().leave.ask(request.query.has("force"));
     Ok(Reply::empty())
 }

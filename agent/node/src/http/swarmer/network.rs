@@ -8,7 +8,7 @@ use swarmer_plan::network::NetworkSettings;
 use swarmer_plan::network::encryption::{ENCRYPTION, Encryption, outdated_server};
 use swarmer_plan::network::firewall::{Observation, SwarmPeers};
 
-use super::volumes::tell;
+use super::volumes::record_event;
 use crate::http::Api;
 
 /// A manager without a quorum does not answer. The other settings are useful without its answer.
@@ -70,7 +70,7 @@ pub(crate) async fn set_encryption(api: Api, request: Request) -> Outcome {
         let put = ENCRYPTION.put(Some(&Encryption { enabled }), None);
         api.act(&request, put.map_err(unreadable)?).await?;
         let what = format!("encryption of new overlay networks was turned {setting}");
-        tell(&api, &request, what).await;
+        record_event(&api, &request, what).await;
     }
     Ok(Reply::empty())
 }

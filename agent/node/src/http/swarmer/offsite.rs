@@ -7,7 +7,7 @@ use swarmer_http::base::{Outcome, Problem, Reply, Request};
 use swarmer_plan::offsite::{self, OFFSITE, Offsite, Setting, Task, can_run_job, normal_address};
 use swarmer_runtime::pki::random;
 
-use super::volumes::tell;
+use super::volumes::record_event;
 use crate::http::Api;
 use crate::offsite::setting::{NOT_SET_UP, destination, recovery_key};
 use crate::volumes::VolumeError;
@@ -118,7 +118,7 @@ pub(crate) async fn turn_off(api: Api, request: Request) -> Outcome {
     };
     api.store().update(OFFSITE, turn_off).await?;
     if was_on {
-        tell(
+        record_event(
             &api,
             &request,
             "the off-site backup was turned off".to_owned(),

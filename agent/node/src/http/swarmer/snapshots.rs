@@ -37,7 +37,7 @@ pub(crate) async fn restore(api: Api, request: Request) -> Outcome {
     Ok(done)
 }
 
-/// A gzipped tar of a manager's folder.
+/// A gzipped tar of a manager's directory.
 pub(crate) async fn swarm_copy(api: Api) -> Outcome {
     let newest = swarm::newest_copy(&api.store().state());
     let packed = match (api.parts().swarm_copies.get(), newest) {

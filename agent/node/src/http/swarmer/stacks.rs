@@ -23,7 +23,7 @@ use swarmer_plan::deploys::{DeploySummary, Progress};
 use swarmer_plan::stacks::stack_changes::{StackPlan, name_in_file};
 use swarmer_runtime::task::clock;
 
-use super::swarm_services::tell;
+use super::swarm_services::record_event;
 use crate::deploys::{Content, DeployError};
 use crate::docker::EngineError;
 use crate::http::Api;
@@ -65,7 +65,8 @@ struct Input {
     #[serde(default)]
     files: BTreeMap<String, String>,
     #[serde(default)]
-    folder: Option<String>,
+    #[serde(rename = "folder")]
+    directory: Option<String>,
     /// The logins for registries, by host, as Docker's API takes them.
     #[serde(default)]
     logins: BTreeMap<String, String>,
@@ -127,7 +128,7 @@ pub(crate) async fn remove(api: Api, request: Request) -> Outcome {
         engine.wait_for_removed_tasks(name, None).await?;
     }
     let what = format!("the stack {name} was removed");
-    tell(&api, &request, Subject::Cluster, what, String::new()).await;
+    record_event(&api, &request, Subject::Cluster, what, String::new()).await;
     Ok(Reply::json(request.pretty(), &removed))
 }
 
@@ -141,7 +142,7 @@ pub(crate) async fn deploy(api: Api, request: Request) -> Outcome {
         let earlier = deploys.earlier(name, number, query.has("secrets"), query.has("jobs"));
         let (mut content, number) = earlier.await?;
         content.options.logins.extend(logins.logins);
-        let plan = carry_out(&api, &request, content, Source::Rollback(number)).await?;
+        let plan = submit(&api, &request, content, Source::Rollback(number)).await?;
         return Ok(Reply::json(request.pretty(), &plan));
     }
     let input: Input = parsed(&request)?;
@@ -154,7 +155,7 @@ pub(crate) async fn deploy(api: Api, request: Request) -> Outcome {
         Err(errors) => return Err(Problem::Bad(errors.to_string())),
     };
     content.options.logins.clone_from(&input.logins);
-    let mut answer = json!(carry_out(&api, &request, content, Source::File).await?);
+    let mut answer = json!(submit(&api, &request, content, Source::File).await?);
     input.with_file(name, |file| add_lines(file, &mut answer));
     Ok(Reply::json(request.pretty(), &answer))
 }
@@ -174,7 +175,7 @@ enum Source<'p> {
 }
 
 /// Plans the deploy, and starts it unless the request is a dry run.
-async fn carry_out(
+async fn submit(
     api: &Api,
     request: &Request,
     mut content: Content,
@@ -225,7 +226,7 @@ async fn carry_out(
         }
         verdict.start_at(clock::unix_millis());
         let by = request.caller.operator();
-        shown.number = Some(deploys.ask(&content, &plan, by, &verdict).await?);
+        shown.number = Some(deploys.enqueue(&content, &plan, by, &verdict).await?);
     }
     let Some(number) = shown.number.filter(|_| !query.has("detach")) else {
         return Ok(shown);
@@ -264,7 +265,7 @@ impl Input {
             name: self.name.as_deref().unwrap_or("compose.yml"),
             text: &self.compose,
             stack,
-            folder: self.folder.as_deref(),
+            directory: self.directory.as_deref(),
             variable: &|name| self.variables.get(name).cloned(),
             file: &content,
         })

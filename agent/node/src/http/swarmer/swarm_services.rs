@@ -35,11 +35,11 @@ impl From<EngineError> for Problem {
 
 /// Records what the request has changed, and answers with nothing but that it is done.
 async fn done(api: &Api, request: &Request, subject: Subject, what: String) -> Outcome {
-    tell(api, request, subject, what, String::new()).await;
+    record_event(api, request, subject, what, String::new()).await;
     Ok(Reply::json(request.pretty(), &()))
 }
 
-pub(super) async fn tell(
+pub(super) async fn record_event(
     api: &Api,
     request: &Request,
     subject: Subject,

@@ -11,7 +11,9 @@ use swarmer_core::model::{NodeId, Subject};
 use swarmer_core::state::State;
 use swarmer_http::base::{Outcome, Problem, Reply, Request, prepare_read, stamp_contact};
 use swarmer_plan::losses::AfterRecovery;
-use swarmer_plan::volumes::{BACKUP_STATES, Kind, PINS, Summary, VOLUMES, Volume, VolumeRequest};
+use swarmer_plan::volumes::{
+    BACKUP_STATES, PINS, Summary, VOLUMES, Volume, VolumeJobKind, VolumeRequest,
+};
 use swarmer_runtime::task::{Chain, clock};
 
 use crate::http::Api;
@@ -56,7 +58,7 @@ pub(super) fn details(state: &State, name: &str) -> Result<VolumeDetails, Volume
     );
     let mut own = states.of(name, &volume);
     own.sizes
-        .retain(|size| volume.copies.iter().any(|backup| backup.time == size.time));
+        .retain(|size| volume.backups.iter().any(|backup| backup.time == size.time));
     Ok(VolumeDetails {
         summary: Summary {
             backup_health: own.health,
@@ -66,7 +68,7 @@ pub(super) fn details(state: &State, name: &str) -> Result<VolumeDetails, Volume
         incomplete_in_group: states.incomplete_in_group(name, &all),
         is_unchecked: AfterRecovery::of(state)
             .is_some_and(|progress| !progress.has_checked(name, &all)),
-        backups: volume.copies,
+        backups: volume.backups,
         repository: volume.repository.shown,
         before: volume.schedule.before,
     })
@@ -126,12 +128,12 @@ pub(crate) async fn move_to(api: Api, request: Request) -> Outcome {
     ask(&api, name, &wanted).await
 }
 
-pub(super) async fn ask(api: &Api, name: &str, wish: &VolumeRequest) -> Outcome {
-    if wish.kind() != Kind::Move {
+pub(super) async fn ask(api: &Api, name: &str, request: &VolumeRequest) -> Outcome {
+    if request.kind() != VolumeJobKind::Move {
         pinning::end_forced_moves(api.store(), [name.to_owned()].into()).await?;
     }
     record::change(api.store(), |all| {
-        all.ask(name, wish, clock::unix_millis());
+        all.ask(name, request, clock::unix_millis());
         Ok(())
     })
     .await?;
@@ -156,13 +158,13 @@ pub(crate) async fn forget(api: Api, request: Request) -> Outcome {
     .await?;
     pinning::change(api.store(), |pins| drop(pins.unpinned.remove(name))).await?;
     backup_state::remove(api.store(), name).await?;
-    tell(&api, &request, format!("volume {name} was forgotten")).await;
+    record_event(&api, &request, format!("volume {name} was forgotten")).await;
     if let Ok(images) = api.parts().images() {
         images.delete_repository_of(name).await?;
     }
     Ok(Reply::empty())
 }
 
-pub(super) async fn tell(api: &Api, request: &Request, what: String) {
-    super::swarm_services::tell(api, request, Subject::Cluster, what, String::new()).await;
+pub(super) async fn record_event(api: &Api, request: &Request, what: String) {
+    super::swarm_services::record_event(api, request, Subject::Cluster, what, String::new()).await;
 }

@@ -204,8 +204,8 @@ async fn a_shutdown_ends_the_listener_and_its_blocking_queries() {
 #[tokio::test]
 async fn an_operator_follows_the_log_from_a_level_up() {
     let agent = TestAgent::new();
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("api.sock");
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("api.sock");
     let listener = bind_unix(&path).unwrap();
     let serve = serve_unix(listener, Arc::clone(&agent.server), Shutdown::new());
     let _ = task::spawn("http", serve);
@@ -250,8 +250,8 @@ async fn an_operator_reads_the_last_lines_of_the_agent_that_is_asked() {
 async fn root_on_the_socket_is_an_operator() {
     use std::os::unix::fs::PermissionsExt as _;
     let agent = TestAgent::new();
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("api.sock");
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("api.sock");
     drop(bind_unix(&path).unwrap());
     let listener = bind_unix(&path).unwrap();
     assert_eq!(

@@ -244,7 +244,7 @@ pub(super) struct TestAgent {
     pub(super) leader: Arc<MemoryLeader>,
     /// Where the agent looks for its engine.
     pub(super) socket: PathBuf,
-    _folder: TempDir,
+    _directory: TempDir,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -310,8 +310,8 @@ fn agent_of(id: NodeId, name: &str, role: Role, replica: bool) -> TestAgent {
     };
     let local = LocalServices::open(node, None).unwrap();
     let node = LocalNode::of(&member(id, name, role));
-    let folder = tempfile::tempdir().unwrap();
-    let socket = folder.path().join("docker.sock");
+    let directory = tempfile::tempdir().unwrap();
+    let socket = directory.path().join("docker.sock");
     let engine = replica.then(|| Arc::new(LocalEngine::new(&socket)));
     let engine = engine.ok_or("only a Swarm manager can handle this request; send it to a server");
     let parts = Parts::new(role, MachineStop::new(&node, &store), None, engine);
@@ -338,7 +338,7 @@ fn agent_of(id: NodeId, name: &str, role: Role, replica: bool) -> TestAgent {
         local,
         leader,
         socket,
-        _folder: folder,
+        _directory: directory,
     }
 }
 

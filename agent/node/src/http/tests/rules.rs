@@ -265,10 +265,10 @@ async fn r11_what_loses_the_cluster_is_refused_unless_the_request_names_it() {
     }
     let server = TestAgent::new();
     let worker = TestAgent::worker_of(&server);
-    let price = server
+    let impact = server
         .ask_as(operator, "GET", "/v1/swarmer/leave", "")
         .await;
-    assert_eq!(price.json()["loses"], "cluster");
+    assert_eq!(impact.json()["loses"], "cluster");
     let small = worker
         .ask_as(operator, "PUT", "/v1/swarmer/leave", "")
         .await;

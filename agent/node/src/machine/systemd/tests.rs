@@ -22,8 +22,8 @@ fn receive(socket: &UnixDatagram) -> Option<String> {
 
 #[test]
 fn messages_reach_a_path_and_an_abstract_name() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("notify");
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("notify");
     let name = format!("swarmer-test-{}", std::process::id());
     let named = SocketAddr::from_abstract_name(&name).unwrap();
     for (socket, variable) in [

@@ -22,8 +22,8 @@ fn store(blobs: &Blobs, text: &str, age: Duration) -> Digest {
 
 #[test]
 fn i3_only_what_is_old_and_needed_nowhere_is_deleted() {
-    let folder = tempfile::tempdir().unwrap();
-    let blobs = Blobs::open(folder.path()).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let blobs = Blobs::open(directory.path()).unwrap();
     let needed = store(&blobs, "needed", 2 * GRACE);
     let asked = store(&blobs, "asked for by a push", 2 * GRACE);
     let young = store(&blobs, "written by a push", GRACE / 2);
@@ -37,8 +37,8 @@ fn i3_only_what_is_old_and_needed_nowhere_is_deleted() {
 
 #[test]
 fn i3_what_a_client_deletes_is_hidden_and_found_again_if_a_push_refers_to_it() {
-    let folder = tempfile::tempdir().unwrap();
-    let blobs = Blobs::open(folder.path()).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let blobs = Blobs::open(directory.path()).unwrap();
     let [referred, deleted] =
         ["referred to", "deleted"].map(|text| store(&blobs, text, Duration::ZERO));
     for digest in [&referred, &deleted] {

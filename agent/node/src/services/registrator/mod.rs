@@ -160,8 +160,8 @@ impl RegistratorLoop {
     /// When the engine is stopped, systemd may accept connections in its place (`docker.socket`), and
     /// nobody answers.
     fn is_down(&self, error: &EngineError) -> bool {
-        let is_silent = matches!(error, EngineError::Timeout { .. });
-        error.is_not_running() || (self.disconnected && is_silent)
+        let is_unreachable = matches!(error, EngineError::Timeout { .. });
+        error.is_not_running() || (self.disconnected && is_unreachable)
     }
 
     /// Brings `containers` and `swarm_services` up to date.

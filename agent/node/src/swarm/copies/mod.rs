@@ -1,10 +1,10 @@
 //! Keeps a copy of the Swarm's state on every server. It brings the Swarm back, with its services,
 //! networks, secrets and tokens, when all of its managers are lost.
 //!
-//! The server whose engine leads the Swarm copies the engine's folder after each change and records
+//! The server whose engine leads the Swarm copies the engine's directory after each change and records
 //! the copy's digest. The others fetch it.
 
-mod folder;
+mod directory;
 mod stored;
 pub mod transfer;
 
@@ -61,7 +61,7 @@ pub enum CopyError {
     Missing(String),
 }
 
-/// Puts a copy into the Swarm folder of this node's engine, which is in no Swarm.
+/// Puts a copy into the Swarm directory of this node's engine, which is in no Swarm.
 pub(crate) async fn restore(
     stored: &StoredCopies,
     digest: String,
@@ -71,7 +71,7 @@ pub(crate) async fn restore(
     let restored = tokio::task::spawn_blocking(move || {
         let packed = stored.read(&digest)?;
         let packed = packed.ok_or(CopyError::Missing(digest))?;
-        folder::unpack(&packed, &swarm).map_err(CopyError::Folder)
+        directory::unpack(&packed, &swarm).map_err(CopyError::Folder)
     });
     // The task is never aborted, and a panic ends the process.
     restored.await.unwrap_or(Ok(()))
@@ -86,7 +86,7 @@ pub(super) async fn snapshot(
 ) -> Result<Option<SwarmCopy>, CopyError> {
     let (stored, swarm) = (stored.clone(), Path::new(root).join("swarm"));
     let made = tokio::task::spawn_blocking(move || -> Result<_, CopyError> {
-        let packed = folder::pack(&swarm).map_err(CopyError::Folder)?;
+        let packed = directory::pack(&swarm).map_err(CopyError::Folder)?;
         let sealed = stored.seal(&packed)?;
         Ok((stored.put(&sealed, None)?, sealed.len() as u64))
     });
@@ -104,7 +104,7 @@ pub(super) async fn snapshot(
 
 /// When the Swarm's state last changed on the engine whose data directory is `root`, if that engine is a manager.
 pub(crate) fn last_change(root: &str) -> Option<SystemTime> {
-    folder::changed(&Path::new(root).join("swarm")).ok()?
+    directory::changed(&Path::new(root).join("swarm")).ok()?
 }
 
 pub struct CopyLoop {
@@ -116,7 +116,7 @@ pub struct CopyLoop {
     watch: Watch,
     report: Arc<swarmer_cluster::store::report::Report>,
     log: RepeatedLog,
-    /// When the folder had changed last at the time of the last copy.
+    /// When the directory had changed last at the time of the last copy.
     copied: Option<SystemTime>,
     /// Since when copies have failed, in Unix milliseconds.
     failing: Option<u64>,
@@ -201,7 +201,7 @@ impl CopyLoop {
         // The directory is checked first, because the engine starts several programs to answer `info`.
         if let Some((directory, reported)) = &self.directory
             && reported.elapsed() < DIRECTORY_CHECK
-            && folder::changed(directory).is_ok_and(|changed| changed == self.copied)
+            && directory::changed(directory).is_ok_and(|changed| changed == self.copied)
         {
             return Ok(());
         }
@@ -211,7 +211,7 @@ impl CopyLoop {
         if engine.local != EngineState::Active || !engine.manager {
             return Ok(());
         }
-        let changed = folder::changed(&swarm).map_err(CopyError::Folder)?;
+        let changed = directory::changed(&swarm).map_err(CopyError::Folder)?;
         let now = clock::wall();
         let age = |time: SystemTime| now.duration_since(time).unwrap_or_default();
         let settled = changed.is_some_and(|at| age(at) >= QUIET);
@@ -225,7 +225,7 @@ impl CopyLoop {
         let mut nodes = view.nodes.iter();
         let leader = nodes.find(|node| node.leader && node.id == engine.node);
         let Some(manager) = leader.and_then(|leader| leader.manages_at.clone()) else {
-            // The leader copies this change. An election changes the folder again.
+            // The leader copies this change. An election changes the directory again.
             self.copied = changed;
             return Ok(());
         };

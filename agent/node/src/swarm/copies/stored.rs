@@ -142,8 +142,8 @@ mod tests {
 
     #[test]
     fn the_last_three_copies_are_kept_encrypted() {
-        let folder = tempfile::tempdir().unwrap();
-        let disk = DataDir::open(folder.path()).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let disk = DataDir::open(directory.path()).unwrap();
         let stored = StoredCopies::new(disk, DataKey::generate());
         let mut digests = Vec::new();
         for number in 0..5u8 {
@@ -167,7 +167,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_copy_of_0_1_0_brings_the_swarm_back() {
-        let (_folder, disk) = crate::test_format_1::data_folder();
+        let (_directory, disk) = crate::test_format_1::data_directory();
         let credentials = swarmer_api::credentials::load(&disk);
         let secrets = credentials.unwrap().unwrap().server.unwrap();
         let stored = StoredCopies::new(disk, DataKey::from_bytes(secrets.data_key));

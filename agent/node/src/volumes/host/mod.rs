@@ -27,7 +27,7 @@ use swarmer_cluster::store::Store;
 use swarmer_core::model::NodeId;
 use swarmer_core::state::State;
 use swarmer_plan::spec::pins::is_name;
-use swarmer_plan::volumes::{Holdings, Home, VOLUMES};
+use swarmer_plan::volumes::{Holdings, Owner, VOLUMES};
 use swarmer_runtime::disk::DataDir;
 use swarmer_runtime::pki::random;
 use swarmer_runtime::task::{Chain, Looper, Next, Round, Shutdown, clock};
@@ -165,30 +165,30 @@ impl Host {
         Ok(known().insert(root.into()).clone())
     }
 
-    fn try_lock(&self, directory: &VolumeDir, ticket: u64) -> Option<Arc<VolumeDir>> {
+    fn try_lock(&self, directory: &VolumeDir, job_id: u64) -> Option<Arc<VolumeDir>> {
         let mut locks = self.locks.lock();
         locks.retain(|_, (_, held)| held.strong_count() > 0);
         let (holder, held) = locks.entry(directory.key()).or_default();
         if let Some(held) = held.upgrade() {
-            return (*holder == ticket).then_some(held);
+            return (*holder == job_id).then_some(held);
         }
         let new = Arc::new(directory.clone());
-        (*holder, *held) = (ticket, Arc::downgrade(&new));
+        (*holder, *held) = (job_id, Arc::downgrade(&new));
         Some(new)
     }
 
     /// Locks the volume's directory for a job, or a `scratch` directory instead.
-    async fn lock(&self, volume: &str, ticket: u64, scratch: bool) -> Result<Arc<VolumeDir>> {
+    async fn lock(&self, volume: &str, job_id: u64, scratch: bool) -> Result<Arc<VolumeDir>> {
         if !is_name(volume) {
             return Err(refused(format!("{volume:?} is not a valid volume name")));
         }
         let (root, begun) = (self.root().await?, clock::now());
         let directory = match scratch {
-            true => VolumeDir::scratch(&root, volume, ticket),
+            true => VolumeDir::scratch(&root, volume, job_id),
             false => VolumeDir::new(&root, volume),
         };
         while begun.elapsed() < LOCKED_WITHIN {
-            if let Some(directory) = self.try_lock(&directory, ticket) {
+            if let Some(directory) = self.try_lock(&directory, job_id) {
                 return blocking(|| directory.make().map(|()| directory)).await;
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -269,8 +269,8 @@ pub(crate) async fn bar_others(engine: &LocalEngine, state: &State, me: NodeId) 
     for (name, volume) in VOLUMES.read_or_default(state)?.0.volumes {
         let directory = VolumeDir::new(Path::new(&root), &name);
         let is_elsewhere =
-            |home: &Home| home.node != me && directory.holding().mark != Some(home.mark);
-        if volume.home.as_ref().is_some_and(is_elsewhere)
+            |owner: &Owner| owner.node != me && directory.holding().mark != Some(owner.mark);
+        if volume.owner.as_ref().is_some_and(is_elsewhere)
             && engine.local_volume(&name).await?.is_some()
         {
             blocking(move || directory.make().and_then(|()| directory.set_aside(false))).await?;

@@ -8,8 +8,8 @@ use swarmer_copier::Mirror;
 
 use super::volume_dir::{has_content, rename};
 use super::{Host, blocking};
+use crate::volumes::commands::NewVolume;
 use crate::volumes::error::{Result, refused};
-use crate::volumes::orders::NewVolume;
 
 /// The labels of the volume: which backup it contains, and which request has created it.
 const ORIGIN: &str = "swarmer.restored-from";

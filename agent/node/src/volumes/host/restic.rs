@@ -25,8 +25,8 @@ use tokio::process::Command;
 use super::Host;
 use super::volume_dir::{MIRROR, RESTORED, VolumeDir};
 use crate::registry::Images;
+use crate::volumes::commands::{ResticCommand, Stored, Unlocked};
 use crate::volumes::error::{Result, refused};
-use crate::volumes::orders::{ResticOrder, Stored, Unlocked};
 use crate::volumes::record::{ADDRESS, Environment};
 pub(crate) use locks::host_name;
 use process::{Finished, Weight};
@@ -102,7 +102,7 @@ impl<'h> Restic<'h> {
     /// For the repository whose address is in `environment`. restic keeps its cache and temporary files in `work`.
     pub(crate) fn external(work: &Path, environment: Environment) -> Result<Self> {
         let work = std::path::absolute(work)?;
-        disk::make_folder(&work)?;
+        disk::make_directory(&work)?;
         Ok(Self {
             directory: Arc::new(VolumeDir::at(&work)),
             flags: vec![format!("--cache-dir={}", work.join("cache").display())],
@@ -113,39 +113,39 @@ impl<'h> Restic<'h> {
         })
     }
 
-    pub(super) async fn obey(&self, order: ResticOrder) -> Result<Value> {
+    pub(super) async fn obey(&self, order: ResticCommand) -> Result<Value> {
         Ok(match order {
-            ResticOrder::Open { first } => {
+            ResticCommand::Open { first } => {
                 let short = self.open(first).await?;
                 self.require_ownership().await?;
                 json!(short)
             }
-            ResticOrder::Backup(time) => json!(self.backup(time, false).await?.snapshot),
-            ResticOrder::Store { time, full } => json!(self.backup(time, full).await?),
-            ResticOrder::Keep {
+            ResticCommand::Backup(time) => json!(self.backup(time, false).await?.snapshot),
+            ResticCommand::Store { time, full } => json!(self.backup(time, full).await?),
+            ResticCommand::Keep {
                 snapshots,
                 since,
                 prune,
             } => json!(self.keep(&snapshots, since, prune).await?),
-            ResticOrder::Restore(snapshot) => {
+            ResticCommand::Restore(snapshot) => {
                 json!(
                     self.restore(&snapshot, self.directory.path(RESTORED))
                         .await?
                 )
             }
-            ResticOrder::Unlock(hosts) => json!(Unlocked {
+            ResticCommand::Unlock(hosts) => json!(Unlocked {
                 host: host_name(),
                 unlocked: hosts.is_empty() || self.remove_stale_locks(&hosts).await?,
             }),
-            ResticOrder::List => json!(self.list().await?),
-            ResticOrder::AddKey(password) => json!(self.add_key(&password).await?),
-            ResticOrder::Check(slice) => json!(self.check(slice).await?),
-            ResticOrder::Repair(damage) => {
+            ResticCommand::List => json!(self.list().await?),
+            ResticCommand::AddKey(password) => json!(self.add_key(&password).await?),
+            ResticCommand::Check(slice) => json!(self.check(slice).await?),
+            ResticCommand::Repair(damage) => {
                 self.require_ownership().await?;
                 json!(self.repair(&damage).await?)
             }
-            ResticOrder::IsComplete(snapshot) => json!(self.is_complete(&snapshot).await?),
-            ResticOrder::TakeOver => json!(self.take_over_for_volume().await?),
+            ResticCommand::IsComplete(snapshot) => json!(self.is_complete(&snapshot).await?),
+            ResticCommand::TakeOver => json!(self.take_over_for_volume().await?),
         })
     }
 
@@ -169,7 +169,7 @@ impl<'h> Restic<'h> {
     /// Returns whether the repository's disk is nearly full. Only the `first` backup creates a repository: if it is
     /// missing later, that is an error.
     pub(crate) async fn open(&self, first: bool) -> Result<bool> {
-        let is_short = self.own.map(Images::is_short_of_room).transpose()?;
+        let is_short = self.own.map(Images::is_short_of_space).transpose()?;
         let device = |path: &Path| {
             path.ancestors()
                 .find_map(|one| Some(one.metadata().ok()?.dev()))

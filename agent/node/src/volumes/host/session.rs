@@ -19,10 +19,10 @@ use super::restic::Restic;
 use super::volume_dir::{MIRROR, RESTORED, SENT, VolumeDir};
 use super::{Host, blocking, disk_space};
 use crate::docker::Containers as _;
-use crate::volumes::error::{Result, VolumeError, refused};
-use crate::volumes::orders::{
-    self, CHANGES, ContainerOrder, CopierOrder, FolderOrder, Order, ResticOrder,
+use crate::volumes::commands::{
+    self, CHANGES, ContainerCommand, CopierCommand, DirectoryCommand, ResticCommand, VolumeCommand,
 };
+use crate::volumes::error::{Result, VolumeError, refused};
 
 /// The time limit of the command that runs before a backup.
 const COMMAND_TAKES: Duration = Duration::from_hours(1);
@@ -63,7 +63,7 @@ impl Host {
         let directory = session.directory.as_deref().cloned();
         drop(session);
         if let Err(why) = served.map_err(|error| Chain(&error).to_string())
-            && let Ok(answer) = orders::json(&Err::<(), _>(why))
+            && let Ok(answer) = commands::json(&Err::<(), _>(why))
             && stream.sink.send(answer).await.is_ok()
         {
             // Closing a connection with unread bytes resets it, and the answer might be lost.
@@ -84,7 +84,7 @@ impl Session<'_> {
             }
             let order = serde_json::from_slice(item.get(1..).unwrap_or_default())?;
             // Services wait for a final pass, so there a lost server must be noticed soon.
-            let is_bulk = matches!(order, Order::Copier(CopierOrder::Pass { live }) if live || self.sends_restored);
+            let is_bulk = matches!(order, VolumeCommand::Copier(CopierCommand::Pass { live }) if live || self.sends_restored);
             stream.sink.allow_slow_receiver(is_bulk);
             let answer = tokio::select! {
                 answer = self.obey(order, &mut stream.sink) => answer?,
@@ -93,7 +93,7 @@ impl Session<'_> {
             };
             stream
                 .sink
-                .send(orders::json(&Ok::<_, ()>(answer))?)
+                .send(commands::json(&Ok::<_, ()>(answer))?)
                 .await?;
         }
         Ok(())
@@ -112,27 +112,27 @@ impl Session<'_> {
         blocking(move || work(&directory)).await
     }
 
-    async fn obey(&mut self, order: Order, sink: &mut FrameSink) -> Result<Value> {
+    async fn obey(&mut self, order: VolumeCommand, sink: &mut FrameSink) -> Result<Value> {
         match order {
-            Order::Look => Ok(json!(self.host.look().await?)),
-            Order::Lock(volume, ticket) => {
-                self.directory = Some(self.host.lock(&volume, ticket, false).await?);
+            VolumeCommand::Look => Ok(json!(self.host.look().await?)),
+            VolumeCommand::Lock(volume, job_id) => {
+                self.directory = Some(self.host.lock(&volume, job_id, false).await?);
                 Ok(Value::Null)
             }
-            Order::Scratch(volume, job) => {
+            VolumeCommand::Scratch(volume, job) => {
                 self.directory = Some(self.host.lock(&volume, job, true).await?);
                 Ok(Value::Null)
             }
-            Order::CheckNew(new) => Ok(json!(self.host.check_new(&new).await?)),
-            Order::CreateNew(new) => {
+            VolumeCommand::CheckNew(new) => Ok(json!(self.host.check_new(&new).await?)),
+            VolumeCommand::CreateNew(new) => {
                 let mirror = self.mirror.take().ok_or_else(out_of_turn)?;
                 Ok(json!(self.host.create_new(&new, mirror).await?))
             }
-            Order::Folder(order) => self.folder(order).await,
-            Order::Containers(order) => self.containers(order).await,
-            Order::Copier(order) => self.copier(order, sink).await,
-            Order::Restic(environment, order) => {
-                self.sends_restored = matches!(order, ResticOrder::Restore(_));
+            VolumeCommand::Folder(order) => self.directory_command(order).await,
+            VolumeCommand::Containers(order) => self.containers(order).await,
+            VolumeCommand::Copier(order) => self.copier(order, sink).await,
+            VolumeCommand::Restic(environment, order) => {
+                self.sends_restored = matches!(order, ResticCommand::Restore(_));
                 Restic::new(self.host, self.directory()?, environment)?
                     .obey(order)
                     .await
@@ -140,8 +140,8 @@ impl Session<'_> {
         }
     }
 
-    async fn folder(&mut self, order: FolderOrder) -> Result<Value> {
-        use FolderOrder::{
+    async fn directory_command(&mut self, order: DirectoryCommand) -> Result<Value> {
+        use DirectoryCommand::{
             Adopt, Check, Discard, DropMirror, Hold, Install, Reinstate, Release, SetAside,
         };
         let (engine, volume) = (&self.host.engine, self.directory()?.volume.clone());
@@ -183,8 +183,8 @@ impl Session<'_> {
                     ));
                 }
                 SetAside { moved } => return Ok(json!(directory.set_aside(moved)?)),
-                FolderOrder::IsUnwritten => return Ok(json!(directory.is_unwritten()?)),
-                FolderOrder::Has(mark) => return Ok(json!(directory.has(mark))),
+                DirectoryCommand::IsUnwritten => return Ok(json!(directory.is_unwritten()?)),
+                DirectoryCommand::Has(mark) => return Ok(json!(directory.has(mark))),
                 Reinstate(mark) => return Ok(json!(directory.reinstate(mark)?)),
                 Discard => return Ok(json!(directory.discard()?)),
                 DropMirror => Mirror::remove(&directory.path(MIRROR))?,
@@ -194,15 +194,15 @@ impl Session<'_> {
         .await
     }
 
-    async fn containers(&mut self, order: ContainerOrder) -> Result<Value> {
+    async fn containers(&mut self, order: ContainerCommand) -> Result<Value> {
         let (engine, directory) = (&self.host.engine, self.directory()?);
         match order {
-            ContainerOrder::List => {
+            ContainerCommand::List => {
                 engine.wait_for_starts(&directory.volume).await?;
                 let users = engine.users_of(&directory.volume).await?.into_iter();
                 return Ok(users.map(|user| json!([user.name, user.service])).collect());
             }
-            ContainerOrder::Run(services, command) => {
+            ContainerCommand::Run(services, command) => {
                 let mut users = engine.users_of(&directory.volume).await?.into_iter();
                 // Where no task runs, nothing changes the files.
                 if let Some(user) = users.find(|user| services.contains(&user.service)) {
@@ -216,25 +216,25 @@ impl Session<'_> {
                     }
                 }
             }
-            ContainerOrder::MissingPaths(mut paths) => {
+            ContainerCommand::MissingPaths(mut paths) => {
                 let missing = blocking(move || {
                     paths.retain(|path| matches!(fs::exists(path), Ok(false)));
                     Ok(json!(paths))
                 });
                 return missing.await;
             }
-            ContainerOrder::Pause => self.pause = Some(self.host.pauses.begin(directory).await?),
-            ContainerOrder::Resume => self.pause.take().ok_or_else(out_of_turn)?.end().await?,
-            ContainerOrder::Stop(grace) => {
+            ContainerCommand::Pause => self.pause = Some(self.host.pauses.begin(directory).await?),
+            ContainerCommand::Resume => self.pause.take().ok_or_else(out_of_turn)?.end().await?,
+            ContainerCommand::Stop(grace) => {
                 for user in engine.users_of(&directory.volume).await? {
                     engine.stop_container(&user.id, grace).await?;
                 }
             }
-            ContainerOrder::TryPull(image) => {
+            ContainerCommand::TryPull(image) => {
                 let error = engine.pull(&image).await.err();
                 return Ok(json!(error.map(|error| Chain(&error).to_string())));
             }
-            ContainerOrder::Pull(image) => {
+            ContainerCommand::Pull(image) => {
                 // The task pulls it itself, with the login that only the Swarm has.
                 if let Err(error) = engine.pull(&image).await {
                     tracing::debug!(image, %error, "failed to pre-pull the image; Docker will pull it when the task starts");
@@ -244,10 +244,12 @@ impl Session<'_> {
         Ok(Value::Null)
     }
 
-    async fn copier(&mut self, order: CopierOrder, sink: &mut FrameSink) -> Result<Value> {
+    async fn copier(&mut self, order: CopierCommand, sink: &mut FrameSink) -> Result<Value> {
         match order {
-            CopierOrder::Token => return Ok(json!(Mirror::token(&self.directory()?.path(MIRROR)))),
-            CopierOrder::Send(token) => {
+            CopierCommand::Token => {
+                return Ok(json!(Mirror::token(&self.directory()?.path(MIRROR))));
+            }
+            CopierCommand::Send(token) => {
                 let token = token.filter(|_| !self.sends_restored);
                 let read = move |directory: &VolumeDir| {
                     Sender::decode(&fs::read(directory.path(SENT)).ok()?, token?)
@@ -257,28 +259,28 @@ impl Session<'_> {
                 self.sender = Some(known.unwrap_or_else(Sender::new));
                 return Ok(answer);
             }
-            CopierOrder::Receive { keep } => {
+            CopierCommand::Receive { keep } => {
                 let opened =
                     self.on_disk(move |directory| Ok(Mirror::open(&directory.path(MIRROR), keep)?));
                 self.mirror = Some(opened.await?);
             }
-            CopierOrder::Pass { live } => return Ok(json!(self.pass(live, sink).await?)),
-            CopierOrder::Size => {
+            CopierCommand::Pass { live } => return Ok(json!(self.pass(live, sink).await?)),
+            CopierCommand::Size => {
                 let restored = self.sends_restored;
                 let used = move |directory: &VolumeDir| {
                     Ok(json!(disk_space::used(&source(directory, restored))))
                 };
                 return self.on_disk(used).await;
             }
-            CopierOrder::Space => {
+            CopierCommand::Space => {
                 let space = |directory: &VolumeDir| {
                     let mirror = disk_space::used(&directory.path(MIRROR));
                     Ok(json!((disk_space::usable(&directory.path(""))?, mirror)))
                 };
                 return self.on_disk(space).await;
             }
-            CopierOrder::Sync => self.on_mirror(Mirror::sync).await?,
-            CopierOrder::Seal(token) => {
+            CopierCommand::Sync => self.on_mirror(Mirror::sync).await?,
+            CopierCommand::Seal(token) => {
                 let sides = (self.sender.take(), self.mirror.take());
                 self.on_disk(move |directory| match sides {
                     (Some(sender), _) => Ok(disk::replace(

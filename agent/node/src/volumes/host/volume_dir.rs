@@ -42,7 +42,7 @@ const KEPT: Duration = Duration::from_hours(7 * 24);
 pub(super) struct VolumeDir {
     pub(super) volume: String,
     live: PathBuf,
-    folder: PathBuf,
+    directory: PathBuf,
 }
 
 /// The directory that a container finds when it mounts the volume.
@@ -54,8 +54,8 @@ pub(super) struct Mounted {
     pub(super) mark: Option<u64>,
 }
 
-pub(super) fn has_content(folder: &Path) -> bool {
-    match fs::read_dir(folder) {
+pub(super) fn has_content(directory: &Path) -> bool {
+    match fs::read_dir(directory) {
         Ok(mut entries) => entries.next().is_some(),
         Err(error) => error.kind() != io::ErrorKind::NotFound,
     }
@@ -81,7 +81,7 @@ impl VolumeDir {
         Self {
             volume: volume.to_owned(),
             live: root.join("volumes").join(volume).join("_data"),
-            folder: root.join(SHELVES).join(volume),
+            directory: root.join(SHELVES).join(volume),
         }
     }
 
@@ -98,13 +98,13 @@ impl VolumeDir {
         Self {
             volume: String::new(),
             live: path.to_owned(),
-            folder: path.to_owned(),
+            directory: path.to_owned(),
         }
     }
 
     /// The name under which the directory is locked.
     pub(super) fn key(&self) -> String {
-        let name = self.folder.file_name().unwrap_or_default();
+        let name = self.directory.file_name().unwrap_or_default();
         name.to_string_lossy().into_owned()
     }
 
@@ -122,23 +122,23 @@ impl VolumeDir {
     }
 
     pub(super) fn make(&self) -> Result {
-        disk::make_folder(&self.folder)?;
+        disk::make_directory(&self.directory)?;
         let (own, dockers) = (
-            fs::metadata(&self.folder)?,
+            fs::metadata(&self.directory)?,
             self.live.ancestors().find_map(|one| one.metadata().ok()),
         );
         match dockers.is_some_and(|dockers| dockers.dev() != own.dev()) {
             true => Err(refused(format!(
                 "{} and {} must be on the same file system",
                 self.live.display(),
-                self.folder.display()
+                self.directory.display()
             ))),
             false => Ok(()),
         }
     }
 
     pub(super) fn path(&self, name: &str) -> PathBuf {
-        self.folder.join(name)
+        self.directory.join(name)
     }
 
     /// Returns the directory that holds the data now.
@@ -153,7 +153,9 @@ impl VolumeDir {
 
     /// A quarantine is over when Docker has removed the volume or has created its directory again.
     fn quarantined(&self) -> Option<PathBuf> {
-        let place = self.folder.join(fs::read_link(self.path(QUARANTINE)).ok()?);
+        let place = self
+            .directory
+            .join(fs::read_link(self.path(QUARANTINE)).ok()?);
         (place.exists() && !self.live.exists() && self.live.parent()?.exists()).then_some(place)
     }
 
@@ -242,7 +244,7 @@ impl VolumeDir {
     }
 
     fn create_live(&self) -> Result {
-        disk::make_folder(&self.live)?;
+        disk::make_directory(&self.live)?;
         Ok(fs::set_permissions(
             &self.live,
             PermissionsExt::from_mode(0o755),
@@ -294,17 +296,17 @@ impl VolumeDir {
             place = has_content(&quarantined).then_some(quarantined);
         }
         disk::remove(&self.path(QUARANTINE))?;
-        for (folder, moved) in [(self.live.clone(), false), (self.path(HELD), moved)] {
+        for (directory, moved) in [(self.live.clone(), false), (self.path(HELD), moved)] {
             let (mark, has_data) = (
-                mark.filter(|_| folder == marked && !moved),
-                has_content(&folder),
+                mark.filter(|_| directory == marked && !moved),
+                has_content(&directory),
             );
             let kind = match (has_data, moved) {
                 (true, true) => MOVED,
                 (true, false) => ASIDE,
                 (false, _) if mark.is_some() => EMPTY,
-                (false, _) if folder.exists() => {
-                    fs::remove_dir(folder)?;
+                (false, _) if directory.exists() => {
+                    fs::remove_dir(directory)?;
                     continue;
                 }
                 (false, _) => continue,
@@ -317,7 +319,7 @@ impl VolumeDir {
                     0o600,
                 )?;
             }
-            rename(&folder, &self.path(&name))?;
+            rename(&directory, &self.path(&name))?;
             place = has_data.then(|| self.path(&name)).or(place);
         }
         disk::remove(&self.path(MARK))?;
@@ -368,7 +370,7 @@ impl VolumeDir {
     /// Deletes the files that an unfinished job has left.
     pub(super) fn clear(&self) -> io::Result<()> {
         if self.is_scratch() {
-            return remove_all(&self.folder);
+            return remove_all(&self.directory);
         }
         if Mirror::token(&self.path(MIRROR)).is_none() {
             Mirror::remove(&self.path(MIRROR))?;
@@ -379,7 +381,7 @@ impl VolumeDir {
     /// Deletes the directories of moves, and a mirror, that are a week old at `now` (Unix milliseconds).
     pub(super) fn expire(&self, now: u64) -> io::Result<()> {
         let is_old = |then: Duration| Duration::from_millis(now).saturating_sub(then) > KEPT;
-        for entry in fs::read_dir(&self.folder)?.flatten() {
+        for entry in fs::read_dir(&self.directory)?.flatten() {
             let name = entry.file_name().into_string().unwrap_or_default();
             let moved = name.strip_prefix(MOVED).and_then(|time| time.parse().ok());
             let changed = entry.metadata()?.modified()?.duration_since(UNIX_EPOCH);

@@ -17,16 +17,16 @@ use swarmer_runtime::task::{Chain, clock};
 use super::Work;
 use super::transfer::{Transfer, catch_up};
 use crate::volumes::backup_state;
+use crate::volumes::commands::{ContainerCommand, CopierCommand, ResticCommand};
 use crate::volumes::error::{Result, VolumeError, refused};
-use crate::volumes::orders::{ContainerOrder, CopierOrder, ResticOrder};
 
 /// The new backup of each volume.
 type NewBackups = BTreeMap<String, (Backup, BackupSize)>;
 
 impl Work {
-    /// Backs up the volumes through the server `keeper`. If that fails with new settings, they are undone.
-    pub(super) async fn copy(&mut self, keeper: NodeId) -> Result {
-        let Err(error) = Box::pin(self.back_up(keeper)).await else {
+    /// Backs up the volumes through the server `backup_server`. If that fails with new settings, they are undone.
+    pub(super) async fn backup(&mut self, backup_server: NodeId) -> Result {
+        let Err(error) = Box::pin(self.back_up(backup_server)).await else {
             return Ok(());
         };
         let states = backup_state::read(&self.context.store)?;
@@ -50,7 +50,7 @@ impl Work {
 
     async fn back_up(&mut self, server: NodeId) -> Result {
         let before = self.volumes.clone();
-        let requested = before.values().any(|volume| volume.wish.is_some());
+        let requested = before.values().any(|volume| volume.request.is_some());
         let attempt = |volume, time| Attempt {
             volume,
             server,
@@ -59,23 +59,27 @@ impl Work {
         };
         let (mut transfers, mut short, mut host) = (Vec::new(), false, None);
         for (name, volume) in &before {
-            let (mut home, mirror) = (self.link_home(name).await?, self.link(server, name).await?);
+            let (mut owner, mirror) =
+                (self.link_owner(name).await?, self.link(server, name).await?);
             let opened = self.open_repository(attempt(name, 0)).await?;
             (short, host) = (short || opened.0, opened.1);
             if !volume.schedule.before.is_empty() {
                 let services = pre_backup_services(name, volume, &self.services);
-                let order = ContainerOrder::Run(services, volume.schedule.before.clone());
-                home.containers::<()>(order).await?;
+                let order = ContainerCommand::Run(services, volume.schedule.before.clone());
+                owner.containers::<()>(order).await?;
             }
-            transfers.push(Transfer::begin(name, home, mirror).await?);
+            transfers.push(Transfer::begin(name, owner, mirror).await?);
         }
         catch_up(&mut transfers, false).await?;
         let time = clock::unix_millis();
         let paused = last_pass(&mut transfers).await?;
         for transfer in &mut transfers {
             let token = random::u64();
-            transfer.to.copier::<()>(CopierOrder::Seal(token)).await?;
-            transfer.from.copier::<()>(CopierOrder::Seal(token)).await?;
+            transfer.to.copier::<()>(CopierCommand::Seal(token)).await?;
+            transfer
+                .from
+                .copier::<()>(CopierCommand::Seal(token))
+                .await?;
         }
 
         let store = &self.context.store;
@@ -104,7 +108,7 @@ impl Work {
         }
         self.record_backups(&new, short).await?;
         for (name, volume) in &before {
-            let previous = volume.copies.last().map(|backup| backup.time);
+            let previous = volume.backups.last().map(|backup| backup.time);
             if self.maintain(attempt(name, time), previous, short).await {
                 self.record_finished(name, host.as_deref()).await;
             }
@@ -132,8 +136,8 @@ impl Work {
         }
         let volume = self.volume(attempt.volume);
         let has_backups =
-            volume.is_ok_and(|one| !one.copies.is_empty() && !one.changes_repository());
-        let open = ResticOrder::Open { first: false };
+            volume.is_ok_and(|one| !one.backups.is_empty() && !one.changes_repository());
+        let open = ResticCommand::Open { first: false };
         if has_backups && self.ask_restic::<bool>(attempt, open).await.is_ok() {
             self.verify(attempt).await;
         }
@@ -146,7 +150,7 @@ impl Work {
             shrunk.extend(self.state(name)?.shrinkage(name, self.volume(name)?, *size));
         }
         // The state comes first, so that a backup is held before it can expire.
-        self.check_ticket().await?;
+        self.check_job_id().await?;
         let mut results = BTreeMap::new();
         backup_state::change(&self.context.store, &self.volumes, |name, _, state| {
             if let Some(((backup, size), volume)) = new.get(name).zip(self.volumes.get(name)) {
@@ -162,11 +166,11 @@ impl Work {
                 (new.get(name), results.get(name), begun.get(name))
             {
                 if volume.repository.shown != begun.schedule.to.shown {
-                    volume.copies.clear();
+                    volume.backups.clear();
                 }
                 volume.repository = begun.schedule.to.clone();
-                volume.copies.push(backup.clone());
-                volume.copies = kept_or_held(&volume.copies, short, held);
+                volume.backups.push(backup.clone());
+                volume.backups = kept_or_held(&volume.backups, short, held);
                 volume.bytes = Some(size.bytes);
             }
         })
@@ -187,11 +191,11 @@ impl Work {
                 "the backup of {} UTC is held until it is released",
                 clock::utc(backup)
             );
-            self.tell(what, seen).await;
+            self.record_event(what, seen).await;
         }
         for (name, (thinned, _)) in results.into_iter().filter(|(_, (thinned, _))| *thinned > 0) {
             let what = format!("backups of volume {name} were deleted early: {thinned}");
-            self.tell(what, "the repository's disk is nearly full".to_owned())
+            self.record_event(what, "the repository's disk is nearly full".to_owned())
                 .await;
         }
         Ok(())
@@ -204,7 +208,7 @@ async fn last_pass(transfers: &mut [Transfer]) -> Result<u64> {
     for transfer in &mut *transfers {
         transfer
             .from
-            .containers::<()>(ContainerOrder::Pause)
+            .containers::<()>(ContainerCommand::Pause)
             .await?;
     }
     for transfer in &mut *transfers {
@@ -214,7 +218,7 @@ async fn last_pass(transfers: &mut [Transfer]) -> Result<u64> {
     for transfer in transfers.iter_mut().rev() {
         transfer
             .from
-            .containers::<()>(ContainerOrder::Resume)
+            .containers::<()>(ContainerCommand::Resume)
             .await?;
     }
     Ok(duration::millis(begun.elapsed()))

@@ -4,15 +4,15 @@ use std::time::Duration;
 
 use swarmer_plan::operations::change_check::ServiceChange;
 use swarmer_plan::spec::one_off::is_run;
-use swarmer_plan::spec::pins::Service;
+use swarmer_plan::spec::pins::ServiceVolumes;
 use swarmer_plan::volumes::Node;
 use swarmer_runtime::task::clock;
 
 use super::Work;
 use crate::docker::in_sequence;
+use crate::volumes::commands::{ContainerCommand, DirectoryCommand};
 use crate::volumes::error::{Result, refused};
 use crate::volumes::link::Link;
-use crate::volumes::orders::{ContainerOrder, FolderOrder};
 
 const POLL: Duration = Duration::from_millis(40);
 /// The wait in addition to a service's grace period. An engine syncs its disk when a container ends.
@@ -45,32 +45,33 @@ impl Work {
     }
 
     /// Fails if a container uses the volume that removing the label would not stop.
-    pub(super) async fn check_users(&self, home: &mut Link) -> Result {
-        let users: Vec<(String, String)> = home.containers(ContainerOrder::List).await?;
+    pub(super) async fn check_users(&self, owner: &mut Link) -> Result {
+        let users: Vec<(String, String)> = owner.containers(ContainerCommand::List).await?;
         match users.iter().find(|(_, service)| !self.is_pinned(service)) {
             Some((name, _)) => Err(refused(format!(
                 "the container {name} on {} uses the volume but is not part of a pinned service: stop the \
                  container first",
-                home.name
+                owner.name
             ))),
             None => Ok(()),
         }
     }
 
     /// Afterwards no container runs on the directories of these owners, and none can start (V2).
-    pub(super) async fn stop_services(&mut self, homes: Vec<&mut Link>) -> Result {
+    pub(super) async fn stop_services(&mut self, owners: Vec<&mut Link>) -> Result {
         self.commit(|_, volume| volume.stopped = true).await?;
         in_sequence(|| self.label(false)).await?;
-        for home in homes {
+        for owner in owners {
             // Swarm does not enforce constraints on a paused node.
-            if self.node_now(home).await?.swarm["Spec"]["Availability"] == "pause" {
-                home.containers::<()>(ContainerOrder::Stop(self.grace()))
+            if self.node_now(owner).await?.swarm["Spec"]["Availability"] == "pause" {
+                owner
+                    .containers::<()>(ContainerCommand::Stop(self.grace()))
                     .await?;
             }
-            self.wait_for_tasks(home).await?;
-            home.folder::<()>(FolderOrder::Hold).await?;
+            self.wait_for_tasks(owner).await?;
+            owner.directory::<()>(DirectoryCommand::Hold).await?;
             // A container may have mounted the directory just before it was taken away.
-            self.wait_for_tasks(home).await?;
+            self.wait_for_tasks(owner).await?;
         }
         Ok(())
     }
@@ -78,7 +79,7 @@ impl Work {
     pub(super) async fn wait_for_tasks(&self, node: &mut Link) -> Result {
         let deadline = clock::now() + ENDS_WITHIN + Duration::from_secs(self.grace());
         loop {
-            let users: Vec<(String, String)> = node.containers(ContainerOrder::List).await?;
+            let users: Vec<(String, String)> = node.containers(ContainerCommand::List).await?;
             // A run that began after this job has the volume's constraint too.
             let is_stopping = |service: &str| self.is_pinned(service) || is_run(service);
             match users.iter().find(|(_, service)| is_stopping(service)) {
@@ -97,20 +98,20 @@ impl Work {
     pub(super) async fn start_services(&mut self) -> Result {
         let mut locks = Vec::new();
         for name in self.volumes.keys() {
-            let mut home = self.link_home(name).await?;
-            let node = self.node_now(&home).await?;
+            let mut owner = self.link_owner(name).await?;
+            let node = self.node_now(&owner).await?;
             // When the label is removed, Swarm gives up the task at once, and would start the next one while it still runs.
             if !node.has_label(name) && node.takes_tasks() {
-                self.wait_for_tasks(&mut home).await?;
+                self.wait_for_tasks(&mut owner).await?;
             }
-            home.folder::<()>(FolderOrder::Release).await?;
-            locks.push(home);
+            owner.directory::<()>(DirectoryCommand::Release).await?;
+            locks.push(owner);
         }
         in_sequence(|| self.label(true)).await?;
         if self.volumes.values().any(|volume| volume.stopped) {
             // This skips the restart delay, and starts services whose policy would not restart them.
             let engine = &self.context.engine;
-            let runs = |one: &&Service| {
+            let runs = |one: &&ServiceVolumes| {
                 one.replicas > Some(0) && !one.tasks.have_completed && !is_run(&one.name)
             };
             for service in self.services.iter().filter(runs) {
@@ -122,19 +123,19 @@ impl Work {
         self.commit(|_, volume| volume.stopped = false).await
     }
 
-    /// Removes the volumes' labels from all nodes, except from their owners if `homes` is set.
-    async fn label(&self, homes: bool) -> Result {
+    /// Removes the volumes' labels from all nodes, except from their owners if `owners` is set.
+    async fn label(&self, owners: bool) -> Result {
         let engine = &self.context.engine;
         // The nodes are read first, so that this update fails if a later job has changed them.
         let listed = engine.listed_nodes().await?;
-        self.check_ticket().await?;
+        self.check_job_id().await?;
         let mut changes = Vec::new();
         for node in &listed {
             let member = self.nodes.iter().find(|one| one.swarm["ID"] == node["ID"]);
             let labels = self.volumes.iter().map(|(name, volume)| {
                 (
                     name.clone(),
-                    homes && member.is_some_and(|member| volume.is_on(member.id)),
+                    owners && member.is_some_and(|member| volume.is_on(member.id)),
                 )
             });
             changes.push((node, labels.collect::<Vec<_>>()));

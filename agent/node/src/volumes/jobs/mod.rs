@@ -17,14 +17,14 @@ use std::sync::Arc;
 use rustls::ClientConfig;
 use swarmer_cluster::store::Store;
 use swarmer_core::model::{NewEvent, NodeId, Requester, Subject};
-use swarmer_plan::spec::pins::Service;
-use swarmer_plan::volumes::{Failure, Home, Job, Kind, Node, Volume};
+use swarmer_plan::spec::pins::ServiceVolumes;
+use swarmer_plan::volumes::{Failure, Job, Node, Owner, Volume, VolumeJobKind};
 use swarmer_runtime::pki::{DataKey, random};
 use swarmer_runtime::task::{Chain, clock};
 
+use super::commands::{DirectoryCommand, VolumeCommand};
 use super::error::{Result, VolumeError, refused};
 use super::link::Link;
-use super::orders::{FolderOrder, Order};
 use super::{pinning, record};
 use crate::docker::LocalEngine;
 use crate::registry::Images;
@@ -43,11 +43,11 @@ pub(crate) struct Context {
 /// A running job. The record reserves its volumes for it.
 pub(super) struct Work {
     pub(super) context: Arc<Context>,
-    pub(super) ticket: u64,
+    pub(super) job_id: u64,
     /// The job's volumes, as of its last change to them.
     pub(super) volumes: BTreeMap<String, Volume>,
     /// The services that are pinned to these volumes.
-    pub(super) services: Vec<Service>,
+    pub(super) services: Vec<ServiceVolumes>,
     pub(super) nodes: Vec<Node>,
 }
 
@@ -58,13 +58,13 @@ impl Work {
             Job::Adopt(name, node) => self.adopt(&name, node).await,
             Job::Label => self.start_services().await,
             Job::Move { to, urgent } => self.move_to(to, urgent).await,
-            Job::Backup { keeper } => self.copy(keeper).await,
+            Job::Backup { backup_server } => self.backup(backup_server).await,
             Job::Restore {
-                keeper,
+                backup_server,
                 to,
                 time,
                 lost,
-            } => self.restore(keeper, to, time, lost).await,
+            } => self.restore(backup_server, to, time, lost).await,
             Job::Undo(time) => self.undo(time).await,
             Job::SetAside(name, node) => self.set_aside(&name, node).await,
         };
@@ -75,7 +75,7 @@ impl Work {
         if let Some(Failure { why, .. }) = &failure {
             tracing::warn!(volumes = self.names(), "not {}: {why}", kind.participle());
         }
-        if kind == Kind::Move {
+        if kind == VolumeJobKind::Move {
             self.end_forced_move().await;
         }
         if let Err(error) = self
@@ -103,7 +103,7 @@ impl Work {
         let all = record::change(&self.context.store, |all| {
             for name in self.volumes.keys() {
                 let volume = record::find(all, name)?;
-                if volume.ticket() != Some(self.ticket) {
+                if volume.job_id() != Some(self.job_id) {
                     return Err(VolumeError::Replaced);
                 }
                 edit(name, volume);
@@ -116,9 +116,9 @@ impl Work {
         Ok(())
     }
 
-    async fn check_ticket(&self) -> Result {
+    async fn check_job_id(&self) -> Result {
         let all = record::read(&self.context.store).await?.volumes;
-        let is_ours = |name| all.get(name).and_then(Volume::ticket) == Some(self.ticket);
+        let is_ours = |name| all.get(name).and_then(Volume::job_id) == Some(self.job_id);
         self.volumes
             .keys()
             .all(is_ours)
@@ -129,27 +129,28 @@ impl Work {
     /// Opens a stream to the node. While it is open, no later job can work on the volume there.
     async fn link(&self, node: NodeId, volume: &str) -> Result<Link> {
         let mut link = Link::open(&self.context.store, &self.context.tls, node).await?;
-        link.ask::<()>(Order::Lock(volume.to_owned(), self.ticket))
+        link.ask::<()>(VolumeCommand::Lock(volume.to_owned(), self.job_id))
             .await?;
-        self.check_ticket().await?;
+        self.check_job_id().await?;
         Ok(link)
     }
 
     /// Opens a stream to the volume's owner. Fails unless the owner has the directory.
-    async fn link_home(&self, name: &str) -> Result<Link> {
-        let home = self
+    async fn link_owner(&self, name: &str) -> Result<Link> {
+        let owner = self
             .volumes
             .get(name)
-            .and_then(|volume| volume.home.as_ref());
-        let home =
-            home.ok_or_else(|| refused(format!("volume {name} is not pinned to a node yet")))?;
-        let mut link = self.link(home.node, name).await?;
-        link.folder::<()>(FolderOrder::Check(home.mark)).await?;
+            .and_then(|volume| volume.owner.as_ref());
+        let owner =
+            owner.ok_or_else(|| refused(format!("volume {name} is not pinned to a node yet")))?;
+        let mut link = self.link(owner.node, name).await?;
+        link.directory::<()>(DirectoryCommand::Check(owner.mark))
+            .await?;
         Ok(link)
     }
 
     /// Records an event for `swarmer why`.
-    async fn tell(&self, what: String, seen: String) {
+    async fn record_event(&self, what: String, seen: String) {
         tracing::info!("{what}");
         let service = self.event_service().await;
         let event = NewEvent {
@@ -168,7 +169,8 @@ impl Work {
             return Some(service.name.clone());
         }
         let all = self.context.engine.services_with_volumes(|_| false).await;
-        let is_user = |one: &Service| self.volumes.keys().any(|name| one.mounts.contains(name));
+        let is_user =
+            |one: &ServiceVolumes| self.volumes.keys().any(|name| one.mounts.contains(name));
         all.ok()?.into_iter().find(is_user).map(|one| one.name)
     }
 
@@ -177,26 +179,26 @@ impl Work {
         let known = self
             .volumes
             .get(name)
-            .and_then(|volume| volume.home.as_ref());
-        let mark = known.map_or_else(random::u64, |home| home.mark);
+            .and_then(|volume| volume.owner.as_ref());
+        let mark = known.map_or_else(random::u64, |owner| owner.mark);
         let order = match known {
-            Some(home) if home.node != node => FolderOrder::Check(mark),
-            _ => FolderOrder::Adopt(mark),
+            Some(owner) if owner.node != node => DirectoryCommand::Check(mark),
+            _ => DirectoryCommand::Adopt(mark),
         };
-        link.folder::<()>(order).await?;
-        let home = Home {
+        link.directory::<()>(order).await?;
+        let owner = Owner {
             node,
             name: link.name.clone(),
             mark,
         };
         self.commit(|other, volume| {
             if other == name {
-                volume.home = Some(home.clone());
+                volume.owner = Some(owner.clone());
             }
         })
         .await?;
-        self.tell(
-            format!("volume {name} is pinned to {}", home.name),
+        self.record_event(
+            format!("volume {name} is pinned to {}", owner.name),
             String::new(),
         )
         .await;
@@ -206,7 +208,9 @@ impl Work {
     async fn set_aside(&self, name: &str, node: NodeId) -> Result {
         let mut link = self.link(node, name).await?;
         self.wait_for_tasks(&mut link).await?;
-        let place: Option<String> = link.folder(FolderOrder::SetAside { moved: false }).await?;
+        let place: Option<String> = link
+            .directory(DirectoryCommand::SetAside { moved: false })
+            .await?;
         self.tell_aside(name, &link.name, place.clone()).await;
         if let Some((node, place)) = self.nodes.iter().find(|one| one.id == node).zip(place) {
             let id = node.swarm_id();
@@ -221,7 +225,7 @@ impl Work {
     async fn tell_aside(&self, name: &str, node: &str, place: Option<String>) {
         if let Some(place) = place {
             let what = format!("the old data of volume {name} on {node} was set aside");
-            self.tell(
+            self.record_event(
                 what,
                 format!("the old data stays in {place} until you delete it"),
             )

@@ -7,7 +7,7 @@ use std::time::Duration;
 use swarmer_core::model::NodeId;
 use swarmer_plan::spec::json::string;
 use swarmer_plan::spec::one_off::is_run;
-use swarmer_plan::spec::pins::Service;
+use swarmer_plan::spec::pins::ServiceVolumes;
 use swarmer_plan::volumes::{
     LONGEST_START, Node, TaskStart, Volume, prevents_start, required_host_paths, task_start,
 };
@@ -16,9 +16,9 @@ use swarmer_runtime::task::clock;
 use super::Work;
 use super::transfer::{Transfer, check_space};
 use crate::docker::EngineError;
+use crate::volumes::commands::{ContainerCommand, DirectoryCommand};
 use crate::volumes::error::{Result, VolumeError, refused};
 use crate::volumes::link::Link;
-use crate::volumes::orders::{ContainerOrder, FolderOrder};
 
 const POLL: Duration = Duration::from_millis(200);
 /// Swarm reports a task without a health check as running even if its process exits at once.
@@ -45,7 +45,7 @@ impl Work {
         };
         let (mut sources, mut targets) = (Vec::new(), Vec::new());
         for name in &moving {
-            sources.push(self.link_home(name).await?);
+            sources.push(self.link_owner(name).await?);
             targets.push(self.link(to, name).await?);
         }
         unless_old(check_space(&moving.join(", "), &mut sources, &mut targets).await)?;
@@ -58,10 +58,10 @@ impl Work {
         Ok(())
     }
 
-    async fn check_service(&self, service: &Service, mut link: Link) -> Result {
-        let (Service { name, image, .. }, node) = (service, link.name.clone());
+    async fn check_service(&self, service: &ServiceVolumes, mut link: Link) -> Result {
+        let (ServiceVolumes { name, image, .. }, node) = (service, link.name.clone());
         let error: Option<String> = link
-            .containers(ContainerOrder::TryPull(image.clone()))
+            .containers(ContainerCommand::TryPull(image.clone()))
             .await?;
         if let Some(error) = error.filter(|error| prevents_start(image, error)) {
             let error = &error[..error.floor_char_boundary(400)];
@@ -70,7 +70,9 @@ impl Work {
             )));
         }
         let paths = required_host_paths(&self.context.engine.inspect_service_spec(name).await?);
-        let missing: Vec<String> = link.containers(ContainerOrder::MissingPaths(paths)).await?;
+        let missing: Vec<String> = link
+            .containers(ContainerCommand::MissingPaths(paths))
+            .await?;
         missing.first().map_or(Ok(()), |path| {
             Err(refused(format!(
                 "service {name} mounts the host path {path}, which does not exist on node {node}: create it there first"
@@ -141,13 +143,13 @@ impl Work {
             let owner = self.nodes.iter().find(|node| node.id == transfer.from.node);
             let home = previous
                 .get(&transfer.volume)
-                .and_then(|one| one.home.as_ref());
+                .and_then(|one| one.owner.as_ref());
             let Some(home) = home.filter(|_| owner.is_some_and(Node::takes_tasks)) else {
                 return Ok(false);
             };
             transfer
                 .from
-                .folder::<()>(FolderOrder::Check(home.mark))
+                .directory::<()>(DirectoryCommand::Check(home.mark))
                 .await?;
         }
         if transfers.len() != previous.len() || !self.is_unwritten().await {
@@ -160,7 +162,7 @@ impl Work {
         if goes_back {
             self.commit(|name, volume| {
                 if let Some(before) = previous.get(name) {
-                    volume.home.clone_from(&before.home);
+                    volume.owner.clone_from(&before.owner);
                 }
             })
             .await?;
@@ -173,9 +175,9 @@ impl Work {
     async fn is_unwritten(&self) -> bool {
         for name in self.volumes.keys() {
             let answer = async {
-                self.link_home(name)
+                self.link_owner(name)
                     .await?
-                    .folder::<bool>(FolderOrder::IsUnwritten)
+                    .directory::<bool>(DirectoryCommand::IsUnwritten)
                     .await
             };
             if !answer.await.unwrap_or(false) {

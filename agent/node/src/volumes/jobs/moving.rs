@@ -3,23 +3,23 @@
 use std::collections::BTreeMap;
 
 use swarmer_core::model::{NodeId, duration};
-use swarmer_plan::volumes::{Home, Kind, Node, Volume, left_behind};
+use swarmer_plan::volumes::{Node, Owner, Volume, VolumeJobKind, left_behind};
 use swarmer_runtime::pki::random;
 use swarmer_runtime::task::{Chain, clock};
 
 use super::Work;
 use super::move_result::RunningServices;
 use super::transfer::{Transfer, catch_up_for_move};
+use crate::volumes::commands::{ContainerCommand, DirectoryCommand};
 use crate::volumes::error::{Result, refused};
 use crate::volumes::link::Link;
-use crate::volumes::orders::{ContainerOrder, FolderOrder};
 use crate::volumes::pinning;
 
 /// Sets aside the directories of former owners. If that fails, another job does it when the node is back.
 async fn retire(owners: Vec<&mut Link>) {
     for owner in owners {
-        let order = FolderOrder::SetAside { moved: true };
-        let _ = owner.folder::<Option<String>>(order).await;
+        let order = DirectoryCommand::SetAside { moved: true };
+        let _ = owner.directory::<Option<String>>(order).await;
     }
 }
 
@@ -32,9 +32,9 @@ impl Work {
         let mut transfers = Vec::new();
         for (name, volume) in &self.volumes {
             if !volume.is_on(to) {
-                let mut home = self.link_home(name).await?;
-                self.check_users(&mut home).await?;
-                transfers.push(Transfer::begin(name, home, self.link(to, name).await?).await?);
+                let mut owner = self.link_owner(name).await?;
+                self.check_users(&mut owner).await?;
+                transfers.push(Transfer::begin(name, owner, self.link(to, name).await?).await?);
             }
         }
         let Some(first) = transfers.first_mut() else {
@@ -57,7 +57,10 @@ impl Work {
         for transfer in &mut transfers {
             transfer.pass(false).await?;
             // Fails if a container was just starting when the directory was taken away.
-            transfer.from.folder::<()>(FolderOrder::Hold).await?;
+            transfer
+                .from
+                .directory::<()>(DirectoryCommand::Hold)
+                .await?;
         }
         self.install(&mut transfers).await?;
         let started = self.start_services().await;
@@ -78,7 +81,7 @@ impl Work {
             };
             if moved_back.map_err(failed)? {
                 retire(transfers.iter_mut().map(|one| &mut one.to).collect()).await;
-                self.tell(format!("{what}, and back again"), why.clone())
+                self.record_event(format!("{what}, and back again"), why.clone())
                     .await;
                 return Err(refused(format!(
                     "{why}. Nothing was written there, so the volume was moved back"
@@ -86,7 +89,7 @@ impl Work {
             }
         }
         retire(transfers.iter_mut().map(|one| &mut one.from).collect()).await;
-        self.tell(what, format!("its services were stopped for {away}"))
+        self.record_event(what, format!("its services were stopped for {away}"))
             .await;
         self.report_left_behind(&previous).await;
         failure.map_or(started, |why| {
@@ -99,7 +102,7 @@ impl Work {
     /// Does nothing if a newer request has replaced this job, because that request may be forced too.
     pub(super) async fn end_forced_move(&self) {
         let names = self.volumes.keys().cloned().collect();
-        if self.check_ticket().await.is_ok()
+        if self.check_job_id().await.is_ok()
             && let Err(error) = pinning::end_forced_moves(&self.context.store, names).await
         {
             tracing::debug!(%error, "cannot record that a forced move has ended");
@@ -117,14 +120,14 @@ impl Work {
             if was_owner(&node) && !is_owner(&node) && !data.is_empty() {
                 let (names, node) = (self.names(), &node.name);
                 let what = format!("the move of volume {names} left other data on {node}");
-                self.tell(what, data.join("; ")).await;
+                self.record_event(what, data.join("; ")).await;
             }
         }
     }
 
     pub(super) async fn pull_images(&self, transfer: &mut Transfer) -> Result {
         for service in &self.services {
-            let order = ContainerOrder::Pull(service.image.clone());
+            let order = ContainerCommand::Pull(service.image.clone());
             transfer.to.containers::<()>(order).await?;
         }
         Ok(())
@@ -134,16 +137,21 @@ impl Work {
     pub(super) async fn install(&mut self, transfers: &mut [Transfer]) -> Result {
         let mark = random::u64();
         for transfer in &mut *transfers {
-            let before = transfer.to.folder(FolderOrder::Install(mark)).await?;
+            let before = transfer
+                .to
+                .directory(DirectoryCommand::Install(mark))
+                .await?;
             self.tell_aside(&transfer.volume, &transfer.to.name, before)
                 .await;
         }
         self.commit(|name, volume| {
             // A job that continues after this one must not restore again.
-            volume.wish.take_if(|wish| wish.kind() != Kind::Backup);
+            volume
+                .request
+                .take_if(|request| request.kind() != VolumeJobKind::Backup);
             if let Some(transfer) = transfers.iter().find(|one| one.volume == name) {
                 let (node, name) = (transfer.to.node, transfer.to.name.clone());
-                volume.home = Some(Home { node, name, mark });
+                volume.owner = Some(Owner { node, name, mark });
                 volume.bytes = Some(transfer.bytes);
             }
         })

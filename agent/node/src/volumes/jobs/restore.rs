@@ -4,14 +4,16 @@
 use std::collections::BTreeMap;
 
 use swarmer_core::model::{MemberStatus, NodeId};
-use swarmer_plan::volumes::{Home, Kind, PINS, Pins, RESTORES, UndoPoint, Volumes, VolumesInput};
+use swarmer_plan::volumes::{
+    Owner, PINS, Pins, RESTORES, UndoPoint, VolumeJobKind, Volumes, VolumesInput,
+};
 use swarmer_runtime::task::clock;
 
 use super::Work;
 use super::transfer::Transfer;
+use crate::volumes::commands::{DirectoryCommand, ResticCommand, VolumeCommand};
 use crate::volumes::error::{Result, VolumeError, refused};
 use crate::volumes::link::Link;
-use crate::volumes::orders::{FolderOrder, Order, ResticOrder};
 use crate::volumes::pinning;
 use crate::volumes::record::{self, Environment};
 
@@ -32,8 +34,9 @@ impl Work {
         for (name, (environment, snapshot)) in sources {
             let name = &name;
             let mut from = self.link(server, name).await?;
-            let order = ResticOrder::Restore(snapshot);
-            from.ask::<()>(Order::Restic(environment, order)).await?;
+            let order = ResticCommand::Restore(snapshot);
+            from.ask::<()>(VolumeCommand::Restic(environment, order))
+                .await?;
             let mut transfer = Transfer::begin(name, from, self.link(to, name).await?).await?;
             transfer.pass(false).await?;
             self.pull_images(&mut transfer).await?;
@@ -56,7 +59,7 @@ impl Work {
         self.install(&mut transfers).await?;
         let node = self.context.store.state().name_of(to);
         let what = format!("volume {} was restored on {node}", self.names());
-        self.tell(what, format!("from the backup of {} UTC", clock::utc(time)))
+        self.record_event(what, format!("from the backup of {} UTC", clock::utc(time)))
             .await;
         self.start_services().await?;
         let forget = |pins: &mut Pins| {
@@ -77,7 +80,7 @@ impl Work {
         for (name, volume) in &self.volumes {
             // The awaited backups of a group may be from different times.
             let awaited = pins.awaited(name, volume).filter(|_| is_awaited);
-            let recorded = volume.copies.iter().find(|one| one.time == time);
+            let recorded = volume.backups.iter().find(|one| one.time == time);
             let source = match (awaited, recorded.filter(|_| !is_awaited)) {
                 (Some(awaited), _) => (
                     record::stored_environment(key, &awaited.repository)?,
@@ -113,10 +116,10 @@ impl Work {
         let mut owners = BTreeMap::new();
         for (name, volume) in &self.volumes {
             if volume
-                .home
+                .owner
                 .as_ref()
                 .is_some_and(|home| self.is_alive(home.node))
-                && let Ok(mut owner) = self.link_home(name).await
+                && let Ok(mut owner) = self.link_owner(name).await
             {
                 self.check_users(&mut owner).await?;
                 owners.insert(name.clone(), owner);
@@ -126,9 +129,9 @@ impl Work {
     }
 
     /// Whether the node has the directory with the owner's mark, in use or set aside.
-    async fn has_directory(&self, name: &str, owner: &Home) -> Result<bool> {
+    async fn has_directory(&self, name: &str, owner: &Owner) -> Result<bool> {
         let mut link = self.link(owner.node, name).await?;
-        link.folder(FolderOrder::Has(owner.mark)).await
+        link.directory(DirectoryCommand::Has(owner.mark)).await
     }
 
     /// Describes the directories that a restore is about to replace. An unreachable owner sets its directory aside
@@ -140,7 +143,7 @@ impl Work {
             ..UndoPoint::default()
         };
         for (name, volume) in &self.volumes {
-            let Some(owner) = &volume.home else { continue };
+            let Some(owner) = &volume.owner else { continue };
             let is_kept = !self.is_alive(owner.node)
                 || match self.has_directory(name, owner).await {
                     Err(VolumeError::OldNode(_)) => false,
@@ -155,13 +158,13 @@ impl Work {
 
     /// Every job calls this before it gives the volumes other directories.
     pub(super) async fn before_change(&self, new: Option<&UndoPoint>) -> Result {
-        self.check_ticket().await?;
+        self.check_job_id().await?;
         let store = &self.context.store;
         record::change_restores(store, |all| all.before_change(&self.volumes, new)).await
     }
 
     /// Returns the owners that the volumes have after the undo of the restore at `time`.
-    async fn previous_owners(&self, time: u64) -> Result<BTreeMap<String, Home>> {
+    async fn previous_owners(&self, time: u64) -> Result<BTreeMap<String, Owner>> {
         let (restores, _) = RESTORES.read_or_default(&self.context.store.state())?;
         let point = restores.undo_points.iter().find(|point| point.time == time);
         let point = point.ok_or_else(|| refused("the restore is no longer recorded"))?;
@@ -197,7 +200,7 @@ impl Work {
         }
         let mut present = self.reachable_owners().await?;
         let changes_mark = self.volumes.iter().any(|(name, volume)| {
-            let owners = previous.get(name).zip(volume.home.as_ref());
+            let owners = previous.get(name).zip(volume.owner.as_ref());
             owners.is_some_and(|(previous, present)| previous.mark != present.mark)
         });
         // The point of an unfinished restore must stay, so that this undo can be repeated if it fails.
@@ -208,14 +211,18 @@ impl Work {
         let mut replaced: Vec<(String, String, Option<String>)> = Vec::new();
         for ((name, owner), link) in previous.iter().zip(&mut links) {
             self.wait_for_tasks(link).await?;
-            let place = link.folder(FolderOrder::Reinstate(owner.mark)).await?;
+            let place = link
+                .directory(DirectoryCommand::Reinstate(owner.mark))
+                .await?;
             replaced.push((name.clone(), link.name.clone(), place));
         }
         self.commit(|name, volume| {
             // A job that takes over from this one must not undo the restore again.
-            volume.wish.take_if(|wish| wish.kind() == Kind::Restore);
+            volume
+                .request
+                .take_if(|request| request.kind() == VolumeJobKind::Restore);
             if let Some(owner) = previous.get(name) {
-                volume.home = Some(owner.clone());
+                volume.owner = Some(owner.clone());
             }
         })
         .await?;
@@ -226,7 +233,9 @@ impl Work {
                 .is_some_and(|owner| owner.node != link.node)
             {
                 // After a failure, a cleanup job sets the directory aside.
-                let place = link.folder(FolderOrder::SetAside { moved: false }).await;
+                let place = link
+                    .directory(DirectoryCommand::SetAside { moved: false })
+                    .await;
                 replaced.push((name, link.name, place.unwrap_or_default()));
             }
         }
@@ -238,7 +247,7 @@ impl Work {
     async fn report_undo(
         &self,
         time: u64,
-        restored: &BTreeMap<String, Home>,
+        restored: &BTreeMap<String, Owner>,
         replaced: Vec<(String, String, Option<String>)>,
     ) -> Result {
         let mut places = Vec::new();
@@ -251,7 +260,7 @@ impl Work {
             "the data from before {} UTC is in use again",
             clock::utc(time)
         );
-        self.tell(format!("the restore of volume {names} was undone"), seen)
+        self.record_event(format!("the restore of volume {names} was undone"), seen)
             .await;
         record::change_restores(&self.context.store, |all| {
             for point in all

@@ -14,9 +14,9 @@ use swarmer_runtime::task::{self, AbortOnDrop, Chain, clock};
 
 use super::Context;
 use super::transfer::{Transfer, check_space};
+use crate::volumes::commands::{NewVolume, ResticCommand, VolumeCommand};
 use crate::volumes::error::{Result, refused};
 use crate::volumes::link::Link;
-use crate::volumes::orders::{NewVolume, Order, ResticOrder};
 use crate::volumes::record::{self, Environment};
 
 /// The separate restores that this server runs, by job ID.
@@ -134,7 +134,7 @@ impl RestoreJob {
 
     async fn link(&self, node: NodeId) -> Result<Link> {
         let mut link = Link::open(&self.context.store, &self.context.tls, node).await?;
-        link.ask::<()>(Order::Scratch(self.request.volume.clone(), self.id))
+        link.ask::<()>(VolumeCommand::Scratch(self.request.volume.clone(), self.id))
             .await?;
         Ok(link)
     }
@@ -156,13 +156,13 @@ impl RestoreJob {
         };
         let mut to = self.link(plan.to).await?;
         let node = to.name.clone();
-        if let Some(path) = to.ask(Order::CheckNew(new.clone())).await? {
+        if let Some(path) = to.ask(VolumeCommand::CheckNew(new.clone())).await? {
             return Ok(RestoreProgress::Done { node, path });
         }
         let mut from = self.link(plan.server).await?;
-        from.ask::<()>(Order::Restic(
+        from.ask::<()>(VolumeCommand::Restic(
             environment,
-            ResticOrder::Restore(plan.snapshot),
+            ResticCommand::Restore(plan.snapshot),
         ))
         .await?;
         check_space(
@@ -173,7 +173,7 @@ impl RestoreJob {
         .await?;
         let mut transfer = Transfer::begin(volume, from, to).await?;
         transfer.pass(false).await?;
-        let path = transfer.to.ask(Order::CreateNew(new)).await?;
+        let path = transfer.to.ask(VolumeCommand::CreateNew(new)).await?;
         Ok(RestoreProgress::Done { node, path })
     }
 }

@@ -8,9 +8,9 @@ use swarmer_plan::volumes::{LONGEST_STOP, WriteActivity, final_pass_refusal, is_
 use swarmer_runtime::pki::random;
 use swarmer_runtime::task::clock;
 
+use crate::volumes::commands::{ContainerCommand, CopierCommand};
 use crate::volumes::error::{Result, refused};
 use crate::volumes::link::Link;
-use crate::volumes::orders::{ContainerOrder, CopierOrder};
 
 pub(super) struct Transfer {
     pub(super) volume: String,
@@ -27,9 +27,9 @@ pub(super) struct Transfer {
 
 impl Transfer {
     pub(super) async fn begin(volume: &str, mut from: Link, mut to: Link) -> Result<Self> {
-        let token = to.copier(CopierOrder::Token).await?;
-        let keep = from.copier(CopierOrder::Send(token)).await?;
-        to.copier::<()>(CopierOrder::Receive { keep }).await?;
+        let token = to.copier(CopierCommand::Token).await?;
+        let keep = from.copier(CopierCommand::Send(token)).await?;
+        to.copier::<()>(CopierCommand::Receive { keep }).await?;
         Ok(Self {
             volume: volume.to_owned(),
             from,
@@ -50,7 +50,7 @@ impl Transfer {
         tracing::debug!(volume = self.volume, live, ?pass, "finished a copy pass");
         (self.bytes, self.latest) = (pass.bytes, pass);
         if live {
-            self.to.copier::<()>(CopierOrder::Sync).await?;
+            self.to.copier::<()>(CopierCommand::Sync).await?;
         }
         if self.pause_ends.is_some_and(|end| clock::now() > end) {
             self.seal().await?;
@@ -65,8 +65,8 @@ impl Transfer {
     /// Ends the transfer so that the next one can build on the mirror.
     async fn seal(&mut self) -> Result {
         let token = random::u64();
-        self.to.copier::<()>(CopierOrder::Seal(token)).await?;
-        self.from.copier(CopierOrder::Seal(token)).await
+        self.to.copier::<()>(CopierCommand::Seal(token)).await?;
+        self.from.copier(CopierCommand::Seal(token)).await
     }
 }
 
@@ -74,8 +74,8 @@ impl Transfer {
 pub(super) async fn check_space(names: &str, sources: &mut [Link], targets: &mut [Link]) -> Result {
     let (mut needed, mut usable) = (0_u64, 0);
     for (source, target) in sources.iter_mut().zip(&mut *targets) {
-        let (free, mirror): (u64, u64) = target.copier(CopierOrder::Space).await?;
-        let bytes: u64 = source.copier(CopierOrder::Size).await?;
+        let (free, mirror): (u64, u64) = target.copier(CopierCommand::Space).await?;
+        let bytes: u64 = source.copier(CopierCommand::Size).await?;
         (needed, usable) = (needed.saturating_add(bytes.saturating_sub(mirror)), free);
     }
     match targets.first().filter(|_| needed > usable) {
@@ -160,7 +160,7 @@ fn files(transfers: &[Transfer]) -> u64 {
 
 async fn is_in_use(transfers: &mut [Transfer]) -> Result<bool> {
     for transfer in transfers {
-        let users: Vec<(String, String)> = transfer.from.containers(ContainerOrder::List).await?;
+        let users: Vec<(String, String)> = transfer.from.containers(ContainerCommand::List).await?;
         if !users.is_empty() {
             return Ok(true);
         }

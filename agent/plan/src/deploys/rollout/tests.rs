@@ -115,17 +115,17 @@ impl Swarm {
             elapsed: second * 1000,
         };
         match self.rollout.next(&self.seen, time) {
-            Step::Apply { services, is_last } => {
+            RolloutStep::Apply { services, is_last } => {
                 for name in &services {
                     self.rollout.applied(name);
                 }
                 let last = if is_last { " last" } else { "" };
                 format!("apply{last} {}", Vec::from_iter(services).join(" "))
             }
-            Step::Finish(service) => format!("finish {}", string(&service["ID"])),
-            Step::Wait(waiting) => format!("wait {}", waiting.join("; ")),
-            Step::Succeed => "succeed".to_owned(),
-            Step::Fail(failure) => format!("fail {} {:?}", failure.reason, failure.task),
+            RolloutStep::Finish(service) => format!("finish {}", string(&service["ID"])),
+            RolloutStep::Wait(waiting) => format!("wait {}", waiting.join("; ")),
+            RolloutStep::Succeed => "succeed".to_owned(),
+            RolloutStep::Fail(failure) => format!("fail {} {:?}", failure.reason, failure.task),
         }
     }
 

@@ -28,7 +28,7 @@ pub fn metadata(kind: &str, machine: &str, boot: BootId) -> BTreeMap<String, Str
 }
 
 #[derive(Clone, Copy, Debug)]
-pub struct SilentMember<'a> {
+pub struct UnreachableMember<'a> {
     pub member: &'a Member,
     /// When it was last heard; `None`: unknown.
     pub heard: Option<Duration>,
@@ -45,9 +45,9 @@ pub struct CloudQuery {
     pub machine: String,
 }
 
-impl SilentMember<'_> {
+impl UnreachableMember<'_> {
     /// Not alive in the state, and silent for longer than a lease on this leader's clock.
-    fn is_silent(&self, now: Duration, lease: Duration) -> bool {
+    fn is_unreachable(&self, now: Duration, lease: Duration) -> bool {
         self.member.status != MemberStatus::Alive
             && self
                 .heard
@@ -71,12 +71,12 @@ impl SilentMember<'_> {
 pub fn next_query<'a>(
     now: Duration,
     lease: Duration,
-    silent: impl Iterator<Item = SilentMember<'a>>,
+    silent: impl Iterator<Item = UnreachableMember<'a>>,
     asked: &BTreeMap<NodeId, Duration>,
 ) -> Option<CloudQuery> {
     let due = silent.filter(|member| {
         let last = asked.get(&member.member.id);
-        member.is_silent(now, lease)
+        member.is_unreachable(now, lease)
             && last.is_none_or(|last| now.saturating_sub(*last) >= INTERVAL)
     });
     let due = due.filter_map(|member| {
@@ -99,13 +99,13 @@ pub fn next_query<'a>(
 pub fn is_gone(
     now: Duration,
     lease: Duration,
-    member: SilentMember<'_>,
+    member: UnreachableMember<'_>,
     query: &CloudQuery,
     asked: Duration,
 ) -> bool {
     let same = member.machine() == Some((query.kind.as_str(), query.machine.as_str()));
     let unheard = member.heard.is_some_and(|heard| heard <= asked);
-    same && unheard && member.is_silent(now, lease)
+    same && unheard && member.is_unreachable(now, lease)
 }
 
 #[cfg(test)]

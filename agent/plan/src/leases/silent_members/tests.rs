@@ -105,7 +105,7 @@ fn only_silent_members_are_asked_about_at_most_every_few_seconds() {
     ];
     for (status, heard, meta, asked, expected, why) in cases {
         let member = member(1, status);
-        let member = SilentMember {
+        let member = UnreachableMember {
             member: &member,
             heard: heard.map(secs),
             meta,
@@ -127,7 +127,7 @@ fn the_longest_wait_is_asked_about_next() {
         let asked = who
             .iter()
             .map(|(id, at)| (NodeId::from_u128(*id), secs(*at)));
-        let seats = members.iter().map(|member| SilentMember {
+        let seats = members.iter().map(|member| UnreachableMember {
             member,
             heard: Some(secs(1)),
             meta: &info,
@@ -172,7 +172,7 @@ fn a_member_that_renews_its_lease_is_not_removed_whatever_the_cloud_answers() {
     ];
     for (status, heard, meta, expected, why) in cases {
         let member = member(1, status);
-        let member = SilentMember {
+        let member = UnreachableMember {
             member: &member,
             heard: heard.map(secs),
             meta,
@@ -181,7 +181,7 @@ fn a_member_that_renews_its_lease_is_not_removed_whatever_the_cloud_answers() {
         assert_eq!(gone, expected, "{why}");
     }
     let heard_late = member(1, Lapsed);
-    let member = SilentMember {
+    let member = UnreachableMember {
         member: &heard_late,
         heard: Some(secs(99)),
         meta: &info,

@@ -1,6 +1,6 @@
 //! What it costs the others when a node leaves the cluster or is removed from it.
 
-use swarmer_core::model::{ClusterStatus, MemberSummary, Price, facts, is_alive, list};
+use swarmer_core::model::{ClusterStatus, Impact, MemberSummary, facts, is_alive, list};
 
 use crate::spec::swarm::EngineRole;
 use crate::volumes::{local, pinned};
@@ -28,13 +28,13 @@ struct Cost {
 
 /// `only_there`: the services that run on no other node.
 #[must_use]
-pub fn price(status: &ClusterStatus, node: &str, only_there: &[&str], how: Removal) -> Price {
+pub fn impact(status: &ClusterStatus, node: &str, only_there: &[&str], how: Removal) -> Impact {
     let mut costs = Vec::new();
     if let Some(member) = status.members.iter().find(|member| member.name == node) {
         costs.extend(without_server(status, member, how));
         costs.extend(without_manager(status, member));
         costs.extend(without_images(status, member));
-        costs.extend(without_home(status, member, how));
+        costs.extend(without_owner(status, member, how));
         if !only_there.is_empty() {
             let services = list(only_there);
             costs.push(Cost::small(format!("No other node runs {services}.")));
@@ -55,7 +55,7 @@ pub fn price(status: &ClusterStatus, node: &str, only_there: &[&str], how: Remov
     }
     costs.sort_by_key(|cost| (cost.loss.is_none(), cost.loss));
     let gravest = costs.first().and_then(|cost| cost.loss);
-    Price {
+    Impact {
         node: node.to_owned(),
         costs: costs.into_iter().map(|cost| cost.text).collect(),
         loses: gravest.map(|loss| loss.as_str().to_owned()),
@@ -84,7 +84,7 @@ fn without_images(status: &ClusterStatus, server: &MemberSummary) -> Option<Cost
 }
 
 /// What becomes of the volumes that are pinned to the node.
-fn without_home(status: &ClusterStatus, node: &MemberSummary, how: Removal) -> Vec<Cost> {
+fn without_owner(status: &ClusterStatus, node: &MemberSummary, how: Removal) -> Vec<Cost> {
     let here = pinned(status)
         .into_iter()
         .filter(|volume| volume.node == Some(node.id));

@@ -99,7 +99,7 @@ fn r11_a_server_is_needed_if_the_others_have_no_quorum_without_it() {
         ),
         ("s1+ w1", "s1", Leaves, Some("cluster"), "only server"),
     ] {
-        let found = price(&cluster(members), node, &[], how);
+        let found = impact(&cluster(members), node, &[], how);
         let case = format!("{members}: {node} {how:?}: {found:?}");
         assert_eq!(found.loses.as_deref(), loses, "{case}");
         assert!(
@@ -114,10 +114,10 @@ fn r11_without_a_leader_no_server_is_given_up() {
     let mut status = cluster("s1- s2- s3+ w1");
     status.leader = None;
     assert_eq!(
-        price(&status, "s3", &[], Removal::Leaves).loses.as_deref(),
+        impact(&status, "s3", &[], Removal::Leaves).loses.as_deref(),
         Some("quorum")
     );
-    assert_eq!(price(&status, "w1", &[], Removal::Leaves).loses, None);
+    assert_eq!(impact(&status, "w1", &[], Removal::Leaves).loses, None);
 }
 
 #[test]
@@ -127,7 +127,7 @@ fn the_swarm_s_managers_need_a_quorum_of_their_own() {
         let report = &mut status.members[at].report;
         report.insert(facts::ENGINE_ROLE.into(), text.into());
     };
-    let of = |status: &ClusterStatus| price(status, "s1", &[], Removal::Leaves);
+    let of = |status: &ClusterStatus| impact(status, "s1", &[], Removal::Leaves);
     assert!(of(&status).costs[1].contains("keeps 2 managers, of which none may fail"));
     engine(&mut status, 1, "starting");
     assert!(of(&status).costs[1].contains("keeps 1 manager"));
@@ -146,19 +146,19 @@ fn what_runs_only_there_is_named() {
         let fact = facts::IMAGES_MISSING.to_owned();
         member.report.insert(fact, missing.to_owned());
     }
-    let found = price(&status, "w1", &["db", "web"], Removal::Leaves);
+    let found = impact(&status, "w1", &["db", "web"], Removal::Leaves);
     assert_eq!(found.costs, ["No other node runs db and web."]);
-    let found = price(&status, "w1", &["db"; 12], Removal::IsRemoved);
+    let found = impact(&status, "w1", &["db"; 12], Removal::IsRemoved);
     assert!(found.costs[0].ends_with("db and 2 more."), "{found:?}");
     assert!(found.costs[1].contains("`swarmer leave w1`"), "{found:?}");
-    let found = price(&status, "s3", &[], Removal::Leaves);
+    let found = impact(&status, "s3", &[], Removal::Leaves);
     assert!(
         found.costs[2].contains("No other server has a replica of every image"),
         "{found:?}"
     );
     let fact = facts::IMAGES_MISSING.to_owned();
     status.members[0].report.insert(fact, "0".to_owned());
-    let found = price(&status, "s3", &[], Removal::Leaves);
+    let found = impact(&status, "s3", &[], Removal::Leaves);
     assert!(found.costs.len() == 2, "{found:?}");
 }
 
@@ -178,10 +178,10 @@ fn volumes_whose_data_is_only_there_are_named() {
         "agent=5/agent,db=5/db,moved=5,back=6,gone=5",
     );
     report(4, facts::VOLUMES, "agent=6/agent,moved=6/moved,back=5/back");
-    let found = price(&status, "w1", &[], Removal::Leaves);
+    let found = impact(&status, "w1", &[], Removal::Leaves);
     let text = "No other node has the data in the Docker volumes of w1: db, moved and gone.";
     assert_eq!(found.costs, [text]);
-    let found = price(&status, "w2", &[], Removal::Leaves);
+    let found = impact(&status, "w2", &[], Removal::Leaves);
     assert!(
         found.costs[0].ends_with("of w2: moved and back."),
         "{found:?}"

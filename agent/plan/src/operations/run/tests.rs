@@ -1,6 +1,6 @@
 use super::*;
 use crate::spec::labels::STACK_LABEL;
-use crate::volumes::Kind;
+use crate::volumes::VolumeJobKind;
 
 const NAME: &str = "shop_web-run-0123456789ab";
 
@@ -124,11 +124,16 @@ fn a_run_goes_to_the_node_that_has_the_data() {
         (&with_volume, pinned(None), on("n2", "running"), Some(&*pin)),
         (
             &with_volume,
-            pinned(Some(Kind::Backup)),
+            pinned(Some(VolumeJobKind::Backup)),
             vec![],
             Some(&*pin),
         ),
-        (&with_volume, pinned(Some(Kind::Move)), vec![], None),
+        (
+            &with_volume,
+            pinned(Some(VolumeJobKind::Move)),
+            vec![],
+            None,
+        ),
         (
             &with_volume,
             vec![],
@@ -145,7 +150,7 @@ fn a_run_goes_to_the_node_that_has_the_data() {
         (&with_volume, vec![], vec![], None),
         (
             &stateless,
-            pinned(Some(Kind::Move)),
+            pinned(Some(VolumeJobKind::Move)),
             on("n2", "running"),
             Some("node.id == n2"),
         ),

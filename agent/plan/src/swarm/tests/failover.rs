@@ -147,12 +147,14 @@ impl World {
         for step in self.scenario.steps() {
             let records = &mut self.scenario.records;
             match step {
-                Step::RecordChanging(value) => records.changing = Some(Indexed { value, index: 1 }),
-                Step::RecordFailovers(value) => {
+                SwarmStep::RecordChanging(value) => {
+                    records.changing = Some(Indexed { value, index: 1 })
+                }
+                SwarmStep::RecordFailovers(value) => {
                     records.failovers = Some(Indexed { value, index: 1 });
                 }
-                Step::DeclineFailover(one) => declined.push(one.reason),
-                Step::SetTemporaryReplicas(one) => {
+                SwarmStep::DeclineFailover(one) => declined.push(one.reason),
+                SwarmStep::SetTemporaryReplicas(one) => {
                     assert!((records.changing.iter()).any(|at| at.value.services.contains("api")));
                     let Replicas { asked, stand_ins } = one.replicas;
                     self.write(asked, stand_ins);
@@ -194,7 +196,7 @@ fn s6_nothing_changes_if_the_tasks_cannot_be_listed() {
     let mut world = World::raised();
     world.observe();
     world.seen().tasks = None;
-    let is_change = |step: &Step| matches!(step, Step::SetTemporaryReplicas(_));
+    let is_change = |step: &SwarmStep| matches!(step, SwarmStep::SetTemporaryReplicas(_));
     assert!(!world.scenario.steps().iter().any(is_change));
 }
 

@@ -25,19 +25,19 @@ impl Scenario {
         for _ in 0..3 {
             for step in self.steps() {
                 match step {
-                    Step::RecordTokens(value) => {
+                    SwarmStep::RecordTokens(value) => {
                         self.records.tokens = Some(Indexed { value, index: 8 });
                     }
-                    Step::RecordManagers(value) => {
+                    SwarmStep::RecordManagers(value) => {
                         self.records.managers = Some(Indexed { value, index: 7 });
                     }
-                    Step::RecordNodes(value) => {
+                    SwarmStep::RecordNodes(value) => {
                         self.records.nodes = Some(Indexed { value, index: 9 })
                     }
-                    Step::RecordPaused(value) => {
+                    SwarmStep::RecordPaused(value) => {
                         self.records.paused = Some(Indexed { value, index: 4 });
                     }
-                    Step::Pause(id) => self.node(&id).availability = Availability::Pause,
+                    SwarmStep::Pause(id) => self.node(&id).availability = Availability::Pause,
                     _ => {}
                 }
             }
@@ -49,7 +49,7 @@ impl Scenario {
 #[test]
 fn s3_servers_are_promoted_one_at_a_time_while_all_managers_are_alive() {
     let mut scenario = leader_plan(vec![worker("sb", 2), worker("sc", 3), worker("sw", 9)]);
-    assert_eq!(scenario.steps(), [Step::Promote("sb".into())]);
+    assert_eq!(scenario.steps(), [SwarmStep::Promote("sb".into())]);
     scenario.node("sb").manager = true;
     assert_eq!(
         scenario.steps(),
@@ -58,7 +58,7 @@ fn s3_servers_are_promoted_one_at_a_time_while_all_managers_are_alive() {
     );
     *scenario.node("sb") = manager("sb", 2);
     let steps = scenario.clone().settled().steps();
-    assert_eq!(steps, [Step::Promote("sc".into())]);
+    assert_eq!(steps, [SwarmStep::Promote("sc".into())]);
     *scenario.node("sc") = manager("sc", 3);
     assert_eq!(scenario.settled().steps(), [], "a worker stays one");
 }
@@ -75,11 +75,11 @@ fn s3_a_replacement_is_promoted_only_after_the_old_node_is_removed() {
         scenario.add(worker("sd", 4));
         scenario.settled()
     };
-    assert_eq!(scenario.steps(), [Step::Demote("sc".into())]);
+    assert_eq!(scenario.steps(), [SwarmStep::Demote("sc".into())]);
     let mut demoted = scenario;
     (demoted.node("sc").manager, demoted.node("sc").manages_at) = (false, None);
     let mut demoted = demoted.settled();
-    assert_eq!(demoted.steps(), [Step::Remove("sc".into())]);
+    assert_eq!(demoted.steps(), [SwarmStep::Remove("sc".into())]);
     demoted
         .swarm
         .as_mut()
@@ -87,7 +87,7 @@ fn s3_a_replacement_is_promoted_only_after_the_old_node_is_removed() {
         .nodes
         .retain(|node| node.id != "sc");
     let promoted = demoted.settled().steps();
-    assert_eq!(promoted, [Step::Promote("sd".into())]);
+    assert_eq!(promoted, [SwarmStep::Promote("sd".into())]);
 }
 
 #[test]
@@ -110,7 +110,7 @@ fn s3_no_server_is_promoted_while_its_failure_could_stop_the_swarm() {
     outvoted.voteless = vec![C];
     assert_eq!(
         outvoted.steps(),
-        [Step::Demote("sc".into())],
+        [SwarmStep::Demote("sc".into())],
         "d has taken c's vote in our raft, so it takes its place here"
     );
     for (managers, living, may) in [
@@ -132,15 +132,15 @@ fn s3_no_server_is_promoted_while_its_failure_could_stop_the_swarm() {
 fn a_manager_at_a_new_address_joins_again() {
     let mut leader = leader_plan(vec![manager("sb", 2), manager("sc", 3)]);
     leader.members.get_mut(&B).unwrap().address = [10, 0, 0, 7].into();
-    assert_eq!(leader.steps(), [Step::Demote("sb".into())]);
+    assert_eq!(leader.steps(), [SwarmStep::Demote("sb".into())]);
     let mut alone = leader_plan(vec![worker("sb", 2)]);
     alone.members.get_mut(&A).unwrap().address = [10, 0, 0, 7].into();
-    let promote = Step::Promote("sb".into());
+    let promote = SwarmStep::Promote("sb".into());
     assert_eq!(alone.steps(), [promote], "another one must manage first");
     let mut lost = leader.clone();
     lost.kill("sb");
     let lost = lost.settled();
-    assert_eq!(lost.steps(), [Step::Demote("sb".into())]);
+    assert_eq!(lost.steps(), [SwarmStep::Demote("sb".into())]);
     let mut broken = lost.with_record(Origin::Joined, "S", "sb");
     (broken.me, broken.swarm, broken.engine.manager) = (B, None, false);
     broken.engine.local = EngineState::Error;
@@ -149,7 +149,7 @@ fn a_manager_at_a_new_address_joins_again() {
     *leader.node("sb") = worker("sb", 2);
     let leader = leader.settled();
     broken.records = leader.records.clone();
-    let by_force = [Step::Leave { force: true }, Step::DeleteRecord];
+    let by_force = [SwarmStep::Leave { force: true }, SwarmStep::DeleteRecord];
     assert_eq!(broken.steps(), by_force);
     assert_eq!(leader.steps(), [], "it would still tell its old address");
     let mut moved = leader.clone();
@@ -158,17 +158,17 @@ fn a_manager_at_a_new_address_joins_again() {
         .active(None, "sb")
         .with_record(Origin::Joined, "S", "sb");
     moved.swarm = None;
-    let again = [Step::Leave { force: false }, Step::DeleteRecord];
+    let again = [SwarmStep::Leave { force: false }, SwarmStep::DeleteRecord];
     assert_eq!(moved.steps(), again);
     let mut joined = leader;
     joined.kill("sb");
     joined.add(worker("sb2", 7));
     let mut joined = joined.settled();
-    assert_eq!(joined.steps(), [Step::Remove("sb".into())]);
+    assert_eq!(joined.steps(), [SwarmStep::Remove("sb".into())]);
     let nodes = &mut joined.swarm.as_mut().unwrap().nodes;
     nodes.retain(|node| node.id != "sb");
     let joined = joined.settled();
-    assert_eq!(joined.steps(), [Step::Promote("sb2".into())]);
+    assert_eq!(joined.steps(), [SwarmStep::Promote("sb2".into())]);
 }
 
 #[test]
@@ -185,7 +185,7 @@ fn nodes_that_are_alive_or_belong_to_no_member_are_not_removed() {
     scenario.members.remove(&W);
     assert_eq!(
         scenario.steps(),
-        [Step::Remove("sw".into())],
+        [SwarmStep::Remove("sw".into())],
         "reaped, its engine may still run"
     );
     let mut follower = scenario;
@@ -213,7 +213,7 @@ fn nodes_of_aborted_joins_are_removed_once_all_members_have_joined() {
     );
     scenario.add(worker("sw", 9));
     let scenario = scenario.settled();
-    assert_eq!(scenario.steps(), [Step::Remove("g1".into())]);
+    assert_eq!(scenario.steps(), [SwarmStep::Remove("g1".into())]);
 }
 
 #[test]
@@ -225,7 +225,7 @@ fn a_new_node_of_a_member_replaces_its_dead_one() {
     let mut scenario = scenario;
     scenario.kill("sb");
     let mut scenario = scenario.settled();
-    assert_eq!(scenario.steps(), [Step::Demote("sb".into())]);
+    assert_eq!(scenario.steps(), [SwarmStep::Demote("sb".into())]);
     scenario
         .swarm
         .as_mut()
@@ -233,7 +233,7 @@ fn a_new_node_of_a_member_replaces_its_dead_one() {
         .nodes
         .retain(|node| node.id != "sb");
     let last = scenario.settled();
-    assert_eq!(last.steps(), [Step::Promote("sb2".into())]);
+    assert_eq!(last.steps(), [SwarmStep::Promote("sb2".into())]);
 }
 
 #[test]
@@ -250,7 +250,7 @@ fn a_new_swarm_leader_removes_no_node_before_it_knows_their_status() {
         "unknown is not down"
     );
     scenario.kill("sc");
-    assert_eq!(scenario.settled().steps(), [Step::Demote("sc".into())]);
+    assert_eq!(scenario.settled().steps(), [SwarmStep::Demote("sc".into())]);
 }
 
 #[test]
@@ -260,7 +260,7 @@ fn a_leaving_leader_is_demoted_when_its_tasks_were_told_to_stop() {
     scenario.node("sa").availability = Availability::Drain;
     for (running, seconds, is_demoted) in [(1, 0, false), (0, 0, true), (1, 3, true)] {
         (scenario.engine.running, scenario.leaving) = (running, Some(Duration::from_secs(seconds)));
-        let demotes = scenario.steps().contains(&Step::Demote("sa".into()));
+        let demotes = scenario.steps().contains(&SwarmStep::Demote("sa".into()));
         assert_eq!(demotes, is_demoted, "{running} run after {seconds} s");
     }
 }
@@ -269,9 +269,9 @@ fn a_leaving_leader_is_demoted_when_its_tasks_were_told_to_stop() {
 fn a_leaving_node_is_drained_demoted_and_removed() {
     let mut scenario = leader_plan(vec![manager("sb", 2), manager("sc", 3)]);
     scenario.members.get_mut(&B).unwrap().status = MemberStatus::Leaving;
-    assert_eq!(scenario.steps(), [Step::Drain("sb".into())]);
+    assert_eq!(scenario.steps(), [SwarmStep::Drain("sb".into())]);
     scenario.node("sb").availability = Availability::Drain;
-    assert_eq!(scenario.steps(), [Step::Demote("sb".into())]);
+    assert_eq!(scenario.steps(), [SwarmStep::Demote("sb".into())]);
     let mut leaver =
         blank(B)
             .recorded("S")
@@ -282,13 +282,13 @@ fn a_leaving_node_is_drained_demoted_and_removed() {
     leaver.engine.running = 0;
     assert_eq!(
         leaver.steps(),
-        [Step::Leave { force: false }, Step::DeleteRecord]
+        [SwarmStep::Leave { force: false }, SwarmStep::DeleteRecord]
     );
     let mut last = leader_plan(vec![]);
     last.leaving = Some(LONG);
     assert_eq!(
         last.steps(),
-        [Step::Leave { force: true }, Step::DeleteRecord]
+        [SwarmStep::Leave { force: true }, SwarmStep::DeleteRecord]
     );
     last.swarm.as_mut().unwrap().service_names = vec!["web".into()];
     let status = last.plan().status;
@@ -316,7 +316,10 @@ fn changed_services_are_recorded() {
         services: vec![offer],
         names: Vec::new(),
     };
-    assert_eq!(scenario.steps(), [Step::RecordServices(offers.clone())]);
+    assert_eq!(
+        scenario.steps(),
+        [SwarmStep::RecordServices(offers.clone())]
+    );
     scenario.records.services = Some(Indexed {
         value: offers,
         index: 3,
@@ -325,29 +328,29 @@ fn changed_services_are_recorded() {
     scenario.swarm.as_mut().unwrap().services.clear();
     assert_eq!(
         scenario.steps(),
-        [Step::RecordServices(SwarmServices::default())]
+        [SwarmStep::RecordServices(SwarmServices::default())]
     );
 }
 
 /// Carries out the steps about paused nodes, and returns them.
-fn pause(scenario: &mut Scenario) -> Vec<Step> {
+fn pause(scenario: &mut Scenario) -> Vec<SwarmStep> {
     let steps = scenario.steps();
     for step in steps.clone() {
         match step {
-            Step::RecordPaused(value) => {
+            SwarmStep::RecordPaused(value) => {
                 scenario.records.paused = Some(Indexed { value, index: 4 });
             }
-            Step::Pause(id) => scenario.node(&id).availability = Availability::Pause,
-            Step::Activate(id) => scenario.node(&id).availability = Availability::Active,
+            SwarmStep::Pause(id) => scenario.node(&id).availability = Availability::Pause,
+            SwarmStep::Activate(id) => scenario.node(&id).availability = Availability::Active,
             other => panic!("{other:?}"),
         }
     }
     steps
 }
 
-fn record(ids: &[&str]) -> Step {
+fn record(ids: &[&str]) -> SwarmStep {
     let nodes = ids.iter().map(|id| (*id).to_owned()).collect();
-    Step::RecordPaused(Paused { nodes })
+    SwarmStep::RecordPaused(Paused { nodes })
 }
 
 #[test]
@@ -355,7 +358,7 @@ fn s5_a_silent_node_is_paused_until_its_old_containers_have_stopped() {
     let mut scenario = leader_plan(vec![manager("sb", 2), manager("sc", 3), worker("sw", 9)]);
     assert_eq!(pause(&mut scenario), []);
     scenario.members.get_mut(&W).unwrap().status = MemberStatus::Lapsed;
-    let paused = [record(&["sw"]), Step::Pause("sw".into())];
+    let paused = [record(&["sw"]), SwarmStep::Pause("sw".into())];
     assert_eq!(pause(&mut scenario), paused);
     scenario.kill("sw");
     assert_eq!(pause(&mut scenario), []);
@@ -365,7 +368,7 @@ fn s5_a_silent_node_is_paused_until_its_old_containers_have_stopped() {
     scenario.node("sw").outdated_tasks = 1;
     assert_eq!(pause(&mut scenario), [], "two would write to one volume");
     scenario.node("sw").outdated_tasks = 0;
-    assert_eq!(pause(&mut scenario), [Step::Activate("sw".into())]);
+    assert_eq!(pause(&mut scenario), [SwarmStep::Activate("sw".into())]);
     assert_eq!(pause(&mut scenario), [record(&[])]);
     assert_eq!(pause(&mut scenario), []);
 }
@@ -374,7 +377,7 @@ fn s5_a_silent_node_is_paused_until_its_old_containers_have_stopped() {
 fn s5_an_engine_that_only_its_managers_miss_is_paused_too() {
     let mut scenario = leader_plan(vec![manager("sb", 2), manager("sc", 3), worker("sw", 9)]);
     scenario.kill("sw");
-    let paused = [record(&["sw"]), Step::Pause("sw".into())];
+    let paused = [record(&["sw"]), SwarmStep::Pause("sw".into())];
     assert_eq!(pause(&mut scenario), paused);
     scenario.members.get_mut(&A).unwrap().status = MemberStatus::Lapsed;
     assert_eq!(pause(&mut scenario), [], "the Swarm's leader works");

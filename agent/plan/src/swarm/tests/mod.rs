@@ -87,7 +87,7 @@ impl Scenario {
         voters.map(|member| member.id).collect()
     }
 
-    fn steps(&self) -> Vec<Step> {
+    fn steps(&self) -> Vec<SwarmStep> {
         self.plan().steps
     }
 
@@ -218,21 +218,21 @@ fn leader_plan(nodes: Vec<SwarmNode>) -> Scenario {
 
 #[test]
 fn s1_the_intent_is_recorded_before_the_swarm_is_created() {
-    let commit = |expect| Step::RecordIntent {
+    let commit = |expect| SwarmStep::RecordIntent {
         engine: "E1".into(),
         expect,
     };
-    let made = Step::Init(Intent {
+    let made = SwarmStep::Init(Intent {
         node: A,
         engine: "E1".into(),
     });
-    let making = Step::SaveRecord(local_record(Origin::Created, "", ""));
+    let making = SwarmStep::SaveRecord(local_record(Origin::Created, "", ""));
     let reaped = {
         let mut scenario = blank(A).intent(B, "E2");
         scenario.members.remove(&B);
         scenario
     };
-    let table: [(&str, Scenario, Vec<Step>); 6] = [
+    let table: [(&str, Scenario, Vec<SwarmStep>); 6] = [
         ("no intent", blank(A), vec![commit(0)]),
         ("mine", blank(A).intent(A, "E1"), vec![making, made]),
         (
@@ -258,7 +258,7 @@ fn s1_another_server_begins_anew_if_the_creator_dies_before_anyone_could_join() 
     scenario.members.get_mut(&A).unwrap().status = MemberStatus::Lapsed;
     assert_eq!(scenario.steps(), [], "it may come back at once");
     scenario.members.get_mut(&A).unwrap().status = MemberStatus::Failed;
-    assert_eq!(scenario.steps(), [Step::ForgetCluster(6)]);
+    assert_eq!(scenario.steps(), [SwarmStep::ForgetCluster(6)]);
     let mut joinable = scenario.clone();
     let tokens = Tokens {
         worker: "SWMTKN-1-secret".into(),
@@ -270,7 +270,7 @@ fn s1_another_server_begins_anew_if_the_creator_dies_before_anyone_could_join() 
     });
     assert_eq!(joinable.steps(), [], "others may be in the Swarm");
     scenario.records.cluster = None;
-    let intent = Step::RecordIntent {
+    let intent = SwarmStep::RecordIntent {
         engine: "E2".into(),
         expect: 5,
     };
@@ -283,9 +283,9 @@ fn s1_only_the_server_with_the_intent_records_an_existing_swarm() {
     let value = SwarmId {
         cluster: "S".into(),
     };
-    let record = Step::RecordCluster(Indexed { value, index: 0 });
-    let found = Step::SaveRecord(local_record(Origin::Found, "S", "sa"));
-    let created = Step::SaveRecord(local_record(Origin::Created, "S", "sa"));
+    let record = SwarmStep::RecordCluster(Indexed { value, index: 0 });
+    let found = SwarmStep::SaveRecord(local_record(Origin::Found, "S", "sa"));
+    let created = SwarmStep::SaveRecord(local_record(Origin::Created, "S", "sa"));
     assert_eq!(
         mine.steps(),
         [found, record.clone()],
@@ -355,7 +355,7 @@ fn s2_an_engine_never_leaves_a_foreign_or_non_empty_swarm() {
     for (case, scenario, leaves) in table {
         let plan = scenario.plan();
         let left = plan.steps.iter().find_map(|step| match step {
-            Step::Leave { force } => Some(*force),
+            SwarmStep::Leave { force } => Some(*force),
             _ => None,
         });
         assert_eq!(left, leaves, "{case}");
@@ -371,17 +371,17 @@ fn s2_an_engine_never_leaves_a_foreign_or_non_empty_swarm() {
 
 #[test]
 fn engines_join_as_workers_and_recognise_their_swarm_later() {
-    let joining = Step::SaveRecord(local_record(Origin::Joined, "S", ""));
+    let joining = SwarmStep::SaveRecord(local_record(Origin::Joined, "S", ""));
     let table = [
         (
             "in none",
             blank(W).recorded("S"),
-            vec![joining.clone(), Step::Join(offer("S"))],
+            vec![joining.clone(), SwarmStep::Join(offer("S"))],
         ),
         (
             "a server likewise",
             blank(B).recorded("S"),
-            vec![joining, Step::Join(offer("S"))],
+            vec![joining, SwarmStep::Join(offer("S"))],
         ),
         (
             "joined just before a crash",
@@ -389,7 +389,11 @@ fn engines_join_as_workers_and_recognise_their_swarm_later() {
                 .recorded("S")
                 .active(None, "sw")
                 .with_record(Origin::Joined, "S", ""),
-            vec![Step::SaveRecord(local_record(Origin::Joined, "S", "sw"))],
+            vec![SwarmStep::SaveRecord(local_record(
+                Origin::Joined,
+                "S",
+                "sw",
+            ))],
         ),
         (
             "as remembered",
@@ -407,7 +411,11 @@ fn engines_join_as_workers_and_recognise_their_swarm_later() {
     reinstalled.engine.managers = vec!["10.0.0.1:2377".into()];
     assert_eq!(
         reinstalled.steps(),
-        [Step::SaveRecord(local_record(Origin::Found, "S", "sw"))]
+        [SwarmStep::SaveRecord(local_record(
+            Origin::Found,
+            "S",
+            "sw"
+        ))]
     );
     let own_only = blank(A).recorded("S").plan().status;
     assert_eq!(own_only, Status::Blocked(Blocked::NoManagers("S".into())));
@@ -421,7 +429,7 @@ fn a_failed_join_is_aborted_but_a_failing_manager_stays() {
     stuck.unchanged = LONG;
     assert_eq!(
         stuck.steps(),
-        [Step::Leave { force: false }, Step::DeleteRecord]
+        [SwarmStep::Leave { force: false }, SwarmStep::DeleteRecord]
     );
     stuck.record = Some(local_record(Origin::Joined, "S", "sw"));
     assert_eq!(
@@ -445,7 +453,7 @@ fn a_failed_join_is_aborted_but_a_failing_manager_stays() {
     broken.record.as_mut().unwrap().listed = true;
     assert_eq!(
         broken.steps(),
-        [Step::Leave { force: false }, Step::DeleteRecord]
+        [SwarmStep::Leave { force: false }, SwarmStep::DeleteRecord]
     );
 }
 
@@ -460,7 +468,7 @@ fn a_removed_worker_joins_again() {
         listed: true,
         ..local_record(Origin::Joined, "S", "sw")
     };
-    assert_eq!(scenario.steps(), [Step::SaveRecord(listed.clone())]);
+    assert_eq!(scenario.steps(), [SwarmStep::SaveRecord(listed.clone())]);
     scenario.record = Some(listed);
     scenario.unlisted = Duration::ZERO;
     assert_eq!(scenario.steps(), []);
@@ -469,7 +477,7 @@ fn a_removed_worker_joins_again() {
     scenario.unlisted = LONG;
     assert_eq!(
         scenario.steps(),
-        [Step::Leave { force: false }, Step::DeleteRecord]
+        [SwarmStep::Leave { force: false }, SwarmStep::DeleteRecord]
     );
     scenario.offer = None;
     assert_eq!(scenario.steps(), [], "no manager to ask");

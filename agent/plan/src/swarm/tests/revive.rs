@@ -1,3 +1,5 @@
+mod addresses;
+
 use swarmer_core::model::ClusterTime;
 
 use super::*;
@@ -71,8 +73,8 @@ impl Scenario {
         self
     }
 
-    fn record_of(&self, generation: u64) -> Step {
-        Step::SaveRecord(LocalRecord {
+    fn record_of(&self, generation: u64) -> SwarmStep {
+        SwarmStep::SaveRecord(LocalRecord {
             generation,
             ..self.record.clone().unwrap()
         })
@@ -190,14 +192,14 @@ fn s4_only_one_node_revives_and_another_takes_over_if_it_dies() {
 #[test]
 fn s4_the_holder_of_the_lock_shuts_the_ports_revives_and_opens_them() {
     let mut scenario = lost().revival(A, Progress::Begun);
-    assert_eq!(scenario.steps(), [Step::Shut]);
+    assert_eq!(scenario.steps(), [SwarmStep::Shut]);
     scenario.fenced = true;
     let save = scenario.record_of(1);
     let cluster = scenario.records.cluster.clone().unwrap().value.cluster;
     let call = [
-        Step::Snapshot(cluster),
+        SwarmStep::Snapshot(cluster),
         save,
-        Step::Revive(Source::Engine, 1),
+        SwarmStep::Revive(Source::Engine, 1),
     ];
     assert_eq!(scenario.steps(), call);
     scenario.record.as_mut().unwrap().generation = 1;
@@ -212,12 +214,12 @@ fn s4_the_holder_of_the_lock_shuts_the_ports_revives_and_opens_them() {
         value: revival.value.with(Progress::Done),
         index: 20,
     };
-    assert_eq!(revived.steps(), [Step::RecordRevival(done.clone())]);
+    assert_eq!(revived.steps(), [SwarmStep::RecordRevival(done.clone())]);
     revived.records.revival = Some(done);
-    assert_eq!(revived.steps(), [Step::Open]);
+    assert_eq!(revived.steps(), [SwarmStep::Open]);
     revived.fenced = false;
     assert_eq!(revived.plan().status, Status::Manager);
-    assert!(!revived.steps().contains(&Step::Shut));
+    assert!(!revived.steps().contains(&SwarmStep::Shut));
 }
 
 #[test]
@@ -231,10 +233,10 @@ fn s4_a_swarm_that_has_a_quorum_again_is_not_revived() {
     let save = scenario.record_of(0);
     assert_eq!(
         scenario.steps(),
-        [save, Step::RecordRevival(dropped.clone())]
+        [save, SwarmStep::RecordRevival(dropped.clone())]
     );
     (scenario.records.revival, scenario.fenced) = (Some(dropped), true);
-    assert_eq!(scenario.steps(), [Step::Open]);
+    assert_eq!(scenario.steps(), [SwarmStep::Open]);
     let next = scenario
         .records
         .next_revival(&scenario.members[&B], Source::Engine, ClusterTime(5));
@@ -251,11 +253,11 @@ fn s4_a_revival_that_was_reported_as_failed_gets_its_label() {
         ready: false,
         ..manager("sb", 2)
     });
-    assert_eq!(late.steps(), [Step::Label(1)], "its ports stay shut");
+    assert_eq!(late.steps(), [SwarmStep::Label(1)], "its ports stay shut");
     late.add(manager("sc", 3));
     let dropped = late.steps();
     assert!(
-        !dropped.contains(&Step::Label(1)),
+        !dropped.contains(&SwarmStep::Label(1)),
         "it has a quorum again: {dropped:?}"
     );
 }
@@ -284,7 +286,7 @@ fn s4_a_paused_reviver_leaves_behind_its_fence_when_another_has_revived_the_swar
     );
     let engines = &mut scenario.outlook.as_mut().unwrap().engines;
     engines.get_mut(&C).unwrap().generation = 2;
-    let leave = [Step::Leave { force: true }, Step::DeleteRecord];
+    let leave = [SwarmStep::Leave { force: true }, SwarmStep::DeleteRecord];
     assert_eq!(scenario.steps(), leave);
     assert_eq!(
         scenario.answers(1).steps(),
@@ -294,9 +296,9 @@ fn s4_a_paused_reviver_leaves_behind_its_fence_when_another_has_revived_the_swar
     let mut left = blank(A).recorded("S").revival(C, Progress::Done);
     left.offer.as_mut().unwrap().remotes = vec!["10.0.0.3:2377".into()];
     left.fenced = true;
-    assert_eq!(left.steps(), [Step::Open]);
+    assert_eq!(left.steps(), [SwarmStep::Open]);
     left.fenced = false;
-    assert!(matches!(left.steps()[..], [_, Step::Join(_)]));
+    assert!(matches!(left.steps()[..], [_, SwarmStep::Join(_)]));
 }
 
 /// No engine has the Swarm's state, but this server has a copy of b's.
@@ -336,30 +338,30 @@ fn s4_a_swarm_without_any_manager_is_revived_from_a_copy() {
     assert_eq!(may(&origin), Ok(Source::Copy), "of this node's own engine");
 
     let mut scenario = copied();
-    let [Step::RecordRevival(begun)] = &scenario.steps()[..] else {
+    let [SwarmStep::RecordRevival(begun)] = &scenario.steps()[..] else {
         panic!("{:?}", scenario.plan());
     };
     assert_eq!((begun.value.node, begun.value.source), (A, Source::Copy));
     scenario.records.revival = Some(begun.clone());
-    assert_eq!(scenario.steps(), [Step::Shut]);
+    assert_eq!(scenario.steps(), [SwarmStep::Shut]);
     scenario.fenced = true;
     let record = LocalRecord {
         generation: 1,
         ..local_record(Origin::Joined, "S", "")
     };
-    let revive = Step::Revive(Source::Copy, 1);
+    let revive = SwarmStep::Revive(Source::Copy, 1);
     let steps = [
-        Step::SaveRecord(record.clone()),
-        Step::Restore("d".into()),
+        SwarmStep::SaveRecord(record.clone()),
+        SwarmStep::Restore("d".into()),
         revive.clone(),
     ];
     assert_eq!(scenario.steps(), steps);
     let mut worker = scenario.clone().active(None, "sa2");
     worker.record = Some(local_record(Origin::Joined, "S", "sa2"));
-    assert_eq!(worker.steps(), [Step::Leave { force: true }]);
+    assert_eq!(worker.steps(), [SwarmStep::Leave { force: true }]);
     let mut restarted = scenario.active(None, "sb");
     restarted.engine.manager = true;
-    let again = [Step::SaveRecord(record), revive];
+    let again = [SwarmStep::SaveRecord(record), revive];
     assert_eq!(
         restarted.steps(),
         again,
@@ -373,22 +375,22 @@ fn s4_an_engine_that_gave_up_in_the_middle_of_its_revival_gets_the_copy() {
     stuck.engine = lost().engine;
     (stuck.fenced, stuck.engine.manager) = (true, false);
     stuck.record.as_mut().unwrap().generation = 1;
-    let again = Step::Revive(Source::Engine, 1);
+    let again = SwarmStep::Revive(Source::Engine, 1);
     let copy = stuck.copy.take();
     assert_eq!(stuck.steps().last(), Some(&again), "only it has the state");
     (stuck.copy, stuck.unchanged) = (copy, Duration::from_secs(5));
     assert_eq!(stuck.steps().last(), Some(&again), "it may still succeed");
     stuck.unchanged = LONG;
-    assert_eq!(stuck.steps(), [Step::Leave { force: true }]);
+    assert_eq!(stuck.steps(), [SwarmStep::Leave { force: true }]);
     stuck.engine = copied().engine;
-    let [Step::RecordRevival(dropped)] = &stuck.steps()[..] else {
+    let [SwarmStep::RecordRevival(dropped)] = &stuck.steps()[..] else {
         panic!("{:?}", stuck.plan());
     };
     assert_eq!(dropped.value.progress, Progress::Dropped);
     stuck.records.revival = Some(dropped.clone());
-    assert_eq!(stuck.steps(), [Step::Open]);
+    assert_eq!(stuck.steps(), [SwarmStep::Open]);
     stuck.fenced = false;
-    let [Step::RecordRevival(begun)] = &stuck.steps()[..] else {
+    let [SwarmStep::RecordRevival(begun)] = &stuck.steps()[..] else {
         panic!("{:?}", stuck.plan());
     };
     assert_eq!(begun.value.source, Source::Copy);
@@ -424,16 +426,16 @@ fn s4_without_a_copy_a_swarm_is_made_anew_only_if_it_had_no_service() {
     let status = scenario.plan().status;
     assert!(matches!(status, Status::Blocked(_)), "{status}");
     scenario.swarm.as_mut().unwrap().service_names = vec!["api".into(), "web".into()];
-    let [Step::RecordRevival(begun)] = &scenario.steps()[..] else {
+    let [SwarmStep::RecordRevival(begun)] = &scenario.steps()[..] else {
         panic!("{:?}", scenario.plan());
     };
     scenario.records.revival = Some(begun.clone());
-    assert!(matches!(scenario.steps()[..], [_, Step::Label(1)]));
+    assert!(matches!(scenario.steps()[..], [_, SwarmStep::Label(1)]));
     scenario.swarm.as_mut().unwrap().generation = 1;
     let value = SwarmId {
         cluster: "X".into(),
     };
-    let record = Step::RecordCluster(Indexed { value, index: 6 });
+    let record = SwarmStep::RecordCluster(Indexed { value, index: 6 });
     assert_eq!(scenario.steps(), [record]);
 }
 
@@ -447,53 +449,23 @@ fn s4_a_manager_that_comes_back_after_a_revival_joins_anew() {
         ..engine(EngineRole::Manager, Some("sc"))
     };
     outlook.engines.insert(C, works);
-    assert_eq!(scenario.steps(), [Step::Shut]);
+    assert_eq!(scenario.steps(), [SwarmStep::Shut]);
     assert_eq!(
         scenario.clone().answers(0).steps(),
-        [Step::Shut],
+        [SwarmStep::Shut],
         "an old quorum is back"
     );
-    assert!(!scenario.clone().answers(1).steps().contains(&Step::Shut));
+    assert!(
+        !scenario
+            .clone()
+            .answers(1)
+            .steps()
+            .contains(&SwarmStep::Shut)
+    );
     scenario.unchanged = Duration::from_secs(20);
     assert_eq!(
         scenario.steps(),
         [],
         "perhaps an election in the newer Swarm"
     );
-}
-
-#[test]
-fn engines_that_look_for_lost_managers_are_sent_to_a_living_one() {
-    let mut worker = blank(W).recorded("S").active(None, "sw");
-    worker.record = Some(local_record(Origin::Joined, "S", "sw"));
-    worker.engine.managers = vec!["10.0.0.2:2377".into(), "10.0.0.3:2377".into()];
-    let offer = worker.offer.as_mut().unwrap();
-    offer.gone = vec!["10.0.0.2".into(), "10.0.0.3".into()];
-    assert_eq!(worker.steps(), [], "b and c are alive");
-    worker.members.get_mut(&B).unwrap().status = MemberStatus::Failed;
-    worker.members.remove(&C);
-    let to = |last: u8| std::net::Ipv4Addr::new(10, 0, 0, last);
-    let forwarded: Forwarded = [(to(2), to(1)), (to(3), to(1))].into();
-    assert_eq!(worker.steps(), [Step::Forward(forwarded)]);
-    worker.engine.managers = vec!["10.0.0.1:2377".into()];
-    assert_eq!(worker.steps(), [], "it has found the living one");
-}
-
-#[test]
-fn a_manager_is_found_at_its_new_address() {
-    let mut moved = leader_plan(vec![manager("sb", 2), manager("sc", 3)]);
-    moved.members.get_mut(&B).unwrap().address = [10, 0, 0, 7].into();
-    let address_of = |id| moved.members.get(&id).map(|member| member.address);
-    let offer = moved.records.offer(W, address_of).unwrap();
-    assert_eq!(offer.moved, [("10.0.0.2".into(), "10.0.0.7".into())].into());
-    assert!(offer.remotes.contains(&"10.0.0.7:2377".to_owned()));
-    let at = |last: u8| std::net::Ipv4Addr::new(10, 0, 0, last);
-    let forward = |from, to| Step::Forward([(at(from), at(to))].into());
-    moved.offer = Some(offer);
-    assert!(moved.steps().contains(&forward(2, 7)));
-    moved.me = B;
-    assert!(!moved.steps().contains(&forward(2, 7)), "that is its own");
-    moved.me = A;
-    moved.members.get_mut(&C).unwrap().address = [10, 0, 0, 2].into();
-    assert!(!moved.steps().contains(&forward(2, 7)), "c has it now");
 }

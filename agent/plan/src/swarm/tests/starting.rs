@@ -70,6 +70,6 @@ fn a_worker_follows_the_cluster_to_another_swarm() {
     let mut worker = blank(W).recorded("S").active(None, "sw");
     worker.engine.managers = vec!["10.0.0.1:2377".into()];
     worker = worker.with_record(Origin::Joined, "R", "sw");
-    let leave = [Step::Leave { force: false }, Step::DeleteRecord];
+    let leave = [SwarmStep::Leave { force: false }, SwarmStep::DeleteRecord];
     assert_eq!(worker.steps(), leave, "both have managers at this address");
 }

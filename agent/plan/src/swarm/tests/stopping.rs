@@ -57,14 +57,14 @@ fn s3_one_engine_at_a_time_is_demoted_for_its_stop() {
 #[test]
 fn a_server_is_promoted_only_when_its_engine_is_back() {
     let scenario = leader_plan(vec![worker("sb", 2), manager("sc", 3)]);
-    assert_eq!(scenario.steps(), [Step::Promote("sb".into())]);
+    assert_eq!(scenario.steps(), [SwarmStep::Promote("sb".into())]);
     let stops = scenario.stops(B, Duration::ZERO);
     assert_eq!(stops.steps(), [], "it would stop as the leader again");
 }
 
 #[test]
 fn an_engine_that_still_answers_after_a_while_is_back() {
-    let end = vec![Step::EndStop(30)];
+    let end = vec![SwarmStep::EndStop(30)];
     for (case, node, known_for, steps) in [
         ("it may not have stopped yet", A, 9, vec![]),
         ("it runs again", A, 11, end),

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use swarmer_core::model::{ClusterStatus, MemberSummary, NodeId, cluster_status, facts};
 use swarmer_core::state::Record;
 
-use super::{RollingUpgrade, Step, UpgradeState};
+use super::{RollingUpgrade, UpgradeState, UpgradeStep};
 use crate::spec::swarm::EngineRole;
 use crate::volumes::local;
 
@@ -287,7 +287,7 @@ impl RollingUpgrade {
         for machine in self.machines.iter_mut().filter(|one| one.is_in_hand()) {
             if status.members.iter().all(|member| member.id != machine.id) {
                 let why = "it is no longer in the cluster".to_owned();
-                machine.step = Step::LeftOut { why };
+                machine.step = UpgradeStep::LeftOut { why };
             }
         }
     }

@@ -77,7 +77,7 @@ mod tests {
         };
         let volume = Summary {
             name: "db".into(),
-            home: "w1".into(),
+            owner: "w1".into(),
             node: Some(NodeId::from_u128(1)),
             ..Summary::default()
         };

@@ -58,7 +58,7 @@ fn workers_come_first_and_the_leader_last_whoever_that_is() {
             .iter_mut()
             .find(|one| one.name == next)
             .unwrap();
-        machine.step = Step::Done;
+        machine.step = UpgradeStep::Done;
         order.push(next);
         // An election.
         let leads = if order.len() < 3 { "s1" } else { "s3" };
@@ -81,7 +81,7 @@ fn the_first_machine_is_alone_then_workers_go_together_and_never_two_servers() {
     {
         for machine in &mut roll.machines {
             if turn.contains(&machine.name) {
-                machine.step = Step::Done;
+                machine.step = UpgradeStep::Done;
             }
         }
         turns.push(turn.join("+"));
@@ -96,15 +96,15 @@ fn the_first_machine_is_alone_then_workers_go_together_and_never_two_servers() {
 #[test]
 fn nobody_is_watched_until_all_in_hand_are_there() {
     let mut roll = plan(&status());
-    roll.machines[0].step = Step::Joins;
+    roll.machines[0].step = UpgradeStep::Joins;
     assert_eq!(roll.is_waited_for(), None);
     for (step, waits) in [
-        (Step::Empties, true),
-        (Step::Leaves, true),
-        (Step::IsReplaced, true),
-        (Step::Joins, false),
-        (Step::IsWatched, false),
-        (Step::Done, false),
+        (UpgradeStep::Empties, true),
+        (UpgradeStep::Leaves, true),
+        (UpgradeStep::IsReplaced, true),
+        (UpgradeStep::Joins, false),
+        (UpgradeStep::IsWatched, false),
+        (UpgradeStep::Done, false),
     ] {
         roll.machines[1].step = step;
         let other = roll.is_waited_for().map(|one| one.name.as_str());
@@ -158,7 +158,7 @@ fn a_silent_node_has_to_wait() {
     let mut roll = plan(&status);
     assert_eq!(next(&roll, &status, 1), ["w2"]);
     for machine in roll.machines.iter_mut().filter(|one| one.name != "w1") {
-        machine.step = Step::Done;
+        machine.step = UpgradeStep::Done;
     }
     assert!(next(&roll, &status, 1).is_empty());
     status.members[3].status = "alive".into();
@@ -253,7 +253,7 @@ fn data_that_only_one_node_has_is_left_alone_until_somebody_accepts_it() {
         let machine = roll.machines.iter().find(|one| one.name == "w2").unwrap();
         machine.step.clone()
     };
-    let Step::LeftOut { why } = step(&plan(&status)) else {
+    let UpgradeStep::LeftOut { why } = step(&plan(&status)) else {
         panic!("it is not left out");
     };
     assert!(why.contains("db-data"), "{why}");
@@ -262,14 +262,14 @@ fn data_that_only_one_node_has_is_left_alone_until_somebody_accepts_it() {
         ..UpgradeRequest::default()
     };
     let roll = RollingUpgrade::plan(&status, &wishes, driver("a", 1));
-    assert_eq!(step(&roll), Step::Waits);
+    assert_eq!(step(&roll), UpgradeStep::Waits);
     status
         .members
         .retain(|member| member.role != "server" || member.leader);
     let roll = plan(&status);
     assert!(matches!(
         roll.machines.last().unwrap().step,
-        Step::LeftOut { .. }
+        UpgradeStep::LeftOut { .. }
     ));
 }
 
@@ -295,32 +295,40 @@ fn a_package_is_installed_on_all_machines_and_they_stay() {
         ..UpgradeRequest::default()
     };
     let mut roll = RollingUpgrade::plan(&status, &wishes, driver("a", 1));
-    assert_eq!(roll.names_at(&Step::Waits).len(), 5, "no data is lost");
-    assert_eq!(roll.first_step(), Step::Fetches);
+    assert_eq!(
+        roll.names_at(&UpgradeStep::Waits).len(),
+        5,
+        "no data is lost"
+    );
+    assert_eq!(roll.first_step(), UpgradeStep::Fetches);
     let new = roll.successor(&roll.machines[0], &status).map(|new| new.id);
     assert_eq!(new, Some(roll.machines[0].id));
 
-    roll.machines[0].begins(Step::Installs, 2);
+    roll.machines[0].begins(UpgradeStep::Installs, 2);
     roll.state = UpgradeState::Stopped {
         why: "it has the package before again".into(),
     };
     let roll = roll.goes_on(driver("b", 3), &BTreeSet::new());
     assert_eq!(roll.state, UpgradeState::Running);
-    assert_eq!(roll.machines[0].step, Step::Fetches, "it is tried again");
+    assert_eq!(
+        roll.machines[0].step,
+        UpgradeStep::Fetches,
+        "it is tried again"
+    );
 }
 
 #[test]
 fn a_roll_that_goes_on_tries_again_what_has_failed() {
     let mut roll = plan(&status());
-    roll.machines[0].begins(Step::Joins, 2);
-    roll.machines[1].step = Step::LeftOut { why: "db".into() };
+    roll.machines[0].begins(UpgradeStep::Joins, 2);
+    roll.machines[1].step = UpgradeStep::LeftOut { why: "db".into() };
     roll.state = UpgradeState::Stopped {
         why: "no new machine has joined".into(),
     };
     let accepted = BTreeSet::from([roll.machines[1].name.clone()]);
     let mut roll = roll.goes_on(driver("b", 9), &accepted);
-    let steps: Vec<&Step> = roll.machines[..2].iter().map(|one| &one.step).collect();
-    assert_eq!(steps, [&Step::IsReplaced, &Step::Waits]);
+    let steps: Vec<&UpgradeStep> = roll.machines[..2].iter().map(|one| &one.step).collect();
+    assert_eq!(steps, [&UpgradeStep::IsReplaced, &UpgradeStep::Waits]);
     assert_eq!(roll.machines[0].since, 9, "it has its whole time");
     roll.has_slept(100);
     assert_eq!((roll.machines[0].since, roll.machines[1].since), (109, 9));
@@ -350,7 +358,7 @@ fn a_node_that_was_removed_has_its_turn_under_its_new_id() {
     assert_eq!(roll.next(&status, 1)[0].id, NodeId::from_u128(44));
     status.members.remove(3);
     roll.leave_out_removed(&status);
-    assert!(matches!(roll.machines[0].step, Step::LeftOut { .. }));
+    assert!(matches!(roll.machines[0].step, UpgradeStep::LeftOut { .. }));
 }
 
 #[test]
@@ -391,6 +399,6 @@ fn a_paused_command_still_drives_the_machine_in_hand() {
     let mut roll = plan(&status());
     roll.state = UpgradeState::Paused;
     assert!(!roll.is_driven_by_another("b", 1001));
-    roll.machines[0].step = Step::IsReplaced;
+    roll.machines[0].step = UpgradeStep::IsReplaced;
     assert!(roll.is_driven_by_another("b", 1001));
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use swarmer_core::model::{ClusterStatus, MemberSummary, NodeId, text};
 
 use super::in_place::{self, HostUpdate};
-use super::{Driver, Machine, RollingUpgrade, Step, UpgradeState, known_failures};
+use super::{Driver, Machine, RollingUpgrade, UpgradeState, UpgradeStep, known_failures};
 use crate::health;
 use crate::registry::Digest;
 use crate::volumes::local;
@@ -43,14 +43,14 @@ impl RollingUpgrade {
             id: member.id,
             version: member.version.clone(),
             engine: String::new(),
-            step: Step::Waits,
+            step: UpgradeStep::Waits,
             since: now,
             more: BTreeMap::new(),
             successor: None,
             new_engine: String::new(),
             update: HostUpdate::default(),
         };
-        let failing = health::in_the_way(status);
+        let failing = health::upgrade_blockers(status);
         let mut roll = Self {
             begun: now,
             state: UpgradeState::Running,
@@ -72,7 +72,7 @@ impl RollingUpgrade {
             if let Some(why) = roll.reason_to_skip(status, member)
                 && let Some(machine) = roll.machine(member.id)
             {
-                machine.step = Step::LeftOut { why };
+                machine.step = UpgradeStep::LeftOut { why };
             }
         }
         roll
@@ -105,7 +105,10 @@ impl RollingUpgrade {
     #[must_use]
     pub fn watching_takes(&self, bake: Duration, most: usize) -> Duration {
         let waiting = |is_server: bool| {
-            let waiting = self.machines.iter().filter(|one| one.step == Step::Waits);
+            let waiting = self
+                .machines
+                .iter()
+                .filter(|one| one.step == UpgradeStep::Waits);
             waiting
                 .filter(|one| (one.role == "server") == is_server)
                 .count()
@@ -123,7 +126,7 @@ impl RollingUpgrade {
     pub fn stops<'s>(&self, status: &ClusterStatus, single: &'s [String]) -> Vec<&'s str> {
         let is_replaced = |node: &MemberSummary| {
             let mut machines = self.machines.iter();
-            machines.any(|one| one.id == node.id && one.step == Step::Waits)
+            machines.any(|one| one.id == node.id && one.step == UpgradeStep::Waits)
         };
         let places = local::places(status);
         let pinned = crate::volumes::pinned(status);

@@ -11,7 +11,7 @@ use swarmer_cli::client::volumes::VOLUMES;
 use swarmer_cli::failure::Failure;
 use swarmer_cli::terminal::output;
 use swarmer_node::restore::{AwaitedVolume, Installed};
-use swarmer_plan::volumes::{AWAITS_RESTORE, Kind, Summary};
+use swarmer_plan::volumes::{AWAITS_RESTORE, Summary, VolumeJobKind};
 use swarmer_runtime::http_client::AgentClient;
 
 use super::{CONTINUE, show_step};
@@ -43,17 +43,17 @@ impl VolumeResult {
     /// Returns `None` while the agent is restoring the volume, or is about to.
     fn of(volume: &Summary, awaited: &AwaitedVolume) -> Option<Self> {
         let name = volume.name.clone();
-        if volume.doing == Some(Kind::Restore) {
+        if volume.doing == Some(VolumeJobKind::Restore) {
             return None;
         }
         if volume.node != Some(awaited.lost_node) {
             return Some(Self::Restored {
                 name,
-                node: volume.home.clone(),
+                node: volume.owner.clone(),
                 backup_time: awaited.backup_time,
             });
         }
-        if let Some(failure) = volume.failures.get(&Kind::Restore) {
+        if let Some(failure) = volume.failures.get(&VolumeJobKind::Restore) {
             let reason = failure.why.clone();
             return Some(Self::Failed { name, reason });
         }

@@ -22,7 +22,7 @@ use swarmer_cli::terminal::progress;
 
 use super::arguments::Arguments;
 use super::error::DemoError;
-use super::{files, folder, hold, programs};
+use super::{directory, files, hold, programs};
 pub(super) use record::exists;
 use record::{Demo, Node};
 pub(super) use requirements::root as require_root;
@@ -118,7 +118,7 @@ async fn remove(demo: &Demo) -> Result<usize, DemoError> {
     if demo.is_recorded() || !has_record {
         let trees = names.iter().chain(&network::TREES);
         for name in trees.chain(&[node::PROGRAM, shop::PROJECT, shop::LOGIN]) {
-            folder::remove(&demo.dir.join(name))?;
+            directory::remove(&demo.dir.join(name))?;
         }
         files::remove_tokens(&demo.dir)?;
         demo.remove_record()?;

@@ -9,7 +9,7 @@ use std::path::Path;
 use super::record::{Demo, Node};
 use super::{network, tree};
 use crate::demo::error::DemoError;
-use crate::demo::{files, folder, processes, programs};
+use crate::demo::{directory, files, processes, programs};
 use swarmer_core::model::Role;
 use swarmer_launcher::namespaces::MACHINE;
 use swarmer_launcher::{self as launcher, Ports, Settings, machine, services};
@@ -64,7 +64,7 @@ pub(super) fn copy_program(demo: &Demo, program: &Path) -> Result<(), DemoError>
 pub(super) fn install(demo: &Demo, node: &Node, server_token: &Token) -> Result<(), DemoError> {
     let directory = demo.dir.join(&node.name);
     let installed = directory.join("lib").join(INSTALLED);
-    folder::make(&installed)?;
+    directory::make(&installed)?;
     let prepare = || -> io::Result<String> {
         fs::hard_link(demo.dir.join(PROGRAM), installed.join(PROGRAM))?;
         machine::prepare(&node.name, node.address, &directory)
@@ -76,8 +76,8 @@ pub(super) fn install(demo: &Demo, node: &Node, server_token: &Token) -> Result<
         role => server_token.derive(role)?,
     };
     let settings = settings(demo, node, token.expose());
-    folder::write(&installed.join("swarmer.yaml"), &settings.to_string())?;
-    folder::write(&installed.join("daemon.json"), DAEMON_JSON)?;
+    directory::write(&installed.join("swarmer.yaml"), &settings.to_string())?;
+    directory::write(&installed.join("daemon.json"), DAEMON_JSON)?;
     // The logs are opened first, because the machine's mounts can hide the demo's directory.
     let logs = directory.display();
     let setup = format!(

@@ -14,7 +14,7 @@ use swarmer_runtime::pki::random;
 
 use crate::demo::arguments::Arguments;
 use crate::demo::error::DemoError;
-use crate::demo::{files, folder};
+use crate::demo::{directory, files};
 
 const FILE: &str = "docker-demo.json";
 const VERSION: u32 = 1;
@@ -75,14 +75,14 @@ impl Demo {
 
     /// Claims an empty directory by writing the record. Of two simultaneous starts, only one succeeds.
     pub(super) fn create(arguments: &Arguments, subnet: Subnet) -> Result<Self, DemoError> {
-        let wanted = arguments.folder();
+        let wanted = arguments.directory();
         let is_plain = |c: char| c.is_ascii_alphanumeric() || "/._-".contains(c);
         let check = |path: &Path| match path.to_string_lossy().chars().all(is_plain) {
             true => Ok(()),
             false => Err(DemoError::UnusualPath(path.to_owned())),
         };
         check(&std::path::absolute(&wanted).unwrap_or_else(|_| wanted.clone()))?;
-        let dir = folder::open(&wanted)?;
+        let dir = directory::open(&wanted)?;
         check(&dir)?;
         let taken = || DemoError::taken(&dir, arguments.dir.is_some(), true);
         if exists(&dir) || record_file(&dir).exists() {
@@ -130,7 +130,7 @@ impl Demo {
     }
 
     pub(super) fn save(&self) -> Result<(), DemoError> {
-        folder::write(&self.dir.join(FILE), &self.json()?)
+        directory::write(&self.dir.join(FILE), &self.json()?)
     }
 
     pub(super) fn json(&self) -> Result<String, DemoError> {
@@ -146,7 +146,7 @@ impl Demo {
 
     /// Removes the record, and the directory unless the user has put other files there.
     pub(super) fn remove_record(&self) -> Result<(), DemoError> {
-        folder::remove(&self.dir.join(FILE))?;
+        directory::remove(&self.dir.join(FILE))?;
         let _ = fs::remove_dir(&self.dir);
         Ok(())
     }

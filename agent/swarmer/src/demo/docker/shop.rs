@@ -15,7 +15,7 @@ use swarmer_runtime::task::clock;
 use super::record::{Demo, Node};
 use super::{commands, node, tree};
 use crate::demo::error::DemoError;
-use crate::demo::{files, folder};
+use crate::demo::{directory, files};
 
 /// The directories of the Compose project and of the operator's credentials, in the demo's directory.
 pub(super) const PROJECT: &str = "shop";
@@ -176,7 +176,7 @@ async fn retry(
 }
 
 fn write_project(project: &Path, compose: &str) -> Result<(), DemoError> {
-    folder::make(project)?;
+    directory::make(project)?;
     let scripts = SCRIPTS.map(|(name, text)| (name, text, 0o755));
     for (name, text, mode) in scripts
         .into_iter()

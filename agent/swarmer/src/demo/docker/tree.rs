@@ -18,7 +18,7 @@ use tokio::process::{ChildStdin, Command};
 
 use super::record::Demo;
 use crate::demo::error::DemoError;
-use crate::demo::{folder, processes};
+use crate::demo::{directory, processes};
 
 const SCRIPT: &str = "boot.sh";
 /// The time limit from SIGKILL until the kernel has ended all processes and unmounted their file systems.
@@ -47,11 +47,11 @@ pub(super) fn log(demo: &Demo, name: &str) -> PathBuf {
 /// Writes a tree's script, which runs `setup`, waits for [`Waiting::release`], and then runs `main`.
 pub(super) fn write(demo: &Demo, name: &str, setup: &str, main: &str) -> Result<(), DemoError> {
     let directory = demo.dir.join(name);
-    folder::make(&directory)?;
+    directory::make(&directory)?;
     let script = format!(
         "set -e\numask 022\n{setup}\necho {READY}\nexec >&2\nread -r _\nexec </dev/null\nset +e\n{main}\n"
     );
-    folder::write(&directory.join(SCRIPT), &script)
+    directory::write(&directory.join(SCRIPT), &script)
 }
 
 /// Starts a tree with these further options of `unshare`, and returns when its setup has succeeded.

@@ -14,7 +14,7 @@ use swarmer_plan::operations::task::Task;
 use swarmer_plan::spec::job_labels::is_template;
 use swarmer_plan::spec::json::string;
 use swarmer_plan::spec::one_off::is_run_of;
-use swarmer_plan::spec::pins::Service;
+use swarmer_plan::spec::pins::ServiceVolumes;
 use swarmer_runtime::http_client::{Request, escape_path};
 
 use super::services::Services;
@@ -101,7 +101,7 @@ pub(crate) async fn restart(
             .services
             .iter()
             .any(|one| one == name || one == short);
-        let summary = Service::of(name, &service["Spec"]);
+        let summary = ServiceVolumes::of(name, &service["Spec"]);
         let previous = services.tasks(&[name]).await?;
         let has_finished = previous.last().is_some_and(|task| task.state == "complete");
         if let Some(obstacle) = nothing_to_restart(service, short) {

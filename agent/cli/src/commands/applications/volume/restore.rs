@@ -7,7 +7,7 @@ use serde_json::json;
 use swarmer_api::responses::VolumeDetails;
 use swarmer_core::model::duration;
 use swarmer_plan::volumes::{
-    Kind, RestoreProgress, SeparateRestore, Summary, UndoPoint, UndoState,
+    RestoreProgress, SeparateRestore, Summary, UndoPoint, UndoState, VolumeJobKind,
 };
 use swarmer_runtime::http_client::{AgentClient, Request, escape};
 use swarmer_runtime::task::clock;
@@ -69,7 +69,7 @@ pub(super) async fn run(
         Request::put(&(path("-restore", volume) + &query), String::new()),
     )
     .await?;
-    let done = wait_for_job(client, volume, Kind::Restore).await?;
+    let done = wait_for_job(client, volume, VolumeJobKind::Restore).await?;
     if json {
         return output::json(&done);
     }
@@ -108,7 +108,7 @@ async fn print_nodes(client: &AgentClient, done: &Summary) -> Result<(), Failure
     // The operation has succeeded, even if the list cannot be read now.
     let others = companions(client, &done.name).await.unwrap_or_default();
     let mut all = [done].into_iter().chain(&others);
-    all.try_for_each(|one| output::line(&format!("{} is on {}", one.name, one.home)))
+    all.try_for_each(|one| output::line(&format!("{} is on {}", one.name, one.owner)))
 }
 
 /// Explains the answer of a server that does not have the route. Other answers with 404 are about a node or a volume.
@@ -184,7 +184,10 @@ fn undo_effects(point: &UndoPoint, group: &[Summary]) -> Vec<String> {
         ),
         "Everything written since then is set aside, and is no longer in these volumes.".to_owned(),
     ];
-    for Summary { name, home, .. } in affected {
+    for Summary {
+        name, owner: home, ..
+    } in affected
+    {
         if let Some(owner) = point.previous.get(name).filter(|owner| owner.name != *home) {
             lines.push(format!(
                 "{name} returns from {home} to {}, which has that data.",
@@ -241,7 +244,7 @@ async fn undo(
     )?;
     let route = format!("{}?time={}", path("-undo", volume), point.time);
     connect::ask(client, Request::put(&route, String::new())).await?;
-    let done = match wait_for_job(client, volume, Kind::Restore).await {
+    let done = match wait_for_job(client, volume, VolumeJobKind::Restore).await {
         Err(failure) if failure.to_string().contains(OLD_LEADER) => {
             return Err(Failure::not(
                 "nothing was changed: the Swarm leader cannot undo a restore",

@@ -69,7 +69,7 @@ async fn all(log: &mut LogStore) -> Vec<Entry> {
     log.try_get_log_entries(..).await.unwrap()
 }
 
-/// A log of entries 1 to `count` in one folder, closed.
+/// A log of entries 1 to `count` in one directory, closed.
 async fn written(dir: &Path, count: u64) -> Vec<Entry> {
     let mut log = LogStore::open(dir).unwrap();
     for index in 1..=count {

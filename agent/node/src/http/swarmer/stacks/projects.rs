@@ -19,14 +19,14 @@ use swarmer_plan::proxy::{CaOptionsChange, Setting};
 use swarmer_plan::spec::choices::{Choices, ImageFacts};
 use swarmer_plan::spec::json::string;
 use swarmer_plan::spec::labels::IMAGE_LABEL;
-use swarmer_plan::spec::pins::{Service, is_name};
+use swarmer_plan::spec::pins::{ServiceVolumes, is_name};
 use swarmer_plan::spec::stack::Stack;
 use swarmer_plan::stacks::rollback::volumes;
 use swarmer_plan::volumes::{ImportPosition, VOLUMES};
 use swarmer_runtime::task::Chain;
 
-use super::super::swarm_services::tell;
-use super::{Source, carry_out, name, parsed};
+use super::super::swarm_services::record_event;
+use super::{Source, name, parsed, submit};
 use crate::deploys::Content;
 use crate::docker::StackOptions;
 use crate::docker::stacks::images::facts;
@@ -134,13 +134,7 @@ pub(crate) async fn up(api: Api, request: Request) -> Outcome {
         stack: input.stack,
         options,
     };
-    let plan = Box::pin(carry_out(
-        &api,
-        &request,
-        content,
-        Source::Project(&project),
-    ))
-    .await?;
+    let plan = Box::pin(submit(&api, &request, content, Source::Project(&project))).await?;
     Ok(Reply::json(request.pretty(), &plan))
 }
 
@@ -269,7 +263,7 @@ pub(crate) async fn discard_volumes(api: Api, request: Request) -> Outcome {
                 "it stays in {} until you delete it",
                 volume.set_aside.join(", ")
             );
-            tell(&api, &request, Subject::Cluster, what, seen).await;
+            record_event(&api, &request, Subject::Cluster, what, seen).await;
         }
     }
     Ok(Reply::json(request.pretty(), &results))
@@ -311,7 +305,7 @@ pub(crate) async fn import(api: Api, request: Request) -> Outcome {
         let services = stack
             .services
             .iter()
-            .map(|(name, spec)| Service::of(name, spec));
+            .map(|(name, spec)| ServiceVolumes::of(name, spec));
         let position = Box::pin(import.begin(&services.collect::<Vec<_>>())).await?;
         return Ok(Reply::json(request.pretty(), &position));
     };
@@ -325,6 +319,6 @@ pub(crate) async fn import(api: Api, request: Request) -> Outcome {
     }
     Box::pin(import.complete(&position, &api.parts().authority()?.data_key())).await?;
     let what = format!("volume {volume} was created on {node} from an operator's local data");
-    tell(&api, &request, Subject::Cluster, what, String::new()).await;
+    record_event(&api, &request, Subject::Cluster, what, String::new()).await;
     Ok(Reply::json(request.pretty(), &position))
 }

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 use swarmer_http::base::{Outcome, Problem, Reply, Request};
-use swarmer_plan::volumes::{Kind, Summary, Volume, VolumeRequest, backup_group};
+use swarmer_plan::volumes::{Summary, Volume, VolumeJobKind, VolumeRequest, backup_group};
 use swarmer_runtime::task::clock;
 
-use super::{details, named, tell};
+use super::{details, named, record_event};
 use crate::http::Api;
 use crate::volumes::record::{self, Environment};
 use crate::volumes::{LocalRestic, VolumeError, backup_state};
@@ -93,7 +93,7 @@ pub(crate) async fn back_up(api: Api, request: Request) -> Outcome {
         {
             volume.schedule.every = change.every.unwrap_or(volume.schedule.every);
             if change.every == Some(0) {
-                volume.failures.remove(&Kind::Backup);
+                volume.failures.remove(&VolumeJobKind::Backup);
             }
         }
         if change.every != Some(0) {
@@ -131,7 +131,7 @@ pub(crate) async fn adopt(api: Api, request: Request) -> Outcome {
         "volume {name} adopted the backup repository {}",
         repository.shown
     );
-    tell(&api, &request, what).await;
+    record_event(&api, &request, what).await;
     Ok(Reply::json(request.pretty(), &adopted))
 }
 
@@ -144,12 +144,12 @@ pub(crate) async fn release(api: Api, request: Request) -> Outcome {
     })
     .await?;
     record::change(api.store(), |all| {
-        let backups = &mut record::find(all, name)?.copies;
+        let backups = &mut record::find(all, name)?.backups;
         backups.retain(|backup| !health.incomplete.contains(&backup.time));
         Ok(())
     })
     .await?;
     let what = format!("the held and incomplete backups of volume {name} were released");
-    tell(&api, &request, what).await;
+    record_event(&api, &request, what).await;
     Ok(Reply::empty())
 }

@@ -5,7 +5,7 @@ use serde_json::json;
 use swarmer_core::model::Subject;
 use swarmer_http::base::{Outcome, Reply, Request};
 
-use super::super::swarm_services::tell;
+use super::super::swarm_services::record_event;
 use crate::http::Api;
 use crate::volumes::pinning;
 
@@ -27,6 +27,6 @@ pub(crate) async fn unpin(api: Api, request: Request) -> Outcome {
     let name = request.argument("Missing volume name")?;
     pinning::unpin(api.store(), api.parts().manager()?, name).await?;
     let what = format!("unpinning volume {name}");
-    tell(&api, &request, Subject::Cluster, what, String::new()).await;
+    record_event(&api, &request, Subject::Cluster, what, String::new()).await;
     Ok(Reply::empty())
 }

@@ -8,7 +8,7 @@ use swarmer_plan::volumes::{
 };
 use swarmer_runtime::task::clock;
 
-use super::{ask, details, named, target, tell};
+use super::{ask, details, named, record_event, target};
 use crate::http::Api;
 use crate::volumes::record;
 
@@ -19,11 +19,11 @@ fn requested_time(request: &Request) -> Result<Option<u64>, Problem> {
 /// The time of the requested backup, or of the newest complete one.
 fn backup_time(api: &Api, request: &Request, name: &str, volume: &Volume) -> Result<u64, Problem> {
     let wanted = requested_time(request)?;
-    if wanted.is_none() && !volume.copies.is_empty() {
+    if wanted.is_none() && !volume.backups.is_empty() {
         let details = details(&api.store().state(), name)?;
         return Ok(details.default_backup().map_err(Problem::Bad)?.time);
     }
-    let mut times = volume.copies.iter().map(|backup| backup.time);
+    let mut times = volume.backups.iter().map(|backup| backup.time);
     let time = times.find(|time| wanted == Some(*time));
     time.ok_or_else(|| {
         Problem::Missing(format!(
@@ -36,10 +36,10 @@ pub(crate) async fn in_place(api: Api, request: Request) -> Outcome {
     let (name, volume) = named(&api, &request).await?;
     let time = backup_time(&api, &request, name, &volume)?;
     let state = api.store().state();
-    let home = volume.home.and_then(|home| state.member(home.node));
-    let lost = home.is_none_or(|home| home.status != MemberStatus::Alive);
+    let owner = volume.owner.and_then(|owner| state.member(owner.node));
+    let lost = owner.is_none_or(|owner| owner.status != MemberStatus::Alive);
     let to = target(&api, &request)?;
-    tell(&api, &request, format!("restoring volume {name}")).await;
+    record_event(&api, &request, format!("restoring volume {name}")).await;
     ask(&api, name, &VolumeRequest::Restore { time, to, lost }).await
 }
 
@@ -63,10 +63,10 @@ pub(crate) async fn undo(api: Api, request: Request) -> Outcome {
         Problem::Bad(format!("volume {name} has no such restore to undo: only its latest restore can be undone, and only once"))
     })?;
     // A repeated request must not cancel the undo that is running.
-    if volume.wish == Some(point.request()) {
+    if volume.request == Some(point.request()) {
         return Ok(Reply::empty());
     }
-    tell(
+    record_event(
         &api,
         &request,
         format!("undoing the restore of volume {name}"),
@@ -116,7 +116,7 @@ pub(crate) async fn separate(api: Api, request: Request) -> Outcome {
         }
     })
     .await?;
-    tell(
+    record_event(
         &api,
         &request,
         format!("restoring a backup of volume {name} as {new}"),

@@ -8,8 +8,8 @@ use swarmer_runtime::disk;
 use super::ownership::only_of_volume;
 use super::process::Weight;
 use super::{ENDS_WITHIN, Restic, timeout};
+use crate::volumes::commands::Listing;
 use crate::volumes::error::{Result, refused};
-use crate::volumes::orders::Listing;
 
 #[derive(Deserialize)]
 struct Statistics {

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::volumes::orders::Damage;
+use crate::volumes::commands::Damage;
 
 /// The most bytes of one line of restic in a message. A message has up to three, and is stored in the cluster.
 const LONGEST_LINE: usize = 180;

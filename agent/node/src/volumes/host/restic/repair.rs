@@ -10,9 +10,9 @@ use swarmer_runtime::disk;
 
 use super::process::Weight;
 use super::{ENDS_WITHIN, Restic, output, timeout};
+use crate::volumes::commands::Damage;
 use crate::volumes::error::Result;
 use crate::volumes::host::blocking;
-use crate::volumes::orders::Damage;
 
 /// The first version of restic that can remove a corrupt pack.
 const REMOVES_PACKS: (u32, u32) = (0, 17);
@@ -52,7 +52,7 @@ fn remove_unused_keys(repository: &Path) -> Result {
 /// Moves a pack to `damaged` in the repository, where restic ignores it and an expert can still salvage it.
 fn set_pack_aside(repository: &Path, id: &str) -> Result {
     let (aside, group) = (repository.join("damaged"), id.get(..2).unwrap_or_default());
-    disk::make_folder(&aside)?;
+    disk::make_directory(&aside)?;
     Ok(fs::rename(
         repository.join("data").join(group).join(id),
         aside.join(id),

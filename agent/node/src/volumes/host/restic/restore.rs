@@ -20,7 +20,7 @@ impl Restic<'_> {
     pub(crate) async fn restore(&self, snapshot: &str, target: PathBuf) -> Result {
         self.open_only().await?;
         let (place, old) = (target.parent().unwrap_or(&target), target.clone());
-        disk::make_folder(place)?;
+        disk::make_directory(place)?;
         blocking(move || Ok(remove_all(&old)?)).await?;
         let sparse = self.is_at_least((0, 15)).await?;
         let (needed, usable) = (

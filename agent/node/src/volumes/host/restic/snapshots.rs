@@ -11,8 +11,8 @@ use swarmer_runtime::task::clock;
 
 use super::process::{self, Weight};
 use super::{ENDS_WITHIN, Restic, timeout};
+use crate::volumes::commands::Stored;
 use crate::volumes::error::{Result, refused};
-use crate::volumes::orders::Stored;
 
 /// Reads the summary of `restic backup --json`.
 pub(super) fn stored(printed: &str) -> Result<Stored> {

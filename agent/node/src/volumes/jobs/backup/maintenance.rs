@@ -8,8 +8,8 @@ use swarmer_plan::volumes::{Backup, Failure, PRUNE_EVERY, REPAIR_EVERY, Slice};
 use swarmer_runtime::task::{Chain, clock};
 
 use super::Work;
+use crate::volumes::commands::{Damage, DirectoryCommand, ResticCommand, Stored};
 use crate::volumes::error::{Result, refused};
-use crate::volumes::orders::{Damage, FolderOrder, ResticOrder, Stored};
 
 /// The cluster's own repository is deleted when another one has a history of this many milliseconds.
 const REPLACED_AFTER: u64 = 5 * 24 * 3_600_000;
@@ -76,7 +76,7 @@ impl Work {
         let (name, now) = (attempt.volume, clock::unix_millis());
         let (volume, state) = (self.volume(name)?, self.state(name)?);
         let new = volume
-            .copies
+            .backups
             .iter()
             .find(|one| one.time == attempt.time)
             .cloned();
@@ -87,7 +87,9 @@ impl Work {
         if slice.is_none() && !attempt.requested && !is_suspect {
             return Ok(());
         }
-        let mut found: Option<Damage> = self.ask_restic(attempt, ResticOrder::Check(slice)).await?;
+        let mut found: Option<Damage> = self
+            .ask_restic(attempt, ResticCommand::Check(slice))
+            .await?;
         // The check fails for as long as incomplete snapshots exist.
         if let Some(new) = new.filter(|_| !health.incomplete.is_empty())
             && found.as_ref().is_some_and(|damage| !damage.affects_packs())
@@ -107,7 +109,7 @@ impl Work {
         .await?;
         if let (Some(damage), None) = (&found, &health.damage) {
             let what = format!("the backup repository of volume {name} is damaged");
-            self.tell(what, damage.reason.clone()).await;
+            self.record_event(what, damage.reason.clone()).await;
         }
         // Earlier damage may be in another slice, so only a repair clears it.
         let is_damaged = found.is_some() || health.damage.is_some();
@@ -123,7 +125,7 @@ impl Work {
     }
 
     async fn is_complete(&self, attempt: Attempt<'_>, backup: &Backup) -> Result<bool> {
-        self.ask_restic(attempt, ResticOrder::IsComplete(backup.snapshot.clone()))
+        self.ask_restic(attempt, ResticCommand::IsComplete(backup.snapshot.clone()))
             .await
     }
 
@@ -132,20 +134,20 @@ impl Work {
         let (name, time) = (attempt.volume, attempt.time);
         // Otherwise the next check would retry each missing pack for a long time.
         if let Some(damage) = found.filter(Damage::affects_packs) {
-            self.ask_restic::<()>(attempt, ResticOrder::Repair(damage))
+            self.ask_restic::<()>(attempt, ResticCommand::Repair(damage))
                 .await?;
         }
         // restic would not store data again that is in a damaged pack of another slice.
-        let check_all = || ResticOrder::Check(Some(Slice::ALL));
+        let check_all = || ResticCommand::Check(Some(Slice::ALL));
         if let Some(damage) = self.ask_restic(attempt, check_all()).await? {
-            self.ask_restic::<()>(attempt, ResticOrder::Repair(damage))
+            self.ask_restic::<()>(attempt, ResticCommand::Repair(damage))
                 .await?;
         }
         let full: Stored = self
-            .ask_restic(attempt, ResticOrder::Store { time, full: true })
+            .ask_restic(attempt, ResticCommand::Store { time, full: true })
             .await?;
         self.commit(|other, volume| {
-            let backups = volume.copies.iter_mut();
+            let backups = volume.backups.iter_mut();
             for backup in backups.filter(|backup| other == name && backup.time == time) {
                 backup.snapshot.clone_from(&full.snapshot);
             }
@@ -157,14 +159,14 @@ impl Work {
             .ask_restic::<Option<Damage>>(attempt, check_all())
             .await?
         {
-            let order = ResticOrder::IsComplete(full.snapshot);
+            let order = ResticCommand::IsComplete(full.snapshot);
             if left.affects_packs() || !self.ask_restic::<bool>(attempt, order).await? {
                 return Err(refused(format!(
                     "the repair did not remove the damage: {}",
                     left.reason
                 )));
             }
-            for backup in &self.volume(name)?.copies {
+            for backup in &self.volume(name)?.backups {
                 if !self.is_complete(attempt, backup).await? {
                     incomplete.insert(backup.time);
                 }
@@ -178,7 +180,7 @@ impl Work {
         .await?;
         let what = format!("the backup repository of volume {name} was repaired");
         let seen = format!("backups that remain incomplete: {}", incomplete.len());
-        self.tell(what, seen).await;
+        self.record_event(what, seen).await;
         Ok(())
     }
 
@@ -204,9 +206,9 @@ impl Work {
         let health = &state.health;
         // restic refuses to prune a repository that lacks data.
         let is_intact = health.damage.is_none() && health.incomplete.is_empty();
-        let order = ResticOrder::Keep {
+        let order = ResticCommand::Keep {
             snapshots: volume
-                .copies
+                .backups
                 .iter()
                 .map(|one| one.snapshot.clone())
                 .collect(),
@@ -214,7 +216,7 @@ impl Work {
             prune: is_intact && (prune || health.cleanup_failure.is_some()),
         };
         self.ask_restic::<()>(attempt, order).await?;
-        let oldest = volume.copies.first().map_or(attempt.time, |one| one.time);
+        let oldest = volume.backups.first().map_or(attempt.time, |one| one.time);
         let is_replaced =
             !volume.repository.is_own() && attempt.time.saturating_sub(oldest) > REPLACED_AFTER;
         if let (Some(images), true) = (&self.context.images, is_replaced && is_intact) {
@@ -228,7 +230,7 @@ impl Work {
         for node in &self.nodes {
             if node.id != attempt.server && node.holding(attempt.volume).mirror {
                 let mut link = self.link(node.id, attempt.volume).await?;
-                link.folder::<()>(FolderOrder::DropMirror).await?;
+                link.directory::<()>(DirectoryCommand::DropMirror).await?;
             }
         }
         Ok(())

@@ -5,8 +5,8 @@ use swarmer_plan::volumes::{BackupState, Volume};
 
 use super::Work;
 use super::maintenance::Attempt;
+use crate::volumes::commands::{ResticCommand, Stored, Unlocked, VolumeCommand};
 use crate::volumes::error::{Result, VolumeError, refused};
-use crate::volumes::orders::{Order, ResticOrder, Stored, Unlocked};
 use crate::volumes::{backup_state, record};
 
 const OLD_SERVER: &str = "the backup server runs an older version of Swarmer: finish the upgrade";
@@ -26,7 +26,7 @@ impl Work {
     }
 
     pub(super) async fn change_state(&self, name: &str, edit: impl Fn(&mut BackupState)) -> Result {
-        self.check_ticket().await?;
+        self.check_job_id().await?;
         backup_state::change(&self.context.store, &self.volumes, |other, _, state| {
             if other == name {
                 edit(state);
@@ -39,12 +39,12 @@ impl Work {
     pub(super) async fn ask_restic<T: DeserializeOwned>(
         &self,
         attempt: Attempt<'_>,
-        order: ResticOrder,
+        order: ResticCommand,
     ) -> Result<T> {
         let volume = self.volume(attempt.volume)?;
         // Once the backup is recorded, the schedule may already name the repository for the next one.
         let is_recorded = volume
-            .copies
+            .backups
             .iter()
             .any(|backup| backup.time == attempt.time);
         let repository = match is_recorded {
@@ -53,7 +53,7 @@ impl Work {
         };
         let environment = record::environment(&self.context.key, volume, repository)?;
         let mut link = self.link(attempt.server, attempt.volume).await?;
-        match link.ask(Order::Restic(environment, order)).await {
+        match link.ask(VolumeCommand::Restic(environment, order)).await {
             Err(VolumeError::OldNode(_)) => Err(refused(format!("{}: {OLD_SERVER}", link.name))),
             answer => answer,
         }
@@ -66,14 +66,14 @@ impl Work {
         attempt: Attempt<'_>,
     ) -> Result<(bool, Option<String>)> {
         let volume = self.volume(attempt.volume)?;
-        let first = volume.copies.is_empty() || volume.changes_repository();
+        let first = volume.backups.is_empty() || volume.changes_repository();
         let short = self
-            .ask_restic(attempt, ResticOrder::Open { first })
+            .ask_restic(attempt, ResticCommand::Open { first })
             .await?;
         let interrupted = self.state(attempt.volume)?.interrupted;
         let had_any = !interrupted.is_empty();
         let answer: Unlocked = match self
-            .ask_restic(attempt, ResticOrder::Unlock(interrupted))
+            .ask_restic(attempt, ResticCommand::Unlock(interrupted))
             .await
         {
             Err(error) if is_old_server(&error) => return Ok((short, None)),
@@ -90,11 +90,13 @@ impl Work {
     pub(super) async fn store(&self, attempt: Attempt<'_>) -> Result<Stored> {
         let time = attempt.time;
         match self
-            .ask_restic(attempt, ResticOrder::Store { time, full: false })
+            .ask_restic(attempt, ResticCommand::Store { time, full: false })
             .await
         {
             Err(error) if is_old_server(&error) => Ok(Stored {
-                snapshot: self.ask_restic(attempt, ResticOrder::Backup(time)).await?,
+                snapshot: self
+                    .ask_restic(attempt, ResticCommand::Backup(time))
+                    .await?,
                 files: None,
             }),
             stored => stored,

@@ -157,7 +157,7 @@ fn placeholders_are_replaced_with_plain_text_only() {
 fn the_local_node_is_last_and_alone() {
     let status = cluster();
     assert_eq!(
-        plan(&status, &[]).names_at(&Step::Waits),
+        plan(&status, &[]).names_at(&UpgradeStep::Waits),
         ["w4", "s2", "s3", "s1"]
     );
     let mut upgrade = plan(&status, &[]);
@@ -166,7 +166,7 @@ fn the_local_node_is_last_and_alone() {
     while let [next] = upgrade.next(&status, 3)[..] {
         order.push(next.name.clone());
         let next = next.id;
-        upgrade.machine(next).unwrap().step = Step::Done;
+        upgrade.machine(next).unwrap().step = UpgradeStep::Done;
     }
     assert_eq!(order, ["s2", "s3", "s1", "w4"]);
 }
@@ -177,7 +177,7 @@ fn a_cluster_of_one_node_is_upgraded_without_a_drain() {
     assert!(can_drain(&status, id(1)));
     status.members.truncate(1);
     assert!(!can_drain(&status, id(1)));
-    assert_eq!(plan(&status, &[]).names_at(&Step::Waits), ["s1"]);
+    assert_eq!(plan(&status, &[]).names_at(&UpgradeStep::Waits), ["s1"]);
 }
 
 #[test]
@@ -192,9 +192,12 @@ fn old_agents_and_unpinned_data_that_would_be_left_behind_are_skipped() {
         facts::VOLUMES,
         "files=1/constrained,unused=1",
     );
-    assert_eq!(plan(&status, &[]).names_at(&Step::Waits), ["s3", "s1"]);
+    assert_eq!(
+        plan(&status, &[]).names_at(&UpgradeStep::Waits),
+        ["s3", "s1"]
+    );
     let accepted = plan(&status, &["s2", "w4"]);
-    assert_eq!(accepted.names_at(&Step::Waits), ["s2", "s3", "s1"]);
+    assert_eq!(accepted.names_at(&UpgradeStep::Waits), ["s2", "s3", "s1"]);
 }
 
 #[test]
@@ -215,7 +218,7 @@ fn a_rebooting_node_is_protected_until_the_upgrade_ends() {
     let mut status = cluster();
     let mut upgrade = plan(&status, &[]);
     assert!(upgrade.rebooting().is_empty());
-    upgrade.machines[0].step = Step::Updates;
+    upgrade.machines[0].step = UpgradeStep::Updates;
     upgrade.machines[0].update.progress = Progress::Succeeded;
     upgrade.state = UpgradeState::Stopped { why: String::new() };
     let stored = IN_PLACE

@@ -21,9 +21,9 @@ pub(super) fn changed(swarm: &Path) -> io::Result<Option<SystemTime>> {
     Ok(newest)
 }
 
-fn newest_in(folder: &Path) -> io::Result<Option<SystemTime>> {
+fn newest_in(directory: &Path) -> io::Result<Option<SystemTime>> {
     let mut newest = None;
-    for entry in fs::read_dir(folder)? {
+    for entry in fs::read_dir(directory)? {
         let entry = entry?;
         let about = entry.metadata()?;
         newest = newest.max(match about.is_dir() {
@@ -44,7 +44,7 @@ pub(super) fn pack(swarm: &Path) -> io::Result<Vec<u8>> {
     tar.into_inner()?.finish()
 }
 
-/// Puts a packed state into the folder of an engine that is in no Swarm.
+/// Puts a packed state into the directory of an engine that is in no Swarm.
 pub(super) fn unpack(packed: &[u8], swarm: &Path) -> io::Result<()> {
     for part in PARTS {
         // What an earlier attempt has left.

@@ -1,4 +1,4 @@
-//! The messages of a stream from a job to a node. The first byte of a message gives its type: an [`Order`] or its
+//! The messages of a stream from a job to a node. The first byte of a message gives its type: an [`VolumeCommand`] or its
 //! answer in JSON, or the copier's changes. An answer is a `Result` with a text as its error, and an error ends the
 //! stream. A node answers an order that its version does not know with an error.
 
@@ -13,15 +13,15 @@ pub(super) const JSON: u8 = b'j';
 pub(super) const CHANGES: u8 = b'c';
 
 #[derive(Serialize, Deserialize)]
-pub(super) enum Order {
+pub(super) enum VolumeCommand {
     /// The only order of its stream. Answer: the node's `Holdings`.
     Look,
     /// Begins a stream about this volume, and locks the volume for the job with this ID.
     Lock(String, u64),
-    Folder(FolderOrder),
-    Containers(ContainerOrder),
-    Copier(CopierOrder),
-    Restic(Environment, ResticOrder),
+    Folder(DirectoryCommand),
+    Containers(ContainerCommand),
+    Copier(CopierCommand),
+    Restic(Environment, ResticCommand),
     /// Like `Lock`, but the job works in a scratch directory that is deleted afterwards, and the volume is not
     /// locked. Version 0.2.0 does not know this request and the following ones.
     Scratch(String, u64),
@@ -43,7 +43,7 @@ pub(super) struct NewVolume {
 
 /// The numbers are marks, which identify a directory that is or was the volume's data.
 #[derive(Serialize, Deserialize)]
-pub(super) enum FolderOrder {
+pub(super) enum DirectoryCommand {
     /// Gives this mark to the existing directory, or to a new one.
     Adopt(u64),
     /// Fails unless the directory has this mark.
@@ -71,7 +71,7 @@ pub(super) enum FolderOrder {
 }
 
 #[derive(Serialize, Deserialize)]
-pub(super) enum ContainerOrder {
+pub(super) enum ContainerCommand {
     /// Returns the name and the service of each container that uses the volume.
     List,
     /// Runs a command in a container of one of these services.
@@ -91,7 +91,7 @@ pub(super) enum ContainerOrder {
 
 /// The steps of a transfer. The numbers are the tokens that identify a completed mirror.
 #[derive(Serialize, Deserialize)]
-pub(super) enum CopierOrder {
+pub(super) enum CopierCommand {
     /// Returns the mirror's token.
     Token,
     /// Returns whether the sender knows the mirror that has this token.
@@ -116,7 +116,7 @@ pub(super) enum CopierOrder {
 
 /// Only servers run restic.
 #[derive(Serialize, Deserialize)]
-pub(super) enum ResticOrder {
+pub(super) enum ResticCommand {
     /// Opens the repository, which may not exist yet if `first` is set. Returns whether disk space is low.
     Open { first: bool },
     /// Backs up the mirror with this time, and returns the snapshot's ID.

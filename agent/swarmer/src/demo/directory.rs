@@ -14,23 +14,23 @@ const SOCKET_PATH: usize = 107;
 const LONGEST: &str = "/worker-100/data/swarmer.sock";
 
 /// Creates the folder, or uses an existing one that belongs to this user. Returns its canonical path.
-pub(super) fn open(folder: &Path) -> Result<PathBuf, DemoError> {
-    make(folder)?;
+pub(super) fn open(directory: &Path) -> Result<PathBuf, DemoError> {
+    make(directory)?;
     // Another user may have been here first: in a folder for temporary files anyone can make one.
-    let found = fs::symlink_metadata(folder)
-        .map_err(|error| DemoError::io("inspect", folder.display(), error))?;
+    let found = fs::symlink_metadata(directory)
+        .map_err(|error| DemoError::io("inspect", directory.display(), error))?;
     let ours = found.uid() == rustix::process::geteuid().as_raw();
-    if !ours || !fs::metadata(folder).is_ok_and(|found| found.is_dir()) {
-        return Err(DemoError::Foreign(folder.to_owned()));
+    if !ours || !fs::metadata(directory).is_ok_and(|found| found.is_dir()) {
+        return Err(DemoError::Foreign(directory.to_owned()));
     }
-    let whole = folder
+    let whole = directory
         .canonicalize()
-        .map_err(|error| DemoError::io("find", folder.display(), error))?;
+        .map_err(|error| DemoError::io("find", directory.display(), error))?;
     let length = whole.as_os_str().len();
     let limit = SOCKET_PATH - LONGEST.len();
     if length > limit {
         return Err(DemoError::LongPath {
-            folder: whole.display().to_string(),
+            directory: whole.display().to_string(),
             length,
             limit,
         });

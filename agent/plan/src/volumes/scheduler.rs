@@ -8,7 +8,7 @@ use super::awaited;
 use super::backup_schedule::is_backup_due;
 use super::left_behind::{LeftBehind, left_behind};
 use super::pin_records::NOT_PINNABLE;
-use super::records::{Kind, Volume, VolumeRequest};
+use super::records::{Volume, VolumeJobKind, VolumeRequest};
 use super::restores::undone_by;
 use super::view::{Node, VolumesInput};
 use crate::spec::one_off::is_run;
@@ -25,10 +25,10 @@ pub enum Job {
         urgent: bool,
     },
     Backup {
-        keeper: NodeId,
+        backup_server: NodeId,
     },
     Restore {
-        keeper: NodeId,
+        backup_server: NodeId,
         to: NodeId,
         time: u64,
         lost: bool,
@@ -41,13 +41,13 @@ pub enum Job {
 
 impl Job {
     #[must_use]
-    pub fn kind(&self) -> Kind {
+    pub fn kind(&self) -> VolumeJobKind {
         match self {
-            Self::Adopt(..) | Self::Label => Kind::Pin,
-            Self::Move { .. } => Kind::Move,
-            Self::Backup { .. } => Kind::Backup,
-            Self::Restore { .. } | Self::Undo(_) => Kind::Restore,
-            Self::SetAside(..) => Kind::Cleanup,
+            Self::Adopt(..) | Self::Label => VolumeJobKind::Pin,
+            Self::Move { .. } => VolumeJobKind::Move,
+            Self::Backup { .. } => VolumeJobKind::Backup,
+            Self::Restore { .. } | Self::Undo(_) => VolumeJobKind::Restore,
+            Self::SetAside(..) => VolumeJobKind::Cleanup,
         }
     }
 }
@@ -57,7 +57,7 @@ pub enum Next {
     Nothing,
     Start(Job),
     /// The job that was requested or is due cannot be done, for this reason.
-    Refuse(Kind, String),
+    Refuse(VolumeJobKind, String),
     /// The services cannot run until an operator acts, for this reason.
     Blocked(String),
 }
@@ -91,71 +91,76 @@ pub fn backup_that_delays_start(view: &VolumesInput<'_>, names: &BTreeSet<String
     };
     let job @ (kind, id) = volumes().next()?.job?;
     let is_backup =
-        kind == Kind::Backup && volumes().all(|one| one.job == Some(job) && !one.stopped);
+        kind == VolumeJobKind::Backup && volumes().all(|one| one.job == Some(job) && !one.stopped);
     (is_backup && next(view, names) == Next::Start(Job::Label)).then_some(id)
 }
 
-fn start(kind: Kind, job: Result<Job, String>) -> Next {
+fn start(kind: VolumeJobKind, job: Result<Job, String>) -> Next {
     job.map_or_else(|why| Next::Refuse(kind, why), Next::Start)
 }
 
 impl Group<'_> {
     fn next(&self) -> Next {
         let mut all = self.volumes.iter();
-        let wish = all.find_map(|(_, volume)| volume.wish.as_ref());
-        if let Some(&VolumeRequest::Restore { time, to, lost }) = wish {
-            return start(Kind::Restore, self.restore(time, to, lost));
+        let request = all.find_map(|(_, volume)| volume.request.as_ref());
+        if let Some(&VolumeRequest::Restore { time, to, lost }) = request {
+            return start(VolumeJobKind::Restore, self.restore(time, to, lost));
         }
-        if let (None, Some(next)) = (wish, awaited::next(self.view, self.names)) {
+        if let (None, Some(next)) = (request, awaited::next(self.view, self.names)) {
             return next;
         }
-        let mut homes = Vec::new();
+        let mut owners = Vec::new();
         for (name, volume) in &self.volumes {
-            match (self.home(name, volume, wish), wish) {
+            match (self.owner(name, volume, request), request) {
                 (Ok(node), _) if volume.is_on(node.id) && node.has(name, volume) => {
-                    homes.push(node)
+                    owners.push(node)
                 }
-                (Ok(node), _) => return self.pin(Job::Adopt((*name).to_owned(), node.id), wish),
-                (Err(why), Some(wish)) => return Next::Refuse(wish.kind(), why),
+                (Ok(node), _) => return self.pin(Job::Adopt((*name).to_owned(), node.id), request),
+                (Err(why), Some(request)) => return Next::Refuse(request.kind(), why),
                 (Err(why), None) => return Next::Blocked(why),
             }
         }
-        let (Some(home), Some((name, volume))) = (homes.first(), self.volumes.first()) else {
+        let (Some(owner), Some((name, volume))) = (owners.first(), self.volumes.first()) else {
             return Next::Nothing;
         };
         // Labels come before requests, so that the services run while most of their data is copied.
-        let mut all = self.volumes.iter().zip(&homes);
-        if all.any(|((name, volume), home)| {
-            volume.stopped || self.is_used(name, volume) && !home.has_label(name)
+        let mut all = self.volumes.iter().zip(&owners);
+        if all.any(|((name, volume), owner)| {
+            volume.stopped || self.is_used(name, volume) && !owner.has_label(name)
         }) {
-            return self.pin(Job::Label, wish);
+            return self.pin(Job::Label, request);
         }
         let copy = || {
-            let keeper = self.view.keeper(name, volume);
-            start(Kind::Backup, keeper.map(|keeper| Job::Backup { keeper }))
+            let backup_server = self.view.backup_server(name, volume);
+            start(
+                VolumeJobKind::Backup,
+                backup_server.map(|backup_server| Job::Backup { backup_server }),
+            )
         };
         let away = |preferred: &[NodeId]| {
             let is_preferred = |node: &Node| match preferred {
                 [] => node.holding(name).mirror,
                 some => some.contains(&node.id),
             };
-            let to = self.view.best_home(self.names, Some(home.id), is_preferred);
-            self.move_to(home, to, true)
+            let to = self
+                .view
+                .best_owner(self.names, Some(owner.id), is_preferred);
+            self.move_to(owner, to, true)
         };
-        let is_drained = home.swarm["Spec"]["Availability"] == "drain";
-        match wish {
+        let is_drained = owner.swarm["Spec"]["Availability"] == "drain";
+        match request {
             Some(VolumeRequest::Move(to)) => {
-                self.move_to(home, self.view.checked(self.names, *to), false)
+                self.move_to(owner, self.view.checked(self.names, *to), false)
             }
             Some(VolumeRequest::Evacuate(preferred)) => away(preferred),
             Some(_) => copy(),
-            None if homes.iter().any(|other| other.id != home.id) => Next::Blocked(format!(
+            None if owners.iter().any(|other| other.id != owner.id) => Next::Blocked(format!(
                 "a service needs this volume together with volumes that are on other nodes: move them to one node with `swarmer volume move {name} NODE`"
             )),
-            None if is_drained && self.may_try(Kind::Move) => away(&[]),
+            None if is_drained && self.may_try(VolumeJobKind::Move) => away(&[]),
             None => match self.outdated() {
-                Some(job) if self.may_try(Kind::Cleanup) => Next::Start(job),
-                _ if self.is_backup_due() && self.may_try(Kind::Backup) => copy(),
+                Some(job) if self.may_try(VolumeJobKind::Cleanup) => Next::Start(job),
+                _ if self.is_backup_due() && self.may_try(VolumeJobKind::Backup) => copy(),
                 _ => Next::Nothing,
             },
         }
@@ -171,40 +176,40 @@ impl Group<'_> {
     }
 
     /// Returns the node that has the volume's data, or that is to become its first owner.
-    fn home(
+    fn owner(
         &self,
         name: &str,
         volume: &Volume,
-        wish: Option<&VolumeRequest>,
+        request: Option<&VolumeRequest>,
     ) -> Result<&Node, String> {
-        let Some(home) = &volume.home else {
-            let id = self.first_home(name, wish)?;
+        let Some(owner) = &volume.owner else {
+            let id = self.first_owner(name, request)?;
             let node = self.view.node(id).filter(|node| node.holdings.is_some());
             return node.ok_or_else(|| {
                 "the node that runs the volume's service is unreachable".to_owned()
             });
         };
-        match self.view.node(home.node) {
+        match self.view.node(owner.node) {
             Some(node) if node.has(name, volume) => Ok(node),
-            Some(node) if node.holdings.is_some() => match wish {
+            Some(node) if node.holdings.is_some() => match request {
                 Some(VolumeRequest::Move(to)) if *to == node.id => Ok(node),
                 _ if volume.stopped => Err(format!(
                     "the volume's directory on {0} is missing or was replaced, and a move or restore has not finished: after a restore, run `swarmer volume restore {name} --undo` to bring back the previous data. To use what is there now, which may be the backup's data or empty, run `swarmer volume move {name} {0}`",
-                    home.name
+                    owner.name
                 )),
                 _ => Err(format!(
                     "the volume's directory on {0} is missing or was replaced: run `swarmer volume move {name} {0}` to use what is there now, even if it is empty",
-                    home.name
+                    owner.name
                 )),
             },
             // A machine that was removed joins as a new node, and still has its disk.
             _ => (self.view.nodes.iter().find(|node| node.has(name, volume)))
-                .ok_or_else(|| format!("the volume's node {} is unreachable", home.name)),
+                .ok_or_else(|| format!("the volume's node {} is unreachable", owner.name)),
         }
     }
 
     /// Chooses the node that has the data. A new directory is created only if no node can have any (V1).
-    fn first_home(&self, name: &str, wish: Option<&VolumeRequest>) -> Result<NodeId, String> {
+    fn first_owner(&self, name: &str, request: Option<&VolumeRequest>) -> Result<NodeId, String> {
         let nodes = |test: &dyn Fn(&Node) -> bool| -> Vec<&Node> {
             self.view.nodes.iter().filter(|node| test(node)).collect()
         };
@@ -228,7 +233,7 @@ impl Group<'_> {
             .services
             .iter()
             .any(|one| one.pins.contains(name) && one.mounts.contains(name));
-        if let ([only], None, false) = (&written[..], wish, is_constrained)
+        if let ([only], None, false) = (&written[..], request, is_constrained)
             && (only.holding(name).in_use || only.holdings.is_none())
         {
             return Ok(only.id);
@@ -242,7 +247,7 @@ impl Group<'_> {
                 "{what} {names}: choose the node whose data to use with `swarmer volume move {name} NODE`"
             ))
         };
-        match (&with_data[..], wish) {
+        match (&with_data[..], request) {
             ([], Some(VolumeRequest::Move(to))) => self.view.checked(self.names, *to),
             (some, Some(VolumeRequest::Move(to))) if some.iter().any(|node| node.id == *to) => {
                 Ok(*to)
@@ -252,9 +257,9 @@ impl Group<'_> {
             _ if !silent.is_empty() => {
                 ask("the volume may have data on the unreachable nodes", &silent)
             }
-            _ => match self.volumes.iter().find_map(|(_, one)| one.home.as_ref()) {
+            _ => match self.volumes.iter().find_map(|(_, one)| one.owner.as_ref()) {
                 Some(beside) => Ok(beside.node),
-                None => self.view.best_home(self.names, None, |node| {
+                None => self.view.best_owner(self.names, None, |node| {
                     let mut users = self.view.services.iter().filter(|one| one.uses(name));
                     node.holding(name).in_use
                         || node.has_label(name)
@@ -264,18 +269,18 @@ impl Group<'_> {
         }
     }
 
-    fn move_to(&self, home: &Node, to: Result<NodeId, String>, urgent: bool) -> Next {
-        let to = self.data_loss(home).map_or(to, Err);
-        start(Kind::Move, to.map(|to| Job::Move { to, urgent }))
+    fn move_to(&self, owner: &Node, to: Result<NodeId, String>, urgent: bool) -> Next {
+        let to = self.data_loss(owner).map_or(to, Err);
+        start(VolumeJobKind::Move, to.map(|to| Job::Move { to, urgent }))
     }
 
     /// Why a move would leave data behind or interrupt a `swarmer run`. This never stops the evacuation of a drained or leaving node.
-    fn data_loss(&self, home: &Node) -> Option<String> {
+    fn data_loss(&self, owner: &Node) -> Option<String> {
         let is_requested = |moves: &BTreeSet<String>| {
             let mut all = self.volumes.iter();
-            all.any(|(name, volume)| volume.wish.is_some() && moves.contains(*name))
+            all.any(|(name, volume)| volume.request.is_some() && moves.contains(*name))
         };
-        let is_evacuated = !home.stays() || home.swarm["Spec"]["Availability"] == "drain";
+        let is_evacuated = !owner.stays() || owner.swarm["Spec"]["Availability"] == "drain";
         if is_evacuated || is_requested(&self.view.pins.forced_moves) {
             return None;
         }
@@ -287,7 +292,7 @@ impl Group<'_> {
             ));
         }
         let services = self.view.services_of(self.names);
-        let found = left_behind(services, |volume| self.names.contains(volume), home);
+        let found = left_behind(services, |volume| self.names.contains(volume), owner);
         found.iter().find_map(|data| match data {
             LeftBehind::Unpinned { service, volume } => Some(format!(
                 "{service} would start without its volume {volume}: run `swarmer volume pin {volume}` first, or add --force to move the service without that data"
@@ -301,18 +306,18 @@ impl Group<'_> {
         if let Some(restore) = undone_by(time) {
             return Ok(Job::Undo(restore));
         }
-        let has_backup = |volume: &Volume| volume.copies.iter().any(|copy| copy.time == time);
+        let has_backup = |volume: &Volume| volume.backups.iter().any(|copy| copy.time == time);
         let all = || self.volumes.iter();
         let (name, volume) = all()
             .find(|(_, one)| has_backup(one))
             .ok_or("the requested backup no longer exists")?;
-        let is_home = |node: &Node| all().any(|(_, one)| one.is_on(node.id));
+        let is_owner = |node: &Node| all().any(|(_, one)| one.is_on(node.id));
         let to = match to {
             Some(to) => self.view.checked(self.names, to)?,
-            None => self.view.best_home(self.names, None, is_home)?,
+            None => self.view.best_owner(self.names, None, is_owner)?,
         };
         Ok(Job::Restore {
-            keeper: self.view.keeper(name, volume)?,
+            backup_server: self.view.backup_server(name, volume)?,
             to,
             time,
             lost,
@@ -340,22 +345,22 @@ impl Group<'_> {
     }
 
     /// Starts a job that pins or labels. While such a job keeps failing, requests are refused instead of waiting.
-    fn pin(&self, job: Job, wish: Option<&VolumeRequest>) -> Next {
+    fn pin(&self, job: Job, request: Option<&VolumeRequest>) -> Next {
         let mut all = self.volumes.iter();
-        match wish.zip(all.find_map(|(_, one)| one.failures.get(&Kind::Pin))) {
-            _ if self.may_try(Kind::Pin) => Next::Start(job),
-            Some((wish, failure)) => Next::Refuse(wish.kind(), failure.why.clone()),
+        match request.zip(all.find_map(|(_, one)| one.failures.get(&VolumeJobKind::Pin))) {
+            _ if self.may_try(VolumeJobKind::Pin) => Next::Start(job),
+            Some((request, failure)) => Next::Refuse(request.kind(), failure.why.clone()),
             None => Next::Nothing,
         }
     }
 
     /// Whether enough time has passed since the last failure of this kind of job.
-    fn may_try(&self, kind: Kind) -> bool {
+    fn may_try(&self, kind: VolumeJobKind) -> bool {
         self.volumes.iter().all(|(_, volume)| {
             let pause = match kind {
-                Kind::Pin => 2_000,
+                VolumeJobKind::Pin => 2_000,
                 // Each attempt may pause the containers.
-                Kind::Backup => (volume.schedule.every / 3).clamp(10_000, 300_000),
+                VolumeJobKind::Backup => (volume.schedule.every / 3).clamp(10_000, 300_000),
                 _ => 10_000,
             };
             let failure = volume.failures.get(&kind);

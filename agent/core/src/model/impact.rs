@@ -5,7 +5,8 @@ use serde::{Deserialize, Serialize};
 /// What follows from an act, before it happens.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Price {
+#[serde(rename = "Price")]
+pub struct Impact {
     /// The node that leaves or is removed; empty if the act is not about one.
     pub node: String,
     /// Full sentences, the gravest first. Empty: nothing worth a question.

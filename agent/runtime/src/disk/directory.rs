@@ -1,4 +1,4 @@
-//! The data folder and the node's id in it.
+//! The data directory and the node's id in it.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use super::lock::Lock;
 use super::{atomic, lock, versioned};
 use swarmer_core::model::{JsonVersion, NodeId};
 
-/// The version of the folder's layout.
+/// The version of the directory's layout.
 const FORMAT: u32 = 1;
 const FORMAT_FILE: &str = "version";
 const FORMAT_WORD: &str = "swarmer-data";
@@ -20,7 +20,7 @@ const IDENTITY: &str = "node.json";
 const IDENTITY_VERSION: JsonVersion = JsonVersion::FIRST;
 const PRIVATE: u32 = 0o600;
 
-/// An open data folder. Clones share it and its lock, which ends with the last of them. Names of
+/// An open data directory. Clones share it and its lock, which ends with the last of them. Names of
 /// files are paths relative to it, and come from the code, never from outside.
 #[derive(Clone, Debug)]
 pub struct DataDir {
@@ -42,11 +42,11 @@ struct Identity {
 }
 
 impl DataDir {
-    /// Locks the folder for this process, and creates it if it is new. The node's id is created here,
+    /// Locks the directory for this process, and creates it if it is new. The node's id is created here,
     /// once, and is durable when this returns (safety.md B1, R2).
     pub fn open(root: impl Into<PathBuf>) -> Result<Self, DiskError> {
         let root = root.into();
-        atomic::make_folder(&root)?;
+        atomic::make_directory(&root)?;
         let lock = lock::take(&root)?;
         let initialised = check_format(&root)?;
         let node_id = identity(&root, initialised)?;
@@ -66,7 +66,7 @@ impl DataDir {
         })
     }
 
-    /// The node's id, which is the same for as long as the folder exists.
+    /// The node's id, which is the same for as long as the directory exists.
     #[must_use]
     pub fn node_id(&self) -> NodeId {
         self.inner.node_id
@@ -93,10 +93,10 @@ impl DataDir {
         self.inner.root.join(name)
     }
 
-    /// A folder inside, created (0700) if it is missing.
-    pub fn folder(&self, name: &str) -> Result<PathBuf, DiskError> {
+    /// A directory inside, created (0700) if it is missing.
+    pub fn directory(&self, name: &str) -> Result<PathBuf, DiskError> {
         let path = self.path(name);
-        atomic::make_folder(&path)?;
+        atomic::make_directory(&path)?;
         Ok(path)
     }
 
@@ -108,10 +108,10 @@ impl DataDir {
     /// Replaces a file whole, durably. After an error (a full disk) the old content is still there.
     pub fn write_atomic(&self, name: &str, bytes: &[u8], mode: u32) -> Result<(), DiskError> {
         let path = self.path(name);
-        if let Some(folder) = path.parent()
-            && !folder.is_dir()
+        if let Some(directory) = path.parent()
+            && !directory.is_dir()
         {
-            atomic::make_folder(folder)?;
+            atomic::make_directory(directory)?;
         }
         let _writing = self.inner.writing.lock();
         atomic::replace(&path, bytes, mode)
@@ -161,7 +161,7 @@ fn read_versioned<T: DeserializeOwned>(
         .transpose()
 }
 
-/// Whether the folder was used before. An error if its version is unknown or unreadable.
+/// Whether the directory was used before. An error if its version is unknown or unreadable.
 fn check_format(root: &Path) -> Result<bool, DiskError> {
     let path = root.join(FORMAT_FILE);
     let Some(bytes) = atomic::read(&path)? else {
@@ -340,7 +340,7 @@ mod tests {
         data.remove("raw").unwrap();
         data.remove("raw").unwrap();
         assert_eq!(data.read("raw").unwrap(), None);
-        assert!(data.folder("raft/log").unwrap().is_dir());
+        assert!(data.directory("raft/log").unwrap().is_dir());
     }
 
     #[test]

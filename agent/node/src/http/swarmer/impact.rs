@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use swarmer_api::reach;
-use swarmer_core::model::Price;
+use swarmer_core::model::Impact;
 use swarmer_core::state::State;
 use swarmer_http::base::{Problem, Request};
 use swarmer_plan::membership::expected_servers;
@@ -15,7 +15,7 @@ use crate::http::Api;
 /// The agents register these themselves, on another node if need be.
 const AGENTS_OWN: [&str; 2] = ["consul", "registry"];
 
-pub(crate) async fn of_removal(api: &Api, node: &str, how: Removal) -> Price {
+pub(crate) async fn of_removal(api: &Api, node: &str, how: Removal) -> Impact {
     let mut status = current_status(api).await;
     // A server that died a moment ago still has its lease.
     let answering = reach::answering(&status.members).await;
@@ -25,19 +25,19 @@ pub(crate) async fn of_removal(api: &Api, node: &str, how: Removal) -> Price {
         }
     }
     let state = api.store().state();
-    removal::price(&status, node, &only_on(&state, node), how)
+    removal::impact(&status, node, &only_on(&state, node), how)
 }
 
-pub(crate) async fn of_expecting(api: &Api, voters: u32) -> Price {
+pub(crate) async fn of_expecting(api: &Api, voters: u32) -> Impact {
     let voters = usize::try_from(voters).unwrap_or(usize::MAX);
-    expected_servers::price(&cluster_status(api).await, voters)
+    expected_servers::impact(&cluster_status(api).await, voters)
 }
 
 /// Refuses what loses a quorum, unless `?force=` names it.
-pub(crate) fn check_accepted(price: &Price, request: &Request) -> Result<(), Problem> {
-    match &price.loses {
+pub(crate) fn check_accepted(impact: &Impact, request: &Request) -> Result<(), Problem> {
+    match &impact.loses {
         Some(loss) if request.query.get("force") != Some(loss) => {
-            let costs = price.costs.join(" ");
+            let costs = impact.costs.join(" ");
             Err(Problem::Bad(format!(
                 "{costs} To proceed anyway, add ?force={loss}"
             )))

@@ -1,0 +1,39 @@
+//! Managers that others look for at an old address.
+
+use super::*;
+
+#[test]
+fn engines_that_look_for_lost_managers_are_sent_to_a_living_one() {
+    let mut worker = blank(W).recorded("S").active(None, "sw");
+    worker.record = Some(local_record(Origin::Joined, "S", "sw"));
+    worker.engine.managers = vec!["10.0.0.2:2377".into(), "10.0.0.3:2377".into()];
+    let offer = worker.offer.as_mut().unwrap();
+    offer.gone = vec!["10.0.0.2".into(), "10.0.0.3".into()];
+    assert_eq!(worker.steps(), [], "b and c are alive");
+    worker.members.get_mut(&B).unwrap().status = MemberStatus::Failed;
+    worker.members.remove(&C);
+    let to = |last: u8| std::net::Ipv4Addr::new(10, 0, 0, last);
+    let forwarded: Forwarded = [(to(2), to(1)), (to(3), to(1))].into();
+    assert_eq!(worker.steps(), [SwarmStep::Forward(forwarded)]);
+    worker.engine.managers = vec!["10.0.0.1:2377".into()];
+    assert_eq!(worker.steps(), [], "it has found the living one");
+}
+
+#[test]
+fn a_manager_is_found_at_its_new_address() {
+    let mut moved = leader_plan(vec![manager("sb", 2), manager("sc", 3)]);
+    moved.members.get_mut(&B).unwrap().address = [10, 0, 0, 7].into();
+    let address_of = |id| moved.members.get(&id).map(|member| member.address);
+    let offer = moved.records.offer(W, address_of).unwrap();
+    assert_eq!(offer.moved, [("10.0.0.2".into(), "10.0.0.7".into())].into());
+    assert!(offer.remotes.contains(&"10.0.0.7:2377".to_owned()));
+    let at = |last: u8| std::net::Ipv4Addr::new(10, 0, 0, last);
+    let forward = |from, to| SwarmStep::Forward([(at(from), at(to))].into());
+    moved.offer = Some(offer);
+    assert!(moved.steps().contains(&forward(2, 7)));
+    moved.me = B;
+    assert!(!moved.steps().contains(&forward(2, 7)), "that is its own");
+    moved.me = A;
+    moved.members.get_mut(&C).unwrap().address = [10, 0, 0, 2].into();
+    assert!(!moved.steps().contains(&forward(2, 7)), "c has it now");
+}
