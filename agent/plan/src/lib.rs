@@ -1,5 +1,5 @@
 //! Decisions as pure functions: the present state, observations and the time go in, steps come out.
-//! The crate `swarmer-node` observes and carries out the steps, in the module of the same name.
+//! The crates `swarmer-node` and `swarmer-cluster` observe and carry out the steps, in the module of the same name.
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
 
 #[cfg(test)]

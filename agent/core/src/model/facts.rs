@@ -77,7 +77,7 @@ pub const SWARM: &str = "swarm";
 pub const SWARM_GENERATION: &str = "swarm_generation";
 /// The engine's node id in the Swarm; empty if it is in none.
 pub const SWARM_NODE: &str = "swarm_node";
-/// The local volumes that have data or are in use, as `plan::services::volumes` writes them.
+/// The local volumes that have data or are in use, as `plan::volumes::local` writes them.
 pub const VOLUMES: &str = "volumes";
 /// The anonymous volumes in which this node's tasks have data, as a JSON list of `plan::volumes::ImmovableMount`.
 pub const VOLUMES_ANONYMOUS: &str = "volumes_anonymous";

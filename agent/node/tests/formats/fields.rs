@@ -205,7 +205,7 @@ fn released_fields_are_where_they_were() {
          place. Data folders and other nodes have it: put it back.\n\
          An enum may get a variant at its end, and a struct that is in JSON only a field with a \
          default. Any other struct is followed by a new one, beside it. What is new is written only \
-         once no older member may come back (core/src/plan/upgrade.rs). A \
+         once no older member may come back (plan/src/upgrade.rs). A \
          type that has another name in Rust says #[serde(rename = \"…\")]."
     );
 }

@@ -25,11 +25,11 @@ pub use self::specs::host_access;
 
 use self::cluster::Owner;
 use self::resources::{files, uses};
-use super::spec::json::{container_spec, string};
-use super::spec::one_off::is_run;
-use super::spec::pins::is_name;
 use super::stacks::stack_changes::{Act, StackPlan};
+use crate::spec::json::{container_spec, string};
 use crate::spec::labels::{IMAGE_LABEL, STACK_LABEL};
+use crate::spec::one_off::is_run;
+use crate::spec::pins::is_name;
 use crate::spec::stack::Stack;
 
 /// Programs of the host, such as SSH and the proxy, listen below this port.

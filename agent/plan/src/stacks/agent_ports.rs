@@ -10,11 +10,11 @@ use serde_json::Value;
 use swarmer_core::model::Ports;
 use swarmer_core::proxy::protocol::PORT;
 
-use super::super::spec::json::{items, string};
-use super::super::spec::placement::meets;
 use super::stack_changes::{StackPlan, StackProblem};
 use crate::spec::json::endpoint_ports;
+use crate::spec::json::{items, string};
 use crate::spec::pins::pinned_by;
+use crate::spec::placement::meets;
 use crate::spec::stack::Stack;
 
 const GOSSIP_PORT: u16 = 7946;

@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-use super::super::spec::one_off::{is_never_restarted, is_one_shot};
 use crate::spec::job_labels::is_template;
 use crate::spec::json::{container_spec, items};
+use crate::spec::one_off::{is_never_restarted, is_one_shot};
 use crate::spec::stack::{Condition, Stack};
 use crate::stacks::stack_changes::{Act, service_changes};
 

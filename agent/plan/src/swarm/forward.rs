@@ -7,9 +7,9 @@ use std::net::Ipv4Addr;
 
 use swarmer_core::model::MemberStatus;
 
-use super::super::spec::swarm::host;
 use super::types::{EngineState, JoinOffer};
 use super::view::{SwarmInput, SwarmStep};
+use crate::spec::swarm::host;
 
 /// From the address where a manager is looked for to the one where it, or another, is.
 pub type Forwarded = BTreeMap<Ipv4Addr, Ipv4Addr>;

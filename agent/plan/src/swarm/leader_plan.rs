@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use swarmer_core::model::{Member, MemberStatus, NodeId, Role};
 
-use super::super::spec::swarm::host;
 use super::types::{
     Availability, Managers, NodeEntry, Nodes, SwarmNode, SwarmServices, SwarmView, Tokens,
 };
 use super::view::{SwarmInput, SwarmStep};
 use super::{failover, pausing};
+use crate::spec::swarm::host;
 
 /// How long a leaving leader waits for its containers to stop before it demotes itself.
 const DRAIN_ARRIVES: Duration = Duration::from_secs(3);

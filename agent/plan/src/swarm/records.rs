@@ -7,7 +7,6 @@ use serde::de::DeserializeOwned;
 use swarmer_core::model::{NodeId, SwarmSummary};
 use swarmer_core::state::{Record, RecordError, State};
 
-use super::super::spec::swarm::{SwarmService, host};
 use super::failover::{Changing, Failovers};
 use super::pausing::Paused;
 use super::revival::Revival;
@@ -15,6 +14,7 @@ use super::stopping::Stopping;
 use super::types::{Intent, JoinOffer, Managers, Nodes, SwarmCopy, SwarmId, SwarmServices, Tokens};
 use crate::deploys::DEPLOYS;
 use crate::deploys::verdict::VERDICTS;
+use crate::spec::swarm::{SwarmService, host};
 
 pub const INTENT: Record<Intent> = Record::new("swarm/intent");
 pub const CLUSTER: Record<SwarmId> = Record::new("swarm/cluster");

@@ -4,8 +4,8 @@
 use serde::{Deserialize, Serialize};
 use swarmer_core::model::{ClusterTime, Member, NodeId};
 
-use super::super::spec::swarm::host;
 use super::records::{Indexed, Records};
+use crate::spec::swarm::host;
 
 /// This label of the Swarm has its generation. Only Swarms that were revived have it.
 pub const LABEL: &str = "swarmer.generation";

@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use swarmer_core::model::{ClusterTime, MemberStatus, NodeId, Role};
 
-use super::super::spec::swarm::{EngineRole, host};
 use super::leader_plan::quorum;
 use super::revival::Source;
 use super::types::{EngineState, LocalRecord, Managers, Origin, SwarmView};
 use super::view::SwarmInput;
+use crate::spec::swarm::{EngineRole, host};
 
 /// For so long no engine must have answered as a manager. An election takes up to 25 s.
 const SILENCE: Duration = Duration::from_secs(60);

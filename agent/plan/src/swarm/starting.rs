@@ -3,10 +3,10 @@
 
 use swarmer_core::model::NodeId;
 
-use super::super::spec::swarm::EngineRole;
 use super::records::Records;
 use super::revive::Outlook;
 use super::types::LocalRecord;
+use crate::spec::swarm::EngineRole;
 
 /// What becomes of an engine that is about to start as a manager.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::super::spec::swarm::EngineRole;
+use crate::spec::swarm::EngineRole;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Status {

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-use super::super::spec::pins::ServiceVolumes;
 use crate::spec::json::{container_spec, items, string};
 use crate::spec::labels::CACHE_LABEL;
+use crate::spec::pins::ServiceVolumes;
 use crate::spec::stack::Stack;
 use crate::stacks::stack_changes::{StackProblem, name_in_file};
 

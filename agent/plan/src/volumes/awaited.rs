@@ -7,11 +7,11 @@ use crate::disk_limits;
 use serde::{Deserialize, Serialize};
 use swarmer_core::model::size;
 
-use super::super::spec::pins::groups;
 use super::pin_records::Pins;
 use super::records::{Repository, Volume, VolumeJobKind};
 use super::scheduler::{Job, Next};
 use super::view::{Node, VolumesInput};
+use crate::spec::pins::groups;
 
 /// The beginning of [`Volume::blocked`] for a volume that waits for its backup.
 pub const AWAITS_RESTORE: &str = "the volume waits for its restore";

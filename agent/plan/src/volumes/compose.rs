@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use serde_yaml::Value;
 
-use super::super::spec::pins::{ServiceVolumes, constraint, misuse};
+use crate::spec::pins::{ServiceVolumes, constraint, misuse};
 
 const PATH: [&str; 3] = ["deploy", "placement", "constraints"];
 

@@ -4,10 +4,10 @@
 use serde::{Deserialize, Serialize};
 use swarmer_core::model::NodeId;
 
-use super::super::spec::pins::ServiceVolumes;
 use super::pin_records::{Pins, StrayTask};
 use super::records::{Volume, VolumeRequest, Volumes};
 use crate::spec::one_off::is_run;
+use crate::spec::pins::ServiceVolumes;
 
 /// An unpinned directory that is older than this many milliseconds may have data that its service needs.
 const NEW: u64 = 300_000;

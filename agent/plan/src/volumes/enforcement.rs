@@ -7,11 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use swarmer_core::model::{Finding, list};
 
-use super::super::spec::pins::{ServiceVolumes, constraint};
 use super::pin_records::{PinState, StrayTask};
 use super::records::Volume;
 use super::view::{Node, VolumesInput};
 use crate::codes;
+use crate::spec::pins::{ServiceVolumes, constraint};
 
 /// For this long, status fails because a task wrote to another directory, unless an operator acknowledges it.
 const STRAY_REPORTED: u64 = 3_600_000;

@@ -5,10 +5,10 @@
 
 use serde_json::Value;
 
-use super::super::spec::pins::ServiceVolumes;
 use super::backup_schedule::is_backup_due;
 use super::records::Volume;
 use super::view::{Node, VolumesInput};
+use crate::spec::pins::ServiceVolumes;
 
 /// The decisions are made again after this many milliseconds, even if nothing has changed.
 const VALID_FOR: u64 = 60_000;

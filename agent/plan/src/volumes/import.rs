@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use swarmer_core::model::NodeId;
 
-use super::super::spec::pins::groups;
 use super::view::{Node, VolumesInput};
+use crate::spec::pins::groups;
 
 /// Identifies the next part of an upload. The server answers each part with the next position.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

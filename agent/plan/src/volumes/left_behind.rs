@@ -2,9 +2,9 @@
 
 use std::fmt;
 
-use super::super::spec::pins::ServiceVolumes;
 use super::holdings::ImmovableMount;
 use super::view::Node;
+use crate::spec::pins::ServiceVolumes;
 
 #[derive(Debug, PartialEq, Eq)]
 pub enum LeftBehind<'a> {

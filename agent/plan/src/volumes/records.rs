@@ -7,9 +7,9 @@ use serde::{Deserialize, Serialize};
 use swarmer_core::model::NodeId;
 use swarmer_core::state::Record;
 
-use super::super::spec::pins::ServiceVolumes;
 use super::backup_schedule::Schedule;
 use crate::spec::one_off::is_run;
+use crate::spec::pins::ServiceVolumes;
 
 pub const VOLUMES: Record<Volumes> = Record::new("volumes");
 /// The failure of a move or a restore that was dropped after it had fulfilled its request.

@@ -4,9 +4,9 @@
 use serde::{Deserialize, Serialize};
 use swarmer_core::model::NodeId;
 
-use super::super::spec::pins::is_name;
 use super::records::Volumes;
 use super::view::{Node, VolumesInput};
+use crate::spec::pins::is_name;
 
 /// A request that no leader has started within this many milliseconds has failed, and is never started later.
 const STARTS_WITHIN: u64 = 60_000;

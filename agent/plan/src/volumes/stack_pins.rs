@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use super::super::spec::pins::{ServiceVolumes, Tasks, constraint, label, pinned_by, set_pin};
 use super::pin_records::Pins;
 use super::records::Volumes;
 use crate::spec::json::{items, string};
+use crate::spec::pins::{ServiceVolumes, Tasks, constraint, label, pinned_by, set_pin};
 use crate::spec::stack::Stack;
 use crate::stacks::observation::Observation;
 use crate::stacks::rollback::jobs;

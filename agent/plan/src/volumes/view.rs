@@ -6,12 +6,12 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 use swarmer_core::model::NodeId;
 
-use super::super::spec::pins::{HERE, ServiceVolumes, label};
 use super::directory_check::mistaken_mounts;
 use super::holdings::{Holding, Holdings, ImmovableMount};
 use super::pin_records::Pins;
 use super::records::{Volume, VolumeJobKind, Volumes};
 use crate::spec::json::{is_schedulable, string};
+use crate::spec::pins::{HERE, ServiceVolumes, label};
 use crate::spec::placement::meets;
 
 /// A member whose engine is in the Swarm.
