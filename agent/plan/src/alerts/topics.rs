@@ -61,7 +61,6 @@ const TOPICS: &[(&str, &str)] = &[
     (NODE_HOST_DNS_WRONG, "cannot resolve"),
     (NODE_LEAVING, "is leaving the"),
     (NODE_NOT_MEMBER, "is not a"),
-    (NODE_RUNS_TWICE, "runs at and"),
     (NODE_SWARM_PORT_UNREACHABLE, "cannot be reached"),
     (OFFSITE_INCOMPLETE, "is incomplete"),
     (OFFSITE_MAINTENANCE_FAILED, "could not be"),
@@ -108,8 +107,9 @@ const TOPICS: &[(&str, &str)] = &[
     (VOLUMES_AWAIT_UPGRADE, "are not fully"),
 ];
 
-/// The stored topics of these findings contain a node's name or a label's error, so they still come from the wording.
-const BY_WORDING: [&str; 2] = [PROXY_SITE_PROBLEM, SERVICE_WITHOUT_DATA];
+/// The stored topics of these findings depend on an address, a node's name or a label's error, so they still come from
+/// the wording.
+const BY_WORDING: [&str; 3] = [NODE_RUNS_TWICE, PROXY_SITE_PROBLEM, SERVICE_WITHOUT_DATA];
 
 /// How the problem of a finding without a code begins, and its topic and level. This table is frozen.
 const PHRASES: [(&str, &str, Level); 21] = [
