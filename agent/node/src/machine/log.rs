@@ -162,13 +162,18 @@ pub fn set_up(log: &Log) {
     }
 }
 
-/// The crates that have modules which users select with `swarmer::MODULE`.
-const CRATES: [&str; 7] = [
-    "", "_node", "_cluster", "_api", "_core", "_runtime", "_clouds",
-];
+/// The crates that have kept modules of `swarmer_node` under their names.
+const AGENT_CRATES: [&str; 3] = ["_node", "_cluster", "_api"];
+/// The other crates in which `swarmer::MODULE` selects a module.
+const OTHER_CRATES: [&str; 4] = ["", "_core", "_runtime", "_clouds"];
 
-/// Modules of the crate `swarmer_node` in 0.3.0 and before, and where their code is now. Filters can name both.
-const MOVED: [(&str, &str); 12] = [
+/// Modules of 0.3.0 and before, and where their code is now. Filters can name both.
+const MOVED: [(&str, &str); 14] = [
+    ("commands::node::agent", "swarmer::commands::agent"),
+    (
+        "commands::applications::proxy",
+        "swarmer::commands::proxy_process",
+    ),
     ("http", "swarmer_http"),
     ("services::local", "swarmer_cluster::local_services"),
     (
@@ -201,9 +206,13 @@ const MOVED: [(&str, &str); 12] = [
 /// Users write `swarmer::dns=debug` or `swarmer_node::raft=debug`, but the module may be in another crate.
 /// `swarmer=debug` needs no change: a directive applies to every target that starts with it.
 fn for_all_crates(filter: &str) -> String {
-    let directives = filter.split(',').flat_map(|directive| {
-        let (target, rest) =
-            directive.split_at(directive.find(['=', '[']).unwrap_or(directive.len()));
+    let mut directives: Vec<(&str, &str)> = filter
+        .split(',')
+        .map(|text| text.split_at(text.find(['=', '[']).unwrap_or(text.len())))
+        .collect();
+    // A module and its parent can expand to the same target. The later directive counts, so the module goes last.
+    directives.sort_by_key(|(target, _)| target.matches("::").count());
+    let directives = directives.into_iter().flat_map(|(target, rest)| {
         let targets = targets(target.trim()).into_iter();
         targets.map(move |target| target + rest)
     });
@@ -212,8 +221,9 @@ fn for_all_crates(filter: &str) -> String {
 
 /// The targets that a directive selects, with its own.
 fn targets(target: &str) -> Vec<String> {
-    let module = match target.split_once("::") {
-        Some(("swarmer" | "swarmer_node", module)) => module,
+    let (module, others) = match target.split_once("::") {
+        Some(("swarmer", module)) => (module, &OTHER_CRATES[..]),
+        Some(("swarmer_node", module)) => (module, &[][..]),
         None if target == "swarmer_node" => {
             let crates = ["node", "cluster", "api", "dns", "copier", "http"];
             return crates.map(|name| format!("swarmer_{name}")).to_vec();
@@ -226,7 +236,8 @@ fn targets(target: &str) -> Vec<String> {
             Some(below) => Some(format!("{new}{below}")),
             None => old.starts_with(module).then(|| (*new).to_owned()),
         });
-    let in_crates = CRATES.iter().map(|name| format!("swarmer{name}::{module}"));
+    let crates = AGENT_CRATES.iter().chain(others);
+    let in_crates = crates.map(|name| format!("swarmer{name}::{module}"));
     in_crates.chain(moved).collect()
 }
 
@@ -369,6 +380,8 @@ mod tests {
             ("swarmer_node::dns=debug", dns),
             ("swarmer_node=debug", dns),
             ("swarmer=debug", dns),
+            ("swarmer::dns=debug,swarmer_node=warn", dns),
+            ("swarmer::rpc=debug", "swarmer_runtime::rpc"),
             ("swarmer::dns::udp=debug,info", "swarmer_dns::udp"),
             ("swarmer::raft=debug", raft),
             ("warn, swarmer_node::raft", raft),
@@ -387,6 +400,7 @@ mod tests {
             assert!(!selects(filter, "openraft"), "{filter}");
         }
         assert!(!selects("swarmer::dns=debug", raft));
+        assert!(!selects("swarmer_node::rpc=debug", "swarmer_runtime::rpc"));
         assert!(!selects("swarmer_node::raft=debug", dns));
     }
 }
