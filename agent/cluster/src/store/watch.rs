@@ -160,7 +160,6 @@ mod tests {
     use futures_util::FutureExt as _;
 
     use super::*;
-    use swarmer_runtime::task::clock;
 
     fn woken(watch: &Watch) -> bool {
         watch.changed().now_or_never().is_some()
@@ -199,7 +198,16 @@ mod tests {
         assert!(inner.by_topic.is_empty() && inner.prefixes == WatchedPrefixes::default());
     }
 
-    /// The lock is held meanwhile, and every write needs it: these keys once took a minute.
+    /// This thread's time in user mode: field 14 of its `stat` file, in ticks of 10 ms.
+    fn cpu_time() -> Duration {
+        let stat = std::fs::read_to_string("/proc/thread-self/stat").unwrap();
+        let (_, after_name) = stat.rsplit_once(')').unwrap();
+        let ticks = after_name.split_whitespace().nth(11).unwrap();
+        Duration::from_millis(10) * ticks.parse::<u32>().unwrap()
+    }
+
+    /// The lock is held meanwhile, and every write needs it. Looking up each prefix of these keys takes more than a
+    /// minute of CPU time. The test measures CPU time, which a busy machine does not stretch.
     #[test]
     fn waking_takes_no_longer_than_reading_the_key() {
         let watches = Watches::default();
@@ -207,11 +215,11 @@ mod tests {
         let _others: Vec<_> = (0..2_000)
             .map(|length| watches.subscribe(vec![Topic::Prefix("a".repeat(length))]))
             .collect();
-        let start = clock::now();
+        let start = cpu_time();
         for number in 0..150 {
             watches.wake(&[Topic::Key(format!("{}{number}", "a".repeat(60_000)))]);
         }
-        let took = start.elapsed();
+        let took = cpu_time() - start;
         assert!(woken(&watched));
         assert!(took < Duration::from_secs(5), "{took:?}");
     }

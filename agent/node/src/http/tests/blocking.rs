@@ -87,7 +87,7 @@ async fn a_query_for_a_prefix_without_keys_returns_after_any_write() {
     assert!(seen.index() > index);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_query_that_times_out_returns_the_same_index() {
     let agent = agent_with(&["a"]).await;
     let index = agent.get("/v1/kv/a").await.index();
