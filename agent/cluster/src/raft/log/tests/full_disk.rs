@@ -14,9 +14,10 @@ const VICTIM: &str = "raft::log::tests::full_disk::writes_until_the_disk_is_full
 
 /// First the victim fills the disk, then there is room, and it looks at what it finds.
 const SCRIPT: &str = r#"
-mount -t tmpfs -o size=256k tmpfs "$SWARMER_TEST_FULL_DIR" || exit 99
+mount -t tmpfs -o size=4352k tmpfs "$SWARMER_TEST_FULL_DIR" || exit 99
+head -c 4096k /dev/zero >"$SWARMER_TEST_FULL_DIR/filler"
 "$1" --exact --nocapture "$2" && exit 98
-mount -o remount,size=64m "$SWARMER_TEST_FULL_DIR"
+rm "$SWARMER_TEST_FULL_DIR/filler"
 SWARMER_TEST_FULL_CHECK=1 "$1" --exact --nocapture "$2"
 "#;
 
