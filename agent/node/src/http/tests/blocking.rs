@@ -95,7 +95,7 @@ async fn a_query_that_times_out_returns_the_same_index() {
     let seen = agent
         .get(&format!("/v1/kv/a?index={index}&wait=160ms"))
         .await;
-    let took = start.elapsed();
+    let took = clock::now() - start;
     assert_eq!((seen.status, seen.index()), (200, index));
     assert!(
         took >= Duration::from_millis(160) && took < Duration::from_millis(400),
