@@ -9,6 +9,7 @@ pub mod finished;
 pub mod project;
 mod readiness;
 pub mod rollout;
+pub mod sites;
 pub mod undo;
 pub mod verdict;
 

@@ -53,6 +53,8 @@ pub(crate) struct RoutingTable {
     /// Another node has answered that this node is no member, and none has accepted it since.
     pub(crate) is_rejected: bool,
     pub(crate) challenges: Arc<BTreeMap<String, String>>,
+    /// Identifies the requests of this node's agent.
+    pub(crate) check_key: Option<Arc<str>>,
     /// When each site's last task on this node stopped.
     vacated: Arc<BTreeMap<String, Instant>>,
     /// Derived from `instances` and `elsewhere`, by site ID.
@@ -142,6 +144,7 @@ impl Shared {
                     view.membership = Membership::Member;
                 }
             }),
+            AgentMessage::CheckKey(key) => self.change(|view| view.check_key = Some(key.into())),
             AgentMessage::Leaving => self.change(|view| {
                 if view.membership == Membership::Member {
                     view.membership = Membership::Leaving;

@@ -8,8 +8,9 @@ use hyper::body::Incoming;
 use hyper::header::{
     AUTHORIZATION, CACHE_CONTROL, HeaderName, HeaderValue, SET_COOKIE, WWW_AUTHENTICATE,
 };
-use hyper::{Request, StatusCode, Uri};
+use hyper::{HeaderMap, Request, StatusCode, Uri};
 use swarmer_core::proxy::names::Place;
+use swarmer_core::proxy::protocol::CHECK_HEADER;
 use swarmer_core::proxy::site::{Site, find_place};
 
 use crate::access_log::{AccessLog, LogEntry};
@@ -87,13 +88,16 @@ impl Web {
         let Some((site, place)) = found else {
             return unknown(&host);
         };
-        if let Some(refused) = refusal(site, client) {
+        let is_agent = is_from_agent(view, site, &mut parts.headers, client);
+        if let Some(refused) = refusal(site, client, is_agent) {
             return with_headers(site, refused);
         }
-        match self.basic_auth.admits(site, &parts.headers).await {
-            Some(true) => {}
-            Some(false) => return with_headers(site, password_required(&site.name)),
-            None => return text(StatusCode::SERVICE_UNAVAILABLE, "too many password checks"),
+        if !is_agent {
+            match self.basic_auth.admits(site, &parts.headers).await {
+                Some(true) => {}
+                Some(false) => return with_headers(site, password_required(&site.name)),
+                None => return text(StatusCode::SERVICE_UNAVAILABLE, "too many password checks"),
+            }
         }
         if site.remove_login_header {
             parts.headers.remove(AUTHORIZATION);
@@ -202,14 +206,28 @@ fn password_required(service: &str) -> Reply {
     reply
 }
 
+/// Whether this node's agent checks a site that has a password or an allow list. The key is not forwarded.
+fn is_from_agent(
+    view: &RoutingTable,
+    site: &Site,
+    headers: &mut HeaderMap,
+    client: IpAddr,
+) -> bool {
+    if site.allow.is_empty() && site.logins.is_empty() {
+        return false;
+    }
+    let keys = headers.remove(CHECK_HEADER).zip(view.check_key.as_deref());
+    client.is_loopback() && keys.is_some_and(|(sent, own)| sent == own)
+}
+
 /// The response for a client that may not use the site.
-fn refusal(site: &Site, client: IpAddr) -> Option<Reply> {
+fn refusal(site: &Site, client: IpAddr, is_agent: bool) -> Option<Reply> {
     if site.closed {
         let why = "the service is unavailable because its labels are invalid: run `swarmer proxy` for details";
         return Some(text(StatusCode::SERVICE_UNAVAILABLE, why));
     }
     let is_allowed = site.allow.is_empty() || site.allow.iter().any(|one| one.contains(&client));
-    (!is_allowed).then(|| {
+    (!is_allowed && !is_agent).then(|| {
         text(
             StatusCode::FORBIDDEN,
             "your IP address is not allowed to access this service",

@@ -12,6 +12,7 @@ pub(crate) use self::follow::explain;
 pub(crate) use self::old_servers::update_has_failed;
 use swarmer_core::model::duration;
 use swarmer_plan::deploys::project::Command;
+use swarmer_plan::deploys::verdict::DEFAULT_TIMEOUT;
 use swarmer_plan::spec::stack::Stack;
 use swarmer_plan::stacks::masking::mask;
 use swarmer_plan::stacks::stack_changes::{Act, StackPlan, StackProblem};
@@ -35,10 +36,17 @@ const OLD_SERVER: &str = "the server that planned this deploy runs Swarmer 0.2.0
 /// The options that `swarmer deploy`, `swarmer up` and `swarmer stack rollback` share.
 #[derive(Default)]
 pub(crate) struct Options {
-    pub(crate) timeout: Duration,
+    /// `None`: the default, within which the server may give up earlier on a release that does not work.
+    pub(crate) timeout: Option<Duration>,
     pub(crate) detach: bool,
     pub(crate) rollback_on_failure: bool,
     pub(crate) show_values: bool,
+}
+
+impl Options {
+    fn timeout(&self) -> Duration {
+        self.timeout.unwrap_or(DEFAULT_TIMEOUT)
+    }
 }
 
 pub(crate) struct StackClient {
@@ -177,9 +185,11 @@ impl StackClient {
     /// Returns when the cluster has accepted the deploy, which then continues without this command.
     pub(crate) async fn begin(&self, query: &str, body: &Value) -> Result<StackPlan, Failure> {
         progress::set("Starting the deploy");
-        let timeout = escape(&duration::format(self.options.timeout));
         let id = format!("{}-{}", clock::unix_millis(), std::process::id());
-        let mut query = format!("detach&timeout={timeout}&request_id={id}&{query}");
+        let mut query = format!("detach&request_id={id}&{query}");
+        if let Some(timeout) = self.options.timeout {
+            query.push_str(&format!("&timeout={}", escape(&duration::format(timeout))));
+        }
         if self.options.rollback_on_failure {
             query.push_str("&rollback_on_failure");
         }

@@ -17,6 +17,8 @@ use crate::model::NodeId;
 pub const PORT: u16 = 8303;
 /// The path at which load balancers check a node, on ports 80 and 443.
 pub const HEALTH_PATH: &str = "/.well-known/swarmer/health";
+/// The header with which the agent's own requests pass a site's password and allow list.
+pub const CHECK_HEADER: &str = "x-swarmer-check";
 /// How long a node that leaves keeps its ports open after its health path has begun to fail.
 pub const LEAVE_NOTICE: Duration = Duration::from_secs(15);
 
@@ -49,6 +51,8 @@ pub enum AgentMessage {
     Overlay(BTreeMap<SocketAddr, IpAddr>),
     /// The node is leaving the cluster. A `Serve` that enables the proxy cancels this.
     Leaving,
+    /// The value of [`CHECK_HEADER`]. It is random, and changes when the agent restarts.
+    CheckKey(String),
 }
 
 /// The credentials with which proxies authenticate each other. Nothing else accepts them.

@@ -11,7 +11,7 @@ use super::names::Place;
 use crate::model::duration;
 
 /// The newest [`Site::needs`] that this program implements.
-const IMPLEMENTED: Version = Version::new(0, 3, 0);
+const IMPLEMENTED: Version = Version::new(0, 4, 0);
 
 /// One port of a service. A service whose host names lead to several ports has one site for each port.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,6 +50,12 @@ pub struct Site {
     /// Names in lower case, and values. An empty value removes the header.
     pub response_headers: Vec<(String, String)>,
     pub compress: bool,
+    /// The path that the agent requests to check the site. `None`: the path of each place.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub check_path: Option<String>,
+    /// The agent must not request the site.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub skips_check: bool,
 }
 
 impl Site {

@@ -42,6 +42,10 @@ impl Content {
         Self { stack, options }
     }
 
+    pub(super) fn has_service(&self, name: &str) -> bool {
+        self.stack.services.contains_key(name)
+    }
+
     pub(super) fn seal(&self, stored: &StoredCopies) -> Result<Vec<u8>, ContentError> {
         let mut packed = GzEncoder::new(Vec::new(), Compression::fast());
         packed.write_all(&serde_json::to_vec(self)?)?;

@@ -12,6 +12,7 @@ mod policy;
 mod projects;
 mod rollback;
 mod rollout;
+mod sites;
 mod verdicts;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,7 +29,7 @@ use swarmer_cluster::store::{Store, StoreError};
 use swarmer_core::model::{NodeId, Operator, Topic};
 use swarmer_core::state::RecordError;
 use swarmer_plan::audit::deploy_author;
-use swarmer_plan::deploys::verdict::{VERDICTS, Verdict, Verdicts};
+use swarmer_plan::deploys::verdict::{VERDICTS, Verdict, Verdicts, verdict_of};
 use swarmer_plan::deploys::{DEPLOYS, Deploy, History, Progress, changed, histories};
 use swarmer_plan::spec::json::{container_spec, string};
 use swarmer_plan::stacks::rollback::jobs;
@@ -137,9 +138,13 @@ impl Deploys {
             progress: Progress::Wanted,
             ran: false,
         };
+        let (earlier, _) = self.history(&content.stack.name)?;
+        let previous = earlier.deploys.last().filter(|_| earlier.removed.is_none());
+        let previous = previous.and_then(|deploy| verdict_of(&self.store.state(), deploy));
         let verdict = Verdict {
             command: content.options.command,
-            follows_removal: self.history(&content.stack.name)?.0.removed.is_some(),
+            follows_removal: earlier.removed.is_some(),
+            answered: previous.map(|one| one.answered).unwrap_or_default(),
             ..verdict.clone()
         };
         let record = VERDICTS.named(&deploy.content);

@@ -84,6 +84,7 @@ impl Deploys {
         let written: Vec<&str> = written.map(|one| one.name.as_str()).collect();
         plan.irreversible = irreversible(stack, &written);
         plan.verifies = true;
+        plan.checks_urls = true;
         let mixed = mixed_versions_warning(self.store.state().members());
         plan.problems
             .extend(mixed.map(|what| StackProblem::warning("mixed_versions", what)));

@@ -66,6 +66,7 @@ impl Deploys {
         self.record_owners(&content, &present.services).await?;
         let own = Verdict {
             undoes: Some(failed.number),
+            has_default_timeout: verdict.has_default_timeout,
             ..Verdict::new(clock::unix_millis(), rollback_timeout(verdict.timeout()))
         };
         self.enqueue(&content, &plan, failed.operator, &own).await?;

@@ -9,24 +9,24 @@ use serde_json::Value;
 use swarmer_core::model::{NewEvent, Requester, Subject, duration};
 use swarmer_plan::deploys::executors::Executors;
 use swarmer_plan::deploys::rollout::{Failure, Goal, Rollout, RolloutStep, Time};
-use swarmer_plan::deploys::verdict::{Verdict, verdict_of};
+use swarmer_plan::deploys::sites::SitesStep;
+use swarmer_plan::deploys::verdict::Verdict;
 use swarmer_plan::deploys::{Deploy, Progress};
 use swarmer_plan::spec::json::string;
-use swarmer_plan::spec::stack::Stack;
 use swarmer_plan::stacks::masking::mask_texts;
+use swarmer_plan::stacks::observation::Observation;
 use swarmer_plan::stacks::stack_changes::Act;
 use swarmer_runtime::task::clock;
 
 use super::{Content, DeployError, Deploys};
 use crate::docker::{EngineError, MayContinue};
-use crate::proxy;
 
 const POLL: Duration = Duration::from_millis(200);
 /// A rollout that has lasted this long is observed less often.
 const SLOW_AFTER: Duration = Duration::from_secs(60);
 const SLOW_POLL: Duration = Duration::from_millis(400);
 const BEFORE_HAND_OVER: Duration = Duration::from_secs(1);
-
+const BETWEEN_REQUESTS: Duration = Duration::from_secs(1);
 /// What the executor keeps between the steps of a deploy. It is dropped after every error.
 pub(super) struct Execution {
     /// Identifies the deploy.
@@ -34,6 +34,8 @@ pub(super) struct Execution {
     content: Content,
     rollout: Rollout,
     begun: Instant,
+    /// Since when all services are stable, so that their URLs are requested.
+    stable_since: Option<Instant>,
     /// What was last reported, before masking.
     waiting: Option<Vec<String>>,
 }
@@ -100,6 +102,9 @@ impl Deploys {
             Progress::Done => goal.services().cloned().collect(),
             _ => verdict.applied.clone(),
         };
+        if verdict.attempted.is_empty() && applied.is_empty() {
+            Box::pin(self.check_sites_before(deploy, verdict, &content)).await?;
+        }
         let mut rollout = Rollout::new(goal, verdict.deadline);
         if !applied.is_empty() {
             let differing = self.engine.differing_services(&content.stack).await?;
@@ -115,6 +120,7 @@ impl Deploys {
             content,
             rollout,
             begun: clock::now(),
+            stable_since: None,
             waiting: None,
         })
     }
@@ -140,7 +146,11 @@ impl Deploys {
         };
         let mut step = rollout.next(&observation, time);
         if step == RolloutStep::Succeed {
-            step = self.check_proxy(deploy, stack, time.unix).await?;
+            let since = *execution.stable_since.get_or_insert_with(clock::now);
+            step =
+                Box::pin(self.judge_sites(deploy, &execution.content, &observation, since)).await?;
+        } else {
+            execution.stable_since = None;
         }
         match step {
             RolloutStep::Apply { services, is_last } => {
@@ -182,33 +192,44 @@ impl Deploys {
         Ok(())
     }
 
-    /// Waits for tasks that do not accept connections yet, and stores a warning for those that the proxy cannot reach.
-    async fn check_proxy(
+    /// Rule D3: the services are stable, but only their URLs show whether visitors are served.
+    async fn judge_sites(
         &self,
         deploy: &Deploy,
-        stack: &Stack,
-        now: u64,
+        content: &Content,
+        observation: &Observation,
+        since: Instant,
     ) -> Result<RolloutStep, DeployError> {
-        let mut unreachable = proxy::unreachable(&self.store).await;
-        unreachable.retain(|(_, one)| stack.services.contains_key(&one.service));
-        let verdict = verdict_of(&self.store.state(), deploy);
-        let has_time = verdict.is_some_and(|verdict| now < verdict.deadline);
-        let starting = unreachable
-            .iter()
-            .filter(|(_, one)| one.starting && has_time);
-        let starting: Vec<String> = starting.map(|(node, one)| one.describe(node)).collect();
-        if !starting.is_empty() {
-            return Ok(RolloutStep::Wait(starting));
-        }
-        if !unreachable.is_empty() {
-            let warnings: Vec<String> = unreachable
-                .iter()
-                .map(|(node, one)| one.describe(node))
-                .collect();
-            self.change_verdict(deploy, |verdict| verdict.add_warnings(&warnings))
-                .await?;
-        }
-        Ok(RolloutStep::Succeed)
+        let elapsed = Some(clock::now() - since);
+        Ok(
+            match self
+                .check_sites(deploy, content, observation, elapsed)
+                .await?
+            {
+                SitesStep::Wait(waiting) => {
+                    tokio::time::sleep(BETWEEN_REQUESTS).await;
+                    RolloutStep::Wait(waiting)
+                }
+                SitesStep::Fail(failure) => RolloutStep::Fail(Failure {
+                    task: (failure.service.as_ref())
+                        .and_then(|name| observation.running_task(name)),
+                    ..failure
+                }),
+                SitesStep::Pass {
+                    warnings,
+                    failing_urls,
+                } => {
+                    if !warnings.is_empty() || !failing_urls.is_empty() {
+                        self.change_verdict(deploy, |verdict| {
+                            verdict.add_warnings(&warnings);
+                            verdict.failing_urls.clone_from(&failing_urls);
+                        })
+                        .await?;
+                    }
+                    RolloutStep::Succeed
+                }
+            },
+        )
     }
 
     /// The exit may also be a server's mistake, so the operator is told about it.

@@ -23,7 +23,7 @@ use super::leaving::ProxyLeave;
 use super::metrics::ProxyMetrics;
 use super::records::ProxyError;
 use super::task_inspector::TaskInspector;
-use super::traefik;
+use super::{site_probe, traefik};
 use crate::docker::LocalEngine;
 
 /// The proxy's control socket.
@@ -392,6 +392,7 @@ impl Known {
             add(&format!("certificate {name}"), message);
         }
         add("peers", AgentMessage::Peers(news.peers.clone()));
+        add("check key", AgentMessage::CheckKey(site_probe::KEY.clone()));
         add(
             "challenges",
             AgentMessage::Challenges(news.challenges.clone()),

@@ -13,6 +13,7 @@ mod link;
 mod metrics;
 mod overlay_routes;
 mod records;
+pub mod site_probe;
 mod task_inspector;
 mod task_probe;
 mod traefik;

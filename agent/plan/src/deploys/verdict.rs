@@ -45,6 +45,12 @@ pub struct Verdict {
     pub declined: Option<String>,
     /// Problems that do not fail the deploy, such as services that the proxy cannot reach.
     pub warnings: Vec<String>,
+    /// The request has named no timeout, so the deploy may give up on a slow starter before its deadline.
+    pub has_default_timeout: bool,
+    /// The routes that have answered well, in this deploy or an earlier one.
+    pub answered: BTreeSet<String>,
+    /// A clause for each URL that does not work, and never has.
+    pub failing_urls: Vec<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -88,6 +94,9 @@ pub struct Report {
     pub rollback_deploy: Option<u64>,
     /// Problems that do not fail the deploy, such as services that the proxy cannot reach.
     pub warnings: Vec<String>,
+    /// A clause for each URL that does not work, although the deploy has succeeded.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub failing_urls: Vec<String>,
 }
 
 /// The timeout of the automatic rollback of a deploy with this timeout.
@@ -203,6 +212,7 @@ impl Verdicts {
         match (outcome, &deploy.progress, verdict) {
             (Some(Outcome::Succeeded), _, Some(verdict)) => Report {
                 warnings: verdict.warnings.clone(),
+                failing_urls: verdict.failing_urls.clone(),
                 ..of(DeployResult::Succeeded, None)
             },
             (

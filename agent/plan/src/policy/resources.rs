@@ -25,7 +25,7 @@ pub(super) const FILE_REFERENCES: [(Kind, &str, &str, &str); 2] = [
 ];
 /// The reserved labels that only affect their own service, or whose values are checked as resources. Each also
 /// stands for the labels below it, such as `swarmer.cron.timeout`.
-const OWN_LABELS: [&str; 20] = [
+const OWN_LABELS: [&str; 21] = [
     STACK_LABEL,
     IMAGE_LABEL,
     CACHE_LABEL,
@@ -33,6 +33,7 @@ const OWN_LABELS: [&str; 20] = [
     ALLOWED_NAMES,
     "swarmer:finished",
     "swarmer.allow",
+    "swarmer.check",
     "swarmer.compress",
     "swarmer.cron",
     "swarmer.failover",

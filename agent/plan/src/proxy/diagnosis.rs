@@ -26,6 +26,8 @@ pub struct Unreachable {
     pub fix: String,
     /// The task may only be slow to start.
     pub starting: bool,
+    /// Not even a task that has just started would have this problem, so waiting is unlikely to solve it.
+    pub is_misconfigured: bool,
 }
 
 impl Unreachable {
@@ -55,11 +57,17 @@ impl Unreachable {
 pub fn diagnose(sites: &[Site], tasks: &[Task], inspections: &Inspections) -> Vec<Unreachable> {
     let found = site_tasks(sites, tasks).filter_map(|(site, task)| {
         let (error, fix, starting) = problem(site, task, inspections.get(&task.id))?;
+        let just_started = inspections.get(&task.id).map(|inspection| Inspection {
+            age: Duration::ZERO,
+            ..inspection.clone()
+        });
+        let at_start = problem(site, task, just_started.as_ref());
         Some(Unreachable {
             service: site.name.clone(),
             error,
             fix,
             starting,
+            is_misconfigured: at_start.is_some_and(|(.., starting)| !starting),
         })
     });
     let mut found: Vec<Unreachable> = found.collect();

@@ -58,6 +58,18 @@ pub(super) fn boolean(text: &str) -> Result<bool, String> {
     }
 }
 
+/// Parses `swarmer.check`. `None`: the check is turned off.
+pub(super) fn check_path(value: &str) -> Result<Option<String>, String> {
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || "/-._~%?=&+:,@".contains(c);
+    match value.trim() {
+        "off" | "false" => Ok(None),
+        path if path.starts_with('/') && path.chars().all(is_allowed) => Ok(Some(path.to_owned())),
+        _ => Err(format!(
+            "expected a path such as /health, or off, found {value:?}"
+        )),
+    }
+}
+
 pub(super) fn port(text: &str) -> Result<u16, String> {
     let port = text.trim().parse().ok().filter(|port| *port != 0);
     port.ok_or_else(|| {

@@ -32,6 +32,7 @@ const STRIP_PREFIX: &str = "swarmer.strip-prefix";
 pub(super) const FORWARD_AUTH: &str = "swarmer.forward-auth";
 const IDENTITY_HEADERS: &str = "swarmer.forward-auth.headers";
 const COMPRESS: &str = "swarmer.compress";
+const CHECK: &str = "swarmer.check";
 /// Stands for all labels that begin with [`HEADER_PREFIX`].
 const HEADERS: &str = "swarmer.headers.NAME";
 const HEADER_PREFIX: &str = "swarmer.headers.";
@@ -39,11 +40,11 @@ const HEADER_PREFIX: &str = "swarmer.headers.";
 /// The first version with a proxy. Older nodes ignore all labels.
 pub(super) const FIRST_VERSION: Version = Version::new(0, 2, 0);
 const V0_3: Version = Version::new(0, 3, 0);
-
+const V0_4: Version = Version::new(0, 4, 0);
 /// Every `swarmer.` label of a service, also those of other features, with the version that introduced it. A node
 /// closes a service over a label that it does not know. The deploy therefore refuses a label that is not listed
 /// here, and one that is newer than any node.
-static LABELS: [(&str, Version); 18] = [
+static LABELS: [(&str, Version); 19] = [
     (HOST, FIRST_VERSION),
     (PORT, FIRST_VERSION),
     (REDIRECT, FIRST_VERSION),
@@ -58,6 +59,7 @@ static LABELS: [(&str, Version); 18] = [
     (IDENTITY_HEADERS, V0_3),
     (COMPRESS, V0_3),
     (HEADERS, V0_3),
+    (CHECK, V0_4),
     (FAILOVER_LABEL, V0_3),
     (CRON_LABEL, V0_3),
     (TIME_ZONE_LABEL, V0_3),
@@ -65,7 +67,8 @@ static LABELS: [(&str, Version); 18] = [
 ];
 
 /// Words from the configuration of Traefik and nginx, each with the label that does the same.
-const SYNONYMS: [(&str, &str); 18] = [
+const SYNONYMS: [(&str, &str); 19] = [
+    ("health", CHECK),
     ("hsts", "swarmer.headers.Strict-Transport-Security"),
     ("removeheader", REMOVE_LOGIN_HEADER),
     ("authresponseheaders", IDENTITY_HEADERS),
@@ -201,6 +204,10 @@ impl ServiceLabels {
             FORWARD_AUTH => self.auth = Some(values::auth_endpoint(value)?),
             IDENTITY_HEADERS => self.identity_headers = list(value, values::identity_header)?,
             COMPRESS => site.compress = boolean(value)?,
+            CHECK => {
+                site.check_path = values::check_path(value)?;
+                site.skips_check = site.check_path.is_none();
+            }
             _ => {
                 let name = key.strip_prefix(HEADER_PREFIX);
                 let name = name.ok_or_else(|| unknown_label(key))?;

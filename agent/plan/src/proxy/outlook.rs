@@ -2,11 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use semver::Version;
-use serde_json::Value;
-use swarmer_core::model::{Member, version_of};
-use swarmer_core::proxy::names::Zones;
-
 use super::labels::{
     ALLOW, CREATED, FIRST_VERSION, FORWARD_AUTH, HOST, LOGIN, introduced_in, is_ours, misspelled,
 };
@@ -15,6 +10,11 @@ use super::sites::{auth_service_names, sites};
 use crate::spec::json::{container_spec, endpoint_ports};
 use crate::spec::swarm::SwarmService;
 use crate::stacks::stack_changes::StackProblem;
+use semver::Version;
+use serde_json::Value;
+use swarmer_core::model::{Member, version_of};
+use swarmer_core::proxy::names::Zones;
+use swarmer_core::proxy::site::Site;
 
 /// The ports on which the proxy listens.
 const PORTS: [u64; 2] = [80, 443];
@@ -30,6 +30,8 @@ pub struct Outlook {
     /// The settings that differ from the defaults, by URL.
     pub settings: BTreeMap<String, String>,
     pub problems: Vec<StackProblem>,
+    /// The sites that have those URLs.
+    pub sites: Vec<Site>,
 }
 
 impl Outlook {
@@ -82,7 +84,7 @@ impl Outlook {
             return outlook;
         }
         outlook.check_ports(present, wanted);
-        for site in own {
+        for site in &own {
             let settings = site.settings().join(", ");
             for url in site.places.iter().map(|place| format!("https://{place}")) {
                 if !settings.is_empty() {
@@ -91,6 +93,7 @@ impl Outlook {
                 outlook.addresses.push(url);
             }
         }
+        outlook.sites = own;
         outlook
     }
 

@@ -38,6 +38,14 @@ impl Observation {
         self.services.iter().find(|one| one["Spec"]["Name"] == name)
     }
 
+    /// The ID of a running task of this service.
+    #[must_use]
+    pub fn running_task(&self, service: &str) -> Option<String> {
+        let mut tasks = self.tasks_of(self.service(service)?);
+        let found = tasks.find(|task| task.is_wanted() && task.state() == "running");
+        found.map(|task| task.id().to_owned())
+    }
+
     pub(super) fn all_tasks(&self) -> impl Iterator<Item = Task<'_>> {
         self.tasks.iter().map(|json| self.task(json))
     }

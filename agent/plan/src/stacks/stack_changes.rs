@@ -48,6 +48,12 @@ pub struct StackPlan {
     /// The stack was made by the other one of `swarmer deploy` and `swarmer up`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub converts: bool,
+    /// For a stack that needs no deploy: a clause for each URL that does not work, and never has.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub failing_urls: Vec<String>,
+    /// The server requests the URLs, and applies `restart` and `required` of `depends_on`. Version 0.3.0 does not.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub checks_urls: bool,
 }
 
 impl StackPlan {

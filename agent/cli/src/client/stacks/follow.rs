@@ -26,12 +26,13 @@ const FIND_NEWER_SERVER: Duration = Duration::from_secs(10);
 const MOST_DENIALS: u32 = 5;
 
 /// What is known when the command ends without an error.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub(super) enum Reached {
     /// The deploy waits for a dependency before it writes the remaining services.
     Started,
     Written,
-    Succeeded,
+    /// With a clause for each URL that does not work.
+    Succeeded(Vec<String>),
 }
 
 impl StackClient {
@@ -45,17 +46,31 @@ impl StackClient {
                 }
                 reached => reached?,
             },
-            None if plan.verifies => Reached::Succeeded,
+            None if plan.verifies => Reached::Succeeded(plan.failing_urls.clone()),
             None => Reached::Written,
         };
         if reached == Reached::Written && !detach {
             self.wait_without_verdict(plan).await?;
-            reached = Reached::Succeeded;
+            reached = Reached::Succeeded(Vec::new());
         }
         let history = format!("Run `swarmer stack history {name}` to see the result.");
         match reached {
+            Reached::Succeeded(failing_urls) if !failing_urls.is_empty() => {
+                let text = format!(
+                    "warning: the services of {name} run, but {}. `swarmer logs` may show the cause. To check another path, set the label swarmer.check.",
+                    clean(&failing_urls.join(", and "))
+                );
+                if !self.json {
+                    return output::line(&text);
+                }
+                output::note(&text);
+                output::json(&StackPlan {
+                    failing_urls,
+                    ..plan.clone()
+                })
+            }
             _ if self.json => output::json(plan),
-            Reached::Succeeded => output::line(success),
+            Reached::Succeeded(_) => output::line(success),
             Reached::Written => {
                 output::line(&format!("{success}, but not verified yet. {history}"))
             }
@@ -127,7 +142,7 @@ impl StackClient {
             found: no_result(why),
             next: continues(),
         };
-        let timeout = self.options.timeout;
+        let timeout = self.options.timeout();
         let limit = match (plan.verifies, self.options.rollback_on_failure) {
             (false, _) => timeout,
             (true, false) => timeout + AFTER_DEADLINE,
@@ -167,7 +182,9 @@ impl StackClient {
         let report = &deploy.report;
         let writing = || Poll::Waiting("the Swarm services are being created or updated".into());
         match (report.result, deploy.state.as_str()) {
-            (Some(DeployResult::Succeeded), _) => Ok(Poll::Done(Reached::Succeeded)),
+            (Some(DeployResult::Succeeded), _) => {
+                Ok(Poll::Done(Reached::Succeeded(report.failing_urls.clone())))
+            }
             (Some(DeployResult::Failed), _) => Err(self.failed(deploy)),
             (Some(DeployResult::RolledBack), _) => {
                 let rollback = all

@@ -52,7 +52,7 @@ impl StackClient {
         let services = plan.services.iter();
         let services = services.filter(|one| one.is_written() || is_verified(one.act));
         let services = services.map(|one| (one.name.as_str(), one.is_written()));
-        wait(&self.client, &services.collect(), self.options.timeout).await
+        wait(&self.client, &services.collect(), self.options.timeout()).await
     }
 
     /// Undoes a deploy that has failed, once. Returns the error to print.

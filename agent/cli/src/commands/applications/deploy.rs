@@ -57,14 +57,18 @@ pub struct Arguments {
     /// Show the values that the plan masks: those from the environment or an env file, and credentials
     #[arg(long)]
     show_values: bool,
-    /// The deploy fails unless it has succeeded within this time, such as 90s or 2m
-    #[arg(long, default_value = "10m")]
-    timeout: String,
+    /// The deploy fails unless it has succeeded within this time, such as 90s or 2m. Default: 10m, or less for a release that does not work
+    #[arg(long)]
+    timeout: Option<String>,
 }
 
 pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Failure> {
     let options = Options {
-        timeout: poll::timeout(&arguments.timeout)?,
+        timeout: arguments
+            .timeout
+            .as_deref()
+            .map(poll::timeout)
+            .transpose()?,
         detach: arguments.detach,
         rollback_on_failure: arguments.rollback_on_failure,
         show_values: arguments.show_values,

@@ -74,9 +74,9 @@ pub struct Rollback {
     /// Show the values that the plan masks: those from the environment or an env file, and credentials
     #[arg(long)]
     show_values: bool,
-    /// The rollback fails unless it has succeeded within this time, such as 90s or 2m
-    #[arg(long, default_value = "10m")]
-    timeout: String,
+    /// The rollback fails unless it has succeeded within this time, such as 90s or 2m. Default: 10m, or less for a release that does not work
+    #[arg(long)]
+    timeout: Option<String>,
 }
 
 pub(crate) async fn run(command: &StackCommand, connect: &Connect<'_>) -> Result<(), Failure> {
@@ -110,7 +110,15 @@ fn details(deploy: &DeploySummary) -> String {
     } else if !report.waiting.is_empty() {
         text = format!("\nDeploy {number} is in progress:\n");
     }
-    for line in report.rollback.iter().chain(&report.waiting) {
+    if !report.failing_urls.is_empty() {
+        text = format!("\nAt the end of deploy {number}, these URLs did not work:\n");
+    }
+    for line in report
+        .rollback
+        .iter()
+        .chain(&report.waiting)
+        .chain(&report.failing_urls)
+    {
         text.push_str(&(clean(line) + "\n"));
     }
     text
@@ -177,7 +185,7 @@ async fn history(name: &str, connect: &Connect<'_>) -> Result<(), Failure> {
 
 async fn roll_back(rollback: &Rollback, connect: &Connect<'_>) -> Result<(), Failure> {
     let options = Options {
-        timeout: poll::timeout(&rollback.timeout)?,
+        timeout: rollback.timeout.as_deref().map(poll::timeout).transpose()?,
         detach: rollback.detach,
         rollback_on_failure: false,
         show_values: rollback.show_values,

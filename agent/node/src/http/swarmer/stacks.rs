@@ -221,7 +221,11 @@ async fn submit(
         deploys.record_owners(&content, &present.services).await?;
         Box::pin(projects::accept(api, request, &content.stack, project)).await?;
         // A CI job that deploys every hour must not push all other deploys out of the history.
-        if runs && present.command == Some(command) {
+        if runs
+            && present.command == Some(command)
+            && let Some(failing_urls) = Box::pin(deploys.check_unchanged(&content)).await?
+        {
+            shown.failing_urls = failing_urls;
             return Ok(shown);
         }
         verdict.start_at(clock::unix_millis());
@@ -254,6 +258,7 @@ fn verdict(request: &Request) -> Result<Verdict, Problem> {
     Ok(Verdict {
         rollback_on_failure: request.query.has("rollback_on_failure"),
         request: id.map(str::to_owned),
+        has_default_timeout: timeout.is_none(),
         ..Verdict::new(0, timeout.unwrap_or(DEFAULT_TIMEOUT))
     })
 }

@@ -70,15 +70,15 @@ pub struct Arguments {
     /// Show the values that the plan masks: those from the environment or an env file, and credentials
     #[arg(long)]
     show_values: bool,
-    /// The deploy fails unless it has succeeded within this time, such as 90s or 2m. Builds do not count
-    #[arg(long, default_value = "10m")]
-    timeout: String,
+    /// The deploy fails unless it has succeeded within this time, such as 90s or 2m. Builds do not count. Default: 10m, or less for a release that does not work
+    #[arg(long)]
+    timeout: Option<String>,
 }
 
 impl Arguments {
     fn options(&self) -> Result<Options, Failure> {
         Ok(Options {
-            timeout: poll::timeout(&self.timeout)?,
+            timeout: self.timeout.as_deref().map(poll::timeout).transpose()?,
             detach: self.detach,
             rollback_on_failure: self.rollback_on_failure,
             show_values: self.show_values,

@@ -1,0 +1,141 @@
+//! Requests a stack's URLs through the proxy, before and after a deploy.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use serde_json::Value;
+use swarmer_core::model::duration;
+use swarmer_plan::deploys::Deploy;
+use swarmer_plan::deploys::sites::{Evidence, SitesStep};
+use swarmer_plan::deploys::verdict::{Verdict, verdict_of};
+use swarmer_plan::proxy::{Outlook, Response, Route, Unreachable};
+use swarmer_plan::spec::json::{replica_count, string};
+use swarmer_plan::stacks::observation::Observation;
+use swarmer_runtime::task::clock;
+
+use super::{Content, DeployError, Deploys};
+use crate::proxy::{self, site_probe};
+
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// A site that hangs must not delay the deploy that repairs it for long.
+const TIMEOUT_BEFORE: Duration = Duration::from_secs(3);
+
+impl Deploys {
+    /// Finds out which routes work before the deploy changes them, unless an earlier deploy has seen them work.
+    pub(super) async fn check_sites_before(
+        &self,
+        deploy: &Deploy,
+        verdict: &Verdict,
+        content: &Content,
+    ) -> Result<(), DeployError> {
+        let mut routes = self.routes(content, &self.observe(&content.stack.name).await?)?;
+        routes.retain(|route| !verdict.answered.contains(&route.id()));
+        let responses = request(routes, &[], TIMEOUT_BEFORE).await;
+        self.record_answers(deploy, verdict, &responses).await
+    }
+
+    /// Requests each URL once. `elapsed` is the time since the first request. Without it, nothing is waited for.
+    pub(super) async fn check_sites(
+        &self,
+        deploy: &Deploy,
+        content: &Content,
+        observation: &Observation,
+        elapsed: Option<Duration>,
+    ) -> Result<SitesStep, DeployError> {
+        let routes = self.routes(content, observation)?;
+        let mut unreachable = proxy::unreachable(&self.store).await;
+        unreachable.retain(|(_, one)| content.has_service(&one.service));
+        let responses = request(routes, &unreachable, TIMEOUT).await;
+        let verdict = verdict_of(&self.store.state(), deploy).unwrap_or_default();
+        let evidence = Evidence {
+            responses: &responses,
+            unreachable: &unreachable,
+            answered: &verdict.answered,
+            elapsed: elapsed.map_or(0, duration::millis),
+            is_late: elapsed.is_none() || clock::unix_millis() >= verdict.deadline,
+            has_default_timeout: verdict.has_default_timeout,
+        };
+        let step = evidence.decide();
+        self.record_answers(deploy, &verdict, &responses).await?;
+        Ok(step)
+    }
+
+    /// For a stack that runs as it is defined: the URLs that have never worked. `None`: a URL has stopped working,
+    /// and a deploy must find out whether that lasts.
+    pub async fn check_unchanged(
+        &self,
+        content: &Content,
+    ) -> Result<Option<Vec<String>>, DeployError> {
+        let name = &content.stack.name;
+        let (history, _) = self.history(name)?;
+        let Some(newest) = history.deploys.last() else {
+            return Ok(None);
+        };
+        let observation = self.observe(name).await?;
+        Ok(
+            match self
+                .check_sites(newest, content, &observation, None)
+                .await?
+            {
+                SitesStep::Pass { failing_urls, .. } => Some(failing_urls),
+                SitesStep::Wait(_) | SitesStep::Fail(_) => None,
+            },
+        )
+    }
+
+    /// The routes of the stack's services as they are in the Swarm now.
+    fn routes(
+        &self,
+        content: &Content,
+        observation: &Observation,
+    ) -> Result<Vec<Route>, DeployError> {
+        let specs = observation.services.iter().map(|one| &one["Spec"]);
+        let specs = specs.map(|spec| (string(&spec["Name"]).to_owned(), spec.clone()));
+        let mut specs: BTreeMap<String, Value> = specs.collect();
+        specs.retain(|name, spec| content.has_service(name) && replica_count(spec) != Some(0));
+        let state = self.store.state();
+        let (present, setting) = (
+            swarmer_plan::swarm::services(&state)?,
+            proxy::setting(&state)?,
+        );
+        let outlook = Outlook::of(&present, &specs, setting.as_ref(), None);
+        Ok(outlook.sites.iter().flat_map(Route::of).collect())
+    }
+
+    async fn record_answers(
+        &self,
+        deploy: &Deploy,
+        verdict: &Verdict,
+        responses: &[(Route, Option<Response>)],
+    ) -> Result<(), DeployError> {
+        let is_good =
+            |response: &Option<Response>| response.as_ref().is_some_and(Response::is_good);
+        let good = responses.iter().filter(|(_, response)| is_good(response));
+        let good: BTreeSet<String> = good.map(|(route, _)| route.id()).collect();
+        // A deploy of version 0.2.0 has no verdict, and must not get an empty one.
+        if good.is_subset(&verdict.answered) || verdict.begun == 0 {
+            return Ok(());
+        }
+        self.change_verdict(deploy, |verdict| verdict.answered.extend(good.clone()))
+            .await
+    }
+}
+
+/// The proxy would hold the request for a backend that is still starting, so that is not sent.
+async fn request(
+    routes: Vec<Route>,
+    unreachable: &[(String, Unreachable)],
+    timeout: Duration,
+) -> Vec<(Route, Option<Response>)> {
+    let requests = routes.into_iter().map(|route| async move {
+        let is_starting =
+            |(_, one): &(String, Unreachable)| one.starting && one.service == route.service;
+        let response = match unreachable.iter().any(is_starting) {
+            true => None,
+            false => Some(site_probe::probe(&route, timeout).await),
+        };
+        (route, response)
+    });
+    join_all(requests).await
+}
