@@ -5,6 +5,7 @@ mod alerts;
 pub mod boot;
 pub mod deploys;
 pub mod docker;
+mod exits;
 pub mod firewall;
 pub mod http;
 mod jobs;

@@ -19,6 +19,8 @@ use time::OffsetDateTime;
 
 use swarmer_runtime::task::clock;
 
+/// The `User-Agent` of Swarmer's own requests for a route.
+pub(crate) const CHECK_AGENT: &str = "swarmer-check";
 /// Further lines are dropped while this many bytes are waiting to be written.
 const MAX_BUFFERED: usize = 4 * 1024 * 1024;
 /// The shortest time between two writes.
@@ -124,6 +126,19 @@ fn write(buffer: &Mutex<Buffer>, output: &mut impl Write) {
 impl LogEntry {
     pub(crate) fn of<B>(request: &Request<B>, client: IpAddr, port: u16) -> Self {
         Self::at(request, client, port, clock::wall())
+    }
+
+    /// The method and the path, without the query.
+    pub(crate) fn request(&self) -> &[u8] {
+        let line = self.text.get(..self.status_at).unwrap_or_default();
+        let mut parts = line.split(|byte| matches!(byte, b'"' | b'?'));
+        parts.nth(1).unwrap_or_default()
+    }
+
+    /// Whether the request comes from a deploy, and not from a visitor.
+    pub(crate) fn is_check(&self) -> bool {
+        let user_agent = self.text.rsplit(|byte| *byte == b'"').nth(1);
+        user_agent == Some(CHECK_AGENT.as_bytes())
     }
 
     fn at<B>(request: &Request<B>, client: IpAddr, port: u16, time: SystemTime) -> Self {

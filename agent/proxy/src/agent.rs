@@ -3,16 +3,12 @@
 
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
 use swarmer_core::proxy::protocol::AgentMessage;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::{UnixListener, UnixStream};
 
 use crate::routing_table::Shared;
-
-/// How often the request counters are sent to the agent.
-const COUNTER_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Accepts one connection at a time, from root or from the proxy's own user.
 pub(crate) async fn serve(shared: Arc<Shared>, listener: UnixListener) {
@@ -58,18 +54,6 @@ async fn listen(shared: &Shared, stream: UnixStream) -> std::io::Result<()> {
                 writer.write_all(&line).await?;
             }
         }
-    }
-}
-
-pub(crate) async fn count(shared: Arc<Shared>) {
-    loop {
-        tokio::time::sleep(COUNTER_INTERVAL).await;
-        let now = shared.counters.now();
-        shared.said.send_if_modified(|report| {
-            let is_new = report.answers != now;
-            report.answers = now;
-            is_new
-        });
     }
 }
 

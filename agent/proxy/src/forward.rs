@@ -18,6 +18,7 @@ use tokio::time::Instant;
 
 use crate::backend_connection::{Connection, Transport};
 use crate::idle_timeout::{DEFAULT_TIMEOUT, SendTimeout};
+use crate::metrics::{CountedRequest, STALL};
 use crate::pool::{self, Lease};
 use crate::protocol_detection::{self, Detected};
 use crate::relay::{BLOCKED_TIMEOUT, relay};
@@ -49,6 +50,8 @@ struct Exchange<'a> {
     upload: Option<Upload>,
     /// The client's connection, if the client has asked for another protocol such as WebSocket.
     upgrade: Option<OnUpgrade>,
+    /// `None` for a request of the proxy's own.
+    counted: Option<&'a CountedRequest<'a>>,
 }
 
 /// The connection of one attempt.
@@ -92,6 +95,7 @@ impl Forwarder {
         site: &Site,
         request: Request<Incoming>,
         preferred: Option<TaskId>,
+        counted: &CountedRequest<'_>,
     ) -> (Reply, Option<TaskId>) {
         let (mut parts, body) = request.into_parts();
         let transport = Transport::of(site.protocol, &parts.headers);
@@ -105,6 +109,7 @@ impl Forwarder {
             timeout,
             upload,
             upgrade,
+            counted: Some(counted),
         };
         match self.send(exchange, request, preferred).await {
             Ok((reply, target)) => {
@@ -124,6 +129,7 @@ impl Forwarder {
             timeout: timeout_of(site, &headers),
             upload: None,
             upgrade: None,
+            counted: None,
         };
         let mut request = Request::new(RequestBody::default());
         (*request.uri_mut(), *request.headers_mut()) = (uri, headers);
@@ -205,7 +211,10 @@ impl Forwarder {
         deadline: Instant,
     ) -> Result<(Lease, Attempt), Fault> {
         let (service, transport) = (exchange.site.id.as_str(), exchange.transport);
-        let connected = self.upstreams.connect(service, first, deadline).await;
+        let connected = self
+            .upstreams
+            .connect(service, first, deadline, || exchange.stalled());
+        let connected = connected.await;
         let (target, stream) = connected.map_err(|why| Fault::Final(Failure::NoTask(why)))?;
         let detected = Detected::default();
         let opened = Connection::open(stream, transport, &detected).await;
@@ -325,7 +334,9 @@ impl Exchange<'_> {
         request.body_mut().start();
         let timeout = self.timeout;
         let mut response = pin!(lease.connection.send(request));
-        let mut deadline = Instant::from_std(clock::now() + timeout);
+        let begun = Instant::from_std(clock::now());
+        // One timer serves both limits, so that a fast request pays for only one.
+        let mut deadline = begun + timeout.min(STALL);
         loop {
             if let Ok(response) = tokio::time::timeout_at(deadline, response.as_mut()).await {
                 return response.map_err(|mut error| {
@@ -333,13 +344,19 @@ impl Exchange<'_> {
                     SendError::Http(error.into_error(), unsent)
                 });
             }
-            let extended = self
-                .upload
-                .as_ref()
-                .map(|upload| upload.progress().at + timeout);
-            deadline = extended
-                .filter(|later| *later > deadline)
-                .ok_or(SendError::TimedOut)?;
+            self.stalled();
+            let progress = self.upload.as_ref().map(|upload| upload.progress().at);
+            let extended = progress.map_or(begun, |at| at.max(begun)) + timeout;
+            if extended <= deadline {
+                return Err(SendError::TimedOut);
+            }
+            deadline = extended;
+        }
+    }
+
+    fn stalled(&self) {
+        if let Some(counted) = self.counted {
+            counted.stalled();
         }
     }
 

@@ -48,6 +48,8 @@ mod sticky;
 mod stream;
 #[cfg(test)]
 mod tests;
+mod traffic;
+mod traffic_window;
 mod upstream;
 mod web;
 mod workers;

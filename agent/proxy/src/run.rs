@@ -15,6 +15,7 @@ use crate::fd_store::FdStore;
 use crate::listeners::Listeners;
 use crate::peers::{Peers, follow_all};
 use crate::routing_table::Shared;
+use crate::traffic::Monitor;
 use crate::upstream::Upstreams;
 use crate::web::Web;
 use crate::workers::Workers;
@@ -69,7 +70,7 @@ async fn run_proxy(socket: &Path) -> Result<(), ProxyError> {
         workers: Workers::one_per_core().map_err(ProxyError::Workers)?,
     };
     let _ = spawn("peers", follow_all(Arc::clone(&shared), peers));
-    let _ = spawn("counters", agent::count(Arc::clone(&shared)));
+    let _ = spawn("counters", Monitor::run(Arc::clone(&web)));
     let _ = spawn("leave", health::close_when_leaving(Arc::clone(&shared)));
     let _ = spawn("agent", agent::serve(Arc::clone(&shared), listener));
     tokio::select! {

@@ -4,13 +4,16 @@
 //! at once.
 
 use std::collections::HashMap;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use swarmer_runtime::task::clock;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 
+use crate::metrics::STALL;
 use crate::peers::Peers;
 use crate::routing_table::{RoutingTable, Shared, Target, TaskId};
 use crate::stream::{Stream, connect_to_task};
@@ -72,16 +75,25 @@ impl Upstreams {
         self.shared.view.borrow().balancer(site)?.choose(preferred)
     }
 
-    /// Connects to `first`, or else to another task of the site. Waits for a task until `until`.
+    /// Connects to `first`, or else to another task of the site. Waits for a task until `until`, and calls
+    /// `stalled` if that takes longer than [`STALL`].
     pub(crate) async fn connect(
         &self,
         site: &str,
         first: Option<Target>,
         until: Instant,
+        stalled: impl FnOnce(),
     ) -> Result<(Target, Stream), NoTask> {
         let mut last_error = None;
-        let connecting = self.connect_or_wait(site, first, &mut last_error);
-        let connected = timeout_at(until, connecting).await;
+        let connected = {
+            let mut connecting = pin!(self.connect_or_wait(site, first, &mut last_error));
+            let soon = until.min(Instant::from_std(clock::now() + STALL));
+            if let Ok(connected) = timeout_at(soon, connecting.as_mut()).await {
+                return connected;
+            }
+            stalled();
+            timeout_at(until, connecting).await
+        };
         connected.unwrap_or_else(|_| {
             let no_task = || "no node has a task that is running and healthy".to_owned();
             Err(NoTask::TooLate(last_error.unwrap_or_else(no_task)))

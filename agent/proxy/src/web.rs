@@ -18,6 +18,7 @@ use crate::basic_auth::BasicAuth;
 use crate::compression::Negotiation;
 use crate::forward::Forwarder;
 use crate::forward_auth::{self, Decision};
+use crate::metrics::CountedRequest;
 use crate::reply::{Reply, moved, text, unknown};
 use crate::routing_table::{RoutingTable, Shared};
 use crate::sticky::StickyCookie;
@@ -50,7 +51,7 @@ impl Web {
         let trusted = |address: IpAddr| view.trusted.iter().any(|one| one.contains(&address));
         let client = headers::client(request.headers(), peer, trusted);
         let entry = LogEntry::of(&request, client, 443);
-        let answer = self.answer(&view, request, client).await;
+        let answer = self.answer(&view, request, client, &entry).await;
         self.log.add(&entry, &answer);
         answer
     }
@@ -60,6 +61,7 @@ impl Web {
         view: &RoutingTable,
         request: Request<Incoming>,
         client: IpAddr,
+        entry: &LogEntry,
     ) -> Reply {
         let (mut parts, body) = request.into_parts();
         if let Some(reply) = crate::reply::without_path(&parts.method, &parts.uri) {
@@ -104,6 +106,7 @@ impl Web {
         }
         // The proxy's own headers are added after this step, so that a client's `Connection` cannot remove them.
         headers::for_task(&mut parts, &host, client);
+        let counted = self.shared.counters.begin(site, place, entry);
         let decision = match &site.forward_auth {
             Some(auth) => {
                 let check = forward_auth::check(&self.forwarder, view, auth, &host, &mut parts);
@@ -116,11 +119,12 @@ impl Web {
         let reply = match decision {
             Decision::Allow { cookies } => {
                 let request = Request::from_parts(parts, body);
-                self.serve(view, site, place, request, cookies).await
+                self.serve(view, site, place, request, cookies, &counted)
+                    .await
             }
             Decision::Deny(reply) => with_headers(site, *reply),
         };
-        self.shared.counters.add(&site.name, reply.status());
+        counted.answered(reply.status(), client);
         reply
     }
 
@@ -132,6 +136,7 @@ impl Web {
         place: &Place,
         request: Request<Incoming>,
         auth_cookies: Vec<HeaderValue>,
+        counted: &CountedRequest<'_>,
     ) -> Reply {
         let (mut parts, body) = request.into_parts();
         if site.strip_prefixes.contains(&place.path)
@@ -148,7 +153,10 @@ impl Web {
             .then(|| StickyCookie::read(site, &parts.headers));
         let preferred = cookie.as_ref().and_then(|cookie| cookie.task);
         let request = Request::from_parts(parts, body);
-        let (mut reply, task) = self.forwarder.forward(view, site, request, preferred).await;
+        let (mut reply, task) = self
+            .forwarder
+            .forward(view, site, request, preferred, counted)
+            .await;
         if let (Some(cookie), Some(task)) = (cookie, task) {
             cookie.update(task, reply.headers_mut());
         }

@@ -1,6 +1,7 @@
 //! Docker's values as Compose files have them.
 
 use serde_json::{Map, Value, json};
+use swarmer_plan::deploys::finished::MAY_FINISH;
 use swarmer_plan::spec::json::{items, string};
 use swarmer_plan::stacks::stack_changes::canonical::{OWN_LABELS, default};
 use swarmer_plan::stacks::stack_changes::facts::{line, port_line, text};
@@ -66,7 +67,7 @@ pub(super) fn dollars(value: Value) -> Value {
 
 pub(super) fn labels(all: &Value) -> Value {
     let own = all.as_object().into_iter().flatten();
-    let own = own.filter(|(name, _)| !OWN_LABELS.contains(&name.as_str()));
+    let own = own.filter(|(name, _)| !OWN_LABELS.contains(&name.as_str()) && *name != MAY_FINISH);
     own.map(|(name, text)| (name.clone(), text.clone()))
         .collect()
 }

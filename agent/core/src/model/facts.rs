@@ -30,6 +30,8 @@ pub const RECOVERED_ELSEWHERE: &str = "recovered_elsewhere";
 pub const ENTRY_TROUBLES: &str = "entry_troubles";
 /// The services whose tasks on this node the proxy cannot reach, as JSON of `plan::proxy::Unreachable`.
 pub const PROXY_UNREACHABLE: &str = "proxy_unreachable";
+/// The recent requests of this node's proxy, as JSON of `proxy::traffic::TrafficBySite`.
+pub const PROXY_TRAFFIC: &str = "proxy_traffic";
 /// Of the cluster's leader: what is wrong with names and certificates, as JSON of subjects and problems.
 pub const ENTRY_WRONG: &str = "entry_wrong";
 /// How many layers and manifests of the registry's images a server still has to copy; `?`: it has not
@@ -52,6 +54,8 @@ pub const SERVICES_FAIL: &str = "services_fail";
 pub const CA_BEGINS: &str = "ca_begins";
 /// Of the Swarm's leader: services with fewer running tasks than wanted, as `web=2/3,api=0/1`.
 pub const SWARM_LACKS: &str = "swarm_lacks";
+/// Of the Swarm's leader: services whose containers have failed, as a JSON list of `plan::health::FailedService`.
+pub const SWARM_EXITS: &str = "swarm_exits";
 /// Of a manager: the Swarm's networks that hide real ones from their containers, as
 /// `shop_default=10.0.22.0/24`.
 pub const SWARM_HIDES: &str = "swarm_hides";

@@ -2,4 +2,6 @@
 
 pub mod names;
 pub mod protocol;
+pub mod routes;
 pub mod site;
+pub mod traffic;

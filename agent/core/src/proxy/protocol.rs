@@ -11,6 +11,7 @@ use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
 use super::site::Site;
+use super::traffic::TrafficBySite;
 use crate::model::NodeId;
 
 /// The port on which proxies accept connections from each other.
@@ -101,6 +102,10 @@ pub struct ProxyMessage {
     pub answers: Answers,
     /// The node is leaving, and the proxy still has open ports or running requests.
     pub draining: bool,
+    /// `None` until a new proxy has seen enough requests. The agent keeps the previous report meanwhile, so that a
+    /// restart of the proxy does not resolve an alert.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub traffic: Option<TrafficBySite>,
 }
 
 /// The number of responses since the proxy started, by service and by the first digit of the status.

@@ -28,8 +28,10 @@ use super::volume_setup;
 use crate::deploys::{self, Deploys};
 use crate::docker::services::UsageReader;
 use crate::docker::{Admit, Containers, EngineProxy, LocalEngine, trust};
+use crate::exits::{FailureReporter, Finisher, report_causes};
 use crate::jobs::{Runner, Scheduler};
 use crate::machine::package::Package;
+use crate::machine::systemd::machine_is_stopping;
 use crate::operations::RunCleanup;
 use crate::proxy::{DrainLoop, Link, ProxyConfigServer, Source};
 use crate::registry::{
@@ -219,6 +221,14 @@ pub(super) fn swarm(joined: &Joined<'_>) -> Option<watch::Receiver<SwarmStatus>>
     );
     let shutdown = agent.tasks.shutdown();
     agent.tasks.critical("swarm", swarm.run(shutdown));
+    let (engine, report) = (Arc::clone(&agent.engine), Arc::clone(&joined.report));
+    let exits = report_causes(
+        engine,
+        report,
+        || machine_is_stopping().boxed(),
+        shutdown.clone(),
+    );
+    agent.tasks.critical("container exits", Box::pin(exits));
     if let Some(server) = &joined.server {
         let fetch = fetcher(joined);
         let copies = CopyLoop::new(
@@ -275,7 +285,18 @@ pub(super) fn deploys(joined: &Joined<'_>, server: &RaftServer) {
     let carrying = deploys::run(deploys, shutdown);
     agent.tasks.critical("deploys", carrying);
     if let Ok(engine) = manager(&agent.config, &agent.engine) {
-        let store = Arc::clone(&agent.store);
+        let (store, shutdown) = (Arc::clone(&agent.store), agent.tasks.shutdown());
+        let finisher = Finisher::run(Arc::clone(&store), Arc::clone(&engine), shutdown.clone());
+        agent.tasks.critical("one-off services", Box::pin(finisher));
+        let failures = FailureReporter {
+            node: agent.node.id,
+            store: Arc::clone(&store),
+            engine: Arc::clone(&engine),
+            report: Arc::clone(&joined.report),
+            settled: None,
+        };
+        let failures = Box::pin(failures.run(shutdown.clone()));
+        agent.tasks.critical("failed services", failures);
         let cleanup = RunCleanup { store, engine }.run(agent.tasks.shutdown().clone());
         agent.tasks.critical("cleanup of runs", Box::pin(cleanup));
     }

@@ -44,6 +44,7 @@ impl Deploys {
         let succeeded = history
             .ran_before(u64::MAX)
             .filter(|_| history.removed.is_none());
+        finished::keep_labels(stack, &options.may_finish, &observation);
         options.may_finish =
             finished::may_finish(stack, &options.may_finish, &observation, now, |name| {
                 succeeded.is_some_and(|deploy| deploy.images.contains_key(name))
@@ -54,7 +55,7 @@ impl Deploys {
         jobs::describe(stack, &mut plan, now);
         // A rollback runs no job again.
         if options.back.is_none() {
-            finished::after_plan(stack, &mut plan);
+            finished::after_plan(stack, &options.may_finish, &mut plan);
         }
         let goal = Goal::of(stack, &options.skipped);
         options.earlier_tasks = observation.ended_tasks();

@@ -20,6 +20,7 @@ use swarmer_runtime::task::clock;
 
 use super::{Content, DeployError, Deploys};
 use crate::docker::{EngineError, MayContinue};
+use crate::exits;
 
 const POLL: Duration = Duration::from_millis(200);
 /// A rollout that has lasted this long is observed less often.
@@ -171,6 +172,11 @@ impl Deploys {
                     rollout.applied(service);
                 }
                 self.add_events(deploy, &services, is_last).await;
+            }
+            RolloutStep::Finish(service)
+                if exits::was_stopped(&self.store, &observation, &service).await =>
+            {
+                rollout.interrupted(string(&service["Spec"]["Name"]));
             }
             RolloutStep::Finish(service) => self.finish(deploy, &service).await?,
             RolloutStep::Wait(mut waiting) => {

@@ -16,7 +16,11 @@ const FORWARD_NETWORK: &str = "swarmer-port-forward";
 impl LocalEngine {
     /// The services of `swarmer run`. Only a manager can answer.
     pub async fn runs(&self) -> Result<Vec<Value>, EngineError> {
-        let filter = escape(&json!({ "label": [RUN_LABEL] }).to_string());
+        self.services_with_label(RUN_LABEL).await
+    }
+
+    pub async fn services_with_label(&self, label: &str) -> Result<Vec<Value>, EngineError> {
+        let filter = escape(&json!({ "label": [label] }).to_string());
         self.get_all("service ls", &format!("/services?filters={filter}"))
             .await
     }

@@ -11,6 +11,7 @@ use swarmer_cluster::store::{Answer, Question, Store, StoreError};
 use swarmer_core::model::facts;
 use swarmer_core::proxy::protocol::{AgentMessage, Credentials, Keys, ProxyMessage, Trouble};
 use swarmer_core::proxy::site::Site;
+use swarmer_core::proxy::traffic::TrafficBySite;
 use swarmer_plan::proxy::{Ask, Inspections, Instances, News, Task, Unreachable, diagnose};
 use swarmer_runtime::pki::{Csr, NodeKey, Validity};
 use swarmer_runtime::task::{Chain, RepeatedLog, Shutdown, clock, spawn};
@@ -159,6 +160,9 @@ impl Link {
                         problems = report.troubles;
                         draining.send_replace(report.draining);
                         self.metrics.set(report.answers);
+                        if let Some(traffic) = report.traffic {
+                            self.report_traffic(&traffic);
+                        }
                     }
                 }
             }
@@ -202,6 +206,7 @@ impl Link {
 
     /// Reports that the proxy does not run, if it should run on this node.
     async fn report_stopped(&self) {
+        self.report_traffic(&TrafficBySite::new());
         let ask = Ask {
             brief: true,
             ..Ask::default()
@@ -213,6 +218,12 @@ impl Link {
                 tracing::debug!(%error, "cannot check whether this node should run the proxy")
             }
         }
+    }
+
+    fn report_traffic(&self, traffic: &TrafficBySite) {
+        let fact = serde_json::to_string(traffic).ok();
+        let fact = fact.filter(|_| !traffic.is_empty()).unwrap_or_default();
+        self.report.set(facts::PROXY_TRAFFIC, fact);
     }
 
     /// Servers of version 0.2.0 read only the first of the two facts, so it repeats the lasting problems.

@@ -19,6 +19,8 @@ mod task_failures;
 mod topics;
 
 #[cfg(test)]
+mod service_tests;
+#[cfg(test)]
 mod simulation;
 #[cfg(test)]
 mod test_cluster;

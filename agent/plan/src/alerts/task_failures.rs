@@ -64,7 +64,11 @@ mod tests {
         assert!(needs_task_failures(&cluster.status.findings));
         let failures = [
             ("api", "task: non-zero exit (7)", false),
-            ("db", "node w1 is unreachable: no suitable node", false),
+            (
+                "db",
+                "node w1 is unreachable, and no other node can run the task",
+                false,
+            ),
             ("web", "node w1 is unreachable", true),
         ];
         let failures = failures.map(|(service, reason, has_running_task)| TaskFailure {

@@ -39,6 +39,12 @@ const LEVELS: &[(&str, &str, Level)] = &[
     (VOTERS_MISSING, VOTERS, Level::Failure),
 ];
 
+/// The same for the findings that 0.3.0 does not have. They share the incident of a service that is down.
+const NEWER_LEVELS: &[(&str, &str, Level)] = &[
+    (SERVICE_CRASH_LOOP, SERVICE, Level::Failure),
+    (SERVICE_REQUESTS_FAILING, SERVICE, Level::Outage),
+];
+
 /// The topics of the other findings of 0.3.0. They are stored, so they do not follow a new wording.
 const TOPICS: &[(&str, &str)] = &[
     (ALERT_TARGET_FAILED, "does not accept"),
@@ -147,7 +153,10 @@ pub(super) fn topic_and_level(finding: &Finding) -> (String, Level) {
                 true => problem.starts_with(start),
                 false => problem == *start,
             }),
-        false => LEVELS.iter().find(|(listed, ..)| *listed == code),
+        false => LEVELS
+            .iter()
+            .chain(NEWER_LEVELS)
+            .find(|(listed, ..)| *listed == code),
     };
     if let Some((_, topic, level)) = listed {
         return ((*topic).to_owned(), *level);

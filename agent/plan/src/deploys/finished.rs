@@ -3,17 +3,24 @@
 //! A service without `restart:` gets the restart condition `any`, because a server exits with 0 at a shutdown and
 //! must come back. If such a service exits with 0 by itself during its first deploy, it has finished. The executor
 //! then scales it to 0 and labels it, because a change of the restart condition would run it again.
+//!
+//! A slow command outlasts its deploy, which therefore gives it the label [`MAY_FINISH`]. The servers finish such a
+//! service later, if its node confirms that nobody has stopped the container (see [`super::exit_causes`]).
 
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
 use super::super::stacks::observation::Observation;
-use crate::spec::json::endpoint_ports;
+use crate::spec::json::{endpoint_ports, string, unix_millis};
 use crate::spec::stack::{Condition, Stack};
-use crate::stacks::stack_changes::StackPlan;
+use crate::stacks::stack_changes::{Act, StackPlan};
 
 const LABEL: &str = "swarmer:finished";
+/// Version 0.3.0 does not set this label, so its services are always restarted.
+pub const MAY_FINISH: &str = "swarmer:may-finish";
+/// A service that has not finished this many milliseconds after its last update is a server.
+const FINISHES_WITHIN: u64 = 24 * 3_600_000;
 /// A task that has run for this many milliseconds before a deploy belongs to a server.
 const SERVER_AFTER: u64 = 60_000;
 
@@ -25,6 +32,102 @@ pub fn is_finished(spec: &Value) -> bool {
 pub fn set_finished(spec: &mut Value) {
     spec["Labels"][LABEL] = json!("true");
     spec["Mode"]["Replicated"]["Replicas"] = json!(0);
+    set_may_finish(spec, false);
+}
+
+fn has_may_finish(spec: &Value) -> bool {
+    spec["Labels"][MAY_FINISH].is_string()
+}
+
+fn set_may_finish(spec: &mut Value, may_finish: bool) {
+    if may_finish {
+        spec["Labels"][MAY_FINISH] = json!("true");
+    } else if let Some(labels) = spec.get_mut("Labels").and_then(Value::as_object_mut) {
+        labels.remove(MAY_FINISH);
+    }
+}
+
+/// Whether the service has finished since a deploy was planned with the specification `wanted`.
+#[must_use]
+pub fn has_finished_meanwhile(present: &Value, wanted: &Value) -> bool {
+    is_finished(present) && has_may_finish(wanted)
+}
+
+/// Whether an exit of this service may still mean that it has finished. `now` is in Unix milliseconds.
+#[must_use]
+pub fn is_watched(service: &Value, now: u64) -> bool {
+    has_may_finish(&service["Spec"])
+        && now.saturating_sub(unix_millis(&service["UpdatedAt"])) < FINISHES_WITHIN
+}
+
+/// A container that has exited with code 0.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Exit {
+    /// The node's ID in the Swarm.
+    pub node: String,
+    pub container: String,
+    /// The milliseconds since its task was created.
+    pub lifetime: u64,
+}
+
+/// The exit of the service's last task, if its code was 0 and no other task has started since.
+#[must_use]
+pub fn last_exit(observation: &Observation, service: &Value) -> Option<Exit> {
+    let tasks = observation.tasks_of(service);
+    let started =
+        tasks.filter(|task| task.has_ended() || ["starting", "running"].contains(&task.state()));
+    let last = started.max_by_key(|task| task.created())?;
+    (last.state() == "complete" && last.is_current(service)).then(|| Exit {
+        node: string(&last.json["NodeID"]).to_owned(),
+        container: string(&last.json["Status"]["ContainerStatus"]["ContainerID"]).to_owned(),
+        lifetime: last.lifetime(),
+    })
+}
+
+/// The exit that finishes a service after its deploy, unless the container was stopped.
+#[must_use]
+pub fn late_exit(observation: &Observation, service: &Value) -> Option<Exit> {
+    let spec = &service["Spec"];
+    let may_finish = has_may_finish(spec) && is_single_command(spec);
+    last_exit(observation, service).filter(|_| may_finish)
+}
+
+/// Whether Swarm still wants to run a task of a finished service.
+#[must_use]
+pub fn has_stray_task(observation: &Observation, service: &Value) -> bool {
+    is_finished(&service["Spec"]) && observation.tasks_of(service).any(|task| task.is_wanted())
+}
+
+/// Whether the service has one replica, and neither ports nor a host name.
+fn is_single_command(spec: &Value) -> bool {
+    let mode = &spec["Mode"]["Replicated"];
+    mode.is_object()
+        && mode["Replicas"].as_u64().unwrap_or(1) == 1
+        && endpoint_ports(spec).next().is_none()
+        && !spec["Labels"]["swarmer.host"].is_string()
+}
+
+/// Whether nothing in the stack's definition shows that the service is a server.
+fn looks_like_command(stack: &Stack, name: &str, spec: &Value) -> bool {
+    let mut conditions = stack.depends_on.values().filter_map(|all| all.get(name));
+    is_single_command(spec) && !conditions.any(|condition| *condition == Condition::Healthy)
+}
+
+/// Carries the label [`MAY_FINISH`] over, so that it is no change. A service loses the label if it is not among the
+/// `candidates` any more, as after `restart: always` was added. A rollback's definition has the label itself.
+pub fn keep_labels(stack: &mut Stack, candidates: &BTreeSet<String>, present: &Observation) {
+    let keeps = |(name, spec): &(&String, &Value)| {
+        (candidates.contains(*name) || has_may_finish(spec))
+            && looks_like_command(stack, name, spec)
+            && present
+                .service(name)
+                .is_some_and(|one| has_may_finish(&one["Spec"]))
+    };
+    let kept = stack.services.iter().filter(keeps);
+    let kept: BTreeSet<String> = kept.map(|(name, _)| name.clone()).collect();
+    for (name, spec) in &mut stack.services {
+        set_may_finish(spec, kept.contains(name));
+    }
 }
 
 /// Those of `candidates` that may finish in this deploy. `has_succeeded` says whether a service was part of the
@@ -38,21 +141,20 @@ pub fn may_finish(
     has_succeeded: impl Fn(&str) -> bool,
 ) -> BTreeSet<String> {
     let has_served = |name: &str, service: &Value| {
-        let mut tasks = present.tasks_of(service);
-        has_succeeded(name) && !is_finished(&service["Spec"])
-            || tasks.any(|task| task.state() == "running" && task.unchanged_for(now) > SERVER_AFTER)
+        let tasks = || present.tasks_of(service);
+        // A slow command may fail after its deploy has succeeded. Its corrected version must still run only once.
+        let has_failed = has_may_finish(&service["Spec"])
+            && tasks().any(|task| task.state() == "failed" && task.is_current(service));
+        let runs_long =
+            tasks().any(|task| task.state() == "running" && task.unchanged_for(now) > SERVER_AFTER);
+        has_succeeded(name) && !is_finished(&service["Spec"]) && !has_failed || runs_long
     };
     let services = stack.services.iter().filter(|(name, spec)| {
-        let mut conditions = stack.depends_on.values().filter_map(|all| all.get(*name));
-        let is_server = endpoint_ports(spec).next().is_some()
-            || spec["Labels"]["swarmer.host"].is_string()
-            || conditions.any(|condition| *condition == Condition::Healthy)
-            || present
+        candidates.contains(*name)
+            && looks_like_command(stack, name, spec)
+            && !present
                 .service(name)
-                .is_some_and(|one| has_served(name, one));
-        let mode = &spec["Mode"]["Replicated"];
-        let is_single = mode.is_object() && mode["Replicas"].as_u64().unwrap_or(1) == 1;
-        candidates.contains(*name) && is_single && !is_server
+                .is_some_and(|one| has_served(name, one))
     });
     services.map(|(name, _)| name.clone()).collect()
 }
@@ -69,11 +171,15 @@ pub fn before_plan(stack: &mut Stack, may_finish: &BTreeSet<String>, present: &O
     }
 }
 
-/// Lets the finished services run again whose containers have changed.
-pub fn after_plan(stack: &mut Stack, plan: &mut StackPlan) {
-    for planned in plan.services.iter_mut().filter(|one| one.replaces_tasks()) {
-        let spec = stack.services.get_mut(&planned.name);
-        if let Some(spec) = spec.filter(|spec| is_finished(spec)) {
+/// Lets the finished services run again whose containers have changed, and labels the services that get new tasks.
+pub fn after_plan(stack: &mut Stack, may_finish: &BTreeSet<String>, plan: &mut StackPlan) {
+    for planned in &mut plan.services {
+        let starts = planned.act == Act::Create || planned.replaces_tasks();
+        let Some(spec) = stack.services.get_mut(&planned.name).filter(|_| starts) else {
+            continue;
+        };
+        set_may_finish(spec, may_finish.contains(&planned.name));
+        if is_finished(spec) {
             spec["Mode"]["Replicated"]["Replicas"] = json!(1);
             if let Some(labels) = spec["Labels"].as_object_mut() {
                 labels.remove(LABEL);
@@ -86,7 +192,7 @@ pub fn after_plan(stack: &mut Stack, plan: &mut StackPlan) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::stacks::stack_changes::{Act, service_changes};
+    use crate::stacks::stack_changes::service_changes;
 
     fn spec(image: &str) -> Value {
         json!({
@@ -100,6 +206,12 @@ mod tests {
     fn finished(image: &str) -> Value {
         let mut spec = spec(image);
         set_finished(&mut spec);
+        spec
+    }
+
+    fn labelled(image: &str) -> Value {
+        let mut spec = spec(image);
+        set_may_finish(&mut spec, true);
         spec
     }
 
@@ -145,7 +257,7 @@ mod tests {
     fn a_finished_service_runs_again_only_after_a_change() {
         for (image, act, expected) in [
             ("1", Act::Keep, finished("1")),
-            ("2", Act::Update, spec("2")),
+            ("2", Act::Update, labelled("2")),
         ] {
             let present = finished("1");
             let (mut stack, observation) = situation(spec(image), Some(&present));
@@ -158,11 +270,66 @@ mod tests {
                 )],
                 ..StackPlan::default()
             };
-            after_plan(&mut stack, &mut plan);
+            after_plan(&mut stack, &["seed".to_owned()].into(), &mut plan);
             assert_eq!(
                 (plan.services[0].act, &stack.services["seed"]),
                 (act, &expected)
             );
+        }
+    }
+
+    fn add_tasks(observation: &mut Observation, states: &[&str]) {
+        let template = &observation.services[0]["Spec"]["TaskTemplate"];
+        let tasks = states.iter().enumerate().map(|(second, state)| {
+            json!({
+                "CreatedAt": format!("2026-01-01T00:00:0{second}Z"), "Spec": template,
+                "Status": { "State": state, "ContainerStatus": { "ContainerID": "c" } },
+            })
+        });
+        observation.tasks = tasks.collect();
+    }
+
+    #[test]
+    #[rustfmt::skip]
+    fn only_a_service_that_began_as_a_possible_command_has_the_label() {
+        for (what, present, state, wanted, is_candidate, expected) in [
+            ("new", None, "", "1", true, (Act::Create, true)),
+            ("new, with a restart policy", None, "", "1", false, (Act::Create, false)),
+            ("from 0.3.0", Some(spec("1")), "running", "1", true, (Act::Keep, false)),
+            ("from 0.3.0, and changed", Some(spec("1")), "failed", "2", true, (Act::Update, false)),
+            ("still running", Some(labelled("1")), "running", "1", true, (Act::Keep, true)),
+            ("given a restart policy", Some(labelled("1")), "running", "1", false, (Act::Update, false)),
+            ("replaced while it runs", Some(labelled("1")), "running", "2", true, (Act::Update, false)),
+            ("corrected", Some(labelled("1")), "failed", "2", true, (Act::Update, true)),
+        ] {
+            let (mut stack, mut observation) = situation(spec(wanted), present.as_ref());
+            if present.is_some() {
+                add_tasks(&mut observation, &[state]);
+            }
+            let candidates = BTreeSet::from_iter(is_candidate.then(|| "seed".to_owned()));
+            keep_labels(&mut stack, &candidates, &observation);
+            let may_finish = may_finish(&stack, &candidates, &observation, 0, |_| true);
+            let changes = service_changes("seed", present.as_ref(), &stack.services["seed"]);
+            let mut plan = StackPlan { services: vec![changes], ..StackPlan::default() };
+            after_plan(&mut stack, &may_finish, &mut plan);
+            assert_eq!((plan.services[0].act, has_may_finish(&stack.services["seed"])), expected, "{what}");
+        }
+    }
+
+    #[test]
+    fn only_the_last_task_of_a_labelled_service_can_finish_it() {
+        for (present, states, expected) in [
+            (labelled("1"), &["complete"][..], true),
+            (labelled("1"), &["failed", "complete", "ready"], true),
+            (labelled("1"), &["complete", "running"], false),
+            (labelled("1"), &["complete", "failed", "ready"], false),
+            (labelled("1"), &["shutdown", "ready"], false),
+            (spec("1"), &["complete", "ready"], false),
+        ] {
+            let (_, mut observation) = situation(spec("1"), Some(&present));
+            add_tasks(&mut observation, states);
+            let exit = late_exit(&observation, &observation.services[0]);
+            assert_eq!(exit.is_some(), expected, "{states:?}");
         }
     }
 }

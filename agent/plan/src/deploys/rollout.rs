@@ -225,6 +225,11 @@ impl Rollout {
         self.applied.insert(service.to_owned(), Some(Value::Null));
     }
 
+    /// Records that the container of a service was stopped, so that its exit does not finish the service.
+    pub fn interrupted(&mut self, service: &str) {
+        self.goal.may_finish.remove(service);
+    }
+
     #[must_use]
     pub fn is_all_applied(&self) -> bool {
         self.goal
@@ -301,7 +306,7 @@ impl Rollout {
         services.find(|service| {
             let mut tasks = observation.tasks_of(service);
             if finished::is_finished(&service["Spec"]) {
-                return tasks.any(|task| task.is_wanted());
+                return finished::has_stray_task(observation, service);
             }
             service["Spec"]["Mode"]["Replicated"]["Replicas"] == 1
                 && tasks.any(|task| {

@@ -5,6 +5,7 @@ mod alerts;
 mod backups;
 mod causes;
 mod epochs;
+mod exits;
 mod images;
 mod limits;
 mod machines;
@@ -12,6 +13,7 @@ mod node_checks;
 mod offsite;
 mod pinned;
 mod proxy;
+mod routes;
 mod servers;
 pub mod service_health;
 mod services;
@@ -24,7 +26,9 @@ use swarmer_core::model::{ClusterStatus, Finding, MemberSummary, Severity, is_al
 use crate::codes;
 
 pub use causes::by_cause;
+pub use exits::{ExitKind, FailedService};
 pub use offsite::backups_line;
+pub use routes::failing_routes;
 
 /// All findings, the worst first; none if the cluster is healthy. A finding that is only a consequence of
 /// another one names it as its `cause`.
@@ -41,7 +45,9 @@ pub fn findings(status: &ClusterStatus) -> Vec<Finding> {
     findings.extend(node_checks::findings(status));
     findings.extend(images::findings(status));
     let mut symptoms = swarm::missing_tasks(status);
+    symptoms.extend(exits::findings(status, &symptoms));
     symptoms.extend(services::findings(status));
+    symptoms.extend(failing_routes(status));
     symptoms.extend(proxy::failing_services(status));
     findings.extend(causes::group_symptoms(status, symptoms));
     findings.extend(pinned::findings(status));

@@ -9,6 +9,8 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use swarmer_core::model::duration::{age, ago};
 
+use super::ExitKind;
+
 /// A restarted task counts as recovered after it has run for at least this many milliseconds.
 const RECOVERED_AFTER: u64 = 15_000;
 /// Two exits in a row within this many milliseconds are a crash loop.
@@ -17,6 +19,10 @@ const CRASH_LOOP_WINDOW: u64 = 600_000;
 const CLEAN_EXIT_WINDOW: u64 = 60_000;
 /// During an update, a new task can wait this many milliseconds for the port or memory of an old one.
 const SCHEDULING_GRACE: u64 = 10_000;
+/// A crash loop is a finding after this many exits. Two exits may be two reboots.
+const REPORTED_EXITS: usize = 3;
+/// For this many milliseconds after a task has started, the failed requests may be those of its predecessor.
+const REQUESTS_GRACE: u64 = 30_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -84,6 +90,12 @@ pub struct Service {
     /// The state of the last update in Docker's words, such as `paused`.
     pub update: String,
     pub tasks: Vec<Task>,
+    /// The restart condition is `none`.
+    pub is_never_restarted: bool,
+    /// The service has ports, a health check or a host name, so an exit with status 0 is no completion.
+    pub is_server: bool,
+    /// The problem of a finding about the requests for this service, without its subject.
+    pub failing_requests: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -120,6 +132,7 @@ impl Task {
     fn exit_reason(&self) -> String {
         let error = match (&self.error, self.has_completed()) {
             (Some(error), _) => error,
+            (None, false) if !self.has_failed() => "the task was stopped",
             (None, true) => "the container exited with status 0",
             (None, false) => "the task failed",
         };
@@ -192,7 +205,10 @@ impl Slot<'_> {
         let error = self.task.error.clone().unwrap_or_default();
         let lost = self.earlier.first();
         match lost.filter(|task| task.node_state == NodeState::Unreachable) {
-            Some(lost) => SlotState::Vacant(format!("{}: {error}", unreachable(lost))),
+            Some(lost) => SlotState::Vacant(format!(
+                "{}, and no other node can run the task",
+                unreachable(lost)
+            )),
             None if now.saturating_sub(self.task.created) < SCHEDULING_GRACE => {
                 SlotState::Starting(error)
             }
@@ -200,16 +216,22 @@ impl Slot<'_> {
         }
     }
 
-    /// A crash loop is over when the task has run for twice as long as its predecessor lived.
-    fn crash_loop(&self, now: u64) -> Option<String> {
-        let is_recent_exit = |task: &&&Task| {
+    /// The unbroken series of exits before the present task, newest first.
+    fn recent_exits(&self, now: u64) -> Vec<&Task> {
+        let is_recent_exit = |task: &&Task| {
             let window = match task.has_failed() {
                 true => CRASH_LOOP_WINDOW,
                 false => CLEAN_EXIT_WINDOW,
             };
             task.has_exited() && now.saturating_sub(task.since) < window
         };
-        let exits: Vec<_> = self.earlier.iter().take_while(is_recent_exit).collect();
+        let earlier = self.earlier.iter().copied();
+        earlier.take_while(is_recent_exit).collect()
+    }
+
+    /// A crash loop is over when the task has run for twice as long as its predecessor lived.
+    fn crash_loop(&self, now: u64) -> Option<String> {
+        let exits = self.recent_exits(now);
         let [last, .., first] = exits[..] else {
             return None;
         };
@@ -317,8 +339,50 @@ impl Service {
     /// `now` is in Unix milliseconds.
     #[must_use]
     pub fn verdict(&self, now: u64) -> Verdict {
-        let (health, reason) = self.decide(now);
+        let is_new =
+            |task: &Task| task.is_available() && now.saturating_sub(task.since) < REQUESTS_GRACE;
+        let (health, reason) = match (self.decide(now), &self.failing_requests) {
+            ((Health::Healthy, _), Some(problem)) if self.tasks.iter().any(is_new) => (
+                Health::Starting,
+                Some(format!(
+                    "a task has just started, but the service still {problem}"
+                )),
+            ),
+            ((Health::Healthy, _), Some(problem)) => {
+                (Health::Failing, Some(format!("it {problem}")))
+            }
+            (decided, _) => decided,
+        };
         Verdict { health, reason }
+    }
+
+    /// How the containers of a service have failed, if that makes the service fail.
+    #[must_use]
+    pub fn exit_kind(&self, now: u64) -> Option<ExitKind> {
+        let kind = |slot: &Slot<'_>| {
+            if self.mode.is_job() {
+                let has_failed = matches!(slot.job_state(now), SlotState::Failing(_));
+                return has_failed.then_some(ExitKind::JobFailed);
+            }
+            if self.is_abandoned(slot.task) {
+                return Some(ExitKind::NotRestarted);
+            }
+            let is_loop = slot.recent_exits(now).len() >= REPORTED_EXITS;
+            (is_loop && slot.crash_loop(now).is_some()).then_some(ExitKind::CrashLoop)
+        };
+        let found = self.slots().iter().find_map(kind);
+        found.filter(|_| self.decide(now).0 == Health::Failing)
+    }
+
+    /// Whether Swarm has given up the last task of a slot although its work is not done.
+    fn is_abandoned(&self, task: &Task) -> bool {
+        let is_unfinished = match task.has_completed() {
+            true => self.is_server,
+            // A global service needs no task on a node that it has left.
+            false => task.has_failed() || self.is_never_restarted && !self.is_global(),
+        };
+        let is_needed = task.node_state == NodeState::Ready || !self.is_global();
+        task.up_to_date && !task.is_wanted() && is_unfinished && is_needed
     }
 
     fn decide(&self, now: u64) -> (Health, Option<String>) {
@@ -328,6 +392,12 @@ impl Service {
         for slot in &slots {
             let state = match self.mode.is_job() {
                 true => Some(slot.job_state(now)),
+                false
+                    if self.is_abandoned(slot.task)
+                        && slot.task.node_state != NodeState::Unreachable =>
+                {
+                    Some(SlotState::Vacant(slot.task.exit_reason()))
+                }
                 false => slot.state(now),
             };
             let Some(state) = state else { continue };

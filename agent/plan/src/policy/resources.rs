@@ -25,13 +25,14 @@ pub(super) const FILE_REFERENCES: [(Kind, &str, &str, &str); 2] = [
 ];
 /// The reserved labels that only affect their own service, or whose values are checked as resources. Each also
 /// stands for the labels below it, such as `swarmer.cron.timeout`.
-const OWN_LABELS: [&str; 21] = [
+const OWN_LABELS: [&str; 22] = [
     STACK_LABEL,
     IMAGE_LABEL,
     CACHE_LABEL,
     SHARED_LABEL,
     ALLOWED_NAMES,
     "swarmer:finished",
+    "swarmer:may-finish",
     "swarmer.allow",
     "swarmer.check",
     "swarmer.compress",

@@ -48,15 +48,21 @@ pub fn is_run_of(run: &str, service: &str) -> bool {
 /// Whether a service may be meant to run once: Docker never restarts it, and nothing shows that it is a server.
 #[must_use]
 pub fn is_one_shot(spec: &Value) -> bool {
+    is_never_restarted(spec) && !is_server(spec)
+}
+
+/// Whether the service has ports, a health check or a host name.
+#[must_use]
+pub fn is_server(spec: &Value) -> bool {
     let check = &container_spec(spec)["Healthcheck"]["Test"][0];
-    let is_server = endpoint_ports(spec).next().is_some()
+    endpoint_ports(spec).next().is_some()
         || check.is_string() && check != "NONE"
-        || spec["Labels"]["swarmer.host"].is_string();
-    is_never_restarted(spec) && !is_server
+        || spec["Labels"]["swarmer.host"].is_string()
 }
 
 /// Writing the template of a scheduled job runs nothing, so it does not count.
-pub(crate) fn is_never_restarted(spec: &Value) -> bool {
+#[must_use]
+pub fn is_never_restarted(spec: &Value) -> bool {
     spec["TaskTemplate"]["RestartPolicy"]["Condition"] == "none" && !is_template(spec)
 }
 

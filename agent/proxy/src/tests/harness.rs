@@ -264,6 +264,7 @@ pub(super) fn backend_tls() -> Arc<ServerConfig> {
 
 pub(super) struct Proxy {
     pub(super) shared: Arc<Shared>,
+    pub(super) web: Arc<Web>,
     pub(super) https: SocketAddr,
     pub(super) http: SocketAddr,
 }
@@ -304,9 +305,10 @@ impl Proxy {
         let http = listen(move |stream, peer| {
             serve_plain(Arc::clone(&plain), stream, peer, Shutdown::new())
         });
+        let secure = Arc::clone(&web);
         let https = listen(move |stream, peer| {
             serve_secure(
-                Arc::clone(&web),
+                Arc::clone(&secure),
                 Arc::clone(&tls),
                 stream,
                 peer,
@@ -315,6 +317,7 @@ impl Proxy {
         });
         Self {
             shared,
+            web,
             https: https.await,
             http: http.await,
         }

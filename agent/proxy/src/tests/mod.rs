@@ -10,3 +10,4 @@ mod restarts;
 mod reuse;
 mod timeouts;
 mod tls_termination;
+mod traffic;

@@ -94,7 +94,7 @@ async fn the_error_for_an_unreachable_task_names_its_node_and_address() {
     promptly(async {
         loop {
             let until = Instant::from_std(clock::now() + Duration::from_millis(200));
-            let failed = upstreams.connect("a.test", None, until).await.err();
+            let failed = upstreams.connect("a.test", None, until, || ()).await.err();
             if failed == Some(NoTask::TooLate(expected.clone())) {
                 return;
             }

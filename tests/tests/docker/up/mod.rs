@@ -4,6 +4,7 @@
 mod builds;
 mod data;
 mod everyday;
+mod findings;
 mod lifecycle;
 
 use std::fs;

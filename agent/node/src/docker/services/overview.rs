@@ -4,21 +4,25 @@
 //! all versions of a service apart.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 
 use bollard::models::{Node, NodeSpecAvailabilityEnum, NodeState as DockerNodeState};
 use serde_json::{Value, json};
 use swarmer_api::swarm::{ServiceOverview, TaskOverview, Usage};
-use swarmer_core::model::MemberStatus;
+use swarmer_core::model::{Finding, MemberStatus};
 use swarmer_core::state::State;
 use swarmer_plan::deploys::finished::is_finished;
+use swarmer_plan::health::FailedService;
 use swarmer_plan::health::service_health::{Health, Mode, NodeState, Service, Task};
 use swarmer_plan::jobs::job_of;
-use swarmer_plan::spec::job_labels::CRON_LABEL;
+use swarmer_plan::spec::job_labels::{CRON_LABEL, is_template};
 use swarmer_plan::spec::json::{TasksByService, items, string, unix_millis};
 use swarmer_plan::spec::labels::STACK_LABEL;
+use swarmer_plan::spec::one_off::{RUN_LABEL, is_never_restarted, is_server};
+use swarmer_plan::spec::replicas::Replicas;
 use swarmer_plan::stacks::observation::is_current;
 use swarmer_plan::swarm::Records;
-use swarmer_runtime::http_client::{escape, escape_path};
+use swarmer_runtime::http_client::{Request, escape, escape_path};
 use swarmer_runtime::task::clock;
 
 use super::{names, statuses};
@@ -54,10 +58,11 @@ pub fn cluster_nodes(state: &State) -> ClusterNodes {
 }
 
 impl LocalEngine {
-    /// All services by name, without their `urls`.
+    /// All services by name, without their `urls`. `failing_routes` has the findings about their requests.
     pub async fn service_overviews(
         &self,
         members: &ClusterNodes,
+        failing_routes: &[Finding],
     ) -> Result<Vec<ServiceOverview>, EngineError> {
         let (services, tasks, nodes) = tokio::try_join!(
             self.get("service ls", "/services?status=true"),
@@ -65,7 +70,54 @@ impl LocalEngine {
             self.nodes(),
         )?;
         let now = clock::unix_millis();
-        overviews(&services, &tasks, &nodes, members, now)
+        overviews(&services, &tasks, &nodes, members, failing_routes, now)
+    }
+
+    /// The services whose containers have failed. Runs and scheduled jobs are reported elsewhere.
+    ///
+    /// `settled` is the hash of the last listings in which no service was failing. The same listings are not parsed
+    /// again, because that would be most of an idle agent's work.
+    pub async fn failed_services(
+        &self,
+        members: &ClusterNodes,
+        settled: &mut Option<u64>,
+    ) -> Result<Vec<FailedService>, EngineError> {
+        let listings = tokio::try_join!(
+            self.send("service ls", Request::get("/services")),
+            self.send("service ps", Request::get("/tasks")),
+        )?;
+        let hash = BuildHasherDefault::<DefaultHasher>::new().hash_one(&listings);
+        if *settled == Some(hash) {
+            return Ok(Vec::new());
+        }
+        let (nodes, now) = (self.nodes().await?, clock::unix_millis());
+        let [services, tasks] = [listings.0, listings.1]
+            .map(|body| serde_json::from_slice::<Value>(&body).unwrap_or_default());
+        let (tasks, nodes) = (
+            TasksByService::new(items(&tasks)),
+            node_states(&nodes, members),
+        );
+        let failed = items(&services).filter_map(|found| {
+            let spec = &found["Spec"];
+            if spec["Labels"][RUN_LABEL].is_string() || is_template(spec) {
+                return None;
+            }
+            let mut service = service(found, &tasks, &nodes);
+            service.replicas = Replicas::of_spec(spec).map_or(service.replicas, |all| all.asked);
+            Some(FailedService {
+                kind: service.exit_kind(now)?,
+                service: string(&spec["Name"]).to_owned(),
+                reason: service.verdict(now).reason?,
+                running: service
+                    .tasks
+                    .iter()
+                    .filter(|task| task.is_available())
+                    .count() as u64,
+            })
+        });
+        let failed: Vec<FailedService> = failed.collect();
+        *settled = failed.is_empty().then_some(hash);
+        Ok(failed)
     }
 
     /// The service's ID and its tasks, without their `usage`.
@@ -93,6 +145,7 @@ fn overviews(
     tasks: &Value,
     nodes: &[Node],
     members: &ClusterNodes,
+    failing_routes: &[Finding],
     now: u64,
 ) -> Result<Vec<ServiceOverview>, EngineError> {
     let typed_tasks: Vec<_> = typed("service ps", tasks)?;
@@ -109,6 +162,8 @@ fn overviews(
         }
         let mut service = service(found, &tasks, &nodes);
         service.replicas = service.replicas.saturating_sub(status.stand_ins);
+        let route = failing_routes.iter().find(|one| one.subject == status.name);
+        service.failing_requests = route.map(|finding| finding.problem.clone());
         let mut verdict = service.verdict(now);
         if is_finished(&found["Spec"]) {
             (verdict.health, verdict.reason) = (Health::Completed, None);
@@ -180,6 +235,9 @@ fn service(found: &Value, tasks: &TasksByService<'_>, nodes: &NodeStates<'_>) ->
         replicas: replicas.unwrap_or(1),
         update: string(&found["UpdateStatus"]["State"]).to_owned(),
         tasks: own.collect(),
+        is_never_restarted: is_never_restarted(&found["Spec"]),
+        is_server: is_server(&found["Spec"]),
+        failing_requests: None,
     }
 }
 
@@ -249,7 +307,7 @@ mod tests {
         let name = "w1".to_owned();
         let members = [("n".to_owned(), ClusterNode { name, unreachable })].into();
         let now = unix_millis(&json!(NOW));
-        let all = overviews(&json!([service]), &json!(tasks), &nodes, &members, now);
+        let all = overviews(&json!([service]), &json!(tasks), &nodes, &members, &[], now);
         all.unwrap().remove(0)
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use swarmer_plan::deploys::finished::set_finished;
+use swarmer_plan::deploys::finished::{has_finished_meanwhile, set_finished};
 use swarmer_plan::deploys::project::Command;
 use swarmer_plan::policy::repository;
 use swarmer_plan::spec::json::{container_spec, items, string};
@@ -133,13 +133,13 @@ impl LocalEngine {
         }
     }
 
-    /// Marks an observed service as finished. Nothing happens if the service has changed since the observation.
-    pub async fn finish_service(&self, service: &Value) -> Result<(), EngineError> {
+    /// Marks an observed service as finished. Returns `false` if the service has changed since the observation.
+    pub async fn finish_service(&self, service: &Value) -> Result<bool, EngineError> {
         let mut spec = service["Spec"].clone();
         set_finished(&mut spec);
         match self.update_spec(service, &spec).await {
-            Err(error) if error.is_outdated() => Ok(()),
-            result => result,
+            Err(error) if error.is_outdated() => Ok(false),
+            result => result.map(|()| true),
         }
     }
 
@@ -183,7 +183,9 @@ impl LocalEngine {
                 let wanted = forced.max(retry.copied().unwrap_or(0));
                 // Any update runs a job again, and an earlier attempt may have been written after all.
                 let changes = found.changes(stack, name, &present);
-                if wanted == forced && changes.act == Act::Keep {
+                let is_done =
+                    has_finished_meanwhile(&present["Spec"], &spec) && !changes.replaces_tasks();
+                if wanted == forced && (changes.act == Act::Keep || is_done) {
                     return Ok(());
                 }
                 // Swarm replaces the tasks even if their template only has another order, or spells out a default.

@@ -6,7 +6,7 @@ use serde::Serialize;
 use swarmer_api::responses::Ca;
 use swarmer_cluster::store::{Answer, NO_LEADER, Question, StatusReport};
 use swarmer_core::model::{
-    CheckStatus, ClusterStatus, Member, MemberSummary, NodeId, Topic, facts, is_reserved,
+    CheckStatus, ClusterStatus, Finding, Member, MemberSummary, NodeId, Topic, facts, is_reserved,
 };
 use swarmer_core::state::State;
 use swarmer_http::base::{Outcome, Problem, Reply, Request, parse_uint, read};
@@ -44,6 +44,11 @@ pub(super) async fn current_status(api: &Api) -> ClusterStatus {
 
 pub(crate) async fn cluster_status(api: &Api) -> ClusterStatus {
     with_findings(status_without_findings(api).await)
+}
+
+/// The findings about routes whose requests fail. There are none while the cluster has no leader.
+pub(super) async fn failing_routes(api: &Api) -> Vec<Finding> {
+    health::failing_routes(&status_without_findings(api).await)
 }
 
 fn with_findings(mut status: ClusterStatus) -> ClusterStatus {

@@ -16,10 +16,15 @@ use crate::proxy;
 pub(super) async fn list_services(api: &Api, request: &Request) -> Outcome {
     let engine = api.parts().manager()?;
     let members = cluster_nodes(&api.store().state());
-    let mut services = Box::pin(engine.service_overviews(&members)).await?;
+    let sites = open_sites(api).unwrap_or_default();
+    let failing = match sites.is_empty() {
+        true => Vec::new(),
+        false => Box::pin(super::cluster_status::failing_routes(api)).await,
+    };
+    let mut services = Box::pin(engine.service_overviews(&members, &failing)).await?;
     super::jobs::add_results(&api.store().state(), &mut services);
     services.retain(|service| request.caller.sees_stack(service.stack.as_deref()));
-    for site in open_sites(api).unwrap_or_default() {
+    for site in sites {
         let mut services = services.iter_mut();
         if let Some(service) = services.find(|service| service.status.name == site.name) {
             let urls = site.places.iter().map(|place| format!("https://{place}"));

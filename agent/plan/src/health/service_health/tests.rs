@@ -39,8 +39,8 @@ fn service(mode: Mode, replicas: u64, tasks: &[&str]) -> Service {
     Service {
         mode,
         replicas,
-        update: String::new(),
         tasks: tasks.iter().map(|line| task(line)).collect(),
+        ..Service::default()
     }
 }
 
@@ -111,7 +111,7 @@ fn errors_of_older_versions_do_not_count() {
 fn tasks_on_an_unreachable_node_are_not_replicas() {
     check(Mode::Replicated, &[
         (1, &["1 dead running running 99 98"], Failing, "node dead is unreachable"),
-        (1, &["1 - running pending 2 2", "1 dead shutdown running 99 98"], Failing, "node dead is unreachable: no suitable node"),
+        (1, &["1 - running pending 2 2", "1 dead shutdown running 99 98"], Failing, "node dead is unreachable, and no other node can run the task"),
         // A temporary replica takes over.
         (1, &["1 dead running running 99 98", "2 w2 running assigned 1 1"], Starting, "a task on w2 is waiting to start"),
         (1, &["1 dead running running 99 98", "2 w2 running running 2 1"], Healthy, ""),
@@ -175,4 +175,44 @@ fn current_tasks_are_listed_first() {
     let listed: Vec<_> = listed.map(|(task, current)| (&*task.id, current)).collect();
     let expected = [(2, true), (1, true), (3, false), (0, false)];
     assert_eq!(listed, expected.map(|(at, current)| (tasks[at], current)));
+}
+
+#[test]
+#[rustfmt::skip]
+fn a_container_that_fails_is_reported_whatever_its_restart_policy() {
+    use ExitKind::{CrashLoop, JobFailed, NotRestarted};
+    use Mode::{Global, Replicated, ReplicatedJob};
+    const LOOP: [&str; 4] = ["1 w1 running running 9 4", "1 w1 shutdown failed 26 9", "1 w1 shutdown failed 43 26", "1 w1 shutdown failed 60 43"];
+    for (mode, is_server, tasks, expected) in [
+        (Replicated, false, &["1 w1 shutdown failed 99 9"][..], Some(NotRestarted)),
+        (Replicated, false, &["1 w1 shutdown complete 99 9"], None),
+        (Replicated, true, &["1 w1 shutdown complete 99 9"], Some(NotRestarted)),
+        (Replicated, false, &["1 drained shutdown shutdown 99 9"], Some(NotRestarted)),
+        (Replicated, true, &["1 dead shutdown running 99 9"], Some(NotRestarted)),
+        (Replicated, true, &["1 dead running running 99 9"], None),
+        (Replicated, true, &["1 w1 running running 9 8", "1 w1 shutdown failed 99 20 old"], None),
+        (Replicated, true, &["2 w1 running running 9 8", "1 w1 shutdown failed 99 20"], None),
+        (Global, true, &["0 w1 shutdown failed 99 9", "0 w2 running running 99 98"], Some(NotRestarted)),
+        (Global, true, &["0 drained shutdown shutdown 99 9", "0 w2 running running 99 98"], None),
+        (Replicated, true, &LOOP, Some(CrashLoop)),
+        (Replicated, true, &LOOP[..3], None),
+        (ReplicatedJob, false, &["0 w1 shutdown failed 9 8"], Some(JobFailed)),
+        (ReplicatedJob, false, &["0 w1 complete complete 9 8"], None),
+    ] {
+        let service = Service { is_server, is_never_restarted: true, ..service(mode, 1, tasks) };
+        assert_eq!(service.exit_kind(NOW), expected, "{tasks:?}");
+    }
+}
+
+#[test]
+fn a_service_whose_requests_fail_is_not_healthy() {
+    for (replicas, task, expected) in [
+        (1, "1 w1 running running 99 98", Failing),
+        (1, "1 w1 running running 9 8", Starting),
+        (0, "1 w1 remove running 99 98", Stopped),
+    ] {
+        let mut service = service(Mode::Replicated, replicas, &[task]);
+        service.failing_requests = Some("fails most requests".to_owned());
+        assert_eq!(service.verdict(NOW).health, expected, "{task}");
+    }
 }

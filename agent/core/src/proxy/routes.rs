@@ -1,7 +1,7 @@
-//! The requests with which the agent checks what a site's visitors get.
+//! The requests with which a deploy and the proxy check what a site's visitors get.
 
-use swarmer_core::proxy::names::Place;
-use swarmer_core::proxy::site::Site;
+use super::names::Place;
+use super::site::Site;
 
 /// A URL of a site, and how it is checked.
 #[derive(Clone, Debug, PartialEq, Eq)]

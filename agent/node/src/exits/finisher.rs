@@ -1,0 +1,136 @@
+//! Keeps Swarm from restarting a one-off command that succeeds after its deploy has ended.
+//!
+//! Swarm restarts the command after 5 s, so this loop runs on every manager, and needs no election. If it comes too
+//! late, the command runs again: that is better than a server that stays down.
+
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use serde_json::Value;
+use swarmer_cluster::store::Store;
+use swarmer_core::model::{NewEvent, Requester, Subject};
+use swarmer_plan::deploys::exit_causes::ExitCause;
+use swarmer_plan::deploys::finished::{self, Exit};
+use swarmer_plan::spec::json::string;
+use swarmer_plan::spec::labels::STACK_LABEL;
+use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
+
+use super::causes::cause_of;
+use crate::docker::{EngineError, LocalEngine};
+
+/// A deploy watches a new service for at least this long.
+const TICK: Duration = Duration::from_secs(5);
+const WHILE_WATCHING: Duration = Duration::from_secs(1);
+const UPDATE_ATTEMPTS: usize = 5;
+const AFTER_AN_UPDATE: Duration = Duration::from_millis(300);
+
+pub(crate) struct Finisher {
+    store: Arc<Store>,
+    engine: Arc<LocalEngine>,
+    /// The IDs of the completed tasks that need no further attention.
+    handled: BTreeSet<String>,
+    is_watching: bool,
+}
+
+impl Finisher {
+    pub(crate) async fn run(store: Arc<Store>, engine: Arc<LocalEngine>, shutdown: Shutdown) {
+        let this = Self {
+            store,
+            engine,
+            handled: BTreeSet::new(),
+            is_watching: false,
+        };
+        // A round may wait for an engine that has no quorum, and can safely be cancelled at any step.
+        tokio::select! {
+            () = Looper::new("one-off services", TICK, &shutdown).run(this) => {}
+            () = shutdown.begun() => {}
+        }
+    }
+
+    async fn watch(&mut self) -> Result<(), EngineError> {
+        let mut services = self
+            .engine
+            .services_with_label(finished::MAY_FINISH)
+            .await?;
+        services.retain(|service| finished::is_watched(service, clock::unix_millis()));
+        self.is_watching = !services.is_empty();
+        let ids = Vec::from_iter(services.iter().map(|service| string(&service["ID"])));
+        let mut tasks = self.engine.tasks_by("service", &ids).await?;
+        tasks.retain(|task| task["Status"]["State"] == "complete");
+        let is_new = |task: &Value| !self.handled.contains(string(&task["ID"]));
+        let ended = services.iter().filter(|service| {
+            let mut own = tasks
+                .iter()
+                .filter(|task| task["ServiceID"] == service["ID"]);
+            own.any(is_new)
+        });
+        let results = join_all(Vec::from_iter(ended.map(|service| self.finish(service)))).await;
+        results.into_iter().collect::<Result<(), _>>()?;
+        let completed = tasks.iter().map(|task| string(&task["ID"]).to_owned());
+        self.handled = completed.collect();
+        Ok(())
+    }
+
+    /// Repeats the update if it conflicts with another one, or if Swarm misses a task that changes at the same moment.
+    async fn finish(&self, listed: &Value) -> Result<(), EngineError> {
+        let name = string(&listed["Spec"]["Name"]);
+        let stack = string(&listed["Spec"]["Labels"][STACK_LABEL]);
+        let mut is_mine = false;
+        for _ in 0..UPDATE_ATTEMPTS {
+            let observation = self.engine.observe_stack(stack).await?;
+            let Some(service) = observation.service(name) else {
+                break;
+            };
+            let is_due = match finished::late_exit(&observation, service) {
+                Some(exit) => self.has_ended_by_itself(&exit).await,
+                None => finished::has_stray_task(&observation, service),
+            };
+            if !is_due {
+                break;
+            }
+            let is_written = self.engine.finish_service(service).await?;
+            is_mine |= is_written && !finished::is_finished(&service["Spec"]);
+            tokio::time::sleep(AFTER_AN_UPDATE).await;
+        }
+        if is_mine {
+            let event = NewEvent {
+                subject: Subject::Service(name.to_owned()),
+                what: format!("{name} has finished, and is not restarted"),
+                seen: "its container exited with code 0 by itself. If it must keep running, give it `restart: always`".to_owned(),
+                cause: None,
+            };
+            self.store.add_event(Requester::Agent, event).await;
+        }
+        Ok(())
+    }
+
+    async fn has_ended_by_itself(&self, exit: &Exit) -> bool {
+        cause_of(&self.store, exit).await == Some(ExitCause::ByItself)
+    }
+}
+
+impl Round for Finisher {
+    type Error = Infallible;
+
+    fn rest(&self) -> Duration {
+        self.engine.latency().rest()
+    }
+
+    async fn wake(&mut self) {
+        std::future::pending().await
+    }
+
+    async fn round(&mut self) -> Result<Next, Infallible> {
+        // An engine that is not a working manager is reported elsewhere.
+        if let Err(error) = Box::pin(self.watch()).await {
+            tracing::debug!(%error, "cannot check whether one-off services have finished");
+        }
+        Ok(match self.is_watching {
+            true => Next::After(WHILE_WATCHING),
+            false => Next::OnTick,
+        })
+    }
+}

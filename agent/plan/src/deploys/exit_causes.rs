@@ -1,0 +1,103 @@
+//! Tells a container that has ended by itself from one that was stopped.
+//!
+//! Swarm marks both tasks as complete if the exit code is 0, and servers exit with 0 at `docker stop` or at a reboot.
+//! Only the container's own node sees the difference, and reports it in the fact [`EXIT_CAUSES`].
+
+use std::collections::{BTreeSet, VecDeque};
+
+use serde::{Deserialize, Serialize};
+
+/// Why the node's most recent containers have exited. Nodes before 0.4.0 do not report it.
+pub const EXIT_CAUSES: &str = "exit_causes";
+const REMEMBERED: usize = 20;
+const SHORT_ID: usize = 12;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ExitCause {
+    ByItself,
+    /// The container was sent a signal, or that cannot be ruled out.
+    Stopped,
+}
+
+/// The exits on one node, with the newest last.
+#[derive(Debug, Default)]
+pub struct ExitCauses {
+    signalled: BTreeSet<String>,
+    exits: VecDeque<(String, ExitCause)>,
+}
+
+fn short(container: &str) -> &str {
+    container.get(..SHORT_ID).unwrap_or(container)
+}
+
+impl ExitCauses {
+    pub fn signalled(&mut self, container: String) {
+        self.signalled.insert(container);
+    }
+
+    #[must_use]
+    pub fn is_signalled(&self, container: &str) -> bool {
+        self.signalled.contains(container)
+    }
+
+    /// Forgets the signals that were sent to containers which are gone.
+    pub fn retain_signals(&mut self, running: &[String]) {
+        self.signalled.retain(|one| running.contains(one));
+    }
+
+    /// `is_doubtful`: the container may have got a signal that this node's agent has not seen.
+    pub fn exited(&mut self, container: &str, is_doubtful: bool) {
+        let cause = match self.signalled.remove(container) || is_doubtful {
+            true => ExitCause::Stopped,
+            false => ExitCause::ByItself,
+        };
+        // Docker repeats the last events for a new subscriber, possibly without the signal.
+        if self.exits.iter().all(|(id, _)| id != short(container)) {
+            self.exits.push_back((short(container).to_owned(), cause));
+        }
+        if self.exits.len() > REMEMBERED {
+            self.exits.pop_front();
+        }
+    }
+
+    #[must_use]
+    pub fn to_fact(&self) -> String {
+        serde_json::to_string(&self.exits).unwrap_or_default()
+    }
+
+    /// `None` if the fact does not mention the container.
+    #[must_use]
+    pub fn find(fact: &str, container: &str) -> Option<ExitCause> {
+        let exits: Vec<(String, ExitCause)> = serde_json::from_str(fact).ok()?;
+        let found = exits.into_iter().find(|(id, _)| id == short(container));
+        found.map(|(_, cause)| cause)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::ExitCause::{ByItself, Stopped};
+    use super::*;
+
+    #[test]
+    fn only_an_exit_without_a_signal_or_a_doubt_is_the_container_s_own() {
+        let mut causes = ExitCauses::default();
+        causes.signalled("stopped".into());
+        for (container, is_doubtful) in [
+            ("stopped", false),
+            ("stopped", false),
+            ("rebooted", true),
+            ("0123456789abcdef", false),
+        ] {
+            causes.exited(container, is_doubtful);
+        }
+        let all = ["stopped", "rebooted", "0123456789abcdef", "running"];
+        let found = all.map(|container| ExitCauses::find(&causes.to_fact(), container));
+        assert_eq!(found, [Some(Stopped), Some(Stopped), Some(ByItself), None]);
+        for number in 0..REMEMBERED {
+            causes.exited(&number.to_string(), false);
+        }
+        assert_eq!(ExitCauses::find(&causes.to_fact(), "rebooted"), None);
+    }
+}

@@ -1,0 +1,73 @@
+//! Findings about containers that fail although Swarm's task counts do not show it: those that Swarm does not restart,
+//! and those in a crash loop, which run for most of the time.
+
+use serde::{Deserialize, Serialize};
+use swarmer_core::model::{ClusterStatus, Finding, facts};
+
+use super::is_heard;
+use crate::codes;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ExitKind {
+    NotRestarted,
+    CrashLoop,
+    JobFailed,
+}
+
+/// An entry of the fact [`facts::SWARM_EXITS`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FailedService {
+    pub service: String,
+    pub kind: ExitKind,
+    /// As `swarmer ps` shows it.
+    pub reason: String,
+    pub running: u64,
+}
+
+/// `missing` has the findings from Swarm's task counts, which are not repeated.
+pub(super) fn findings(status: &ClusterStatus, missing: &[Finding]) -> Vec<Finding> {
+    let reports = status.members.iter().filter(|member| is_heard(member));
+    let mut failed: Vec<FailedService> = reports
+        .filter_map(|one| serde_json::from_str::<Vec<_>>(&one.reported(facts::SWARM_EXITS)).ok())
+        .flatten()
+        .collect();
+    failed.retain(|one| {
+        one.kind != ExitKind::NotRestarted
+            || !missing.iter().any(|known| known.subject == one.service)
+    });
+    // For a moment after an election, the old and the new leader of the Swarm both report.
+    failed.sort_by(|one, other| one.service.cmp(&other.service));
+    failed.dedup_by(|one, other| one.service == other.service);
+    failed.iter().map(finding).collect()
+}
+
+fn finding(failed: &FailedService) -> Finding {
+    let name = &failed.service;
+    let logs = format!("Run `swarmer logs {name}` to see why");
+    let finding = match (failed.kind, failed.running) {
+        (ExitKind::CrashLoop, _) => {
+            Finding::fails(codes::SERVICE_CRASH_LOOP, name, "keeps exiting")
+                .next(format!("{logs}."))
+        }
+        // The deploy that has run the job reports its failure, and the previous release may work well.
+        (ExitKind::JobFailed, _) => {
+            Finding::warns(codes::SERVICE_JOB_FAILED, name, "has not completed").next(format!(
+                "{logs}. The next deploy runs the job again, and so does `swarmer restart {name}`."
+            ))
+        }
+        (ExitKind::NotRestarted, running) => {
+            let (code, problem) = match running {
+                0 => (codes::SERVICE_NO_TASKS, "has stopped"),
+                _ => (codes::SERVICE_TASKS_MISSING, "has lost some of its tasks"),
+            };
+            Finding::fails(code, name, problem)
+                .cost("Its restart policy keeps Swarm from starting it again.")
+                .next(format!("{logs}, and `swarmer restart {name}` to start it."))
+        }
+    };
+    // No change of the nodes repairs any of these, so upgrades do not wait for them.
+    finding
+        .evidence(format!("Cause: {}.", failed.reason))
+        .set_apart(true)
+}

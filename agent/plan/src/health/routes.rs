@@ -1,0 +1,156 @@
+//! Findings about routes whose requests mostly fail, from the reports of all proxies.
+
+use swarmer_core::model::{ClusterStatus, Finding, facts, is_alive};
+use swarmer_core::proxy::traffic::{Check, Traffic, TrafficBySite};
+
+use crate::codes;
+
+/// Fewer failed requests than this are no incident.
+const MIN_FAILURES: u64 = 5;
+/// Unless the check fails too, the errors must be spread over this many samples. A short burst is no incident.
+const MIN_SAMPLES: u32 = 3;
+
+/// One finding for each service that has such a route.
+#[must_use]
+pub fn failing_routes(status: &ClusterStatus) -> Vec<Finding> {
+    let mut sites = TrafficBySite::new();
+    for member in status.members.iter().filter(|member| is_alive(member)) {
+        let reported = member.reported(facts::PROXY_TRAFFIC);
+        let reported: TrafficBySite = serde_json::from_str(&reported).unwrap_or_default();
+        for (site, traffic) in reported {
+            sites.entry(site).or_default().add(&traffic);
+        }
+    }
+    let failing = sites.values().filter(|traffic| is_failing(traffic));
+    let mut findings = Vec::from_iter(failing.map(|traffic| finding(traffic, status.time)));
+    findings.sort_by(|one, other| one.subject.cmp(&other.subject));
+    findings.dedup_by(|one, other| one.subject == other.subject);
+    findings
+}
+
+/// Returns the failures and the successes.
+fn outcomes(traffic: &Traffic) -> (u64, u64) {
+    let (errors, successes) = (traffic.errors, traffic.successes);
+    match traffic.check.has_failed() {
+        true => (errors.saturating_add(traffic.unanswered), successes),
+        false => (errors, successes.saturating_add(traffic.redirects)),
+    }
+}
+
+fn is_failing(traffic: &Traffic) -> bool {
+    let (failures, successes) = outcomes(traffic);
+    let are_most = |failures: u64| failures >= MIN_FAILURES && failures > successes;
+    if traffic.check.has_failed() {
+        return are_most(failures);
+    }
+    // One client's errors prove nothing if it repeats one request, or if the route is known to work for others.
+    let clients = traffic.clients.values();
+    let excused =
+        clients.filter(|one| one.repeated.is_some() || traffic.check != Check::Inconclusive);
+    let excused = excused.map(|one| one.count).max().unwrap_or(0);
+    are_most(failures.saturating_sub(excused))
+        && traffic.samples_with_errors.count_ones() >= MIN_SAMPLES
+}
+
+fn finding(traffic: &Traffic, now: u64) -> Finding {
+    let (service, (failures, successes)) = (&traffic.service, outcomes(traffic));
+    let all = failures.saturating_add(successes);
+    let check = match traffic.check {
+        Check::Failed(Some(status)) => format!(" The proxy's own request got status {status}."),
+        Check::Failed(None) => " The proxy's own request timed out.".to_owned(),
+        _ => String::new(),
+    };
+    let problem = format!("fails most requests to https://{}", traffic.route);
+    let mut finding = Finding::fails(codes::SERVICE_REQUESTS_FAILING, service, problem)
+        .evidence(format!(
+            "{failures} of the last {all} requests got a 5xx status or no response.{check}"
+        ))
+        .next(format!(
+            "Run `swarmer logs {service}` to see why, and check the services that it depends on."
+        ))
+        .set_apart(true);
+    finding.since = traffic.failing_since.map(|since| now.saturating_sub(since));
+    finding
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+    use swarmer_core::proxy::traffic::Check::{Failed, Inconclusive, Passed, Pending};
+    use swarmer_core::proxy::traffic::ClientErrors;
+
+    use super::super::tests::{report, whole};
+    use super::*;
+
+    /// Each client has its number of errors, and the request that it repeats.
+    fn traffic(successes: u64, clients: &[(u64, Option<u16>)], check: Check) -> Traffic {
+        let errors = clients.iter().copied();
+        let errors = errors.map(|(count, repeated)| ClientErrors { count, repeated });
+        Traffic {
+            service: "web".into(),
+            route: "shop.example.com".into(),
+            successes,
+            errors: clients.iter().map(|(count, _)| count).sum(),
+            clients: (0..).zip(errors).collect(),
+            samples_with_errors: 0b11_1111,
+            check,
+            ..Traffic::default()
+        }
+    }
+
+    #[test]
+    #[rustfmt::skip]
+    fn a_route_fails_if_most_requests_do_and_no_single_client_explains_that() {
+        let hanging = |check| Traffic { unanswered: 30, ..traffic(0, &[], check) };
+        let redirecting = |check| Traffic { redirects: 30, ..traffic(0, &[(9, None); 3], check) };
+        let burst = Traffic { samples_with_errors: 0b11, ..traffic(0, &[(9, None); 3], Passed) };
+        for (what, traffic, expected) in [
+            ("one visitor of a broken site", traffic(0, &[(30, Some(1))], Failed(Some(502))), true),
+            ("one visitor of a site that hangs", hanging(Failed(None)), true),
+            ("visitors behind a working front page", traffic(9, &[(9, Some(1)); 3], Passed), true),
+            ("the only client of a broken API", traffic(0, &[(30, None)], Inconclusive), true),
+            ("a redirect to a broken page", redirecting(Failed(Some(500))), true),
+            ("a service that mostly redirects", redirecting(Inconclusive), false),
+            ("a few requests", traffic(0, &[(4, None)], Failed(Some(500))), false),
+            ("a minority", traffic(31, &[(10, None); 3], Failed(Some(500))), false),
+            ("a poller on an idle site", traffic(0, &[(900, Some(1))], Passed), false),
+            ("a poller on an idle API", traffic(0, &[(900, Some(1))], Inconclusive), false),
+            ("a scanner among visitors", traffic(20, &[(900, None), (6, None)], Passed), false),
+            ("a scanner before the first check", traffic(0, &[(900, None)], Pending), false),
+            ("long polls", hanging(Passed), false),
+            ("a burst", burst, false),
+        ] {
+            assert_eq!(is_failing(&traffic), expected, "{what}");
+        }
+    }
+
+    #[test]
+    fn the_reports_of_the_reachable_nodes_are_added_up() {
+        let found = |reports: [&Traffic; 3], last: &str| {
+            let mut status = whole();
+            for (member, traffic) in status.members.iter_mut().zip(reports) {
+                report(
+                    member,
+                    facts::PROXY_TRAFFIC,
+                    &json!({ "id": traffic }).to_string(),
+                );
+            }
+            status.members[2].status = last.into();
+            let findings = failing_routes(&status).into_iter();
+            findings.map(|one| one.evidence).collect::<String>()
+        };
+        let few = traffic(0, &[(2, Some(1))], Failed(Some(500)));
+        let expected = "6 of the last 6 requests got a 5xx status or no response. The proxy's own request got status 500.";
+        assert_eq!(found([&few; 3], "alive"), expected);
+        assert_eq!(found([&few; 3], "failed"), "");
+        assert_eq!(
+            found([&traffic(0, &[(50, Some(1))], Passed); 3], "alive"),
+            ""
+        );
+        let (bad, good) = (
+            traffic(0, &[(9, None); 3], Passed),
+            traffic(50, &[], Pending),
+        );
+        assert_eq!(found([&bad, &good, &good], "alive"), "");
+    }
+}
