@@ -1,5 +1,6 @@
-// The last lines of a service or an agent, the newest first.
+// The last lines of a service or an agent, the oldest first.
 import { useSignal } from "@preact/signals";
+import { useLayoutEffect, useRef } from "preact/hooks";
 import { useAnswer } from "./api";
 import { Text } from "./parts";
 
@@ -26,6 +27,13 @@ export function Log({ title, path }: { title: string; path: string }) {
   const log = answer.value;
   const fits = ({ node = "", level = "", text }: Line) => `${node} ${level} ${text}`.toLowerCase().includes(wanted.value.toLowerCase());
   const found = log?.lines.filter(fits) ?? [];
+  // The view follows new lines, unless the reader has scrolled up.
+  const box = useRef<HTMLPreElement>(null);
+  const follows = useRef(true);
+  useLayoutEffect(() => {
+    if (!box.current) follows.current = true;
+    else if (follows.current) box.current.scrollTop = box.current.scrollHeight;
+  });
   return (
     <section>
       <div class="head"><h2>{title}</h2>{!!log?.lines.length && <input type="search" class="narrow" aria-label="Search the log" placeholder={`Search the last ${log.lines.length} lines`} onInput={(event) => (wanted.value = event.currentTarget.value)} />}</div>
@@ -33,9 +41,9 @@ export function Log({ title, path }: { title: string; path: string }) {
       {log?.unread?.map((why) => <p class="dim" key={why}>{why}</p>)}
       {log && !found.length && <p class="dim">{log.lines.length ? "No lines match your search." : "The log is empty."}</p>}
       {found.length > 0 && (
-        <pre class="log lines">
-          {found.reverse().map(({ time, node, level = "", text }) => (
-            <div key={time + node + text} class={COLOURS[level]}><span class="dim">{when(time)}{node && ` ${node}`}</span> {text}</div>
+        <pre class="log lines" ref={box} onScroll={({ currentTarget: { scrollHeight, scrollTop, clientHeight } }) => (follows.current = scrollHeight - scrollTop - clientHeight < 8)}>
+          {found.map(({ time, node, level = "", text }, index) => (
+            <div key={index} class={COLOURS[level]}><span class="dim">{when(time)}{node && ` ${node}`}</span> {text}</div>
           ))}
         </pre>
       )}

@@ -10,6 +10,9 @@ use swarmer_runtime::task::clock;
 use super::colour::{BAD, GOOD, PLAIN, WARNING, paint};
 use super::table::Table;
 
+/// A node renews its certificate long before only this many seconds are left.
+const RENEWAL_OVERDUE: u64 = 24 * 3600;
+
 /// `answering`: without a leader, which of the members answer from here, in their order.
 pub(crate) fn render(status: &ClusterStatus, answering: Option<&[bool]>) -> String {
     let mut text = String::new();
@@ -103,10 +106,14 @@ fn voters(status: &ClusterStatus) -> String {
     text
 }
 
-/// How long a certificate is valid that ends at `expires` (Unix seconds).
+/// The state of a node's certificate that ends at `expires` (Unix seconds). The agent renews it every day or two, so
+/// the remaining time is only shown once a renewal is overdue.
 fn certificate(expires: &str, now: u64) -> String {
     match expires.parse::<u64>() {
-        Ok(expires) if expires > now => age((expires - now).saturating_mul(1000)),
+        Ok(expires) if expires > now.saturating_add(RENEWAL_OVERDUE) => "valid".to_owned(),
+        Ok(expires) if expires > now => {
+            format!("expires in {}", age((expires - now).saturating_mul(1000)))
+        }
         Ok(_) => "EXPIRED".to_owned(),
         // Not reported.
         Err(_) => String::new(),
@@ -121,7 +128,7 @@ fn table(status: &ClusterStatus) -> Table {
         "STATE",
         "LEASE",
         "SWARM",
-        "CERTIFICATE",
+        "NODE CERT",
         "VERSION",
     ])
     .with_style(|column, cell| match (column, cell.split(' ').next()) {
@@ -309,9 +316,9 @@ FAILING   api is down
     }
 
     #[test]
-    fn a_certificate_is_shown_by_the_time_that_is_left() {
-        assert_eq!(certificate("259200", 0), "3 d");
-        assert_eq!(certificate("259200", 255_600), "60 min");
+    fn a_certificate_shows_its_remaining_time_only_if_that_is_short() {
+        assert_eq!(certificate("259200", 0), "valid");
+        assert_eq!(certificate("259200", 255_600), "expires in 60 min");
         assert_eq!(certificate("259200", 259_200), "EXPIRED");
         assert_eq!(certificate("", 7), "");
     }

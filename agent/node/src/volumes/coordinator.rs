@@ -156,7 +156,9 @@ impl Coordinator {
         if idle.any(|volume| volume.owner.is_none() || volume.request.is_some()) {
             self.holdings.clear();
         }
-        let nodes = self.survey(members, listed).await;
+        let mut nodes = self.survey(members, listed).await;
+        let images = plan::unresolved_images(&volumes, services);
+        survey::find_images(&context.store, &mut nodes, &images).await;
         let view = VolumesInput {
             volumes: &volumes,
             pins,

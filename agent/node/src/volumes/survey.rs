@@ -1,11 +1,13 @@
 //! Asks the nodes which volumes are on their disks.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use rustls::ClientConfig;
 use serde_json::Value;
+use swarmer_cluster::peers::inventory;
 use swarmer_cluster::store::Store;
 use swarmer_core::model::{MemberStatus, NodeId, Role};
 use swarmer_core::state::State;
@@ -56,9 +58,26 @@ pub(super) fn nodes(
                 .find(|node| node["ID"] == entry.swarm)?
                 .clone(),
             holdings: holdings(*id),
+            images: BTreeSet::new(),
         })
     });
     nodes.collect()
+}
+
+/// Records which of these images each node has.
+pub(super) async fn find_images(store: &Store, nodes: &mut [Node], images: &[String]) {
+    if images.is_empty() {
+        return;
+    }
+    let mut inventories = Box::pin(inventory::collect(store, images)).await;
+    for node in nodes {
+        let answers = inventories
+            .remove(&node.id)
+            .into_iter()
+            .flat_map(|one| one.images);
+        let present = answers.filter_map(|(image, found)| found.map(|_| image));
+        node.images = present.collect();
+    }
 }
 
 pub(super) fn member_tls(store: &Store) -> Result<&Arc<ClientConfig>> {

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 use swarmer_core::model::grant::RestrictedRole;
-use swarmer_core::model::{NodeId, Operator, Requester, Role, TokenId};
+use swarmer_core::model::{ClusterTime, NodeId, Operator, Requester, Role, TokenId};
 use swarmer_core::state::State;
 
 use crate::access::restricted_token;
@@ -175,6 +175,18 @@ pub fn deploy_author(state: &State, node: NodeId, operator: Operator) -> String 
         deployer.describe(state);
         deployer.stack.clear();
         return format!("{deployer}, through {}", state.name_of(node));
+    }
+    // The tokens with which a cluster is formed have no description, and an ID alone tells a reader little.
+    if let Operator::Token(id) = operator
+        && let Some(row) = state.token(id)
+        && row.description.is_empty()
+        && row.created == ClusterTime::default()
+    {
+        return format!(
+            "the cluster's first {} token, through {}",
+            row.role,
+            state.name_of(node)
+        );
     }
     let author = state.author(Some(node), Requester::Operator(operator));
     author.text()

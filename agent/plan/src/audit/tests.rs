@@ -248,3 +248,25 @@ fn the_log_and_a_stacks_history_name_a_deployer() {
         "{author}"
     );
 }
+
+#[test]
+fn a_stacks_history_names_an_operator_s_token() {
+    for (description, created, expected) in [
+        ("anna", 5, "anna, through"),
+        ("", 0, "the cluster's first operator token, through"),
+        ("", 5, "operator 0101010101010101, through"),
+    ] {
+        let (mut state, id) = (cluster(), TokenId([1; 8]));
+        let row = swarmer_core::model::TokenRow {
+            id,
+            role: swarmer_core::model::Role::Operator,
+            description: description.to_owned(),
+            created: ClusterTime(created),
+            sealed_proof_key: Vec::new(),
+            wrapped_data_key: None,
+        };
+        apply(&mut state, Op::TokenPut(Box::new(row)));
+        let author = deploy_author(&state, NodeId::from_u128(1), Operator::Token(id));
+        assert!(author.starts_with(expected), "{author}");
+    }
+}

@@ -8,10 +8,8 @@ use swarmer_core::proxy::site::{BackendProtocol, Site};
 
 use super::tasks::{Inspection, Inspections, Probe, Task, site_tasks};
 
-/// A task that listens on no port yet is considered to be starting for this long.
+/// A task that does not listen on its port yet is considered to be starting for this long.
 pub const STARTUP: Duration = Duration::from_secs(30);
-/// The same for a task that listens on other ports, such as a debugger's.
-const STARTUP_WITH_OTHER_PORTS: Duration = Duration::from_secs(10);
 /// A report names at most so many of a task's ports.
 const MAX_PORTS: usize = 5;
 
@@ -164,25 +162,19 @@ fn not_listening(error: &str, port: u16, inspection: &Inspection) -> Problem {
     }
     let mut others: Vec<String> = listeners.iter().map(ToString::to_string).collect();
     others.truncate(MAX_PORTS);
-    let reachable = listeners.iter().find(|one| !one.ip().is_loopback());
-    let fix = reachable.map_or(general, |one| {
-        format!(
-            "Set the label swarmer.port to the application's port, probably {}.",
-            one.port()
-        )
-    });
-    match others.is_empty() {
-        true => (
-            format!("{error}; the application listens on no port"),
-            fix,
-            is_young,
-        ),
-        false => (
-            format!("{error}; the application listens on {}", others.join(", ")),
-            fix,
-            inspection.age < STARTUP_WITH_OTHER_PORTS || reachable.is_none() && is_young,
-        ),
+    if others.is_empty() {
+        let error = format!("{error}; the application listens on no port");
+        return (error, general, is_young);
     }
+    // Another port may be for SSH, metrics or a debugger, and open long before the right one.
+    let fix = match listeners.iter().any(|one| !one.ip().is_loopback()) {
+        true => format!(
+            "If the application should listen on port {port}, see its log: it may still be starting. Otherwise set the label swarmer.port to its HTTP port."
+        ),
+        false => general,
+    };
+    let error = format!("{error}; the application listens on {}", others.join(", "));
+    (error, fix, is_young)
 }
 
 #[cfg(test)]
@@ -231,11 +223,11 @@ mod tests {
                 "only on 127.0.0.1:80. Make the application listen on 0.0.0.0:80.",
             ),
             (&["[::1]:80"], 0, "only on [::1]:80. Make"),
-            (&["0.0.0.0:3000"], 9, "does not accept connections yet"),
+            (&["0.0.0.0:2222"], 29, "does not accept connections yet"),
             (
-                &["0.0.0.0:3000"],
-                10,
-                "swarmer.port to the application's port, probably 3000.",
+                &["0.0.0.0:2222"],
+                30,
+                "listens on 0.0.0.0:2222. If the application should listen on port 80,",
             ),
             (&["127.0.0.1:9229"], 29, "does not accept connections yet"),
             (&[], 29, "does not accept connections yet"),

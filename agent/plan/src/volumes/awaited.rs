@@ -177,6 +177,7 @@ mod tests {
                 name: format!("n{number}"),
                 server: number == 0,
                 swarm: json!({ "Spec": { "Availability": "active" }, "Status": { "State": "ready" } }),
+                images: [].into(),
                 holdings: Some(Holdings {
                     free: free * GB,
                     ..Holdings::default()

@@ -37,6 +37,7 @@ impl World {
             id,
             name: name.into(),
             swarm: json!({ "ID": name }),
+            images: [].into(),
             holdings: Some(Holdings::default()),
             ..Node::default()
         };

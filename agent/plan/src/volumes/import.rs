@@ -79,6 +79,7 @@ mod tests {
                 "Description": { "Hostname": name },
                 "Status": { "State": "ready" }, "Spec": { "Availability": "active" },
             }),
+            images: [].into(),
             holdings: volumes.map(|all| Holdings {
                 free: 10 - u64::try_from(number).unwrap(),
                 volumes: all

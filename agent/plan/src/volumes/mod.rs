@@ -69,4 +69,4 @@ pub use separate_restore::{RestorePlan, RestoreProgress, SeparateRestore, check_
 pub use stack_pins::StackPins;
 pub(crate) use summary::reported;
 pub use summary::{Summary, backup_group, backup_health, pinned, refresh_pinned};
-pub use view::{Node, VolumesInput};
+pub use view::{Node, VolumesInput, unresolved_images};

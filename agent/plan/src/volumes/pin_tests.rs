@@ -36,6 +36,7 @@ impl World {
             name: name.into(),
             server: false,
             swarm: json!({ "ID": name, "Spec": { "Availability": "active" }, "Status": { "State": "ready" } }),
+            images: [].into(),
             holdings: Some(Holdings::default()),
         };
         let mut world = Self {

@@ -16,6 +16,7 @@ fn nodes() -> Vec<Node> {
         name: name.to_owned(),
         server: id == S1,
         swarm: json!({ "Spec": { "Availability": "active" }, "Status": { "State": "ready" } }),
+        images: [].into(),
         holdings: Some(Holdings::default()),
     };
     [(S1, "s1"), (W1, "w1"), (W2, "w2")].map(node).into()

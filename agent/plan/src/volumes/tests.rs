@@ -37,6 +37,7 @@ impl World {
             name: name.to_owned(),
             server: role == "manager",
             swarm: json!({ "Spec": { "Role": role, "Availability": "active" }, "Status": { "State": "ready" } }),
+            images: [].into(),
             holdings: Some(Holdings::default()),
         };
         let spec = json!({
@@ -123,6 +124,23 @@ fn v1_the_first_home_is_where_the_data_is() {
     world.says("on the unreachable nodes w1");
     world.data(2, "db").in_use = true;
     world.starts(adopt(W2));
+}
+
+#[test]
+fn a_new_volume_goes_to_the_node_that_has_the_only_copy_of_the_image() {
+    let mut world = World::new();
+    let unresolved = |world: &World| {
+        let volumes = [("db".to_owned(), world.volume.clone())].into();
+        unresolved_images(&Volumes { volumes }, std::slice::from_ref(&world.service))
+    };
+    world.service.image = "db:1@sha256:ab".into();
+    assert_eq!(unresolved(&world), [""; 0]);
+    world.service.image = "db:1".into();
+    world.nodes[1].images = unresolved(&world).into_iter().collect();
+    world.starts(Job::Adopt("db".into(), W1));
+    world.data(2, "db");
+    world.starts(Job::Adopt("db".into(), W2));
+    assert_eq!(unresolved(&World::settled()), [""; 0]);
 }
 
 #[test]

@@ -24,6 +24,8 @@ pub struct Node {
     pub swarm: Value,
     /// `None` if the node's agent or engine does not answer.
     pub holdings: Option<Holdings>,
+    /// Those of the [`unresolved_images`] that the node has.
+    pub images: BTreeSet<String>,
 }
 
 pub struct VolumesInput<'a> {
@@ -33,6 +35,23 @@ pub struct VolumesInput<'a> {
     pub nodes: &'a [Node],
     /// The current time, in Unix milliseconds.
     pub now: u64,
+}
+
+/// The images that the services of new volumes may be unable to pull: a deploy gives every other image a digest.
+#[must_use]
+pub fn unresolved_images(volumes: &Volumes, services: &[ServiceVolumes]) -> Vec<String> {
+    let new = || {
+        volumes
+            .volumes
+            .iter()
+            .filter(|(_, one)| one.owner.is_none())
+    };
+    let users = services
+        .iter()
+        .filter(|one| new().any(|(name, _)| one.uses(name)));
+    let images: BTreeSet<&String> = users.map(|one| &one.image).collect();
+    let unresolved = images.into_iter().filter(|image| !image.contains('@'));
+    unresolved.cloned().collect()
 }
 
 impl Node {
@@ -185,7 +204,8 @@ impl<'a> VolumesInput<'a> {
         self.objection(group, node).map_or(Ok(id), Err)
     }
 
-    /// Chooses an owner other than `not`: first by preference, then by the fewest volumes, then by free space.
+    /// Chooses an owner other than `not`: first by preference, then by local copies of images that no registry has,
+    /// then by the fewest volumes, then by free space.
     pub(super) fn best_owner(
         &self,
         group: &BTreeSet<String>,
@@ -197,7 +217,11 @@ impl<'a> VolumesInput<'a> {
         let best = fit.max_by_key(|node| {
             let all = self.volumes.volumes.values();
             let count = all.filter(|volume| volume.is_on(node.id)).count();
-            (is_preferred(node), Reverse(count), node.free())
+            let services = self.services_of(group);
+            let images = services
+                .filter(|one| node.images.contains(&one.image))
+                .count();
+            (is_preferred(node), images, Reverse(count), node.free())
         });
         best.map(|node| node.id).ok_or_else(|| {
             let objections = others().filter_map(|node| self.objection(group, node));

@@ -172,6 +172,12 @@ async function readsUsageOnlyWhileShown(ui) {
   await ui.open("services/shop_web", { [SERVICES]: [oldService("shop_web", { running: 0, errors })] });
   await ui.text("Cannot load the tasks");
   await ui.page.locator(".log", { hasText: "No such image" }).waitFor();
+
+  const lines = Array.from({ length: 200 }, (_, index) => ({ time: "2026-01-01T00:00:00Z", text: `line ${index}` }));
+  await ui.open("services/shop_web", { "swarmer/swarm/log/shop_web": { lines } });
+  const log = ui.page.locator(".lines");
+  assert.match(await log.innerText(), /line 0\n[^]*line 199\s*$/);
+  assert.ok(await log.evaluate((box) => box.scrollTop > 0), "the newest lines are in view");
 }
 
 async function showsTheServersResult(ui) {
