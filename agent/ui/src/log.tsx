@@ -1,5 +1,6 @@
 // The last lines of a service or an agent, the oldest first.
 import { useSignal } from "@preact/signals";
+import type { JSX } from "preact";
 import { useLayoutEffect, useRef } from "preact/hooks";
 import { useAnswer } from "./api";
 import { Text } from "./parts";
@@ -21,7 +22,7 @@ function when(time: string): string {
   return day === new Date().toISOString().slice(0, 10) ? clock : `${day} ${clock}`;
 }
 
-export function Log({ title, path }: { title: string; path: string }) {
+export function Log({ title, path }: { title: string; path: string }): JSX.Element {
   const { answer, refused } = useAnswer<{ lines: Line[]; unread?: string[] }>(path);
   const wanted = useSignal("");
   const log = answer.value;
