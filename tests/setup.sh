@@ -313,6 +313,7 @@ all | packages)
     python3 -c 'import ensurepip' >/dev/null 2>&1 || want python3-venv
     # Alerts by mail are tested against a real SMTP server.
     [ -d /usr/lib/python3/dist-packages/aiosmtpd ] || want python3-aiosmtpd
+    have git git
     have haproxy haproxy
     have mkfs.xfs xfsprogs
     have mkfs.ext4 e2fsprogs
@@ -375,6 +376,7 @@ bench)
     have knotd knot
     have dnsperf dnsperf
     have fio fio
+    have git git
     have haproxy haproxy
     have h2load nghttp2-client
     ;;

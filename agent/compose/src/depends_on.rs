@@ -1,24 +1,24 @@
 //! The key `depends_on`: which services a deploy waits for before it creates or updates a service.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 use swarmer_core::config::diagnostics::Diagnostics;
 use swarmer_core::config::error::Problem;
 use swarmer_core::config::field::Field;
-use swarmer_plan::spec::stack::Condition;
+use swarmer_plan::spec::stack::{Condition, Stack};
 
 use super::keys::Keys;
 use super::sections::Sections;
 
 const CONDITIONS: &str = "service_started, service_healthy or service_completed_successfully";
 const NO_CONDITION: &str = "without a condition, services start in any order. To make a deploy wait, write `depends_on: {SERVICE: {condition: service_healthy}}`";
-const NO_RESTART: &str = "Swarm does not restart a service when one of its dependencies is updated";
-const ALWAYS_REQUIRED: &str = "the dependency is in this file, so the deploy waits for it and fails if it fails. Remove the dependency to deploy without waiting";
 
 struct Dependency<'t> {
     condition: Condition,
+    restarts: bool,
+    is_required: bool,
     /// The entry in `depends_on`, for the line of an error.
     entry: Field<'t>,
 }
@@ -26,14 +26,14 @@ struct Dependency<'t> {
 /// Dependencies by the names that the file gives the dependent service and the dependency.
 type Graph<'t> = BTreeMap<&'t str, BTreeMap<&'t str, Dependency<'t>>>;
 
-/// Reads the conditions of all services, by their names in Docker. `specs` has the services' specifications.
+/// Reads the dependencies of all services into their stack.
 pub(super) fn read(
     services: &[(&str, Field<'_>)],
-    specs: &BTreeMap<String, Value>,
+    stack: &mut Stack,
     sections: &Sections<'_>,
     errors: &RefCell<Diagnostics>,
-) -> BTreeMap<String, BTreeMap<String, Condition>> {
-    let spec_of = |name: &str| specs.get(&sections.full_name(name));
+) {
+    let spec_of = |name: &str| stack.services.get(&sections.full_name(name));
     let mut graph = Graph::new();
     for (service, field) in services {
         for (name, entry) in entries_with_a_condition(field, errors) {
@@ -43,13 +43,29 @@ pub(super) fn read(
         }
     }
     refuse_cycle(&graph, &mut errors.borrow_mut());
-    let named = graph.into_iter().map(|(service, dependencies)| {
-        let conditions = dependencies
-            .into_iter()
-            .map(|(name, dependency)| (sections.full_name(name), dependency.condition));
-        (sections.full_name(service), conditions.collect())
-    });
-    named.collect()
+    let mut required = BTreeSet::new();
+    for (service, dependencies) in graph {
+        for (name, dependency) in dependencies {
+            let (service, name) = (sections.full_name(service), sections.full_name(name));
+            if dependency.restarts {
+                stack
+                    .restarts_after
+                    .entry(service.clone())
+                    .or_default()
+                    .insert(name.clone());
+            }
+            match dependency.is_required {
+                true => required.insert(name.clone()),
+                false => stack.optional.insert(name.clone()),
+            };
+            stack
+                .depends_on
+                .entry(service)
+                .or_default()
+                .insert(name, dependency.condition);
+        }
+    }
+    stack.optional.retain(|name| !required.contains(name));
 }
 
 /// The list form, and entries without a condition, are ignored with a note.
@@ -115,25 +131,21 @@ fn dependency<'t>(
         }
         return None;
     };
-    let mut note = |key: &str, problem: Problem| {
-        if let Some(field) = entry.get(key) {
-            errors.note(field.key(), &field.path, problem);
-        }
-    };
-    if restarts == Some(true) {
-        note("restart", Problem::Ignored { why: NO_RESTART });
-    }
-    if is_required == Some(false) {
-        let why = ALWAYS_REQUIRED;
-        note("required", Problem::Ignored { why });
-    }
-    if condition == Condition::Completed && restarts_after_success(spec) {
+    if condition == Condition::Completed
+        && restarts_after_success(spec)
+        && let Some(field) = entry.get("condition")
+    {
         let what = format!(
             "service_completed_successfully, but Swarm restarts {name} whenever it exits, so it would run again forever: set `deploy.mode: replicated-job` on {name}"
         );
-        note("condition", Problem::Dependency(what));
+        errors.note(field.key(), &field.path, Problem::Dependency(what));
     }
-    Some(Dependency { condition, entry })
+    Some(Dependency {
+        condition,
+        restarts: restarts == Some(true),
+        is_required: is_required != Some(false),
+        entry,
+    })
 }
 
 fn restarts_after_success(spec: &Value) -> bool {

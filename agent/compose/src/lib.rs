@@ -133,11 +133,12 @@ impl ComposeFile<'_> {
             };
             errors.borrow_mut().add(root.number, "services", missing);
         }
-        Stack {
-            depends_on: depends_on::read(&entries, &services, &sections, errors),
+        let mut stack = Stack {
             from_environment,
             ..sections.stack(services)
-        }
+        };
+        depends_on::read(&entries, &mut stack, &sections, errors);
+        stack
     }
 
     /// Finds the line of a key, or of the nearest one above it that the file has.

@@ -7,8 +7,11 @@
 pub mod executors;
 pub mod exit_causes;
 pub mod finished;
+pub mod inputs;
+pub mod migrations;
 pub mod project;
 mod readiness;
+pub mod restarts;
 pub mod rollout;
 pub mod sites;
 pub mod undo;

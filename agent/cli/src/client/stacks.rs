@@ -41,6 +41,8 @@ pub(crate) struct Options {
     pub(crate) detach: bool,
     pub(crate) rollback_on_failure: bool,
     pub(crate) show_values: bool,
+    /// Only the waits that last are printed.
+    pub(crate) is_brief: bool,
 }
 
 impl Options {
@@ -165,21 +167,12 @@ impl StackClient {
         self.put(&query, body, true).await
     }
 
-    /// Prints the plan, and fails if the server refuses it. The plan's line numbers refer to `file`.
+    /// Prints the plan, and fails if the server refuses it.
     pub(crate) fn show(&self, plan: &StackPlan, file: Option<&Path>) -> Result<(), Failure> {
         if !self.json {
             output::raw(describe(plan, &self.stack.name).as_bytes())?;
         }
-        let fails = plan.problems.iter().filter(|one| one.fails);
-        let fails = fails.map(|problem| match (file, problem.line) {
-            (Some(file), Some(line)) => format!("{}:{line}: {}", file.display(), problem.what),
-            _ => problem.what.clone(),
-        });
-        let fails: Vec<String> = fails.collect();
-        match fails.is_empty() {
-            true => Ok(()),
-            false => Err(Failure::not(fails.join("\n"), "Nothing was changed.")),
-        }
+        refuse(plan, file)
     }
 
     /// Returns when the cluster has accepted the deploy, which then continues without this command.
@@ -194,6 +187,20 @@ impl StackClient {
             query.push_str("&rollback_on_failure");
         }
         self.put(&query, body, true).await
+    }
+}
+
+/// Fails if the server refuses the plan. The plan's line numbers refer to `file`.
+pub(crate) fn refuse(plan: &StackPlan, file: Option<&Path>) -> Result<(), Failure> {
+    let fails = plan.problems.iter().filter(|one| one.fails);
+    let fails = fails.map(|problem| match (file, problem.line) {
+        (Some(file), Some(line)) => format!("{}:{line}: {}", file.display(), problem.what),
+        _ => problem.what.clone(),
+    });
+    let fails: Vec<String> = fails.collect();
+    match fails.is_empty() {
+        true => Ok(()),
+        false => Err(Failure::not(fails.join("\n"), "Nothing was changed.")),
     }
 }
 

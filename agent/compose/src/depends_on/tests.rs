@@ -61,16 +61,6 @@ fn what_has_no_effect_gets_a_note() {
             "",
         ),
         (
-            "{db: {condition: service_healthy, required: false}}",
-            true,
-            "required (line 4) is ignored: ",
-        ),
-        (
-            "{db: {condition: service_healthy, restart: true}}",
-            true,
-            "restart (line 4) is ignored: ",
-        ),
-        (
             "{db: {condition: service_completed_successfully}}",
             true,
             "condition (line 4) is service_completed_successfully, but Swarm restarts db",
@@ -115,4 +105,17 @@ fn a_cycle_is_named_without_the_services_that_only_wait_for_it() {
         read(&format!("services:\n{}", services.concat())).unwrap_err(),
         "shop.yml:5: services.d.depends_on.b: the dependencies form a cycle, b -> c -> d -> b: remove one of them"
     );
+}
+
+#[test]
+fn restart_and_required_are_recorded() {
+    let text = with_web("{db: {condition: service_healthy, restart: true, required: false}}");
+    let stack = read(&text).unwrap();
+    assert!(
+        stack.restarts_after["shop_web"].contains("shop_db") && stack.optional.contains("shop_db")
+    );
+    assert_eq!(stack.notes, [""; 0]);
+    let required =
+        text + "\n  worker: {image: shop, depends_on: {db: {condition: service_started}}}";
+    assert!(read(&required).unwrap().optional.is_empty());
 }

@@ -1,5 +1,6 @@
 //! Loads Compose files with their `include` and `extends`, and merges them.
 
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use swarmer_core::config::diagnostics::Diagnostics;
@@ -24,6 +25,10 @@ pub(super) struct Loader<'p> {
     /// The numbers of the nodes whose values come from a variable or an env file.
     pub(super) filled: BTreeSet<u32>,
     pub(super) env_file_warnings: Vec<String>,
+    /// Whether each variable that the files use has a value that is not empty.
+    pub(super) variables: RefCell<BTreeMap<String, bool>>,
+    /// Whether each env file with `required: false` exists.
+    pub(super) optional_files: RefCell<BTreeMap<String, bool>>,
     /// The first use of each variable that is not set.
     unset: BTreeMap<String, u32>,
     /// The files that are being loaded, each included by the one before it.
@@ -40,6 +45,8 @@ impl<'p> Loader<'p> {
             sources: Sources::default(),
             filled: BTreeSet::new(),
             env_file_warnings: Vec::new(),
+            variables: RefCell::default(),
+            optional_files: RefCell::default(),
             unset: BTreeMap::new(),
             including: Vec::new(),
         }
@@ -91,12 +98,23 @@ impl<'p> Loader<'p> {
         self.sources.error(node.number, key, Problem::Project(why))
     }
 
+    fn look_up(&self, name: &str, variable: Lookup<'_>) -> Option<String> {
+        let value = variable(name);
+        let is_set = value.as_ref().is_some_and(|value| !value.is_empty());
+        *self
+            .variables
+            .borrow_mut()
+            .entry(name.to_owned())
+            .or_default() |= is_set;
+        value
+    }
+
     /// Sets the default build context, and gives variables without a value that of the environment.
     fn complete(&mut self, service: &mut Node, directory: &str, variable: Lookup<'_>) {
         let mut inherit = |pairs: Option<&mut Node>| {
             for (name, node) in pairs.into_iter().flat_map(tree::entries_mut) {
                 if node.value == Value::Null
-                    && let Some(value) = variable(name)
+                    && let Some(value) = self.look_up(name, variable)
                 {
                     node.value = Value::Text(value);
                     self.filled.insert(node.number);
@@ -150,16 +168,18 @@ impl<'p> Loader<'p> {
         errors: &mut Diagnostics,
     ) {
         match &mut node.value {
-            Value::Text(text) if text.contains('$') => match fill(text, variable) {
-                Ok(filled) => {
-                    *text = filled.text;
-                    self.filled.extend(filled.has_value.then_some(node.number));
-                    for name in filled.unset {
-                        self.unset.entry(name).or_insert(node.number);
+            Value::Text(text) if text.contains('$') => {
+                match fill(text, &|name| self.look_up(name, variable)) {
+                    Ok(filled) => {
+                        *text = filled.text;
+                        self.filled.extend(filled.has_value.then_some(node.number));
+                        for name in filled.unset {
+                            self.unset.entry(name).or_insert(node.number);
+                        }
                     }
+                    Err(problem) => errors.add(node.number, path, problem),
                 }
-                Err(problem) => errors.add(node.number, path, problem),
-            },
+            }
             Value::List(items) => {
                 for (index, item) in items.iter_mut().enumerate() {
                     self.interpolate(item, &format!("{path}[{index}]"), variable, errors);
@@ -232,7 +252,19 @@ impl<'p> Loader<'p> {
             &mut self.env_file_warnings,
         )?;
         let variable = |name: &str| variable(name).or_else(|| own.get(name).cloned());
-        self.project(&files, &directory, &variable)
+        let mut root = self.project(&files, &directory, &variable)?;
+        // Only this project has its own variables, so its configs and secrets must take their values now.
+        for section in ["configs", "secrets"] {
+            for (_, file) in tree::section_mut(&mut root, section) {
+                let name =
+                    tree::get_text(file, "environment").filter(|name| own.contains_key(name));
+                if let Some(value) = name.and_then(|name| variable(&name)) {
+                    tree::take(file, "environment");
+                    tree::set(file, "content", tree::text(file.number, value));
+                }
+            }
+        }
+        Ok(root)
     }
 
     fn extend_all(

@@ -60,6 +60,12 @@ pub struct LoadedProject {
     pub warnings: Vec<String>,
     /// The services that were left out because none of their profiles is active.
     pub inactive_services: BTreeSet<String>,
+    /// `.env`, or the files of `--env-file`.
+    pub env_files: BTreeSet<String>,
+    /// Whether each variable that the files use has a value that is not empty.
+    pub used_variables: BTreeMap<String, bool>,
+    /// Whether each env file with `required: false` exists.
+    pub optional_files: BTreeMap<String, bool>,
     pub(super) root: Node,
     /// For each service, the keys whose values come from a variable or an env file.
     pub(super) from_environment: BTreeMap<String, BTreeSet<KeyPath>>,
@@ -92,6 +98,9 @@ impl Project<'_> {
             directory: selection.directory,
             warnings,
             inactive_services,
+            env_files: selection.env_files,
+            used_variables: loader.variables.take(),
+            optional_files: loader.optional_files.take(),
             from_environment: services::from_environment(&root, &loader.filled),
             root,
             variables: selection.variables,

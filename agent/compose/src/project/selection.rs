@@ -1,6 +1,8 @@
 //! Chooses a project's files, directory, variables, name and profiles from the command line, the environment and
 //! the defaults.
 
+use std::collections::BTreeSet;
+
 use swarmer_core::config::encoding::decode;
 use swarmer_core::config::error::{ConfigErrors, Problem};
 use swarmer_core::config::yaml;
@@ -31,6 +33,8 @@ pub(super) struct Selection {
     pub(super) directory: String,
     /// The variables of the env files.
     pub(super) variables: Variables,
+    /// Those files, by their paths in the project, or by their names if they are outside it.
+    pub(super) env_files: BTreeSet<String>,
     pub(super) warnings: Vec<String>,
     name: Option<String>,
 }
@@ -166,7 +170,19 @@ impl Selection {
             beside_the_file.append(&mut variables);
             variables = beside_the_file;
         }
+        let name = |path: &String| {
+            let inside = path.strip_prefix(&format!("{directory}/"));
+            inside
+                .or(path.rsplit('/').next())
+                .unwrap_or_default()
+                .to_owned()
+        };
+        let mut env_files: BTreeSet<String> = env_files.iter().map(name).collect();
+        if env_files.is_empty() && !variables.is_empty() {
+            env_files.insert(".env".to_owned());
+        }
         Ok(Self {
+            env_files,
             files,
             directory,
             variables,

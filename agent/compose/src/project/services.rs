@@ -125,12 +125,9 @@ pub(super) fn read_env_files(
             }
             tree::set(service, target, own);
         }
-        // A variable that has no value anywhere leaves the image its own.
+        // A build argument without a value keeps the Dockerfile's default. A variable without one is unset.
         let drop_unset =
             |pairs: &mut Node| tree::retain(pairs, |_, value| value.value != Value::Null);
-        tree::get_mut(service, "environment")
-            .into_iter()
-            .for_each(drop_unset);
         let arguments =
             tree::get_mut(service, "build").and_then(|build| tree::get_mut(build, "args"));
         arguments.into_iter().for_each(drop_unset);
@@ -148,7 +145,15 @@ fn read_env_file(
     let error = |why: String| loader.error(entry, key, why);
     let path = tree::get_text(entry, "path").ok_or_else(|| error("expected a path".to_owned()))?;
     let name = loader.project.shown(&path);
-    let text = match loader.project.text(&path)? {
+    let text = loader.project.text(&path)?;
+    if is_optional(entry) {
+        let file = path.rsplit('/').next().unwrap_or_default();
+        loader
+            .optional_files
+            .borrow_mut()
+            .insert(file.to_owned(), text.is_some());
+    }
+    let text = match text {
         Some(text) => text,
         None if is_optional(entry) => return Ok(()),
         None => {

@@ -90,14 +90,41 @@ pub(super) fn read(context: &Context<'_>, services: &[(&str, Field<'_>)]) -> Vec
         .map(|(at, (mut build, users))| {
             let aliases = by_image.iter().filter(|(_, other)| **other == at);
             build.aliases = aliases.map(|(image, _)| image.clone()).collect();
-            let first = users.first().copied().unwrap_or_default();
-            build.name = format!("{}/{}", namespace(context.stack), repository(first));
+            build.name = image_name(context, &users, services);
             let full_names = users.iter().map(|name| context.sections.full_name(name));
             build.services = full_names.collect();
             describe(context, &build, &users, &by_image);
             build
         });
     named.collect()
+}
+
+/// Names a shared image after a service that keeps running, such as `web` rather than `migrate`. A name that is
+/// deployed stays, because a new one would restart the services.
+fn image_name(context: &Context<'_>, users: &[&str], services: &[(&str, Field<'_>)]) -> String {
+    let name = |user: &str| format!("{}/{}", namespace(context.stack), repository(user));
+    let is_deployed = |user: &&&str| {
+        let mut images = users.iter().filter_map(|other| {
+            context
+                .inputs
+                .deployed
+                .get(&context.sections.full_name(other))
+        });
+        images.any(|image| image.contains(&format!("/{}:", name(user))))
+    };
+    let is_server = |user: &&&str| {
+        let conditions = services
+            .iter()
+            .filter_map(|(_, field)| field.get("depends_on")?.get(user)?.get("condition"));
+        !conditions
+            .filter_map(|field| field.scalar())
+            .any(|text| text == "service_completed_successfully")
+    };
+    let user = users
+        .iter()
+        .find(is_deployed)
+        .or_else(|| users.iter().find(is_server));
+    name(user.or(users.first()).copied().unwrap_or_default())
 }
 
 fn describe(

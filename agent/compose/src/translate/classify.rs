@@ -67,6 +67,16 @@ pub(super) fn holds_data(key: &str, target: &str, survey: &Survey) -> bool {
         || survey.files().iter().any(|file| is_state_file(&file.path))
 }
 
+/// Whether a directory has only small files of the kinds that people edit and commit, such as dashboards.
+pub(super) fn may_be_edited(survey: &Survey) -> bool {
+    let is_edited = |file: &LocalFile| {
+        let lists = [CONFIG_EXTENSIONS, CODE_EXTENSIONS, "html sh sql"];
+        let has_kind = lists.iter().any(|list| has_extension(&file.path, list));
+        is_placeholder(file) || has_kind && !is_state_file(&file.path) && file.bytes < 1_000_000
+    };
+    !survey.is_empty() && survey.files().iter().all(is_edited)
+}
+
 /// Whether a service that is built from `build_context` mounts the local path `source` to edit its code live.
 pub(super) fn is_source_code(
     source: &str,

@@ -7,6 +7,7 @@ use swarmer_plan::spec::stack::{Stack, StackFile};
 
 use super::classify::is_confidential;
 use super::context::{Context, Service, items, push};
+use super::file_modes::{ShippedFile, private_owner};
 use super::inputs::{LocalEntry, LocalFiles};
 use super::mounts::ServiceMount;
 use super::names::{self, below, join};
@@ -47,8 +48,16 @@ pub(super) fn ship(
             Ok(added) => added,
             Err(message) => return context.refuse(&one.field, message),
         };
-        let mode = if file.is_executable { 0o555 } else { 0o444 };
-        let place = json!({ "Name": path, "UID": "0", "GID": "0", "Mode": mode });
+        let local = ShippedFile {
+            key: &join(key, &file.path),
+            path: &join(&one.mount.source, &file.path),
+            has_private_key: shipped
+                .secrets
+                .get(&name)
+                .is_some_and(|secret| has_private_key(&secret.content)),
+            is_secret,
+        };
+        let place = place(&path, file, private_owner(context, service, &local));
         let (list, label) = match is_secret {
             true => ("Secrets", "SecretName"),
             false => ("Configs", "ConfigName"),
@@ -88,6 +97,19 @@ pub(super) fn ship(
             volume.target
         ));
     }
+}
+
+/// `owner`: only this user may read the file.
+fn place(path: &str, file: &LocalFile, owner: Option<u32>) -> Value {
+    let mode = if file.is_executable { 0o555 } else { 0o444 };
+    let mode = if owner.is_some() { mode & 0o700 } else { mode };
+    json!({ "Name": path, "UID": owner.unwrap_or(0).to_string(), "GID": "0", "Mode": mode })
+}
+
+fn has_private_key(content: &[u8]) -> bool {
+    content
+        .windows(PRIVATE_KEY.len())
+        .any(|part| part == PRIVATE_KEY)
 }
 
 /// Returns the name of the config, and whether it is a secret instead.
@@ -130,10 +152,8 @@ fn add_file(
         .read(&join(&one.mount.source, &file.path));
     let content = content.map_err(|cause| format!("cannot read {key}: {cause}"))?;
     // Docker shows a config's content to everyone who may inspect it.
-    let has_key = content
-        .windows(PRIVATE_KEY.len())
-        .any(|part| part == PRIVATE_KEY);
-    let is_secret = file.bytes <= MAX_SECRET && (has_key || is_confidential(&key));
+    let is_secret =
+        file.bytes <= MAX_SECRET && (has_private_key(&content) || is_confidential(&key));
     let file = StackFile {
         spec: json!({ "Name": name, "Labels": context.sections.labels(None) }),
         content,

@@ -11,7 +11,7 @@ use super::build::Build;
 use super::context::{Context, Service, items, push, texts_at};
 
 /// Later steps read these keys from the service's field.
-const READ_LATER: [&str; 12] = [
+const READ_LATER: [&str; 13] = [
     "build",
     "container_name",
     "depends_on",
@@ -19,6 +19,7 @@ const READ_LATER: [&str; 12] = [
     "links",
     "network_mode",
     "ports",
+    "pull_policy",
     "restart",
     "shm_size",
     "tmpfs",

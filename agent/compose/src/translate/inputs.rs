@@ -16,6 +16,8 @@ pub struct Inputs<'a> {
     pub reserved_ports: &'a BTreeMap<u16, String>,
     /// The images that are known, by the service's name in Docker.
     pub images: &'a BTreeMap<String, ImageFacts>,
+    /// The image that each existing service runs, by the service's name in Docker.
+    pub deployed: &'a BTreeMap<String, String>,
 }
 
 /// The files on the operator's machine. Paths are absolute, and symbolic links are followed.
@@ -28,6 +30,8 @@ pub trait LocalFiles {
 
     fn read(&self, path: &str) -> Result<Vec<u8>, String>;
 
+    /// The permission bits and the owner's user ID.
+    fn mode_and_owner(&self, path: &str) -> Option<(u32, u32)>;
     /// Whether `path` is still inside `directory` once symbolic links are resolved.
     fn stays_inside(&self, path: &str, directory: &str) -> bool;
 }

@@ -9,6 +9,7 @@ mod classify;
 mod configs;
 mod container;
 mod context;
+mod file_modes;
 mod hosts;
 mod inputs;
 mod lifecycle;
@@ -17,6 +18,8 @@ mod names;
 mod networks;
 mod notes;
 mod ports;
+mod pull_policy;
+mod start_limits;
 mod survey;
 mod tmpfs;
 mod unsupported;
@@ -26,7 +29,7 @@ mod volumes;
 mod tests;
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use swarmer_core::config::diagnostics::Diagnostics;
 use swarmer_core::config::error::ConfigErrors;
@@ -67,7 +70,41 @@ pub struct Translation {
     pub choices: Choices,
     /// The services that have finished if they exit with 0 during their first deploy, by their names in Docker.
     pub may_finish: BTreeSet<String>,
+    /// The services whose `pull_policy` asks for the newest image at each deploy.
+    pub pulled: BTreeSet<String>,
     pub notes: Vec<Note>,
+}
+
+impl Translation {
+    /// Returns the named services with those that a deploy of them includes: their dependencies, and the services
+    /// that restart after them. All have their names in Docker.
+    #[must_use]
+    pub fn with_related(&self, named: &BTreeSet<String>) -> BTreeSet<String> {
+        let stack = &self.stack;
+        let restarted = stack
+            .restarts_after
+            .iter()
+            .filter(|(_, causes)| !causes.is_disjoint(named));
+        let dependencies = named.iter().flat_map(|name| stack.with_dependencies(name));
+        dependencies
+            .chain(restarted.map(|(name, _)| name.clone()))
+            .collect()
+    }
+
+    /// Leaves out everything that only other services need. `selected` has names in Docker.
+    pub fn select(&mut self, selected: &BTreeSet<String>) {
+        self.stack.retain(|name| selected.contains(name));
+        self.builds
+            .retain(|build| !build.services.is_disjoint(selected));
+        self.volumes
+            .retain(|volume| !volume.services.is_disjoint(selected));
+        let is_selected = |name: &String| selected.contains(&format!("{}_{name}", self.stack.name));
+        self.ports.retain(|port| is_selected(&port.service));
+        self.mounts
+            .retain(|mount| mount.services.iter().any(is_selected));
+        self.notes
+            .retain(|note| note.services.is_empty() || note.services.iter().any(is_selected));
+    }
 }
 
 impl LoadedProject {
@@ -143,6 +180,8 @@ fn translate_services(context: &Context<'_>, entries: &[(&str, Field<'_>)]) -> T
         .map(|(name, field)| container::read(context, name, field, &builds));
     let mut services: Vec<Service<'_>> = services.collect();
     let mut ports = networks::translate(context, &mut services);
+    let pulled = pull_policy::read(context, &services);
+    let mut start_limits = start_limits::of(context, &services);
     let awaited = lifecycle::awaited(&services);
     for service in &mut services {
         lifecycle::translate(context, service, awaited.contains(service.name));
@@ -163,6 +202,12 @@ fn translate_services(context: &Context<'_>, entries: &[(&str, Field<'_>)]) -> T
     }
 
     let mut stack = assemble(context, entries, &services);
+    start_limits.retain(|name, _| {
+        !services
+            .iter()
+            .any(|one| one.is_job() && one.full_name() == *name)
+    });
+    stack.start_limits = start_limits;
     stack.configs.extend(volumes.shipped.configs);
     stack.secrets.extend(volumes.shipped.secrets);
     let may_finish = services.iter().filter(|one| lifecycle::may_finish(one));
@@ -175,6 +220,7 @@ fn translate_services(context: &Context<'_>, entries: &[(&str, Field<'_>)]) -> T
         mount_keys: binds.keys,
         choices,
         may_finish: may_finish.map(Service::full_name).collect(),
+        pulled,
         notes: Vec::new(),
     }
 }
@@ -204,11 +250,8 @@ fn assemble(
     let specs = services
         .iter()
         .map(|one| (one.full_name(), one.spec.clone()));
-    let specs: BTreeMap<_, _> = specs.collect();
-    let mut depends_on = depends_on::read(entries, &specs, context.sections, context.errors);
-    lifecycle::await_resolvable_names(context, services, &mut depends_on);
-    Stack {
-        depends_on,
-        ..context.sections.stack(specs)
-    }
+    let mut stack = context.sections.stack(specs.collect());
+    depends_on::read(entries, &mut stack, context.sections, context.errors);
+    lifecycle::await_resolvable_names(context, services, &mut stack.depends_on);
+    stack
 }

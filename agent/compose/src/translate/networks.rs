@@ -24,7 +24,7 @@ pub(super) fn translate(context: &Context<'_>, services: &mut [Service<'_>]) -> 
         }
         if !context.inputs.has_ipvs && service.spec["EndpointSpec"]["Mode"].is_null() {
             service.spec["EndpointSpec"]["Mode"] = json!("dnsrr");
-            let text = "a node's kernel lacks IPVS, so names resolve to the containers' addresses (dnsrr), and ports are published in host mode. A program that caches an address, such as nginx, needs a restart after the other service is updated";
+            let text = "a node's kernel lacks IPVS, so names resolve to the containers' addresses (dnsrr), and ports are published in host mode. A deploy restarts the web servers in front of a replaced service. For other programs that cache an address, set `restart: true` in depends_on";
             context.notes.warn("", text);
         }
         links.extend(texts_at(&service.field, "links"));

@@ -19,7 +19,7 @@ type Table = &'static [(&'static str, &'static str, &'static str)];
 const WITHOUT_EFFECT: Table = &[
     ("services.*", "attach", "`swarmer up` does not attach to containers; use `swarmer logs -f`"),
     ("services.*", "develop", "it only applies to `docker compose watch`"),
-    ("services.*", "pull_policy pull_refresh_after", "a service with `build` is built, and any other keeps its image until the tag changes or you use --pull"),
+    ("services.*", "pull_refresh_after", "with a periodic pull_policy, each deploy looks for a newer image"),
     ("services.*", "cpu_count cpu_percent credential_spec isolation", "it only applies to Windows"),
     ("services.*.build", "cache_from cache_to", "the builder's own cache is used"),
     ("services.*.build", "tags", "the image is tagged with the hash of its context"),
@@ -41,7 +41,6 @@ const IGNORED: Table = &[
     ("services.*", "external_links", "attach both services to the same external overlay network"),
     ("services.*", "userns_mode", "the node's Docker configuration decides about user namespaces"),
     ("services.*.build", "ulimits", "the builder's limits apply"),
-    ("services.*.depends_on.*", "restart", "Swarm does not restart a service when one of its dependencies is updated"),
     ("services.*.networks.*", "priority gw_priority interface_name", "Swarm orders and names the interfaces"),
     ("services.*.volumes.*.bind", "recursive", "the node's default applies"),
     ("networks.*", "enable_ipv6 enable_ipv4", "the overlay network uses IPv4 only"),

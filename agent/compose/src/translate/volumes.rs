@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
+use swarmer_plan::spec::checksum::checksum;
 use swarmer_plan::spec::choices::MountKind;
 use swarmer_plan::spec::labels::{CACHE_LABEL, SHARED_LABEL};
 use swarmer_plan::spec::stack::Stack;
@@ -10,7 +11,7 @@ use swarmer_plan::spec::stack::Stack;
 use super::super::keys::Keys;
 use super::super::mounts;
 use super::binds::{Bind, Binds};
-use super::classify::{holds_data, may_be_database};
+use super::classify::{holds_data, may_be_database, may_be_edited};
 use super::context::{Context, Service, items, push};
 use super::mounts::ServiceMount;
 use super::{configs, names};
@@ -134,7 +135,24 @@ impl Volumes {
     ) {
         let key = one.key.clone().unwrap_or_default();
         let spec = generated(context, &names::directory_volume(context.stack, &key), one);
-        if !bind.survey.is_empty() && !holds_data(&key, &one.mount.target, &bind.survey) {
+        if may_be_edited(&bind.survey) {
+            // The checksum makes the warning a new one whenever somebody edits the files.
+            let read = |path: &str| {
+                context
+                    .inputs
+                    .files
+                    .read(&names::join(&one.mount.source, path))
+            };
+            let files = bind.survey.files().iter();
+            let sum = files.fold(0, |sum, file| {
+                sum ^ checksum(read(&file.path).unwrap_or_default()) ^ checksum(&file.path)
+            });
+            context.notes.warn(service.name, format!(
+                "{key} is data, so its local files ({}, checksum {:08x}) are not deployed when they change. If they are configuration, use `--config {key}`",
+                bind.survey.summary(),
+                sum & 0xffff_ffff
+            ));
+        } else if !bind.survey.is_empty() && !holds_data(&key, &one.mount.target, &bind.survey) {
             let text = format!(
                 "{key} is data, so changes to its local files are not deployed. If it is configuration, use `--config {key}`"
             );

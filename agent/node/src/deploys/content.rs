@@ -43,9 +43,18 @@ impl Content {
     }
 
     pub(super) fn has_service(&self, name: &str) -> bool {
-        self.stack.services.contains_key(name)
+        let mut stacks = [&self.stack].into_iter().chain(&self.options.others);
+        stacks.any(|stack| stack.services.contains_key(name))
     }
 
+    /// Adds the services that a `swarmer up SERVICE` has left as they were.
+    #[must_use]
+    pub fn into_whole(mut self) -> Self {
+        if let Some(others) = self.options.others.take() {
+            self.stack.complete_with(others);
+        }
+        self
+    }
     pub(super) fn seal(&self, stored: &StoredCopies) -> Result<Vec<u8>, ContentError> {
         let mut packed = GzEncoder::new(Vec::new(), Compression::fast());
         packed.write_all(&serde_json::to_vec(self)?)?;

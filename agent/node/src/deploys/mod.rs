@@ -62,6 +62,10 @@ pub enum DeployError {
     NoneRan(String),
     #[error("a newer deploy of the same stack replaced this one")]
     Superseded,
+    #[error(
+        "a command that began after this one has deployed the stack meanwhile, so this one has changed nothing. To deploy this version anyway, run the command again"
+    )]
+    Overtaken,
     #[error("a deployer token may not do this:\n  {}", .0.join("\n  "))]
     Refused(Vec<String>),
 }
@@ -131,6 +135,13 @@ impl Deploys {
             carrier: self.node,
             images: services
                 .iter()
+                .chain(
+                    content
+                        .options
+                        .others
+                        .iter()
+                        .flat_map(|others| &others.services),
+                )
                 .map(|(name, spec)| (name.clone(), image(spec)))
                 .collect(),
             changes: changed(plan),
@@ -145,6 +156,10 @@ impl Deploys {
             command: content.options.command,
             follows_removal: earlier.removed.is_some(),
             answered: previous.map(|one| one.answered).unwrap_or_default(),
+            inputs: match plan.back_to.and_then(|number| earlier.find(number)) {
+                Some(target) => verdict_of(&self.store.state(), target).and_then(|one| one.inputs),
+                None => verdict.inputs.clone(),
+            },
             ..verdict.clone()
         };
         let record = VERDICTS.named(&deploy.content);

@@ -1,23 +1,27 @@
 //! Completes the plan of a deploy with what the stack's present tasks reveal.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use swarmer_core::model::{Member, MemberStatus};
 use swarmer_plan::deploys::executors::mixed_versions_warning;
-use swarmer_plan::deploys::finished;
+use swarmer_plan::deploys::project::{Command, PROJECTS};
+use swarmer_plan::deploys::restarts::Restarts;
 use swarmer_plan::deploys::rollout::Goal;
+use swarmer_plan::deploys::{finished, migrations};
 use swarmer_plan::jobs;
 use swarmer_plan::policy::limit_service_names;
 use swarmer_plan::spec::json::string;
+use swarmer_plan::spec::pins::has_data;
+use swarmer_plan::spec::stack::Stack;
 use swarmer_plan::stacks::observation::Observation;
 use swarmer_plan::stacks::rollback::irreversible;
-use swarmer_plan::stacks::stack_changes::{StackPlan, StackProblem};
+use swarmer_plan::stacks::stack_changes::{Act, StackPlan, StackProblem};
 use swarmer_plan::volumes::{PINS, StackPins, VOLUMES};
 use swarmer_runtime::task::clock;
 
 use super::{Content, DeployError, Deploys};
-use crate::docker::EngineError;
+use crate::docker::{EngineError, StackOptions};
 use crate::swarm::swarm_node_named;
 
 impl Deploys {
@@ -50,6 +54,7 @@ impl Deploys {
                 succeeded.is_some_and(|deploy| deploy.images.contains_key(name))
             });
         finished::before_plan(stack, &options.may_finish, &observation);
+        options.unedited = self.unedited(&stack.name, &observation, options.back.is_some())?;
         let mut plan = Box::pin(self.engine.plan_stack(stack, options)).await?;
         plan.problems.extend(job_problems);
         jobs::describe(stack, &mut plan, now);
@@ -57,28 +62,7 @@ impl Deploys {
         if options.back.is_none() {
             finished::after_plan(stack, &options.may_finish, &mut plan);
         }
-        let goal = Goal::of(stack, &options.skipped);
-        options.earlier_tasks = observation.ended_tasks();
-        options.retries = BTreeMap::new();
-        let replaced = plan.services.iter().filter(|one| one.replaces_tasks());
-        let replaced = replaced.map(|one| one.name.as_str()).collect();
-        let stuck = goal.stuck(&observation, &replaced, now);
-        for spec in observation.services.iter().map(|one| &one["Spec"]) {
-            if let Some(name) = stuck.get(string(&spec["Name"])) {
-                let forced = spec["TaskTemplate"]["ForceUpdate"].as_u64().unwrap_or(0);
-                options.retries.insert(name.clone(), forced + 1);
-            }
-        }
-        for service in &mut plan.services {
-            if stuck.contains(&service.name) {
-                service.retry();
-            }
-            if let (true, Some(conditions)) = (service.is_written(), goal.conditions(&service.name))
-            {
-                let how = format!("{} This waits until {conditions}.", service.how);
-                how.trim_start().clone_into(&mut service.how);
-            }
-        }
+        let goal = self.plan_restarts(stack, options, &observation, &mut plan)?;
         pins.after_plan(stack, &mut plan);
         limit_service_names(stack, &plan, &observation.services, options.by_deployer);
         let written = plan.services.iter().filter(|one| one.is_written());
@@ -92,6 +76,77 @@ impl Deploys {
         let has_succeeded = history.deploys.last().is_some_and(|newest| newest.ran);
         let runs = has_succeeded && !plan.changes() && goal.is_met(&observation, now);
         Ok((plan, runs))
+    }
+
+    /// The services with data that have not been edited since version 0.3.0 deployed them.
+    fn unedited(
+        &self,
+        stack: &str,
+        present: &Observation,
+        is_rollback: bool,
+    ) -> Result<BTreeSet<String>, DeployError> {
+        let (record, _) = PROJECTS.named(stack).read_or_default(&self.store.state())?;
+        let specs = present.services.iter().map(|one| &one["Spec"]);
+        let names = specs
+            .filter(|spec| has_data(spec) && !is_rollback)
+            .map(|spec| string(&spec["Name"]).to_owned());
+        Ok(names.filter(|name| !record.edited.contains(name)).collect())
+    }
+
+    /// Adds to the plan the unchanged services that start again, and what each service waits for.
+    fn plan_restarts(
+        &self,
+        stack: &mut Stack,
+        options: &mut StackOptions,
+        present: &Observation,
+        plan: &mut StackPlan,
+    ) -> Result<Goal, DeployError> {
+        let restarts = Restarts {
+            present,
+            is_up: options.command == Command::Up,
+            is_rollback: options.back.is_some(),
+            unedited: &options.unedited,
+            undone: &self.undone_jobs(stack, present)?,
+        };
+        let mut forced = restarts.plan(stack, plan);
+        let goal = Goal::of(stack, &options.skipped);
+        let replaced = plan.services.iter().filter(|one| one.replaces_tasks());
+        let replaced = replaced.map(|one| one.name.as_str()).collect();
+        forced.extend(goal.stuck(present, &replaced, clock::unix_millis()));
+        options.earlier_tasks = present.ended_tasks();
+        options.retries.clear();
+        for service in &mut plan.services {
+            if let Some(running) = present
+                .service(&service.name)
+                .filter(|_| forced.contains(&service.name))
+            {
+                let count = running["Spec"]["TaskTemplate"]["ForceUpdate"].as_u64();
+                options
+                    .retries
+                    .insert(service.name.clone(), count.unwrap_or(0) + 1);
+                service.retry();
+            }
+            if let (true, Some(conditions)) = (service.is_written(), goal.conditions(&service.name))
+            {
+                let how = format!("{} This waits until {conditions}.", service.how);
+                how.trim_start().clone_into(&mut service.how);
+            }
+        }
+        let changed = plan
+            .services
+            .iter()
+            .filter(|one| one.is_written() || one.act == Act::Remove);
+        let waits = migrations::waits(
+            stack,
+            present,
+            &changed.map(|one| one.name.as_str()).collect(),
+        );
+        plan.problems.extend(
+            waits
+                .into_iter()
+                .map(|what| StackProblem::warning("job_running", what)),
+        );
+        Ok(goal)
     }
 
     pub(super) async fn observe(&self, stack: &str) -> Result<Observation, EngineError> {

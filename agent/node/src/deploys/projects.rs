@@ -3,13 +3,19 @@
 use std::collections::BTreeMap;
 
 use serde_json::Value;
-use swarmer_plan::deploys::Progress;
-use swarmer_plan::deploys::project::{Command, PROJECTS, ProjectRecord, Settings, own_volumes};
+use swarmer_plan::deploys::inputs::ProjectInputs;
+use swarmer_plan::deploys::project::{Command, PROJECTS, ProjectRecord, own_volumes};
 use swarmer_plan::deploys::verdict::verdict_of;
+use swarmer_plan::deploys::{Deploy, Progress};
 use swarmer_plan::spec::json::string;
+use swarmer_plan::spec::stack::Stack;
+use swarmer_plan::stacks::observation::Observation;
 use swarmer_plan::stacks::rollback::volumes;
+use swarmer_plan::stacks::stack_changes::StackPlan;
+use swarmer_plan::volumes::{RESTORES, VOLUMES, undone_jobs};
+use swarmer_runtime::task::clock;
 
-use super::{DeployError, Deploys};
+use super::{Content, DeployError, Deploys};
 
 /// A stack as it is in the Swarm now.
 pub struct PresentStack {
@@ -36,42 +42,136 @@ impl Deploys {
         Ok(PresentStack { services, command })
     }
 
-    /// Adds the volumes of these services to the stack's record, and drops those that they mount as external ones.
-    /// Replaces the settings of `swarmer up` if there are any.
+    async fn update_project(
+        &self,
+        stack: &str,
+        change: impl Fn(&mut ProjectRecord) -> Result<(), DeployError>,
+    ) -> Result<(), DeployError> {
+        self.store
+            .update(PROJECTS.named(stack), change)
+            .await
+            .map(drop)
+    }
+
+    pub(super) async fn change_project(
+        &self,
+        stack: &str,
+        change: impl Fn(&mut ProjectRecord),
+    ) -> Result<(), DeployError> {
+        self.update_project(stack, |record| {
+            change(record);
+            Ok(())
+        })
+        .await
+    }
+
+    /// Records the volumes of these services.
     pub async fn remember(
         &self,
         stack: &str,
         services: &BTreeMap<String, Value>,
-        settings: Option<&Settings>,
     ) -> Result<(), DeployError> {
-        let own = own_volumes(stack, services.values());
-        let edit = |record: &mut ProjectRecord| {
-            for volume in services.values().flat_map(volumes) {
-                record.volumes.remove(volume);
+        self.change_project(stack, |record| add_volumes(record, stack, services))
+            .await
+    }
+
+    /// Records a deploy that has passed all checks, unless its command began before that of the previous one.
+    pub async fn accept(
+        &self,
+        content: &Content,
+        plan: &StackPlan,
+        started: Option<u64>,
+    ) -> Result<(), DeployError> {
+        let (Content { stack, options }, now) = (content, clock::unix_millis());
+        self.update_project(&stack.name, |record| {
+            if !record.accept(plan, started.unwrap_or(now), now) {
+                return Err(DeployError::Overtaken);
             }
-            record.volumes.extend(own.iter().cloned());
-            if let Some(settings) = settings {
+            add_volumes(record, &stack.name, &stack.services);
+            if let Some(settings) = options.settings.as_ref().filter(|_| options.back.is_none()) {
                 record.settings.clone_from(settings);
             }
             Ok(())
-        };
-        self.store
-            .update(PROJECTS.named(stack), edit)
-            .await
-            .map(drop)
+        })
+        .await
     }
 
     pub async fn forget_volume(&self, stack: &str, volume: &str) -> Result<(), DeployError> {
         self.change_owners(|owners| owners.forget_volume(stack, volume))
             .await?;
-        let edit = |record: &mut ProjectRecord| {
-            record.volumes.remove(volume);
-            Ok(())
+        self.change_project(stack, |record| {
+            record.volumes.retain(|other| other != volume)
+        })
+        .await
+    }
+
+    /// What the last successful deploy has read, if `swarmer up` has made it.
+    pub fn inputs(&self, stack: &str) -> Result<Option<ProjectInputs>, DeployError> {
+        let (history, _) = self.history(stack)?;
+        let succeeded = history.ran_before(u64::MAX);
+        Ok(succeeded.and_then(|deploy| verdict_of(&self.store.state(), deploy)?.inputs))
+    }
+
+    /// Gives the newest deploy the inputs of a `swarmer up` that has changed nothing, if an older version made it.
+    pub async fn adopt_inputs(
+        &self,
+        stack: &str,
+        inputs: Option<&ProjectInputs>,
+    ) -> Result<(), DeployError> {
+        let (history, _) = self.history(stack)?;
+        let lacks_them = |deploy: &&Deploy| {
+            verdict_of(&self.store.state(), deploy).is_some_and(|one| one.inputs.is_none())
         };
-        self.store
-            .update(PROJECTS.named(stack), edit)
-            .await
-            .map(drop)
+        match history.deploys.last().filter(lacks_them).zip(inputs) {
+            Some((deploy, inputs)) => {
+                self.change_verdict(deploy, |verdict| verdict.inputs = Some(inputs.clone()))
+                    .await
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// The definition of the last successful deploy, or else of the newest one. `None`: the stack has no history.
+    pub async fn deployed_stack(&self, stack: &str) -> Result<Option<Stack>, DeployError> {
+        let (history, _) = self.history(stack)?;
+        let deploy = history.ran_before(u64::MAX).or(history.deploys.last());
+        match deploy.filter(|_| history.removed.is_none()) {
+            Some(deploy) => Ok(Some(self.content(deploy).await?.into_whole().stack)),
+            None => Ok(None),
+        }
+    }
+
+    pub(super) fn undone_jobs(
+        &self,
+        stack: &Stack,
+        present: &Observation,
+    ) -> Result<BTreeMap<String, String>, DeployError> {
+        let state = self.store.state();
+        let (volumes, restores) = (
+            VOLUMES.read_or_default(&state)?.0,
+            RESTORES.read_or_default(&state)?.0,
+        );
+        Ok(undone_jobs(stack, present, &volumes, &restores))
+    }
+
+    /// The awaited jobs of a deployed stack whose last run a restore has undone, each with the restored volume.
+    pub async fn jobs_to_repeat(
+        &self,
+        stack: &str,
+    ) -> Result<BTreeMap<String, String>, DeployError> {
+        if RESTORES
+            .read_or_default(&self.store.state())?
+            .0
+            .undo_points
+            .is_empty()
+        {
+            return Ok(BTreeMap::new());
+        }
+        // A stack whose definition was lost must still be deployable.
+        match self.deployed_stack(stack).await {
+            Ok(Some(deployed)) => self.undone_jobs(&deployed, &self.observe(stack).await?),
+            Ok(None) | Err(_) => Ok(BTreeMap::new()),
+        }
     }
 
     /// Deletes the record together with the history of a removed stack, unless the stack still has data.
@@ -87,4 +187,12 @@ impl Deploys {
         }
         Ok(())
     }
+}
+
+/// Adds the volumes of these services to the record, and drops those that they mount as external ones.
+fn add_volumes(record: &mut ProjectRecord, stack: &str, services: &BTreeMap<String, Value>) {
+    for volume in services.values().flat_map(volumes) {
+        record.volumes.remove(volume);
+    }
+    record.volumes.extend(own_volumes(stack, services.values()));
 }

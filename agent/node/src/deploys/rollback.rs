@@ -70,6 +70,10 @@ impl Deploys {
             ..Verdict::new(clock::unix_millis(), rollback_timeout(verdict.timeout()))
         };
         self.enqueue(&content, &plan, failed.operator, &own).await?;
+        if let Some(settings) = &content.options.settings {
+            self.change_project(stack, |record| record.settings.roll_back(settings))
+                .await?;
+        }
         Ok(None)
     }
 
@@ -83,9 +87,9 @@ impl Deploys {
         let Some(running) = running.filter(|one| one.ran && history.removed.is_none()) else {
             return Ok(target);
         };
-        let now = self.content(running).await?.stack;
+        let now = self.content(running).await?.into_whole().stack;
         while let Some(deploy) = target {
-            if !is_same_version(&self.content(deploy).await?.stack, &now) {
+            if !is_same_version(&self.content(deploy).await?.into_whole().stack, &now) {
                 break;
             }
             target = history.ran_before(deploy.number);
@@ -112,10 +116,11 @@ impl Deploys {
                 .await?
                 .ok_or_else(|| DeployError::NoneRan(stack.to_owned())),
         }?;
-        let mut content = self.content(found).await?;
+        let mut content = self.content(found).await?.into_whole();
         content.options = StackOptions {
             logins: content.options.logins,
             command: content.options.command,
+            settings: content.options.settings,
             may_finish: content.options.may_finish,
             skipped: jobs(&content.stack),
             back: Some(RollbackOptions::default()),
@@ -134,7 +139,7 @@ impl Deploys {
         let newest = history.deploys.last();
         let newest = newest.filter(|newest| newest.number != found.number);
         if let (false, Some(newest)) = (secrets, newest) {
-            let today = self.content(newest).await?.stack.secrets;
+            let today = self.content(newest).await?.into_whole().stack.secrets;
             for (name, secret) in &mut content.stack.secrets {
                 let Some(today) = today.get(name) else {
                     continue;

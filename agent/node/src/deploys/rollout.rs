@@ -8,6 +8,7 @@ use futures_util::FutureExt as _;
 use serde_json::Value;
 use swarmer_core::model::{NewEvent, Requester, Subject, duration};
 use swarmer_plan::deploys::executors::Executors;
+use swarmer_plan::deploys::migrations;
 use swarmer_plan::deploys::rollout::{Failure, Goal, Rollout, RolloutStep, Time};
 use swarmer_plan::deploys::sites::SitesStep;
 use swarmer_plan::deploys::verdict::Verdict;
@@ -35,6 +36,10 @@ pub(super) struct Execution {
     content: Content,
     rollout: Rollout,
     begun: Instant,
+    /// In Unix milliseconds.
+    deadline: u64,
+    /// No service has been written yet.
+    is_at_start: bool,
     /// Since when all services are stable, so that their URLs are requested.
     stable_since: Option<Instant>,
     /// What was last reported, before masking.
@@ -103,7 +108,11 @@ impl Deploys {
             Progress::Done => goal.services().cloned().collect(),
             _ => verdict.applied.clone(),
         };
-        if verdict.attempted.is_empty() && applied.is_empty() {
+        if verdict.has_default_timeout {
+            goal.start_limits.clone_from(&content.stack.start_limits);
+        }
+        let is_at_start = verdict.attempted.is_empty() && applied.is_empty();
+        if is_at_start {
             Box::pin(self.check_sites_before(deploy, verdict, &content)).await?;
         }
         let mut rollout = Rollout::new(goal, verdict.deadline);
@@ -121,6 +130,8 @@ impl Deploys {
             content,
             rollout,
             begun: clock::now(),
+            deadline: verdict.deadline,
+            is_at_start,
             stable_since: None,
             waiting: None,
         })
@@ -128,7 +139,7 @@ impl Deploys {
 
     async fn step(&self, deploy: &Deploy, execution: &mut Execution) -> Result<(), DeployError> {
         let Content { stack, options } = &execution.content;
-        let rollout = &mut execution.rollout;
+        let rollout = &execution.rollout;
         if deploy.progress == Progress::Wanted && rollout.is_all_applied() {
             if rollout.is_empty() {
                 // A rollback of a stack that has only jobs may still have to remove services.
@@ -140,22 +151,12 @@ impl Deploys {
             return self.mark_written(&stack.name, deploy).await;
         }
         let observation = self.observe(&stack.name).await?;
-        let elapsed = clock::now() - execution.begun;
-        let time = Time {
-            unix: clock::unix_millis(),
-            elapsed: duration::millis(elapsed),
-        };
-        let mut step = rollout.next(&observation, time);
-        if step == RolloutStep::Succeed {
-            let since = *execution.stable_since.get_or_insert_with(clock::now);
-            step =
-                Box::pin(self.judge_sites(deploy, &execution.content, &observation, since)).await?;
-        } else {
-            execution.stable_since = None;
-        }
+        let step = Box::pin(self.next_step(deploy, execution, &observation)).await?;
+        let Content { stack, options } = &execution.content;
+        let (rollout, elapsed) = (&mut execution.rollout, clock::now() - execution.begun);
         match step {
             RolloutStep::Apply { services, is_last } => {
-                execution.waiting = None;
+                (execution.waiting, execution.is_at_start) = (None, false);
                 self.change_verdict(deploy, |verdict| {
                     verdict.attempted.extend(services.iter().cloned());
                     verdict.waiting.clear();
@@ -192,10 +193,44 @@ impl Deploys {
                 })
                 .await;
             }
-            RolloutStep::Succeed => self.conclude(&stack.name, deploy, Ok(())).await?,
+            RolloutStep::Succeed => {
+                let mut warnings = rollout.warnings.clone();
+                mask_texts(stack, &mut warnings);
+                self.change_verdict(deploy, |verdict| verdict.add_warnings(&warnings))
+                    .await?;
+                self.conclude(&stack.name, deploy, Ok(())).await?;
+            }
             RolloutStep::Fail(failure) => self.conclude(&stack.name, deploy, Err(failure)).await?,
         }
         Ok(())
+    }
+
+    async fn next_step(
+        &self,
+        deploy: &Deploy,
+        execution: &mut Execution,
+        observation: &Observation,
+    ) -> Result<RolloutStep, DeployError> {
+        let time = Time {
+            unix: clock::unix_millis(),
+            elapsed: duration::millis(clock::now() - execution.begun),
+        };
+        if execution.is_at_start {
+            let changed = deploy.changes.iter().map(|one| one.service.as_str());
+            match migrations::waits(&execution.content.stack, observation, &changed.collect()) {
+                waits if waits.is_empty() => {}
+                waits if time.unix < execution.deadline => return Ok(RolloutStep::Wait(waits)),
+                waits => return Ok(RolloutStep::Fail(Failure::timeout(&waits.join("; ")))),
+            }
+        }
+        let step = execution.rollout.next(observation, time);
+        if step != RolloutStep::Succeed {
+            execution.stable_since = None;
+            return Ok(step);
+        }
+        let since = *execution.stable_since.get_or_insert_with(clock::now);
+        self.judge_sites(deploy, &execution.content, observation, since)
+            .await
     }
 
     /// Rule D3: the services are stable, but only their URLs show whether visitors are served.

@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 use swarmer_plan::policy::{Kind, NodeVolume, Object, Resource, host_access};
 use swarmer_plan::spec::json::{container_spec, items, string};
 use swarmer_plan::spec::labels::{IMAGE_LABEL, STACK_LABEL};
+use swarmer_plan::stacks::objects::volume_settings;
 
 use super::error::EngineError;
 use super::local::LocalEngine;
@@ -87,6 +88,7 @@ impl LocalEngine {
         let volumes = items(&listed["Volumes"]).map(|volume| NodeVolume {
             name: text(&volume["Name"]),
             stack: stack_of(volume),
+            settings: volume_settings(&text(&volume["Driver"]), &volume["Options"]),
             has_driver_options: volume["Driver"] != "local"
                 || volume["Options"]
                     .as_object()

@@ -2,33 +2,32 @@
 
 pub(crate) mod files;
 pub mod images;
+mod options;
 mod problems;
 mod removal;
 mod validation;
 mod writes;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use files::{FileKind, PlacedFile, text};
-use futures_util::future::{BoxFuture, try_join_all};
+use futures_util::future::try_join_all;
+pub use options::{MayContinue, RollbackOptions, StackOptions};
 use problems::{ports, problems};
-use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use swarmer_compose::export::compose_file;
 use swarmer_plan::access::visibility::mask_spec;
-use swarmer_plan::deploys::project::Command;
-use swarmer_plan::network::encryption::OverlayDefaults;
-use swarmer_plan::policy::Admission;
 use swarmer_plan::spec::job_labels::is_template;
 use swarmer_plan::spec::json::{items, string};
 use swarmer_plan::spec::labels::STACK_LABEL;
 use swarmer_plan::spec::replicas::is_half_way;
 use swarmer_plan::spec::stack::Stack;
+use swarmer_plan::stacks::deferred;
+use swarmer_plan::stacks::objects::Networks;
 use swarmer_plan::stacks::observation::Observation;
 use swarmer_plan::stacks::rollback::as_today;
 use swarmer_plan::stacks::stack_changes::{
-    Act, ServiceChanges, StackPlan, StackProblem, changes_mode, service_changes,
+    Act, ServiceChanges, StackPlan, StackProblem, service_changes,
 };
 use swarmer_runtime::http_client::escape_path;
 use validation::{Later, PublishedPort};
@@ -36,71 +35,19 @@ use validation::{Later, PublishedPort};
 use super::error::EngineError;
 use super::failover::as_asked;
 use super::local::LocalEngine;
-use super::specs::{registry_of, with_label};
+use super::specs::with_label;
 
 pub(super) const NETWORKS: &str = "/networks?filters=%7B%22scope%22%3A%5B%22swarm%22%5D%7D";
 
 pub(super) const FILES: [FileKind; 2] = [FileKind::Config, FileKind::Secret];
-
-/// Whether a deploy may write its next service.
-pub type MayContinue = Arc<dyn Fn() -> BoxFuture<'static, bool> + Send + Sync>;
-
-#[derive(Clone, Debug, Default)]
-pub struct RollbackOptions {
-    /// These services get their earlier replica count back. All others keep the present one.
-    pub rescaled: BTreeSet<String>,
-}
-
-/// How a stack is deployed.
-#[derive(Clone, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub struct StackOptions {
-    /// Whether the services that are no longer in the stack are removed.
-    pub prune: bool,
-    /// The logins for registries, by host, as Docker's API takes them.
-    pub logins: BTreeMap<String, String>,
-    /// The logins of earlier deploys that the runs of scheduled jobs still need, by repository.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub job_logins: BTreeMap<String, String>,
-    /// These services are removed even without `prune`: the orphans of `swarmer up`, or the services that a
-    /// rollback's failed deploy has created.
-    pub unwanted: BTreeSet<String>,
-    /// The jobs that a rollback does not run.
-    pub skipped: BTreeSet<String>,
-    /// The services that Docker had given up on, with the `ForceUpdate` count that starts each again. A fixed
-    /// count runs a job only once, however many executors write it.
-    pub retries: BTreeMap<String, u64>,
-    /// The IDs of the tasks that had stopped before this deploy.
-    pub earlier_tasks: BTreeSet<String>,
-    pub command: Command,
-    /// The services that have finished if they exit with code 0 during this deploy.
-    pub may_finish: BTreeSet<String>,
-    /// A deployer token has asked for this deploy, so its rules also apply to the automatic rollback.
-    pub by_deployer: bool,
-    /// What the policy has found out about a deployer's stack.
-    #[serde(skip)]
-    pub admission: Admission,
-    /// For `swarmer up`: the services whose image tags are looked up again. The others keep their digests.
-    #[serde(skip)]
-    pub pull: BTreeSet<String>,
-    /// In a dry run: the services whose images have not been built yet.
-    #[serde(skip)]
-    pub unbuilt: BTreeSet<String>,
-    /// Set for a rollback.
-    #[serde(skip)]
-    pub back: Option<RollbackOptions>,
-    /// The executor reads these from the cluster's settings.
-    #[serde(skip)]
-    pub overlay: OverlayDefaults,
-    #[serde(skip)]
-    pub may_continue: Option<MayContinue>,
-}
 
 /// The stack, with all that the Swarm has of it.
 pub(super) struct Found {
     /// All services, with the names of their networks instead of ids.
     pub(super) services: Vec<Value>,
     pub(super) networks: BTreeSet<String>,
+    /// Those networks as Docker lists them.
+    listed_networks: Vec<Value>,
     /// The names of the networks, by their IDs.
     network_names: BTreeMap<String, String>,
     pub(super) files: [BTreeMap<String, PlacedFile>; 2],
@@ -119,6 +66,37 @@ impl Found {
         let mut wanted = stack.services.get(name).cloned().unwrap_or_default();
         refer(&mut wanted, &self.files);
         service_changes(name, Some(&present), &wanted)
+    }
+
+    pub(super) fn networks_of<'f>(&'f self, stack: &'f Stack) -> Networks<'f> {
+        Networks {
+            stack,
+            present: &self.listed_networks,
+            services: &self.services,
+        }
+    }
+
+    /// Leaves an unedited service with data as it is, if only settings that version 0.3.0 ignored would restart it.
+    fn defer_new_settings(&self, stack: &mut Stack, options: &StackOptions, plan: &mut StackPlan) {
+        for (name, spec) in &mut stack.services {
+            let Some(present) = self
+                .service(name)
+                .filter(|_| options.unedited.contains(name))
+            else {
+                continue;
+            };
+            let changes = |wanted: &Value| {
+                let mut named = wanted.clone();
+                refer(&mut named, &self.files);
+                service_changes(name, Some(&present["Spec"]), &named)
+            };
+            let is_pulled = options.pull_by_policy.contains(name);
+            let kept = deferred::without_new_settings(&present["Spec"], spec, is_pulled);
+            if changes(spec).replaces_tasks() && !changes(&kept).replaces_tasks() {
+                plan.problems.push(deferred::warning(&changes(spec)));
+                *spec = kept;
+            }
+        }
     }
 
     pub(super) fn of_stack(&self, stack: &str) -> impl Iterator<Item = &Value> {
@@ -145,23 +123,6 @@ impl Found {
             now.into_iter().filter(move |port| !later.contains(port))
         });
         freed.collect()
-    }
-}
-
-impl StackOptions {
-    /// Whether a service that the stack's definition lacks is removed.
-    pub(super) fn removes(&self, service: &str) -> bool {
-        self.prune || self.unwanted.contains(service)
-    }
-
-    /// Whether the service is removed and created again. `swarmer deploy` refuses a change of mode instead.
-    pub(super) fn recreates(&self, present: Option<&Value>, wanted: &Value) -> bool {
-        self.command == Command::Up && present.is_some_and(|present| changes_mode(present, wanted))
-    }
-
-    pub(crate) fn login(&self, spec: &Value) -> Option<&str> {
-        let image = spec["TaskTemplate"]["ContainerSpec"]["Image"].as_str()?;
-        self.logins.get(registry_of(image)).map(String::as_str)
     }
 }
 
@@ -288,6 +249,7 @@ impl LocalEngine {
             services,
             networks: items(&networks).map(|one| text(&one["Name"])).collect(),
             network_names,
+            listed_networks: items(&networks).cloned().collect(),
             files: [configs, secrets],
             nodes,
         })
@@ -311,6 +273,7 @@ impl LocalEngine {
         }
         plan.problems.extend(problems(stack, found, options));
         self.pin_images(stack, found, options, &mut plan).await;
+        found.defer_new_settings(stack, options, &mut plan);
         for (name, spec) in &stack.services {
             let present = found.service(name).map(|one| &one["Spec"]);
             let mut named = spec.clone();
@@ -395,8 +358,10 @@ fn absent<'s>(stack: &'s Stack, found: &Found) -> Vec<&'s str> {
 }
 
 fn made(stack: &Stack, found: &Found) -> Vec<String> {
-    let networks = stack.networks.keys();
-    let networks = networks.filter(|name| !found.networks.contains(*name));
+    let replaced = found.networks_of(stack).replaced();
+    let networks = stack.networks.keys().filter(|name| {
+        !found.networks.contains(*name) || replaced.iter().any(|one| one["Name"] == **name)
+    });
     let networks = networks.map(|name| format!("network {name}"));
     let files = [("config", &stack.configs), ("secret", &stack.secrets)];
     let files = files.into_iter().zip(&found.files);

@@ -8,6 +8,7 @@ use serde_json::Value;
 use swarmer_core::model::REGISTRY_SERVICE;
 use swarmer_core::state::Record;
 
+use super::inputs::ProjectInputs;
 use crate::spec::choices::{Choices, ImageFacts};
 use crate::spec::image::ImageRef;
 use crate::spec::json::{container_spec, items, string};
@@ -35,6 +36,42 @@ pub struct ProjectRecord {
     pub settings: Settings,
     /// The local volumes that deploys of either command have declared, until `swarmer down --volumes`.
     pub volumes: BTreeSet<String>,
+    /// The services whose tasks a deploy of version 0.4.0 or later has created or replaced.
+    pub edited: BTreeSet<String>,
+    /// When the newest accepted command began, by a server's clock in Unix milliseconds.
+    pub started: u64,
+}
+
+impl ProjectRecord {
+    /// Records a deploy whose command began at `started`. Returns `false` if a later command has overtaken it.
+    /// A time in the future comes from a wrong clock, and must not block deploys.
+    pub fn accept(&mut self, plan: &StackPlan, started: u64, now: u64) -> bool {
+        if started < self.started && self.started <= now {
+            return false;
+        }
+        self.started = started.min(now);
+        let services = plan.services.iter().filter(|one| one.act != Act::Remove);
+        let edited = services.filter(|one| {
+            one.act == Act::Create || one.replaces_tasks() || self.edited.contains(&one.name)
+        });
+        self.edited = edited.map(|one| one.name.clone()).collect();
+        true
+    }
+}
+
+impl Settings {
+    /// After an automatic rollback, the choices of its target apply again. A closed port stays closed.
+    pub fn roll_back(&mut self, target: &Self) {
+        self.choices.hosts.clone_from(&target.choices.hosts);
+        self.choices.ports.retain(|_, is_published| !*is_published);
+        for (port, is_published) in &target.choices.ports {
+            self.choices
+                .ports
+                .entry(port.clone())
+                .or_insert(*is_published);
+        }
+        self.files.clone_from(&target.files);
+    }
 }
 
 /// What one `swarmer up` passes on to the next.
@@ -50,6 +87,8 @@ pub struct Settings {
     pub files: Vec<String>,
     /// The pinned volumes that the project mounts, each with its services.
     pub mounted: BTreeMap<String, BTreeSet<String>>,
+    /// The checksums of the warnings that have been shown.
+    pub shown_warnings: BTreeSet<u32>,
 }
 
 /// The answer of `GET /v1/swarmer/projects/STACK`.
@@ -69,6 +108,12 @@ pub struct ProjectState {
     pub proxy_ca: Option<String>,
     /// The proxy only obtains certificates, so a service such as Traefik may publish ports 80 and 443.
     pub is_proxy_for_certificates: bool,
+    /// What the last successful `swarmer up` has read.
+    pub inputs: Option<ProjectInputs>,
+    /// The server's time, in Unix milliseconds.
+    pub now: Option<u64>,
+    /// The awaited jobs whose last run a restore has undone, each with the restored volume.
+    pub undone_jobs: BTreeMap<String, String>,
 }
 
 /// The body of `PUT /v1/swarmer/projects/STACK`. Services have their names in Docker.
@@ -86,6 +131,13 @@ pub struct UpRequest {
     pub remove_orphans: bool,
     /// The services whose image tags are looked up again.
     pub pull: BTreeSet<String>,
+    /// The services for which only their `pull_policy` asks for the newest image.
+    pub pull_by_policy: BTreeSet<String>,
+    /// The command has named services, and `stack` has only those.
+    pub is_partial: bool,
+    pub inputs: Option<ProjectInputs>,
+    /// [`ProjectState::now`] when the command began.
+    pub started: Option<u64>,
     /// In a dry run: the services whose images have not been built yet.
     pub unbuilt: BTreeSet<String>,
     /// The proxy is enabled with this CA, unless it is enabled already.

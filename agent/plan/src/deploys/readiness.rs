@@ -9,7 +9,7 @@ use super::super::stacks::observation::{Observation, Task};
 use crate::spec::job_labels::is_template;
 use crate::spec::json::{string, unix_millis};
 use crate::spec::one_off::is_one_shot;
-
+use crate::spec::pins::{ServiceVolumes, label};
 /// How long a replica must run before it counts as stable, in milliseconds.
 pub(super) const STABLE: u64 = 5000;
 /// The same on a node whose agent is unreachable. If the whole node is dead, Swarm notices within this time.
@@ -38,6 +38,8 @@ pub(super) struct Readiness {
     pub(super) is_unsafe_to_resume: bool,
     /// What is still missing.
     pub(super) missing: String,
+    /// A replica has failed more than once.
+    pub(super) keeps_crashing: bool,
     /// The task that best explains what is missing, and its error.
     pub(super) cause: Option<(String, String)>,
 }
@@ -48,6 +50,8 @@ pub(super) struct Check<'c> {
     pub(super) is_awaited: bool,
     /// Whether this deploy has written the service.
     pub(super) is_updated: bool,
+    /// How long a task may take to pass its health check, in milliseconds.
+    pub(super) start_limit: Option<u64>,
     /// The tasks that had stopped before the deploy began. Their errors are not this deploy's.
     pub(super) earlier_tasks: &'c BTreeSet<String>,
     /// How long a task is known to have been in its state, in milliseconds.
@@ -106,12 +110,14 @@ impl<'c> Check<'c> {
             Stage::Healthy => "its replicas are running, but not stable yet".to_owned(),
             _ => format!("{healthy} of {wanted} replicas are healthy"),
         };
-        let error = self.newest_error(&slots, stage);
+        let error = self.awaited_volume(&slots, observation);
+        let error = error.or_else(|| self.newest_error(&slots, stage));
         Readiness {
             stage,
             failure: self.failure(&slots, wanted),
             is_outdated,
             is_unsafe_to_resume: is_outdated && !slots.iter().all(Slot::is_settled),
+            keeps_crashing: self.keeps_crashing(&slots),
             missing,
             cause: error.or_else(|| self.slowest(&slots)),
         }
@@ -230,23 +236,58 @@ impl<'c> Check<'c> {
         if is_short && abandoned.any(is_own) {
             return Some("has failed, and Docker will not restart it");
         }
+        let is_overdue = |task: Task<'_>| {
+            task.state() == "starting"
+                && self
+                    .start_limit
+                    .is_some_and(|limit| (self.observed_for)(task) >= limit)
+        };
+        if slots.iter().filter_map(|slot| slot.task).any(is_overdue) {
+            return Some(
+                "has used up the tries of its health check (for a slow start, set healthcheck.start_period or --timeout)",
+            );
+        }
         // Docker pauses an update when one new task exits, even with code 0 or because its node has restarted.
         // That only matters if replicas are left behind, or if the replacement crashes too.
-        let has_crashed = || {
-            let is_crash = |task: &&Task<'_>| task.has_ended() && self.error(**task).is_some();
-            slots
-                .iter()
-                .any(|slot| slot.history.iter().filter(is_crash).count() > 1)
-        };
         // An earlier deploy's paused update fails this one when it has an error of its own, or nothing to wait for.
         let is_starting = |slot: &Slot<'_>| slot.task.is_some() && !slot.is_settled();
         let is_decided = self.is_updated
             || !slots.iter().any(is_starting)
             || self.newest_error(slots, Stage::Pending).is_some();
         let is_stuck = is_decided && (is_short || slots.iter().any(|slot| slot.is_outdated));
-        let has_failed = is_stuck || self.is_updated && !self.is_job() && has_crashed();
+        let has_failed =
+            is_stuck || self.is_updated && !self.is_job() && self.keeps_crashing(slots);
         (update.ends_with("paused") && has_failed)
             .then_some("failed to update, and Docker paused the update")
+    }
+
+    fn keeps_crashing(&self, slots: &[Slot<'_>]) -> bool {
+        let is_crash = |task: &&Task<'_>| task.has_ended() && self.error(**task).is_some();
+        slots
+            .iter()
+            .any(|slot| slot.history.iter().filter(is_crash).count() > 1)
+    }
+
+    /// Until the cluster has given a new volume its node, Docker finds "no suitable node" for the service.
+    fn awaited_volume(
+        &self,
+        slots: &[Slot<'_>],
+        observation: &Observation,
+    ) -> Option<(String, String)> {
+        let mut tasks = slots.iter().filter_map(|slot| slot.task);
+        let task = tasks.find(|task| task.state() == "pending")?;
+        let pins = ServiceVolumes::of("", &self.service["Spec"]).pins;
+        let has_node = |volume: &str| {
+            observation
+                .nodes
+                .iter()
+                .any(|node| !node["Spec"]["Labels"][label(volume)].is_null())
+        };
+        let volume = pins.iter().find(|volume| !has_node(volume))?;
+        Some((
+            task.id().to_owned(),
+            format!("volume {volume} is not ready on any node"),
+        ))
     }
 
     fn error(&self, task: Task<'_>) -> Option<String> {
@@ -278,8 +319,10 @@ impl<'c> Check<'c> {
             .filter_map(|slot| Some((slot.stage, slot.task?)));
         let (stage, task) = tasks.min_by_key(|(stage, _)| *stage)?;
         let text = match (stage, task.state()) {
+            (Stage::Started | Stage::Healthy, _) if self.is_job() => {
+                "the container is still running"
+            }
             (Stage::Started, _) => "the container has not passed its health check",
-            (Stage::Healthy, _) if self.is_job() => "the container is still running",
             _ if !task.node.is_null() && !task.is_on_ready_node() => {
                 "Docker has lost contact with the task"
             }

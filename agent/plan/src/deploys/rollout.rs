@@ -1,10 +1,13 @@
 //! Decides the next step of a deploy, and its result: which services may be written now, what the deploy waits
 //! for, and whether it has succeeded or failed. This is the only place that decides success.
 
+mod reasons;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
+use self::reasons::{failure, missing, timeout, with_cause};
 use super::super::stacks::observation::{Observation, Task};
 use super::finished;
 use super::readiness::{Check, Readiness, STABLE, Stage};
@@ -24,6 +27,10 @@ pub struct Goal {
     services: BTreeMap<String, BTreeMap<String, Condition>>,
     /// The services that the deploy changes.
     pub updated: BTreeSet<String>,
+    /// The services whose dependents are written even if they fail.
+    optional: BTreeSet<String>,
+    /// How long each service may take to pass its health check, in milliseconds.
+    pub start_limits: BTreeMap<String, u64>,
     /// The tasks that had stopped before the deploy began. Their errors are not this deploy's.
     pub earlier_tasks: BTreeSet<String>,
     /// The services that have finished if they exit with code 0: see [`finished`].
@@ -76,6 +83,8 @@ pub struct Rollout {
     /// The state of each task and whether its node is suspect, and when that was first observed.
     states: BTreeMap<String, ((String, bool), u64)>,
     failing_since: Option<u64>,
+    /// A sentence for each optional job that has failed.
+    pub warnings: Vec<String>,
 }
 
 impl Goal {
@@ -91,6 +100,7 @@ impl Goal {
         });
         Self {
             services: services.collect(),
+            optional: stack.optional.clone(),
             ..Self::default()
         }
     }
@@ -165,6 +175,7 @@ impl Goal {
             service: observation.service(name)?,
             is_awaited: conditions.any(|condition| *condition == Condition::Completed),
             is_updated: self.updated.contains(name),
+            start_limit: self.start_limits.get(name).copied(),
             earlier_tasks: &self.earlier_tasks,
             observed_for,
             now,
@@ -212,6 +223,7 @@ impl Rollout {
             applied: BTreeMap::new(),
             states: BTreeMap::new(),
             failing_since: None,
+            warnings: Vec::new(),
         }
     }
 
@@ -260,7 +272,8 @@ impl Rollout {
             let found = self.goal.check(name, observation, time.unix, &observed_for);
             (name.clone(), self.unless_changed(name, found, observation))
         });
-        let services: Services = services.collect();
+        let mut services: Services = services.collect();
+        let given_up = self.give_up_optional(&mut services);
         if let Some(failure) = failure(&services) {
             let since = *self.failing_since.get_or_insert(time.elapsed);
             return match time.elapsed.saturating_sub(since) >= CONFIRMED {
@@ -271,7 +284,7 @@ impl Rollout {
         self.failing_since = None;
         let unwritten = self.goal.services.iter();
         let unwritten: Vec<_> = unwritten
-            .filter(|(name, _)| !services.contains_key(*name))
+            .filter(|(name, _)| !self.applied.contains_key(*name))
             .collect();
         let is_finished = |(one, _): &(Readiness, bool)| one.stage == Stage::Finished;
         if unwritten.is_empty() && services.values().all(is_finished) {
@@ -280,7 +293,10 @@ impl Rollout {
         let mut waiting = missing(&services);
         let mut ready = BTreeSet::new();
         for (name, conditions) in &unwritten {
-            match conditions.iter().find(|one| !holds(*one, &services)) {
+            match conditions
+                .iter()
+                .find(|one| !holds(*one, &services) && !given_up.contains(one.0))
+            {
                 Some(unmet) => waiting.push(format!("{name} waits until {}", describe(unmet))),
                 None => ready.extend([(*name).clone()]),
             }
@@ -316,6 +332,23 @@ impl Rollout {
         })
     }
 
+    /// Takes out the optional services that have failed, so that their dependents are written. A server counts
+    /// again after that, because the deploy succeeds only if all servers run.
+    fn give_up_optional(&mut self, services: &mut Services) -> BTreeSet<String> {
+        let is_all_applied = self.is_all_applied();
+        let failed = services.extract_if(.., |name, (one, is_job)| {
+            let has_failed =
+                one.failure.is_some() || one.keeps_crashing && one.stage < Stage::Finished;
+            has_failed && self.goal.optional.contains(name) && (*is_job || !is_all_applied)
+        });
+        let failed: Services = failed.collect();
+        let warnings = failed.iter().map(|(name, (one, _))| {
+            with_cause(format!("the optional dependency {name} has failed"), one)
+        });
+        self.warnings = warnings.collect();
+        failed.into_keys().collect()
+    }
+
     /// Only the time after a service was written counts toward its stability.
     fn remember(&mut self, observation: &Observation, elapsed: u64) {
         let before = std::mem::take(&mut self.states);
@@ -346,6 +379,7 @@ impl Rollout {
             failure: Some(failure),
             is_outdated: false,
             is_unsafe_to_resume: false,
+            keeps_crashing: false,
             missing: String::new(),
             cause,
         };
@@ -404,54 +438,6 @@ fn holds((dependency, condition): (&String, &Condition), services: &Services) ->
     };
     let found = services.get(dependency);
     found.is_some_and(|(one, _)| one.stage >= needed)
-}
-
-fn with_cause(text: String, readiness: &Readiness) -> String {
-    match &readiness.cause {
-        Some((_, cause)) => format!("{text}: {cause}"),
-        None => text,
-    }
-}
-
-fn blame(name: &str, readiness: &Readiness, failure: Failure) -> Failure {
-    Failure {
-        service: Some(name.to_owned()),
-        task: readiness.cause.as_ref().map(|(task, _)| task.clone()),
-        ..failure
-    }
-}
-
-fn failure(services: &Services) -> Option<Failure> {
-    let failures = services.iter().filter_map(|(name, (one, _))| {
-        let what = one.failure?;
-        let failure = Failure {
-            is_outside_change: [CHANGED_OUTSIDE, REMOVED_OUTSIDE].contains(&what),
-            ..Failure::new(with_cause(format!("{name} {what}"), one))
-        };
-        Some(blame(name, one, failure))
-    });
-    failures.min_by_key(|failure| !failure.is_outside_change)
-}
-
-fn missing(services: &Services) -> Vec<String> {
-    let unfinished = services.iter();
-    let unfinished = unfinished.filter(|(_, (one, _))| one.stage < Stage::Finished);
-    let texts =
-        unfinished.map(|(name, (one, _))| with_cause(format!("{name}: {}", one.missing), one));
-    texts.collect()
-}
-
-fn timeout(services: &Services, waiting: &[String]) -> Failure {
-    let failure = match waiting.is_empty() {
-        true => Failure::timeout("not all services had been written to the Swarm"),
-        false => Failure::timeout(&waiting.join("; ")),
-    };
-    let unfinished = services.iter();
-    let unfinished = unfinished.filter(|(_, (one, _))| one.stage < Stage::Finished);
-    match unfinished.min_by_key(|(_, (one, _))| (one.cause.is_none(), one.stage)) {
-        Some((name, (one, _))) => blame(name, one, failure),
-        None => failure,
-    }
 }
 
 #[cfg(test)]

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use swarmer_core::model::duration;
 use swarmer_core::state::{Record, State};
 
+use super::inputs::ProjectInputs;
 use super::project::Command;
 use super::{Deploy, DeploySummary, History, Progress};
 
@@ -51,6 +52,8 @@ pub struct Verdict {
     pub answered: BTreeSet<String>,
     /// A clause for each URL that does not work, and never has.
     pub failing_urls: Vec<String>,
+    /// What `swarmer up` has read. A rollback has the inputs of its target.
+    pub inputs: Option<ProjectInputs>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

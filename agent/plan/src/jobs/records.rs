@@ -3,8 +3,9 @@
 use serde::{Deserialize, Serialize};
 use swarmer_core::state::{Record, State};
 
-use super::run_spec::{digest, service_name};
+use super::run_spec::service_name;
 use super::schedule::Settings;
+use crate::spec::checksum::checksum;
 
 /// One record per job, named after the job's template.
 pub const JOBS: Record<Job> = Record::new("jobs/");
@@ -233,7 +234,7 @@ impl Job {
             let run = run.id.clone();
             return Err(Refusal::StillRunning { job, run });
         }
-        let id = format!("a{:011x}", digest(&format!("{now} {request}")) >> 20);
+        let id = format!("a{:011x}", checksum(format!("{now} {request}")) >> 20);
         let run = Run {
             request: Some(request.to_owned()),
             ..Run::new(name, id, now, now)

@@ -5,6 +5,7 @@
 
 use serde_json::{Value, json};
 
+use crate::spec::checksum::checksum;
 use crate::spec::json::{items, string};
 use crate::spec::labels::STACK_LABEL;
 use crate::spec::one_off::{LONGEST_PREFIX, RUN_LABEL, RUN_STACK_LABEL, SCHEDULED, run_name_with};
@@ -20,20 +21,13 @@ pub fn job_of(spec: &Value) -> Option<&str> {
     spec["Labels"][JOB_LABEL].as_str()
 }
 
-/// The 64-bit FNV-1a hash.
-pub(super) fn digest(text: &str) -> u64 {
-    text.bytes().fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
-        (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
-    })
-}
-
 /// A name that must be shortened ends in a hash, because two jobs with the same prefix may be due at the same time.
 pub fn service_name(job: &str, id: &str) -> String {
     if job.len() <= LONGEST_PREFIX {
         return run_name_with(job, id);
     }
     let prefix: String = job.chars().take(LONGEST_PREFIX - 9).collect();
-    run_name_with(&format!("{prefix}-{:08x}", digest(job) & 0xffff_ffff), id)
+    run_name_with(&format!("{prefix}-{:08x}", checksum(job) & 0xffff_ffff), id)
 }
 
 /// The disabled service `name` for a run of `template`. `is_pinned` says whether a volume is pinned.

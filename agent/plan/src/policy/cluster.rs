@@ -19,6 +19,9 @@ pub struct NodeVolume {
     /// The stack whose service has created it.
     pub stack: Option<String>,
     pub has_driver_options: bool,
+    /// Identifies the driver and its options. Version 0.3.0 does not report it.
+    #[serde(default)]
+    pub settings: Option<u64>,
 }
 
 /// A network, config, secret, volume or catalog name that exists.

@@ -3,13 +3,47 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-
-/// An image's `VOLUME` and `EXPOSE` instructions.
+use serde_json::Value;
+/// An image's `VOLUME`, `EXPOSE`, `USER` and `HEALTHCHECK` instructions.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ImageFacts {
     pub volumes: Vec<String>,
     /// Empty if the ports are unknown.
     pub exposed_ports: Vec<u16>,
+    /// Empty for root. `None`: the user is unknown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub user: Option<String>,
+    /// `None`: the image has no health check, or that is unknown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub health_check: Option<HealthTiming>,
+}
+
+/// The timing of a health check, in nanoseconds. Zero stands for Docker's default.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HealthTiming {
+    pub start_period: u64,
+    pub interval: u64,
+    pub timeout: u64,
+    pub retries: u64,
+}
+
+impl HealthTiming {
+    /// Reads the `Healthcheck` of a container or an image. What it leaves open is taken from `defaults`.
+    #[must_use]
+    pub fn of(check: &Value, defaults: Self) -> Self {
+        let read = |key: &str, default| {
+            check[key]
+                .as_u64()
+                .filter(|set| *set > 0)
+                .unwrap_or(default)
+        };
+        Self {
+            start_period: read("StartPeriod", defaults.start_period),
+            interval: read("Interval", defaults.interval),
+            timeout: read("Timeout", defaults.timeout),
+            retries: read("Retries", defaults.retries),
+        }
+    }
 }
 
 /// The decisions that a stack remembers between deploys. Services have the names that the file gives them.

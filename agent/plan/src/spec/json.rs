@@ -41,6 +41,20 @@ pub fn endpoint_ports(spec: &Value) -> impl Iterator<Item = &Value> {
     items(&spec["EndpointSpec"]["Ports"])
 }
 
+/// A task's state. When a volume is moved or restored, its node loses its label, and Swarm then calls even a task
+/// that had completed there rejected.
+#[must_use]
+pub fn task_state(task: &Value) -> &str {
+    let (status, container) = (&task["Status"], &task["Status"]["ContainerStatus"]);
+    let has_exited = !string(&container["ContainerID"]).is_empty() && container["PID"] == 0;
+    let is_evicted = status["Message"] == "task rejected by constraint enforcer";
+    match is_evicted && has_exited && container["ExitCode"] == 0 && !task["JobIteration"].is_null()
+    {
+        true => "complete",
+        false => string(&status["State"]),
+    }
+}
+
 /// Whether Swarm has not asked this task to stop.
 #[must_use]
 pub fn is_task_wanted(task: &Value) -> bool {

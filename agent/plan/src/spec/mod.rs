@@ -1,6 +1,7 @@
 //! Reads Swarm's objects and Swarmer's labels. All other decisions build on this module.
 
 pub mod address;
+pub mod checksum;
 pub mod choices;
 pub mod container;
 pub mod image;

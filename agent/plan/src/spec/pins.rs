@@ -53,6 +53,17 @@ pub fn set_pin(spec: &mut Value, volume: &str, text: Option<&str>) {
     }
 }
 
+/// Whether a service writes to a volume that is no cache, or to a path of its node.
+#[must_use]
+pub fn has_data(spec: &Value) -> bool {
+    items(&spec["TaskTemplate"]["ContainerSpec"]["Mounts"]).any(|mount| {
+        let source = string(&mount["Source"]);
+        let is_storage = !source.is_empty() && !source.ends_with(".sock");
+        let is_cache = mount["VolumeOptions"]["Labels"][CACHE_LABEL] == "true";
+        is_storage && !is_cache && mount["ReadOnly"] != true
+    })
+}
+
 /// The state of a service's tasks.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tasks {

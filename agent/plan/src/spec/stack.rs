@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::json::{container_spec, items};
 /// What must be true of a dependency before the dependent service is created or updated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -39,6 +40,93 @@ pub struct Stack {
     /// that is unknown, as in a stack that version 0.2.0 stored.
     #[serde(default)]
     pub from_environment: BTreeMap<String, BTreeSet<KeyPath>>,
+    /// For each service, the dependencies whose replacement restarts it.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub restarts_after: BTreeMap<String, BTreeSet<String>>,
+    /// The dependencies that no service requires.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub optional: BTreeSet<String>,
+    /// For each service, the milliseconds after which its health check has used up its tries.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub start_limits: BTreeMap<String, u64>,
+}
+
+impl Stack {
+    /// Whether another service waits for this one to complete.
+    #[must_use]
+    pub fn is_awaited(&self, service: &str) -> bool {
+        let mut conditions = self.depends_on.values();
+        conditions.any(|all| all.get(service) == Some(&Condition::Completed))
+    }
+
+    /// The service itself, and everything that it depends on, also indirectly.
+    #[must_use]
+    pub fn with_dependencies(&self, service: &str) -> BTreeSet<String> {
+        let (mut found, mut pending) = (BTreeSet::new(), vec![service]);
+        while let Some(name) = pending.pop() {
+            if found.insert(name.to_owned()) {
+                let direct = self
+                    .depends_on
+                    .get(name)
+                    .into_iter()
+                    .flat_map(BTreeMap::keys);
+                pending.extend(direct.map(String::as_str));
+            }
+        }
+        found
+    }
+
+    /// Removes all other services, and the networks, configs and secrets that only they use.
+    pub fn retain(&mut self, keeps: impl Fn(&str) -> bool) {
+        self.services.retain(|name, _| keeps(name));
+        self.depends_on.retain(|name, conditions| {
+            conditions.retain(|dependency, _| keeps(dependency));
+            keeps(name)
+        });
+        let specs = || self.services.values();
+        let has_network = |name: &str| {
+            let mut attached = specs().flat_map(|spec| items(&spec["TaskTemplate"]["Networks"]));
+            attached.any(|network| network["Target"] == name)
+        };
+        let has_file = |list: &str, key: &str, name: &str| {
+            let mut references = specs().flat_map(|spec| items(&container_spec(spec)[list]));
+            references.any(|reference| reference[key] == name)
+        };
+        self.networks.retain(|name, _| has_network(name));
+        self.external_networks.retain(|name| has_network(name));
+        self.configs
+            .retain(|name, _| has_file("Configs", "ConfigName", name));
+        self.secrets
+            .retain(|name, _| has_file("Secrets", "SecretName", name));
+    }
+
+    /// Adds the objects of `other` that this stack lacks.
+    pub fn complete_with(&mut self, other: Self) {
+        fn add<V>(own: &mut BTreeMap<String, V>, mut other: BTreeMap<String, V>) {
+            other.append(own);
+            *own = other;
+        }
+        add(&mut self.services, other.services);
+        add(&mut self.networks, other.networks);
+        add(&mut self.configs, other.configs);
+        add(&mut self.secrets, other.secrets);
+        add(&mut self.from_environment, other.from_environment);
+        add(&mut self.restarts_after, other.restarts_after);
+        add(&mut self.start_limits, other.start_limits);
+        self.external_networks.extend(other.external_networks);
+        self.optional.extend(other.optional);
+        for (service, conditions) in other.depends_on {
+            for (dependency, condition) in conditions {
+                let is_known = [&service, &dependency]
+                    .iter()
+                    .all(|name| self.services.contains_key(*name));
+                if is_known && !self.with_dependencies(&dependency).contains(&service) {
+                    let own = self.depends_on.entry(service.clone()).or_default();
+                    own.entry(dependency).or_insert(condition);
+                }
+            }
+        }
+    }
 }
 
 /// The content of a config or secret, and the rest of its specification.

@@ -1,7 +1,9 @@
 //! What a deploy would change in a stack, and what it observes.
 
 pub mod agent_ports;
+pub mod deferred;
 pub mod masking;
+pub mod objects;
 pub mod observation;
 pub mod rollback;
 pub mod stack_changes;

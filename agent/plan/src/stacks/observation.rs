@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use crate::spec::json::{is_task_wanted, items, string, unix_millis};
+use crate::spec::json::{is_task_wanted, items, string, task_state, unix_millis};
 use crate::spec::placement::meets;
 
 /// A change of one of these parts of a task's specification always replaces the task.
@@ -83,7 +83,7 @@ impl<'o> Task<'o> {
 
     /// Swarm reports `running` only after the container has passed its health check.
     pub(crate) fn state(self) -> &'o str {
-        string(&self.json["Status"]["State"])
+        task_state(self.json)
     }
 
     pub(crate) fn has_ended(self) -> bool {

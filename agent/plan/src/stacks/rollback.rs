@@ -10,18 +10,17 @@ use serde_json::Value;
 use crate::spec::job_labels::is_template;
 use crate::spec::json::{container_spec, items};
 use crate::spec::one_off::{is_never_restarted, is_one_shot};
-use crate::spec::stack::{Condition, Stack};
+use crate::spec::stack::Stack;
 use crate::stacks::stack_changes::{Act, service_changes};
 
 /// The services that end by themselves, and whose effects a rollback neither undoes nor repeats.
 #[must_use]
 pub fn jobs(stack: &Stack) -> BTreeSet<String> {
     let is_job = |(name, spec): &(&String, &Value)| {
-        let mut conditions = stack.depends_on.values().filter_map(|all| all.get(*name));
         !spec["Mode"]["ReplicatedJob"].is_null()
             || !spec["Mode"]["GlobalJob"].is_null()
             || is_one_shot(spec)
-            || conditions.any(|condition| *condition == Condition::Completed)
+            || stack.is_awaited(name)
     };
     let jobs = stack.services.iter().filter(is_job);
     jobs.map(|(name, _)| name.clone()).collect()
@@ -38,10 +37,11 @@ pub fn is_same_version(one: &Stack, other: &Stack) -> bool {
         && (&one.configs, &one.secrets) == (&other.configs, &other.secrets)
 }
 
-/// The volumes that a service keeps data in.
+/// The named volumes that a service keeps data in.
 pub fn volumes(spec: &Value) -> impl Iterator<Item = &str> {
     let volumes = items(&container_spec(spec)["Mounts"]).filter(|mount| mount["Type"] == "volume");
-    volumes.filter_map(|mount| mount["Source"].as_str())
+    let names = volumes.filter_map(|mount| mount["Source"].as_str());
+    names.filter(|name| !name.is_empty())
 }
 
 /// What going back does not undo, once these services of the stack have been written.

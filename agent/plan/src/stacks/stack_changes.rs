@@ -83,7 +83,10 @@ pub struct StackProblem {
 impl StackProblem {
     /// The registry has answered that a service's image does not exist.
     pub const IMAGE_MISSING: &str = "image_missing";
-
+    /// A service would begin to write to a volume of another stack. `swarmer up` asks before it does that.
+    pub const VOLUME_OF_OTHER_STACK: &str = "volume_of_other_stack";
+    /// A remark about the Compose file, which stays true until the file changes.
+    pub const NOTE: &str = "stack_note";
     #[must_use]
     pub fn failure(code: &str, what: String) -> Self {
         Self {
@@ -137,6 +140,14 @@ impl ServiceChanges {
     #[must_use]
     pub fn replaces_tasks(&self) -> bool {
         replaces_tasks(&self.changes)
+    }
+
+    /// The changed keys of the Compose file, such as `environment.DEBUG`.
+    #[must_use]
+    pub fn keys(&self) -> Vec<String> {
+        let mut keys: Vec<String> = self.changes.iter().map(|one| one.key.join(".")).collect();
+        keys.dedup();
+        keys
     }
 
     /// Turns an unchanged service into one that is started again, because Docker has given up on it.

@@ -29,6 +29,7 @@ mod scheduler;
 mod separate_restore;
 mod stack_pins;
 mod summary;
+mod undone_jobs;
 mod view;
 
 #[cfg(test)]
@@ -69,4 +70,5 @@ pub use separate_restore::{RestorePlan, RestoreProgress, SeparateRestore, check_
 pub use stack_pins::StackPins;
 pub(crate) use summary::reported;
 pub use summary::{Summary, backup_group, backup_health, pinned, refresh_pinned};
+pub use undone_jobs::undone_jobs;
 pub use view::{Node, VolumesInput, unresolved_images};

@@ -136,6 +136,21 @@ impl Restores {
         }
     }
 
+    /// Whether restores have taken what was written at `time` out of the data that is in use now.
+    pub(super) fn has_lost(&self, name: &str, volume: &Volume, time: u64) -> bool {
+        let mut descends_from = u64::MAX;
+        for point in self.undo_points.iter().rev() {
+            let is_in_effect = point
+                .previous
+                .get(name)
+                .is_some_and(|owner| !is_in_use(owner, volume));
+            if is_in_effect && (volume.since.max(time)..=descends_from).contains(&point.time) {
+                descends_from = point.backup;
+            }
+        }
+        descends_from < time
+    }
+
     /// Prepares the record before these volumes get other directories, with the undo point of a restore.
     ///
     /// A point whose directory is in use belongs to a restore that has failed or was undone. It is dropped here,

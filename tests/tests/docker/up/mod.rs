@@ -2,11 +2,13 @@
 //! each with a stack of its own.
 
 mod builds;
+mod changes;
 mod data;
 mod everyday;
 mod findings;
 mod lifecycle;
-
+mod slips;
+mod visitors;
 use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
@@ -42,9 +44,49 @@ fn compose_projects_run_on_a_cluster() -> Result<()> {
     if !is_possible("compose_projects_run_on_a_cluster", &[]) {
         return Ok(());
     }
-    let cluster = &start(1)?;
+    run_in_parallel(&start(1)?, CHECKS)
+}
+
+#[test]
+fn a_deploy_is_judged_by_what_visitors_get() -> Result<()> {
+    if !is_possible("a_deploy_is_judged_by_what_visitors_get", &[]) {
+        return Ok(());
+    }
+    let cluster = &start(0)?;
+    let _proxy = crate::docker::proxy::entry(cluster.node("s1"))?;
+    Project::new(cluster, "proxy")?.run("proxy on --ca cluster")?;
+    let checks: &[(&str, Check)] = &[
+        ("a release that answers 500", visitors::check_bad_release),
+        ("a site that never worked", visitors::check_never_worked),
+        ("a slow starter", visitors::check_slow_starter),
+        ("a front server", visitors::check_front_server),
+        ("a failing health check", visitors::check_unhealthy_release),
+    ];
+    run_in_parallel(cluster, checks)
+}
+
+#[test]
+fn changes_are_applied_and_slips_are_not() -> Result<()> {
+    if !is_possible(
+        "changes_are_applied_and_slips_are_not",
+        &[Need::Program("git")],
+    ) {
+        return Ok(());
+    }
+    let checks: &[(&str, Check)] = &[
+        ("networks and volumes", changes::check_objects),
+        ("dependencies", changes::check_dependencies),
+        ("a restore before a migration", changes::check_restore),
+        ("one service", changes::check_one_service),
+        ("inputs", slips::check_inputs),
+        ("overlapping deploys", slips::check_running_migration),
+    ];
+    run_in_parallel(&start(0)?, checks)
+}
+
+fn run_in_parallel(cluster: &Cluster, checks: &[(&str, Check)]) -> Result<()> {
     let failures: Vec<String> = std::thread::scope(|scope| {
-        let threads = CHECKS
+        let threads = checks
             .iter()
             .map(|(name, check)| (name, scope.spawn(move || wait::timed(|| check(cluster)))));
         let results = threads
@@ -145,6 +187,27 @@ impl<'c> Project<'c> {
         let path = self.directory.join(file);
         fs::create_dir_all(path.parent().context("no directory")?)?;
         Ok(fs::write(path, text)?)
+    }
+
+    /// Writes a Compose file. Each service gets BusyBox, and `run` is its shell script.
+    fn compose(&self, mut file: serde_json::Value) -> Result<()> {
+        for service in file["services"]
+            .as_object_mut()
+            .context("no services")?
+            .values_mut()
+        {
+            let script = service.as_object_mut().and_then(|keys| keys.remove("run"));
+            let script = script.unwrap_or_else(|| "exec sleep 1000".into());
+            service["command"] = serde_json::json!(["sh", "-c", script]);
+            (service["image"], service["stop_signal"]) = (BASE.into(), "SIGKILL".into());
+        }
+        self.write("compose.yaml", &file.to_string())
+    }
+
+    /// Runs a script in a service's container, and returns its output without the last line break.
+    fn inside(&self, service: &str, script: &str) -> Result<String> {
+        let mut command = self.command(&["exec", "-T", service, "sh", "-c", script])?;
+        Ok(process::run(&mut command)?.trim_end().to_owned())
     }
 
     /// Any program, in the project's directory.

@@ -1,10 +1,10 @@
 //! Follows a deploy through any server, and shows the result that the cluster has stored.
 
-use std::collections::BTreeSet;
-use std::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
 
 use swarmer_plan::deploys::DeploySummary;
-use swarmer_plan::deploys::verdict::{DeployResult, rollback_timeout};
+use swarmer_plan::deploys::verdict::{DeployResult, Report, rollback_timeout};
 use swarmer_plan::stacks::stack_changes::StackPlan;
 use swarmer_runtime::http_client::{AgentClient, Target, escape_path};
 use swarmer_runtime::task::clock;
@@ -24,7 +24,8 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 const FIND_NEWER_SERVER: Duration = Duration::from_secs(10);
 /// After this many refusals in a row, the token has expired or was revoked, and waiting longer does not help.
 const MOST_DENIALS: u32 = 5;
-
+/// A shorter wait is ordinary progress.
+const LONG_WAIT: Duration = Duration::from_secs(20);
 /// What is known when the command ends without an error.
 #[derive(Clone, PartialEq, Eq)]
 pub(super) enum Reached {
@@ -33,6 +34,37 @@ pub(super) enum Reached {
     Written,
     /// With a clause for each URL that does not work.
     Succeeded(Vec<String>),
+}
+
+/// Prints each sentence about a deploy once.
+#[derive(Default)]
+struct News {
+    printed: BTreeSet<String>,
+    /// Since when the deploy has been waiting for each thing.
+    waits: BTreeMap<String, Instant>,
+}
+
+impl News {
+    fn print(&mut self, report: &Report, detach: bool, is_brief: bool) {
+        self.waits.retain(|text, _| report.waiting.contains(text));
+        let lasting = report.waiting.iter().filter(|text| {
+            let since = *self.waits.entry((*text).clone()).or_insert_with(clock::now);
+            !is_brief || clock::now() - since >= LONG_WAIT
+        });
+        let steps = report.reason.iter().chain(&report.rollback).chain(lasting);
+        let is_followed = report.result == Some(DeployResult::InProgress) && !detach;
+        let steps = steps.filter(|_| is_followed).map(|text| clean(text));
+        let warnings = report
+            .warnings
+            .iter()
+            .map(|text| format!("warning: {}", clean(text)));
+        for line in steps
+            .chain(warnings)
+            .filter(|line| self.printed.insert(line.clone()))
+        {
+            output::note(&line);
+        }
+    }
 }
 
 impl StackClient {
@@ -91,7 +123,7 @@ impl StackClient {
             Target::Socket(socket) => other_servers::beside(socket),
             _ => None,
         };
-        let (mut printed, mut last_result) = (BTreeSet::new(), clock::now());
+        let (mut news, mut last_result) = (News::default(), clock::now());
         let name = &self.stack.name;
         let no_result =
             |why: String| format!("cannot get the result of deploy {number} of {name}: {why}");
@@ -118,24 +150,7 @@ impl StackClient {
                     "looking for a server that knows the result".into(),
                 ));
             }
-            let report = &deploy.report;
-            if report.result == Some(DeployResult::InProgress) && !detach {
-                let news = report
-                    .reason
-                    .iter()
-                    .chain(&report.rollback)
-                    .chain(&report.waiting);
-                for text in news.filter(|text| printed.insert((*text).clone())) {
-                    output::note(&clean(text));
-                }
-            }
-            for warning in report
-                .warnings
-                .iter()
-                .filter(|text| printed.insert((*text).clone()))
-            {
-                output::note(&format!("warning: {}", clean(warning)));
-            }
+            news.print(&deploy.report, detach, self.options.is_brief);
             self.interpret(deploy, &deploys, detach)
         };
         let timed_out = |why| Failure::TimedOut {

@@ -72,6 +72,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         detach: arguments.detach,
         rollback_on_failure: arguments.rollback_on_failure,
         show_values: arguments.show_values,
+        is_brief: false,
     };
     let text = text_file::read(&arguments.file)?;
     let name = match (&arguments.name, name_in_compose_file(&text)) {

@@ -189,6 +189,7 @@ async fn roll_back(rollback: &Rollback, connect: &Connect<'_>) -> Result<(), Fai
         detach: rollback.detach,
         rollback_on_failure: false,
         show_values: rollback.show_values,
+        is_brief: false,
     };
     let named = Stack {
         name: rollback.name.clone(),

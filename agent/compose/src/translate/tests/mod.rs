@@ -1,5 +1,6 @@
 //! Each test loads a project from files in memory, and translates it.
 
+mod changes;
 mod services;
 mod storage;
 
@@ -20,6 +21,7 @@ struct Case {
     choices: Choices,
     has_ipvs: bool,
     images: BTreeMap<String, ImageFacts>,
+    deployed: BTreeMap<String, String>,
 }
 
 impl Case {
@@ -30,6 +32,7 @@ impl Case {
             choices: Choices::default(),
             has_ipvs: true,
             images: BTreeMap::new(),
+            deployed: BTreeMap::new(),
         }
     }
 
@@ -76,6 +79,7 @@ impl Case {
             has_ipvs: self.has_ipvs,
             reserved_ports: &[(53, "the agent".to_owned())].into(),
             images: &self.images,
+            deployed: &self.deployed,
         };
         let translation = project.load().and_then(|loaded| loaded.translate(&inputs));
         translation.map_err(|errors| errors.to_string())
@@ -116,6 +120,16 @@ impl LocalFiles for Case {
         found
             .map(|(_, text, _)| text.clone().into_bytes())
             .ok_or_else(|| "no such file".to_owned())
+    }
+
+    /// Files below `private` have mode 0600, and those named `chowned` belong to a container's user.
+    fn mode_and_owner(&self, path: &str) -> Option<(u32, u32)> {
+        let mode = if path.contains("/private/") {
+            0o600
+        } else {
+            0o644
+        };
+        Some((mode, if path.contains("chowned") { 999 } else { 1000 }))
     }
 
     fn stays_inside(&self, path: &str, _: &str) -> bool {

@@ -16,7 +16,7 @@ use swarmer_plan::health::FailedService;
 use swarmer_plan::health::service_health::{Health, Mode, NodeState, Service, Task};
 use swarmer_plan::jobs::job_of;
 use swarmer_plan::spec::job_labels::{CRON_LABEL, is_template};
-use swarmer_plan::spec::json::{TasksByService, items, string, unix_millis};
+use swarmer_plan::spec::json::{TasksByService, items, string, task_state, unix_millis};
 use swarmer_plan::spec::labels::STACK_LABEL;
 use swarmer_plan::spec::one_off::{RUN_LABEL, is_never_restarted, is_server};
 use swarmer_plan::spec::replicas::Replicas;
@@ -250,13 +250,16 @@ fn task(found: &Value, service: &Value, nodes: &NodeStates<'_>) -> Task {
         None => (id, NodeState::Unreachable, &Value::Null),
     };
     let status = &found["Status"];
-    let error = status["Err"].as_str().filter(|error| !error.is_empty());
+    let state = task_state(found);
+    let error = status["Err"]
+        .as_str()
+        .filter(|error| !error.is_empty() && state != "complete");
     Task {
         id: string(&found["ID"]).to_owned(),
         slot: found["Slot"].as_u64().unwrap_or(0),
         node: node.to_owned(),
         node_state,
-        state: string(&status["State"]).to_owned(),
+        state: state.to_owned(),
         desired_state: string(&found["DesiredState"]).to_owned(),
         up_to_date: is_current(found, description, service),
         created: unix_millis(&found["CreatedAt"]),

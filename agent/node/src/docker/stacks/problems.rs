@@ -5,6 +5,7 @@ use swarmer_plan::spec::json::{container_spec, items, string};
 use swarmer_plan::spec::pins::ServiceVolumes;
 use swarmer_plan::spec::placement::unmet;
 use swarmer_plan::spec::stack::Stack;
+use swarmer_plan::stacks::objects::other_writers;
 use swarmer_plan::stacks::stack_changes::StackProblem;
 use swarmer_plan::volumes;
 
@@ -72,7 +73,7 @@ pub(in crate::docker) fn problems(
     let of_volumes = volumes::warnings(&services.collect::<Vec<_>>()).into_iter();
     let notes = of_volumes
         .chain(stack.notes.clone())
-        .map(|what| StackProblem::warning("stack_note", what));
+        .map(|what| StackProblem::warning(StackProblem::NOTE, what));
     let fails = fails
         .into_iter()
         .map(|what| StackProblem::failure("stack_invalid", what));
@@ -87,6 +88,8 @@ pub(in crate::docker) fn problems(
     });
     let all = fails
         .chain(late_ports(stack, found))
+        .chain(found.networks_of(stack).problems(options.strictness()))
+        .chain(other_writers(stack, &found.services))
         .chain(unmet)
         .chain(memory(stack, found));
     all.chain(notes).collect()

@@ -56,6 +56,11 @@ impl LocalEngine {
     ) -> Result<(), EngineError> {
         let mut found = Box::pin(self.find(stack)).await?;
         options.may_write().await?;
+        for network in found.networks_of(stack).replaced() {
+            self.remove_unused_network(network).await?;
+            self.make_network(stack, string(&network["Name"]), options)
+                .await?;
+        }
         for name in stack.networks.keys() {
             if !found.networks.contains(name) {
                 self.make_network(stack, name, options).await?;
@@ -140,6 +145,19 @@ impl LocalEngine {
         match self.update_spec(service, &spec).await {
             Err(error) if error.is_outdated() => Ok(false),
             result => result.map(|()| true),
+        }
+    }
+
+    /// Docker refuses if a container is attached. A node still lists a removed network while its containers stop.
+    async fn remove_unused_network(&self, network: &Value) -> Result<(), EngineError> {
+        let path = format!("/networks/{}", escape_path(string(&network["Id"])));
+        match self.ask("network rm", Request::delete(&path)).await {
+            Err(EngineError::Api { message, .. })
+                if message.contains("not found") || message.contains("active endpoints") =>
+            {
+                Ok(())
+            }
+            result => result.map(drop),
         }
     }
 

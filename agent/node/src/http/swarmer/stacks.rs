@@ -37,7 +37,9 @@ impl From<DeployError> for Problem {
             // Clients try again after a status of 500.
             DeployError::Engine(error) if error.may_pass() => Self::failed(error),
             DeployError::Engine(error) => error.into(),
-            DeployError::Superseded => EngineError::of_deploy(error.to_string()).into(),
+            DeployError::Superseded | DeployError::Overtaken => {
+                EngineError::of_deploy(error.to_string()).into()
+            }
             DeployError::Store(error) => Self::Store(error),
             DeployError::Refused(_) => Self::Denied(error.to_string()),
             DeployError::Missing(..) | DeployError::NoneRan(_) => Self::Missing(error.to_string()),
@@ -116,7 +118,7 @@ pub(crate) async fn remove(api: Api, request: Request) -> Outcome {
     let deploys = api.parts().deploys()?;
     // `swarmer down --volumes` must find the volumes later, also those of a stack that Docker has deployed.
     let present = deploys.present(name).await?;
-    deploys.remember(name, &present.services, None).await?;
+    deploys.remember(name, &present.services).await?;
     let was_deployed = deploys.removed(name).await?;
     let removed = engine.remove_stack(name).await?;
     if was_deployed {
@@ -188,6 +190,7 @@ async fn submit(
         Source::Project(project) => Some(project),
         _ => None,
     };
+    verdict.inputs = project.and_then(|project| project.inputs.clone());
     content.options.prune = query.has("prune") && project.is_none();
     content.options.by_deployer = request.caller.deployer_stack().is_some();
     let (mut plan, runs) = Box::pin(deploys.checked_plan(&mut content)).await?;
@@ -219,12 +222,13 @@ async fn submit(
             return Err(EngineError::of_deploy(problem.what.clone()).into());
         }
         deploys.record_owners(&content, &present.services).await?;
-        Box::pin(projects::accept(api, request, &content.stack, project)).await?;
+        Box::pin(projects::accept(api, request, &content, &plan, project)).await?;
         // A CI job that deploys every hour must not push all other deploys out of the history.
         if runs
             && present.command == Some(command)
             && let Some(failing_urls) = Box::pin(deploys.check_unchanged(&content)).await?
         {
+            deploys.adopt_inputs(name, verdict.inputs.as_ref()).await?;
             shown.failing_urls = failing_urls;
             return Ok(shown);
         }

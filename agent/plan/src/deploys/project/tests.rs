@@ -143,9 +143,51 @@ fn a_stored_record_is_read() {
     let stored = br#"{"v":1,"volumes":["shop_data"],"settings":{"without_ipvs":["s1"],
         "images":{"db:1":{"volumes":["/data"],"exposed_ports":[5432]}},
         "choices":{"hosts":{"web":[{"name":"shop.example.com","port":null}]},"ports":{"db 5432:5432/tcp":false}}}}"#;
-    let ProjectRecord { settings, volumes } = PROJECTS.decode(stored).unwrap();
+    let ProjectRecord {
+        settings, volumes, ..
+    } = PROJECTS.decode(stored).unwrap();
     assert!(volumes.contains("shop_data") && settings.without_ipvs.contains("s1"));
     assert_eq!(settings.images["db:1"].volumes, ["/data"]);
     assert_eq!(settings.choices.hosts["web"][0].name, "shop.example.com");
     assert!(!settings.choices.ports["db 5432:5432/tcp"]);
+}
+
+#[test]
+fn a_command_that_a_later_one_has_overtaken_is_refused() {
+    let (mut record, plan) = (ProjectRecord::default(), StackPlan::default());
+    assert!(
+        record.accept(&plan, 10, 50),
+        "the older command has ended first"
+    );
+    assert!(record.accept(&plan, 20, 60) && record.accept(&plan, 20, 61));
+    assert!(!record.accept(&plan, 15, 70));
+    assert!(record.accept(&plan, u64::MAX, 80) && record.accept(&plan, 85, 90));
+    assert!(record.accept(&plan, 30, 40), "the clock was set back");
+}
+
+#[test]
+fn an_automatic_rollback_forgets_the_ports_that_its_deploy_has_opened() {
+    let with = |ports: &[(&str, bool)]| {
+        let mut settings = Settings::default();
+        settings.choices.ports = ports
+            .iter()
+            .map(|(key, is_open)| ((*key).to_owned(), *is_open))
+            .collect();
+        settings
+    };
+    let mut failed = with(&[
+        ("opened", true),
+        ("new", true),
+        ("closed", false),
+        ("open", true),
+    ]);
+    failed.roll_back(&with(&[
+        ("opened", false),
+        ("closed", true),
+        ("open", true),
+    ]));
+    assert_eq!(
+        failed,
+        with(&[("opened", false), ("closed", false), ("open", true)])
+    );
 }

@@ -1,3 +1,5 @@
+mod dependencies;
+
 use serde_json::json;
 
 use super::*;
@@ -379,55 +381,6 @@ fn replicas_that_are_healthy_at_the_deadline_may_prove_that_they_are_stable() {
     let mut swarm = Swarm::of(&[job("migrate", 0)]);
     swarm.add("migrate", 0, "running", 1);
     swarm.fails(1, DEADLINE, &["the container is still running on s1"]);
-}
-
-#[test]
-fn d2_a_service_is_written_only_when_its_conditions_hold() {
-    let services = [
-        replicated("db", 1),
-        one_shot("migrate"),
-        replicated("logs", 1),
-        replicated("web", 1),
-    ];
-    let order = [
-        ("logs", "db", Condition::Started),
-        ("migrate", "db", Condition::Healthy),
-        ("web", "migrate", Condition::Completed),
-    ];
-    for (end, result) in [("complete", "apply last web"), ("failed", "fail migrate")] {
-        let mut swarm = Swarm::ordered(&services, &order);
-        // The same version of the migration completed two deploys ago.
-        swarm.add("migrate", 1, "complete", -30);
-        swarm.add("migrate", 1, "failed", -20)["Spec"] = version("old");
-        swarm.begin_deploy();
-        assert_eq!(swarm.step(0), "apply db");
-        swarm.add("db", 1, "starting", 0);
-        assert_eq!(swarm.run(1), (3, "apply logs".to_owned()));
-        assert!(swarm.step(4).contains("migrate waits until db is healthy"));
-        swarm.set(2, "running", 5);
-        assert_eq!(swarm.step(5), "apply migrate");
-        assert!(
-            swarm
-                .step(6)
-                .contains("web waits until migrate has completed")
-        );
-        swarm.add("migrate", 1, "running", 6);
-        assert!(swarm.step(7).starts_with("wait") && swarm.step(20).starts_with("wait"));
-        swarm.set(3, end, 21);
-        assert!(swarm.run(21).1.starts_with(result), "{end}");
-    }
-}
-
-#[test]
-fn a_rollback_ignores_the_jobs_that_it_skips() {
-    let services = [job("migrate", 1), replicated("web", 1)];
-    let order = [("web", "migrate", Condition::Completed)];
-    let mut swarm = Swarm::ordered(&services, &order);
-    swarm.rollout.goal = goal(&services, &order, &["migrate"]);
-    swarm.add("migrate", 0, "failed", -5);
-    swarm.add("web", 1, "running", 0);
-    assert_eq!(swarm.step(0), "apply last web");
-    assert_eq!(swarm.run(1).1, "succeed");
 }
 
 #[test]

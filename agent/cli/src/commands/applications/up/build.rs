@@ -184,7 +184,8 @@ impl Builds<'_> {
         };
         let deployed = build.services.iter().filter_map(|it| self.deployed.get(it));
         let deployed: Vec<&str> = deployed.map(String::as_str).collect();
-        let is_forced = options.build || options.no_cache || options.pull;
+        let is_by_policy = !build.services.is_disjoint(&self.translation.pulled);
+        let is_forced = options.build || options.no_cache || options.pull || is_by_policy;
         if !is_forced
             && let Some(found) = self
                 .registry

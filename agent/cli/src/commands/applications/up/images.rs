@@ -66,9 +66,16 @@ pub(super) async fn prepare(
     // A service keeps its digest while its tag is unchanged, so what is known about its image stays valid.
     known.retain(|image, _| {
         let mut users = named.iter().filter(|(_, other)| *other == image).peekable();
-        let is_kept =
-            users.peek().is_some() && images.pull.is_empty() && !is_in_cluster_registry(image);
-        is_kept && users.all(|(service, _)| session.state.services.get(service) == Some(image))
+        if users.peek().is_none() {
+            // A service that this command leaves out may still need it.
+            return session.state.services.values().any(|other| other == image);
+        }
+        let is_kept = images.pull.is_empty() && !is_in_cluster_registry(image);
+        is_kept
+            && users.all(|(service, _)| {
+                session.state.services.get(service) == Some(image)
+                    && (dry_run || !translation.pulled.contains(service))
+            })
     });
     let missing = named.values().filter(|image| !known.contains_key(*image));
     let missing = Vec::from_iter(missing.map(String::as_str).collect::<BTreeSet<_>>());

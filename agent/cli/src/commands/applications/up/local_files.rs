@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::io::ErrorKind;
-use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 
 use swarmer_compose::{LocalEntry, LocalFiles};
 
@@ -38,6 +38,12 @@ impl LocalFiles for Disk {
 
     fn read(&self, path: &str) -> Result<Vec<u8>, String> {
         fs::read(path).map_err(|error| error.to_string())
+    }
+
+    fn mode_and_owner(&self, path: &str) -> Option<(u32, u32)> {
+        fs::metadata(path)
+            .ok()
+            .map(|about| (about.mode(), about.uid()))
     }
 
     fn stays_inside(&self, path: &str, directory: &str) -> bool {

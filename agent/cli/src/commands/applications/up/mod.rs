@@ -5,17 +5,20 @@
 //! the server has accepted the plan.
 
 mod build;
+mod git;
 mod images;
 mod local_data;
 mod local_files;
 mod questions;
+mod report;
 mod session;
+mod slips;
 
 use std::path::Path;
 
 use clap::Args;
 use serde_json::json;
-use swarmer_compose::{LoadedProject, Note, Translation};
+use swarmer_compose::{LoadedProject, Translation};
 use swarmer_plan::deploys::project::{Command, UpRequest};
 use swarmer_plan::spec::stack::Stack;
 use swarmer_plan::stacks::stack_changes::{StackPlan, name_in_file};
@@ -23,20 +26,26 @@ use swarmer_plan::stacks::stack_changes::{StackPlan, name_in_file};
 use self::build::BuildOptions;
 use self::local_data::LocalData;
 use self::questions::ChoiceOptions;
+use self::report::{Report, note_line};
 use self::session::Session;
 use super::deploy_pins;
 use super::volume::pins;
 use crate::client::connect::Connect;
 use crate::client::poll;
 use crate::client::project::ProjectOptions;
-use crate::client::stacks::{Options, StackClient};
+use crate::client::stacks::{Options, StackClient, refuse};
 use crate::failure::Failure;
-use crate::terminal::colour::{WARNING, paint};
 use crate::terminal::table::clean;
 use crate::terminal::{consent, output};
 
 #[derive(Args)]
 pub struct Arguments {
+    /// Deploy only these services, with their dependencies and the services that restart after them
+    #[arg(value_name = "SERVICE")]
+    services: Vec<String>,
+    /// Deploy only the named services themselves
+    #[arg(long, requires = "services")]
+    no_deps: bool,
     #[command(flatten)]
     project: ProjectOptions,
     #[command(flatten)]
@@ -55,7 +64,10 @@ pub struct Arguments {
     /// Show what would change, and build, fetch and change nothing
     #[arg(long)]
     dry_run: bool,
-    /// Ask no questions, and confirm --convert and replaced volumes. Ports are still published only with --publish
+    /// Show the whole plan with all notes, as --dry-run does, and each step of the deploy
+    #[arg(short, long)]
+    verbose: bool,
+    /// Ask no questions, and confirm --convert, replaced volumes and missing inputs. Pipelines are safer without it. Ports are still published only with --publish
     #[arg(short, long)]
     yes: bool,
     /// Do not wait for the result. `swarmer stack history` shows it later
@@ -82,6 +94,7 @@ impl Arguments {
             detach: self.detach,
             rollback_on_failure: self.rollback_on_failure,
             show_values: self.show_values,
+            is_brief: !self.verbose,
         })
     }
 }
@@ -95,6 +108,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     }
     let mut session = Box::pin(Session::open(connect, project)).await?;
     check_role(arguments, &session, connect)?;
+    session.select(&arguments.services, !arguments.no_deps)?;
     // The server refuses such a stack, and the plan shows what a conversion would change.
     let is_refused = session.state.command == Some(Command::Deploy) && !arguments.convert;
     let dry_run = arguments.dry_run || is_refused;
@@ -103,7 +117,8 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     let images = images::prepare(connect, &mut session, &first, &arguments.build, dry_run);
     let images = Box::pin(images).await?;
     let translation = images.translate(&session)?;
-    let request = UpRequest {
+    let mut request = UpRequest {
+        inputs: Some(slips::inputs(&session)),
         pull: images.pull.clone(),
         unbuilt: images.unbuilt.clone(),
         remove_orphans: arguments.remove_orphans,
@@ -117,11 +132,6 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         may_ask && is_operator,
     )
     .await?;
-    let warnings = session.warnings(&translation);
-    show_notes(
-        translation.notes.iter().chain(&data.notes).chain(&warnings),
-        connect.json(),
-    )?;
     let stack = StackClient::new(connect, translation.stack.clone(), options)?.of_project();
     let (query, mut body) = (
         if arguments.convert { "convert" } else { "" },
@@ -129,7 +139,20 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     );
     let mut plan = stack.plan(query, &mut body).await?;
     add_lines(&mut plan, &session.project);
-    stack.show(&plan, None)?;
+    let slips = slips::find(&session, &request, &plan);
+    let news = [
+        data.notes.clone(),
+        session.warnings(&translation, &plan, &slips),
+    ]
+    .concat();
+    let report = Report {
+        stack: &session.project.name,
+        plan: &plan,
+        notes: &translation.notes,
+        news: &news,
+    };
+    let is_whole = dry_run || arguments.verbose || arguments.show_values || plan.converts;
+    show(&report, &session, &stack, is_whole, connect.json())?;
     if is_refused && !arguments.dry_run {
         return Err(Failure::not(
             "the stack has changed while it was planned",
@@ -141,18 +164,34 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     }
     images.require_known()?;
     stack.confirm_conversion(&plan, Command::Up, arguments.yes)?;
-    confirm_new_volumes(&session, &translation, arguments.yes, connect.json())?;
+    slips::confirm(
+        &session,
+        &translation,
+        &plan,
+        &slips,
+        (arguments.yes, connect.json()),
+    )?;
     if is_operator {
         prepare_volumes(connect, &session, &translation, &data).await?;
     }
+    request.settings.shown_warnings = report.warning_ids();
+    body["settings"] = json!(request.settings);
     let plan = stack.begin(query, &body).await?;
-    let result = match plan.number {
-        Some(_) => "is up",
-        None => "is up, and nothing has changed",
-    };
     stack
-        .finish(&plan, &format!("{} {result}", session.project.name))
+        .finish(
+            &plan,
+            &success(&session.project.name, &plan, arguments.detach),
+        )
         .await
+}
+
+fn success(stack: &str, plan: &StackPlan, detach: bool) -> String {
+    let result = match plan.number {
+        Some(_) => format!("{stack} is up"),
+        None => format!("{stack} is up, and nothing has changed"),
+    };
+    let urls = plan.addresses.iter().filter(|_| !detach);
+    urls.fold(result, |text, url| format!("{text}\n  {url}"))
 }
 
 /// Refuses the flags that need an operator, before anything is built.
@@ -170,32 +209,6 @@ fn check_role(
     Ok(())
 }
 
-/// If one volume goes and another comes, something was probably renamed, and a database would start empty.
-fn confirm_new_volumes(
-    session: &Session,
-    translation: &Translation,
-    yes: bool,
-    json: bool,
-) -> Result<(), Failure> {
-    let old = session.abandoned_volumes(translation);
-    let names = translation
-        .volumes
-        .iter()
-        .map(|volume| volume.name.as_str());
-    let new: Vec<&str> = names
-        .filter(|name| !session.state.pinned.contains(*name))
-        .collect();
-    if old.is_empty() || new.is_empty() {
-        return Ok(());
-    }
-    let act = format!(
-        "Start with the new {} instead of the data in {}",
-        new.join(", "),
-        old.join(", ")
-    );
-    consent::confirm(&act, &[], yes, json)
-}
-
 /// Copies local data, and pins the volumes that running tasks use, so that their constraints restart nothing.
 async fn prepare_volumes(
     connect: &Connect<'_>,
@@ -211,20 +224,26 @@ async fn prepare_volumes(
     pins::pin_in_use(&client, &unpinned).await
 }
 
-/// With `--json`, standard output has only the plan.
-fn show_notes<'n>(notes: impl Iterator<Item = &'n Note>, json: bool) -> Result<(), Failure> {
-    for note in notes {
-        let text = clean(&note.to_string());
-        let text = match note.is_warning {
-            true => format!("{}: {text}", paint(WARNING, "warning")),
-            false => text,
-        };
+/// Prints the plan, and fails if the server refuses it. With `--json`, standard output has only the plan.
+fn show(
+    report: &Report<'_>,
+    session: &Session,
+    stack: &StackClient,
+    is_whole: bool,
+    json: bool,
+) -> Result<(), Failure> {
+    if !is_whole && !json {
+        let lines = report.lines(&session.state.settings.shown_warnings);
+        lines.iter().try_for_each(|line| output::line(line))?;
+        return refuse(report.plan, None);
+    }
+    for line in report.notes.iter().chain(report.news).map(note_line) {
         match json {
-            true => output::note(&text),
-            false => output::line(&text)?,
+            true => output::note(&line),
+            false => output::line(&line)?,
         }
     }
-    Ok(())
+    stack.show(report.plan, None)
 }
 
 /// The server does not have the project's files, so the lines of its refusals are found here.

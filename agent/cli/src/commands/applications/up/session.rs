@@ -6,7 +6,7 @@ use swarmer_compose::{Inputs, LoadedProject, Note, Translation};
 use swarmer_core::model::{MemberSummary, facts};
 use swarmer_plan::deploys::project::{ProjectState, Settings, UpRequest};
 use swarmer_plan::spec::choices::ImageFacts;
-use swarmer_plan::stacks::stack_changes::name_in_file;
+use swarmer_plan::stacks::stack_changes::{StackPlan, name_in_file};
 
 use super::local_files::Disk;
 use crate::client::connect::Connect;
@@ -22,6 +22,8 @@ pub(super) struct Session {
     previous: Settings,
     /// The ports that no service can publish, and what uses each.
     reserved_ports: BTreeMap<u16, String>,
+    /// The only services that are deployed, by their names in Docker. `None`: all are.
+    selected: Option<BTreeSet<String>>,
 }
 
 impl Session {
@@ -61,6 +63,7 @@ impl Session {
             state,
             previous,
             reserved_ports,
+            selected: None,
         })
     }
 
@@ -71,6 +74,7 @@ impl Session {
             state: ProjectState::default(),
             previous: Settings::default(),
             reserved_ports: BTreeMap::new(),
+            selected: None,
         }
     }
 
@@ -86,10 +90,51 @@ impl Session {
             has_ipvs: self.state.settings.without_ipvs.is_empty(),
             reserved_ports: &self.reserved_ports,
             images,
+            deployed: &self.state.services,
         };
-        self.project.translate(&inputs).map_err(Failure::Config)
+        let mut translation = self.project.translate(&inputs).map_err(Failure::Config)?;
+        if let Some(selected) = &self.selected {
+            translation.select(selected);
+        }
+        Ok(translation)
     }
 
+    /// Limits the deploy to the named services. The others are then treated like those of an inactive profile.
+    pub(super) fn select(&mut self, names: &[String], with_related: bool) -> Result<(), Failure> {
+        if names.is_empty() {
+            return Ok(());
+        }
+        let (whole, stack) = (self.translate_without_images()?, &self.project.name);
+        let short = |name: &String| name_in_file(name, stack).map(str::to_owned);
+        let mut selected = BTreeSet::new();
+        for name in names {
+            let candidates = [format!("{stack}_{name}"), name.clone()];
+            let Some(full) = candidates
+                .into_iter()
+                .find(|one| whole.stack.services.contains_key(one))
+            else {
+                let known: Vec<String> = whole.stack.services.keys().filter_map(short).collect();
+                return Err(Failure::usage(
+                    format!("the project has no active service {name}"),
+                    format!("Choose from: {}.", known.join(", ")),
+                ));
+            };
+            selected.insert(full);
+        }
+        if with_related {
+            selected = whole.with_related(&selected);
+        }
+        let others = whole
+            .stack
+            .services
+            .keys()
+            .filter(|name| !selected.contains(*name));
+        self.project
+            .inactive_services
+            .extend(Vec::from_iter(others.filter_map(short)));
+        self.selected = Some(selected);
+        Ok(())
+    }
     pub(super) fn translate_without_images(&self) -> Result<Translation, Failure> {
         self.translate(&BTreeMap::new())
     }
@@ -99,7 +144,7 @@ impl Session {
         short.is_some_and(|short| self.project.inactive_services.contains(short))
     }
 
-    fn file_names(&self) -> Vec<String> {
+    pub(super) fn file_names(&self) -> Vec<String> {
         let names = self
             .project
             .files
@@ -142,6 +187,9 @@ impl Session {
             settings: self.settings(translation),
             previous: self.previous.choices.clone(),
             may_finish: translation.may_finish.clone(),
+            pull_by_policy: translation.pulled.clone(),
+            is_partial: self.selected.is_some(),
+            started: self.state.now,
             orphans: self
                 .state
                 .services
@@ -168,10 +216,23 @@ impl Session {
     }
 
     /// Warns of differences from the previous `swarmer up` that are easily overlooked.
-    pub(super) fn warnings(&self, translation: &Translation) -> Vec<Note> {
-        let mut texts = Vec::new();
+    pub(super) fn warnings(
+        &self,
+        translation: &Translation,
+        plan: &StackPlan,
+        slips: &[String],
+    ) -> Vec<Note> {
+        let mut texts = slips.to_vec();
+        let stack = &translation.stack;
+        if !plan.checks_urls
+            && !(stack.restarts_after.is_empty()
+                && stack.optional.is_empty()
+                && translation.pulled.is_empty())
+        {
+            texts.push("the server runs a version before 0.4.0, which ignores pull_policy, and `restart` and `required` in depends_on".to_owned());
+        }
         let (before, now) = (&self.previous.files, self.file_names());
-        if !before.is_empty() && *before != now {
+        if !before.is_empty() && *before != now && slips.is_empty() {
             let (before, now) = (before.join(", "), now.join(", "));
             texts.push(format!("the previous `swarmer up` of this stack has read {before}, but this one reads {now}"));
         }

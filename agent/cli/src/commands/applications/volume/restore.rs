@@ -1,11 +1,13 @@
 //! `swarmer volume restore`: in place, into a separate volume, and the undo.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
 use serde_json::json;
-use swarmer_api::responses::VolumeDetails;
+use swarmer_api::responses::{StackSummary, VolumeDetails};
 use swarmer_core::model::duration;
+use swarmer_plan::deploys::project::Command;
+use swarmer_plan::stacks::stack_changes::name_in_file;
 use swarmer_plan::volumes::{
     RestoreProgress, SeparateRestore, Summary, UndoPoint, UndoState, VolumeJobKind,
 };
@@ -13,9 +15,9 @@ use swarmer_runtime::http_client::{AgentClient, Request, escape};
 use swarmer_runtime::task::clock;
 
 use super::backups::{self, companions, names};
-use crate::client::connect;
 use crate::client::poll::{self, Poll};
 use crate::client::volumes::{path, wait_for_job};
+use crate::client::{connect, projects};
 use crate::failure::Failure;
 use crate::terminal::{consent, output};
 
@@ -74,6 +76,7 @@ pub(super) async fn run(
         return output::json(&done);
     }
     print_nodes(client, &done).await?;
+    print_undone_jobs(client, &done).await?;
     match undo_state(client, volume).await.unwrap_or_default().next {
         Some(point) if Some(point.time) != earlier.map(|earlier| earlier.time) => {
             output::line(&format!(
@@ -109,6 +112,32 @@ async fn print_nodes(client: &AgentClient, done: &Summary) -> Result<(), Failure
     let others = companions(client, &done.name).await.unwrap_or_default();
     let mut all = [done].into_iter().chain(&others);
     all.try_for_each(|one| output::line(&format!("{} is on {}", one.name, one.owner)))
+}
+
+/// Names the jobs, such as migrations, whose changes the restored data lacks. A restore runs none of them.
+async fn print_undone_jobs(client: &AgentClient, done: &Summary) -> Result<(), Failure> {
+    // The restore has succeeded, even if the stacks cannot be read now.
+    let stacks: BTreeMap<String, StackSummary> = connect::read(client, "/v1/swarmer/stacks/")
+        .await
+        .unwrap_or_default();
+    let is_affected = |stack: &&String| {
+        done.services
+            .iter()
+            .any(|service| name_in_file(service, stack).is_some())
+    };
+    for stack in stacks.keys().filter(is_affected) {
+        let state = projects::state(client, stack).await.unwrap_or_default();
+        for (job, volume) in &state.undone_jobs {
+            let next = match state.command {
+                Some(Command::Up) => "The next `swarmer up` runs it again.".to_owned(),
+                _ => format!("To run it again, use `swarmer restart {job}`."),
+            };
+            output::line(&format!(
+                "The job {job} ran after this backup, so {volume} lacks its changes. {next}"
+            ))?;
+        }
+    }
+    Ok(())
 }
 
 /// Explains the answer of a server that does not have the route. Other answers with 404 are about a node or a volume.

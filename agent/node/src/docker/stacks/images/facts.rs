@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use swarmer_plan::deploys::project::ImageAnswer;
-use swarmer_plan::spec::choices::ImageFacts;
+use swarmer_plan::spec::choices::{HealthTiming, ImageFacts};
 use swarmer_plan::spec::json::{container_spec, string};
 use swarmer_plan::volumes::declared_volumes;
 use swarmer_runtime::http_client::{AgentClient, Request, Target, escape, escape_path};
@@ -21,9 +21,13 @@ const PULL_TIMEOUT: Duration = Duration::from_mins(30);
 pub fn of_config(config: &Value) -> ImageFacts {
     let ports = config["ExposedPorts"].as_object().into_iter().flatten();
     let ports = ports.filter_map(|(port, _)| port.trim_end_matches("/tcp").parse().ok());
+    let check = &config["Healthcheck"];
+    let has_check = check["Test"][0].is_string() && check["Test"][0] != "NONE";
     ImageFacts {
         volumes: declared_volumes(config).into_iter().collect(),
         exposed_ports: ports.collect(),
+        user: Some(string(&config["User"]).to_owned()),
+        health_check: has_check.then(|| HealthTiming::of(check, HealthTiming::default())),
     }
 }
 

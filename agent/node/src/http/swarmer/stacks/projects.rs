@@ -11,9 +11,10 @@ use swarmer_core::model::{Requester, Subject};
 use swarmer_core::state::State;
 use swarmer_http::base::{Outcome, Problem, Reply, Request, parse_uint};
 use swarmer_plan::deploys::executors::old_servers;
+use swarmer_plan::deploys::inputs::ProjectInputs;
 use swarmer_plan::deploys::project::{
-    Command, DiscardedVolume, ImageAnswer, ImageRequest, PROJECTS, ProjectState, Settings,
-    UpRequest, own_volumes, validate,
+    Command, DiscardedVolume, ImageAnswer, ImageRequest, PROJECTS, ProjectState, UpRequest,
+    own_volumes, validate,
 };
 use swarmer_plan::proxy::{CaOptionsChange, Setting};
 use swarmer_plan::spec::choices::{Choices, ImageFacts};
@@ -22,8 +23,9 @@ use swarmer_plan::spec::labels::IMAGE_LABEL;
 use swarmer_plan::spec::pins::{ServiceVolumes, is_name};
 use swarmer_plan::spec::stack::Stack;
 use swarmer_plan::stacks::rollback::volumes;
+use swarmer_plan::stacks::stack_changes::StackPlan;
 use swarmer_plan::volumes::{ImportPosition, VOLUMES};
-use swarmer_runtime::task::Chain;
+use swarmer_runtime::task::{Chain, clock};
 
 use super::super::swarm_services::record_event;
 use super::{Source, name, parsed, submit};
@@ -42,8 +44,9 @@ const MAX_DEPLOYER_SETTINGS: usize = 128 * 1024;
 
 /// What a deploy of `swarmer up` has in addition to its stack.
 pub(super) struct Project {
-    settings: Settings,
     previous: Choices,
+    started: Option<u64>,
+    pub(super) inputs: Option<ProjectInputs>,
     pub(super) orphans: BTreeSet<String>,
     /// The proxy gets this setting if it is disabled.
     pub(super) proxy: Option<Setting>,
@@ -65,6 +68,7 @@ pub(crate) async fn show(api: Api, request: Request) -> Outcome {
     let (name, deploys) = (name(&request)?, api.parts().deploys()?);
     require_new_servers(&api)?;
     let present = deploys.present(name).await?;
+    let undone_jobs = Box::pin(deploys.jobs_to_repeat(name)).await?;
     let state = api.store().state();
     let (mut record, _) = PROJECTS.named(name).read_or_default(&state)?;
     record
@@ -89,6 +93,9 @@ pub(crate) async fn show(api: Api, request: Request) -> Outcome {
             .as_ref()
             .is_some_and(|setting| setting.certificates_only),
         proxy_ca: proxy.map(|setting| setting.ca),
+        inputs: deploys.inputs(name)?,
+        now: Some(clock::unix_millis()),
+        undone_jobs,
     };
     Ok(Reply::json(request.pretty(), &answer))
 }
@@ -101,32 +108,45 @@ pub(crate) async fn up(api: Api, request: Request) -> Outcome {
         return Err(Problem::bad("only a dry run may have unbuilt images"));
     }
     let is_deployer = request.caller.deployer_stack().is_some();
-    if is_deployer && json!(input.settings).to_string().len() > MAX_DEPLOYER_SETTINGS {
+    if is_deployer
+        && json!([json!(input.settings), json!(input.inputs)])
+            .to_string()
+            .len()
+            > MAX_DEPLOYER_SETTINGS
+    {
         return Err(Problem::bad(
             "the project's settings are too large to store",
         ));
     }
     // Only an operator enables the proxy. The plan warns if it is disabled.
-    let proxy = input.ca.filter(|_| !is_deployer).map(|ca| Setting {
+    let proxy = input.ca.clone().filter(|_| !is_deployer).map(|ca| Setting {
         ca,
         ..Setting::default()
     });
     if let Some(setting) = &proxy {
         setting.check().map_err(Problem::Bad)?;
     }
+    let others = match input.is_partial {
+        true => Box::pin(other_services(&api, &input)).await?,
+        false => None,
+    };
     let removed = input.orphans.iter().filter(|_| input.remove_orphans);
     let options = StackOptions {
         command: Command::Up,
         logins: input.logins,
         unwanted: removed.cloned().collect(),
         may_finish: input.may_finish,
-        pull: input.pull,
+        pull_by_policy: &input.pull_by_policy - &input.pull,
+        pull: &input.pull | &input.pull_by_policy,
+        settings: Some(input.settings),
+        others,
         unbuilt: input.unbuilt,
         ..StackOptions::default()
     };
     let project = Project {
-        settings: input.settings,
         previous: input.previous,
+        started: input.started,
+        inputs: input.inputs,
         orphans: input.orphans,
         proxy,
     };
@@ -138,26 +158,51 @@ pub(crate) async fn up(api: Api, request: Request) -> Outcome {
     Ok(Reply::json(request.pretty(), &plan))
 }
 
+/// The deployed services that a `swarmer up SERVICE` leaves as they are.
+async fn other_services(api: &Api, input: &UpRequest) -> Result<Option<Stack>, Problem> {
+    let deployed = api
+        .parts()
+        .deploys()?
+        .deployed_stack(&input.stack.name)
+        .await?;
+    Ok(deployed.map(|mut others| {
+        let depends_on = others.depends_on.clone();
+        others.retain(|name| {
+            !input.stack.services.contains_key(name) && !input.orphans.contains(name)
+        });
+        Stack {
+            depends_on,
+            ..others
+        }
+    }))
+}
+
 /// Makes the changes that accompany a deploy. It runs only after all checks, so that a refusal changes nothing.
 pub(super) async fn accept(
     api: &Api,
     request: &Request,
-    stack: &Stack,
+    content: &Content,
+    plan: &StackPlan,
     project: Option<&Project>,
 ) -> Result<(), Problem> {
     let (record, _) = PROJECTS
-        .named(&stack.name)
+        .named(&content.stack.name)
         .read_or_default(&api.store().state())?;
     let stored = record.settings.choices;
-    if project.is_some_and(|one| stored != one.previous && stored != one.settings.choices) {
+    let wanted = content
+        .options
+        .settings
+        .as_ref()
+        .map(|settings| &settings.choices);
+    if project.is_some_and(|one| stored != one.previous && Some(&stored) != wanted) {
         return Err(Problem::bad(
             "another `swarmer up` has changed the stack's hosts, ports or mounts meanwhile: run the command again",
         ));
     }
-    let settings = project.map(|project| &project.settings);
+    let started = project.and_then(|project| project.started);
     api.parts()
         .deploys()?
-        .remember(&stack.name, &stack.services, settings)
+        .accept(content, plan, started)
         .await?;
     let is_disabled = proxy::setting(&api.store().state())?.is_none();
     if let Some(setting) = project
@@ -220,7 +265,7 @@ async fn on_nodes(api: &Api, image: &str) -> Result<Option<ImageFacts>, Problem>
         .find_map(|mut one| one.images.remove(image)?);
     Ok(volumes.map(|volumes| ImageFacts {
         volumes: volumes.into_iter().collect(),
-        exposed_ports: Vec::new(),
+        ..ImageFacts::default()
     }))
 }
 
@@ -300,7 +345,7 @@ pub(crate) async fn import(api: Api, request: Request) -> Outcome {
         // `swarmer down --volumes` must find the volume even if the deploy never starts.
         api.parts()
             .deploys()?
-            .remember(&stack.name, &stack.services, None)
+            .remember(&stack.name, &stack.services)
             .await?;
         let services = stack
             .services

@@ -11,6 +11,7 @@ use swarmer_plan::proxy::Setting;
 use swarmer_plan::spec::stack::Stack;
 use swarmer_plan::stacks::agent_ports::UsedPorts;
 use swarmer_plan::stacks::masking;
+use swarmer_plan::stacks::objects::{PresentVolume, declared_mounts, volume_problems};
 use swarmer_plan::stacks::stack_changes::{Act, StackPlan, StackProblem};
 use swarmer_plan::volumes::{
     ImageVolumes, anonymous_volume_warnings, declared_volumes, images_to_inspect,
@@ -49,6 +50,8 @@ pub(super) async fn check(
     plan.problems
         .extend(anonymous_volume_warnings(stack, &declared));
 
+    let changed = Box::pin(changed_volumes(api, content, plan)).await;
+    plan.problems.extend(changed);
     let (nodes, swarm) = Box::pin(api.parts().manager()?.nodes_and_swarm()).await?;
     let images = missing::images(plan, stack);
     let conflicts = |inventories: &_| port_conflicts(api, stack, plan, &nodes, &swarm, inventories);
@@ -64,6 +67,43 @@ pub(super) async fn check(
         inventory.images.get(image).map(Option::is_some)
     });
     Ok(())
+}
+
+/// Compares the stack's volumes with those on the nodes. A stack that only keeps its plain volumes asks no node.
+async fn changed_volumes(api: &Api, content: &Content, plan: &StackPlan) -> Vec<StackProblem> {
+    let is_written = |name: &str| {
+        plan.services
+            .iter()
+            .any(|one| one.name == name && one.is_written())
+    };
+    let may_differ = |(service, mount): (&str, &Value)| {
+        is_written(service) || !mount["VolumeOptions"]["DriverConfig"].is_null()
+    };
+    if !declared_mounts(&content.stack).any(may_differ) {
+        return Vec::new();
+    }
+    let (inventories, state) = (
+        inventory::collect(api.store(), &[]).await,
+        api.store().state(),
+    );
+    let present = state.members().flat_map(|member| {
+        let volumes = inventories
+            .get(&member.id)
+            .and_then(|one| one.volumes.as_ref());
+        volumes.into_iter().flatten().filter_map(|volume| {
+            Some(PresentVolume {
+                node: member.name.as_str(),
+                name: &volume.name,
+                stack: volume.stack.as_deref(),
+                settings: volume.settings?,
+            })
+        })
+    });
+    volume_problems(
+        &content.stack,
+        &present.collect::<Vec<_>>(),
+        content.options.strictness(),
+    )
 }
 
 /// Looks up the `VOLUME` paths of the stack's images: in the cluster's registry, or else on the nodes.
@@ -135,5 +175,5 @@ async fn deployed(api: &Api, name: &str, number: Option<u64>) -> Option<Stack> {
     let (history, _) = deploys.history(name).ok()?;
     let mut newest_first = history.deploys.iter().rev();
     let previous = newest_first.find(|deploy| number.is_none_or(|own| deploy.number < own))?;
-    Some(deploys.content(previous).await.ok()?.stack)
+    Some(deploys.content(previous).await.ok()?.into_whole().stack)
 }

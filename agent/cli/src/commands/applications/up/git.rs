@@ -1,0 +1,41 @@
+//! Finds out from which Git repository and commit a project is deployed. Without Git, nothing is known.
+
+use std::process::{Command, Stdio};
+
+use swarmer_plan::deploys::inputs::{Checkout, repository};
+
+fn git(directory: &str, arguments: &[&str]) -> Option<String> {
+    let mut command = Command::new("git");
+    // In a partial clone, Git would fetch a commit that it is only asked about.
+    command.env("GIT_NO_LAZY_FETCH", "1").stdin(Stdio::null());
+    let output = command
+        .args(["-C", directory])
+        .args(arguments)
+        .output()
+        .ok()?;
+    output
+        .status
+        .success()
+        .then(|| String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
+pub(super) fn checkout(directory: &str) -> Option<Checkout> {
+    let text = git(directory, &["rev-parse", "HEAD", "--show-prefix"])?;
+    let mut lines = text.lines().map(str::to_owned);
+    let remotes =
+        git(directory, &["config", "--get-regexp", r"^remote\..*\.url$"]).unwrap_or_default();
+    Some(Checkout {
+        commit: lines.next()?,
+        path: lines.next().unwrap_or_default(),
+        repositories: remotes
+            .lines()
+            .filter_map(|line| repository(line.split_once(' ')?.1))
+            .collect(),
+    })
+}
+
+/// The commit comes from the cluster, so it must not be taken for an option.
+pub(super) fn has_commit(directory: &str, commit: &str) -> bool {
+    let is_hash = !commit.is_empty() && commit.bytes().all(|byte| byte.is_ascii_hexdigit());
+    is_hash && git(directory, &["cat-file", "-e", commit]).is_some()
+}

@@ -1,0 +1,114 @@
+//! Asks before a deploy that looks like a mistake: an input has vanished, the project is another one, or a volume
+//! would get a second writer or be replaced by an empty one.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use swarmer_compose::Translation;
+use swarmer_plan::deploys::inputs::{Comparison, ProjectInputs};
+use swarmer_plan::deploys::project::UpRequest;
+use swarmer_plan::spec::checksum::checksum;
+use swarmer_plan::stacks::stack_changes::{StackPlan, StackProblem};
+
+use super::git;
+use super::session::Session;
+use crate::failure::Failure;
+use crate::terminal::consent;
+use crate::terminal::table::clean;
+
+fn names(all: &BTreeMap<String, bool>, is_present: bool) -> BTreeSet<String> {
+    let found = all.iter().filter(|(_, value)| **value == is_present);
+    found.map(|(name, _)| name.clone()).collect()
+}
+
+/// What this command has read.
+pub(super) fn inputs(session: &Session) -> ProjectInputs {
+    let project = &session.project;
+    ProjectInputs {
+        files: session.file_names().into_iter().collect(),
+        env_files: project.env_files.clone(),
+        variables: names(&project.used_variables, true),
+        optional_files: names(&project.optional_files, true),
+        directory: checksum(&project.directory),
+        git: git::checkout(&project.directory),
+    }
+}
+
+/// Returns a sentence for each difference from the last successful deploy that suggests a mistake.
+pub(super) fn find(session: &Session, request: &UpRequest, plan: &StackPlan) -> Vec<String> {
+    let (project, state) = (&session.project, &session.state);
+    // A removed stack that has left no data has nothing to lose.
+    let exists = state.command.is_some() || !state.volumes.is_empty();
+    let Some((before, now)) = state
+        .inputs
+        .as_ref()
+        .zip(request.inputs.as_ref())
+        .filter(|_| exists)
+    else {
+        return Vec::new();
+    };
+    let none = BTreeSet::new();
+    let comparison = Comparison {
+        before,
+        now,
+        unset: &names(&project.used_variables, false),
+        missing_files: &names(&project.optional_files, false),
+        knows_commit: (before.git.as_ref())
+            .is_some_and(|old| git::has_commit(&project.directory, &old.commit)),
+        orphans: if request.remove_orphans {
+            &none
+        } else {
+            &request.orphans
+        },
+    };
+    let slips = comparison.slips(&request.stack, plan);
+    slips.iter().map(|text| clean(text)).collect()
+}
+
+/// The slips have been shown as warnings.
+pub(super) fn confirm(
+    session: &Session,
+    translation: &Translation,
+    plan: &StackPlan,
+    slips: &[String],
+    (yes, json): (bool, bool),
+) -> Result<(), Failure> {
+    let name = &session.project.name;
+    if !slips.is_empty() {
+        consent::confirm(
+            &format!("Deploy {name} from these other inputs"),
+            &[],
+            yes,
+            json,
+        )?;
+    }
+    if plan
+        .problems
+        .iter()
+        .any(|one| one.code == StackProblem::VOLUME_OF_OTHER_STACK)
+    {
+        consent::confirm(
+            &format!("Let {name} write to a volume of another stack"),
+            &[],
+            yes,
+            json,
+        )?;
+    }
+    // If one volume goes and another comes, something was probably renamed, and a database would start empty.
+    let old = session.abandoned_volumes(translation);
+    let names = translation
+        .volumes
+        .iter()
+        .map(|volume| volume.name.as_str());
+    let new: Vec<&str> = names
+        .filter(|name| !session.state.pinned.contains(*name))
+        .collect();
+    if old.is_empty() || new.is_empty() {
+        return Ok(());
+    }
+    let act = format!(
+        "Start with the new {} instead of the data in {}",
+        new.join(", "),
+        old.join(", ")
+    );
+    consent::confirm(&act, &[], yes, json)
+}

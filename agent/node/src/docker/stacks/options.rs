@@ -1,0 +1,105 @@
+//! How a stack is deployed. The options are stored with the deploy, except those that only its plan needs.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use swarmer_plan::deploys::project::{Command, Settings};
+use swarmer_plan::network::encryption::OverlayDefaults;
+use swarmer_plan::policy::Admission;
+use swarmer_plan::spec::stack::Stack;
+use swarmer_plan::stacks::objects::Strictness;
+use swarmer_plan::stacks::stack_changes::changes_mode;
+
+use super::super::specs::registry_of;
+
+/// Whether a deploy may write its next service.
+pub type MayContinue = Arc<dyn Fn() -> BoxFuture<'static, bool> + Send + Sync>;
+
+#[derive(Clone, Debug, Default)]
+pub struct RollbackOptions {
+    /// These services get their earlier replica count back. All others keep the present one.
+    pub rescaled: BTreeSet<String>,
+}
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct StackOptions {
+    /// Whether the services that are no longer in the stack are removed.
+    pub prune: bool,
+    /// The logins for registries, by host, as Docker's API takes them.
+    pub logins: BTreeMap<String, String>,
+    /// The logins of earlier deploys that the runs of scheduled jobs still need, by repository.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub job_logins: BTreeMap<String, String>,
+    /// These services are removed even without `prune`: the orphans of `swarmer up`, or the services that a
+    /// rollback's failed deploy has created.
+    pub unwanted: BTreeSet<String>,
+    /// The jobs that a rollback does not run.
+    pub skipped: BTreeSet<String>,
+    /// The services that Docker had given up on, with the `ForceUpdate` count that starts each again. A fixed
+    /// count runs a job only once, however many executors write it.
+    pub retries: BTreeMap<String, u64>,
+    /// The IDs of the tasks that had stopped before this deploy.
+    pub earlier_tasks: BTreeSet<String>,
+    pub command: Command,
+    /// The services that have finished if they exit with code 0 during this deploy.
+    pub may_finish: BTreeSet<String>,
+    /// A deployer token has asked for this deploy, so its rules also apply to the automatic rollback.
+    pub by_deployer: bool,
+    /// What the project remembers after this deploy of `swarmer up`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub settings: Option<Settings>,
+    /// For `swarmer up SERVICE`: the other services as they were last deployed, so that a rollback has them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub others: Option<Stack>,
+    /// The services with data that have not been edited since version 0.3.0 deployed them.
+    #[serde(skip)]
+    pub unedited: BTreeSet<String>,
+    /// The services that are in `pull` only because of their `pull_policy`.
+    #[serde(skip)]
+    pub pull_by_policy: BTreeSet<String>,
+    /// What the policy has found out about a deployer's stack.
+    #[serde(skip)]
+    pub admission: Admission,
+    /// For `swarmer up`: the services whose image tags are looked up again. The others keep their digests.
+    #[serde(skip)]
+    pub pull: BTreeSet<String>,
+    /// In a dry run: the services whose images have not been built yet.
+    #[serde(skip)]
+    pub unbuilt: BTreeSet<String>,
+    /// Set for a rollback.
+    #[serde(skip)]
+    pub back: Option<RollbackOptions>,
+    /// The executor reads these from the cluster's settings.
+    #[serde(skip)]
+    pub overlay: OverlayDefaults,
+    #[serde(skip)]
+    pub may_continue: Option<MayContinue>,
+}
+
+impl StackOptions {
+    /// Whether a service that the stack's definition lacks is removed.
+    pub(in crate::docker) fn removes(&self, service: &str) -> bool {
+        self.prune || self.unwanted.contains(service)
+    }
+
+    pub(crate) fn strictness(&self) -> Strictness<'_> {
+        Strictness {
+            refuses: self.command == Command::Up && self.back.is_none(),
+            unedited: &self.unedited,
+        }
+    }
+
+    /// Whether the service is removed and created again. `swarmer deploy` refuses a change of mode instead.
+    pub(in crate::docker) fn recreates(&self, present: Option<&Value>, wanted: &Value) -> bool {
+        self.command == Command::Up && present.is_some_and(|present| changes_mode(present, wanted))
+    }
+
+    pub(crate) fn login(&self, spec: &Value) -> Option<&str> {
+        let image = spec["TaskTemplate"]["ContainerSpec"]["Image"].as_str()?;
+        self.logins.get(registry_of(image)).map(String::as_str)
+    }
+}

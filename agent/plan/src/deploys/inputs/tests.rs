@@ -1,0 +1,170 @@
+use super::*;
+use crate::stacks::stack_changes::{Change, ServiceChanges};
+
+fn set(names: &str) -> BTreeSet<String> {
+    names.split_whitespace().map(str::to_owned).collect()
+}
+
+fn checkout(repository: &str, path: &str) -> Checkout {
+    Checkout {
+        repositories: set(repository),
+        path: path.to_owned(),
+        commit: String::new(),
+    }
+}
+
+struct Case {
+    now: ProjectInputs,
+    unset: BTreeSet<String>,
+    missing_files: BTreeSet<String>,
+    knows_commit: bool,
+    orphans: BTreeSet<String>,
+    act: Act,
+    key: &'static str,
+}
+
+/// The slips of a deploy from another directory, after this edit of it.
+fn slips(edit: impl FnOnce(&mut Case)) -> String {
+    let before = ProjectInputs {
+        files: set("docker-compose.yml compose.prod.yml"),
+        env_files: set("staging.env"),
+        variables: set("PASSWORD"),
+        optional_files: set("local.env"),
+        directory: 1,
+        git: Some(checkout("example.com/a/shop", "docker/")),
+    };
+    let mut case = Case {
+        now: ProjectInputs {
+            directory: 2,
+            ..before.clone()
+        },
+        unset: set("NEVER_SET"),
+        missing_files: BTreeSet::new(),
+        knows_commit: false,
+        orphans: BTreeSet::new(),
+        act: Act::Update,
+        key: "command",
+    };
+    edit(&mut case);
+    let stack = Stack {
+        from_environment: [(
+            "web".to_owned(),
+            ["command", "image"].map(|key| vec![key.to_owned()]).into(),
+        )]
+        .into(),
+        ..Stack::default()
+    };
+    let change = Change {
+        key: vec![case.key.to_owned()],
+        from: None,
+        to: None,
+    };
+    let web = ServiceChanges {
+        name: "web".to_owned(),
+        act: case.act,
+        changes: vec![change],
+        how: String::new(),
+    };
+    let comparison = Comparison {
+        before: &before,
+        now: &case.now,
+        unset: &case.unset,
+        missing_files: &case.missing_files,
+        knows_commit: case.knows_commit,
+        orphans: &case.orphans,
+    };
+    comparison
+        .slips(
+            &stack,
+            &StackPlan {
+                services: vec![web],
+                ..StackPlan::default()
+            },
+        )
+        .concat()
+}
+
+#[test]
+fn the_same_project_from_another_place_is_no_slip() {
+    let edits: [fn(&mut Case); 8] = [
+        |_| {},
+        |case| case.now.git = None,
+        |case| case.now.env_files.clear(),
+        |case| case.now.variables.clear(),
+        |case| case.now.files = set("compose.yaml compose.prod.yaml more.yaml"),
+        |case| case.now.git = Some(checkout("ci.internal/a/shop", "docker/")),
+        |case| {
+            (case.now.git, case.knows_commit) =
+                (Some(checkout("example.com/fork/shop", "docker/")), true)
+        },
+        |case| (case.now.env_files, case.key) = (set(".env"), "image"),
+    ];
+    for (number, edit) in edits.into_iter().enumerate() {
+        assert_eq!(slips(edit), "", "{number}");
+    }
+    assert_eq!(
+        slips(|case| (case.unset, case.act) = (set("PASSWORD"), Act::Keep)),
+        ""
+    );
+}
+
+#[test]
+fn a_vanished_input_or_another_project_is_named() {
+    type Edit = fn(&mut Case);
+    let edits: [(Edit, &str); 7] = [
+        (
+            |case| case.unset = set("PASSWORD"),
+            "which read staging.env: PASSWORD.",
+        ),
+        (
+            |case| case.now.env_files = set(".env"),
+            "from staging.env, but",
+        ),
+        (
+            |case| case.now.files = set("compose.yaml"),
+            "read compose.prod.yml,",
+        ),
+        (
+            |case| case.missing_files = set("local.env"),
+            "read local.env,",
+        ),
+        (
+            |case| case.now.git = Some(checkout("example.com/a/wiki", "docker/")),
+            "but this is example.com/a/wiki.",
+        ),
+        (
+            |case| case.now.git = Some(checkout("example.com/a/shop", "wiki/docker/")),
+            "but this is ./wiki/docker/.",
+        ),
+        (
+            |case| (case.now.git, case.orphans, case.act) = (None, set("wiki"), Act::Create),
+            "has wiki, whereas this project has web.",
+        ),
+    ];
+    for (edit, expected) in edits {
+        assert!(
+            slips(edit).contains(expected),
+            "{expected}: {}",
+            slips(edit)
+        );
+    }
+}
+
+#[test]
+fn a_remote_is_recorded_without_its_credentials() {
+    for url in [
+        "git@example.com:A/shop.git",
+        "https://ci:secret@example.com/a/shop",
+        "ssh://git@example.com:2222/a/shop.git/",
+        "https://example.com/a/shop.git?token=secret",
+    ] {
+        assert_eq!(
+            repository(url).as_deref(),
+            Some("example.com/a/shop"),
+            "{url}"
+        );
+    }
+    for url in ["/srv/shop.git", "../shop", "file:///srv/shop"] {
+        assert_eq!(repository(url), None, "{url}");
+    }
+}

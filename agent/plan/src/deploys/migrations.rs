@@ -1,0 +1,72 @@
+//! Protects a running job, such as a migration, from the next deploy.
+
+use std::collections::BTreeSet;
+
+use crate::spec::json::string;
+use crate::spec::pins::has_data;
+use crate::spec::stack::Stack;
+use crate::stacks::observation::Observation;
+
+/// Rule D4: a sentence for each running job that a deploy must not interrupt. `changed` has the services that the
+/// deploy writes or removes. A job may use any database of its stack, whatever its `depends_on` says.
+#[must_use]
+pub fn waits(stack: &Stack, present: &Observation, changed: &BTreeSet<&str>) -> Vec<String> {
+    let mut services = changed.iter().filter_map(|name| present.service(name));
+    let changes_data = services.any(|service| has_data(&service["Spec"]));
+    let waits = present.services.iter().filter_map(|service| {
+        let name = string(&service["Spec"]["Name"]);
+        let is_job = !service["JobStatus"].is_null() || stack.is_awaited(name);
+        let is_running = present.tasks_of(service).any(|task| {
+            task.is_wanted() && task.is_on_ready_node() && ["preparing", "starting", "running"].contains(&task.state())
+        });
+        let is_affected = changes_data || stack.with_dependencies(name).iter().any(|one| changed.contains(one.as_str()));
+        (is_job && is_running && is_affected).then(|| {
+            format!("the deploy waits until the running job {name} has ended. If the job hangs, end it with `swarmer job stop {name}`")
+        })
+    });
+    waits.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::spec::stack::Condition;
+
+    #[test]
+    fn d4_a_deploy_waits_for_a_running_job_that_it_could_interrupt() {
+        let volume =
+            json!({ "ContainerSpec": { "Mounts": [{ "Type": "volume", "Source": "data" }] } });
+        let stack = Stack {
+            depends_on: [(
+                "migrate".to_owned(),
+                [("cache".to_owned(), Condition::Started)].into(),
+            )]
+            .into(),
+            ..Stack::default()
+        };
+        for (state, changed, must_wait) in [
+            ("running", "migrate", true),
+            ("running", "cache", true),
+            ("running", "db", true),
+            ("running", "web", false),
+            ("pending", "migrate", false),
+            ("complete", "migrate", false),
+        ] {
+            let present = Observation {
+                services: vec![
+                    json!({ "ID": "m", "Spec": { "Name": "migrate" }, "JobStatus": {} }),
+                    json!({ "ID": "d", "Spec": { "Name": "db", "TaskTemplate": volume } }),
+                ],
+                tasks: vec![
+                    json!({ "ServiceID": "m", "NodeID": "s1", "Status": { "State": state } }),
+                ],
+                nodes: vec![json!({ "ID": "s1", "Status": { "State": "ready" } })],
+                ..Observation::default()
+            };
+            let found = waits(&stack, &present, &[changed].into());
+            assert_eq!(found.len(), usize::from(must_wait), "{state} {changed}");
+        }
+    }
+}

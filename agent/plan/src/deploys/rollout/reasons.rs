@@ -1,0 +1,60 @@
+//! Says what a deploy waits for, and why it has failed.
+
+use super::super::readiness::{Readiness, Stage};
+use super::{CHANGED_OUTSIDE, Failure, REMOVED_OUTSIDE, Services};
+
+pub(super) fn with_cause(text: String, readiness: &Readiness) -> String {
+    match &readiness.cause {
+        Some((_, cause)) => format!("{text}: {cause}"),
+        None => text,
+    }
+}
+
+fn blame(name: &str, readiness: &Readiness, failure: Failure) -> Failure {
+    Failure {
+        service: Some(name.to_owned()),
+        task: readiness.cause.as_ref().map(|(task, _)| task.clone()),
+        ..failure
+    }
+}
+
+pub(super) fn failure(services: &Services) -> Option<Failure> {
+    let failures = services.iter().filter_map(|(name, (one, _))| {
+        let what = one.failure?;
+        let failure = Failure {
+            is_outside_change: [CHANGED_OUTSIDE, REMOVED_OUTSIDE].contains(&what),
+            ..Failure::new(with_cause(format!("{name} {what}"), one))
+        };
+        Some(blame(name, one, failure))
+    });
+    failures.min_by_key(|failure| !failure.is_outside_change)
+}
+
+pub(super) fn missing(services: &Services) -> Vec<String> {
+    // Services that only have to keep running are not worth mentioning while the deploy waits for others.
+    let is_settling = |(one, is_job): &(Readiness, bool)| {
+        one.stage >= Stage::Healthy && !is_job && one.cause.is_none()
+    };
+    let has_others = services
+        .values()
+        .any(|one| one.0.stage < Stage::Finished && !is_settling(one));
+    let unfinished = services.iter();
+    let unfinished = unfinished
+        .filter(|(_, one)| one.0.stage < Stage::Finished && !(has_others && is_settling(one)));
+    let texts =
+        unfinished.map(|(name, (one, _))| with_cause(format!("{name}: {}", one.missing), one));
+    texts.collect()
+}
+
+pub(super) fn timeout(services: &Services, waiting: &[String]) -> Failure {
+    let failure = match waiting.is_empty() {
+        true => Failure::timeout("not all services had been written to the Swarm"),
+        false => Failure::timeout(&waiting.join("; ")),
+    };
+    let unfinished = services.iter();
+    let unfinished = unfinished.filter(|(_, (one, _))| one.stage < Stage::Finished);
+    match unfinished.min_by_key(|(_, (one, _))| (one.cause.is_none(), one.stage)) {
+        Some((name, (one, _))) => blame(name, one, failure),
+        None => failure,
+    }
+}

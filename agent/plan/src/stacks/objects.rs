@@ -1,0 +1,213 @@
+//! Compares a stack's networks and volumes with those that exist. Docker cannot change either, and silently uses an
+//! existing one with its old settings. Swarmer never deletes a volume, or a network in use, to apply a change.
+
+use std::collections::BTreeSet;
+
+use ipnet::IpNet;
+use serde_json::Value;
+
+use super::stack_changes::StackProblem;
+use crate::spec::checksum::checksum;
+use crate::spec::json::{container_spec, items, string};
+use crate::spec::labels::STACK_LABEL;
+use crate::spec::one_off::is_run;
+use crate::spec::pins::ServiceVolumes;
+use crate::spec::stack::Stack;
+
+/// Decides whether a setting that cannot be applied refuses the deploy, or only causes a warning.
+#[derive(Clone, Copy)]
+pub struct Strictness<'s> {
+    /// Only `swarmer up` refuses, and a rollback never does.
+    pub refuses: bool,
+    /// The services with data that have not been edited since version 0.3.0 deployed them.
+    pub unedited: &'s BTreeSet<String>,
+}
+
+impl Strictness<'_> {
+    fn problem(self, code: &str, users: &[&str], what: String) -> StackProblem {
+        StackProblem {
+            fails: self.refuses && !users.iter().any(|name| self.unedited.contains(*name)),
+            ..StackProblem::warning(code, what)
+        }
+    }
+}
+
+/// The keys of the Compose file in which the `present` network differs from the `wanted` one.
+fn network_differences(present: &Value, wanted: &Value) -> Vec<String> {
+    let flags = ["Internal", "Attachable"].into_iter();
+    let flags = flags.filter(|flag| (present[*flag] == true) != (wanted[*flag] == true));
+    let mut keys: Vec<String> = flags.map(str::to_lowercase).collect();
+    let subnets = |network: &Value| -> BTreeSet<IpNet> {
+        let pools = items(&network["IPAM"]["Config"]);
+        pools
+            .filter_map(|pool| Some(string(&pool["Subnet"]).parse::<IpNet>().ok()?.trunc()))
+            .collect()
+    };
+    if !subnets(wanted).is_subset(&subnets(present)) {
+        keys.push("ipam".to_owned());
+    }
+    for (option, value) in wanted["Options"].as_object().into_iter().flatten() {
+        let differs = match option.as_str() {
+            // Docker encrypts a network that has this option, whatever its value.
+            "encrypted" => {
+                present["Options"][option].is_null() && !string(value).eq_ignore_ascii_case("false")
+            }
+            _ => present["Options"][option] != *value,
+        };
+        keys.extend(differs.then(|| format!("driver_opts.{option}")));
+    }
+    keys
+}
+
+/// The networks of a stack and the Swarm's services, which name their networks instead of having their IDs.
+pub struct Networks<'n> {
+    pub stack: &'n Stack,
+    pub present: &'n [Value],
+    pub services: &'n [Value],
+}
+
+impl<'n> Networks<'n> {
+    /// Each changed network, with its changed keys and its services.
+    fn changed(&self) -> impl Iterator<Item = (&'n Value, Vec<String>, Vec<&'n str>)> {
+        let (stack, services) = (self.stack, self.services);
+        self.present.iter().filter_map(move |network| {
+            let name = string(&network["Name"]);
+            let keys = network_differences(network, stack.networks.get(name)?);
+            let specs = services.iter().map(|service| &service["Spec"]);
+            let users = specs.filter(|spec| {
+                items(&spec["TaskTemplate"]["Networks"]).any(|one| one["Target"] == name)
+            });
+            let users = users.map(|spec| string(&spec["Name"])).collect();
+            (!keys.is_empty()).then_some((network, keys, users))
+        })
+    }
+
+    fn is_own(&self, network: &Value) -> bool {
+        network["Labels"][STACK_LABEL] == self.stack.name
+    }
+
+    /// The stack's own changed networks that no service uses. The deploy creates them again.
+    #[must_use]
+    pub fn replaced(&self) -> Vec<&'n Value> {
+        let unused = self
+            .changed()
+            .filter(|(network, _, users)| users.is_empty() && self.is_own(network));
+        unused.map(|(network, ..)| network).collect()
+    }
+
+    #[must_use]
+    pub fn problems(&self, strictness: Strictness<'_>) -> Vec<StackProblem> {
+        let problems = self.changed().filter_map(|(network, keys, users)| {
+            let (name, keys) = (string(&network["Name"]), keys.join(", "));
+            let what = format!("network {name} exists with other settings ({keys}), and Docker cannot change a network");
+            if !self.is_own(network) {
+                return Some(StackProblem::warning("network_changed", format!(
+                    "{what}. It belongs to no stack or to another one, and is used as it is"
+                )));
+            }
+            (!users.is_empty()).then(|| strictness.problem("network_changed", &users, format!(
+                "{what}: give the network another name in the Compose file, which restarts {}, or first run `swarmer down`, which keeps the data",
+                users.join(", ")
+            )))
+        });
+        problems.collect()
+    }
+}
+
+/// Identifies a volume's driver and options without revealing a password in them. `None`: a plugin does not
+/// report the options.
+#[must_use]
+pub fn volume_settings(driver: &str, options: &Value) -> Option<u64> {
+    let driver = Some(driver.trim_end_matches(":latest")).filter(|name| !name.is_empty());
+    let driver = driver.unwrap_or("local");
+    let options = options.as_object().into_iter().flatten();
+    let options: BTreeSet<String> = options
+        .map(|(key, value)| format!("{key}={value}"))
+        .collect();
+    let is_known = driver == "local" || !options.is_empty();
+    is_known.then(|| checksum(format!("{driver} {}", Vec::from_iter(options).join(" "))))
+}
+
+/// A volume that a node has.
+pub struct PresentVolume<'v> {
+    pub node: &'v str,
+    pub name: &'v str,
+    pub stack: Option<&'v str>,
+    /// The result of [`volume_settings`].
+    pub settings: u64,
+}
+
+/// The mounts of the volumes that a stack declares, each with its service.
+pub fn declared_mounts(stack: &Stack) -> impl Iterator<Item = (&str, &Value)> {
+    let mounts = stack.services.iter().flat_map(|(name, spec)| {
+        items(&container_spec(spec)["Mounts"]).map(move |mount| (name.as_str(), mount))
+    });
+    mounts.filter(|(_, mount)| mount["VolumeOptions"]["Labels"][STACK_LABEL].is_string())
+}
+
+#[must_use]
+pub fn volume_problems(
+    stack: &Stack,
+    present: &[PresentVolume<'_>],
+    strictness: Strictness<'_>,
+) -> Vec<StackProblem> {
+    let mut problems = Vec::new();
+    for (_, mount) in declared_mounts(stack) {
+        let (name, driver) = (
+            string(&mount["Source"]),
+            &mount["VolumeOptions"]["DriverConfig"],
+        );
+        let wanted = volume_settings(string(&driver["Name"]), &driver["Options"]);
+        // Swarm expands templates for each task, and a volume that was created by hand needs no options in the file.
+        let differing = present.iter().filter(|volume| {
+            let is_described = !driver.is_null() || volume.stack == Some(&stack.name);
+            volume.name == name && is_described && wanted != Some(volume.settings)
+        });
+        let nodes: Vec<&str> = differing.map(|volume| volume.node).collect();
+        if nodes.is_empty() || driver.to_string().contains("{{") {
+            continue;
+        }
+        let users = declared_mounts(stack).filter(|(_, other)| other["Source"] == name);
+        let users: Vec<&str> = users.map(|(service, _)| service).collect();
+        let problem = strictness.problem("volume_changed", &users, format!(
+            "volume {name} exists on {} with another driver or other driver_opts, and Docker cannot change a volume: give the volume another name in the Compose file. The old volume and its data stay",
+            nodes.join(", ")
+        ));
+        if !problems.contains(&problem) {
+            problems.push(problem);
+        }
+    }
+    problems
+}
+
+/// Finds the local volumes to which a service of this stack would begin to write beside a service of another one.
+#[must_use]
+pub fn other_writers(stack: &Stack, services: &[Value]) -> Vec<StackProblem> {
+    let specs = services.iter().map(|service| &service["Spec"]);
+    let present: Vec<_> = specs
+        .map(|spec| ServiceVolumes::of(string(&spec["Name"]), spec))
+        .collect();
+    let (own, others): (Vec<_>, Vec<_>) = present
+        .iter()
+        .partition(|one| one.stack.as_ref() == Some(&stack.name));
+    let mut problems = Vec::new();
+    for (name, spec) in &stack.services {
+        let writes = ServiceVolumes::of(name, spec).writes;
+        for volume in writes
+            .iter()
+            .filter(|volume| !own.iter().any(|one| one.writes.contains(*volume)))
+        {
+            let mut writers = others
+                .iter()
+                .filter(|one| !is_run(&one.name) && one.writes.contains(volume));
+            problems.extend(writers.next().map(|other| StackProblem::warning(StackProblem::VOLUME_OF_OTHER_STACK, format!(
+                "{name} would write to volume {volume}, which {} uses too. Two writers corrupt most databases: remove the volume's fixed `name:`, or put a variable into it",
+                other.name
+            ))));
+        }
+    }
+    problems
+}
+
+#[cfg(test)]
+mod tests;
