@@ -80,6 +80,12 @@ pub struct JobOverview {
     pub settings: JobSettings,
     /// Why the job is not scheduled.
     pub error: Option<String>,
+    /// `swarmer job pause` has paused the schedule.
+    #[serde(default)]
+    pub paused: bool,
+    /// `swarmer stop` has paused the schedule.
+    #[serde(default)]
+    pub stopped: bool,
     /// In Unix milliseconds.
     pub next_due: Option<u64>,
     /// The same time as text, in the job's time zone.

@@ -33,7 +33,7 @@ pub use self::project::{LoadedProject, Project, ReadFile};
 use self::sections::Sections;
 pub use self::translate::{
     Build, Inputs, LocalData, LocalEntry, LocalFiles, MountQuestion, Note, PinnedVolume,
-    PortQuestion, Translation, mount_key, set_image, withhold_declined_ports,
+    PortQuestion, Translation, directory_volume, mount_key, set_image, withhold_declined_ports,
 };
 use swarmer_core::config::diagnostics::Diagnostics;
 use swarmer_core::config::error::{ConfigError, ConfigErrors, Problem};

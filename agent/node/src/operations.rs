@@ -7,6 +7,7 @@ use std::time::Duration;
 use swarmer_cluster::store::Store;
 use swarmer_core::model::SessionId;
 use swarmer_plan::operations::run::is_abandoned;
+use swarmer_plan::operations::run::request::own_files;
 use swarmer_plan::operations::selection::name;
 use swarmer_plan::operations::task::Task;
 use swarmer_plan::spec::json::string;
@@ -47,6 +48,9 @@ impl RunCleanup {
         for run in &runs {
             if is_abandoned(run, &tasks, has_session, clock::unix_millis()) {
                 self.engine.remove_service(name(run)).await?;
+                for path in own_files(&run["Spec"]) {
+                    self.engine.remove_run_file(&path).await?;
+                }
                 tracing::info!(
                     service = name(run),
                     "removed the service of a `swarmer run` that has ended"

@@ -8,6 +8,7 @@ pub mod executors;
 pub mod exit_causes;
 pub mod finished;
 pub mod inputs;
+pub mod logins;
 pub mod migrations;
 pub mod project;
 mod readiness;

@@ -67,7 +67,7 @@ impl Engine {
         })
     }
 
-    async fn read_refusal(&self, response: Response<Incoming>) -> Failure {
+    pub(crate) async fn read_refusal(&self, response: Response<Incoming>) -> Failure {
         let status = response.status().as_u16();
         let body = tokio::time::timeout(TIMEOUT, response.into_body().collect()).await;
         let body = body.ok().and_then(Result::ok).map(|all| all.to_bytes());

@@ -12,7 +12,7 @@ use crate::failure::Failure;
 /// The limit for Compose files and env files.
 const MAX_BYTES: u64 = 1024 * 1024;
 
-#[derive(Args, Default)]
+#[derive(Args, Clone, Default)]
 pub(crate) struct ProjectOptions {
     /// A Compose file. Later files override earlier ones. Default: compose.yaml or docker-compose.yml in this directory or a parent, with its override file
     #[arg(short, long = "file", value_name = "FILE")]
@@ -46,6 +46,29 @@ impl ProjectOptions {
             .map_err(Failure::Config)
     }
 
+    /// Loads the project with the profile that this service needs. `None`: the project has no such service.
+    pub(crate) fn load_with(&self, service: &str) -> Result<Option<LoadedProject>, Failure> {
+        let mut project = self.load()?;
+        if let Some(profile) = project.inactive_profiles.get(service) {
+            let mut options = self.clone();
+            options.profiles.push(profile.clone());
+            project = options.load()?;
+        }
+        let has_service = project.to_json()["services"].get(service).is_some();
+        Ok(has_service.then_some(project))
+    }
+
+    /// Returns the project's directory, or `None` outside a project.
+    pub(crate) fn directory(&self) -> Option<String> {
+        self.with_project(|project| project.find_directory()).ok()?
+    }
+
+    /// Returns a variable from the shell, or else from the project's `.env`.
+    pub(crate) fn variable(&self, name: &str) -> Option<String> {
+        let found = self.with_project(|project| project.find_variable(name));
+        found.unwrap_or_else(|_| std::env::var(name).ok())
+    }
+
     /// Returns the stack's name without loading the services, or `None` outside a project.
     pub(crate) fn stack_name(&self) -> Option<String> {
         let found = || self.with_project(|project| project.find_name()).ok()?;
@@ -67,6 +90,15 @@ impl ProjectOptions {
             file: &read,
         }))
     }
+}
+
+/// The name in Docker of a service or volume of the project in the working directory. Commands try it only after the
+/// name as it is given has selected nothing, because that is all that earlier versions accepted.
+pub(crate) fn full_name(short: &str) -> Option<String> {
+    Some(format!(
+        "{}_{short}",
+        ProjectOptions::default().stack_name()?
+    ))
 }
 
 fn read(path: &str) -> Result<Option<Vec<u8>>, String> {

@@ -243,6 +243,9 @@ fn describe(plan: &StackPlan, stack: &str) -> String {
             "your registry login for {host} is sent to the cluster\n"
         ));
     }
+    for host in &plan.new_logins {
+        text.push_str(&format!("the services get your new login for {host}\n"));
+    }
     for address in &plan.addresses {
         text.push_str(&match plan.proxy_settings.get(address) {
             Some(settings) => format!("URL: {address} ({settings})\n"),

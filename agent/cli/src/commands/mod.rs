@@ -8,7 +8,7 @@ mod node;
 use clap::Subcommand;
 use futures_util::future::LocalBoxFuture;
 
-use self::applications::operations::{self, exec, logs, port_forward, restart};
+use self::applications::operations::{self, cp, exec, logs, port_forward, restart, stop};
 use self::applications::{
     certificate, deploy, docker, down, job, proxy, ps, registry, stack, up, volume,
 };
@@ -73,11 +73,17 @@ pub enum Command {
     Run(Box<operations::run::Arguments>),
     /// Restart services, and wait until they are healthy
     Restart(restart::RestartArguments),
+    /// Stop services until `swarmer start` or the next deploy
+    Stop(stop::StopArguments),
+    /// Start stopped services, and wait until they are healthy
+    Start(stop::StartArguments),
+    /// Copy files between this machine and a service's containers
+    Cp(cp::Arguments),
     /// Change the number of replicas of services
     Scale(restart::ScaleArguments),
     /// Forward a port on this machine to a service
     PortForward(port_forward::Arguments),
-    /// List and run scheduled jobs, and show their history and output
+    /// List, run, stop and pause scheduled jobs, and show their output
     #[command(subcommand)]
     Job(Box<job::JobCommand>),
     /// List, roll back and remove stacks
@@ -174,11 +180,14 @@ async fn run(command: Command, connect: &Connect<'_>) -> Result<(), Failure> {
         Command::Exec(arguments) => Box::pin(exec::run(&arguments, connect)).await,
         Command::Run(arguments) => Box::pin(operations::run::run(&arguments, connect)).await,
         Command::Restart(arguments) => Box::pin(restart::restart(&arguments, connect)).await,
+        Command::Stop(arguments) => Box::pin(stop::stop(&arguments, connect)).await,
+        Command::Start(arguments) => Box::pin(stop::start(&arguments, connect)).await,
+        Command::Cp(arguments) => Box::pin(cp::run(&arguments, connect)).await,
         Command::Scale(arguments) => Box::pin(restart::scale(&arguments, connect)).await,
         Command::PortForward(arguments) => Box::pin(port_forward::run(&arguments, connect)).await,
         Command::Job(command) => Box::pin(job::run(&command, connect)).await,
         Command::Stack(command) => stack::run(&command, connect).await,
-        Command::Volume(command) => volume::run(&command, connect).await,
+        Command::Volume(command) => volume::run(command, connect).await,
         Command::Registry(command) => registry::run(&command, connect).await,
         Command::Proxy(arguments) => proxy::run(&arguments, connect).await,
         Command::Certificate(command) => certificate::run(&command, connect).await,

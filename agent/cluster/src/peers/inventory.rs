@@ -1,4 +1,5 @@
-//! Asks members which images or volumes their Docker Engines have, before a deploy changes anything.
+//! Asks members which images or volumes their Docker Engines have, before a deploy changes anything, and to pull
+//! an image.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -6,6 +7,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use rustls::ClientConfig;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use swarmer_core::model::{Member, MemberStatus, NodeId};
 use swarmer_plan::policy::NodeVolume;
@@ -61,7 +63,11 @@ async fn ask(
     images: &[String],
     timeout: Duration,
 ) -> Option<(NodeId, Inventory)> {
-    let request = Box::pin(request(member, Arc::clone(tls), images));
+    let request = Box::pin(request(
+        member,
+        Arc::clone(tls),
+        Open::Inventory(images.to_vec()),
+    ));
     let answer = tokio::time::timeout(timeout, request).await;
     match answer.unwrap_or_else(|elapsed| Err(elapsed.into())) {
         Ok(inventory) => Some((member.id, inventory)),
@@ -72,17 +78,40 @@ async fn ask(
     }
 }
 
-async fn request(
+/// Waits until the member's engine has the image. The member continues to pull after the `timeout`.
+pub async fn pull(
+    store: &Store,
+    member: &Member,
+    image: String,
+    login: String,
+    timeout: Duration,
+) -> Result<(), String> {
+    let tls = store
+        .member_tls()
+        .ok_or("this server has no certificate yet")?;
+    let tls = super::epoch::stating(tls, store);
+    let request = Box::pin(request(member, tls, Open::Pull { image, login }));
+    match tokio::time::timeout(timeout, request).await {
+        Ok(Ok(None)) => Ok(()),
+        Ok(Ok(Some(why))) => Err(why),
+        Ok(Err(error)) => Err(format!(
+            "its agent is unreachable or older than version 0.4.0 ({error})"
+        )),
+        Err(_) => Err("it is still pulling the image".to_owned()),
+    }
+}
+
+async fn request<T: DeserializeOwned>(
     member: &Member,
     tls: Arc<ClientConfig>,
-    images: &[String],
-) -> Result<Inventory, Box<dyn std::error::Error + Send + Sync>> {
+    open: Open,
+) -> Result<T, Box<dyn std::error::Error + Send + Sync>> {
     let dialed = rpc::dial(member.rpc(), tls, TIMEOUT).await?;
     let identity = dialed.certificates.first().map(PeerIdentity::from_der);
     if !matches!(identity, Some(Ok(identity)) if identity.node == member.id) {
         return Err("a different node answers at its address".into());
     }
-    let open = postcard::to_stdvec(&Open::Inventory(images.to_vec()))?;
+    let open = postcard::to_stdvec(&open)?;
     let mut stream = FrameStream::open(dialed, open).await?;
     Ok(serde_json::from_slice(&stream.source.next().await?)?)
 }

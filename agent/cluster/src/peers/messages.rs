@@ -186,6 +186,9 @@ pub enum Open {
     Inventory(Vec<String>),
     /// Compares epochs, between any two nodes. Items: see `recovery/exchange.rs`. Version 0.2.0 closes the stream.
     Recovery,
+    /// Asks any member to pull an image. Servers only. One item back, in JSON: `null`, or why the pull has failed.
+    /// Versions before 0.4.0 close the stream.
+    Pull { image: String, login: String },
 }
 
 pub type AppendAnswer = Result<AppendReply, String>;

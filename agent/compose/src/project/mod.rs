@@ -66,6 +66,8 @@ pub struct LoadedProject {
     pub used_variables: BTreeMap<String, bool>,
     /// Whether each env file with `required: false` exists.
     pub optional_files: BTreeMap<String, bool>,
+    /// For each of the `inactive_services`, a profile that activates it.
+    pub inactive_profiles: BTreeMap<String, String>,
     pub(super) root: Node,
     /// For each service, the keys whose values come from a variable or an env file.
     pub(super) from_environment: BTreeMap<String, BTreeSet<KeyPath>>,
@@ -81,7 +83,7 @@ impl Project<'_> {
         let variable = |name: &str| selection.variable(self, name);
         let mut loader = Loader::new(self);
         let mut root = loader.project(&selection.files, &selection.directory, &variable)?;
-        let inactive_services = services::select(&mut root, &selection.profiles(self), &loader)?;
+        let inactive_profiles = services::select(&mut root, &selection.profiles(self), &loader)?;
         services::read_env_files(&mut root, &variable, &mut loader)?;
         services::drop_unused(&mut root);
         let shown = |path: &String| paths::shown(self.working_directory, path);
@@ -97,10 +99,11 @@ impl Project<'_> {
             files: selection.files.iter().map(shown).collect(),
             directory: selection.directory,
             warnings,
-            inactive_services,
             env_files: selection.env_files,
             used_variables: loader.variables.take(),
             optional_files: loader.optional_files.take(),
+            inactive_services: inactive_profiles.keys().cloned().collect(),
+            inactive_profiles,
             from_environment: services::from_environment(&root, &loader.filled),
             root,
             variables: selection.variables,
@@ -112,6 +115,18 @@ impl Project<'_> {
     #[must_use]
     pub fn find_name(&self) -> Option<String> {
         Selection::of(self).ok()?.name(self).ok()
+    }
+
+    /// Returns the project's directory without loading its services, or `None` outside a project.
+    #[must_use]
+    pub fn find_directory(&self) -> Option<String> {
+        Some(Selection::of(self).ok()?.directory)
+    }
+
+    /// Returns a variable from the shell, or else from the project's `.env`, without loading the services.
+    #[must_use]
+    pub fn find_variable(&self, name: &str) -> Option<String> {
+        (self.variable)(name).or_else(|| Selection::of(self).ok()?.variable(self, name))
     }
 }
 

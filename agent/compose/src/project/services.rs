@@ -12,12 +12,12 @@ use super::interpolation::Lookup;
 use super::loader::Loader;
 use super::{normalization, tree};
 
-/// Removes the services that have profiles, of which none is active.
+/// Removes the services that have profiles, of which none is active. Returns each with its first profile.
 pub(super) fn select(
     root: &mut Node,
     active: &[String],
     loader: &Loader<'_>,
-) -> Result<BTreeSet<String>, ConfigErrors> {
+) -> Result<BTreeMap<String, String>, ConfigErrors> {
     let mut inactive = BTreeMap::new();
     for (name, service) in tree::section_mut(root, "services") {
         let profiles = tree::take(service, "profiles").unwrap_or(tree::null(0));
@@ -58,7 +58,7 @@ pub(super) fn select(
             }
         }
     }
-    Ok(inactive.into_keys().collect())
+    Ok(inactive)
 }
 
 fn is_optional(options: &Node) -> bool {

@@ -65,7 +65,8 @@ pub(super) fn file_name(path: &str) -> &str {
 }
 
 /// The volume that replaces a bind-mounted directory, such as `shop_dir-data` for `./data`.
-pub(super) fn directory_volume(stack: &str, key: &str) -> String {
+#[must_use]
+pub fn directory_volume(stack: &str, key: &str) -> String {
     let path = key.strip_prefix("./").unwrap_or(key);
     format!("{stack}_dir-{}", unique_slug(path))
 }

@@ -5,7 +5,9 @@
 
 mod content;
 mod executor;
-mod job_logins;
+mod job_images;
+mod logins;
+mod one_off;
 mod overlay;
 mod planning;
 mod policy;
@@ -22,7 +24,7 @@ use futures_util::future::BoxFuture;
 
 pub use content::{Content, ContentError};
 pub use executor::run;
-pub use policy::protected_images;
+pub use policy::{ask_for_logins, protected_images};
 pub use projects::PresentStack;
 
 use swarmer_cluster::store::{Store, StoreError};
@@ -208,6 +210,7 @@ impl Deploys {
     pub async fn removed(&self, stack: &str) -> Result<bool, DeployError> {
         self.change_owners(|owners| owners.remove_stack(stack))
             .await?;
+        self.forget_logins(stack).await?;
         let (history, index) = self.history(stack)?;
         if index == 0 {
             return Ok(false);

@@ -33,7 +33,6 @@ impl Deploys {
     ) -> Result<(StackPlan, bool), DeployError> {
         let job_problems = jobs::prepare(&mut content.stack);
         self.store.linearize().await?;
-        self.keep_job_logins(content).await;
         let Content { stack, options } = content;
         let (observation, now) = (self.observe(&stack.name).await?, clock::unix_millis());
         let (volumes, _) = VOLUMES.read_or_default(&self.store.state())?;
@@ -64,6 +63,8 @@ impl Deploys {
         }
         let goal = self.plan_restarts(stack, options, &observation, &mut plan)?;
         pins.after_plan(stack, &mut plan);
+        Box::pin(self.review_logins(stack, options, &observation, &mut plan)).await?;
+        Box::pin(self.check_starts(stack, &observation, &mut plan)).await?;
         limit_service_names(stack, &plan, &observation.services, options.by_deployer);
         let written = plan.services.iter().filter(|one| one.is_written());
         let written: Vec<&str> = written.map(|one| one.name.as_str()).collect();

@@ -7,15 +7,17 @@ use serde_json::Value;
 use swarmer_cluster::peers::inventory;
 use swarmer_cluster::store::Store;
 use swarmer_core::state::{RecordError, State};
+use swarmer_plan::deploys::logins::Access;
 use swarmer_plan::deploys::project::PROJECTS;
 use swarmer_plan::policy::{Cluster, ImageCheck, Kind, OWNERS, Object, Owners, Policy, Resource};
 use swarmer_plan::spec::json::{container_spec, string};
 use swarmer_plan::spec::labels::IMAGE_LABEL;
-use swarmer_plan::stacks::stack_changes::StackPlan;
+use swarmer_plan::stacks::stack_changes::{StackPlan, StackProblem};
 use swarmer_plan::volumes::VOLUMES;
 
 use super::{Content, DeployError, Deploys};
 use crate::docker::LocalEngine;
+use crate::docker::logins::registry_host;
 
 impl Deploys {
     /// Plans a deploy, and refuses what a deployer may not do. Every deploy and rollback is planned here.
@@ -31,11 +33,13 @@ impl Deploys {
         }
         let name = content.stack.name.clone();
         let mut cluster = Box::pin(survey(&self.store, &self.engine)).await?;
-        cluster.unverified_images =
+        let (images, hosts): (Vec<_>, Vec<_>) =
             Box::pin(self.unverified_images(&Policy::new(&name, &cluster), content))
                 .await
                 .into_iter()
-                .collect();
+                .unzip();
+        cluster.unverified_images = images.into_iter().collect();
+        content.options.login_plan.missing = hosts.into_iter().flatten().collect();
         let policy = Policy::new(&name, &cluster);
         let checked = policy.check(&mut content.stack, &content.options.skipped);
         content.options.admission = checked.map_err(DeployError::Refused)?;
@@ -95,7 +99,12 @@ impl Deploys {
         self.store.update(OWNERS, edit).await.map(drop)
     }
 
-    async fn unverified_images(&self, policy: &Policy<'_>, content: &Content) -> Vec<String> {
+    /// Each image comes with the host of its registry, if that requires a login which the deployer has not sent.
+    async fn unverified_images(
+        &self,
+        policy: &Policy<'_>,
+        content: &Content,
+    ) -> Vec<(String, Option<String>)> {
         let Content { stack, options } = content;
         let mut lookups = Vec::new();
         for (name, spec) in &stack.services {
@@ -104,14 +113,35 @@ impl Deploys {
                 .image_check(name, image)
                 .filter(|_| !options.unbuilt.contains(name));
             lookups.push(async move {
-                let is_verified = match check? {
-                    ImageCheck::Manifest(key) => self.store.state().internal(&key).is_some(),
-                    ImageCheck::Pull => self.engine.may_pull(image, options.login(spec)).await,
+                let login = options.login(spec);
+                let access = match check? {
+                    ImageCheck::Manifest(key) => match self.store.state().internal(&key) {
+                        Some(_) => Access::Granted,
+                        None => Access::Unknown,
+                    },
+                    ImageCheck::Pull => self.engine.access(image, login).await,
                 };
-                (!is_verified).then(|| image.to_owned())
+                let wants_login = access == Access::Refused && login.is_none();
+                let host = wants_login.then(|| registry_host(spec));
+                (access != Access::Granted).then(|| (image.to_owned(), host))
             });
         }
         join_all(lookups).await.into_iter().flatten().collect()
+    }
+}
+
+/// Turns a refusal into a plan that asks the deployer for its registry logins, if it may be due to a missing one.
+pub fn ask_for_logins(error: DeployError, content: &Content) -> Result<StackPlan, DeployError> {
+    let hosts = &content.options.login_plan.missing;
+    match error {
+        DeployError::Refused(_) if !hosts.is_empty() => Ok(StackPlan {
+            problems: vec![StackProblem::failure("login_needed", error.to_string())],
+            want_login: hosts.clone(),
+            verifies: true,
+            checks_urls: true,
+            ..StackPlan::default()
+        }),
+        error => Err(error),
     }
 }
 

@@ -198,6 +198,7 @@ impl Deploys {
                 mask_texts(stack, &mut warnings);
                 self.change_verdict(deploy, |verdict| verdict.add_warnings(&warnings))
                     .await?;
+                Box::pin(self.pull_job_images(deploy, stack)).await?;
                 self.conclude(&stack.name, deploy, Ok(())).await?;
             }
             RolloutStep::Fail(failure) => self.conclude(&stack.name, deploy, Err(failure)).await?,

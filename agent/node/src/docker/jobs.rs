@@ -2,30 +2,12 @@
 
 use serde_json::{Value, json};
 use swarmer_plan::jobs::{JOB_LABEL, Observation, enable};
-use swarmer_plan::policy::repository;
 use swarmer_plan::spec::job_labels::CRON_LABEL;
-use swarmer_plan::spec::json::{container_spec, string};
+use swarmer_plan::spec::json::string;
 use swarmer_runtime::http_client::{Request, escape};
 
 use super::error::EngineError;
 use super::local::LocalEngine;
-use super::stacks::StackOptions;
-
-impl StackOptions {
-    /// The registry login for the runs of this template.
-    pub(crate) fn job_login(&self, template: &Value) -> Option<&str> {
-        let kept = self.job_logins.get(&repository_of(template));
-        self.login(template).or(kept.map(String::as_str))
-    }
-
-    pub(crate) fn keep_job_login(&mut self, template: &Value, login: String) {
-        self.job_logins.insert(repository_of(template), login);
-    }
-}
-
-fn repository_of(spec: &Value) -> String {
-    repository(string(&container_spec(spec)["Image"]))
-}
 
 impl LocalEngine {
     pub async fn observe_jobs(&self) -> Result<Observation, EngineError> {

@@ -13,6 +13,7 @@ mod inspect;
 mod inventory;
 mod jobs;
 mod local;
+pub mod logins;
 mod networks;
 mod operations;
 mod ownership;

@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use serde_json::{Value, json};
 use swarmer_plan::spec::json::string;
 use swarmer_plan::spec::one_off::{RUN_LABEL, RUN_STACK_LABEL};
-use swarmer_runtime::http_client::{escape, escape_path};
+use swarmer_runtime::http_client::{Request, escape, escape_path};
 
 use super::error::EngineError;
 use super::local::LocalEngine;
@@ -36,6 +36,11 @@ impl LocalEngine {
             }
         }
         Ok(())
+    }
+
+    /// Removes a config or secret of a run, by its path in Docker's API.
+    pub(crate) async fn remove_run_file(&self, path: &str) -> Result<(), EngineError> {
+        self.ask("config rm", Request::delete(path)).await.map(drop)
     }
 
     /// The address at which this host reaches a container. The host has no route to overlay networks, so a

@@ -97,12 +97,6 @@ impl LocalEngine {
         Ok(volumes.filter(|one| !is_anonymous(&one.name)).collect())
     }
 
-    /// Whether the image's registry provides it to a client with this login.
-    pub async fn may_pull(&self, image: &str, login: Option<&str>) -> bool {
-        let mut spec = json!({ "TaskTemplate": { "ContainerSpec": { "Image": image } } });
-        self.pin_image(&mut spec, login).await.is_none()
-    }
-
     /// Returns the services' specifications. A network whose name cannot be found may be the host's, and counts as it.
     async fn with_network_names(&self, networks: &Value, services: Vec<Value>) -> Vec<Value> {
         let mut names = self.network_names(networks, &services).await;

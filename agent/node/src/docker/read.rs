@@ -15,6 +15,7 @@ use swarmer_plan::proxy;
 use swarmer_plan::services::registrator::is_ours;
 use swarmer_plan::spec::container::{Binding, Container, Health, HealthStatus, Port, Protocol};
 use swarmer_plan::spec::labels::STACK_LABEL;
+use swarmer_plan::spec::stopped::is_stopped;
 use swarmer_plan::spec::swarm::{SwarmPort, SwarmService};
 use swarmer_plan::swarm::{
     Availability, EngineInfo, EngineState, FailoverView, LABEL, SwarmNode, SwarmView,
@@ -219,7 +220,10 @@ fn with_facts<'l>(
     let mode = service.spec.as_ref().and_then(|spec| spec.mode.as_ref());
     let replicated = mode.and_then(|mode| mode.replicated.as_ref());
     // Only whether there should be any: a number would write a record at each change.
-    if replicated.is_some_and(|mode| mode.replicas == Some(0)) {
+    if replicated.map_or_else(
+        || is_stopped(&failover::as_json(&spec)),
+        |mode| mode.replicas == Some(0),
+    ) {
         labels.insert(proxy::REPLICAS.to_owned(), "0".to_owned());
     }
     labels

@@ -20,9 +20,9 @@ impl Outdated for EngineError {
 }
 
 /// Repeats `change`, which reads and then writes, while what it has read is outdated.
-pub async fn in_sequence<E: Outdated, F: Future<Output = Result<(), E>>>(
+pub async fn in_sequence<T, E: Outdated, F: Future<Output = Result<T, E>>>(
     change: impl Fn() -> F,
-) -> Result<(), E> {
+) -> Result<T, E> {
     for _ in 1..TRIES {
         match change().await {
             Err(error) if error.is_outdated() => {}

@@ -9,11 +9,15 @@ use bollard::models::{Node, Service, Task, TaskState};
 use bollard::query_parameters::{ListNodesOptions, ListServicesOptionsBuilder, ListTasksOptions};
 use serde_json::{Value, json};
 use swarmer_api::swarm::{SwarmServiceStatus, TaskError};
+use swarmer_plan::operations::change_check::unstoppable;
 use swarmer_plan::operations::change_check::{ChangeCheck, ServiceChange, ServiceState};
+use swarmer_plan::operations::stop::{contested_data, second_writer};
 use swarmer_plan::operations::{selection, task};
 use swarmer_plan::spec::job_labels::is_template;
 use swarmer_plan::spec::json::string;
 use swarmer_plan::spec::one_off::is_run_of;
+use swarmer_plan::spec::replicas::Replicas;
+use swarmer_plan::spec::stopped;
 use swarmer_runtime::http_client::escape_path;
 
 use super::error::EngineError;
@@ -110,14 +114,45 @@ impl LocalEngine {
             let is_ready = |node: &Value| node["ID"] == id && node["Status"]["State"] == "ready";
             nodes.iter().any(is_ready) && members.get(id).is_none_or(|node| !node.unreachable)
         };
-        let state = ServiceState {
+        let mut check = ServiceState {
             service: &service,
             tasks: &tasks,
             run_tasks: &run_tasks,
             nodes: &nodes,
             is_reachable: &is_reachable,
+        }
+        .check(change);
+        if *change == ServiceChange::Start {
+            let (spec, writers) = (
+                &service["Spec"],
+                self.running_writers(&service["Spec"]).await?,
+            );
+            check
+                .risks
+                .extend(writers.iter().map(|other| second_writer(spec, other)));
+        }
+        Ok(check)
+    }
+
+    /// The specifications of the running services that write to the data of this stopped one.
+    pub(crate) async fn running_writers(&self, stopped: &Value) -> Result<Vec<Value>, EngineError> {
+        let mut others = self.get_all("service ls", "/services").await?;
+        others.retain(|other| !contested_data(stopped, &other["Spec"]).is_empty());
+        if others.is_empty() || is_template(stopped) {
+            return Ok(Vec::new());
+        }
+        let ids: Vec<&str> = others.iter().map(|other| string(&other["ID"])).collect();
+        let (tasks, nodes) = tokio::try_join!(self.tasks_by("service", &ids), self.listed_nodes())?;
+        let mut tasks = task::Task::list(&tasks.into());
+        // Swarm lists the tasks of a dead node as running for a day.
+        let is_ready = |id: &str| {
+            nodes
+                .iter()
+                .any(|node| node["ID"] == id && node["Status"]["State"] == "ready")
         };
-        Ok(state.check(change))
+        tasks.retain(|task| task.is_running() && is_ready(&task.node));
+        others.retain(|other| tasks.iter().any(|task| other["ID"] == task.service_id));
+        Ok(others.iter().map(|other| other["Spec"].clone()).collect())
     }
 
     /// A new image gets its digest if a registry provides it, so that all nodes run the same image.
@@ -146,9 +181,24 @@ impl LocalEngine {
                 ),
             });
         }
+        let obstacle = unstoppable(&spec)
+            .filter(|_| matches!(change, ServiceChange::Stop | ServiceChange::Start));
+        if let Some(obstacle) = obstacle {
+            return Err(EngineError::Api {
+                act: "service update",
+                status: 400,
+                message: obstacle.problem,
+            });
+        }
         let task = &mut spec["TaskTemplate"];
         match change {
+            ServiceChange::Stop => {
+                let replicas = Replicas::of_service(&found).map_or(1, |count| count.asked);
+                stopped::stop(&mut spec, replicas);
+            }
+            ServiceChange::Start => stopped::start(&mut spec),
             ServiceChange::Replicas(count) => {
+                stopped::start(&mut spec);
                 let replicated = spec["Mode"].get_mut("Replicated");
                 let replicated = replicated.ok_or_else(|| EngineError::Api {
                     act: "service scale",

@@ -46,6 +46,7 @@ pub fn stream(role: Role, open: &Open) -> Result<(), CallError> {
         (Role::Worker, Open::SwarmCopy(_)) => Err(denied(role, "read the Swarm's state")),
         (Role::Worker, Open::Volume) => Err(denied(role, "send volume commands")),
         (Role::Worker, Open::Inventory(_)) => Err(denied(role, "ask for a node's images")),
+        (Role::Worker, Open::Pull { .. }) => Err(denied(role, "make a node pull an image")),
         (Role::Operator, _) => Err(denied(role, "connect to the RPC port: use the HTTPS API")),
     }
 }
@@ -80,9 +81,11 @@ mod tests {
 
     #[test]
     fn t6_only_servers_may_ask_for_a_nodes_images() {
-        let open = Open::Inventory(Vec::new());
-        assert!(stream(Role::Server, &open).is_ok());
-        assert!(stream(Role::Worker, &open).is_err());
-        assert!(stream(Role::Operator, &open).is_err());
+        let (image, login) = (String::new(), String::new());
+        for open in [Open::Inventory(Vec::new()), Open::Pull { image, login }] {
+            assert!(stream(Role::Server, &open).is_ok());
+            assert!(stream(Role::Worker, &open).is_err());
+            assert!(stream(Role::Operator, &open).is_err());
+        }
     }
 }

@@ -1,4 +1,4 @@
-//! Tells a server which images or volumes this node's Docker Engine has.
+//! Tells a server which images or volumes this node's Docker Engine has, and pulls an image for it.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use swarmer_runtime::rpc::{Incoming, Peer};
 use super::{authorization, identify};
 use crate::docker::LocalEngine;
 
-/// Serves [`Open::Inventory`], on servers and on workers.
+/// Serves [`Open::Inventory`] and [`Open::Pull`], on servers and on workers.
 pub struct InventoryServer {
     pub certificates: Certificates,
     pub engine: Arc<LocalEngine>,
@@ -21,26 +21,36 @@ impl InventoryServer {
     pub(super) async fn serve(
         &self,
         peer: &Peer,
-        images: Vec<String>,
+        open: Open,
         incoming: Incoming,
     ) -> Result<(), String> {
         let role = identify(&self.certificates, peer)?.role;
-        let open = Open::Inventory(Vec::new());
         authorization::stream(role, &open).map_err(|why| why.to_string())?;
         let mut stream = incoming.into_stream();
+        let answer = match open {
+            Open::Inventory(images) => serde_json::to_vec(&self.inventory(images).await),
+            Open::Pull { image, login } => {
+                let pulled = self.engine.pull_missing(&image, Some(&login)).await;
+                serde_json::to_vec(&pulled.err())
+            }
+            _ => return Ok(()),
+        };
+        let answer = answer.map_err(|error| error.to_string())?;
+        let sent = stream.sink.send(answer).await;
+        stream.sink.close().await;
+        sent.map_err(|error| error.to_string())
+    }
+
+    async fn inventory(&self, images: Vec<String>) -> Inventory {
         let volumes = match images.is_empty() {
             true => self.engine.node_volumes().await.ok(),
             false => None,
         };
-        let inventory = Inventory {
+        Inventory {
             volumes,
             swarm_node: self.engine.swarm_node_id().await.unwrap_or_default(),
             images: self.engine.local_images(images).await,
             is_registry_enabled: self.is_registry_enabled,
-        };
-        let answer = serde_json::to_vec(&inventory).map_err(|error| error.to_string())?;
-        let sent = stream.sink.send(answer).await;
-        stream.sink.close().await;
-        sent.map_err(|error| error.to_string())
+        }
     }
 }

@@ -92,9 +92,9 @@ impl RpcServer {
         let _ = self.inventory.set(server);
     }
 
-    async fn serve_inventory(&self, peer: &Peer, images: Vec<String>, incoming: Incoming) {
+    async fn serve_inventory(&self, peer: &Peer, open: Open, incoming: Incoming) {
         if let Some(server) = self.inventory.get()
-            && let Err(why) = Box::pin(server.serve(peer, images, incoming)).await
+            && let Err(why) = Box::pin(server.serve(peer, open, incoming)).await
             && self.refusals.is_due(peer.address.ip())
         {
             tracing::warn!(peer = %peer.address, why, "did not answer a peer's request for this node's images");
@@ -158,8 +158,10 @@ impl Handler for RpcServer {
 
 impl RpcServer {
     async fn serve_member(&self, peer: Peer, incoming: Incoming) {
-        if let Some(Ok(Open::Inventory(images))) = incoming.opening().map(postcard::from_bytes) {
-            self.serve_inventory(&peer, images, incoming).await;
+        if let Some(Ok(open @ (Open::Inventory(_) | Open::Pull { .. }))) =
+            incoming.opening().map(postcard::from_bytes)
+        {
+            self.serve_inventory(&peer, open, incoming).await;
             return;
         }
         if let Some(Ok(Open::Volume)) = incoming.opening().map(postcard::from_bytes) {
@@ -251,7 +253,7 @@ impl Services {
                 return;
             }
             // See `serve_in_epoch`, `serve_volumes` and `serve_inventory`.
-            Open::Volume | Open::Recovery | Open::Inventory(_) => return,
+            Open::Volume | Open::Recovery | Open::Inventory(_) | Open::Pull { .. } => return,
             Open::Follow => follow::serve(&self.store, stream).await,
             Open::SwarmCopy(digest) => transfer::serve(&self.sealed, &digest, stream).await,
         };

@@ -1,12 +1,29 @@
 //! Decides which server schedules the jobs.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
+use semver::Version;
 use serde::{Deserialize, Serialize};
-use swarmer_core::model::NodeId;
+use swarmer_core::model::{Member, NodeId, Role, version_of};
 use swarmer_core::state::Record;
 
 pub const EXECUTOR: Record<Executor> = Record::new("job-executor");
+
+/// The first version whose scheduler knows that a schedule can be paused.
+const PAUSES: Version = Version::new(0, 4, 0);
+
+/// Why a schedule cannot be paused. Any server may become the scheduler.
+pub fn pause_obstacle<'m>(members: impl Iterator<Item = &'m Arc<Member>>) -> Option<String> {
+    let old = members.filter(|one| one.role == Role::Server && version_of(one) < PAUSES);
+    let old: Vec<&str> = old.map(|one| one.name.as_str()).collect();
+    (!old.is_empty()).then(|| {
+        format!(
+            "pausing a schedule needs Swarmer {PAUSES} on all servers, so first upgrade {}",
+            old.join(", ")
+        )
+    })
+}
 
 /// The server that schedules the jobs while `leader` leads, because the leader's own engine does not answer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

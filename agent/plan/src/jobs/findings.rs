@@ -27,7 +27,7 @@ fn with_age(mut finding: Finding, began: Option<u64>, now: u64) -> Finding {
 /// The finding without its age, and the time at which its problem began.
 fn problem(name: &str, job: &Job) -> Option<(Finding, Option<u64>)> {
     let subject = format!("job {name}");
-    let (finding, began) = if job.is_removed {
+    let (finding, began) = if job.is_removed || job.is_paused || job.is_stopped {
         return None;
     } else if let Some(error) = &job.error {
         let finding = Finding::fails(codes::JOB_INVALID, subject, "cannot be scheduled")
@@ -44,7 +44,9 @@ fn problem(name: &str, job: &Job) -> Option<(Finding, Option<u64>)> {
             ));
         let newest_first = job.runs.iter().rev();
         let since_success = newest_first.take_while(|run| run.state != RunState::Succeeded);
-        let first = since_success.filter(|run| run.state.is_failure()).last();
+        let first = since_success
+            .filter(|run| run.state.is_failure() && !run.was_stopped)
+            .last();
         (finding, first.and_then(|run| run.ended))
     } else {
         let active = job.active()?;
@@ -59,8 +61,7 @@ fn problem(name: &str, job: &Job) -> Option<(Finding, Option<u64>)> {
             ))
             .cost("No new run starts until that run has ended.")
             .next(format!(
-                "Run `swarmer job logs {name}` to see the output. If the run hangs, stop it with `docker service rm {}`, and limit later runs with the label {TIMEOUT_LABEL}.",
- active.service
+                "Run `swarmer job logs {name}` to see the output. If the run hangs, stop it with `swarmer job stop {name}`, and limit later runs with the label {TIMEOUT_LABEL}."
             ));
         (finding, active.started)
     };

@@ -26,6 +26,12 @@ pub struct Job {
     pub error: Option<String>,
     /// The template is gone. The record stays until the last run has ended.
     pub is_removed: bool,
+    /// `swarmer job pause` has paused the schedule. A deploy does not resume it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_paused: bool,
+    /// `swarmer stop` has paused the schedule, until `swarmer start` or the next deploy.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_stopped: bool,
     /// Due times up to this time have been handled.
     pub handled_until: u64,
     /// The oldest first.
@@ -51,6 +57,9 @@ pub struct Run {
     /// The ID of the request for a manual run.
     pub request: Option<String>,
     pub state: RunState,
+    /// An operator has stopped the run. Its state is `Failed`, because older versions could not read a new state.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub was_stopped: bool,
     /// When the run's task was created. The timeout counts from this time.
     pub started: Option<u64>,
     /// In milliseconds. It is fixed at the start, so that a deploy cannot stop the run.
@@ -100,7 +109,7 @@ pub enum Refusal {
     #[error("there is no scheduled job {0}: list the jobs with `swarmer job ls`")]
     Unknown(String),
     #[error(
-        "cannot run job {job}, because its run {run} is still running: wait for that run, or see its output with `swarmer job logs {job}`"
+        "cannot run job {job}, because its run {run} is still running: wait for that run, see its output with `swarmer job logs {job}`, or stop it with `swarmer job stop {job}`"
     )]
     StillRunning { job: String, run: String },
     #[error("cannot run job {job}: {error}")]
@@ -162,6 +171,15 @@ impl RunState {
 }
 
 impl Run {
+    /// The state, as people read it.
+    #[must_use]
+    pub fn result(&self) -> &'static str {
+        match self.was_stopped {
+            true => "stopped",
+            false => self.state.text(),
+        }
+    }
+
     pub(super) fn new(job: &str, id: String, due: u64, now: u64) -> Self {
         Self {
             service: service_name(job, &id),
@@ -187,7 +205,7 @@ impl Job {
     /// The next due time, or `None` if the job is not scheduled.
     #[must_use]
     pub fn next_due(&self, now: u64) -> Option<u64> {
-        if self.is_removed || self.error.is_some() {
+        if self.is_removed || self.error.is_some() || self.is_paused || self.is_stopped {
             return None;
         }
         self.settings.schedule().ok()?.next_after(now)
@@ -203,11 +221,12 @@ impl Job {
         self.runs.iter_mut().find(|run| !run.state.has_ended())
     }
 
-    /// The newest run that has succeeded or failed.
+    /// The newest run that has succeeded or failed by itself.
     #[must_use]
     pub fn last_result(&self) -> Option<&Run> {
         let mut newest_first = self.runs.iter().rev();
-        newest_first.find(|run| run.state.has_ended() && run.state != RunState::Skipped)
+        newest_first
+            .find(|run| run.state.has_ended() && run.state != RunState::Skipped && !run.was_stopped)
     }
 
     /// Formats a time in the job's time zone, such as `2026-12-27 03:00 CET`.
@@ -248,6 +267,22 @@ impl Job {
         let run = self.active_mut();
         run.map(|run| run.end(RunState::Failed, message, now))
             .is_some()
+    }
+
+    /// Ends this run, unless it has ended. The scheduler then removes its service.
+    pub fn stop_run(&mut self, id: &str, now: u64) {
+        if let Some(run) = self.active_mut().filter(|run| run.id == id) {
+            run.was_stopped = true;
+            run.end(RunState::Failed, "it was stopped on request", now);
+        }
+    }
+
+    /// The due times that have passed during a pause are not made up.
+    pub fn set_paused(&mut self, is_paused: bool, now: u64) {
+        if self.is_paused && !is_paused {
+            self.handled_until = now;
+        }
+        self.is_paused = is_paused;
     }
 
     /// Consecutive skipped due times share one entry, so they cannot push the active run or the last result out.

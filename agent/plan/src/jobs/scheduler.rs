@@ -17,6 +17,7 @@ use crate::spec::job_labels::TIMEOUT_LABEL;
 use crate::spec::json::{container_spec, string, unix_millis};
 use crate::spec::labels::STACK_LABEL;
 use crate::spec::pins::ServiceVolumes;
+use crate::spec::stopped::is_stopped;
 use crate::volumes::{VolumeJobKind, VolumeRequest, Volumes};
 
 const MINUTE: u64 = 60_000;
@@ -145,16 +146,16 @@ fn adopt_template(name: &str, job: &mut Job, template: &Value, now: u64) {
     let old = &job.settings;
     let is_same = (&old.cron, &old.time_zone) == (&settings.cron, &settings.time_zone);
     // A deploy starts no run, so the earlier due times of a new schedule are not made up.
-    if !is_same || job.error.is_some() && error.is_none() {
+    if !is_same || job.error.is_some() && error.is_none() || job.is_stopped && !is_stopped(spec) {
         let written = unix_millis(&template["UpdatedAt"]);
         job.handled_until = written.clamp(now.saturating_sub(LONGEST_UNSEEN), now);
     }
     let stack = spec["Labels"][STACK_LABEL].as_str().map(str::to_owned);
     // Stacks `shop` and `shop_eu` can give a service the same name, and must not see each other's runs.
     if job.stack != stack {
-        (job.stack, job.runs) = (stack, Vec::new());
+        (job.stack, job.runs, job.is_paused) = (stack, Vec::new(), false);
     }
-    (job.settings, job.error) = (settings, error);
+    (job.settings, job.error, job.is_stopped) = (settings, error, is_stopped(spec));
 }
 
 /// After the clock was set back, neither the schedule nor a timeout waits for the clock to catch up.
@@ -170,7 +171,7 @@ fn follow_clock(job: &mut Job, now: u64) {
 
 /// Adds a run for the last due time that has passed. Earlier ones were missed in an outage, and are dropped.
 fn claim_due_time(name: &str, job: &mut Job, now: u64) {
-    if job.is_removed || job.error.is_some() {
+    if job.is_removed || job.error.is_some() || job.is_paused || job.is_stopped {
         return;
     }
     let schedule = job.settings.schedule().ok();
@@ -202,10 +203,9 @@ fn start_run<'a>(
     swarm: &'a Observation,
     now: u64,
 ) -> Option<Action<'a>> {
-    let timed_out = job
-        .last_result()
-        .filter(|run| run.state == RunState::TimedOut);
-    let stopped = timed_out.and_then(|run| run.ended);
+    let interrupted = job.runs.iter();
+    let interrupted = interrupted.filter(|run| run.state == RunState::TimedOut || run.was_stopped);
+    let stopped = interrupted.filter_map(|run| run.ended).next_back();
     let timeout = job.settings.timeout().ok().flatten();
     let run = job.active_mut().filter(|run| run.started.is_none())?;
     let service = swarm.service(name, run);
@@ -217,7 +217,7 @@ fn start_run<'a>(
     }
     let Some(service) = service else {
         let template = &swarm.template(name)?["Spec"];
-        // The container of a run that has timed out gets its grace period before the next one starts.
+        // The container of a run that was stopped gets its grace period before the next one starts.
         let grace = container_spec(template)["StopGracePeriod"].as_u64();
         let grace = grace.map_or(DEFAULT_GRACE, |nanos| nanos / 1_000_000) + AFTER_GRACE;
         if stopped.is_some_and(|stopped| now.abs_diff(stopped) < grace) {

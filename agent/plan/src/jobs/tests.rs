@@ -6,6 +6,7 @@ use super::*;
 use crate::spec::job_labels::{CRON_LABEL, TIME_ZONE_LABEL, TIMEOUT_LABEL};
 use crate::spec::one_off::is_run;
 use crate::spec::pins::ServiceVolumes;
+use crate::spec::stopped::STOPPED_LABEL;
 use crate::volumes::{Volume, VolumeJobKind, VolumeRequest, Volumes, pre_backup_services};
 
 const NIGHTLY: (&str, &str) = (CRON_LABEL, "0 3 * * *");
@@ -330,4 +331,42 @@ fn a_cluster_without_jobs_tries_each_server_once_after_a_deploy() {
     assert_eq!(hand_overs(&mut servers), [2, 3, 1]);
     servers.has_jobs = true;
     assert_eq!(hand_overs(&mut servers), [2, 3, 1, 2, 3]);
+}
+
+#[test]
+fn a_pause_outlasts_a_deploy_and_its_due_times_are_not_made_up() {
+    let mut world = World::new("2026-12-27 12:00", &[NIGHTLY]);
+    world.job.as_mut().unwrap().set_paused(true, world.now);
+    world.deploy(&[NIGHTLY]);
+    world.run_for(2 * DAY, HOUR);
+    assert_eq!(world.job().next_due(world.now), None);
+    world.job.as_mut().unwrap().set_paused(false, world.now);
+    world.run_for(DAY, HOUR);
+    assert_eq!(world.started, ["202612300300"]);
+}
+
+#[test]
+fn a_stopped_job_runs_again_at_the_first_due_time_after_a_deploy() {
+    let mut world = World::new("2026-12-27 12:00", &[NIGHTLY, (STOPPED_LABEL, "0")]);
+    world.run_for(2 * DAY, HOUR);
+    world.deploy(&[NIGHTLY]);
+    world.run_for(DAY, HOUR);
+    assert_eq!(world.started, ["202612300300"]);
+}
+
+#[test]
+fn a_stopped_run_is_no_failure_and_gets_its_grace_period() {
+    let mut world = World::new("2026-12-27 02:59", &[NIGHTLY]);
+    world.task.0 = DAY;
+    world.run_for(2 * MINUTE, 10 * SECOND);
+    let job = world.job.as_mut().unwrap();
+    job.stop_run("202612260300", world.now);
+    assert!(job.active().is_some());
+    job.stop_run("202612270300", world.now);
+    job.request_run(NAME, "again", world.now).unwrap();
+    world.run_for(5 * SECOND, SECOND);
+    assert!(world.swarm.runs.is_empty());
+    assert_eq!(problem(&world), None);
+    world.run_for(10 * SECOND, SECOND);
+    assert_eq!(world.started.len(), 2);
 }

@@ -12,8 +12,10 @@ use super::task::{Task, written_data};
 use crate::deploys::finished::is_finished;
 use crate::spec::job_labels::is_template;
 use crate::spec::json::string;
+use crate::spec::one_off::is_run;
 use crate::spec::pins::ServiceVolumes;
 use crate::spec::replicas::Replicas;
+use crate::spec::stopped::is_stopped;
 
 /// A change of one service, outside a deploy.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,6 +26,9 @@ pub enum ServiceChange {
     Restart,
     /// Restores the specification that the service had before its last update.
     RollBack,
+    /// Stops all tasks, or a job's schedule, until [`Self::Start`] or the next deploy.
+    Stop,
+    Start,
 }
 
 /// What an operator must know before a [`ServiceChange`].
@@ -60,6 +65,9 @@ impl ServiceState<'_> {
             ServiceChange::Restart => self.restart(),
             ServiceChange::Image(_) => Ok(self.replace_tasks(spec, "UpdateConfig")),
             ServiceChange::RollBack => Ok(self.roll_back()),
+            ServiceChange::Stop => self.stop(),
+            // The server adds the writers that `stop::contested_data` finds among the other services.
+            ServiceChange::Start => Ok(ChangeCheck::default()),
         };
         checked.unwrap_or_else(|obstacle| ChangeCheck {
             refusal: Some(obstacle),
@@ -117,6 +125,18 @@ impl ServiceState<'_> {
             ));
         }
         Ok(self.replace_tasks(spec, "UpdateConfig"))
+    }
+
+    /// A stop has the risks of a restart, because the next start creates new tasks.
+    fn stop(&self) -> Result<ChangeCheck, Obstacle> {
+        let spec = &self.service["Spec"];
+        match unstoppable(spec) {
+            Some(obstacle) => Err(obstacle),
+            None => Ok(ChangeCheck {
+                start_first_risk: None,
+                ..self.replace_tasks(spec, "UpdateConfig")
+            }),
+        }
     }
 
     /// Swarm restores the whole previous specification, with its replica count and its rollback policy.
@@ -226,9 +246,26 @@ pub fn nothing_to_restart(service: &Value, short: &str) -> Option<Obstacle> {
         let next = format!("Run it again with `swarmer run {short}`.");
         return Some(Obstacle::new(format!("{name} has finished"), next));
     }
+    if is_stopped(spec) && !is_template(spec) {
+        let next = format!("Start it with `swarmer start {short}`.");
+        return Some(Obstacle::new(format!("{name} is stopped"), next));
+    }
     (spec["Mode"]["Replicated"]["Replicas"] == 0 && !is_template(spec)).then(|| {
         let next = format!("Start it with `swarmer scale {short}=1`.");
         Obstacle::new(format!("{name} has no replicas"), next)
+    })
+}
+
+/// Any update of a Swarm job would run it again, and so would one of a run.
+#[must_use]
+pub fn unstoppable(spec: &Value) -> Option<Obstacle> {
+    let name = string(&spec["Name"]);
+    let is_job = Replicas::of_spec(spec).is_none() && spec["Mode"].get("Global").is_none();
+    (is_job || is_run(name)).then(|| {
+        Obstacle::new(
+            format!("{name} cannot be stopped: it runs once, and ends by itself"),
+            format!("To abort it, run `swarmer docker service rm {name}`."),
+        )
     })
 }
 
@@ -236,7 +273,7 @@ fn scheduled_job(name: &str, act: &str) -> Obstacle {
     Obstacle::new(
         format!("{name} cannot be {act}: it is a scheduled job"),
         format!(
-            "To run it now, use `swarmer job run {name}`. To end its schedule, remove the service."
+            "To run it now, use `swarmer job run {name}`. To pause its schedule, use `swarmer job pause {name}`."
         ),
     )
 }

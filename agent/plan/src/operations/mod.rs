@@ -1,11 +1,12 @@
-//! Decisions for the commands that operate on deployed services: `logs`, `exec`, `run`, `restart`, `scale` and
-//! `port-forward`. Services, tasks and nodes come in as Docker's JSON.
+//! Decisions for the commands that operate on deployed services: `logs`, `exec`, `run`, `restart`, `scale`, `stop`,
+//! `start` and `port-forward`. Services, tasks and nodes come in as Docker's JSON.
 
 pub mod change_check;
 pub mod logs;
 pub mod restart;
 pub mod run;
 pub mod selection;
+pub mod stop;
 pub mod stream;
 pub mod task;
 

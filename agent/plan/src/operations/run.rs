@@ -5,6 +5,8 @@
 //! in a shell, and the command is executed next to that shell. A detached run, or one whose image has no shell,
 //! has the command as its main process instead.
 
+pub mod mounts;
+pub mod request;
 #[cfg(test)]
 mod tests;
 
@@ -39,6 +41,10 @@ pub struct Overrides {
     pub environment: Vec<String>,
     pub user: Option<String>,
     pub directory: Option<String>,
+    /// As Docker's API takes them. Each replaces the service's mount at the same path.
+    pub mounts: Vec<Value>,
+    /// The Swarm ID of the node that has an unpinned volume of `mounts`.
+    pub node: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,7 +58,7 @@ pub struct Run<'a> {
     pub service: &'a Value,
     pub tasks: &'a [Task],
     /// The Swarm IDs of the nodes that are reachable and accept tasks.
-    pub usable_nodes: &'a [&'a str],
+    pub usable_nodes: Vec<&'a str>,
     pub is_single_node: bool,
     pub pinned_volumes: &'a [Summary],
     pub overrides: &'a Overrides,
@@ -127,6 +133,12 @@ impl Run<'_> {
         let mut set = |key: &str, value: Value| drop(container.insert(key.to_owned(), value));
         set("Healthcheck", json!({ "Test": ["NONE"] }));
         set("Env", json!(self.environment(&original["Env"])));
+        if !self.overrides.mounts.is_empty() {
+            let added = &self.overrides.mounts;
+            let is_kept = |own: &&Value| added.iter().all(|one| one["Target"] != own["Target"]);
+            let kept = items(&original["Mounts"]).filter(is_kept);
+            set("Mounts", kept.chain(added).cloned().collect());
+        }
         for (key, value) in [
             ("User", &self.overrides.user),
             ("Dir", &self.overrides.directory),
@@ -185,18 +197,18 @@ impl Run<'_> {
         command
     }
 
-    /// The pinned volumes that the service uses. A job may lack their constraints.
+    /// The pinned volumes that the run uses. A job may lack their constraints.
     fn pins(&self) -> impl Iterator<Item = &Summary> {
         let service = ServiceVolumes::of(name(self.service), &self.service["Spec"]);
         let all = self.pinned_volumes.iter();
-        all.filter(move |volume| service.uses(&volume.name))
+        let added = &self.overrides.mounts;
+        all.filter(move |volume| {
+            service.uses(&volume.name) || added.iter().any(|one| one["Source"] == volume.name)
+        })
     }
 
-    /// Without a pinned volume, the run goes to the node of a task, which has the image and any unpinned data.
-    fn constraints(&self) -> Result<Vec<String>, Obstacle> {
-        let (name, spec) = (name(self.service), &self.service["Spec"]);
-        let mut constraints =
-            words(&spec["TaskTemplate"]["Placement"]["Constraints"]).unwrap_or_default();
+    fn check_pins(&self) -> Result<(), Obstacle> {
+        let name = name(self.service);
         for volume in self.pins() {
             let state = match &volume.blocked {
                 _ if volume.is_moving() => "is being moved or restored".to_owned(),
@@ -211,16 +223,45 @@ impl Run<'_> {
                 "Try again when `swarmer volume ls` shows the volume as ok.",
             ));
         }
+        let mut owned = self.pins().filter(|volume| !volume.owner.is_empty());
+        let first = owned.next();
+        match first.zip(owned.find(|other| first.is_some_and(|one| one.owner != other.owner))) {
+            Some((one, other)) => Err(Obstacle::new(
+                format!(
+                    "cannot run {name}, because the volume {} is on {}, and {} is on {}",
+                    one.name, one.owner, other.name, other.owner
+                ),
+                "Bring them together with `swarmer volume move`, or use another service.",
+            )),
+            None => Ok(()),
+        }
+    }
+
+    /// Without a pinned volume, the run goes to the node of a task, which has the image and any unpinned data.
+    fn constraints(&self) -> Result<Vec<String>, Obstacle> {
+        let (name, spec) = (name(self.service), &self.service["Spec"]);
+        let mut constraints =
+            words(&spec["TaskTemplate"]["Placement"]["Constraints"]).unwrap_or_default();
+        constraints.extend(
+            self.overrides
+                .node
+                .iter()
+                .map(|id| format!("node.id == {id}")),
+        );
+        self.check_pins()?;
         let service = ServiceVolumes::of(name, spec);
-        if self.pins().next().is_some() || !service.pins.is_empty() {
+        let has_pin = self.pins().any(|volume| service.uses(&volume.name));
+        let is_placed = self.pins().next().is_some() || self.overrides.node.is_some();
+        let volume = service.mounts.difference(&service.caches).next();
+        let data = volume.or(service.binds.first());
+        if has_pin || !service.pins.is_empty() || is_placed && data.is_none() {
             return Ok(constraints);
         }
         let is_usable = |task: &Task| self.usable_nodes.contains(&task.node.as_str());
         let started = self.tasks.iter().filter(|task| !task.container.is_empty());
         let best =
             started.max_by_key(|task| (task.is_running(), task.is_running() && is_usable(task)));
-        let volume = service.mounts.difference(&service.caches).next();
-        match (best, volume.or(service.binds.first())) {
+        match (best, data) {
             (Some(task), _) if is_usable(task) => {
                 constraints.push(format!("node.id == {}", task.node));
             }
@@ -254,6 +295,8 @@ pub enum Start {
     Started,
     /// The image has no shell, so the run needs [`MainProcess::Command`].
     NoShell,
+    /// The node cannot pull the image, and has no copy of it.
+    NoImage(String),
     Failed(String),
 }
 
@@ -269,6 +312,7 @@ pub fn start(task: &Task, main: MainProcess, elapsed: Duration) -> Start {
         ("running", _) => Start::Started,
         (_, MainProcess::Command) if has_exited => Start::Started,
         ("failed", MainProcess::Shell) if error.contains(SHELL) => Start::NoShell,
+        ("rejected", _) if error.to_lowercase().contains("image") => Start::NoImage(error),
         _ if task.has_ended() || !task.is_wanted => Start::Failed(error),
         ("new" | "pending" | "assigned", _) if elapsed > LONGEST_PENDING => Start::Failed(error),
         _ => Start::Waiting(error),

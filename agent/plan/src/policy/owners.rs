@@ -42,6 +42,14 @@ pub struct Admission {
     pub(super) running: BTreeMap<String, BTreeSet<Resource>>,
 }
 
+impl Admission {
+    /// Whether the service exists, and the deployer may change it.
+    #[must_use]
+    pub fn may_change(&self, service: &str) -> bool {
+        self.running.contains_key(service)
+    }
+}
+
 impl Owners {
     /// Records an operator's deploy, which takes its resources from any other stack. `present` has the
     /// specifications of the stack's services in the Swarm.

@@ -14,6 +14,7 @@ use crate::spec::json::{container_spec, endpoint_ports, items, string};
 use crate::spec::labels::{ALLOWED_NAMES, CACHE_LABEL, IMAGE_LABEL, SHARED_LABEL, STACK_LABEL};
 use crate::spec::pins::pinned_by;
 use crate::spec::stack::Stack;
+use crate::spec::stopped::STOPPED_LABEL;
 use crate::spec::swarm::SwarmService;
 
 /// Separates an alias from its network.
@@ -25,12 +26,13 @@ pub(super) const FILE_REFERENCES: [(Kind, &str, &str, &str); 2] = [
 ];
 /// The reserved labels that only affect their own service, or whose values are checked as resources. Each also
 /// stands for the labels below it, such as `swarmer.cron.timeout`.
-const OWN_LABELS: [&str; 22] = [
+const OWN_LABELS: [&str; 23] = [
     STACK_LABEL,
     IMAGE_LABEL,
     CACHE_LABEL,
     SHARED_LABEL,
     ALLOWED_NAMES,
+    STOPPED_LABEL,
     "swarmer:finished",
     "swarmer:may-finish",
     "swarmer.allow",

@@ -14,4 +14,5 @@ pub mod pins;
 pub mod placement;
 pub mod replicas;
 pub mod stack;
+pub mod stopped;
 pub mod swarm;

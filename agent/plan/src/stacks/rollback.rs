@@ -11,6 +11,7 @@ use crate::spec::job_labels::is_template;
 use crate::spec::json::{container_spec, items};
 use crate::spec::one_off::{is_never_restarted, is_one_shot};
 use crate::spec::stack::Stack;
+use crate::spec::stopped::{stop, stopped_replicas};
 use crate::stacks::stack_changes::{Act, service_changes};
 
 /// The services that end by themselves, and whose effects a rollback neither undoes nor repeats.
@@ -94,6 +95,10 @@ pub fn as_today(
         let Some(today) = present.get(name).filter(|_| !rescaled.contains(name)) else {
             continue;
         };
+        if let Some(replicas) = stopped_replicas(today) {
+            stop(spec, replicas);
+            notes.push(format!("{name} stays stopped"));
+        }
         if let (Some(then), Some(now)) = (count(spec), count(today))
             && then != now
         {

@@ -33,6 +33,9 @@ pub struct StackPlan {
     /// Registries that get the deployer's login.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub logins: BTreeSet<String>,
+    /// Registries whose login replaces the one that the stack's services have.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub new_logins: BTreeSet<String>,
     /// Where its services can be reached from outside.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub addresses: Vec<String>,

@@ -7,7 +7,7 @@ use clap::ArgMatches;
 const CHANGING: &[&str] = &[
     "up", "down", "deploy", "stack rollback", "stack rm",
     "volume move", "volume backup", "volume restore", "volume forget", "volume pin", "volume unpin", "volume release", "volume adopt",
-    "exec", "run", "restart", "scale", "job run",
+    "exec", "run", "restart", "scale", "stop", "start", "cp", "job run", "job stop", "job pause", "job resume",
     "alert add", "alert rm", "alert mute", "alert heartbeat",
     "backup to", "backup now", "backup off",
     "registry rm", "registry prune", "registry policy set", "registry policy rm",

@@ -8,7 +8,7 @@ use clap::Command;
 const GROUPS: [(&str, &str); 4] = [
     (
         "Applications",
-        "up down deploy ps logs exec run restart scale port-forward job stack volume registry proxy certificate docker",
+        "up down deploy ps logs exec run cp restart stop start scale port-forward job stack volume registry proxy certificate docker",
     ),
     (
         "Cluster",
@@ -67,6 +67,7 @@ const EXAMPLES: &[(&str, &[(&str, &str)])] = &[
     ("run", &[
         ("Run a task with the service's image, secrets and volumes", "run web rake db:seed"),
         ("Open a shell in a service that does not start", "run -it --entrypoint sh web"),
+        ("Run a migration with the project's new image, before it is deployed", "run --from-project web rake db:migrate"),
     ]),
     ("restart", &[
         ("Restart one service", "restart web"),
@@ -74,7 +75,19 @@ const EXAMPLES: &[(&str, &[(&str, &str)])] = &[
     ]),
     ("scale", &[
         ("Run three replicas of web, and two of worker", "scale web=3 worker=2"),
-        ("Stop a service, and keep its data", "scale shop_db=0"),
+        ("Run one replica of a service of another stack", "scale blog_web=1"),
+    ]),
+    ("stop", &[
+        ("Stop one service, and keep its data", "stop worker"),
+        ("Stop all services of the project, and pause its scheduled jobs", "stop"),
+    ]),
+    ("start", &[
+        ("Start a stopped service, and those that it depends on", "start worker"),
+        ("Start all stopped services of the stack shop", "start shop"),
+    ]),
+    ("cp", &[
+        ("Copy a file from a container into this directory", "cp db:/tmp/shop.dump ."),
+        ("Copy the content of a directory to all replicas", "cp ./uploads/. web:/app/media"),
     ]),
     ("port-forward", &[
         ("Reach the database at 127.0.0.1:5432", "port-forward db 5432"),

@@ -3,6 +3,7 @@
 
 mod builds;
 mod changes;
+mod commands;
 mod data;
 mod everyday;
 mod findings;

@@ -1,5 +1,6 @@
-//! `swarmer job`: lists scheduled jobs, starts a run, and shows the history and the output of runs.
+//! `swarmer job`: lists scheduled jobs, starts and stops runs, pauses schedules, and shows the history and the output of runs.
 
+mod control;
 mod text;
 
 use std::time::Duration;
@@ -12,9 +13,10 @@ use swarmer_runtime::http_client::{AgentClient, Request, escape, escape_path};
 use swarmer_runtime::pki::random;
 use swarmer_runtime::task::clock;
 
+pub(crate) use self::control::stop_run;
 use crate::client::connect::{self, Connect};
 use crate::client::poll::{self, Poll};
-use crate::client::project::ProjectOptions;
+use crate::client::project::{ProjectOptions, full_name};
 use crate::failure::Failure;
 use crate::terminal::output;
 
@@ -28,7 +30,7 @@ const RUN_POLL_PAUSE: Duration = Duration::from_millis(500);
 pub enum JobCommand {
     /// List the scheduled jobs with their next run and their last result
     Ls {
-        /// Show only this stack's jobs
+        /// Show only this stack's jobs, or this job of the project in this directory
         #[arg(value_name = "STACK")]
         stack: Option<String>,
     },
@@ -42,6 +44,12 @@ pub enum JobCommand {
         #[arg(short, long)]
         detach: bool,
     },
+    /// Stop the run that is in progress. The schedule continues
+    Stop(JobName),
+    /// Start no scheduled run until `swarmer job resume`, even after a deploy. A run in progress continues
+    Pause(JobName),
+    /// Resume a paused schedule. The runs that it has missed are not made up
+    Resume(JobName),
     /// List the last runs of a scheduled job with their exit codes
     History(JobName),
     /// Show the end of the output of a run
@@ -72,6 +80,21 @@ pub(crate) async fn run(command: &JobCommand, connect: &Connect<'_>) -> Result<(
             let name = find(&client, job).await?.name;
             Box::pin(run_now(&client, &name, *detach, as_json)).await
         }
+        JobCommand::Stop(job) => {
+            Box::pin(control::stop(
+                &client,
+                &find(&client, job).await?.name,
+                as_json,
+            ))
+            .await
+        }
+        JobCommand::Pause(job) | JobCommand::Resume(job) => {
+            let (name, pause) = (
+                find(&client, job).await?.name,
+                matches!(command, JobCommand::Pause(_)),
+            );
+            Box::pin(control::set_paused(&client, &name, pause, as_json)).await
+        }
         JobCommand::History(job) => {
             let job = find(&client, job).await?;
             match as_json {
@@ -100,7 +123,11 @@ async fn read_all(client: &AgentClient) -> Result<Vec<JobOverview>, Failure> {
 
 async fn list(client: &AgentClient, stack: Option<&str>, as_json: bool) -> Result<(), Failure> {
     let mut jobs = read_all(client).await?;
-    jobs.retain(|job| stack.is_none() || job.stack.as_deref() == stack);
+    let is_stack = jobs.iter().any(|job| job.stack.as_deref() == stack);
+    let in_project = stack.filter(|_| !is_stack).and_then(full_name);
+    jobs.retain(|job| {
+        stack.is_none() || job.stack.as_deref() == stack || Some(&job.name) == in_project.as_ref()
+    });
     match (as_json, jobs.is_empty()) {
         (true, _) => output::json(&jobs),
         (false, true) => output::line(&format!(

@@ -12,12 +12,14 @@ use swarmer_core::model::duration::age;
 use swarmer_plan::health::service_health::{Health, Mode};
 use swarmer_plan::spec::image::ImageRef;
 use swarmer_plan::spec::json::{items, string};
+use swarmer_plan::stacks::stack_changes::name_in_file;
 use swarmer_runtime::http_client::{AgentClient, escape_path};
 use swarmer_runtime::task::clock;
 
 use super::docker::is_cluster;
 use super::registry::size;
 use crate::client::connect::{self, Connect};
+use crate::client::project::full_name;
 use crate::failure::Failure;
 use crate::terminal::colour::{BAD, GOOD, PLAIN, WARNING};
 use crate::terminal::output;
@@ -31,7 +33,7 @@ const LIST_ALL: &str = "Run `swarmer ps` to list all services.";
 
 #[derive(Args)]
 pub struct Arguments {
-    /// Show only this stack's services, or this service and its tasks
+    /// Show only this stack's services, or this service and its tasks. In a project's directory, the service's name in the Compose file is enough
     #[arg(value_name = "STACK|SERVICE")]
     name: Option<String>,
 }
@@ -53,7 +55,20 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     if is_older_server {
         complete_from_older_server(&client, &mut services).await;
     }
-    let name = arguments.name.as_deref();
+    let given = arguments.name.as_deref();
+    let exists = |name: &str| services.iter().any(|one| is_meant(one, name));
+    let in_project = given.filter(|name| !exists(name)).and_then(full_name);
+    let is_own = |one: &ServiceOverview| {
+        let short = one
+            .stack
+            .as_deref()
+            .and_then(|stack| name_in_file(&one.status.name, stack));
+        short == given && Some(&one.status.name) == in_project.as_ref()
+    };
+    let name = in_project
+        .as_deref()
+        .filter(|_| services.iter().any(is_own))
+        .or(given);
     let mut listed = Vec::new();
     for service in select(services, name)? {
         let tasks = match name.filter(|name| *name == service.status.name && !is_older_server) {
@@ -109,6 +124,10 @@ fn complete(service: &mut ServiceOverview, stacks: &[String], proxy: &Value) {
         });
 }
 
+fn is_meant(service: &ServiceOverview, name: &str) -> bool {
+    service.status.name == name || service.stack.as_deref() == Some(name)
+}
+
 fn select(
     mut services: Vec<ServiceOverview>,
     name: Option<&str>,
@@ -116,8 +135,7 @@ fn select(
     let Some(name) = name else {
         return Ok(services);
     };
-    let is_meant =
-        |one: &ServiceOverview| one.status.name == name || one.stack.as_deref() == Some(name);
+    let is_meant = |one: &ServiceOverview| is_meant(one, name);
     if !services.iter().any(is_meant) {
         let found = format!("there is no stack or service {name:?}");
         return Err(Failure::not(found, hint(&services, name)));

@@ -13,6 +13,7 @@ use swarmer_runtime::task::clock;
 
 use crate::client::connect::{self, Connect};
 use crate::client::poll;
+use crate::client::project::ProjectOptions;
 use crate::client::stacks::{Options, StackClient, explain};
 use crate::failure::Failure;
 use crate::terminal::table::{Table, clean};
@@ -24,9 +25,9 @@ pub enum StackCommand {
     Ls,
     /// List the recent deploys of a stack: who deployed, when, the result, and what changed
     History {
-        /// The name of the stack
+        /// The name of the stack. Default: that of the project in this directory
         #[arg(value_name = "STACK")]
-        name: String,
+        name: Option<String>,
     },
     /// Roll a stack back to an earlier deploy
     ///
@@ -47,9 +48,9 @@ pub enum StackCommand {
 
 #[derive(Args)]
 pub struct Rollback {
-    /// The name of the stack
+    /// The name of the stack. Default: that of the project in this directory
     #[arg(value_name = "STACK")]
-    name: String,
+    name: Option<String>,
     /// The deploy to roll back to, by its number in `swarmer stack history`. Default: the last earlier one that succeeded
     #[arg(value_name = "DEPLOY")]
     number: Option<u64>,
@@ -82,9 +83,44 @@ pub struct Rollback {
 pub(crate) async fn run(command: &StackCommand, connect: &Connect<'_>) -> Result<(), Failure> {
     match command {
         StackCommand::Ls => list(connect).await,
-        StackCommand::History { name } => history(name, connect).await,
+        StackCommand::History { name } => {
+            history(&name.clone().map_or_else(project_stack, Ok)?, connect).await
+        }
         StackCommand::Rollback(rollback) => roll_back(rollback, connect).await,
         StackCommand::Rm { name, yes } => remove(name, *yes, connect).await,
+    }
+}
+
+fn project_stack() -> Result<String, Failure> {
+    ProjectOptions::default().stack_name().ok_or_else(|| {
+        Failure::usage(
+            "no stack was named, and this directory has no Compose file",
+            "Name the stack. `swarmer stack ls` lists the stacks.",
+        )
+    })
+}
+
+impl Rollback {
+    /// The stack and the deploy. In a project's directory, a single number is a deploy, unless a stack has that name.
+    async fn target(&self, connect: &Connect<'_>) -> Result<(String, Option<u64>), Failure> {
+        let Some(name) = &self.name else {
+            return Ok((project_stack()?, None));
+        };
+        if let (Ok(number), None, Ok(project)) = (name.parse(), self.number, project_stack()) {
+            let path = format!("/v1/swarmer/stacks/{}", escape_path(name));
+            let deploys: Vec<DeploySummary> = match connect::read(&connect.operator()?, &path).await
+            {
+                // A deployer token may read only its own stack.
+                Err(Failure::Refused {
+                    status: 403 | 404, ..
+                }) => Vec::new(),
+                found => found?,
+            };
+            if deploys.is_empty() {
+                return Ok((project, Some(number)));
+            }
+        }
+        Ok((name.clone(), self.number))
     }
 }
 
@@ -191,12 +227,13 @@ async fn roll_back(rollback: &Rollback, connect: &Connect<'_>) -> Result<(), Fai
         show_values: rollback.show_values,
         is_brief: false,
     };
+    let (name, wanted) = rollback.target(connect).await?;
     let named = Stack {
-        name: rollback.name.clone(),
+        name: name.clone(),
         ..Stack::default()
     };
     let stack = StackClient::new(connect, named, options)?;
-    let mut query = match rollback.number {
+    let mut query = match wanted {
         Some(number) => format!("back={number}"),
         None => "back".to_owned(),
     };
@@ -224,10 +261,10 @@ async fn roll_back(rollback: &Rollback, connect: &Connect<'_>) -> Result<(), Fai
     let query = query.replacen(
         "back",
         &format!("back={number}"),
-        usize::from(rollback.number.is_none()),
+        usize::from(wanted.is_none()),
     );
     let plan = stack.begin(&query, &body).await?;
-    let success = format!("{} was rolled back to deploy {number}", rollback.name);
+    let success = format!("{name} was rolled back to deploy {number}");
     stack.finish(&plan, &success).await
 }
 

@@ -11,6 +11,7 @@ use clap::{Args, Subcommand};
 use restore::RestoreArguments;
 use serde_json::{Value, json};
 use swarmer_api::responses::VolumeDetails;
+use swarmer_compose::{directory_volume, mount_key};
 use swarmer_core::model::duration;
 use swarmer_plan::volumes::{Summary, VolumeJobKind};
 use swarmer_runtime::http_client::{AgentClient, Request, escape};
@@ -18,6 +19,7 @@ use swarmer_runtime::task::clock;
 
 use super::registry::size;
 use crate::client::connect::{self, Connect};
+use crate::client::project::{ProjectOptions, full_name};
 use crate::client::volumes::{environment, path, wait_for_job};
 use crate::failure::Failure;
 use crate::terminal::table::Table;
@@ -109,8 +111,57 @@ fn interval(text: &str) -> Result<u64, duration::DurationError> {
     }
 }
 
-pub(crate) async fn run(command: &VolumeCommand, connect: &Connect<'_>) -> Result<(), Failure> {
-    let (client, json) = (connect.operator()?, connect.json());
+impl VolumeCommand {
+    /// The volume that the command line names, if the cluster must know it already.
+    fn known_volume(&mut self) -> Option<&mut String> {
+        match self {
+            Self::Ls { volume } => volume.as_mut(),
+            Self::Pin { .. } => None,
+            Self::Unpin { volume, .. }
+            | Self::Move { volume, .. }
+            | Self::Backup(BackupArguments { volume, .. })
+            | Self::Restore(RestoreArguments { volume, .. })
+            | Self::Adopt(AdoptArguments { volume, .. })
+            | Self::Release { volume, .. }
+            | Self::Key { volume }
+            | Self::Forget { volume, .. } => Some(volume),
+        }
+    }
+}
+
+/// The name in Docker of a volume of the project in the working directory, or of a data directory such as `./data`.
+fn in_project(volume: &str) -> Option<String> {
+    if !volume.starts_with(['.', '/']) {
+        return full_name(volume);
+    }
+    let (project, home) = (ProjectOptions::default(), std::env::var("HOME").ok());
+    let key = mount_key(volume, &project.directory()?, home.as_deref());
+    Some(directory_volume(&project.stack_name()?, &key))
+}
+
+pub(crate) async fn run(mut command: VolumeCommand, connect: &Connect<'_>) -> Result<(), Failure> {
+    let client = connect.operator()?;
+    let is_unknown = async |volume: &str| {
+        let answer = client
+            .send(Request::get(&(path("", volume) + "?stale")))
+            .await;
+        volume.contains('/') || answer.is_ok_and(|answer| answer.status == 404)
+    };
+    if let Some(volume) = command.known_volume()
+        && let Some(full) = in_project(volume)
+        && is_unknown(volume).await
+        && !is_unknown(&full).await
+    {
+        *volume = full;
+    }
+    Box::pin(carry_out(&command, client, connect.json())).await
+}
+
+async fn carry_out(
+    command: &VolumeCommand,
+    client: AgentClient,
+    json: bool,
+) -> Result<(), Failure> {
     let to = |node: &Option<String>| format!("?to={}", escape(node.as_deref().unwrap_or_default()));
     let (volume, kind, path, body) = match command {
         VolumeCommand::Ls { volume } => return list(&client, volume.as_deref(), json).await,

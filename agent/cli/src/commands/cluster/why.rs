@@ -1,5 +1,6 @@
 //! `swarmer why`.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
@@ -7,18 +8,20 @@ use clap::Args;
 
 use crate::client::cluster_status;
 use crate::client::connect::{self, Connect};
+use crate::client::project::full_name;
 use crate::commands::discovery::services::Node;
 use crate::failure::Failure;
 use crate::terminal::output;
 use crate::terminal::status_text;
+use swarmer_api::swarm::ServiceOverview;
 use swarmer_core::model::{EventSummary, Finding};
 use swarmer_runtime::http_client::{AgentClient, escape_path};
 use swarmer_runtime::task::clock;
 
 #[derive(Args)]
 pub struct Arguments {
-    /// Show only the events of this node or service, and the events that caused them. If omitted, all events are shown
-    #[arg(value_name = "NODE|SERVICE")]
+    /// Show only the events of this node, service or stack, and the events that caused them. In a project's directory, the service's name in the Compose file is enough. If omitted, all events are shown
+    #[arg(value_name = "NODE|SERVICE|STACK")]
     subject: Option<String>,
     /// Maximum number of recent events to show
     #[arg(long, default_value_t = 50)]
@@ -26,35 +29,36 @@ pub struct Arguments {
 }
 
 pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Failure> {
-    let mut path = format!("/v1/swarmer/events?limit={}", arguments.limit);
-    if let Some(subject) = &arguments.subject {
-        path.push_str(&format!("&subject={}", escape_path(subject)));
+    let (client, given) = (connect.client()?, arguments.subject.as_deref());
+    let mut subjects = Vec::from_iter(arguments.subject.clone());
+    let mut events = read_events(&client, &subjects, arguments.limit).await?;
+    let mut is_unknown = false;
+    if let Some(name) = given.filter(|_| events.is_empty())
+        && !exists(&client, name).await?
+    {
+        subjects.extend(services_meant(connect, name).await);
+        is_unknown = subjects.len() == 1;
+        // A worker cannot list the Swarm's services, but has their events.
+        subjects.extend(full_name(name).filter(|_| is_unknown));
+        events = read_events(&client, &subjects, arguments.limit).await?;
     }
-    let client = connect.client()?;
-    let answer = connect::ask_anyway(&client, &path).await?;
-    let mut events: Vec<EventSummary> = connect::parse(&answer)?;
     if connect.json() {
         return output::json(&events);
     }
     let (_, status) = cluster_status::fetch_from(&client).await?;
     let mut now = String::new();
-    status_text::describe_all(
-        &mut now,
-        &about(status.findings, arguments.subject.as_deref()),
-    );
+    status_text::describe_all(&mut now, &about(status.findings, &subjects));
     if events.is_empty() && !now.is_empty() {
         return output::raw(now.trim_start().as_bytes());
     }
     if events.is_empty() {
-        if let Some(subject) = &arguments.subject
-            && !exists(&client, subject).await?
-        {
+        let about = given.unwrap_or("the cluster");
+        if is_unknown {
             return Err(Failure::not(
-                format!("there is no node or service {subject:?}"),
-                "`swarmer members` and `swarmer services` list the nodes and services",
+                format!("there is no node, service or stack {about:?}"),
+                "`swarmer members`, `swarmer ps` and `swarmer services` list the nodes and services",
             ));
         }
-        let about = arguments.subject.as_deref().unwrap_or("the cluster");
         return output::line(&format!("no events have been recorded for {about} yet"));
     }
     // As in a log, the newest is the nearest to the prompt.
@@ -62,10 +66,57 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     output::raw((render(&events) + &now).as_bytes())
 }
 
-/// The findings about `subject`, with their causes and their consequences.
-fn about(mut findings: Vec<Finding>, subject: Option<&str>) -> Vec<Finding> {
-    let is_meant =
-        |one: &Finding| subject.is_none_or(|subject| one.subject.eq_ignore_ascii_case(subject));
+/// The newest events about any of the subjects, newest first. Without a subject, all events count.
+async fn read_events(
+    client: &AgentClient,
+    subjects: &[String],
+    limit: u32,
+) -> Result<Vec<EventSummary>, Failure> {
+    let queries = subjects
+        .iter()
+        .map(|name| format!("&subject={}", escape_path(name)));
+    let mut events: Vec<EventSummary> = Vec::new();
+    for query in queries.chain(subjects.is_empty().then(String::new)) {
+        let answer =
+            connect::ask_anyway(client, &format!("/v1/swarmer/events?limit={limit}{query}"))
+                .await?;
+        let mut found: Vec<EventSummary> = connect::parse(&answer)?;
+        found.retain(|event| !events.contains(event));
+        events.extend(found);
+    }
+    events.sort_by_key(|event| Reverse(event.index));
+    events.truncate(usize::try_from(limit).unwrap_or(usize::MAX));
+    Ok(events)
+}
+
+/// The Swarm services that a name means: one service, also by its name in the project, or else those of a stack.
+async fn services_meant(connect: &Connect<'_>, name: &str) -> Vec<String> {
+    let listed = async { connect::read(&connect.operator()?, "/v1/swarmer/swarm/services/").await };
+    let services: Vec<ServiceOverview> = listed.await.unwrap_or_default();
+    let (names, full) = (services.iter().map(|one| &one.status.name), full_name(name));
+    let exact = names.clone().find(|one| *one == name);
+    match exact.or_else(|| names.clone().find(|one| Some(*one) == full.as_ref())) {
+        Some(service) => vec![service.clone()],
+        None => {
+            let of_stack = services
+                .iter()
+                .filter(|one| one.stack.as_deref() == Some(name));
+            of_stack.map(|one| one.status.name.clone()).collect()
+        }
+    }
+}
+
+/// The findings about the subjects, with their causes and their consequences.
+fn about(mut findings: Vec<Finding>, subjects: &[String]) -> Vec<Finding> {
+    let is_meant = |one: &Finding| {
+        let names = [Some(one.subject.as_str()), one.subject.strip_prefix("job ")];
+        let is_named = |name: &str| {
+            subjects
+                .iter()
+                .any(|subject| name.eq_ignore_ascii_case(subject))
+        };
+        subjects.is_empty() || names.into_iter().flatten().any(is_named)
+    };
     let meant: Vec<Finding> = findings
         .iter()
         .filter(|one| is_meant(one))
@@ -122,9 +173,9 @@ mod tests {
         let node = Finding::fails("", "w1", "is unreachable");
         let service = |name| Finding::fails("", name, "is down").caused_by(&node);
         let all = vec![node.clone(), service("web"), service("db")];
-        assert_eq!(about(all.clone(), Some("w1")), all);
-        assert_eq!(about(all.clone(), Some("web")), all[..2]);
-        assert_eq!(about(all, Some("w2")), []);
+        assert_eq!(about(all.clone(), &["w1".into()]), all);
+        assert_eq!(about(all.clone(), &["web".into()]), all[..2]);
+        assert_eq!(about(all, &["w2".into()]), []);
     }
 
     #[test]

@@ -9,6 +9,7 @@ use serde_json::Value;
 
 use super::service_files::{self, ServicesCommand};
 use crate::client::connect::{self, Connect};
+use crate::client::project::full_name;
 use crate::failure::Failure;
 use crate::terminal::output;
 use crate::terminal::table::{Table, clean};
@@ -92,12 +93,18 @@ async fn all(connect: &Connect<'_>) -> Result<(), Failure> {
 
 async fn one(name: &str, connect: &Connect<'_>) -> Result<(), Failure> {
     let client = connect.client()?;
-    let path = format!("/v1/health/service/{}", escape_path(name));
-    let answer = connect::ask_anyway(&client, &path).await?;
-    let instances: Vec<Instance> = connect::parse(&answer)?;
+    let path = |name: &str| format!("/v1/health/service/{}", escape_path(name));
+    let mut answer = connect::ask_anyway(&client, &path(name)).await?;
+    let mut instances: Vec<Instance> = connect::parse(&answer)?;
     // A service may have one of these names, so they are not subcommands.
     if instances.is_empty() && ["ls", "list"].contains(&name) {
         return all(connect).await;
+    }
+    if instances.is_empty()
+        && let Some(full) = full_name(name)
+    {
+        answer = connect::ask_anyway(&client, &path(&full)).await?;
+        instances = connect::parse(&answer)?;
     }
     if instances.is_empty() {
         return Err(Failure::not(

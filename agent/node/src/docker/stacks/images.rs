@@ -162,7 +162,7 @@ impl Failure {
 }
 
 /// Whether a registry has refused the request for lack of a valid login.
-fn is_refused(why: &str) -> bool {
+pub(in crate::docker) fn is_refused(why: &str) -> bool {
     let why = why.to_lowercase();
     let words = [
         "unauthorized",

@@ -9,10 +9,12 @@ use serde_json::Value;
 use swarmer_plan::deploys::project::{Command, Settings};
 use swarmer_plan::network::encryption::OverlayDefaults;
 use swarmer_plan::policy::Admission;
+use swarmer_plan::spec::json::string;
 use swarmer_plan::spec::stack::Stack;
 use swarmer_plan::stacks::objects::Strictness;
 use swarmer_plan::stacks::stack_changes::changes_mode;
 
+use super::super::logins::LoginPlan;
 use super::super::specs::registry_of;
 
 /// Whether a deploy may write its next service.
@@ -34,6 +36,11 @@ pub struct StackOptions {
     /// The logins of earlier deploys that the runs of scheduled jobs still need, by repository.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub job_logins: BTreeMap<String, String>,
+    /// These services get no login from `logins`, and keep the one that the Swarm has.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub withheld_logins: BTreeSet<String>,
+    #[serde(skip)]
+    pub login_plan: LoginPlan,
     /// These services are removed even without `prune`: the orphans of `swarmer up`, or the services that a
     /// rollback's failed deploy has created.
     pub unwanted: BTreeSet<String>,
@@ -100,6 +107,8 @@ impl StackOptions {
 
     pub(crate) fn login(&self, spec: &Value) -> Option<&str> {
         let image = spec["TaskTemplate"]["ContainerSpec"]["Image"].as_str()?;
-        self.logins.get(registry_of(image)).map(String::as_str)
+        let is_withheld = self.withheld_logins.contains(string(&spec["Name"]));
+        let login = self.logins.get(registry_of(image)).filter(|_| !is_withheld);
+        login.map(String::as_str)
     }
 }

@@ -14,6 +14,8 @@ const SERVICE_CHANGES: &[(&str, &str)] = &[
     ("image", "New image"),
     ("restart", "Restart the service by replacing its replicas"),
     ("rollback", "Roll the service back to its definition before the last update"),
+    ("stop", "Stop all replicas, or pause the schedule of a job, until `start` or the next deploy"),
+    ("start", "Start a stopped service with its earlier number of replicas"),
 ];
 
 #[rustfmt::skip]
@@ -48,6 +50,8 @@ pub(super) fn swarm_and_images() -> Vec<Endpoint> {
             .lists("Lists the Swarm's services with their stack, URLs, nodes, restarts and health, and the reason why a service is not healthy"),
         operator("/v1/swarmer/swarm/change-check/{name}")
             .on("GET", swarm_services::check).says("Returns the risks that an update of a Swarm service has for its data, or why it should not be made; give one of the query parameters").query(SERVICE_CHANGES),
+        operator("/v1/swarmer/swarm/runs/{name}")
+            .on("POST", swarm_services::create_run).says("Creates the temporary service of `swarmer run`, with the registry login of its stack").body(r#"{"stack": {"name": "shop", "services": {}}, "login": null}"#),
         operator("/v1/swarmer/swarm/log/{name}")
             .on("GET", swarm_services::log).restricted().says("Returns a service's most recent log lines from all nodes").query(&[("lines", "Number of lines (default: 200)"), ("since", "Only lines since this time, in Unix seconds")]),
         operator("/v1/swarmer/swarm/nodes/{node}")

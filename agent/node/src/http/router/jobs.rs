@@ -13,6 +13,13 @@ pub(super) fn scheduled_jobs() -> Vec<Endpoint> {
                 ("request_id", "Any text of up to 64 bytes; a repeated request with the same ID starts no second run"),
             ])
             .lists("Lists the scheduled jobs"),
+        operator("/v1/swarmer/jobs-stop/{name}")
+            .on("PUT", jobs::stop).deployers().says("Stops the run of a scheduled job that is pending or running, and returns it, or null if there is none").query(&[
+                ("run", "Stop only the run with this ID"),
+            ]),
+        operator("/v1/swarmer/jobs-pause/{name}")
+            .on("PUT", jobs::pause).deployers().says("Pauses the schedule of a job; a run in progress continues")
+            .on("DELETE", jobs::resume).deployers().says("Resumes the schedule of a job, without making up for the runs that it has missed"),
         operator("/v1/swarmer/jobs-log/{name}")
             .on("GET", jobs::log).restricted().says("Returns a run of a scheduled job with the end of its output").query(&[
                 ("run", "ID of the run (default: the newest run that was not skipped)"),

@@ -7,7 +7,9 @@ use swarmer_core::model::Subject;
 use swarmer_core::state::{RecordError, State};
 use swarmer_http::base::{Outcome, Problem, Reply, Request, prepare_read, stamp_contact};
 use swarmer_plan::health::service_health::Health;
-use swarmer_plan::jobs::{self, JOBS, Job, Refusal, Run, RunState};
+use swarmer_plan::jobs::{
+    self, EncryptedOutput, JOBS, Job, OUTPUTS, Output, Refusal, Run, RunState,
+};
 use swarmer_runtime::pki::random;
 use swarmer_runtime::task::clock;
 
@@ -51,11 +53,38 @@ fn named<'r>(api: &Api, request: &'r Request) -> Result<(&'r str, Job), Problem>
     Ok((name, job.ok_or_else(unknown)?))
 }
 
+/// Like [`named`], for a request that starts or stops runs.
+async fn controlled<'r>(api: &Api, request: &'r Request) -> Result<(&'r str, Job), Problem> {
+    let deploys = api.parts().deploys()?;
+    api.store().linearize().await?;
+    let (name, job) = named(api, request)?;
+    if let Some(stack) = request.caller.deployer_stack()
+        && let Some(refusal) = Box::pin(deploys.refusal_to_run(stack, name)).await?
+    {
+        return Err(Problem::Denied(refusal));
+    }
+    Ok((name, job))
+}
+
+/// Changes the record of a job, unless it has been deleted meanwhile.
+async fn change(api: &Api, name: &str, edit: impl Fn(&mut Job)) -> Result<Job, RequestError> {
+    let update = api.store().update(JOBS.named(name), |job| {
+        if *job == Job::default() {
+            return Err(Refusal::Unknown(name.to_owned()).into());
+        }
+        edit(job);
+        Ok(())
+    });
+    Box::pin(update).await
+}
+
 fn overview(name: String, job: Job, now: u64) -> JobOverview {
     let next_due = job.next_due(now);
     let removed = job.is_removed.then(|| "its service was removed".to_owned());
     JobOverview {
         name,
+        paused: job.is_paused,
+        stopped: job.is_stopped,
         next_due,
         next_due_local: next_due.map(|due| job.local_time(due)),
         last_result: job.last_result().cloned(),
@@ -86,7 +115,6 @@ pub(crate) async fn show(api: Api, request: Request) -> Outcome {
 
 /// Stores the request for a run, which the leader then starts.
 pub(crate) async fn run(api: Api, request: Request) -> Outcome {
-    let deploys = api.parts().deploys()?;
     let id = match request.query.some("request_id") {
         Some(id) if id.len() > MAX_REQUEST_ID => {
             return Err(Problem::bad("request_id is longer than 64 bytes"));
@@ -94,13 +122,7 @@ pub(crate) async fn run(api: Api, request: Request) -> Outcome {
         Some(id) => id.to_owned(),
         None => format!("{:x}", u64::from_le_bytes(random::bytes())),
     };
-    api.store().linearize().await?;
-    let (name, before) = named(&api, &request)?;
-    if let Some(stack) = request.caller.deployer_stack()
-        && let Some(refusal) = Box::pin(deploys.refusal_to_run(stack, name)).await?
-    {
-        return Err(Problem::Denied(refusal));
-    }
+    let (name, before) = controlled(&api, &request).await?;
     let mut run = None;
     let update = api.store().update(JOBS.named(name), |job| {
         run = Some(job.request_run(name, &id, clock::unix_millis())?);
@@ -114,6 +136,85 @@ pub(crate) async fn run(api: Api, request: Request) -> Outcome {
         record_event(&api, &request, subject, what, String::new()).await;
     }
     Ok(Reply::json(request.pretty(), &run))
+}
+
+/// Ends the run in the job's record. A scheduler of any version then removes the run's service, and with it the log.
+pub(crate) async fn stop(api: Api, request: Request) -> Outcome {
+    let (name, job) = controlled(&api, &request).await?;
+    let wanted = request.query.some("run");
+    let Some(run) = job
+        .active()
+        .filter(|run| wanted.is_none_or(|id| id == run.id))
+    else {
+        return Ok(Reply::json(request.pretty(), &()));
+    };
+    let log = api
+        .parts()
+        .manager()?
+        .service_log(&run.service, Output::LINES, 0)
+        .await;
+    let lines = log.into_iter().flat_map(|log| log.lines);
+    let lines: Vec<String> = lines.map(|line| line.text).collect();
+    let encrypted = api.parts().deploys()?.seal_log(&Output::of(&lines));
+    if let Some(encrypted) = encrypted.filter(|_| !lines.is_empty()) {
+        let put = OUTPUTS
+            .named(&run.service)
+            .put(Some(&EncryptedOutput { encrypted }), None)?;
+        api.store().write(put).await?;
+    }
+    let job = change(&api, name, |job| {
+        job.stop_run(&run.id, clock::unix_millis())
+    })
+    .await?;
+    let stopped = job
+        .runs
+        .iter()
+        .find(|one| one.id == run.id && one.was_stopped);
+    if stopped.is_some() {
+        let what = format!("run {} of job {name} was stopped", run.id);
+        record_event(
+            &api,
+            &request,
+            Subject::Service(name.to_owned()),
+            what,
+            String::new(),
+        )
+        .await;
+    }
+    Ok(Reply::json(request.pretty(), &stopped))
+}
+
+pub(crate) async fn pause(api: Api, request: Request) -> Outcome {
+    let obstacle = jobs::pause_obstacle(api.store().state().members());
+    match obstacle {
+        Some(why) => Err(Problem::Bad(why)),
+        None => set_paused(&api, &request, true).await,
+    }
+}
+
+pub(crate) async fn resume(api: Api, request: Request) -> Outcome {
+    set_paused(&api, &request, false).await
+}
+
+async fn set_paused(api: &Api, request: &Request, is_paused: bool) -> Outcome {
+    let ((name, before), now) = (controlled(api, request).await?, clock::unix_millis());
+    let job = change(api, name, |job| job.set_paused(is_paused, now)).await?;
+    if before.is_paused != is_paused {
+        let act = if is_paused { "paused" } else { "resumed" };
+        let what = format!("the schedule of job {name} was {act}");
+        record_event(
+            api,
+            request,
+            Subject::Service(name.to_owned()),
+            what,
+            String::new(),
+        )
+        .await;
+    }
+    Ok(Reply::json(
+        request.pretty(),
+        &overview(name.to_owned(), job, now),
+    ))
 }
 
 pub(crate) async fn log(api: Api, request: Request) -> Outcome {
@@ -130,7 +231,7 @@ pub(crate) async fn log(api: Api, request: Request) -> Outcome {
     if found.run.state.has_ended() {
         let deploys = api.parts().deploys()?;
         let stored = jobs::output(&api.store().state(), &found.run);
-        let output = stored.and_then(|one| deploys.open_log::<jobs::Output>(&one.encrypted));
+        let output = stored.and_then(|one| deploys.open_log::<Output>(&one.encrypted));
         if let Some(output) = output {
             (found.text, found.is_cut) = (output.text, output.is_cut);
         }
@@ -189,6 +290,12 @@ fn verdict(job: &Job, now: u64) -> (Health, Option<String>) {
         Some(message) => format!("run {}: {message}", run.id),
         None => format!("run {} is {}", run.id, run.state.text()),
     };
+    if job.is_paused || job.is_stopped {
+        let reason = job
+            .active()
+            .map_or("its schedule is paused".to_owned(), describe);
+        return (Health::Stopped, Some(reason));
+    }
     let failed = job.last_result().filter(|run| run.state.is_failure());
     if let Some(reason) = job.error.clone().or_else(|| failed.map(describe)) {
         return (Health::Failing, Some(reason));

@@ -24,7 +24,7 @@ use swarmer_plan::stacks::stack_changes::{StackPlan, name_in_file};
 use swarmer_runtime::task::clock;
 
 use super::swarm_services::record_event;
-use crate::deploys::{Content, DeployError};
+use crate::deploys::{Content, DeployError, ask_for_logins};
 use crate::docker::EngineError;
 use crate::http::Api;
 
@@ -193,7 +193,10 @@ async fn submit(
     verdict.inputs = project.and_then(|project| project.inputs.clone());
     content.options.prune = query.has("prune") && project.is_none();
     content.options.by_deployer = request.caller.deployer_stack().is_some();
-    let (mut plan, runs) = Box::pin(deploys.checked_plan(&mut content)).await?;
+    let (mut plan, runs) = match Box::pin(deploys.checked_plan(&mut content)).await {
+        Err(error) if query.has("dry_run") => return Ok(ask_for_logins(error, &content)?),
+        planned => planned?,
+    };
     let (name, command) = (&content.stack.name, content.options.command);
     let present = deploys.present(name).await?;
     match source {
@@ -223,6 +226,7 @@ async fn submit(
         }
         deploys.record_owners(&content, &present.services).await?;
         Box::pin(projects::accept(api, request, &content, &plan, project)).await?;
+        Box::pin(deploys.apply_logins(&content)).await?;
         // A CI job that deploys every hour must not push all other deploys out of the history.
         if runs
             && present.command == Some(command)
@@ -236,13 +240,17 @@ async fn submit(
         let by = request.caller.operator();
         shown.number = Some(deploys.enqueue(&content, &plan, by, &verdict).await?);
     }
-    let Some(number) = shown.number.filter(|_| !query.has("detach")) else {
-        return Ok(shown);
-    };
-    match deploys.end(name, number).await? {
+    if let Some(number) = shown.number.filter(|_| !query.has("detach")) {
+        require_written(deploys.end(name, number).await?)?;
+    }
+    Ok(shown)
+}
+
+fn require_written(progress: Progress) -> Result<(), Problem> {
+    match progress {
         Progress::Failed(why) => Err(EngineError::of_deploy(why).into()),
         Progress::Replaced => Err(DeployError::Superseded.into()),
-        Progress::Done | Progress::Wanted => Ok(shown),
+        Progress::Done | Progress::Wanted => Ok(()),
     }
 }
 

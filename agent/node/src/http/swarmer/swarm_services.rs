@@ -4,10 +4,14 @@ use serde_json::json;
 use swarmer_compose::builds::platform;
 use swarmer_core::model::{NewEvent, Requester, Subject};
 use swarmer_http::base::{Outcome, Problem, Reply, Request, parse_uint, restricted};
+use swarmer_plan::deploys::project::{PROJECTS, ProjectRecord, own_volumes};
+use swarmer_plan::jobs::{self, JOBS};
 use swarmer_plan::operations::change_check::ServiceChange;
+use swarmer_plan::operations::run::request::{RunRequest, validate};
 use swarmer_plan::swarm::Availability;
 
 use super::swarm_tasks;
+use crate::deploys::DeployError;
 use crate::docker::services::cluster_nodes;
 use crate::docker::{EngineError, NewService};
 use crate::http::Api;
@@ -15,7 +19,8 @@ use crate::swarm::{EngineUnit, HandOverError, Seat, forget_pause, swarm_node_nam
 
 /// Unless `?lines=` says more.
 const LINES: u64 = 200;
-const CHANGES: &str = "specify exactly one change: ?replicas=N, ?image=NAME, ?restart or ?rollback";
+const CHANGES: &str =
+    "specify exactly one change: ?replicas=N, ?image=NAME, ?restart, ?rollback, ?stop or ?start";
 const AVAILABILITY: &str =
     "specify ?availability=active, pause (no new tasks) or drain (tasks move to other nodes)";
 
@@ -111,7 +116,39 @@ pub(crate) async fn check(api: Api, request: Request) -> Outcome {
     let (name, change) = (name(&request)?, change(&request)?);
     let members = cluster_nodes(&api.store().state());
     let check = api.parts().manager()?.check_change(name, &change, &members);
-    Ok(Reply::json(request.pretty(), &Box::pin(check).await?))
+    let mut check = Box::pin(check).await?;
+    let state = api.store().state();
+    if change == ServiceChange::Stop && JOBS.named(name).index(&state) != 0 {
+        check.risks.extend(
+            jobs::pause_obstacle(state.members())
+                .map(|why| format!("{name} may still run on its schedule: {why}.")),
+        );
+    }
+    Ok(Reply::json(request.pretty(), &check))
+}
+
+/// Creates the temporary service of a `swarmer run`.
+pub(crate) async fn create_run(api: Api, request: Request) -> Outcome {
+    let (name, deploys) = (name(&request)?, api.parts().deploys()?);
+    let RunRequest {
+        stack,
+        login,
+        is_from_project,
+    } = serde_json::from_slice(&request.body)
+        .map_err(|error| Problem::Bad(format!("invalid request body: {error}")))?;
+    validate(&stack, name).map_err(Problem::Bad)?;
+    api.parts().manager()?;
+    if is_from_project {
+        // `swarmer down --volumes` must find a volume that only this run has used.
+        let own = own_volumes(&stack.name, stack.services.values());
+        let add = |record: &mut ProjectRecord| {
+            record.volumes.extend(own.iter().cloned());
+            Ok::<_, DeployError>(())
+        };
+        api.store().update(PROJECTS.named(&stack.name), add).await?;
+    }
+    Box::pin(deploys.create_run(&stack, login.as_deref())).await?;
+    Ok(Reply::json(request.pretty(), &()))
 }
 
 pub(crate) async fn update(api: Api, request: Request) -> Outcome {
@@ -121,6 +158,8 @@ pub(crate) async fn update(api: Api, request: Request) -> Outcome {
         ServiceChange::Image(image) => format!("was updated to image {image}"),
         ServiceChange::Restart => "was restarted".to_owned(),
         ServiceChange::RollBack => "was rolled back".to_owned(),
+        ServiceChange::Stop => "was stopped".to_owned(),
+        ServiceChange::Start => "was started".to_owned(),
     };
     Box::pin(api.parts().manager()?.change_service(name, change)).await?;
     let subject = Subject::Service(name.to_owned());
@@ -136,6 +175,8 @@ fn change(request: &Request) -> Result<ServiceChange, Problem> {
             .map(|name| ServiceChange::Image(name.to_owned())),
         query.has("restart").then_some(ServiceChange::Restart),
         query.has("rollback").then_some(ServiceChange::RollBack),
+        query.has("stop").then_some(ServiceChange::Stop),
+        query.has("start").then_some(ServiceChange::Start),
     ];
     let mut changes = changes.into_iter().flatten();
     match (changes.next(), changes.next()) {

@@ -20,7 +20,7 @@ fn run<'a>(service: &'a Value, overrides: &'a Overrides) -> Run<'a> {
     Run {
         service,
         tasks: &[],
-        usable_nodes: &["n1", "n2"],
+        usable_nodes: vec!["n1", "n2"],
         is_single_node: false,
         pinned_volumes: &[],
         overrides,
@@ -203,7 +203,7 @@ fn a_start_ends_with_a_container_or_a_reason() {
             "no image",
             shell,
             1,
-            Start::Failed("no image".into()),
+            Start::NoImage("no image".into()),
         ),
         ("failed", no_shell, shell, 1, Start::NoShell),
         (
@@ -259,5 +259,51 @@ fn a_second_instance_of_a_service_with_data_needs_confirmation() {
             ..run(&service, &overrides)
         };
         assert_eq!(run.risk().is_some(), asks, "{command} {state}");
+    }
+}
+
+#[test]
+fn an_added_volume_replaces_the_mount_at_its_path_and_decides_the_node() {
+    let own = json!({ "Type": "tmpfs", "Target": "/data" });
+    let (service, tasks) = (
+        service(&json!({ "Mounts": [own] })),
+        [task("n1", "running", "")],
+    );
+    let mount =
+        |name: &str| json!({ "Type": "volume", "Source": name, "Target": format!("/{name}") });
+    let pinned = [("data", "w2"), ("far", "w3")].map(|(name, owner)| Summary {
+        name: name.into(),
+        owner: owner.into(),
+        ..Summary::default()
+    });
+    for (volumes, node, expected) in [
+        ("data", None, Some("node.labels.volume.data == here")),
+        ("restored", Some("n2"), Some("node.id == n2")),
+        ("data far", None, None),
+    ] {
+        let overrides = Overrides {
+            mounts: volumes.split(' ').map(mount).collect(),
+            node: node.map(str::to_owned),
+            ..Overrides::default()
+        };
+        let plan = Run {
+            tasks: &tasks,
+            pinned_volumes: &pinned,
+            ..run(&service, &overrides)
+        };
+        let task = plan
+            .spec(NAME, "session", MainProcess::Shell)
+            .ok()
+            .map(|spec| spec["TaskTemplate"].clone());
+        let constraints = task
+            .as_ref()
+            .map(|task| task["Placement"]["Constraints"].clone());
+        assert_eq!(constraints, expected.map(|one| json!([one])), "{volumes}");
+        if volumes == "data" {
+            assert_eq!(
+                task.unwrap()["ContainerSpec"]["Mounts"],
+                json!([mount("data")])
+            );
+        }
     }
 }

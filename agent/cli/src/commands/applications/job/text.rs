@@ -20,7 +20,7 @@ const SUGGESTED: usize = 5;
 fn style(_column: usize, cell: &str) -> Style {
     match cell {
         "succeeded" => GOOD,
-        "skipped" => WARNING,
+        "skipped" | "stopped" | "paused" => WARNING,
         "failed" | "timed out" => BAD,
         _ => PLAIN,
     }
@@ -36,6 +36,9 @@ fn duration(run: &Run, now: u64) -> Option<String> {
 }
 
 fn next_run(job: &JobOverview, now: u64) -> Option<String> {
+    if job.paused || job.stopped {
+        return Some(if job.paused { "paused" } else { "stopped" }.to_owned());
+    }
     let left = age(job.next_due?.saturating_sub(now).max(1000));
     Some(format!("{} (in {left})", job.next_due_local.as_ref()?))
 }
@@ -94,7 +97,7 @@ pub(super) fn history(job: &JobOverview, now: u64) -> String {
             run.started.map(clock::utc).unwrap_or_default(),
             duration(run, now).unwrap_or_default(),
             run.node.clone().unwrap_or_default(),
-            run.state.text().to_owned(),
+            run.result().to_owned(),
             exit_code(run),
             details.join(": "),
         ]);
@@ -116,6 +119,7 @@ pub(super) fn result(job: &str, run: &Run, now: u64) -> String {
         RunState::Pending => "is pending",
         RunState::Running => "is running",
         RunState::Skipped => "was skipped",
+        _ if run.was_stopped => "was stopped",
         _ => run.state.text(),
     };
     let mut line = format!("Run {} of {job} {verb}", run.id);
@@ -126,6 +130,7 @@ pub(super) fn result(job: &str, run: &Run, now: u64) -> String {
         let _ = write!(line, " after {duration}");
     }
     match (&run.message, run.exit_code) {
+        _ if run.was_stopped => line + ".",
         (Some(message), _) => clean(&format!("{line}: {message}")),
         (None, Some(code @ 1..)) => format!("{line}: exit code {code}"),
         (None, _) => line + ".",

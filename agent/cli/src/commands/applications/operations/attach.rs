@@ -19,6 +19,7 @@ use tokio::sync::mpsc;
 use super::services::{Container, post};
 use super::signals::ended_by;
 use crate::client::engines::Engine;
+use crate::client::project::ProjectOptions;
 use crate::failure::Failure;
 use crate::terminal::raw_mode::{self, RawMode};
 
@@ -35,7 +36,7 @@ pub(super) struct ProcessOptions {
     /// Run the command in the background
     #[arg(short, long)]
     pub(super) detach: bool,
-    /// Set an environment variable. Without a value, it is taken from this shell
+    /// Set an environment variable. Without a value, it is taken from this shell or the project's .env
     #[arg(short, long, value_name = "NAME[=VALUE]")]
     env: Vec<String>,
     /// Run the command as this user
@@ -56,11 +57,11 @@ pub(super) struct ProcessOptions {
 }
 
 impl ProcessOptions {
-    /// A variable without a value is left out if this shell does not have it.
-    pub(super) fn environment(&self) -> Vec<String> {
+    /// A variable without a value is left out if neither this shell nor the project has it.
+    pub(super) fn environment(&self, project: &ProjectOptions) -> Vec<String> {
         let with_value = |variable: &String| match variable.contains('=') {
             true => Some(variable.clone()),
-            false => Some(format!("{variable}={}", std::env::var(variable).ok()?)),
+            false => Some(format!("{variable}={}", project.variable(variable)?)),
         };
         self.env.iter().filter_map(with_value).collect()
     }

@@ -54,7 +54,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         .await?;
     let config = json!({
         "Cmd": command,
-        "Env": options.environment(),
+        "Env": options.environment(&arguments.project),
         "User": options.user,
         "WorkingDir": options.workdir,
         "Privileged": arguments.privileged,

@@ -5,6 +5,7 @@ use std::time::Duration;
 use clap::Args;
 use serde_json::{Value, json};
 use swarmer_api::swarm::ServiceOverview;
+use swarmer_plan::health::service_health::Health;
 use swarmer_plan::operations::change_check::{
     ChangeCheck, ServiceChange, ServiceState, nothing_to_restart,
 };
@@ -29,13 +30,13 @@ const SERVICES: &str = "/v1/swarmer/swarm/services/";
 const CHANGE_CHECK: &str = "/v1/swarmer/swarm/change-check/";
 
 #[derive(Args)]
-struct Options {
+pub(super) struct Options {
     #[command(flatten)]
-    project: ProjectOptions,
+    pub(super) project: ProjectOptions,
     /// Do not ask for confirmation
     #[arg(short, long)]
     yes: bool,
-    /// Do not wait until the services are healthy
+    /// Do not wait for the result
     #[arg(short, long)]
     detach: bool,
     /// Stop waiting after this time, and exit with code 3
@@ -73,17 +74,29 @@ fn replica_count(text: &str) -> Result<(String, u16), &'static str> {
     parsed.ok_or("expected a service and a number, such as web=3")
 }
 
-struct Change<'s> {
-    name: &'s str,
+pub(super) struct Change<'s> {
+    pub(super) name: &'s str,
     /// The query of the agent's route.
-    query: String,
+    pub(super) query: String,
     /// The sentence that reports the change.
-    done: String,
+    pub(super) done: String,
     /// Of the tasks that ran before the change, at most `kept` may still run after it.
-    previous: Vec<Task>,
-    kept: usize,
+    pub(super) previous: Vec<Task>,
+    pub(super) kept: usize,
     /// The update order is `stop-first` only while this change lasts.
-    changes_order: bool,
+    pub(super) changes_order: bool,
+    pub(super) until: Until,
+}
+
+/// What a change waits for, besides the end of its previous tasks.
+#[derive(Clone, Copy)]
+pub(super) enum Until {
+    /// The service is healthy, or needs no task.
+    Settled,
+    /// The service is healthy. A global service has no task for a moment after its start.
+    Running,
+    /// Nothing else.
+    Stopped,
 }
 
 pub(crate) async fn restart(
@@ -135,6 +148,7 @@ pub(crate) async fn restart(
             previous,
             kept: 0,
             changes_order: check.start_first_risk.is_some(),
+            until: Until::Settled,
         });
     }
     confirm("Restart anyway", &risks, &arguments.options, connect)?;
@@ -144,7 +158,8 @@ pub(crate) async fn restart(
         &arguments.options,
         connect.json(),
     ))
-    .await
+    .await?;
+    report(changes.iter(), connect.json())
 }
 
 pub(crate) async fn scale(
@@ -174,6 +189,7 @@ pub(crate) async fn scale(
             previous: services.tasks(&[name]).await?,
             kept: usize::from(*count),
             changes_order: false,
+            until: Until::Settled,
         });
     }
     confirm("Scale anyway", &risks, &arguments.options, connect)?;
@@ -183,11 +199,12 @@ pub(crate) async fn scale(
         &arguments.options,
         connect.json(),
     ))
-    .await
+    .await?;
+    report(changes.iter(), connect.json())
 }
 
 /// Returns the server's check of a change, or fails with its refusal. `query` is the change in the route's words.
-async fn check(
+pub(super) async fn check(
     services: &Services,
     service: &Value,
     change: &ServiceChange,
@@ -197,6 +214,14 @@ async fn check(
     let path = format!("{CHANGE_CHECK}{}?{query}", escape_path(name));
     let check = match connect::read(&services.engines.agent, &path).await {
         // Servers before version 0.4.0 do not have this route.
+        Err(Failure::Refused {
+            status: 404, from, ..
+        }) if matches!(change, ServiceChange::Stop | ServiceChange::Start) => {
+            return Err(Failure::not(
+                format!("`swarmer {query}` needs Swarmer 0.4.0, but {from} runs an older version"),
+                "Upgrade the cluster. Until then, use `swarmer scale`.",
+            ));
+        }
         Err(Failure::Refused { status: 404, .. }) => {
             let runs = services.all.iter().map(selection::name);
             let runs: Vec<&str> = runs.filter(|run| is_run_of(run, name)).collect();
@@ -219,7 +244,7 @@ async fn check(
     }
 }
 
-fn confirm(
+pub(super) fn confirm(
     act: &str,
     risks: &[String],
     options: &Options,
@@ -231,7 +256,7 @@ fn confirm(
     }
 }
 
-async fn carry_out(
+pub(super) async fn carry_out(
     services: &Services,
     changes: &[Change<'_>],
     options: &Options,
@@ -272,8 +297,15 @@ async fn carry_out(
             "{name} keeps the update order stop-first until its next deploy."
         ));
     }
-    result?;
-    let names: Vec<&str> = changes.iter().map(|change| change.name).collect();
+    result
+}
+
+/// Prints the result for `--json`.
+pub(super) fn report<'c>(
+    changes: impl Iterator<Item = &'c Change<'c>>,
+    as_json: bool,
+) -> Result<(), Failure> {
+    let names: Vec<&str> = changes.map(|change| change.name).collect();
     match as_json {
         true => output::json(&json!({ "services": names })),
         false => Ok(()),
@@ -328,6 +360,11 @@ async fn wait(services: &Services, change: &Change<'_>, timeout: Duration) -> Re
                 format!("Run `swarmer ps {name}` to see its replicas."),
             )
         })?;
+        let health = match (change.until, health) {
+            (Until::Stopped, _) => Health::Stopped,
+            (Until::Running, Health::Stopped) => Health::Starting,
+            (_, health) => health,
+        };
         match progress(health, overview.reason.as_deref(), outdated) {
             Progress::Done => Ok(Poll::Done(())),
             Progress::Waiting(why) => Ok(Poll::Waiting(format!("{name}: {why}"))),

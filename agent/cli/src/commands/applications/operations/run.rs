@@ -1,29 +1,29 @@
 //! `swarmer run`: runs one command in a temporary copy of a service.
 
+mod definition;
+mod volumes;
+
+use std::cell::Cell;
 use std::time::Duration;
 
 use clap::Args;
-use parking_lot::Mutex;
 use serde_json::{Value, json};
-use swarmer_plan::operations::run::{MainProcess, Overrides, Run, SHELL, Start, start};
-use swarmer_plan::operations::selection::name;
+use swarmer_plan::operations::run::mounts::Mount;
+use swarmer_plan::operations::run::{MainProcess, Overrides, SHELL};
 use swarmer_plan::spec::json::string;
-use swarmer_plan::spec::one_off::{DETACHED, run_name};
-use swarmer_plan::volumes::Summary;
+use swarmer_plan::spec::one_off::DETACHED;
 use swarmer_runtime::http_client::Request;
-use swarmer_runtime::pki::random;
-use swarmer_runtime::task::clock;
 use tokio::signal::unix::SignalKind;
 
+use self::definition::{Definition, Sources};
+use self::volumes::{LocalPath, Volumes};
 use super::attach::{self, ProcessOptions};
 use super::exec::split;
+use super::runner::{Placement, Runner};
 use super::services::{Container, Services, post};
-use super::session::Session;
 use super::signals::{Signals, ended_by};
-use crate::client::connect::{self, Connect};
-use crate::client::poll::{self, Poll};
+use crate::client::connect::Connect;
 use crate::client::project::ProjectOptions;
-use crate::client::volumes::VOLUMES;
 use crate::failure::Failure;
 use crate::terminal::{consent, output, progress};
 
@@ -39,6 +39,12 @@ pub struct Arguments {
     /// Replace the entrypoint. An empty value removes it
     #[arg(long, value_name = "COMMAND")]
     entrypoint: Option<String>,
+    /// Also mount a volume or a path. A path of this machine is copied into the container, and changed files are copied back
+    #[arg(short, long = "volume", value_name = "SOURCE:TARGET[:ro]")]
+    volumes: Vec<Mount>,
+    /// Use the service as the project defines it now, and build its image, instead of using the deployed service
+    #[arg(long, alias = "build")]
+    from_project: bool,
     /// Do not ask for confirmation
     #[arg(short, long)]
     yes: bool,
@@ -62,78 +68,86 @@ impl Arguments {
         Ok(Overrides {
             entrypoint: entrypoint.transpose()?,
             command: command.to_vec(),
-            environment: self.process.environment(),
+            environment: self.process.environment(&self.project),
             user: self.process.user.clone(),
             directory: self.process.workdir.clone(),
+            ..Overrides::default()
         })
     }
 }
 
 pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Failure> {
-    let (service, command) = split(&arguments.words)?;
-    let overrides = arguments.overrides(command)?;
-    let services = Services::load(&arguments.project, connect).await?;
-    let service = services.one(service)?;
-    let tasks = services.tasks(&[name(service)]).await?;
-    let nodes = services.list("/nodes").await?;
-    let active = nodes
-        .iter()
-        .filter(|node| node["Spec"]["Availability"] == "active");
-    let active = active.map(|node| string(&node["ID"]));
-    let usable_nodes: Vec<&str> = active.filter(|id| services.is_reachable(id)).collect();
-    let pinned_volumes: Vec<Summary> = connect::read(&services.engines.agent, VOLUMES).await?;
-    let runner = Runner {
-        services: &services,
-        plan: Run {
-            service,
-            tasks: &tasks,
-            usable_nodes: &usable_nodes,
-            is_single_node: nodes.len() == 1,
-            pinned_volumes: &pinned_volumes,
-            overrides: &overrides,
-        },
-        created: Mutex::default(),
-        started: Mutex::default(),
+    let (wanted, command) = split(&arguments.words)?;
+    let (options, mut overrides) = (&arguments.project, arguments.overrides(command)?);
+    let services = &Services::load(options, connect).await?;
+    let sources = Sources {
+        options,
+        services,
+        connect,
     };
-    if let Some(risk) = runner.plan.risk().filter(|_| !arguments.yes) {
+    let chosen = Box::pin(sources.choose(wanted, arguments.from_project));
+    let Definition { service, project } = &progress::during("Reading the project", chosen).await?;
+    let placement = &Placement::load(services, service).await?;
+    let volumes = Volumes {
+        services,
+        service,
+        placement,
+        directory: options.directory(),
+    };
+    let local = Box::pin(volumes.add(&arguments.volumes, &mut overrides)).await?;
+    let command = Command {
+        runner: Runner::new(
+            services,
+            placement.plan(service, &overrides),
+            project.as_ref(),
+        ),
+        options: &arguments.process,
+        local,
+        is_copying_in: Cell::new(false),
+    };
+    if let Some(risk) = command.runner.plan.risk().filter(|_| !arguments.yes) {
         consent::confirm("Run it anyway", &[risk], false, connect.json())?;
     }
-    let mut signals = Signals::catch()?;
     if arguments.process.detach {
-        return Box::pin(runner.detach(&mut signals, connect.json())).await;
+        return Box::pin(command.detach(connect.json())).await;
     }
-    let session = Session::create(&services.engines.agent, name(service)).await?;
-    let result = tokio::select! {
-        result = Box::pin(runner.until_signal(&session.id, &arguments.process, &mut signals)) => result,
-        expired = session.keep_alive() => Err(expired),
-    };
-    // The servers finish the cleanup if a signal cuts it short.
-    tokio::select! {
-        _ = Box::pin(async { tokio::join!(runner.remove(), session.destroy()) }) => {}
-        _ = signals.next() => {}
-    }
-    Failure::of_child(result?)
+    let attended =
+        async |session: &str, signals: &mut Signals| command.until_signal(session, signals).await;
+    Failure::of_child(Box::pin(command.runner.in_session(attended)).await?)
 }
 
-struct Runner<'a> {
-    services: &'a Services,
-    plan: Run<'a>,
-    /// The name of the temporary service, from just before it is created.
-    created: Mutex<Option<String>>,
-    started: Mutex<Option<(Container, MainProcess)>>,
+struct Command<'a> {
+    runner: Runner<'a>,
+    options: &'a ProcessOptions,
+    local: Vec<LocalPath>,
+    /// The command has not started yet, so a signal ends the run at once.
+    is_copying_in: Cell<bool>,
 }
 
-impl Runner<'_> {
-    async fn detach(&self, signals: &mut Signals, as_json: bool) -> Result<(), Failure> {
+impl Command<'_> {
+    /// Files can be copied only while the container waits for the command.
+    fn refuse_local_paths(&self, why: &str) -> Result<(), Failure> {
+        match self.local.is_empty() {
+            true => Ok(()),
+            false => Err(Failure::not(
+                format!("cannot mount a path of this machine, because {why}"),
+                "Copy the files into a volume with `swarmer cp`, and mount that volume.",
+            )),
+        }
+    }
+
+    async fn detach(&self, as_json: bool) -> Result<(), Failure> {
+        self.refuse_local_paths("the command runs in the background")?;
+        let (runner, mut signals) = (&self.runner, Signals::catch()?);
         let started = tokio::select! {
-            started = self.start(DETACHED, MainProcess::Command) => started,
+            started = Box::pin(runner.start(DETACHED, MainProcess::Command)) => started,
             signal = signals.next() => Err(ended_by(signal)),
         };
         if let Err(failure) = started {
-            self.remove().await;
+            runner.remove().await;
             return Err(failure);
         }
-        let name = self.created.lock().clone().unwrap_or_default();
+        let name = runner.created().unwrap_or_default();
         match as_json {
             true => output::json(&json!({ "service": name })),
             false => output::line(&name),
@@ -141,19 +155,14 @@ impl Runner<'_> {
     }
 
     /// Runs the command, and passes a signal on to it.
-    async fn until_signal(
-        &self,
-        session: &str,
-        options: &ProcessOptions,
-        signals: &mut Signals,
-    ) -> Result<u8, Failure> {
-        let mut command = Box::pin(self.execute(session, options));
+    async fn until_signal(&self, session: &str, signals: &mut Signals) -> Result<u8, Failure> {
+        let mut command = Box::pin(self.execute(session));
         let signal = tokio::select! {
             result = &mut command => return result,
             signal = signals.next() => signal,
         };
-        let started = self.started.lock().clone();
-        let Some((container, main)) = started else {
+        let started = self.runner.started.lock().clone();
+        let Some((container, main)) = started.filter(|_| !self.is_copying_in.get()) else {
             return Err(ended_by(signal));
         };
         let stopping = async {
@@ -166,18 +175,14 @@ impl Runner<'_> {
         }
     }
 
-    async fn execute(&self, session: &str, options: &ProcessOptions) -> Result<u8, Failure> {
-        if let Some(container) = self.start(session, MainProcess::Shell).await? {
-            let command = self.plan.command(&image_config(&container).await?);
-            return Box::pin(attach::execute(
-                &container,
-                json!({ "Cmd": command }),
-                options,
-            ))
-            .await;
+    async fn execute(&self, session: &str) -> Result<u8, Failure> {
+        let runner = &self.runner;
+        if let Some(container) = runner.start(session, MainProcess::Shell).await? {
+            return Box::pin(self.execute_in(&container)).await;
         }
-        self.remove().await;
-        if options.has_piped_input() {
+        runner.remove().await;
+        self.refuse_local_paths(&format!("the image has no {SHELL}"))?;
+        if self.options.has_piped_input() {
             return Err(Failure::not(
                 format!(
                     "cannot pass standard input to the command, because the image has no {SHELL}"
@@ -188,66 +193,30 @@ impl Runner<'_> {
         output::note(&format!(
             "The image has no {SHELL}, so the command gets no input."
         ));
-        match self.start(session, MainProcess::Command).await? {
+        match runner.start(session, MainProcess::Command).await? {
             Some(container) => Box::pin(attach::follow_main_process(&container)).await,
-            None => Err(self.not_started("the image has no shell")),
+            None => Err(runner.not_started("the image has no shell")),
         }
     }
 
-    /// Creates the temporary service, and waits for its container. `None`: the image has no shell.
-    async fn start(&self, owner: &str, main: MainProcess) -> Result<Option<Container>, Failure> {
-        let name = run_name(name(self.plan.service), random::u64());
-        let spec = self.plan.spec(&name, owner, main)?;
-        *self.created.lock() = Some(name.clone());
-        let create = Request::json("POST", "/services/create", &spec);
-        Box::pin(self.services.engines.manager(create)).await?;
-        let begun = clock::now();
-        let poll = async || {
-            let task = self
-                .services
-                .tasks(&[&name])
-                .await?
-                .pop()
-                .unwrap_or_default();
-            if task.id.is_empty() {
-                return Ok(Poll::Waiting(format!("Creating {name}")));
-            }
-            match start(&task, main, begun.elapsed()) {
-                Start::Waiting(why) => Ok(Poll::Waiting(format!("Starting {name}: {why}"))),
-                Start::Started => Ok(Poll::Done(Some(self.services.container(&task)?))),
-                Start::NoShell => Ok(Poll::Done(None)),
-                Start::Failed(why) => Err(self.not_started(&why)),
-            }
-        };
-        let waiting = Box::pin(poll::until(None, poll, |why| self.not_started(&why)));
-        let container = progress::during("Starting a container", waiting).await?;
-        *self.started.lock() = container.clone().map(|container| (container, main));
-        Ok(container)
-    }
-
-    fn not_started(&self, why: &str) -> Failure {
-        let name = name(self.plan.service);
-        Failure::not(
-            format!("cannot start a container of {name}: {why}"),
-            format!("Run `swarmer ps {name}` to see whether the service itself can start."),
-        )
-    }
-
-    async fn remove(&self) {
-        let (created, started) = (self.created.lock().take(), self.started.lock().take());
-        let Some(name) = created else { return };
-        let path = format!("/services/{name}");
-        match Box::pin(self.services.engines.manager(Request::delete(&path))).await {
-            Ok(_) | Err(Failure::Refused { status: 404, .. }) => {}
-            Err(failure) => {
-                output::note(&format!("The service {name} is not removed yet: {failure}"))
-            }
+    async fn execute_in(&self, container: &Container) -> Result<u8, Failure> {
+        let mut copied = Vec::new();
+        self.is_copying_in.set(true);
+        for path in &self.local {
+            copied
+                .push(progress::during("Copying files", Box::pin(path.copy_in(container))).await?);
         }
-        // Swarm removes the container too, but only after this command has returned, when it could block a move.
-        if let Some((container, _)) = started {
-            let path = container.path("?force=1&v=1");
-            let _ = container.engine.call(Request::delete(&path)).await;
+        let config = json!({ "Cmd": self.runner.plan.command(&image_config(container).await?) });
+        self.is_copying_in.set(false);
+        let code = Box::pin(attach::execute(container, config, self.options)).await?;
+        for (path, copied) in self.local.iter().zip(copied) {
+            progress::during(
+                "Copying files back",
+                Box::pin(path.copy_back(container, copied)),
+            )
+            .await?;
         }
+        Ok(code)
     }
 }
 

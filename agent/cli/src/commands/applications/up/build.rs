@@ -45,6 +45,18 @@ pub(crate) struct BuildOptions {
     /// Look for newer versions of all images, and build with the newest base images
     #[arg(long)]
     pub(super) pull: bool,
+    /// A dry run does not say what it would build.
+    #[arg(skip)]
+    is_quiet: bool,
+}
+
+impl BuildOptions {
+    pub(super) fn quiet() -> Self {
+        Self {
+            is_quiet: true,
+            ..Self::default()
+        }
+    }
 }
 
 #[derive(Clone)]
@@ -200,9 +212,13 @@ impl Builds<'_> {
             }
             return Ok(built(found, false));
         }
-        self.print_notes(build, context);
+        if !(dry_run && self.options.is_quiet) {
+            self.print_notes(build, context);
+        }
         if dry_run {
-            output::note(&format!("Would build {name} for {}", self.platform(build)));
+            if !self.options.is_quiet {
+                output::note(&format!("Would build {name} for {}", self.platform(build)));
+            }
             let reference = self.registry.name(name, &context.tag);
             return Ok(built((reference, ImageFacts::default()), true));
         }

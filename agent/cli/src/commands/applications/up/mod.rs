@@ -9,6 +9,7 @@ mod git;
 mod images;
 mod local_data;
 mod local_files;
+pub(super) mod one_service;
 mod questions;
 mod report;
 mod session;
@@ -187,8 +188,8 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
 
 fn success(stack: &str, plan: &StackPlan, detach: bool) -> String {
     let result = match plan.number {
-        Some(_) => format!("{stack} is up"),
-        None => format!("{stack} is up, and nothing has changed"),
+        None if plan.new_logins.is_empty() => format!("{stack} is up, and nothing has changed"),
+        _ => format!("{stack} is up"),
     };
     let urls = plan.addresses.iter().filter(|_| !detach);
     urls.fold(result, |text, url| format!("{text}\n  {url}"))

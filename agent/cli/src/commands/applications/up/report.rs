@@ -70,6 +70,8 @@ impl Report<'_> {
                 .iter()
                 .map(|host| format!("your registry login for {host} is sent to the cluster")),
         );
+        let renewed = self.plan.new_logins.iter();
+        lines.extend(renewed.map(|host| format!("the services get your new login for {host}")));
         let (old, new): (Vec<_>, Vec<_>) = self
             .lasting()
             .partition(|text| shown_before.contains(&id(text)));

@@ -20,7 +20,7 @@ const TIMEOUT: Duration = Duration::from_secs(600);
 #[derive(Args)]
 pub struct AdoptArguments {
     /// The name of the volume in this cluster
-    volume: String,
+    pub(super) volume: String,
     /// The restic repository, as it was given to `swarmer volume backup --to`. Its key is read from RESTIC_PASSWORD
     #[arg(value_name = "URL")]
     repository: String,

@@ -16,7 +16,16 @@ const TIMEOUT: Duration = Duration::from_mins(5);
 const OLD_SERVERS: &str = "This command needs a version later than 0.2.0 on all servers.";
 
 pub(super) async fn pin(client: &AgentClient, volume: &str, json: bool) -> Result<(), Failure> {
-    let asked = connect::ask(client, Request::put(&path("-pin", volume), String::new())).await;
+    let ask = async |volume: &str| {
+        connect::ask(client, Request::put(&path("-pin", volume), String::new())).await
+    };
+    let (mut asked, mut volume, full) = (ask(volume).await, volume, super::in_project(volume));
+    // The server refuses a volume that no service mounts.
+    if let (Err(Failure::Refused { status: 400, .. }), Some(full)) = (&asked, &full)
+        && let Ok(answer) = ask(full).await
+    {
+        (asked, volume) = (Ok(answer), full.as_str());
+    }
     if let Err(Failure::Refused { status: 404, .. }) = asked {
         return Err(Failure::not(
             format!("{volume} was not pinned"),

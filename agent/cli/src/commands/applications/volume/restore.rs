@@ -28,7 +28,7 @@ const OLD_LEADER: &str = "that copy is gone";
 #[derive(Args)]
 pub struct RestoreArguments {
     /// The name of the volume
-    volume: String,
+    pub(super) volume: String,
     /// The node to restore to. Default: the volume's current node, or any node if that one is lost
     node: Option<String>,
     /// Restore this backup instead of the newest complete one. `swarmer volume ls VOLUME` lists the IDs

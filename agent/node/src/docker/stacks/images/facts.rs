@@ -67,6 +67,15 @@ impl LocalEngine {
             return Err(error.reason());
         }
         let image = string(&container_spec(&spec)["Image"]);
+        self.pull_missing(image, login).await
+    }
+
+    /// Pulls the image unless this engine has it, and reads it.
+    pub(crate) async fn pull_missing(
+        &self,
+        image: &str,
+        login: Option<&str>,
+    ) -> Result<ImageFacts, String> {
         if let Some(facts) = self.image_facts(image).await {
             return Ok(facts);
         }

@@ -1,0 +1,157 @@
+//! Chooses between the deployed service and the project's version of it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use serde_json::{Value, json};
+use swarmer_compose::LoadedProject;
+use swarmer_plan::operations::run::request::Deployed;
+use swarmer_plan::operations::selection::{display_name, name, stack};
+use swarmer_plan::spec::json::string;
+use swarmer_plan::spec::stack::Stack;
+
+use super::super::services::Services;
+use crate::client::connect::Connect;
+use crate::client::project::ProjectOptions;
+use crate::commands::applications::up::one_service::OneService;
+use crate::failure::Failure;
+use crate::terminal::output;
+use crate::terminal::table::clean;
+
+/// Comparing a service that is built means reading its whole build context.
+const COMPARISON_TIMEOUT: Duration = Duration::from_secs(20);
+
+pub(super) struct Definition {
+    /// As Docker lists a service.
+    pub(super) service: Value,
+    /// For the project's version: its configs and secrets, and the networks that do not exist yet.
+    pub(super) project: Option<Stack>,
+}
+
+pub(super) struct Sources<'a> {
+    pub(super) options: &'a ProjectOptions,
+    pub(super) services: &'a Services,
+    pub(super) connect: &'a Connect<'a>,
+}
+
+impl Sources<'_> {
+    pub(super) async fn choose(
+        &self,
+        wanted: &str,
+        from_project: bool,
+    ) -> Result<Definition, Failure> {
+        let (deployed, project) = (self.services.one(wanted), self.services.project());
+        let has_project = self.options.directory().is_some();
+        let short = match deployed {
+            Ok(service) if !from_project => {
+                if has_project && stack(service) == project {
+                    Box::pin(self.warn_of_differences(service)).await;
+                }
+                let (service, project) = (service.clone(), None);
+                return Ok(Definition { service, project });
+            }
+            Ok(service) => display_name(service, project),
+            Err(failure) if !from_project && !has_project => return Err(failure),
+            Err(_) => wanted,
+        };
+        match self.options.load_with(short)? {
+            Some(project) => Box::pin(self.of_project(project, short)).await,
+            None => Err(deployed.err().unwrap_or_else(|| {
+                Failure::not(
+                    format!("the project has no service {short:?}"),
+                    "Leave out --from-project to use the deployed service.",
+                )
+            })),
+        }
+    }
+
+    async fn of_project(&self, project: LoadedProject, short: &str) -> Result<Definition, Failure> {
+        for warning in &project.warnings {
+            output::note(&format!("warning: {}", clean(warning)));
+        }
+        let one = OneService::open(self.connect, project, short).await?;
+        if one.is_stack_file() {
+            return Err(Failure::not(
+                format!(
+                    "cannot run the project's version of {short}, because `swarmer deploy` has made the stack"
+                ),
+                "Deploy the service first, or convert the stack with `swarmer up --convert`.",
+            ));
+        }
+        let (spec, mut stack) = Box::pin(one.prepare(self.connect)).await?;
+        for network in self.services.list("/networks").await? {
+            if network["Scope"] == "swarm" {
+                stack.networks.remove(string(&network["Name"]));
+            }
+        }
+        Ok(Definition {
+            service: json!({ "Spec": spec }),
+            project: Some(stack),
+        })
+    }
+
+    /// A project that cannot be compared never prevents the run.
+    async fn warn_of_differences(&self, service: &Value) {
+        let name = name(service);
+        let compared =
+            tokio::time::timeout(COMPARISON_TIMEOUT, Box::pin(self.differences(service))).await;
+        let why = match compared {
+            Ok(Ok(keys)) if keys.is_empty() => return,
+            Ok(Ok(keys)) => {
+                return output::note(&format!(
+                    "warning: this runs the deployed {name}, but the project differs in: {}. Add --from-project to run the project's version.",
+                    Vec::from_iter(keys).join(", ")
+                ));
+            }
+            Ok(Err(failure)) => failure.to_string(),
+            Err(_) => "that takes too long".to_owned(),
+        };
+        let why = clean(why.lines().next().unwrap_or_default());
+        output::note(&format!(
+            "warning: this runs the deployed {name}, which cannot be compared with the project: {why}"
+        ));
+    }
+
+    async fn differences(&self, service: &Value) -> Result<BTreeSet<String>, Failure> {
+        let short = display_name(service, self.services.project());
+        let Some(project) = self.options.load_with(short)? else {
+            return Ok(BTreeSet::new());
+        };
+        let is_built = !project.to_json()["services"][short]["build"].is_null();
+        let one = OneService::open(self.connect, project, short).await?;
+        let is_stack_file = one.is_stack_file();
+        if is_stack_file && is_built {
+            return Ok(BTreeSet::new());
+        }
+        let (preview, networks, configs) = tokio::join!(
+            Box::pin(one.preview(self.connect)),
+            self.services.list("/networks"),
+            self.services.list("/configs"),
+        );
+        let (wanted, stack) = match preview {
+            Err(_) if is_stack_file => return Ok(BTreeSet::new()),
+            preview => preview?,
+        };
+        let text = |value: &Value| string(value).to_owned();
+        let networks = networks?
+            .into_iter()
+            .map(|one| (text(&one["Id"]), text(&one["Name"])));
+        let configs = configs?.into_iter().filter_map(|one| {
+            Some((
+                text(&one["ID"]),
+                STANDARD.decode(string(&one["Spec"]["Data"])).ok()?,
+            ))
+        });
+        let deployed = Deployed {
+            spec: &service["Spec"],
+            networks: &networks.collect::<BTreeMap<_, _>>(),
+            configs: &configs.collect(),
+        };
+        let mut keys = deployed.differences(&wanted, &stack.configs);
+        // Only the image means the same in a stack file.
+        keys.retain(|key| !is_stack_file || key == "image");
+        Ok(keys)
+    }
+}

@@ -1,0 +1,195 @@
+//! `swarmer stop` and `swarmer start`, which follow the project's `depends_on` as Compose does.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use clap::Args;
+use serde_json::Value;
+use swarmer_plan::deploys::finished::is_finished;
+use swarmer_plan::operations::change_check::{ServiceChange, unstoppable};
+use swarmer_plan::operations::selection::{display_name, name};
+use swarmer_plan::operations::stop::{Dependencies, start_rank, with_dependencies};
+use swarmer_plan::operations::task::Task;
+use swarmer_plan::spec::job_labels::is_template;
+use swarmer_plan::spec::json::replica_count;
+use swarmer_plan::spec::stopped::is_stopped;
+
+use super::restart::{Change, Options, Until, carry_out, check, confirm, report};
+use super::services::Services;
+use crate::client::connect::Connect;
+use crate::client::project::ProjectOptions;
+use crate::commands::applications::job;
+use crate::failure::Failure;
+use crate::terminal::output;
+
+#[derive(Args)]
+pub struct StopArguments {
+    #[command(flatten)]
+    options: Options,
+    /// Accepted for compatibility with Compose: the service's stop_grace_period applies
+    #[arg(short = 't', long = "timeout", value_name = "SECONDS", hide = true)]
+    grace: Option<u64>,
+    /// The services or stacks to stop [default: the project's services]
+    #[arg(value_name = "SERVICE")]
+    services: Vec<String>,
+}
+
+#[derive(Args)]
+pub struct StartArguments {
+    #[command(flatten)]
+    options: Options,
+    /// The services or stacks to start [default: the project's services]. The services that they depend on start first
+    #[arg(value_name = "SERVICE")]
+    services: Vec<String>,
+}
+
+/// The changes that are made together, by their rank.
+type Steps<'s> = BTreeMap<usize, Vec<Change<'s>>>;
+
+pub(crate) async fn stop(arguments: &StopArguments, connect: &Connect<'_>) -> Result<(), Failure> {
+    let options = &arguments.options;
+    let services = Services::load(&options.project, connect).await?;
+    let (dependencies, mut steps, mut risks) =
+        (dependencies(&options.project), Steps::new(), Vec::new());
+    if arguments.grace.is_some() {
+        output::note("--timeout is ignored: each service's stop_grace_period applies.");
+    }
+    for service in services.several(&arguments.services)? {
+        let (name, short) = (name(service), display_name(service, services.project()));
+        let is_named = arguments
+            .services
+            .iter()
+            .any(|one| one == name || one == short);
+        let (spec, previous) = (&service["Spec"], services.tasks(&[name]).await?);
+        if !is_active(spec, &previous) {
+            output::note(&format!("{name} is not running."));
+            continue;
+        }
+        if let Some(obstacle) = unstoppable(spec).filter(|_| !is_named) {
+            output::note(&format!("{}. {}", obstacle.problem, obstacle.next));
+            continue;
+        }
+        risks.extend(
+            Box::pin(check(&services, service, &ServiceChange::Stop, "stop"))
+                .await?
+                .risks,
+        );
+        if let Some(project) = services.project().filter(|_| !is_named && name == short) {
+            risks.push(format!(
+                "{name} is not a service of this project, {project}."
+            ));
+        }
+        let rank = if is_template(spec) {
+            usize::MAX
+        } else {
+            start_rank(name, &dependencies)
+        };
+        steps.entry(rank).or_default().push(Change {
+            name,
+            query: "stop".to_owned(),
+            done: format!("{name} was stopped"),
+            previous,
+            kept: 0,
+            changes_order: false,
+            until: Until::Stopped,
+        });
+    }
+    confirm("Stop anyway", &risks, options, connect)?;
+    for (rank, changes) in steps.iter().rev() {
+        Box::pin(carry_out(&services, changes, options, connect.json())).await?;
+        for change in changes.iter().filter(|_| *rank == usize::MAX) {
+            Box::pin(job::stop_run(&services.engines.agent, change.name)).await?;
+        }
+    }
+    report(steps.values().flatten(), connect.json())
+}
+
+/// Whether the service runs, or is going to. A command that has ended is left alone, because a start would repeat it.
+fn is_active(spec: &Value, tasks: &[Task]) -> bool {
+    let has_task = tasks
+        .iter()
+        .any(|task| task.is_running() || task.is_wanted && !task.has_ended());
+    let is_restarted = spec["TaskTemplate"]["RestartPolicy"]["Condition"]
+        .as_str()
+        .is_none_or(|when| when == "any");
+    let has_completed = !is_restarted && tasks.last().is_some_and(|task| task.state == "complete");
+    let is_idle = is_stopped(spec)
+        || replica_count(spec) == Some(0) && !is_template(spec)
+        || has_completed
+        || unstoppable(spec).is_some();
+    has_task || !is_idle
+}
+
+pub(crate) async fn start(
+    arguments: &StartArguments,
+    connect: &Connect<'_>,
+) -> Result<(), Failure> {
+    let options = &arguments.options;
+    let services = Services::load(&options.project, connect).await?;
+    let (dependencies, mut steps, mut risks) =
+        (dependencies(&options.project), Steps::new(), Vec::new());
+    let selected = services.several(&arguments.services)?.into_iter();
+    let selected: BTreeSet<String> = selected.map(|one| name(one).to_owned()).collect();
+    let needed = with_dependencies(selected.clone(), &dependencies);
+    for service in services.all.iter().filter(|one| needed.contains(name(one))) {
+        let (name, spec) = (name(service), &service["Spec"]);
+        if !is_stopped(spec) {
+            if selected.contains(name) {
+                output::note(&not_stopped(service, services.project()));
+            }
+            continue;
+        }
+        risks.extend(
+            Box::pin(check(&services, service, &ServiceChange::Start, "start"))
+                .await?
+                .risks,
+        );
+        steps
+            .entry(start_rank(name, &dependencies))
+            .or_default()
+            .push(Change {
+                name,
+                query: "start".to_owned(),
+                done: format!("{name} was started"),
+                previous: Vec::new(),
+                kept: 0,
+                changes_order: false,
+                until: if is_template(spec) {
+                    Until::Stopped
+                } else {
+                    Until::Running
+                },
+            });
+    }
+    confirm("Start anyway", &risks, options, connect)?;
+    for changes in steps.values() {
+        Box::pin(carry_out(&services, changes, options, connect.json())).await?;
+    }
+    report(steps.values().flatten(), connect.json())
+}
+
+fn not_stopped(service: &Value, project: Option<&str>) -> String {
+    let (name, spec) = (name(service), &service["Spec"]);
+    match replica_count(spec) == Some(0) && !is_template(spec) && !is_finished(spec) {
+        true => format!(
+            "{name} was scaled to 0 replicas. Start it with `swarmer scale {}=1`.",
+            display_name(service, project)
+        ),
+        false => format!("{name} was not stopped with `swarmer stop`, so it stays as it is."),
+    }
+}
+
+/// By the services' names in Docker. Without a project that can be loaded, all services stop or start together.
+fn dependencies(options: &ProjectOptions) -> Dependencies {
+    let Ok(project) = options.load() else {
+        return Dependencies::new();
+    };
+    let (tree, full) = (project.to_json(), |name: &String| {
+        format!("{}_{name}", project.name)
+    });
+    let services = tree["services"].as_object().into_iter().flatten();
+    let services = services.map(|(name, service)| {
+        let needed = service["depends_on"].as_object().into_iter().flatten();
+        (full(name), needed.map(|(name, _)| full(name)).collect())
+    });
+    services.collect()
+}

@@ -1,0 +1,106 @@
+//! Pulls the private images of scheduled jobs in advance. A pipeline's login has often expired before the first run.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use swarmer_cluster::peers::inventory;
+use swarmer_cluster::store::Store;
+use swarmer_core::model::Member;
+use swarmer_plan::deploys::Deploy;
+use swarmer_plan::deploys::logins::Logins;
+use swarmer_plan::spec::job_labels::is_template;
+use swarmer_plan::spec::json::{container_spec, string};
+use swarmer_plan::spec::stack::Stack;
+use swarmer_plan::stacks::agent_ports::allowed_nodes;
+use swarmer_runtime::task;
+
+use super::{DeployError, Deploys};
+use crate::docker::services::cluster_nodes;
+
+/// A deploy waits this long for a node, which then continues to pull.
+const TIMEOUT: Duration = Duration::from_mins(2);
+
+struct Pull {
+    job: String,
+    node: Arc<Member>,
+    image: String,
+    login: String,
+}
+
+impl Deploys {
+    /// Waits until the nodes have the images, and adds a warning to the deploy for each node that has not.
+    pub(super) async fn pull_job_images(
+        &self,
+        deploy: &Deploy,
+        stack: &Stack,
+    ) -> Result<(), DeployError> {
+        if !stack.services.values().any(is_template) {
+            return Ok(());
+        }
+        let (logins, _) = self.logins(&stack.name).await?;
+        let warnings = pull_all(&self.store, self.job_pulls(stack, &logins).await).await;
+        if warnings.is_empty() {
+            return Ok(());
+        }
+        self.change_verdict(deploy, |verdict| verdict.add_warnings(&warnings))
+            .await
+    }
+
+    /// Uses a new login at once, for the nodes that have joined since the last deploy.
+    pub(super) async fn start_job_pulls(&self, stack: &Stack, logins: &Logins) {
+        let (store, pulls) = (Arc::clone(&self.store), self.job_pulls(stack, logins).await);
+        let _ = task::spawn("job-images", async move {
+            for warning in pull_all(&store, pulls).await {
+                tracing::warn!("{warning}");
+            }
+        });
+    }
+
+    async fn job_pulls(&self, stack: &Stack, logins: &Logins) -> Vec<Pull> {
+        let templates = stack.services.values().filter(|spec| is_template(spec));
+        let private = templates.filter_map(|spec| Some((spec, logins.get(spec)?)));
+        let private: Vec<_> = private.collect();
+        if private.is_empty() {
+            return Vec::new();
+        }
+        let nodes = self.engine.listed_nodes().await.unwrap_or_default().into();
+        let state = self.store.state();
+        let (known, mut pulls) = (cluster_nodes(&state), Vec::new());
+        for (spec, login) in private {
+            let allowed = allowed_nodes(spec, &nodes).into_iter();
+            let allowed = allowed.filter_map(|node| known.get(string(&node["ID"])));
+            for node in allowed.filter(|node| !node.unreachable) {
+                let member = state.members().find(|one| one.name.as_str() == node.name);
+                pulls.extend(member.map(|member| Pull {
+                    job: string(&spec["Name"]).to_owned(),
+                    node: Arc::clone(member),
+                    image: string(&container_spec(spec)["Image"]).to_owned(),
+                    login: login.to_owned(),
+                }));
+            }
+        }
+        pulls
+    }
+}
+
+/// Returns a warning for each pull that has failed.
+async fn pull_all(store: &Store, pulls: Vec<Pull>) -> Vec<String> {
+    let mut attempts = Vec::new();
+    for Pull {
+        job,
+        node,
+        image,
+        login,
+    } in pulls
+    {
+        attempts.push(async move {
+            let why = inventory::pull(store, &node, image, login, TIMEOUT).await.err()?;
+            Some(format!(
+                "node {} does not have the image of {job} yet, so a run there needs a registry login that is still valid: {why}",
+                node.name
+            ))
+        });
+    }
+    join_all(attempts).await.into_iter().flatten().collect()
+}

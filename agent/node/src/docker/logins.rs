@@ -1,0 +1,81 @@
+//! The engine calls that check a registry login, and that give it to a service.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use swarmer_plan::deploys::logins::{Access, Logins, Refresh};
+use swarmer_plan::spec::json::{container_spec, string};
+use swarmer_runtime::http_client::{Request, escape_path};
+
+use super::error::EngineError;
+use super::local::LocalEngine;
+use super::specs::{registry_of, update_path};
+use super::stacks::images::is_refused;
+
+/// A deploy that needs no image does not wait longer for a registry.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// What the plan of a deploy has decided about the stack's logins.
+#[derive(Clone, Default)]
+pub struct LoginPlan {
+    /// The stack's logins once the deploy is accepted.
+    pub(crate) logins: Logins,
+    /// The digest of the newest deploy that `logins` includes.
+    pub(crate) after: String,
+    /// The services that get their new login without a restart.
+    pub(crate) refreshed: Vec<String>,
+    /// The registries that require a login which the deployer has not sent.
+    pub(crate) missing: BTreeSet<String>,
+}
+
+/// The registry of the service's image.
+pub(crate) fn registry_host(spec: &Value) -> String {
+    registry_of(string(&container_spec(spec)["Image"])).to_owned()
+}
+
+impl LocalEngine {
+    /// Whether the image's registry provides it to the holder of this login.
+    pub(crate) async fn access(&self, image: &str, login: Option<&str>) -> Access {
+        let mut spec = json!({ "TaskTemplate": { "ContainerSpec": { "Image": image } } });
+        match self
+            .pin_image(&mut spec, login)
+            .await
+            .map(EngineError::reason)
+        {
+            None => Access::Granted,
+            Some(why) if is_refused(&why) => Access::Refused,
+            Some(_) => Access::Unknown,
+        }
+    }
+
+    /// Like [`Self::access`], but gives up early.
+    pub(crate) async fn access_soon(&self, image: &str, login: Option<&str>) -> Access {
+        let answer = tokio::time::timeout(CHECK_TIMEOUT, self.access(image, login)).await;
+        answer.unwrap_or(Access::Unknown)
+    }
+
+    /// Gives the service the login of its repository, if that restarts no task.
+    pub(crate) async fn refresh_login(
+        &self,
+        name: &str,
+        logins: &Logins,
+    ) -> Result<Refresh, EngineError> {
+        let path = format!("/services/{}", escape_path(name));
+        let service = match self.get("service inspect", &path).await {
+            Err(EngineError::Api { status: 404, .. }) => return Ok(Refresh::Needless),
+            found => found?,
+        };
+        let tasks = self.tasks_by("service", &[string(&service["ID"])]).await?;
+        let (refresh, login) = (Refresh::of(&service, &tasks), logins.get(&service["Spec"]));
+        if refresh == Refresh::Possible && login.is_some() {
+            let path = update_path(&service, "");
+            let request = Request {
+                login,
+                ..Request::json("POST", &path, &service["Spec"])
+            };
+            self.ask("service update", request).await?;
+        }
+        Ok(refresh)
+    }
+}

@@ -1,0 +1,239 @@
+//! The registry logins that a stack's images are pulled with.
+//!
+//! Docker stores a login with each service, but never reveals it. The cluster therefore keeps its own copy, to notice
+//! a new login, and to give it to the runs of scheduled jobs and of `swarmer run`. A login is stored for a repository,
+//! and is never used for another one, so a deployer cannot make a node send an operator's login elsewhere.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use swarmer_core::state::Record;
+
+use crate::policy::repository;
+use crate::spec::job_labels::is_template;
+use crate::spec::json::{container_spec, is_task_wanted, replica_count, string};
+use crate::spec::pins::Tasks;
+
+/// One record per stack, named after the stack.
+pub const LOGINS: Record<SealedLogins> = Record::new("registry-logins/");
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct SealedLogins {
+    /// The digest of the newest deploy that the record includes. Older servers store logins only in their deploys.
+    pub after: String,
+    /// The [`Logins`].
+    pub encrypted: String,
+}
+
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Logins {
+    pub by_repository: BTreeMap<String, String>,
+    /// The services for which the Swarm still has an earlier login.
+    pub outdated: BTreeSet<String>,
+}
+
+#[must_use]
+pub fn repository_of(spec: &Value) -> String {
+    repository(string(&container_spec(spec)["Image"]))
+}
+
+impl Logins {
+    #[must_use]
+    pub fn get(&self, spec: &Value) -> Option<&str> {
+        self.by_repository
+            .get(&repository_of(spec))
+            .map(String::as_str)
+    }
+
+    /// Stores the login of a repository. If it replaces another one, the repository's `services` are outdated.
+    pub fn set<'s>(
+        &mut self,
+        repository: &str,
+        login: &str,
+        services: impl Iterator<Item = &'s Value>,
+    ) {
+        let before = self
+            .by_repository
+            .insert(repository.to_owned(), login.to_owned());
+        if before.is_some_and(|before| before != login) {
+            let users = services.filter(|spec| repository_of(spec) == repository);
+            self.outdated
+                .extend(users.map(|spec| string(&spec["Name"]).to_owned()));
+        }
+    }
+}
+
+/// What a registry answers to the request for an image.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Access {
+    Granted,
+    /// The login is missing or wrong.
+    Refused,
+    Unknown,
+}
+
+/// What happens to a login that a deploy offers for a repository.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Offer {
+    Accept,
+    /// Accept the login unless the registry refuses it.
+    UnlessRefused,
+    /// Accept the login only if the registry accepts it. A colleague's stale login must not replace a valid one.
+    IfGranted,
+    /// The same, and only if the image has become private.
+    IfNeeded,
+    Ignore,
+}
+
+impl Offer {
+    /// `is_looked_up`: the deploy asks the registry for the image anyway.
+    #[must_use]
+    pub fn of(
+        offered: &str,
+        stored: Option<&str>,
+        has_new_image: bool,
+        is_looked_up: bool,
+    ) -> Self {
+        match (stored, has_new_image) {
+            (Some(stored), _) if stored == offered => Self::Accept,
+            (Some(_), true) => Self::UnlessRefused,
+            (Some(_), false) => Self::IfGranted,
+            (None, true) => Self::Accept,
+            (None, false) if is_looked_up => Self::IfNeeded,
+            (None, false) => Self::Ignore,
+        }
+    }
+}
+
+/// Whether Swarm can be given a new login for a service.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Refresh {
+    Possible,
+    /// The service starts no further task by itself, and an update could run it again.
+    Needless,
+    WouldRestart,
+}
+
+impl Refresh {
+    /// Swarm keeps a running task if only the login has changed, or only the constraints, but not if both have.
+    /// `service` and `tasks` are as Docker lists them.
+    #[must_use]
+    pub fn of(service: &Value, tasks: &[Value]) -> Self {
+        let (spec, summary) = (&service["Spec"], Tasks::of(service, tasks));
+        let template = &spec["TaskTemplate"];
+        let own = || {
+            tasks
+                .iter()
+                .filter(|task| task["ServiceID"] == service["ID"])
+        };
+        let is_job = replica_count(spec).is_none() && spec["Mode"]["Global"].is_null();
+        let may_end =
+            ["none", "on-failure"].contains(&string(&template["RestartPolicy"]["Condition"]));
+        let is_alive = |task: &&Value| {
+            is_task_wanted(task)
+                && ["starting", "running"].contains(&string(&task["Status"]["State"]))
+        };
+        let alive = own().filter(is_alive).count() as u64;
+        if is_job || is_template(spec) || may_end && alive < replica_count(spec).unwrap_or(1) {
+            return Self::Needless;
+        }
+        let differs = |task: &Value| {
+            let parts = [
+                "ContainerSpec",
+                "Placement",
+                "Resources",
+                "Networks",
+                "RestartPolicy",
+                "LogDriver",
+            ];
+            parts
+                .iter()
+                .any(|part| task["Spec"][part] != template[part])
+        };
+        match summary.are_updating || own().filter(is_alive).any(differs) {
+            true => Self::WouldRestart,
+            false => Self::Possible,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn spec(name: &str, image: &str) -> Value {
+        json!({ "Name": name, "TaskTemplate": { "ContainerSpec": { "Image": image } } })
+    }
+
+    #[test]
+    fn a_login_serves_only_its_repository_and_outdates_its_services() {
+        let services = [
+            spec("web", "ghcr.io/shop/web:1@sha256:ab"),
+            spec("db", "ghcr.io/shop/db:1"),
+        ];
+        let mut logins = Logins::default();
+        for login in ["old", "old"] {
+            logins.set("ghcr.io/shop/web", login, services.iter());
+        }
+        assert!(logins.outdated.is_empty());
+        logins.set("ghcr.io/shop/web", "new", services.iter());
+        assert_eq!(logins.outdated, ["web".to_owned()].into());
+        for (image, expected) in [
+            ("ghcr.io/shop/web:2", Some("new")),
+            ("ghcr.io/shop/db:1", None),
+            ("other.example/shop/web:1", None),
+            ("other.example/ghcr.io/shop/web:1", None),
+        ] {
+            assert_eq!(logins.get(&spec("web", image)), expected, "{image}");
+        }
+    }
+
+    #[test]
+    fn only_a_different_login_makes_an_unchanged_stack_ask_its_registry() {
+        for (stored, has_new_image, is_looked_up, expected) in [
+            (Some("mine"), false, false, Offer::Accept),
+            (None, false, false, Offer::Ignore),
+            (None, false, true, Offer::IfNeeded),
+            (None, true, true, Offer::Accept),
+            (Some("other"), false, false, Offer::IfGranted),
+            (Some("other"), true, true, Offer::UnlessRefused),
+        ] {
+            assert_eq!(
+                Offer::of("mine", stored, has_new_image, is_looked_up),
+                expected
+            );
+        }
+    }
+
+    #[test]
+    fn a_new_login_restarts_no_task_and_repeats_no_command() {
+        let template = |restart: &str, constraints: &[&str]| json!({ "RestartPolicy": { "Condition": restart }, "Placement": { "Constraints": constraints } });
+        let (single, job) = (
+            json!({ "Replicated": { "Replicas": 1 } }),
+            json!({ "ReplicatedJob": {} }),
+        );
+        let pin = ["node.labels.volume.db == here"];
+        for (mode, restart, constraints, state, expected) in [
+            (&single, "any", &[][..], "running", Refresh::Possible),
+            (&single, "none", &[], "running", Refresh::Possible),
+            (&single, "any", &pin, "running", Refresh::WouldRestart),
+            (&single, "any", &pin, "rejected", Refresh::Possible),
+            (&single, "none", &[], "complete", Refresh::Needless),
+            (&single, "on-failure", &[], "complete", Refresh::Needless),
+            (&job, "any", &[], "running", Refresh::Needless),
+        ] {
+            let spec = json!({ "Mode": mode, "TaskTemplate": template(restart, constraints) });
+            let task = json!({
+                "ServiceID": "s", "DesiredState": "running", "Status": { "State": state },
+                "Spec": template(restart, &[]),
+            });
+            let found = Refresh::of(&json!({ "ID": "s", "Spec": spec }), &[task]);
+            assert_eq!(found, expected, "{spec} {state}");
+        }
+    }
+}

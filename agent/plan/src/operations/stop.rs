@@ -1,0 +1,103 @@
+//! Decisions for `swarmer stop` and `swarmer start`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+
+use super::task::written_data;
+use crate::spec::json::string;
+use crate::spec::one_off::is_run_of;
+use crate::spec::pins::ServiceVolumes;
+
+/// For each service, the services that it depends on.
+pub type Dependencies = BTreeMap<String, BTreeSet<String>>;
+
+/// Adds everything that the services depend on, directly or not.
+#[must_use]
+pub fn with_dependencies(mut names: BTreeSet<String>, all: &Dependencies) -> BTreeSet<String> {
+    let mut open = Vec::from_iter(names.clone());
+    while let Some(name) = open.pop() {
+        let needed = all.get(&name).into_iter().flatten();
+        open.extend(needed.filter(|one| names.insert((*one).clone())).cloned());
+    }
+    names
+}
+
+/// Services start in the ascending order of this number, and stop in the descending order.
+#[must_use]
+pub fn start_rank(name: &str, all: &Dependencies) -> usize {
+    with_dependencies([name.to_owned()].into(), all).len()
+}
+
+/// The data that the `stopped` service would write to at the same time as `other`. That may be the service itself,
+/// whose previous container is still stopping.
+#[must_use]
+pub fn contested_data<'s>(stopped: &'s Value, other: &Value) -> Vec<&'s str> {
+    let (name, other_name) = (string(&stopped["Name"]), string(&other["Name"]));
+    let (volumes, theirs) = (ServiceVolumes::of(name, stopped), written_data(other));
+    let is_copy = other_name == name || is_run_of(other_name, name);
+    let is_exclusive = |data: &str| volumes.writes.contains(data) && !volumes.shared.contains(data);
+    let mut data = written_data(stopped);
+    data.retain(|data| theirs.contains(data) && (is_copy || is_exclusive(data)));
+    data
+}
+
+/// Describes what [`contested_data`] has found for a service that is running.
+#[must_use]
+pub fn second_writer(stopped: &Value, other: &Value) -> String {
+    let (name, data) = (string(&stopped["Name"]), contested_data(stopped, other));
+    let writer = match string(&other["Name"]) {
+        other if other == name => "its previous container",
+        other => other,
+    };
+    format!(
+        "{name} would write to {} while {writer} is still running. That corrupts most databases.",
+        data.join(", ")
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn dependencies_start_first_and_a_cycle_ends() {
+        let all = [
+            ("web", "migrate"),
+            ("migrate", "db"),
+            ("a", "b"),
+            ("b", "a"),
+        ];
+        let all: Dependencies = all
+            .map(|(name, needed)| (name.into(), [needed.into()].into()))
+            .into();
+        let ranks = ["db", "migrate", "web", "a", "b"].map(|name| start_rank(name, &all));
+        assert_eq!(ranks, [1, 2, 3, 2, 2]);
+    }
+
+    #[test]
+    fn only_a_second_writer_of_the_same_data_is_a_risk() {
+        let spec = |name: &str, mount: &str| {
+            let labels = json!({ "swarmer.shared": (mount == "shared").to_string() });
+            let mount = json!({
+                "Type": "volume", "Source": if mount == "other" { "other" } else { "data" },
+                "ReadOnly": mount == "ro", "VolumeOptions": { "Labels": labels },
+            });
+            json!({ "Name": name, "TaskTemplate": { "ContainerSpec": { "Mounts": [mount] } } })
+        };
+        for (own, other, theirs, expected) in [
+            ("rw", "db", "rw", true),
+            ("rw", "db2", "rw", true),
+            ("rw", "db2", "ro", false),
+            ("rw", "db2", "other", false),
+            ("ro", "db2", "rw", false),
+            ("shared", "db2", "shared", false),
+            ("shared", "db-run-0123456789ab", "shared", true),
+        ] {
+            let found = !contested_data(&spec("db", own), &spec(other, theirs)).is_empty();
+            assert_eq!(found, expected, "{own} {other} {theirs}");
+        }
+    }
+}

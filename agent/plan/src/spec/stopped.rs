@@ -1,0 +1,98 @@
+//! Services that `swarmer stop` has stopped.
+//!
+//! Swarm has no stopped state. A replicated service is scaled to 0, and a global one gets a constraint that no node
+//! meets. A deploy starts the service again, because the Compose file has neither the label nor the constraint.
+
+use serde_json::{Value, json};
+
+use super::json::{items, replica_count};
+use super::replicas::TEMPORARY_REPLICAS;
+
+/// The number of replicas before the stop. On a scheduled job, the label pauses the schedule.
+pub const STOPPED_LABEL: &str = "swarmer:stopped";
+const NO_NODE: &str = "node.id == swarmer-stopped";
+
+fn constraints(spec: &Value) -> impl Iterator<Item = &Value> {
+    items(&spec["TaskTemplate"]["Placement"]["Constraints"])
+}
+
+/// The earlier replica count of a stopped service. Plain Docker may have started the service, and left the label.
+#[must_use]
+pub fn stopped_replicas(spec: &Value) -> Option<u64> {
+    let count = spec["Labels"][STOPPED_LABEL].as_str()?.parse().ok()?;
+    (replica_count(spec) == Some(0) || constraints(spec).any(|one| one == NO_NODE)).then_some(count)
+}
+
+#[must_use]
+pub fn is_stopped(spec: &Value) -> bool {
+    stopped_replicas(spec).is_some()
+}
+
+/// `replicas` is the count that [`start`] restores. A stopped service keeps the count that it has stored.
+pub fn stop(spec: &mut Value, replicas: u64) {
+    if is_stopped(spec) {
+        return;
+    }
+    spec["Labels"][STOPPED_LABEL] = json!(replicas.to_string());
+    if replica_count(spec).is_some() {
+        spec["Mode"]["Replicated"]["Replicas"] = json!(0);
+        remove_label(spec, TEMPORARY_REPLICAS);
+    } else {
+        let all: Value = constraints(spec).cloned().chain([json!(NO_NODE)]).collect();
+        spec["TaskTemplate"]["Placement"]["Constraints"] = all;
+    }
+}
+
+/// Undoes [`stop`].
+pub fn start(spec: &mut Value) {
+    match (stopped_replicas(spec), replica_count(spec)) {
+        (Some(count), Some(_)) => spec["Mode"]["Replicated"]["Replicas"] = json!(count),
+        (Some(_), None) => {
+            let others: Value = constraints(spec)
+                .filter(|one| *one != NO_NODE)
+                .cloned()
+                .collect();
+            spec["TaskTemplate"]["Placement"]["Constraints"] = others;
+        }
+        (None, _) => {}
+    }
+    remove_label(spec, STOPPED_LABEL);
+}
+
+fn remove_label(spec: &mut Value, label: &str) {
+    if let Some(labels) = spec.get_mut("Labels").and_then(Value::as_object_mut) {
+        labels.remove(label);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_start_restores_the_service_even_after_two_stops() {
+        for mode in [
+            json!({ "Replicated": { "Replicas": 3 } }),
+            json!({ "Global": {} }),
+        ] {
+            let placement = json!({ "Placement": { "Constraints": ["node.role == worker"] } });
+            let running = json!({ "Labels": {}, "Mode": mode, "TaskTemplate": placement });
+            let mut spec = running.clone();
+            stop(&mut spec, 3);
+            stop(&mut spec, 0);
+            assert_eq!(stopped_replicas(&spec), Some(3));
+            start(&mut spec);
+            assert_eq!(spec, running);
+        }
+    }
+
+    #[test]
+    fn a_service_that_docker_has_scaled_up_is_not_stopped() {
+        let mut spec = json!({ "Mode": { "Replicated": { "Replicas": 3 } } });
+        stop(&mut spec, 3);
+        spec["Mode"]["Replicated"]["Replicas"] = json!(1);
+        assert!(!is_stopped(&spec));
+        start(&mut spec);
+        assert_eq!(replica_count(&spec), Some(1));
+    }
+}

@@ -1,0 +1,158 @@
+//! `swarmer stop`, `start` and `cp`, the control of scheduled jobs, and short names.
+
+use anyhow::{Result, ensure};
+use harness::Cluster;
+
+use super::super::{Project, until};
+
+const FILE: &str = r#"
+services:
+  db: { image: BASE, APP, volumes: ["data:/data"] }
+  web:
+    image: BASE
+    command: [sh, -c, "echo welcome >/www/index.html; exec httpd -f -p 80 -h /www"]
+    stop_signal: SIGKILL
+    depends_on: [db]
+    deploy: { replicas: 2 }
+  agent: { image: BASE, APP, deploy: { mode: global } }
+volumes: { data: }
+"#;
+const WITH_JOB: &str = r#"
+services:
+  web: { image: BASE, APP, environment: { RELEASE: NUMBER }, volumes: ["media:/media"] }
+  report:
+    image: BASE
+    command: [sh, -c, "echo begun; exec sleep 100000"]
+    stop_signal: SIGKILL
+    labels: { swarmer.cron: "0 3 1 1 *" }
+volumes: { media: }
+"#;
+
+pub(super) fn check(cluster: &Cluster) -> Result<()> {
+    let project = Project::new(cluster, "halt")?;
+    project.write_compose(FILE)?;
+    project.run("up --host web:80=halt.example.com --ca cluster")?;
+    copies_both_ways(&project)?;
+    project.run("scale web=3")?;
+    let said = project.run("stop")?;
+    ensure!(
+        said.find("halt_web was") < said.find("halt_db was"),
+        "{said}"
+    );
+    for node in cluster.nodes() {
+        let running = super::super::sh(node, "docker ps --format {{.Names}}")?;
+        ensure!(!running.contains("halt_"), "{running}");
+    }
+    ensure!(
+        project.run("ps halt")?.matches("is stopped").count() == 3,
+        "a service is not stopped"
+    );
+    project.script(
+        "echo offline >row; swarmer cp row db:/data/; swarmer cp db:/data/row - | tar -xO",
+        "offline",
+    )?;
+    project.fails("cp row db:/etc", "in none of its volumes")?;
+    let (_, status) = project.attempt("status")?;
+    let mut findings = status.lines().filter(|line| !line.contains("backup"));
+    ensure!(!findings.any(|line| line.contains("halt_")), "{status}");
+
+    let run = project.script("swarmer run -d db 2>/dev/null", "halt_db-run-")?;
+    project.fails("start web", "would write to halt_data while halt_db-run-")?;
+    project.fails("up", "would write to halt_data while halt_db-run-")?;
+    project.docker(&format!("service rm {}", run.trim()))?;
+    project.prints("start web", "halt_db was started\nhalt_web was started")?;
+    project.prints("ps web", "3/3")?;
+    until(cluster, "the site is back", || {
+        project.https("halt.example.com", "/")
+    })?;
+    project.prints("start agent", "halt_agent was started")?;
+    project.prints("ps agent", "2 (global)")?;
+    project.run("stop web agent")?;
+    project.run("up")?;
+    project.prints("ps web", "2/2")?;
+    project.prints("ps agent", "2 (global)")?;
+    project.prints("exec db cat /data/row", "offline").map(drop)
+}
+
+fn copies_both_ways(project: &Project<'_>) -> Result<()> {
+    let make = "mkdir -p tree/empty; head -c 30000000 /dev/urandom >'tree/a b'; chmod 750 'tree/a b'; ln -s ../row tree/link";
+    let copy = "swarmer cp tree db:/data; swarmer cp db:/data/tree copy; swarmer cp copy/. db:/data/tree/empty";
+    let compare =
+        "diff -r --no-dereference tree copy; swarmer exec db stat -c %a '/data/tree/empty/a b'";
+    project.script(&format!("{make}; {copy}; {compare}"), "750")?;
+    let each = "for i in 1 2; do swarmer cp --index $i web:/renamed got$i; done; cat got1 got2";
+    project.script(
+        &format!("echo one >note; swarmer cp note web:/renamed; {each}"),
+        "one\none",
+    )?;
+    project.script(
+        "tar -c note | swarmer cp - db:/data; swarmer cp db:/data/note tree; cat tree/note",
+        "one",
+    )?;
+    project.fails("cp db:/missing .", "/missing")?;
+    project
+        .fails("cp note db:/missing/", "does not exist")
+        .map(drop)
+}
+
+pub(super) fn check_jobs(cluster: &Cluster) -> Result<()> {
+    let project = Project::new(cluster, "cms")?;
+    project.write_compose(&WITH_JOB.replace("NUMBER", "1"))?;
+    project.run("up")?;
+    project.run("job run -d report")?;
+    until(cluster, "the run has begun", || {
+        project.prints("job logs report", "begun")
+    })?;
+    project.prints("job stop report", "Stopped run")?;
+    project.prints("job stop report", "is not running")?;
+    project.prints("job logs report", "begun")?;
+    project.prints("ps report", "scheduled")?;
+    project.prints("job pause report", "is paused")?;
+    project.write_compose(&WITH_JOB.replace("NUMBER", "2"))?;
+    project.run("up")?;
+    project.prints("stack rollback --dry-run", "Rollback of cms to deploy 1")?;
+    project.prints("job ls", "paused")?;
+    project.prints("job resume report", "The next run is due")?;
+
+    project.run("job run -d report")?;
+    project.run("stop report")?;
+    until(cluster, "the schedule is stopped", || {
+        project.prints("job history report", "Next run: stopped")
+    })?;
+    ensure!(
+        project
+            .run("job history report")?
+            .matches("stopped on request")
+            .count()
+            == 2,
+        "a run continues"
+    );
+    project.prints("stack rollback 1 --yes", "cms_report stays stopped")?;
+    project.run("start")?;
+    until(cluster, "the schedule continues", || {
+        project.prints("job ls report", "-01-01 03:00")
+    })?;
+
+    for (line, expected) in [
+        ("ps web", "cms_web"),
+        ("why web", "cms_web"),
+        ("why cms", "the schedule of job cms_report was paused"),
+        ("volume pin media", "cms_media is pinned"),
+        ("volume ls media", "BACKUP"),
+        ("volume backup media", "cms_media is backed up"),
+        ("stack history", "rollback to 1"),
+    ] {
+        project.prints(line, expected)?;
+    }
+    project.fails("why wbe", "there is no node, service or stack")?;
+    // A name that selected something in version 0.3.0 keeps its meaning.
+    project.docker(&format!(
+        "service create -d --name report --replicas 0 {}",
+        super::BASE
+    ))?;
+    ensure!(
+        !project.run("ps report")?.contains("cms_report"),
+        "the short name has won"
+    );
+    Ok(())
+}
