@@ -6,8 +6,9 @@ use std::sync::Arc;
 use swarmer_core::model::{Member, MemberStatus};
 use swarmer_plan::deploys::executors::mixed_versions_warning;
 use swarmer_plan::deploys::project::{Command, PROJECTS};
-use swarmer_plan::deploys::restarts::Restarts;
+use swarmer_plan::deploys::restarts::{Restarts, left_over};
 use swarmer_plan::deploys::rollout::Goal;
+use swarmer_plan::deploys::verdict::verdict_of;
 use swarmer_plan::deploys::{finished, migrations};
 use swarmer_plan::jobs;
 use swarmer_plan::policy::limit_service_names;
@@ -102,12 +103,17 @@ impl Deploys {
         present: &Observation,
         plan: &mut StackPlan,
     ) -> Result<Goal, DeployError> {
+        let (history, _) = self.history(&stack.name)?;
+        let previous = history.deploys.last().filter(|_| history.removed.is_none());
+        let left =
+            previous.and_then(|one| Some(left_over(one, &verdict_of(&self.store.state(), one)?)));
         let restarts = Restarts {
             present,
             is_up: options.command == Command::Up,
             is_rollback: options.back.is_some(),
             unedited: &options.unedited,
             undone: &self.undone_jobs(stack, present)?,
+            left_over: &left.unwrap_or_default(),
         };
         let mut forced = restarts.plan(stack, plan);
         let goal = Goal::of(stack, &options.skipped);

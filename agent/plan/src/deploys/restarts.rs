@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
+use super::Deploy;
+use super::verdict::Verdict;
 use crate::spec::job_labels::is_template;
 use crate::spec::json::{container_spec, endpoint_ports, items, replica_count, string};
 use crate::spec::pins::{ServiceVolumes, has_data};
@@ -32,6 +34,21 @@ pub struct Restarts<'r> {
     pub unedited: &'r BTreeSet<String>,
     /// The jobs whose last run a restore has undone, each with the restored volume.
     pub undone: &'r BTreeMap<String, String>,
+    /// The result of [`left_over`].
+    pub left_over: &'r BTreeSet<String>,
+}
+
+/// The restarts that the previous deploy has not reached, although it has replaced other services. Their causes
+/// are no changes any more, so the next deploy would not find them again.
+#[must_use]
+pub fn left_over(previous: &Deploy, verdict: &Verdict) -> BTreeSet<String> {
+    let is_interrupted = !previous.ran && !verdict.attempted.is_empty();
+    let restarts = previous
+        .changes
+        .iter()
+        .filter(|one| one.act == Act::Update && one.keys.is_empty());
+    let left = restarts.filter(|one| is_interrupted && !verdict.applied.contains(&one.service));
+    left.map(|one| one.service.clone()).collect()
 }
 
 impl Restarts<'_> {
@@ -87,6 +104,12 @@ impl Restarts<'_> {
         let is_off = is_template(spec) || replica_count(spec) == Some(0);
         if replaced.contains(name) || is_off || is_job && self.is_rollback {
             return None;
+        }
+        if self.left_over.contains(name) {
+            return Some(
+                "It starts again, because the previous deploy ended before it could do that."
+                    .to_owned(),
+            );
         }
         if self.is_up && stack.is_awaited(name) {
             if let Some(volume) = self.undone.get(name) {

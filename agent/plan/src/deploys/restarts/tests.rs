@@ -1,8 +1,8 @@
-use serde_json::json;
-
 use super::*;
 use crate::spec::stack::StackFile;
 use crate::stacks::stack_changes::service_changes;
+use serde_json::json;
+use swarmer_core::model::{NodeId, Operator};
 
 /// A stack that is deployed, without virtual IPs.
 struct Case {
@@ -10,6 +10,7 @@ struct Case {
     is_rollback: bool,
     unedited: BTreeSet<String>,
     undone: BTreeMap<String, String>,
+    left_over: BTreeSet<String>,
 }
 
 impl Case {
@@ -36,6 +37,7 @@ impl Case {
             is_rollback: false,
             unedited: BTreeSet::new(),
             undone: BTreeMap::new(),
+            left_over: BTreeSet::new(),
         };
         case.container("db")["Mounts"] = json!([{ "Type": "volume", "Source": "data" }]);
         case
@@ -63,6 +65,7 @@ impl Case {
             is_rollback: self.is_rollback,
             unedited: &self.unedited,
             undone: &self.undone,
+            left_over: &self.left_over,
         };
         let restarted = restarts.plan(&mut self.stack, &mut plan);
         let written = plan
@@ -120,4 +123,26 @@ fn without_virtual_ips_a_front_server_restarts_after_its_backend() {
 
     case.stack.services.get_mut("web").unwrap()["EndpointSpec"] = Value::Null;
     assert_eq!(case.edit("web").0, "");
+}
+
+#[test]
+fn the_retry_of_an_interrupted_deploy_still_restarts_the_front_server() {
+    let changed = |service, keys| json!({ "service": service, "act": "update", "keys": keys });
+    let previous = json!({
+        "number": 2, "begun": 0, "by": "", "operator": Operator::Root, "content": "", "size": 0, "kept": [],
+        "carrier": NodeId::from(1), "images": {}, "jobs": [], "progress": "replaced", "ran": false,
+        "changes": [changed("web", "image"), changed("nginx", "")],
+    });
+    let previous: Deploy = serde_json::from_value(previous).unwrap();
+    for (written, restarted) in [("", ""), ("web", "nginx"), ("web nginx", "")] {
+        let applied: BTreeSet<String> = written.split_whitespace().map(str::to_owned).collect();
+        let verdict = Verdict {
+            attempted: applied.clone(),
+            applied,
+            ..Verdict::default()
+        };
+        let mut case = Case::new();
+        case.left_over = left_over(&previous, &verdict);
+        assert_eq!(case.edit("").0, restarted, "{written}");
+    }
 }
