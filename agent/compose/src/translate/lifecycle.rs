@@ -1,21 +1,20 @@
-//! When a service's tasks start, restart and are replaced: jobs, `restart`, health checks and the update order.
+//! When a service's tasks start and restart: jobs, `restart` and health checks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 use swarmer_core::config::diagnostics::Diagnostics;
 use swarmer_plan::spec::job_labels;
-use swarmer_plan::spec::json::endpoint_ports;
 use swarmer_plan::spec::stack::Condition;
 
 use super::super::deploy;
 use super::super::keys::Keys;
 use super::context::{Context, Service, items};
 
-const SECOND: i64 = 1_000_000_000;
+pub(super) const SECOND: i64 = 1_000_000_000;
 /// Swarm kills an unhealthy task, whereas Compose only marks it. Failed checks do not count during this period,
 /// which ends at the first successful check.
-const START_PERIOD: i64 = 30 * 60 * SECOND;
+pub(super) const START_PERIOD: i64 = 30 * 60 * SECOND;
 /// A service's name resolves only when the service is healthy, so it is checked often while it starts.
 const START_INTERVAL: i64 = 2 * SECOND;
 
@@ -194,44 +193,4 @@ pub(super) fn await_resolvable_names(
         let text = format!("is deployed when {}", awaited.join(" and "));
         context.notes.add(service.name, text);
     }
-}
-
-/// Updates a service behind the proxy start-first if two of its containers can run at once. `has_exclusive_data`:
-/// the service writes to storage that may not tolerate a second writer.
-pub(super) fn update_order(
-    context: &Context<'_>,
-    service: &mut Service<'_>,
-    has_exclusive_data: bool,
-) {
-    let is_on_node = |port: &Value| port["PublishMode"] == "host" && port["PublishedPort"] != 0;
-    let holds_node_port =
-        service.uses_host_network() || endpoint_ports(&service.spec).any(is_on_node);
-    let order = &service.spec["UpdateConfig"]["Order"];
-    if order == "start-first" && holds_node_port {
-        let text = "the update order is start-first, but the old container holds a port of its node, so the new one needs another node";
-        context.notes.warn(service.name, text);
-    }
-    if !order.is_null() || !service.is_behind_proxy() || service.is_job() {
-        return;
-    }
-    let is_limited = service.spec["TaskTemplate"]["Placement"]["MaxReplicas"].as_u64() > Some(0);
-    let obstacles = [
-        (
-            has_exclusive_data,
-            "its data may not tolerate a second writer",
-        ),
-        (holds_node_port, "it holds a port of its node"),
-        (is_limited, "of max_replicas_per_node"),
-    ];
-    if let Some((_, reason)) = obstacles.iter().find(|(applies, _)| *applies) {
-        let text = format!("an update stops the old container first, because {reason}");
-        return context.notes.add(service.name, text);
-    }
-    let update = &mut service.spec["UpdateConfig"];
-    if update.is_null() {
-        update["Parallelism"] = json!(1);
-    }
-    update["Order"] = json!("start-first");
-    let text = "an update starts the new container before it stops the old one";
-    context.notes.add(service.name, text);
 }

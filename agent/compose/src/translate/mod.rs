@@ -3,6 +3,7 @@
 //! The reader of stack files reads the keys that both dialects share. The modules here add what only Compose has,
 //! and describe each translation in a note. `docs/reference/compose.md` lists the translations.
 
+mod backends;
 mod binds;
 mod build;
 mod classify;
@@ -23,6 +24,7 @@ mod start_limits;
 mod survey;
 mod tmpfs;
 mod unsupported;
+mod updates;
 mod volumes;
 
 #[cfg(test)]
@@ -194,12 +196,7 @@ fn translate_services(context: &Context<'_>, entries: &[(&str, Field<'_>)]) -> T
     let binds = binds::decide(context, &mut mounts, &mut choices);
     let volumes = Volumes::mount(context, &mut services, &mounts, &binds);
     let pinned = volumes.pin(context, &mut services);
-    let jobs = services.iter().filter(|one| one.is_job());
-    let jobs: BTreeSet<&str> = jobs.map(|one| one.name).collect();
-    for service in &mut services {
-        let has_exclusive_data = volumes.has_exclusive_data(service, &jobs);
-        lifecycle::update_order(context, service, has_exclusive_data);
-    }
+    updates::translate(context, &mut services, &volumes);
 
     let mut stack = assemble(context, entries, &services);
     start_limits.retain(|name, _| {

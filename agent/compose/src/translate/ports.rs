@@ -1,8 +1,10 @@
 //! The key `ports`. A port is published only with the operator's consent, and never if it was bound to one address.
 
+use std::cell::RefCell;
 use std::net::IpAddr;
 
 use serde_json::{Value, json};
+use swarmer_core::config::diagnostics::Diagnostics;
 use swarmer_core::config::field::Field;
 use swarmer_plan::spec::choices::Choices;
 use swarmer_plan::spec::stack::Stack;
@@ -129,12 +131,23 @@ pub fn withhold_declined_ports(choices: &Choices, stack: &mut Stack) {
 }
 
 pub(super) fn read(context: &Context<'_>, service: &Field<'_>) -> Vec<Port> {
-    let mut keys = Keys::only(service, &["ports"], context.errors);
+    parse(service, context.errors)
+}
+
+/// The container's TCP ports. [`read`] reports the errors.
+pub(super) fn tcp_targets(service: &Field<'_>) -> impl Iterator<Item = u16> + use<> {
+    let ports = parse(service, &RefCell::default()).into_iter();
+    let tcp = ports.filter(|port| port.protocol == "tcp");
+    tcp.map(|port| port.target.0)
+}
+
+fn parse(service: &Field<'_>, errors: &RefCell<Diagnostics>) -> Vec<Port> {
+    let mut keys = Keys::only(service, &["ports"], errors);
     let mut ports = Vec::new();
     for field in keys.items("ports") {
         let port = match field.scalar() {
             Some(text) => Port::short(&text),
-            None => Port::long(Keys::new(field.clone(), context.errors)),
+            None => Port::long(Keys::new(field.clone(), errors)),
         };
         match port {
             Some(port) => ports.push(port),

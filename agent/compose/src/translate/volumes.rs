@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 use swarmer_plan::spec::checksum::checksum;
 use swarmer_plan::spec::choices::MountKind;
+use swarmer_plan::spec::json::string;
 use swarmer_plan::spec::labels::{CACHE_LABEL, SHARED_LABEL};
 use swarmer_plan::spec::stack::Stack;
 
@@ -15,6 +16,15 @@ use super::classify::{holds_data, may_be_database, may_be_edited};
 use super::context::{Context, Service, items, push};
 use super::mounts::ServiceMount;
 use super::{configs, names};
+
+const SERVED_DIRECTORIES: &[&str] = &[
+    "assets",
+    "media",
+    "mediafiles",
+    "static",
+    "staticfiles",
+    "uploads",
+];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PinnedVolume {
@@ -288,15 +298,22 @@ impl Volumes {
 
     /// Whether the service writes to storage that no other running service writes to. Storage that the file
     /// already gives several writers is taken to tolerate one more during an update, unless it may be a database.
-    pub(super) fn has_exclusive_data(&self, service: &Service<'_>, jobs: &BTreeSet<&str>) -> bool {
+    ///
+    /// `web_servers` is given for a backend. They only serve its files, even if their mounts are not read-only.
+    pub(super) fn has_exclusive_data(
+        &self,
+        service: &Service<'_>,
+        jobs: &BTreeSet<&str>,
+        web_servers: Option<&BTreeSet<String>>,
+    ) -> bool {
+        let is_writer = |name: &&String| {
+            !jobs.contains(name.as_str()) && web_servers.is_none_or(|all| !all.contains(*name))
+        };
         let mut mounts = items(&service.spec["TaskTemplate"]["ContainerSpec"]["Mounts"]);
         mounts.any(|mount| {
             let source = mount["Source"].as_str().unwrap_or_default();
             let is_shared = self.by_name.get(source).is_some_and(|volume| {
-                let running = volume
-                    .writers
-                    .iter()
-                    .filter(|name| !jobs.contains(name.as_str()));
+                let running = volume.writers.iter().filter(is_writer);
                 let target = mount["Target"].as_str().unwrap_or_default();
                 volume.is_cache() || running.count() > 1 && !may_be_database(source, target)
             });
@@ -304,7 +321,29 @@ impl Volumes {
                 && !source.is_empty()
                 && !source.ends_with(".sock")
                 && !is_shared
+                && !web_servers.is_some_and(|all| self.is_served(mount, all))
         })
+    }
+
+    /// Whether the mount is a directory of static files or uploads that one of the web servers also mounts.
+    fn is_served(&self, mount: &Value, web_servers: &BTreeSet<String>) -> bool {
+        let volume = self.by_name.get(string(&mount["Source"]));
+        volume.is_some_and(|volume| !volume.is_cache() && !volume.users.is_disjoint(web_servers))
+            && SERVED_DIRECTORIES.contains(&names::file_name(string(&mount["Target"])))
+    }
+
+    /// Declares that a backend's old and new container may both write the files that the web servers serve.
+    pub(super) fn share_served_files(
+        &self,
+        service: &mut Service<'_>,
+        web_servers: &BTreeSet<String>,
+    ) {
+        let mounts = service.container().get_mut("Mounts");
+        for mount in mounts.and_then(Value::as_array_mut).into_iter().flatten() {
+            if mount["ReadOnly"] != true && self.is_served(mount, web_servers) {
+                mount["VolumeOptions"]["Labels"][SHARED_LABEL] = json!("true");
+            }
+        }
     }
 }
 

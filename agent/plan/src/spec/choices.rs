@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-/// An image's `VOLUME`, `EXPOSE`, `USER` and `HEALTHCHECK` instructions.
+
+/// What a translation needs to know about an image.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ImageFacts {
     pub volumes: Vec<String>,
@@ -16,6 +17,9 @@ pub struct ImageFacts {
     /// `None`: the image has no health check, or that is unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub health_check: Option<HealthTiming>,
+    /// Whether the image shows signs of `/bin/sh`. `None`: its settings were not read, or version 0.3.0 read them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub has_shell: Option<bool>,
 }
 
 /// The timing of a health check, in nanoseconds. Zero stands for Docker's default.
@@ -44,6 +48,13 @@ impl HealthTiming {
             retries: read("Retries", defaults.retries),
         }
     }
+}
+
+/// Whether a command, given as a list of words, runs a shell or a shell script.
+#[must_use]
+pub fn is_shell_command(words: &Value) -> bool {
+    let program = words[0].as_str().unwrap_or_default();
+    matches!(program.rsplit(['/', '.']).next(), Some("sh" | "bash"))
 }
 
 /// The decisions that a stack remembers between deploys. Services have the names that the file gives them.

@@ -6,6 +6,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::json::{container_spec, items};
+
+/// The last word of the health check that `swarmer up` adds to a web server's backend.
+pub const PORT_CHECK: &str = "swarmer-port-check";
+
 /// What must be true of a dependency before the dependent service is created or updated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]

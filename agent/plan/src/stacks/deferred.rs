@@ -5,7 +5,8 @@ use serde_json::Value;
 
 use super::stack_changes::{ServiceChanges, StackProblem};
 use crate::spec::json::{container_spec, items, string};
-use crate::spec::labels::IMAGE_LABEL;
+use crate::spec::labels::{IMAGE_LABEL, SHARED_LABEL};
+use crate::spec::stack::PORT_CHECK;
 
 /// The lists of words whose quotes version 0.3.0 did not compare.
 const COMMANDS: [&str; 3] = ["/Command", "/Args", "/Healthcheck/Test"];
@@ -61,7 +62,37 @@ pub fn without_new_settings(present: &Value, wanted: &Value, is_pulled_by_policy
             }
         }
     }
+    leave_out_backend_settings(present, &mut spec);
     spec
+}
+
+/// Leaves out what `swarmer up` adds to a web server's backend, so that its new container can start first.
+fn leave_out_backend_settings(present: &Value, spec: &mut Value) {
+    let old = container_spec(present);
+    let starts_first = spec["UpdateConfig"]["Order"] == "start-first";
+    let new = &mut spec["TaskTemplate"]["ContainerSpec"];
+    let is_added = items(&new["Healthcheck"]["Test"]).any(|word| word == PORT_CHECK);
+    if is_added && old["Healthcheck"]["Test"][0].is_null() {
+        new["Healthcheck"] = old["Healthcheck"].clone();
+    }
+    let mounts = new.get_mut("Mounts").and_then(Value::as_array_mut);
+    let mut has_exclusive_data = false;
+    for mount in mounts.filter(|_| starts_first).into_iter().flatten() {
+        let was_exclusive = items(&old["Mounts"]).any(|had| {
+            had["Source"] == mount["Source"]
+                && had["VolumeOptions"]["Labels"][SHARED_LABEL].is_null()
+        });
+        let labels = mount.pointer_mut("/VolumeOptions/Labels");
+        if let Some(labels) = labels
+            .and_then(Value::as_object_mut)
+            .filter(|_| was_exclusive)
+        {
+            has_exclusive_data |= labels.remove(SHARED_LABEL).is_some();
+        }
+    }
+    if has_exclusive_data {
+        spec["UpdateConfig"]["Order"] = present["UpdateConfig"]["Order"].clone();
+    }
 }
 
 /// The name of a config or secret that replaces a bind-mounted file ends with a hash.
@@ -100,6 +131,44 @@ mod tests {
 
     fn key(name: &str, mode: u32) -> Value {
         json!({ "Secrets": [{ "SecretName": name, "File": { "Name": "/key", "Mode": mode } }] })
+    }
+
+    fn check(test: &[&str], retries: u32) -> Value {
+        json!({ "Healthcheck": { "Test": test, "Retries": retries, "StartPeriod": 1 } })
+    }
+
+    #[test]
+    fn a_backend_with_data_keeps_its_container_until_it_is_edited() {
+        let backend = |mut container: Value, labels: Value, order: Option<&str>| {
+            let options = json!({ "Labels": labels });
+            container["Mounts"] = json!([{ "Source": "media", "VolumeOptions": options }]);
+            let mut spec = spec(&container);
+            spec["UpdateConfig"]["Order"] = json!(order);
+            spec
+        };
+        let (shared, first) = (json!({ SHARED_LABEL: "true" }), Some("start-first"));
+        let (added, own) = (["CMD", "x", PORT_CHECK], ["CMD", "x"]);
+        for (had, was_shared, test, restarts, order) in [
+            (&[][..], false, &added[..], false, None),
+            (&[], true, &added, false, first),
+            (&own, false, &own, false, None),
+            (&[], true, &own, true, first),
+            (&own, true, &added, true, first),
+            (&["NONE"], true, &added, true, first),
+        ] {
+            let labels = if was_shared {
+                shared.clone()
+            } else {
+                json!({})
+            };
+            let present = backend(check(had, u32::from(had == test)), labels, None);
+            let wanted = backend(check(test, 1), shared.clone(), first);
+            assert!(service_changes("web", Some(&present), &wanted).replaces_tasks());
+            let kept = without_new_settings(&present, &wanted, false);
+            let found = service_changes("web", Some(&present), &kept).replaces_tasks();
+            let found = (found, kept["UpdateConfig"]["Order"].as_str());
+            assert_eq!(found, (restarts, order), "{had:?} {was_shared} {test:?}");
+        }
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! Each test loads a project from files in memory, and translates it.
 
+mod backends;
 mod changes;
 mod services;
 mod storage;

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use swarmer_plan::deploys::project::ImageAnswer;
-use swarmer_plan::spec::choices::{HealthTiming, ImageFacts};
-use swarmer_plan::spec::json::{container_spec, string};
+use swarmer_plan::spec::choices::{HealthTiming, ImageFacts, is_shell_command};
+use swarmer_plan::spec::json::{container_spec, items, string};
 use swarmer_plan::volumes::declared_volumes;
 use swarmer_runtime::http_client::{AgentClient, Request, Target, escape, escape_path};
 
@@ -15,10 +15,25 @@ use crate::docker::local::LocalEngine;
 use crate::docker::specs::registry_of;
 
 const PULL_TIMEOUT: Duration = Duration::from_mins(30);
+/// A `RUN` instruction, and the commands of the usual base images.
+const SHELL_STEPS: [&str; 5] = [
+    "/bin/sh -c ",
+    r#"CMD ["sh"]"#,
+    r#"CMD ["/bin/sh"]"#,
+    r#"CMD ["bash"]"#,
+    r#"CMD ["/bin/bash"]"#,
+];
 
-/// `config` has the container settings of an image's configuration.
+/// `config` has the container settings of an image's configuration, and `history` the steps of its build.
 #[must_use]
-pub fn of_config(config: &Value) -> ImageFacts {
+pub fn of_config(config: &Value, history: &Value) -> ImageFacts {
+    // The legacy builder records steps that run nothing as shell comments.
+    let has_run_shell = items(history).any(|step| {
+        let line = step["created_by"].as_str().or(step["CreatedBy"].as_str());
+        let line = line.unwrap_or_default().replace("/bin/sh -c #(nop)", "");
+        SHELL_STEPS.iter().any(|step| line.contains(step))
+    });
+    let starts_shell = is_shell_command(&config["Entrypoint"]) || is_shell_command(&config["Cmd"]);
     let ports = config["ExposedPorts"].as_object().into_iter().flatten();
     let ports = ports.filter_map(|(port, _)| port.trim_end_matches("/tcp").parse().ok());
     let check = &config["Healthcheck"];
@@ -28,15 +43,18 @@ pub fn of_config(config: &Value) -> ImageFacts {
         exposed_ports: ports.collect(),
         user: Some(string(&config["User"]).to_owned()),
         health_check: has_check.then(|| HealthTiming::of(check, HealthTiming::default())),
+        has_shell: Some(has_run_shell || starts_shell),
     }
 }
 
 impl LocalEngine {
     /// Returns `None` if this engine lacks the image.
     pub async fn image_facts(&self, image: &str) -> Option<ImageFacts> {
-        let path = format!("/images/{}/json", escape_path(image));
-        let found = self.get("image inspect", &path).await.ok()?;
-        Some(of_config(&found["Config"]))
+        let [config, history] =
+            ["json", "history"].map(|part| format!("/images/{}/{part}", escape_path(image)));
+        let found = self.get("image inspect", &config).await.ok()?;
+        let history = self.get("image history", &history).await;
+        Some(of_config(&found["Config"], &history.unwrap_or_default()))
     }
 
     /// Reads the image that the tag names in its registry now. The engine pulls the image if it lacks it, because
@@ -96,5 +114,26 @@ impl LocalEngine {
             let reason = last["error"].as_str().or_else(|| last["message"].as_str());
             reason.unwrap_or("Docker did not pull the image").to_owned()
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_image_has_a_shell_if_its_build_or_its_command_runs_one() {
+        for (command, step, expected) in [
+            ("/app", "COPY app / # buildkit", false),
+            ("/app", "/bin/sh -c #(nop) COPY file:1 in /", false),
+            ("/app", "RUN /bin/sh -c make # buildkit", true),
+            ("/app", r#"/bin/sh -c #(nop)  CMD ["/bin/sh"]"#, true),
+            ("/bin/ssh", "", false),
+            ("/start.sh", "", true),
+        ] {
+            let history = json!([{ "created_by": step }]);
+            let facts = of_config(&json!({ "Cmd": [command] }), &history);
+            assert_eq!(facts.has_shell, Some(expected), "{command} {step}");
+        }
     }
 }

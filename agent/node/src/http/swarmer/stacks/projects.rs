@@ -239,7 +239,7 @@ pub(crate) async fn image(api: Api, request: Request) -> Outcome {
     api.store().linearize().await?;
     let stored = async { api.parts().images().ok()?.config(&image).await };
     let mut answer = match stored.await {
-        Some(config) => ImageAnswer::Found(facts::of_config(&config["config"])),
+        Some(config) => ImageAnswer::Found(facts::of_config(&config["config"], &config["history"])),
         None if fetch => Box::pin(engine.fetch_image_facts(&image, &logins)).await,
         None => ImageAnswer::Unknown {
             reason: "no node has the image".to_owned(),
