@@ -370,6 +370,13 @@ soak)
     [ -d /usr/lib/postgresql ] || want postgresql
     have patroni patroni
     [ -d /usr/lib/python3/dist-packages/consul ] || want python3-consul
+    # Machines with their own kernel (tests/src/uml), and the applications that `swarmer up` deploys.
+    have linux.uml user-mode-linux
+    have modprobe kmod
+    have nginx nginx
+    for module in django gunicorn psycopg2 pkg_resources; do
+        [ -d /usr/lib/python3/dist-packages/$module ] || want "python3-$(echo $module | tr _ -)"
+    done
     ;;
 bench)
     have dnsmasq dnsmasq-base

@@ -5,7 +5,7 @@
 # The scheduled workflow runs each part as a job. If a part takes nearly an hour, divide it.
 set -u
 cd "$(dirname "$0")/.." || exit
-parts='keys images partitions volumes deploys recovery replacement hosts upgrades upgrades-0.2.0 upgrades-0.3.0'
+parts='keys images partitions volumes deploys applications recovery replacement hosts upgrades upgrades-0.2.0 upgrades-0.3.0'
 parts="$parts others engine-host engine-28"
 
 # Several parts repeat short tests of `make test-all`, with the release binary and more rounds of faults.
@@ -13,7 +13,8 @@ keys='test(/::(kv_faults|histories)::/)'
 images='test(/^soak::images::|^cluster::images::faults::i1_no/)'
 partitions='test(/^soak::volumes::partitions::/)'
 volumes="test(/^(soak|docker)::volumes::/) - $partitions"
-deploys='test(/^soak::(stacks|up)::|::deploy_faults::/)'
+applications='test(/^soak::up::(django|virtual_ips)::/)'
+deploys="test(/^soak::(stacks|up)::|::deploy_faults::/) - $applications"
 recovery='test(/^(soak|docker)::recovery::/)'
 replacement='test(/^(soak|docker)::(replacement|swarm_recovery)::/)'
 hosts='test(/^soak::(hosts|demo_docker|node_checks|proxy)::/) - test(::two_versions::)'
@@ -21,7 +22,8 @@ upgrades='test(/::(upgrade|two_versions)::/)'
 # These tests do not start the release that SWARMER_OLD_RELEASE names.
 fixed_release='test(/upgrade::(package|volumes|undo|an_image_whose)|pinned_data_moves/)'
 # A new soak test belongs to the part "others" unless one of the other parts matches it.
-assigned="$keys | $images | $partitions | ($volumes) | $deploys | $recovery | $replacement | ($hosts) | $upgrades"
+assigned="$keys | $images | $partitions | ($volumes) | ($deploys) | $applications | $recovery | $replacement"
+assigned="$assigned | ($hosts) | $upgrades"
 engines='test(/^docker::(proxy::from_outside|proxy::labels|silent_nodes|volumes)::/)'
 
 # Sets the filter and the environment of a part, and builds the old release that the part needs.
@@ -32,6 +34,7 @@ prepare() {
     partitions) filter=$partitions ;;
     volumes) filter=$volumes ;;
     deploys) filter=$deploys ;;
+    applications) filter=$applications ;;
     recovery) filter=$recovery ;;
     replacement) filter=$replacement ;;
     hosts) filter=$hosts ;;

@@ -5,6 +5,7 @@
 //! * [`wait`] is the only place that sleeps. A wait names the fact that must become true, and its
 //!   error says what was seen instead.
 //! * [`disk::LossyDisk`] loses unsynced writes in a crash.
+//! * [`uml::Guest`] is a machine of a lab with its own kernel, which has IPVS and ESP.
 //! * [`vm::Vm`] boots the image in an emulated machine; [`vagrant::Project`] has a cluster of them.
 //! * [`amazon::Amazon`] is a fake cloud: metadata, instances, lifecycle hooks, secrets.
 //! * [`vcsim::Vcsim`] simulates a vCenter.
@@ -54,6 +55,7 @@ pub mod smtp;
 pub mod speed;
 pub mod swarm;
 pub mod systemd;
+pub mod uml;
 pub mod users;
 pub mod vagrant;
 pub mod vcsim;

@@ -20,7 +20,7 @@ use super::unit::Unit;
 use crate::process::{self, Process, child_command};
 
 /// The network of every lab.
-pub(super) const SUBNET: Subnet = Subnet([10, 77, 0]);
+pub(crate) const SUBNET: Subnet = Subnet([10, 77, 0]);
 
 /// The process that keeps a set of namespaces alive.
 #[derive(Debug)]

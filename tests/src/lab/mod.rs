@@ -16,8 +16,8 @@ mod unit;
 pub use docker::{Docker, IMAGE_ENGINE, NEWEST_ENGINE};
 pub use engine::Engine;
 pub(crate) use engine::busybox_tar;
-pub(crate) use machine::link_docker_plugins;
 pub use machine::{Holder, Machine};
+pub(crate) use machine::{SUBNET, link_docker_plugins};
 pub use network::Lab;
 pub(crate) use network::remove_cgroups;
 

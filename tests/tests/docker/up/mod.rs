@@ -254,7 +254,7 @@ impl<'c> Project<'c> {
         Ok(text)
     }
 
-    fn fails(&self, line: &str, expected: &str) -> Result<String> {
+    pub(crate) fn fails(&self, line: &str, expected: &str) -> Result<String> {
         let (has_succeeded, text) = self.attempt(line)?;
         ensure!(
             !has_succeeded && text.contains(expected),

@@ -1,4 +1,7 @@
 //! The long tests of `swarmer up`.
 
+mod django;
 mod example;
 mod shop;
+mod virtual_ips;
+mod visitor;

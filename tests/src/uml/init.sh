@@ -1,0 +1,36 @@
+#!/bin/sh
+# The first process of a User-mode Linux machine. Its root is the file system of a lab's machine, read-only. Changes
+# to /etc and /var/lib go to the machine's disk. The kernel's command line sets ADDRESS and GATEWAY.
+set -eu
+export PATH=/usr/sbin:/usr/bin HOME=/run/home TMPDIR=/run/tmp
+mount -t proc proc /proc
+mount -t sysfs sys /sys
+mount -t cgroup2 cgroup /sys/fs/cgroup
+mount -t tmpfs -o mode=755 run /run
+mkdir -p /dev/pts /dev/shm /run/disk /run/home /run/lock /run/tmp /run/usr /run/usr.work
+mount -t devpts devpts /dev/pts
+mount /dev/ubda /run/disk
+mkdir -p /run/disk/etc /run/disk/etc.work /run/disk/lib
+
+modules=/usr/lib/uml/modules/$(uname -r)
+insmod "$modules/kernel/fs/overlayfs/overlay.ko"
+# Unlike the host's file system, an overlay also keeps programs in the page cache between their runs.
+mount -t overlay -o lowerdir=/usr,upperdir=/run/usr,workdir=/run/usr.work usr /usr
+mount -t overlay -o lowerdir=/etc,upperdir=/run/disk/etc,workdir=/run/disk/etc.work etc /etc
+mount --bind /run/disk/lib /var/lib
+mount --make-rshared /
+mkdir -p /usr/lib/modules
+ln -s "$modules" /usr/lib/modules/
+# This kernel has no nftables for IP.
+for tables in iptables ip6tables; do ln -sf "$tables-legacy" "/usr/sbin/$tables"; done
+
+hostname -F /etc/hostname
+ip link set lo up
+ip addr add "$ADDRESS/24" dev eth0
+ip link set eth0 up
+ip route add default via "$GATEWAY"
+
+# The harness sends its scripts to this port, which exists only in the lab's network.
+socat -t 600 TCP-LISTEN:23,fork,reuseaddr EXEC:/bin/sh,stderr &
+# The shell reaps orphans while it waits.
+wait
