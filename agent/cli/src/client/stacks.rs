@@ -2,7 +2,7 @@
 
 mod follow;
 mod old_servers;
-
+mod timeout;
 use std::path::Path;
 use std::time::Duration;
 
@@ -19,6 +19,7 @@ use swarmer_plan::stacks::stack_changes::{Act, StackPlan, StackProblem};
 use swarmer_runtime::http_client::{AgentClient, ClientError, Request, escape, escape_path};
 use swarmer_runtime::task::clock;
 
+pub(crate) use self::timeout::Timeout;
 use super::connect::{self, Connect};
 use super::{docker_logins, projects};
 use crate::failure::Failure;

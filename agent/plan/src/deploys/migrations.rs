@@ -21,7 +21,8 @@ pub fn waits(stack: &Stack, present: &Observation, changed: &BTreeSet<&str>) -> 
         });
         let is_affected = changes_data || stack.with_dependencies(name).iter().any(|one| changed.contains(one.as_str()));
         (is_job && is_running && is_affected).then(|| {
-            format!("the deploy waits until the running job {name} has ended. If the job hangs, end it with `swarmer job stop {name}`")
+            let stop = if service["JobStatus"].is_null() { "stop" } else { "job stop" };
+            format!("the deploy waits until the running job {name} has ended. If the job hangs, end it with `swarmer {stop} {name}`")
         })
     });
     waits.collect()

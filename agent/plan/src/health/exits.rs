@@ -53,7 +53,7 @@ fn finding(failed: &FailedService) -> Finding {
         // The deploy that has run the job reports its failure, and the previous release may work well.
         (ExitKind::JobFailed, _) => {
             Finding::warns(codes::SERVICE_JOB_FAILED, name, "has not completed").next(format!(
-                "{logs}. The next deploy runs the job again, and so does `swarmer restart {name}`."
+                "{logs}. The next deploy that contains the job runs it again."
             ))
         }
         (ExitKind::NotRestarted, running) => {

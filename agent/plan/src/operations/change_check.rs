@@ -264,7 +264,7 @@ pub fn unstoppable(spec: &Value) -> Option<Obstacle> {
     (is_job || is_run(name)).then(|| {
         Obstacle::new(
             format!("{name} cannot be stopped: it runs once, and ends by itself"),
-            format!("To abort it, run `swarmer docker service rm {name}`."),
+            format!("To abort it, run `swarmer job stop {name}`."),
         )
     })
 }

@@ -80,5 +80,21 @@ pub(super) fn check_running_migration(cluster: &Cluster) -> Result<()> {
     })?;
     let log = project.inside("db", "xargs </data/log")?;
     ensure!(log == "begin1 end1 begin2 end2 begin3 end3", "{log}");
+
+    project.inside("db", "touch /data/hold")?;
+    project.write(".env", "V=4")?;
+    project.run("up --detach")?;
+    until(cluster, "the migration hangs", || {
+        project.inside("db", "grep begin4 /data/log")
+    })?;
+    project.prints("job stop migrate", "Aborted during_migrate")?;
+    until(cluster, "the migration's container is gone", || {
+        ensure!(project.docker("ps -q -f name=during_migrate")?.is_empty());
+        Ok(())
+    })?;
+    project.inside("db", "rm /data/hold")?;
+    project.run("up")?;
+    let log = project.inside("db", "xargs </data/log")?;
+    ensure!(log.ends_with("end3 begin4 begin4 end4"), "{log}");
     Ok(())
 }

@@ -16,8 +16,7 @@ use swarmer_plan::stacks::stack_changes::Act;
 use super::volume::pins;
 use super::{deploy_pins, up};
 use crate::client::connect::Connect;
-use crate::client::poll;
-use crate::client::stacks::{Options, StackClient};
+use crate::client::stacks::{Options, StackClient, Timeout};
 use crate::failure::Failure;
 use crate::terminal::{consent, output};
 use crate::text_file;
@@ -57,18 +56,13 @@ pub struct Arguments {
     /// Show the values that the plan masks: those from the environment or an env file, and credentials
     #[arg(long)]
     show_values: bool,
-    /// The deploy fails unless it has succeeded within this time, such as 90s or 2m. Default: 10m, or less for a release that does not work
-    #[arg(long)]
-    timeout: Option<String>,
+    #[command(flatten)]
+    timeout: Timeout,
 }
 
 pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Failure> {
     let options = Options {
-        timeout: arguments
-            .timeout
-            .as_deref()
-            .map(poll::timeout)
-            .transpose()?,
+        timeout: arguments.timeout.explicit()?,
         detach: arguments.detach,
         rollback_on_failure: arguments.rollback_on_failure,
         show_values: arguments.show_values,

@@ -14,6 +14,7 @@ use swarmer_runtime::pki::random;
 use swarmer_runtime::task::clock;
 
 pub(crate) use self::control::stop_run;
+use super::operations::stop::abort_job;
 use crate::client::connect::{self, Connect};
 use crate::client::poll::{self, Poll};
 use crate::client::project::{ProjectOptions, full_name};
@@ -44,7 +45,7 @@ pub enum JobCommand {
         #[arg(short, long)]
         detach: bool,
     },
-    /// Stop the run that is in progress. The schedule continues
+    /// Stop the run of a scheduled job that is in progress, or abort a migration. The schedule continues
     Stop(JobName),
     /// Start no scheduled run until `swarmer job resume`, even after a deploy. A run in progress continues
     Pause(JobName),
@@ -81,12 +82,17 @@ pub(crate) async fn run(command: &JobCommand, connect: &Connect<'_>) -> Result<(
             Box::pin(run_now(&client, &name, *detach, as_json)).await
         }
         JobCommand::Stop(job) => {
-            Box::pin(control::stop(
-                &client,
-                &find(&client, job).await?.name,
-                as_json,
-            ))
-            .await
+            match Box::pin(abort_job(&job.project, &job.job, connect)).await? {
+                true => Ok(()),
+                false => {
+                    Box::pin(control::stop(
+                        &client,
+                        &find(&client, job).await?.name,
+                        as_json,
+                    ))
+                    .await
+                }
+            }
         }
         JobCommand::Pause(job) | JobCommand::Resume(job) => {
             let (name, pause) = (

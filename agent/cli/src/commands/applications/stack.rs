@@ -12,9 +12,8 @@ use swarmer_runtime::http_client::{Request, escape_path};
 use swarmer_runtime::task::clock;
 
 use crate::client::connect::{self, Connect};
-use crate::client::poll;
 use crate::client::project::ProjectOptions;
-use crate::client::stacks::{Options, StackClient, explain};
+use crate::client::stacks::{Options, StackClient, Timeout, explain};
 use crate::failure::Failure;
 use crate::terminal::table::{Table, clean};
 use crate::terminal::{consent, output};
@@ -75,9 +74,8 @@ pub struct Rollback {
     /// Show the values that the plan masks: those from the environment or an env file, and credentials
     #[arg(long)]
     show_values: bool,
-    /// The rollback fails unless it has succeeded within this time, such as 90s or 2m. Default: 10m, or less for a release that does not work
-    #[arg(long)]
-    timeout: Option<String>,
+    #[command(flatten)]
+    timeout: Timeout,
 }
 
 pub(crate) async fn run(command: &StackCommand, connect: &Connect<'_>) -> Result<(), Failure> {
@@ -221,7 +219,7 @@ async fn history(name: &str, connect: &Connect<'_>) -> Result<(), Failure> {
 
 async fn roll_back(rollback: &Rollback, connect: &Connect<'_>) -> Result<(), Failure> {
     let options = Options {
-        timeout: rollback.timeout.as_deref().map(poll::timeout).transpose()?,
+        timeout: rollback.timeout.explicit()?,
         detach: rollback.detach,
         rollback_on_failure: false,
         show_values: rollback.show_values,

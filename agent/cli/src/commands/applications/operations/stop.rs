@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
-use serde_json::Value;
+use serde_json::{Value, json};
 use swarmer_plan::deploys::finished::is_finished;
 use swarmer_plan::operations::change_check::{ServiceChange, unstoppable};
 use swarmer_plan::operations::selection::{display_name, name};
@@ -12,6 +12,7 @@ use swarmer_plan::operations::task::Task;
 use swarmer_plan::spec::job_labels::is_template;
 use swarmer_plan::spec::json::replica_count;
 use swarmer_plan::spec::stopped::is_stopped;
+use swarmer_runtime::http_client::Request;
 
 use super::restart::{Change, Options, Until, carry_out, check, confirm, report};
 use super::services::Services;
@@ -101,6 +102,41 @@ pub(crate) async fn stop(arguments: &StopArguments, connect: &Connect<'_>) -> Re
         }
     }
     report(steps.values().flatten(), connect.json())
+}
+
+/// Ends a running job that has no schedule, and returns whether `wanted` is such a job. Swarm would run the job again
+/// after any update, so its service is removed. The next deploy creates it again.
+pub(crate) async fn abort_job(
+    project: &ProjectOptions,
+    wanted: &str,
+    connect: &Connect<'_>,
+) -> Result<bool, Failure> {
+    // A deployer cannot list the engine's services, but may stop the run of a scheduled job.
+    let Ok(services) = Services::load(project, connect).await else {
+        return Ok(false);
+    };
+    let found = services.one(wanted).ok();
+    let Some(service) =
+        found.filter(|one| !is_template(&one["Spec"]) && unstoppable(&one["Spec"]).is_some())
+    else {
+        return Ok(false);
+    };
+    let name = name(service);
+    let is_running = is_active(&service["Spec"], &services.tasks(&[name]).await?);
+    if is_running {
+        Box::pin(
+            services
+                .engines
+                .manager(Request::delete(&format!("/services/{name}"))),
+        )
+        .await?;
+    }
+    match (connect.json(), is_running) {
+        (true, _) => output::json(&is_running.then(|| json!({ "service": name })))?,
+        (false, true) => output::line(&format!("Aborted {name}, and removed its service."))?,
+        (false, false) => output::line(&format!("{name} is not running."))?,
+    }
+    Ok(true)
 }
 
 /// Whether the service runs, or is going to. A command that has ended is left alone, because a start would repeat it.

@@ -32,9 +32,8 @@ use self::session::Session;
 use super::deploy_pins;
 use super::volume::pins;
 use crate::client::connect::Connect;
-use crate::client::poll;
 use crate::client::project::ProjectOptions;
-use crate::client::stacks::{Options, StackClient, refuse};
+use crate::client::stacks::{Options, StackClient, Timeout, refuse};
 use crate::failure::Failure;
 use crate::terminal::table::clean;
 use crate::terminal::{consent, output};
@@ -83,15 +82,14 @@ pub struct Arguments {
     /// Show the values that the plan masks: those from the environment or an env file, and credentials
     #[arg(long)]
     show_values: bool,
-    /// The deploy fails unless it has succeeded within this time, such as 90s or 2m. Builds do not count. Default: 10m, or less for a release that does not work
-    #[arg(long)]
-    timeout: Option<String>,
+    #[command(flatten)]
+    timeout: Timeout,
 }
 
 impl Arguments {
     fn options(&self) -> Result<Options, Failure> {
         Ok(Options {
-            timeout: self.timeout.as_deref().map(poll::timeout).transpose()?,
+            timeout: self.timeout.explicit()?,
             detach: self.detach,
             rollback_on_failure: self.rollback_on_failure,
             show_values: self.show_values,
@@ -103,13 +101,7 @@ impl Arguments {
 pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Failure> {
     let options = arguments.options()?;
     let is_operator = connect.restricted()?.is_none();
-    let project = arguments.project.load()?;
-    for warning in &project.warnings {
-        output::note(&format!("warning: {}", clean(warning)));
-    }
-    let mut session = Box::pin(Session::open(connect, project)).await?;
-    check_role(arguments, &session, connect)?;
-    session.select(&arguments.services, !arguments.no_deps)?;
+    let mut session = Box::pin(open_session(arguments, connect)).await?;
     // The server refuses such a stack, and the plan shows what a conversion would change.
     let is_refused = session.state.command == Some(Command::Deploy) && !arguments.convert;
     let dry_run = arguments.dry_run || is_refused;
@@ -134,18 +126,13 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     )
     .await?;
     let stack = StackClient::new(connect, translation.stack.clone(), options)?.of_project();
-    let (query, mut body) = (
-        if arguments.convert { "convert" } else { "" },
-        json!(request),
-    );
+    let query = if arguments.convert { "convert" } else { "" };
+    let mut body = json!(request);
     let mut plan = stack.plan(query, &mut body).await?;
     add_lines(&mut plan, &session.project);
     let slips = slips::find(&session, &request, &plan);
-    let news = [
-        data.notes.clone(),
-        session.warnings(&translation, &plan, &slips),
-    ]
-    .concat();
+    let mut news = data.notes.clone();
+    news.extend(session.warnings(&translation, &plan, &slips));
     let report = Report {
         stack: &session.project.name,
         plan: &plan,
@@ -165,25 +152,27 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     }
     images.require_known()?;
     stack.confirm_conversion(&plan, Command::Up, arguments.yes)?;
-    slips::confirm(
-        &session,
-        &translation,
-        &plan,
-        &slips,
-        (arguments.yes, connect.json()),
-    )?;
+    let consent = (arguments.yes, connect.json());
+    slips::confirm(&session, &translation, &plan, &slips, consent)?;
     if is_operator {
         prepare_volumes(connect, &session, &translation, &data).await?;
     }
     request.settings.shown_warnings = report.warning_ids();
     body["settings"] = json!(request.settings);
     let plan = stack.begin(query, &body).await?;
-    stack
-        .finish(
-            &plan,
-            &success(&session.project.name, &plan, arguments.detach),
-        )
-        .await
+    let success = success(&session.project.name, &plan, arguments.detach);
+    stack.finish(&plan, &success).await
+}
+
+async fn open_session(arguments: &Arguments, connect: &Connect<'_>) -> Result<Session, Failure> {
+    let project = arguments.project.load()?;
+    for warning in &project.warnings {
+        output::note(&format!("warning: {}", clean(warning)));
+    }
+    let mut session = Box::pin(Session::open(connect, project)).await?;
+    check_role(arguments, &session, connect)?;
+    session.select(&arguments.services, !arguments.no_deps)?;
+    Ok(session)
 }
 
 fn success(stack: &str, plan: &StackPlan, detach: bool) -> String {
