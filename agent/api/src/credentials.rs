@@ -19,6 +19,7 @@ pub const RESTORING: &str = "restoring";
 const BOOTSTRAP: &str = "bootstrap.json";
 const FORMER: &str = "former-nodes.json";
 const FOUNDER: &str = "founder.json";
+const REJOIN: &str = "rejoin.json";
 const STARTED: &str = "raft-started.json";
 const VERSION: JsonVersion = JsonVersion::FIRST;
 
@@ -154,6 +155,24 @@ pub fn forget(disk: &DataDir) -> Result<(), DiskError> {
     former.insert(disk.node_id());
     disk.write_versioned(FORMER, VERSION, &former)?;
     disk.forget_node(&[CREDENTIALS, BOOTSTRAP, FOUNDER, STARTED, RAFT, NODE_KEY])
+}
+
+/// Like [`forget`], for a node that must join the cluster of these servers, and must never form a new one.
+pub fn prepare_rejoin(disk: &DataDir, servers: &BTreeSet<SocketAddr>) -> Result<(), DiskError> {
+    disk.write_versioned(REJOIN, VERSION, servers)?;
+    forget(disk)
+}
+
+/// The servers of [`prepare_rejoin`], until [`end_rejoin`] is called.
+pub fn load_rejoin(disk: &DataDir) -> Result<Option<BTreeSet<SocketAddr>>, DiskError> {
+    disk.read_versioned(REJOIN, VERSION)
+}
+
+pub fn end_rejoin(disk: &DataDir) -> Result<(), DiskError> {
+    match disk.path(REJOIN).exists() {
+        true => disk.remove(REJOIN),
+        false => Ok(()),
+    }
 }
 
 /// Like [`forget`], but keeps the Raft directory under another name, which it returns.

@@ -4,8 +4,9 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use swarmer_core::model::{Member, Role};
+use swarmer_core::model::{Member, NodeId, Role};
 use swarmer_plan::membership::bootstrap::{Proposal, ServerInfo};
+use swarmer_plan::membership::returning::Readmission;
 use swarmer_runtime::pki::proof::{self, Binding};
 use swarmer_runtime::pki::{Csr, Token, join_client_config};
 use swarmer_runtime::rpc::{self, Calls, RpcError};
@@ -152,6 +153,13 @@ impl JoinChannel {
     pub async fn describe(&self) -> Result<Description, JoinError> {
         match self.call(&JoinCall::Describe, ANSWER).await? {
             JoinReply::Described(description) => Ok(*description),
+            _ => Err(self.garbled()),
+        }
+    }
+
+    pub async fn readmit(&self, node: NodeId) -> Result<Readmission, JoinError> {
+        match self.call(&JoinCall::Readmit(node), JOIN).await? {
+            JoinReply::Readmission(answer) => Ok(answer),
             _ => Err(self.garbled()),
         }
     }

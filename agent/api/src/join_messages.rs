@@ -2,8 +2,9 @@
 //! "Formats" in `docs/internals/architecture.md` before changing them.
 
 use serde::{Deserialize, Serialize};
-use swarmer_core::model::{Member, Role, TokenId};
+use swarmer_core::model::{Member, NodeId, Role, TokenId};
 use swarmer_plan::membership::bootstrap::{Proposal, ServerInfo};
+use swarmer_plan::membership::returning::Readmission;
 use swarmer_runtime::pki::proof::{self, Binding};
 use swarmer_runtime::pki::{Csr, Token};
 
@@ -36,6 +37,8 @@ pub enum JoinCall {
     Login,
     /// `swarmer join` asks which cluster this is. Servers before 0.3.0 refuse the call.
     Describe,
+    /// A node asks whether it was removed under this ID, and may join again. Servers before 0.4.0 refuse the call.
+    Readmit(NodeId),
 }
 
 /// The answer to a [`JoinCall`].
@@ -67,6 +70,8 @@ pub enum JoinReply {
     Refused(String),
     /// To `Describe`.
     Described(Box<Description>),
+    /// To `Readmit`.
+    Readmission(Readmission),
 }
 
 /// What a holder of any token needs in order to use the cluster's HTTPS API.

@@ -18,6 +18,7 @@ pub mod proxy;
 pub mod registry;
 pub mod restore;
 pub mod rpc_server;
+mod service_health;
 pub mod services;
 pub mod swarm;
 pub mod volumes;

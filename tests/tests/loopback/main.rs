@@ -5,3 +5,4 @@ mod bootstrap;
 mod modules;
 mod node_failures;
 mod registry;
+mod returning_nodes;

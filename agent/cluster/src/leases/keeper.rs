@@ -1,15 +1,15 @@
 //! While this server leads, commits what `plan::leases` decides about unreachable and returning members, and
 //! removes the members that have been unreachable for too long.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use swarmer_core::model::{LeaseEvent, NewEvent, Op, RemovalReason, Subject};
+use swarmer_core::model::{LeaseEvent, NewEvent, Op, Subject};
 use swarmer_core::state::State;
 use swarmer_plan::leases::table::Timing;
-use swarmer_plan::upgrade::rolling::in_place::IN_PLACE;
-use swarmer_runtime::task::{Looper, Next, Round, Shutdown};
+use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
 
+use super::absent;
 use super::leader_context::{LeaderContext, LeaderError, unless_deposed};
 use crate::raft::handle::ViewWatch;
 
@@ -17,13 +17,14 @@ use crate::raft::handle::ViewWatch;
 const TICK: Duration = Duration::from_millis(200);
 /// A quarter of a lease without a round counts as a pause of this server (L3), so short leases need more rounds.
 const ROUNDS_IN_A_LEASE: u32 = 10;
-
+const REAP_EVERY: Duration = Duration::from_secs(2);
 struct Leases {
     context: LeaderContext,
     timing: Timing,
     view: ViewWatch,
     /// The last term whose election has its event.
     told: Option<u64>,
+    next_reap: Instant,
 }
 
 pub async fn run(context: LeaderContext, timing: Timing, shutdown: Shutdown) {
@@ -33,6 +34,7 @@ pub async fn run(context: LeaderContext, timing: Timing, shutdown: Shutdown) {
         timing,
         view,
         told: None,
+        next_reap: clock::now(),
     };
     let tick = TICK.min(timing.lease / ROUNDS_IN_A_LEASE);
     Looper::new("leases", tick, &shutdown).run(round).await;
@@ -106,18 +108,9 @@ impl Leases {
         });
         let (done, told) = tokio::join!(join_all(proposals), self.tell_election(state));
         self.told = told;
-        for node in reap {
-            let upgrade = IN_PLACE.read(state).ok().and_then(|(upgrade, _)| upgrade);
-            if upgrade.is_some_and(|upgrade| upgrade.rebooting().contains(&node)) {
-                continue;
-            }
-            let name = state.name_of(node);
-            tracing::warn!(
-                node = name,
-                "removing a member that was unreachable for too long"
-            );
-            let why = RemovalReason::SilentForTooLong;
-            self.context.propose(Op::MemberRemove(node, why)).await?;
+        if self.next_reap <= clock::now() {
+            self.next_reap = clock::now() + REAP_EVERY;
+            absent::remove(context, &reap).await?;
         }
         done.into_iter().collect::<Result<(), _>>()?;
         let (memory, lease) = (&context.memory, self.timing.lease);

@@ -6,6 +6,7 @@ use crate::raft::handle::{ProposeError, Raft};
 use crate::raft::leader_memory::LeaderMemory;
 use crate::store::Store;
 use swarmer_core::model::{Op, Refusal, Reply};
+use swarmer_core::state::RecordError;
 use swarmer_runtime::task::Next;
 
 #[derive(Debug, thiserror::Error)]
@@ -16,6 +17,8 @@ pub enum LeaderError {
     NoQuorum,
     #[error("refused: {0}")]
     Refused(Refusal),
+    #[error(transparent)]
+    Record(#[from] RecordError),
 }
 
 /// A server's means to act as the leader.
@@ -46,7 +49,7 @@ impl LeaderError {
         match self {
             Self::Propose(error) => !matches!(error, ProposeError::Unknown(_)),
             Self::NoQuorum => false,
-            Self::Refused(_) => true,
+            Self::Refused(_) | Self::Record(_) => true,
         }
     }
 }
@@ -67,10 +70,14 @@ impl LeaderContext {
 
     /// Commits a command, which must be idempotent: it may take effect after an error, too.
     pub async fn propose(&self, op: Op) -> Result<(), LeaderError> {
+        self.commit(op).await.map(drop)
+    }
+
+    pub(super) async fn commit(&self, op: Op) -> Result<Reply, LeaderError> {
         let proposed = tokio::time::timeout(DEADLINE, self.raft.propose(None, op)).await;
         match proposed.map_err(|_| LeaderError::NoQuorum)?? {
             (Reply::Refused(refusal), _) => Err(LeaderError::Refused(refusal)),
-            _ => Ok(()),
+            (reply, _) => Ok(reply),
         }
     }
 }

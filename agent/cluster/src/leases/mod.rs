@@ -1,3 +1,4 @@
+mod absent;
 pub mod autopilot;
 pub mod client;
 pub mod keeper;

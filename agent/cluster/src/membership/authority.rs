@@ -15,15 +15,16 @@ use swarmer_core::model::{
     TokenRow,
 };
 use swarmer_plan::membership::bootstrap::{BootstrapState, Proposal, ServerInfo};
+use swarmer_plan::membership::returning::Readmission;
 use swarmer_runtime::pki::{
     Ca, Csr, DataKey, JoinKey, Lifetime, PkiError, ProofKey, Subject, Token, open, proof, random,
 };
 use swarmer_runtime::task::{self, clock};
 
 use super::join_server::{Host, Joiner};
-use super::new_address;
 use super::new_cluster::{self, CA_KEY, JOIN_KEY, PROOF_KEY};
 use super::refused_joins::RefusedJoins;
+use super::{new_address, readmission};
 use crate::local_node::LocalNode;
 use crate::membership::new_cluster::bundle_for;
 use crate::store::{Store, StoreError};
@@ -370,6 +371,15 @@ impl Host for Authority {
             ca: self.ca_row().cert_pem,
             servers: self.https_addresses(),
         })))
+    }
+
+    fn readmit(&self, node: NodeId) -> BoxFuture<'static, Readmission> {
+        let store = Arc::clone(&self.store);
+        Box::pin(async move {
+            readmission::answer(&store, node)
+                .await
+                .unwrap_or(Readmission::Unknown)
+        })
     }
 
     fn join_key(&self) -> Result<JoinKey, String> {

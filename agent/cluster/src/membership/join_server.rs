@@ -10,8 +10,9 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use swarmer_api::credentials::FounderBundle;
 use swarmer_api::join_messages::{JoinCall, JoinReply, VERSION};
-use swarmer_core::model::{Member, Role, TokenId};
+use swarmer_core::model::{Member, NodeId, Role, TokenId};
 use swarmer_plan::membership::bootstrap::{Proposal, ServerInfo};
+use swarmer_plan::membership::returning::Readmission;
 use swarmer_runtime::pki::proof::{self, Binding};
 use swarmer_runtime::pki::{Csr, JoinKey, ProofKey};
 use swarmer_runtime::rpc::{Incoming, Peer};
@@ -53,6 +54,11 @@ pub trait Host: Send + Sync + 'static {
     fn describe(&self) -> Result<JoinReply, String> {
         Err("this server is not a member of a cluster yet".to_owned())
     }
+    /// Answers [`JoinCall::Readmit`].
+    fn readmit(&self, _node: NodeId) -> BoxFuture<'static, Readmission> {
+        std::future::ready(Readmission::Unknown).boxed()
+    }
+
     /// Lets a node join, or (`None`) gives an operator a certificate.
     fn admit(
         &self,
@@ -271,6 +277,7 @@ async fn serve_proven(
             host.admit(joiner, None).await
         }
         JoinCall::Describe => host.describe(),
+        JoinCall::Readmit(node) => Ok(JoinReply::Readmission(host.readmit(node).await)),
         JoinCall::Hello { .. } | JoinCall::Prove(_) => {
             Err("the join handshake is already complete".into())
         }

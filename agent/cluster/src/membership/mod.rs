@@ -5,6 +5,7 @@ pub mod join_server;
 pub mod leave;
 pub mod new_address;
 pub mod new_cluster;
+pub mod readmission;
 pub mod refused_joins;
 pub mod renewal;
 pub mod restricted_tokens;

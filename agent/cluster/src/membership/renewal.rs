@@ -170,8 +170,15 @@ impl Renewal {
         let holds = Validity::of_pem(&self.credentials.certificate)?.holds(clock::wall());
         let token = self.token.borrow().clone();
         if let (false, Some(token)) = (holds, token) {
-            let joined =
-                worker_join::join(&self.node, &token, &self.sources, &self.waits, shutdown).await?;
+            let known = self.credentials.servers.values().copied().collect();
+            let joined = worker_join::join(
+                &self.node,
+                &token,
+                (&self.sources, &known),
+                &self.waits,
+                shutdown,
+            )
+            .await?;
             return joined
                 .map(|credentials| credentials.certificate)
                 .ok_or(RenewalError::NoServer);

@@ -1,5 +1,7 @@
-//! How a worker joins: it asks every server that it can find, until one lets it in.
+//! How a worker joins, and a server that was removed while it was unreachable: it asks every server that it can find, until one lets it in.
 
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use swarmer_api::credentials::NodeCredentials;
@@ -11,11 +13,11 @@ use swarmer_runtime::task::{Backoff, Shutdown};
 use super::wait_reasons::{WaitReasons, WaitStatus};
 use crate::local_node::LocalNode;
 
-/// Returns the node's credentials; `None`: the agent stops.
+/// Asks the `known` servers and those of the `sources`. Returns the node's credentials; `None`: the agent stops.
 pub async fn join(
     node: &LocalNode,
     token: &Token,
-    sources: &Sources,
+    (sources, known): (&Sources, &BTreeSet<SocketAddr>),
     waits: &WaitStatus,
     shutdown: &Shutdown,
 ) -> Result<Option<NodeCredentials>, PkiError> {
@@ -24,6 +26,7 @@ pub async fn join(
     let mut reasons = WaitReasons::new(waits.clone());
     loop {
         let mut addresses = sources.addresses().await;
+        addresses.extend(known);
         addresses.remove(&node.rpc());
         if addresses.is_empty() {
             reasons.add("the `join` setting did not resolve to any server address");

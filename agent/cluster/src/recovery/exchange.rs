@@ -166,6 +166,9 @@ impl Recoveries {
         let is_recovered = standing.epoch != Epoch::default();
         let is_authority =
             target.role == Role::Server && standing.epoch == self.parts.store.epoch();
+        if is_authority && standing.has_removed_caller && standing.sees_leader {
+            self.parts.store.note_removal("");
+        }
         if is_recovered && is_authority && standing.lacks_caller {
             self.begin_rejoin("the record of this node's membership was lost in a recovery");
         }

@@ -44,6 +44,7 @@ pub struct Store {
     replica: bool,
     /// The newest recovery that this node has followed.
     recovery: signal::Sender<Option<Arc<Recovery>>>,
+    removal: RwLock<Option<String>>,
 }
 
 impl Store {
@@ -58,6 +59,7 @@ impl Store {
             member_tls: OnceLock::new(),
             replica,
             recovery: signal::Sender::new(None),
+            removal: RwLock::default(),
         })
     }
 
@@ -99,6 +101,21 @@ impl Store {
     pub fn is_former(&self, node: NodeId) -> bool {
         self.recovery()
             .is_some_and(|one| one.former.contains_key(&node))
+    }
+
+    /// Once a server has reported that this node was removed: why the node does not join again. The reason is empty
+    /// while it is unknown. A removed node's copy of the state never shows the removal.
+    #[must_use]
+    pub fn removal(&self) -> Option<String> {
+        self.removal.read().clone()
+    }
+
+    /// An empty reason does not replace a known one.
+    pub(crate) fn note_removal(&self, reason: &str) {
+        let mut removal = self.removal.write();
+        if removal.is_none() || !reason.is_empty() {
+            *removal = Some(reason.to_owned());
+        }
     }
 
     pub(crate) fn enter_epoch(&self, recovery: Recovery) {

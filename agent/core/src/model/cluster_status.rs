@@ -48,6 +48,9 @@ pub struct ClusterStatus {
     /// Before there is a cluster: what the node waits for.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub waiting: Option<String>,
+    /// The node was removed from the cluster: why it does not join again, which is empty while that is unknown.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub removed: Option<String>,
     /// Why the leader's part is missing.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
@@ -135,7 +138,7 @@ pub struct MemberSummary {
     pub proving: Option<u64>,
     /// Its agent has stopped, and said that it will start again. It keeps its lease for 10 s.
     pub restarting: bool,
-    /// Since its status last changed.
+    /// Since its status last changed. For a failed member, since it became unreachable.
     pub since: u64,
     pub services: usize,
     /// What the node itself reports: its Swarm role, its images, its certificate's end.

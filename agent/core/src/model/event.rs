@@ -261,9 +261,7 @@ impl Change {
         match self {
             Self::Silent | Self::Leaving => "the node and its services were removed from DNS",
             Self::SessionsEnded(_) => "the locks of these sessions were released",
-            Self::Failed => {
-                "the node can now lose its Raft vote, and will later be removed from the cluster"
-            }
+            Self::Failed => "another server can now take over the node's Raft vote, if it has one",
             Self::Returned { .. } => "the node and its services are in DNS again",
             _ => "",
         }

@@ -56,6 +56,10 @@ pub const CA_BEGINS: &str = "ca_begins";
 pub const SWARM_LACKS: &str = "swarm_lacks";
 /// Of the Swarm's leader: services whose containers have failed, as a JSON list of `plan::health::FailedService`.
 pub const SWARM_EXITS: &str = "swarm_exits";
+/// Of the Swarm's leader: services whose replicas needlessly share one node, with that node's Swarm ID, as `web=ID`.
+pub const SWARM_CROWDED: &str = "swarm_crowded";
+/// The node's tasks that were recently killed for lack of memory, as a JSON list of `plan::health::crashes::MemoryKill`.
+pub const MEMORY_KILLS: &str = "memory_kills";
 /// Of a manager: the Swarm's networks that hide real ones from their containers, as
 /// `shop_default=10.0.22.0/24`.
 pub const SWARM_HIDES: &str = "swarm_hides";

@@ -141,7 +141,9 @@ impl Round for QuorumWatch {
         }
         let since = *self.leaderless_since.get_or_insert_with(clock::now);
         let lasted = clock::now().saturating_duration_since(since);
-        if lasted >= QUORUM_WAIT && !self.context.store.is_former(self.context.node) {
+        let store = &self.context.store;
+        if lasted >= QUORUM_WAIT && !store.is_former(self.context.node) && store.removal().is_none()
+        {
             self.report(lasted).await?;
         }
         Ok(Next::OnTick)

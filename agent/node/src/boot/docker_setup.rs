@@ -28,7 +28,7 @@ use super::volume_setup;
 use crate::deploys::{self, Deploys};
 use crate::docker::services::UsageReader;
 use crate::docker::{Admit, Containers, EngineProxy, LocalEngine, trust};
-use crate::exits::{FailureReporter, Finisher, report_causes};
+use crate::exits::{Finisher, report_causes};
 use crate::jobs::{Runner, Scheduler};
 use crate::machine::package::Package;
 use crate::machine::systemd::machine_is_stopping;
@@ -39,11 +39,13 @@ use crate::registry::{
     RereadLoop, Serves, UpkeepLoop,
 };
 use crate::rpc_server::inventory::InventoryServer;
+use crate::service_health::FailureReporter;
 use crate::services::checks;
 use crate::services::registrator::{RegistratorLoop, Tasks};
 use crate::swarm::copies::{CopyLoop, transfer};
 use crate::swarm::{
-    EngineUnit, FromServer, FromState, JoinInfo, ServerParts, SwarmLoop, networks, report_hidden,
+    EngineUnit, FromServer, FromState, JoinInfo, NodeSettingsLoop, ServerParts, SwarmLoop,
+    networks, report_hidden,
 };
 
 /// Serves the registry's port: a server stores images, a worker asks the servers.
@@ -282,7 +284,7 @@ pub(super) fn deploys(joined: &Joined<'_>, server: &RaftServer) {
     let (is_manager, report) = (agent.config.manages_swarm(), Arc::clone(&joined.report));
     let jobs = Scheduler::run(agent.node.id, runner, is_manager, report, shutdown.clone());
     agent.tasks.critical("scheduled jobs", Box::pin(jobs));
-    let carrying = deploys::run(deploys, shutdown);
+    let carrying = deploys::run(Arc::clone(&deploys), shutdown);
     agent.tasks.critical("deploys", carrying);
     if let Ok(engine) = manager(&agent.config, &agent.engine) {
         let (store, shutdown) = (Arc::clone(&agent.store), agent.tasks.shutdown());
@@ -293,10 +295,19 @@ pub(super) fn deploys(joined: &Joined<'_>, server: &RaftServer) {
             store: Arc::clone(&store),
             engine: Arc::clone(&engine),
             report: Arc::clone(&joined.report),
+            deploys,
             settled: None,
         };
         let failures = Box::pin(failures.run(shutdown.clone()));
         agent.tasks.critical("failed services", failures);
+        let settings = NodeSettingsLoop {
+            node: agent.node.id,
+            store: Arc::clone(&store),
+            engine: Arc::clone(&engine),
+        };
+        agent
+            .tasks
+            .critical("node settings", Box::pin(settings.run(shutdown.clone())));
         let cleanup = RunCleanup { store, engine }.run(agent.tasks.shutdown().clone());
         agent.tasks.critical("cleanup of runs", Box::pin(cleanup));
     }

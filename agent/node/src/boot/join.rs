@@ -38,6 +38,7 @@ pub(super) fn sources(config: &Config) -> Result<Sources, AgentError> {
 pub(super) async fn join(agent: &Agent) -> Result<Option<NodeCredentials>, AgentError> {
     let (node, disk, shutdown) = (&agent.node, &agent.disk, agent.tasks.shutdown());
     if let Some(credentials) = credentials::load(disk)? {
+        credentials::end_rejoin(disk)?;
         return rejoin(agent, credentials).await;
     }
     if credentials::is_being_restored(disk) {
@@ -46,11 +47,13 @@ pub(super) async fn join(agent: &Agent) -> Result<Option<NodeCredentials>, Agent
     let Some(token) = agent.token.get(shutdown).await else {
         return Ok(None);
     };
-    if node.role == Role::Worker {
-        let credentials =
-            worker_join::join(node, &token, &agent.sources, &agent.waits, shutdown).await?;
+    let known = credentials::load_rejoin(disk)?;
+    if node.role == Role::Worker || known.is_some() {
+        let servers = (&agent.sources, &known.unwrap_or_default());
+        let credentials = worker_join::join(node, &token, servers, &agent.waits, shutdown).await?;
         if let Some(credentials) = &credentials {
             credentials::save(disk, credentials)?;
+            credentials::end_rejoin(disk)?;
         }
         return Ok(credentials);
     }
@@ -101,10 +104,17 @@ async fn rejoin(
         let Some(token) = agent.token.get(shutdown).await else {
             return Ok(None);
         };
-        match worker_join::join(node, &token, &agent.sources, &agent.waits, shutdown).await? {
-            Some(new) => new.certificate,
-            None => return Ok(None),
-        }
+        let servers = (
+            &agent.sources,
+            &credentials.servers.values().copied().collect(),
+        );
+        let Some(new) = worker_join::join(node, &token, servers, &agent.waits, shutdown).await?
+        else {
+            return Ok(None);
+        };
+        // The servers may have been replaced meanwhile.
+        credentials.servers = new.servers;
+        new.certificate
     };
     credentials::save(disk, &credentials)?;
     Ok(Some(credentials))

@@ -1,9 +1,14 @@
 //! The agent from start to end.
 
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures_util::future::LocalBoxFuture;
 use rustix::process::{Resource, getrlimit, setrlimit};
+use swarmer_api::credentials;
+use swarmer_cluster::membership::readmission::ReadmissionRequest;
 use swarmer_core::config::Config;
 use swarmer_runtime::task::Tasks;
 use tokio::signal::unix::{SignalKind, signal};
@@ -24,7 +29,7 @@ pub enum End {
     Stopped,
     /// It left its cluster; if it is started again, it joins as a new node.
     Left,
-    /// It gave up its membership after a recovery, and must start again to join the cluster.
+    /// It gave up its membership after a recovery or a long absence, and must start again to join the cluster.
     Rejoin,
 }
 
@@ -45,6 +50,7 @@ async fn run_agent(config: Config) -> Result<End, AgentError> {
     let (agent, listeners) = Agent::start(config).await?;
     firewall_setup::start(&agent);
     let termination = TerminationWatcher::start(&agent.config, &agent.tasks);
+    let readmitted = stop_when_readmitted(&agent);
     let mut end = End::Stopped;
     let joined = tokio::select! {
         joined = join::join(&agent) => joined,
@@ -62,9 +68,39 @@ async fn run_agent(config: Config) -> Result<End, AgentError> {
     };
     tokio::join!(stop(&agent.tasks), agent.sources.close());
     tracing::info!("stopped");
-    result
+    match readmitted.get() {
+        Some(servers) if matches!(result, Ok(End::Stopped)) => {
+            credentials::prepare_rejoin(&agent.disk, servers)?;
+            Ok(End::Rejoin)
+        }
+        _ => result,
+    }
 }
 
+/// The returned cell gets the servers' addresses if the agent stops for this reason.
+fn stop_when_readmitted(agent: &Agent) -> Arc<OnceLock<BTreeSet<SocketAddr>>> {
+    let request = ReadmissionRequest {
+        node: Arc::clone(&agent.node),
+        store: Arc::clone(&agent.store),
+        disk: agent.disk.clone(),
+        token: agent.token.watch(),
+        sources: agent.sources.clone(),
+    };
+    let (readmitted, shutdown) = (Arc::new(OnceLock::new()), agent.tasks.shutdown().clone());
+    let result = Arc::clone(&readmitted);
+    agent.tasks.spawn("readmission", async move {
+        tokio::select! {
+            biased;
+            () = shutdown.begun() => {}
+            servers = request.granted() => {
+                tracing::warn!("the cluster removed this node while it was unreachable, so the node joins again");
+                let _ = readmitted.set(servers);
+                shutdown.begin();
+            }
+        }
+    });
+    result
+}
 /// Begins the shutdown and waits for all tasks.
 pub(super) async fn stop(tasks: &Tasks) {
     tasks.shutdown().begin();

@@ -102,14 +102,15 @@ impl Deploys {
     /// The reason and the log end up in the output of CI jobs, so the stack's secret values are masked in both.
     async fn failed(&self, deploy: &Deploy, failure: &Failure) -> Outcome {
         let mut reason = failure.reason.clone();
-        let mut lines = self.last_lines(failure).await.unwrap_or_default();
+        let mut lines = match &failure.task {
+            Some(task) => self.last_lines(task).await.unwrap_or_default(),
+            None => Vec::new(),
+        };
         match self.content(deploy).await {
             Ok(content) => mask_texts(&content.stack, lines.iter_mut().chain([&mut reason])),
             Err(_) => lines.clear(),
         }
-        for line in &mut lines {
-            line.truncate(line.floor_char_boundary(LOG_LINE_BYTES));
-        }
+        Self::cut_lines(&mut lines);
         Outcome::Failed {
             reason,
             timed_out: failure.timed_out,
@@ -117,8 +118,14 @@ impl Deploys {
         }
     }
 
-    async fn last_lines(&self, failure: &Failure) -> Option<Vec<String>> {
-        let read = self.engine.task_log(failure.task.as_ref()?, "", LOG_LINES);
+    pub(crate) fn cut_lines(lines: &mut [String]) {
+        for line in lines {
+            line.truncate(line.floor_char_boundary(LOG_LINE_BYTES));
+        }
+    }
+
+    pub(crate) async fn last_lines(&self, task: &str) -> Option<Vec<String>> {
+        let read = self.engine.task_log(task, "", LOG_LINES);
         let mut lines = tokio::time::timeout(LOG_TIMEOUT, read).await.ok()?.ok()?;
         // For a task without a container, Docker sends its own error as a line without a timestamp.
         lines.retain(|line| line.time.starts_with(|c: char| c.is_ascii_digit()));

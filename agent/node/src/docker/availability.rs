@@ -5,6 +5,7 @@ use swarmer_api::swarm::{NodeTask, SwarmNode};
 use swarmer_plan::spec::image::ImageRef;
 use swarmer_plan::spec::json::items;
 use swarmer_plan::swarm::Availability;
+use swarmer_plan::swarm::node_settings::NodeSettings;
 use swarmer_runtime::http_client::{escape, escape_path};
 
 use super::error::EngineError;
@@ -59,6 +60,26 @@ impl LocalEngine {
             self.update_node(&node, &spec).await
         })
         .await
+    }
+
+    /// A label that the node already has keeps its value.
+    pub(crate) async fn apply_settings(
+        &self,
+        id: &str,
+        settings: &NodeSettings,
+    ) -> Result<(), EngineError> {
+        let node = self
+            .get("node inspect", &format!("/nodes/{}", escape_path(id)))
+            .await?;
+        let (mut spec, mut labels) = (node["Spec"].clone(), json!(settings.labels));
+        for (key, value) in spec["Labels"].as_object().into_iter().flatten() {
+            labels[key] = value.clone();
+        }
+        spec["Labels"] = labels;
+        if settings.is_drained {
+            spec["Availability"] = json!(Availability::Drain.name());
+        }
+        self.update_node(&node, &spec).await
     }
 
     /// `node`: as the engine has it. If it has changed since, the update is refused.

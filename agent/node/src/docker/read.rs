@@ -36,6 +36,7 @@ pub(super) fn info(answer: SystemInfo) -> EngineInfo {
     let error = swarm.error.unwrap_or_default();
     let manages = cluster.is_some() && error.is_empty();
     EngineInfo {
+        certificate: None,
         id: answer.id.unwrap_or_default(),
         name: answer.name.unwrap_or_default(),
         local: match swarm.local_node_state {

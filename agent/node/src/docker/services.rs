@@ -25,7 +25,7 @@ use super::failover;
 use super::local::LocalEngine;
 use super::sequence::in_sequence;
 
-pub use overview::{ClusterNode, ClusterNodes, cluster_nodes};
+pub use overview::{ClusterNode, ClusterNodes, ServiceProblems, cluster_nodes};
 pub use usage::{UsageByTask, UsageReader};
 
 #[derive(Clone, Debug, PartialEq, Eq)]

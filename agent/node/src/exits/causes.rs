@@ -14,7 +14,8 @@ use swarmer_plan::deploys::finished::{Exit, last_exit};
 use swarmer_plan::stacks::observation::Observation;
 use swarmer_runtime::task::{Shutdown, clock};
 
-use crate::docker::{Containers, EngineError, Event};
+use super::memory::MemoryKills;
+use crate::docker::{Containers as _, EngineError, Event, LocalEngine};
 
 const RECONNECT: Duration = Duration::from_secs(5);
 /// A container that was running before the agent subscribed to events may already have been told to stop. It is
@@ -31,17 +32,25 @@ type IsStopping = fn() -> BoxFuture<'static, bool>;
 
 /// Keeps this node's fact [`EXIT_CAUSES`] up to date.
 pub(crate) async fn report_causes(
-    engine: Arc<dyn Containers>,
+    engine: Arc<LocalEngine>,
     report: Arc<Report>,
     machine_is_stopping: IsStopping,
     shutdown: Shutdown,
 ) {
     let reporting = async {
-        let mut causes = ExitCauses::default();
+        let (mut causes, mut kills) = (ExitCauses::default(), MemoryKills::default());
         report.set(EXIT_CAUSES, causes.to_fact());
         loop {
             // An engine that does not answer is reported elsewhere.
-            if let Err(error) = follow(&*engine, &mut causes, &report, machine_is_stopping).await {
+            if let Err(error) = follow(
+                &engine,
+                &mut causes,
+                &mut kills,
+                &report,
+                machine_is_stopping,
+            )
+            .await
+            {
                 tracing::debug!(%error, "cannot follow the exits of containers");
             }
             tokio::time::sleep(clock::on_beat(RECONNECT)).await;
@@ -55,8 +64,9 @@ pub(crate) async fn report_causes(
 }
 
 async fn follow(
-    engine: &dyn Containers,
+    engine: &LocalEngine,
     causes: &mut ExitCauses,
+    kills: &mut MemoryKills,
     report: &Report,
     machine_is_stopping: IsStopping,
 ) -> Result<(), EngineError> {
@@ -73,8 +83,12 @@ async fn follow(
                 // At a shutdown, systemd may signal containers without Docker's help.
                 let is_doubtful = may_be_older && begun.elapsed() < UNSEEN_STOP
                     || !causes.is_signalled(&container) && machine_is_stopping().await;
+                let was_signalled = causes.is_signalled(&container);
                 causes.exited(&container, is_doubtful);
                 report.set(EXIT_CAUSES, causes.to_fact());
+                if !was_signalled {
+                    Box::pin(kills.check(engine, &container, report)).await;
+                }
             }
             Event::Container(_) | Event::Service => {}
         }

@@ -1,9 +1,7 @@
-//! What follows when a service's container exits: a one-off command has finished, or the service has failed.
+//! Why a service's container has exited, and whether that finishes a one-off command.
 
 mod causes;
-mod failures;
 mod finisher;
-
+mod memory;
 pub(crate) use causes::{report_causes, was_stopped};
-pub(crate) use failures::FailureReporter;
 pub(crate) use finisher::Finisher;

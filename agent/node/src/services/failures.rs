@@ -1,29 +1,27 @@
 //! Records since when services fail, as `plan::services::failures` decides, while this server leads.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use swarmer_cluster::store::report::Report;
 use swarmer_cluster::store::{Store, Watch};
-use swarmer_core::model::{FailingService, NewEvent, NodeId, Requester, Topic, facts};
-use swarmer_plan::services::failures::{failing, news, to_fact};
+use swarmer_core::model::{FailingService, NodeId, Requester, Topic, facts};
+use swarmer_plan::services::failures::{failing, news, settling_time, to_fact};
 use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
 
 const TICK: Duration = Duration::from_secs(5);
 /// Between two looks, however often the catalog changes.
 const PAUSE: Duration = Duration::from_secs(1);
-/// What is over sooner is no event: a new container's check fails until the program in it listens.
-const SETTLED: Duration = Duration::from_secs(4);
 
 struct Failures {
     node: NodeId,
     store: Arc<Store>,
     report: Arc<Report>,
     changes: Watch,
-    /// What would be recorded now, and since when that is so.
-    pending: Option<(Vec<NewEvent>, Instant)>,
+    /// The text of each event that would be recorded now, and since when that is so.
+    pending: BTreeMap<String, Instant>,
 }
 
 pub async fn run(node: NodeId, store: Arc<Store>, report: Arc<Report>, shutdown: Shutdown) {
@@ -33,7 +31,7 @@ pub async fn run(node: NodeId, store: Arc<Store>, report: Arc<Report>, shutdown:
         store,
         report,
         changes,
-        pending: None,
+        pending: BTreeMap::new(),
     };
     Looper::new("failing services", TICK, &shutdown)
         .run(round)
@@ -53,7 +51,7 @@ impl Round for Failures {
         let state = self.store.state();
         if self.store.contact().leader != Some(self.node) {
             self.report.set(facts::SERVICES_FAIL, "");
-            self.pending = None;
+            self.pending.clear();
             return Ok(Next::OnTick);
         }
         self.report
@@ -62,28 +60,26 @@ impl Round for Failures {
         let names = state.catalog().service_names().map(|(name, _)| name);
         let known: BTreeSet<&str> = names.collect();
         let news = news(&failing, &known, state.events(), clock::unix_millis());
-        if news.is_empty() {
-            self.pending = None;
-            return Ok(Next::OnTick);
-        }
-        let is_same = |before: &[NewEvent]| {
-            let whats = |events: &[NewEvent]| -> Vec<String> {
-                events.iter().map(|event| event.what.clone()).collect()
-            };
-            whats(before) == whats(&news)
-        };
-        let since = match self.pending.take() {
-            Some((before, since)) if is_same(&before) => since,
-            _ => clock::now(),
-        };
-        let waited = clock::now().saturating_duration_since(since);
-        if waited < SETTLED {
-            self.pending = Some((news, since));
-            return Ok(Next::After(SETTLED - waited));
-        }
+        self.pending
+            .retain(|what, _| news.iter().any(|event| event.what == *what));
+        let mut pause = TICK;
         for event in news {
-            self.store.add_event(Requester::Agent, event).await;
+            let since = *self
+                .pending
+                .entry(event.what.clone())
+                .or_insert_with(clock::now);
+            let waited = clock::now().saturating_duration_since(since);
+            let left = settling_time(state.events(), &event).saturating_sub(waited);
+            pause = pause.min(left);
+            if left.is_zero() {
+                self.pending.remove(&event.what);
+                self.store.add_event(Requester::Agent, event).await;
+            }
         }
-        Ok(Next::After(Duration::ZERO))
+        Ok(if pause < TICK {
+            Next::After(pause)
+        } else {
+            Next::OnTick
+        })
     }
 }

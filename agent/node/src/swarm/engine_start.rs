@@ -9,9 +9,9 @@ use serde_json::Value;
 use swarmer_cluster::store::StoreError;
 use swarmer_core::model::Role;
 use swarmer_core::state::RecordError;
-use swarmer_plan::swarm::{LocalRecord, Records, Start, is_newest, may_start};
+use swarmer_plan::swarm::{LocalRecord, Records, Start, StoredCertificate, is_newest, may_start};
 use swarmer_runtime::disk::DiskError;
-use swarmer_runtime::pki::organization_of_pem;
+use swarmer_runtime::pki::{Validity, organization_of_pem};
 use swarmer_runtime::task::clock;
 
 use super::engine_unit::EngineUnit;
@@ -59,8 +59,8 @@ impl EngineUnit {
             Start::Anew => {
                 set_aside(&root, unix_time()).map_err(StartError::Move)?;
                 tracing::warn!(
-                    "the Swarm was recovered while Docker was stopped on this node: the node joins the \
-                     recovered Swarm, and its old state is in {}/{OLD}…",
+                    "the Swarm was recovered, or has removed this node, while Docker was stopped here: the node \
+                     joins the Swarm again, and its old state is in {}/{OLD}…",
                     root.display()
                 );
                 Ok(())
@@ -120,11 +120,21 @@ fn root_of(recorded: Option<&str>, named: Option<&str>) -> PathBuf {
 }
 
 pub(super) fn managed_swarm(root: &Path) -> Option<String> {
-    let certificate = root.join(FOLDER).join("certificates/swarm-node.crt");
-    let (cluster, role) = organization_of_pem(&fs::read_to_string(certificate).ok()?).ok()?;
+    let (cluster, role) = organization_of_pem(&read_certificate(root)?).ok()?;
     (role == "swarm-manager").then_some(cluster)
 }
 
+pub(super) fn stored_certificate(root: &Path) -> Option<StoredCertificate> {
+    let pem = read_certificate(root)?;
+    Some(StoredCertificate {
+        cluster: organization_of_pem(&pem).ok()?.0,
+        has_expired: Validity::of_pem(&pem).ok()?.not_after < clock::wall(),
+    })
+}
+
+fn read_certificate(root: &Path) -> Option<String> {
+    fs::read_to_string(root.join(FOLDER).join("certificates/swarm-node.crt")).ok()
+}
 fn unix_time() -> Duration {
     Duration::from_millis(clock::unix_millis())
 }

@@ -11,6 +11,7 @@ mod fence;
 mod hand_over;
 mod join_info;
 mod networks;
+mod node_settings;
 mod report;
 mod revive;
 mod server_parts;
@@ -34,6 +35,7 @@ pub use join_info::{
     swarm_node_named,
 };
 pub use networks::{networks, report_hidden};
+pub(crate) use node_settings::NodeSettingsLoop;
 pub use report::WorkError;
 use revive::Silence;
 pub use revive::{AdoptError, adopt};
@@ -272,7 +274,10 @@ impl SwarmLoop {
 
     /// An engine that is stopping says that it is in no Swarm, but takes no further connection.
     async fn ask_engine(&self) -> Result<EngineInfo, EngineError> {
-        let engine = self.engine.info().await?;
+        let mut engine = self.engine.info().await?;
+        if engine.local != EngineState::Inactive && engine.node.is_empty() {
+            engine.certificate = engine_start::stored_certificate(engine.root.as_ref());
+        }
         let was_inactive =
             (self.engine_since).is_some_and(|((state, _), _)| state == EngineState::Inactive);
         if engine.local == EngineState::Inactive && !was_inactive {

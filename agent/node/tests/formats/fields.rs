@@ -97,6 +97,11 @@ fn registry(json: bool) -> Registry {
         tracer,
         samples, RaftCall, RaftReply, Call, CallError, CallReply, Open, Followed
     );
+    trace!(
+        tracer,
+        samples,
+        swarmer_plan::membership::returning::Readmission
+    );
     trace!(tracer, samples, BootstrapState, JoinCall, JoinReply);
     trace!(tracer, samples, NodeCredentials, FounderBundle);
     if json {

@@ -47,8 +47,9 @@ fn finding(failed: &FailedService) -> Finding {
     let logs = format!("Run `swarmer logs {name}` to see why");
     let finding = match (failed.kind, failed.running) {
         (ExitKind::CrashLoop, _) => {
-            Finding::fails(codes::SERVICE_CRASH_LOOP, name, "keeps exiting")
-                .next(format!("{logs}."))
+            Finding::fails(codes::SERVICE_CRASH_LOOP, name, "keeps exiting").next(format!(
+                "{logs}, and `swarmer why {name}` to see the first crash."
+            ))
         }
         // The deploy that has run the job reports its failure, and the previous release may work well.
         (ExitKind::JobFailed, _) => {

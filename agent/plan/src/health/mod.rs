@@ -4,6 +4,7 @@
 mod alerts;
 mod backups;
 mod causes;
+pub mod crashes;
 mod epochs;
 mod exits;
 mod images;
@@ -49,7 +50,9 @@ pub fn findings(status: &ClusterStatus) -> Vec<Finding> {
     symptoms.extend(services::findings(status));
     symptoms.extend(failing_routes(status));
     symptoms.extend(proxy::failing_services(status));
+    crashes::add_memory_kills(status, &mut symptoms);
     findings.extend(causes::group_symptoms(status, symptoms));
+    findings.extend(swarm::crowded_services(status));
     findings.extend(pinned::findings(status));
     findings.extend(backups::findings(status));
     findings.extend(offsite::findings(status));

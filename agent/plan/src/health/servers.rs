@@ -11,6 +11,16 @@ const SEVERAL: usize = 3;
 
 /// The only finding while there is no leader, because all other findings need the leader's report.
 pub(super) fn no_leader(status: &ClusterStatus) -> Option<Finding> {
+    if let Some(reason) = &status.removed {
+        let finding = Finding::fails(
+            codes::NODE_REMOVED,
+            &status.node,
+            "was removed from the cluster",
+        );
+        return Some(finding.evidence(reason).cost("The cluster works without this node.").next(
+            "To add the node again, stop its agent, run `docker swarm leave --force`, empty the agent's data directory, and start the agent with a valid token. Docker's volumes stay intact.",
+        ));
+    }
     if status.cluster.is_none() {
         let waiting = status.waiting.clone().unwrap_or_default();
         let finding = Finding::fails(

@@ -64,6 +64,32 @@ fn services(manager: &MemberSummary) -> Vec<Finding> {
         .collect()
 }
 
+/// The services that would be down with one node, although they have several replicas.
+pub(super) fn crowded_services(status: &ClusterStatus) -> Vec<Finding> {
+    let heard = || status.members.iter().filter(|member| is_heard(member));
+    let reports = heard().filter_map(|member| member.report.get(facts::SWARM_CROWDED));
+    let entries: BTreeSet<&str> = reports.flat_map(|report| report.split(',')).collect();
+    let findings = entries.into_iter().filter_map(|entry| {
+        let (name, node) = entry.rsplit_once('=')?;
+        let node = &heard()
+            .find(|member| member.reported(facts::SWARM_NODE) == node)?
+            .name;
+        let finding = Finding::warns(
+            codes::SERVICE_ON_ONE_NODE,
+            name,
+            format!("has all its replicas on {node}"),
+        )
+        .evidence("Another node could run a replica, but Swarm never moves a running task.")
+        .cost(format!(
+            "If {node} fails, the service is down until new tasks have started."
+        ));
+        Some(finding.next(format!(
+            "Run `swarmer restart {name}` to spread the replicas, one at a time."
+        )))
+    });
+    findings.collect()
+}
+
 /// Warns unless two servers have the newest snapshot of the Swarm's state.
 fn copies(status: &ClusterStatus) -> Option<Finding> {
     let servers = status.members.iter();

@@ -4,3 +4,4 @@ pub mod bootstrap;
 pub mod expected_servers;
 pub mod new_address;
 pub mod removal;
+pub mod returning;

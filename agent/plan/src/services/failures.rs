@@ -13,7 +13,13 @@ use swarmer_core::state::{Catalog, Events, Instance};
 
 /// A service that begins to fail this soon after a node was lost probably does so because of that.
 const AFTERMATH: Duration = Duration::from_secs(15 * 60);
-
+/// What is over sooner is no event: a new container's check fails until the program in it listens.
+const SETTLED: Duration = Duration::from_secs(4);
+/// A service flaps if it has had this many events within [`FLAP_WINDOW`] milliseconds. A change must then last for
+/// [`SETTLED_AFTER_FLAPPING`], so that a crash loop does not push other events out.
+const FLAPS: usize = 5;
+const FLAP_WINDOW: u64 = 900_000;
+const SETTLED_AFTER_FLAPPING: Duration = Duration::from_secs(600);
 /// What an event says after the service's name. Compared with, so these texts stay.
 const ALL_FAIL: &str = " fails on all its nodes";
 const SOME_FAIL: &str = " fails on some of its nodes";
@@ -129,6 +135,32 @@ pub fn news(
         news.push(event(name, what, String::new(), Some(episode.begun.index)));
     }
     news
+}
+
+/// For how long [`news`] must keep returning this event before it is recorded. A new failure is never held back.
+#[must_use]
+pub fn settling_time(events: &Events, new: &NewEvent) -> Duration {
+    let name = new.subject.name();
+    let own = events
+        .iter()
+        .rev()
+        .filter(|event| event.subject == new.subject);
+    let recent = own.filter_map(|event| match &event.change {
+        Change::Reported { what, .. } => Some((event.time, what.strip_prefix(name)?)),
+        _ => None,
+    });
+    let recent: Vec<(u64, &str)> = recent
+        .filter(|(_, what)| [ALL_FAIL, SOME_FAIL, PASSES, GONE].contains(what))
+        .take(FLAPS)
+        .collect();
+    match recent[..] {
+        [(last, ALL_FAIL | SOME_FAIL), .., (first, _)]
+            if recent.len() == FLAPS && last.saturating_sub(first) < FLAP_WINDOW =>
+        {
+            SETTLED_AFTER_FLAPPING
+        }
+        _ => SETTLED,
+    }
 }
 
 fn event(name: &str, what: &str, seen: String, cause: Option<u64>) -> NewEvent {

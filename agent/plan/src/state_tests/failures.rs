@@ -110,3 +110,20 @@ fn what_failed_before_a_node_was_lost_has_another_reason() {
     tells(&mut test);
     assert_eq!(ongoing(test.state.events())["web"].after, None);
 }
+
+#[test]
+fn a_service_that_flaps_stops_adding_events() {
+    let mut test = TestState::formed();
+    let mut waits = Vec::new();
+    for what in ["fails on all its nodes", "passes again"].repeat(4) {
+        let event = swarmer_core::model::NewEvent {
+            subject: swarmer_core::model::Subject::Service("web".into()),
+            what: format!("web {what}"),
+            seen: String::new(),
+            cause: None,
+        };
+        waits.push(crate::services::failures::settling_time(test.state.events(), &event).as_secs());
+        test.does(Op::Event(Box::new(event)));
+    }
+    assert_eq!(waits, [4, 4, 4, 4, 4, 600, 4, 600]);
+}

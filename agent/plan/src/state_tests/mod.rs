@@ -3,3 +3,4 @@
 mod failures;
 mod queries;
 mod records;
+mod returning;

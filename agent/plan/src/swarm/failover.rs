@@ -8,6 +8,7 @@
 //! Temporary replicas repair that too: they take the free place, and the scale-down removes pending tasks first.
 
 mod capacity;
+mod crowding;
 mod image_volumes;
 mod service;
 
@@ -18,6 +19,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::spec::replicas::Replicas;
 pub use capacity::WantedTask;
+pub use crowding::crowded;
 pub use image_volumes::{TASK_VOLUMES, task_volumes_fact};
 pub use service::{ReplicatedService, UpdateState};
 

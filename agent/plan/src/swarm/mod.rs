@@ -4,12 +4,14 @@
 //! promotes them, one at a time ([`leader_plan`]). So S3 is checked in one place, where the number
 //! of live managers is known, and the managers' join token never leaves the engines.
 
+mod dropped;
 mod failover;
 mod forward;
 mod generation;
 mod leader_plan;
 pub mod leadership;
 mod networks;
+pub mod node_settings;
 mod pausing;
 pub mod records;
 mod revival;
@@ -24,7 +26,8 @@ use std::time::Duration;
 
 pub use failover::{
     Changing, DeclinedFailover, FailoverReason, FailoverView, Failovers, NoFailover,
-    ReplicatedService, TASK_VOLUMES, TemporaryReplicas, UpdateState, WantedTask, task_volumes_fact,
+    ReplicatedService, TASK_VOLUMES, TemporaryReplicas, UpdateState, WantedTask, crowded,
+    task_volumes_fact,
 };
 pub use forward::Forwarded;
 pub use leadership::{EngineVersion, Leadership, leadership, may_return};
@@ -41,7 +44,8 @@ pub use status::{Blocked, Status, Waiting};
 pub use stopping::{Stopping, must_hand_over};
 pub use types::{
     Availability, EngineInfo, EngineState, Intent, JoinOffer, LocalRecord, Managers, NodeEntry,
-    Nodes, Origin, SwarmCopy, SwarmId, SwarmNode, SwarmServices, SwarmView, Tokens,
+    Nodes, Origin, StoredCertificate, SwarmCopy, SwarmId, SwarmNode, SwarmServices, SwarmView,
+    Tokens,
 };
 pub use view::{Plan, SwarmInput, SwarmStep};
 
@@ -66,6 +70,9 @@ pub fn plan(view: &SwarmInput<'_>) -> Plan {
 }
 
 fn membership_plan(view: &SwarmInput<'_>) -> Plan {
+    if dropped::is_dropped(view) {
+        return leave(view.role == Role::Server);
+    }
     match view.engine.local {
         EngineState::Locked => Plan::blocked(Blocked::Locked),
         EngineState::Inactive if view.leaving.is_some() => Plan::new(Status::Left, Vec::new()),

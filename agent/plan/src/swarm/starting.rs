@@ -35,8 +35,12 @@ pub fn may_start(
     }
     let reviver = records.revival.as_ref().and_then(|at| at.value.holder());
     let newest = records.generation();
+    let is_dropped =
+        record.is_some_and(|record| record.cluster == cluster && records.have_dropped(record));
     if reviver.is_some_and(|node| node != me) {
         Start::NotYet
+    } else if is_dropped && outlook.works_elsewhere(me, newest) {
+        Start::Anew
     } else if generation_of(record) >= newest && !records.is_half_demoted(me) {
         Start::AsItIs
     } else if outlook.works_elsewhere(me, newest) {

@@ -45,6 +45,16 @@ pub struct EngineInfo {
     pub running: u64,
     /// The managers' addresses as this engine knows them, `address:port`.
     pub managers: Vec<String>,
+    /// Only read while the engine is in a Swarm and reports no node ID.
+    pub certificate: Option<StoredCertificate>,
+}
+
+/// The Swarm certificate on an engine's disk.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StoredCertificate {
+    /// The Swarm's ID.
+    pub cluster: String,
+    pub has_expired: bool,
 }
 
 /// Whether a node of the Swarm takes tasks.

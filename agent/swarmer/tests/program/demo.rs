@@ -356,7 +356,7 @@ fn what_a_demo_prints_works() {
     });
     let (code, error) = fail(&["why", "chekcout", "--http", first]);
     assert!(
-        code == 1 && error.contains("no node or service \"chekcout\""),
+        code == 1 && error.contains("no node, service or stack \"chekcout\""),
         "{error}"
     );
     succeed(&["demo", "stop", "--dir", path]);

@@ -59,6 +59,7 @@ services:
     viewer.fails("swarmer token create operator", "viewer token")?;
 
     for path in [
+        "swarm/crashes/billing_api",
         "swarm/log/billing_api",
         "stacks/billing",
         "projects/billing",

@@ -4,10 +4,12 @@
 mod builds;
 mod changes;
 mod commands;
+mod crashes;
 mod data;
 mod everyday;
 mod findings;
 mod lifecycle;
+mod returning_nodes;
 mod slips;
 mod visitors;
 use std::fs;
@@ -62,6 +64,8 @@ fn a_deploy_is_judged_by_what_visitors_get() -> Result<()> {
         ("a slow starter", visitors::check_slow_starter),
         ("a front server", visitors::check_front_server),
         ("a failing health check", visitors::check_unhealthy_release),
+        ("the first crash", crashes::check_first_crash),
+        ("a kill for lack of memory", crashes::check_memory_kill),
     ];
     run_in_parallel(cluster, checks)
 }
@@ -117,9 +121,15 @@ pub(crate) fn is_possible(test: &str, more: &[Need]) -> bool {
 
 /// Starts one server and these workers, logs the operator in, and pushes the images.
 pub(crate) fn start(workers: usize) -> Result<Cluster> {
+    start_with(1, workers, "")
+}
+
+/// The same with several servers, and with more lines for the agents' configuration.
+pub(crate) fn start_with(servers: usize, workers: usize, more: &str) -> Result<Cluster> {
     let lab = Arc::new(Lab::new()?);
-    let cluster = Cluster::of(1)
+    let cluster = Cluster::of(servers)
         .workers(workers)
+        .with(more)
         .in_lab(&lab)
         .docker()
         .registry()
@@ -129,7 +139,10 @@ pub(crate) fn start(workers: usize) -> Result<Cluster> {
     process::run(login.env("SWARMER_TOKEN", cluster.token()))?;
     until(&cluster, "all engines are in the Swarm", || {
         let nodes = sh(server, "docker node ls --format {{.Status}}")?;
-        ensure!(nodes.matches("Ready").count() == workers + 1, "{nodes}");
+        ensure!(
+            nodes.matches("Ready").count() == workers + servers,
+            "{nodes}"
+        );
         Ok(())
     })?;
     push(&cluster, BASE, "", "")?;

@@ -33,6 +33,7 @@ enum Act {
     Add(Box<add::AddArguments>),
     /// Remove a node whose machine is permanently gone.
     ///
+    /// The node does not join again by itself, even if the cluster had already removed it as unreachable.
     /// To remove a node that is still running, use `swarmer leave`. Requires operator access.
     Remove {
         /// Name or ID of the node to remove

@@ -1,5 +1,7 @@
 //! `swarmer why`.
 
+mod crashes;
+
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -30,23 +32,25 @@ pub struct Arguments {
 
 pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Failure> {
     let (client, given) = (connect.client()?, arguments.subject.as_deref());
+    let is_deployer = connect.restricted()?.is_some();
     let mut subjects = Vec::from_iter(arguments.subject.clone());
-    let mut events = read_events(&client, &subjects, arguments.limit).await?;
+    let mut events = read_events(&client, &subjects, arguments.limit, is_deployer).await?;
     let mut is_unknown = false;
     if let Some(name) = given.filter(|_| events.is_empty())
-        && !exists(&client, name).await?
+        && (is_deployer || !exists(&client, name).await?)
     {
         subjects.extend(services_meant(connect, name).await);
-        is_unknown = subjects.len() == 1;
+        is_unknown = subjects.len() == 1 && !is_deployer;
         // A worker cannot list the Swarm's services, but has their events.
         subjects.extend(full_name(name).filter(|_| is_unknown));
-        events = read_events(&client, &subjects, arguments.limit).await?;
+        subjects.dedup();
+        events = read_events(&client, &subjects, arguments.limit, is_deployer).await?;
     }
     if connect.json() {
         return output::json(&events);
     }
     let (_, status) = cluster_status::fetch_from(&client).await?;
-    let mut now = String::new();
+    let mut now = crashes::describe(connect, &subjects).await;
     status_text::describe_all(&mut now, &about(status.findings, &subjects));
     if events.is_empty() && !now.is_empty() {
         return output::raw(now.trim_start().as_bytes());
@@ -71,6 +75,7 @@ async fn read_events(
     client: &AgentClient,
     subjects: &[String],
     limit: u32,
+    is_deployer: bool,
 ) -> Result<Vec<EventSummary>, Failure> {
     let queries = subjects
         .iter()
@@ -78,8 +83,17 @@ async fn read_events(
     let mut events: Vec<EventSummary> = Vec::new();
     for query in queries.chain(subjects.is_empty().then(String::new)) {
         let answer =
-            connect::ask_anyway(client, &format!("/v1/swarmer/events?limit={limit}{query}"))
-                .await?;
+            match connect::ask_anyway(client, &format!("/v1/swarmer/events?limit={limit}{query}"))
+                .await
+            {
+                // A deployer may not read events, but the findings and crashes of its own services.
+                Err(Failure::Refused { status: 403, .. })
+                    if is_deployer && !subjects.is_empty() =>
+                {
+                    continue;
+                }
+                answer => answer?,
+            };
         let mut found: Vec<EventSummary> = connect::parse(&answer)?;
         found.retain(|event| !events.contains(event));
         events.extend(found);

@@ -13,6 +13,7 @@ use swarmer_core::model::{Finding, MemberStatus};
 use swarmer_core::state::State;
 use swarmer_plan::deploys::finished::is_finished;
 use swarmer_plan::health::FailedService;
+use swarmer_plan::health::crashes::Crash;
 use swarmer_plan::health::service_health::{Health, Mode, NodeState, Service, Task};
 use swarmer_plan::jobs::job_of;
 use swarmer_plan::spec::job_labels::{CRON_LABEL, is_template};
@@ -21,7 +22,7 @@ use swarmer_plan::spec::labels::STACK_LABEL;
 use swarmer_plan::spec::one_off::{RUN_LABEL, is_never_restarted, is_server};
 use swarmer_plan::spec::replicas::Replicas;
 use swarmer_plan::stacks::observation::is_current;
-use swarmer_plan::swarm::Records;
+use swarmer_plan::swarm::{Records, crowded};
 use swarmer_runtime::http_client::{Request, escape, escape_path};
 use swarmer_runtime::task::clock;
 
@@ -41,6 +42,18 @@ pub struct ClusterNode {
 
 /// The cluster's members by their node IDs in the Swarm.
 pub type ClusterNodes = BTreeMap<String, ClusterNode>;
+
+/// For this many milliseconds after a task has changed, a problem can appear without another change.
+const SETTLING: u64 = 40_000;
+
+#[derive(Default)]
+pub struct ServiceProblems {
+    pub failed: Vec<FailedService>,
+    /// The entries of the fact `SWARM_CROWDED`.
+    pub crowded: Vec<String>,
+    /// The ID and the recent crashes of each service that is no job.
+    pub crashes: BTreeMap<String, (String, Vec<Crash>)>,
+}
 
 #[must_use]
 pub fn cluster_nodes(state: &State) -> ClusterNodes {
@@ -73,51 +86,76 @@ impl LocalEngine {
         overviews(&services, &tasks, &nodes, members, failing_routes, now)
     }
 
-    /// The services whose containers have failed. Runs and scheduled jobs are reported elsewhere.
+    /// What is wrong with the services. Runs and scheduled jobs are reported elsewhere.
     ///
-    /// `settled` is the hash of the last listings in which no service was failing. The same listings are not parsed
-    /// again, because that would be most of an idle agent's work.
-    pub async fn failed_services(
+    /// `settled` is the hash of the last listings whose result cannot change with time. For the same listings, the
+    /// result is `None`, because parsing them again would be most of an idle agent's work.
+    pub async fn service_problems(
         &self,
         members: &ClusterNodes,
         settled: &mut Option<u64>,
-    ) -> Result<Vec<FailedService>, EngineError> {
+    ) -> Result<Option<ServiceProblems>, EngineError> {
         let listings = tokio::try_join!(
             self.send("service ls", Request::get("/services")),
             self.send("service ps", Request::get("/tasks")),
+            self.send("node ls", Request::get("/nodes")),
         )?;
         let hash = BuildHasherDefault::<DefaultHasher>::new().hash_one(&listings);
         if *settled == Some(hash) {
-            return Ok(Vec::new());
+            return Ok(None);
         }
-        let (nodes, now) = (self.nodes().await?, clock::unix_millis());
-        let [services, tasks] = [listings.0, listings.1]
+        let [services, tasks, nodes] = <[_; 3]>::from(listings)
             .map(|body| serde_json::from_slice::<Value>(&body).unwrap_or_default());
+        let (typed_nodes, now) = (typed::<Vec<Node>>("node ls", &nodes)?, clock::unix_millis());
+        let crowded = crowded(&services, &tasks, &nodes, now).into_iter();
+        let mut problems = ServiceProblems {
+            crowded: crowded
+                .map(|(name, node)| format!("{name}={node}"))
+                .collect(),
+            ..ServiceProblems::default()
+        };
+        let is_recent =
+            |task: &Value| now.saturating_sub(unix_millis(&task["Status"]["Timestamp"])) < SETTLING;
+        let is_changing = items(&tasks).any(is_recent);
         let (tasks, nodes) = (
             TasksByService::new(items(&tasks)),
-            node_states(&nodes, members),
+            node_states(&typed_nodes, members),
         );
-        let failed = items(&services).filter_map(|found| {
-            let spec = &found["Spec"];
+        for found in items(&services) {
+            let (spec, name) = (&found["Spec"], string(&found["Spec"]["Name"]));
             if spec["Labels"][RUN_LABEL].is_string() || is_template(spec) {
-                return None;
+                continue;
             }
             let mut service = service(found, &tasks, &nodes);
             service.replicas = Replicas::of_spec(spec).map_or(service.replicas, |all| all.asked);
-            Some(FailedService {
-                kind: service.exit_kind(now)?,
-                service: string(&spec["Name"]).to_owned(),
-                reason: service.verdict(now).reason?,
-                running: service
+            if let (Some(kind), Some(reason)) =
+                (service.exit_kind(now), service.verdict(now).reason)
+            {
+                let running = service
                     .tasks
                     .iter()
                     .filter(|task| task.is_available())
-                    .count() as u64,
-            })
-        });
-        let failed: Vec<FailedService> = failed.collect();
-        *settled = failed.is_empty().then_some(hash);
-        Ok(failed)
+                    .count() as u64;
+                problems.failed.push(FailedService {
+                    service: name.to_owned(),
+                    kind,
+                    reason,
+                    running,
+                });
+            }
+            if !service.mode.is_job() && job_of(spec).is_none() {
+                let crashes = tasks
+                    .of(found)
+                    .zip(&service.tasks)
+                    .filter_map(|(task, read)| Crash::read(task, &read.node, now));
+                problems.crashes.insert(
+                    name.to_owned(),
+                    (string(&found["ID"]).to_owned(), crashes.collect()),
+                );
+            }
+        }
+        *settled = (problems.failed.is_empty() && !is_changing).then_some(hash);
+        Ok(Some(problems))
     }
 
     /// The service's ID and its tasks, without their `usage`.

@@ -73,7 +73,7 @@ impl UsageReader {
 }
 
 /// Computes what `docker stats` shows. A value that the kernel does not account for is `None`.
-fn usage(stats: &Value) -> Usage {
+pub(crate) fn usage(stats: &Value) -> Usage {
     let memory = &stats["memory_stats"];
     // The first name is that of cgroup v1, the second that of cgroup v2.
     let cache = memory["stats"]["total_inactive_file"].as_u64();

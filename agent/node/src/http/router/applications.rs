@@ -54,6 +54,8 @@ pub(super) fn swarm_and_images() -> Vec<Endpoint> {
             .on("POST", swarm_services::create_run).says("Creates the temporary service of `swarmer run`, with the registry login of its stack").body(r#"{"stack": {"name": "shop", "services": {}}, "login": null}"#),
         operator("/v1/swarmer/swarm/log/{name}")
             .on("GET", swarm_services::log).restricted().says("Returns a service's most recent log lines from all nodes").query(&[("lines", "Number of lines (default: 200)"), ("since", "Only lines since this time, in Unix seconds")]),
+        operator("/v1/swarmer/swarm/crashes/{name}")
+            .on("GET", swarm_services::crashes).restricted().says("Returns a service's last three series of crashes, oldest first, each with the last log lines of its first crash"),
         operator("/v1/swarmer/swarm/nodes/{node}")
             .on("GET", swarm_services::show_node).viewers().says("Returns a node's state in the Swarm and its tasks")
             .on("PUT", swarm_services::set_availability).says("Sets a node's availability for Swarm tasks")

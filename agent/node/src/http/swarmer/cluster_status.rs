@@ -6,7 +6,8 @@ use serde::Serialize;
 use swarmer_api::responses::Ca;
 use swarmer_cluster::store::{Answer, NO_LEADER, Question, StatusReport};
 use swarmer_core::model::{
-    CheckStatus, ClusterStatus, Finding, Member, MemberSummary, NodeId, Topic, facts, is_reserved,
+    CheckStatus, ClusterStatus, Finding, Member, MemberStatus, MemberSummary, NodeId, Topic, facts,
+    is_reserved,
 };
 use swarmer_core::state::State;
 use swarmer_http::base::{Outcome, Problem, Reply, Request, parse_uint, read};
@@ -187,7 +188,7 @@ fn view(api: &Api, state: &State, report: &StatusReport, problem: Option<String>
     let leader = report.leader.or(contact.leader);
     let mut members: Vec<_> = state
         .members()
-        .map(|member| member_view(state, member, leader, report))
+        .map(|member| member_view(state, member, leader, report, node.timing.grace))
         .collect();
     members.sort_by(|a, b| a.name.cmp(&b.name));
     // A server's own events are as new as its catalog; what the leader reports is a moment older.
@@ -220,6 +221,7 @@ fn view(api: &Api, state: &State, report: &StatusReport, problem: Option<String>
         limits: state.limits(),
         time: clock::unix_millis(),
         findings: Vec::new(),
+        removed: api.store().removal().filter(|_| leader.is_none()),
         problem,
     }
 }
@@ -229,10 +231,15 @@ fn member_view(
     member: &Member,
     leader: Option<NodeId>,
     report: &StatusReport,
+    grace: Duration,
 ) -> MemberSummary {
     let lease = report.leases.iter().find(|lease| lease.node == member.id);
     let name = member.name.as_str();
-    let since = state.time().max(report.time).since(member.since);
+    let mut since = state.time().max(report.time).since(member.since);
+    if member.status == MemberStatus::Failed {
+        // The outage began when the grace period did.
+        since += grace;
+    }
     MemberSummary {
         id: member.id,
         name: member.name.to_string(),

@@ -1,13 +1,14 @@
 //! Operators' acts on the cluster as a whole. `GET` says what each costs.
 
-use swarmer_core::config::MAX_EXPECT;
-use swarmer_core::model::{NodeId, Op, RemovalReason, Resource};
-use swarmer_http::base::{Outcome, Problem, Reply, Request, parse_uint};
-use swarmer_plan::membership::removal::Removal;
-
 use super::impact;
+use super::swarm_services::record_event;
 use crate::http::Api;
 use crate::swarm::{self, AdoptError};
+use swarmer_core::config::MAX_EXPECT;
+use swarmer_core::model::{Impact, MemberStatus, NodeId, Op, RemovalReason, Resource, Subject};
+use swarmer_http::base::{Outcome, Problem, Reply, Request, parse_uint};
+use swarmer_plan::membership::removal::Removal;
+use swarmer_plan::membership::returning::{ABSENT, AbsentNodes};
 
 /// The member whose name or id ends the path.
 fn member(api: &Api, request: &Request) -> Result<NodeId, Problem> {
@@ -23,17 +24,61 @@ pub(super) fn member_named(api: &Api, node: &str) -> Result<NodeId, Problem> {
 }
 
 pub(crate) async fn remove(api: Api, request: Request) -> Outcome {
-    let id = member(&api, &request)?;
+    let id = match member(&api, &request) {
+        Ok(id) => id,
+        Err(missing) => return bar(&api, &request).await?.ok_or(missing),
+    };
     let name = api.store().state().name_of(id);
     let impact = impact::of_removal(&api, &name, Removal::IsRemoved).await;
     if request.method == "GET" {
         return Ok(Reply::json(request.pretty(), &impact));
     }
     impact::check_accepted(&impact, &request)?;
+    let member = api.store().state().member(id).cloned();
+    // The leader may be removing the member at this moment, which would allow it to join again.
+    if let Some(member) =
+        member.filter(|one| one.status == MemberStatus::Failed && api.store().is_replica())
+    {
+        let bar = |absent: &mut AbsentNodes| {
+            absent.add(&member).is_barred = true;
+            Ok::<_, Problem>(())
+        };
+        api.store().update(ABSENT, bar).await?;
+    }
     api.act(&request, Op::MemberRemove(id, RemovalReason::Asked))
         .await
 }
 
+/// Keeps out a node that the cluster has removed after a timeout. `None`: there is no such node.
+async fn bar(api: &Api, request: &Request) -> Result<Option<Reply>, Problem> {
+    let (absent, _) = ABSENT.read_or_default(&api.store().state())?;
+    let Some((id, node)) = absent.find(request.argument("Missing node name")?) else {
+        return Ok(None);
+    };
+    let name = node.name.clone();
+    if request.method == "GET" {
+        let cost = format!(
+            "{name} is no member, because it was unreachable for too long. Afterwards, it cannot join again by itself."
+        );
+        let impact = Impact {
+            node: name,
+            costs: vec![cost],
+            loses: None,
+        };
+        return Ok(Some(Reply::json(request.pretty(), &impact)));
+    }
+    let bar = |absent: &mut AbsentNodes| {
+        absent
+            .nodes
+            .entry(id)
+            .and_modify(|node| node.is_barred = true);
+        Ok::<_, Problem>(())
+    };
+    api.store().update(ABSENT, bar).await?;
+    let what = format!("{name} may no longer join again by itself");
+    record_event(api, request, Subject::Node(name), what, String::new()).await;
+    Ok(Some(Reply::empty()))
+}
 /// How many servers vote.
 pub(crate) async fn expect(api: Api, request: Request) -> Outcome {
     let text = request.argument("Missing number of voters")?;

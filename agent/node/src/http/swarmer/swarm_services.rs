@@ -5,6 +5,7 @@ use swarmer_compose::builds::platform;
 use swarmer_core::model::{NewEvent, Requester, Subject};
 use swarmer_http::base::{Outcome, Problem, Reply, Request, parse_uint, restricted};
 use swarmer_plan::deploys::project::{PROJECTS, ProjectRecord, own_volumes};
+use swarmer_plan::health::crashes::CRASHES;
 use swarmer_plan::jobs::{self, JOBS};
 use swarmer_plan::operations::change_check::ServiceChange;
 use swarmer_plan::operations::run::request::{RunRequest, validate};
@@ -202,6 +203,23 @@ pub(crate) async fn log(api: Api, request: Request) -> Outcome {
         .manager()?
         .service_log(name, lines.unwrap_or(LINES), since.unwrap_or(0));
     Ok(Reply::json(request.pretty(), &log.await?))
+}
+
+pub(crate) async fn crashes(api: Api, request: Request) -> Outcome {
+    let (name, deploys) = (name(&request)?, api.parts().deploys()?);
+    api.check_service(&request, name).await?;
+    let (mut crashes, _) = CRASHES.named(name).read_or_default(&api.store().state())?;
+    let is_deployer = request.caller.deployer_stack().is_some();
+    for series in &mut crashes.series {
+        series.log = deploys
+            .open_log(&std::mem::take(&mut series.sealed_log))
+            .unwrap_or_default();
+        // The largest container may belong to another stack.
+        if let Some(kill) = series.memory_kill.as_mut().filter(|_| is_deployer) {
+            kill.largest = None;
+        }
+    }
+    Ok(Reply::json(request.pretty(), &crashes.series))
 }
 
 /// The name that the Swarm has for the node that ends the path.

@@ -134,6 +134,7 @@ async fn t6_operators_endpoints_are_refused_on_plain_http_and_for_nodes() {
         ("POST", "/v1/swarmer/swarm/services/web?image=nginx&port=80"),
         ("DELETE", "/v1/swarmer/swarm/services/web"),
         ("GET", "/v1/swarmer/swarm/services/web"),
+        ("GET", "/v1/swarmer/swarm/crashes/web"),
         ("GET", "/v1/swarmer/swarm/log/web"),
         ("GET", "/v1/swarmer/swarm/tasks/web?stats"),
         ("GET", "/v1/swarmer/agent-log/n1"),

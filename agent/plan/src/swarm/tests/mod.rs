@@ -5,6 +5,8 @@ use swarmer_core::model::{KeyFingerprint, Member, MemberStatus, Name, NodeId, Po
 use self::leader_plan::{manager, worker};
 use super::*;
 
+/// Engines that were away for long.
+mod dropped;
 /// Temporary replicas.
 mod failover;
 /// The plan of the agent on the Swarm leader's node.

@@ -1,0 +1,46 @@
+//! Removes the members that have been unreachable for too long, as `plan::membership::returning` decides.
+
+use swarmer_core::model::{MemberStatus, NodeId, Op, RemovalReason, Reply};
+use swarmer_plan::membership::returning::{ABSENT, is_awaited};
+use swarmer_plan::upgrade::rolling::in_place::IN_PLACE;
+
+use super::leader_context::{LeaderContext, LeaderError};
+
+/// `overdue` has the members that have been unreachable for longer than `timing.reap`.
+pub(super) async fn remove(context: &LeaderContext, overdue: &[NodeId]) -> Result<(), LeaderError> {
+    let (state, voters) = (context.store.state(), context.raft.view().voters);
+    let mut removed: Vec<_> = overdue
+        .iter()
+        .filter_map(|node| state.member(*node))
+        .collect();
+    removed.retain(|member| {
+        let upgrade = || IN_PLACE.read(&state).ok().and_then(|(upgrade, _)| upgrade);
+        !is_awaited(&state, member, &voters)
+            && upgrade().is_none_or(|one| !one.rebooting().contains(&member.id))
+    });
+    let (before, index) = ABSENT.read_or_default(&state)?;
+    let mut absent = before.clone();
+    absent.prune(&state);
+    // A node that died while it was leaving was meant to go.
+    for member in removed
+        .iter()
+        .filter(|one| one.status == MemberStatus::Failed)
+    {
+        absent.add(member);
+    }
+    if absent != before
+        && context
+            .commit(ABSENT.put(Some(&absent), Some(index))?)
+            .await?
+            != Reply::Bool(true)
+    {
+        return Ok(());
+    }
+    for member in removed {
+        tracing::warn!(node = %member.name, "removing a member that was unreachable for too long");
+        context
+            .propose(Op::MemberRemove(member.id, RemovalReason::SilentForTooLong))
+            .await?;
+    }
+    Ok(())
+}

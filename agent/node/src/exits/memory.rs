@@ -1,0 +1,95 @@
+//! Reports this node's tasks that were killed for lack of memory, with the node's largest container.
+
+use std::time::Duration;
+
+use futures_util::{StreamExt as _, stream};
+use serde_json::Value;
+use swarmer_cluster::store::report::Report;
+use swarmer_core::model::facts;
+use swarmer_plan::health::crashes::{KILLED, MemoryKill};
+use swarmer_plan::spec::json::{items, string};
+use swarmer_runtime::http_client::escape_path;
+use swarmer_runtime::task::clock;
+
+use crate::docker::LocalEngine;
+use crate::docker::services::usage::usage;
+
+const SERVICE_NAME: &str = "com.docker.swarm.service.name";
+const REMEMBERED: usize = 10;
+const AT_ONCE: usize = 8;
+/// The next exit is not handled until the containers have been measured.
+const MEASURING: Duration = Duration::from_secs(2);
+
+/// The newest kill of each service, with the newest last.
+#[derive(Default)]
+pub(super) struct MemoryKills(Vec<MemoryKill>);
+
+impl MemoryKills {
+    /// The container has exited without a signal from Docker.
+    pub(super) async fn check(&mut self, engine: &LocalEngine, container: &str, report: &Report) {
+        let found = engine
+            .inspect_container(container)
+            .await
+            .unwrap_or_default();
+        let Some(mut kill) = read_kill(&found) else {
+            return;
+        };
+        kill.largest = tokio::time::timeout(MEASURING, largest(engine))
+            .await
+            .ok()
+            .flatten();
+        self.0.retain(|earlier| earlier.service != kill.service);
+        self.0.drain(..self.0.len().saturating_sub(REMEMBERED - 1));
+        self.0.push(kill);
+        report.set(
+            facts::MEMORY_KILLS,
+            serde_json::to_string(&self.0).unwrap_or_default(),
+        );
+    }
+}
+
+/// Docker's flag alone is no proof, because it is also set when the kernel kills another process.
+fn read_kill(container: &Value) -> Option<MemoryKill> {
+    let service = container["Config"]["Labels"][SERVICE_NAME].as_str()?;
+    (container["State"]["ExitCode"] == KILLED).then(|| MemoryKill {
+        service: service.to_owned(),
+        time: clock::unix_millis(),
+        is_confirmed: container["State"]["OOMKilled"] == true,
+        limit: container["HostConfig"]["Memory"]
+            .as_u64()
+            .filter(|limit| *limit > 0),
+        largest: None,
+    })
+}
+
+async fn largest(engine: &LocalEngine) -> Option<(String, u64)> {
+    let containers = engine.get("container ls", "/containers/json").await.ok()?;
+    let mut measurements = Vec::new();
+    for container in items(&containers) {
+        measurements.push(async move {
+            let id = escape_path(string(&container["Id"]));
+            let stats = engine
+                .get(
+                    "stats",
+                    &format!("/containers/{id}/stats?stream=false&one-shot=true"),
+                )
+                .await
+                .ok()?;
+            let name = container["Labels"][SERVICE_NAME]
+                .as_str()
+                .unwrap_or(string(&container["Names"][0]));
+            Some((
+                name.trim_start_matches('/').to_owned(),
+                usage(&stats).memory_bytes?,
+            ))
+        });
+    }
+    let measured: Vec<_> = stream::iter(measurements)
+        .buffer_unordered(AT_ONCE)
+        .collect()
+        .await;
+    measured
+        .into_iter()
+        .flatten()
+        .max_by_key(|(_, bytes)| *bytes)
+}

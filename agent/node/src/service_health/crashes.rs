@@ -1,0 +1,89 @@
+//! Records the first crash of each series, as `plan::health::crashes` decides.
+
+use std::collections::BTreeMap;
+
+use swarmer_cluster::store::{Answer, Question, Store};
+use swarmer_core::model::{NewEvent, Requester, facts};
+use swarmer_plan::health::crashes::{CRASHES, Crash, Crashes, KILLED, MemoryKill};
+
+use crate::deploys::{DeployError, Deploys};
+
+/// `services` has every service of the Swarm by its name, with its ID and its recent crashes.
+pub(super) async fn record(
+    store: &Store,
+    deploys: &Deploys,
+    services: BTreeMap<String, (String, Vec<Crash>)>,
+) -> Result<(), DeployError> {
+    let state = store.state();
+    let gone = CRASHES.entries(&state).filter(|(name, record, _)| {
+        let id = services.get(*name).map(|(id, _)| id);
+        CRASHES
+            .decode(record)
+            .is_ok_and(|crashes| Some(&crashes.service_id) != id)
+    });
+    let deletions: Vec<_> = gone
+        .map(|(name, _, index)| CRASHES.named(name).put(None, Some(index)))
+        .collect();
+    drop(state);
+    for deletion in deletions {
+        store.write(deletion?).await?;
+    }
+    for (name, (service_id, found)) in services
+        .into_iter()
+        .filter(|(_, (_, found))| !found.is_empty())
+    {
+        let (before, index) = CRASHES.named(&name).read(&store.state())?;
+        let mut crashes = before.clone().unwrap_or(Crashes {
+            service_id,
+            series: Vec::new(),
+        });
+        let was_killed = found.iter().any(|crash| crash.exit_code == KILLED);
+        let (begun, mut events) = (crashes.add(found), Vec::<NewEvent>::new());
+        let older = crashes.series.len() - begun;
+        for series in crashes.series.iter_mut().skip(older) {
+            let mut lines = deploys
+                .last_lines(&series.first.task)
+                .await
+                .unwrap_or_default();
+            Deploys::cut_lines(&mut lines);
+            series.sealed_log = deploys.seal_log(&lines).unwrap_or_default();
+            events.push(series.first.event(&name));
+        }
+        if was_killed
+            && crashes
+                .series
+                .last()
+                .is_some_and(|series| series.memory_kill.is_none())
+        {
+            events.extend(
+                crashes
+                    .add_kill(&name, &reported_kills(store).await)
+                    .map(MemoryKill::event),
+            );
+        }
+        if before.as_ref() != Some(&crashes)
+            && store
+                .compare_and_set(CRASHES.named(&name).put(Some(&crashes), Some(index))?)
+                .await?
+        {
+            for event in events {
+                store.add_event(Requester::Agent, event).await;
+            }
+        }
+    }
+    Ok(())
+}
+
+async fn reported_kills(store: &Store) -> Vec<MemoryKill> {
+    let Ok(leader) = store.leader() else {
+        return Vec::new();
+    };
+    let Ok(Answer::Status(status)) = leader.ask(Question::Status).await else {
+        return Vec::new();
+    };
+    let reports = status
+        .leases
+        .iter()
+        .map(|lease| lease.report.get(facts::MEMORY_KILLS));
+    reports.flat_map(MemoryKill::reported).collect()
+}

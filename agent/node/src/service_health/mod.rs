@@ -1,0 +1,93 @@
+//! Reports the services whose containers have failed or share one node, and records their crashes, while this node's engine leads the Swarm.
+
+mod crashes;
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use swarmer_cluster::store::Store;
+use swarmer_cluster::store::report::Report;
+use swarmer_core::model::{NodeId, facts};
+use swarmer_plan::swarm::NODES;
+use swarmer_runtime::task::{Looper, Next, Round, Shutdown};
+
+use crate::deploys::{DeployError, Deploys};
+use crate::docker::LocalEngine;
+use crate::docker::services::{ServiceProblems, cluster_nodes};
+
+const TICK: Duration = Duration::from_secs(5);
+
+pub(crate) struct FailureReporter {
+    pub(crate) node: NodeId,
+    pub(crate) store: Arc<Store>,
+    pub(crate) engine: Arc<LocalEngine>,
+    pub(crate) report: Arc<Report>,
+    pub(crate) deploys: Arc<Deploys>,
+    /// See [`LocalEngine::service_problems`].
+    pub(crate) settled: Option<u64>,
+}
+
+impl FailureReporter {
+    pub(crate) async fn run(self, shutdown: Shutdown) {
+        // A round may wait for an engine that has no quorum, and can safely be cancelled at any step.
+        tokio::select! {
+            () = Looper::new("failed services", TICK, &shutdown).run(self) => {}
+            () = shutdown.begun() => {}
+        }
+    }
+
+    async fn review(&mut self) -> Result<(), DeployError> {
+        let state = self.store.state();
+        let (nodes, _) = NODES.read_or_default(&state).unwrap_or_default();
+        let members = cluster_nodes(&state);
+        drop(state);
+        match nodes.nodes.get(&self.node) {
+            Some(own) if self.engine.leads_swarm(&own.swarm).await => {}
+            _ => {
+                self.settled = None;
+                self.publish(&ServiceProblems::default());
+                return Ok(());
+            }
+        }
+        let Some(problems) = self
+            .engine
+            .service_problems(&members, &mut self.settled)
+            .await?
+        else {
+            return Ok(());
+        };
+        self.publish(&problems);
+        let recorded = crashes::record(&self.store, &self.deploys, problems.crashes).await;
+        recorded.inspect_err(|_| self.settled = None)
+    }
+
+    fn publish(&self, problems: &ServiceProblems) {
+        let failed = serde_json::to_string(&problems.failed).ok();
+        let failed = failed.filter(|_| !problems.failed.is_empty());
+        self.report
+            .set(facts::SWARM_EXITS, failed.unwrap_or_default());
+        self.report
+            .set(facts::SWARM_CROWDED, problems.crowded.join(","));
+    }
+}
+
+impl Round for FailureReporter {
+    type Error = Infallible;
+
+    fn rest(&self) -> Duration {
+        self.engine.latency().rest()
+    }
+
+    async fn wake(&mut self) {
+        std::future::pending().await
+    }
+
+    async fn round(&mut self) -> Result<Next, Infallible> {
+        // An engine that does not answer, and a lost quorum, are reported elsewhere.
+        if let Err(error) = Box::pin(self.review()).await {
+            tracing::debug!(%error, "cannot review the services that have failed");
+        }
+        Ok(Next::OnTick)
+    }
+}

@@ -1,0 +1,337 @@
+//! Keeps the first crash of a series, which usually shows the cause. Swarm keeps only a replica's last five tasks
+//! with their logs, which is less than a minute of a crash loop.
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use swarmer_core::model::duration::ago;
+use swarmer_core::model::{ClusterStatus, Finding, NewEvent, Subject, facts};
+use swarmer_core::state::Record;
+
+use crate::codes;
+use crate::spec::checksum::checksum;
+use crate::spec::json::{string, unix_millis};
+
+/// By the name of the service.
+pub const CRASHES: Record<Crashes> = Record::new("crashes/");
+/// A series ends after this many milliseconds without a crash. A kill for lack of memory is a finding for as long.
+pub const QUIET: u64 = 3_600_000;
+const SERIES_KEPT: usize = 3;
+/// A long series is written to Raft only this often, in milliseconds.
+const LONGEST_WRITE_PAUSE: u64 = 300_000;
+/// A node may notice a kill this many milliseconds before its engine reports the exit.
+const KILL_MARGIN: u64 = 5000;
+/// The exit code after SIGKILL.
+pub const KILLED: i64 = 137;
+
+/// A task whose container has failed.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Crash {
+    pub task: String,
+    pub node: String,
+    /// In Unix milliseconds.
+    pub time: u64,
+    pub exit_code: i64,
+    /// Docker's message, which can quote the command line.
+    pub error: String,
+    /// A checksum of the task's specification.
+    pub version: u32,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Series {
+    pub first: Crash,
+    /// The time of the latest crash that was recorded.
+    pub last: u64,
+    /// A long series has had more crashes than were counted.
+    pub count: u64,
+    /// The first kill of the series.
+    pub memory_kill: Option<MemoryKill>,
+    /// The last log lines of the first crash. The record has them encrypted, and the API does not have this field.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub sealed_log: String,
+    /// The same lines in the API.
+    pub log: Vec<String>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Crashes {
+    /// A new service of the same name does not inherit the crashes, because it may belong to another stack.
+    pub service_id: String,
+    /// The newest series is last.
+    pub series: Vec<Series>,
+}
+
+/// An entry of the fact [`facts::MEMORY_KILLS`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct MemoryKill {
+    pub service: String,
+    pub time: u64,
+    /// Docker sometimes misses the kernel's notice. It is then only known that Docker did not send the signal.
+    pub is_confirmed: bool,
+    /// The container's memory limit, in bytes.
+    pub limit: Option<u64>,
+    /// The container that used the most memory on the node after the kill, and its bytes.
+    pub largest: Option<(String, u64)>,
+}
+
+impl Crash {
+    /// Reads a task as Docker lists it. `None` if the task has not crashed within [`QUIET`].
+    #[must_use]
+    pub fn read(task: &Value, node: &str, now: u64) -> Option<Self> {
+        let (status, container) = (&task["Status"], &task["Status"]["ContainerStatus"]);
+        let time = unix_millis(&status["Timestamp"]);
+        let has_crashed =
+            status["State"] == "failed" && !string(&container["ContainerID"]).is_empty();
+        (has_crashed && now.saturating_sub(time) < QUIET).then(|| Self {
+            task: string(&task["ID"]).to_owned(),
+            node: node.to_owned(),
+            time,
+            exit_code: container["ExitCode"].as_i64().unwrap_or(0),
+            error: string(&status["Err"]).to_owned(),
+            version: u32::try_from(checksum(task["Spec"].to_string()) >> 32).unwrap_or(0),
+        })
+    }
+
+    /// Everybody may read events, so the event has neither the log nor Docker's message.
+    #[must_use]
+    pub fn event(&self, service: &str) -> NewEvent {
+        NewEvent {
+            subject: Subject::Service(service.to_owned()),
+            what: format!("{service} crashed on {}", self.node),
+            seen: format!(
+                "exit code {}; further crashes of this series add no events",
+                self.exit_code
+            ),
+            cause: None,
+        }
+    }
+}
+
+impl Crashes {
+    /// Adds the crashes that are not recorded yet, and returns how many series they have begun.
+    pub fn add(&mut self, mut crashes: Vec<Crash>) -> usize {
+        crashes.sort_by_key(|crash| crash.time);
+        if let (Some(series), Some(newest)) = (self.series.last(), crashes.last()) {
+            let pause =
+                (series.last.saturating_sub(series.first.time) / 10).min(LONGEST_WRITE_PAUSE);
+            if newest.time < series.last + pause && newest.version == series.first.version {
+                return 0;
+            }
+        }
+        let mut begun = 0;
+        for crash in crashes {
+            match self.series.last_mut() {
+                Some(series) if crash.time <= series.last => {}
+                Some(series)
+                    if crash.time - series.last < QUIET
+                        && crash.version == series.first.version =>
+                {
+                    (series.last, series.count) = (crash.time, series.count + 1);
+                }
+                _ => {
+                    begun += 1;
+                    self.series.push(Series {
+                        last: crash.time,
+                        count: 1,
+                        first: crash,
+                        ..Series::default()
+                    });
+                }
+            }
+        }
+        self.series
+            .drain(..self.series.len().saturating_sub(SERIES_KEPT));
+        begun.min(SERIES_KEPT)
+    }
+
+    /// Adds the first kill of the newest series, and returns it.
+    pub fn add_kill(&mut self, service: &str, kills: &[MemoryKill]) -> Option<&MemoryKill> {
+        let series = self
+            .series
+            .last_mut()
+            .filter(|series| series.memory_kill.is_none())?;
+        let is_part = |kill: &&MemoryKill| {
+            kill.service == service && kill.time + KILL_MARGIN >= series.first.time
+        };
+        series.memory_kill = kills.iter().find(is_part).cloned();
+        series.memory_kill.as_ref()
+    }
+}
+
+impl MemoryKill {
+    /// The kills in a node's report.
+    #[must_use]
+    pub fn reported(fact: Option<&String>) -> Vec<Self> {
+        fact.and_then(|fact| serde_json::from_str(fact).ok())
+            .unwrap_or_default()
+    }
+
+    /// What has happened, without a subject.
+    #[must_use]
+    pub fn problem(&self) -> &'static str {
+        match self.is_confirmed {
+            true => "was killed for lack of memory",
+            false => "was killed from outside Docker, which usually means a lack of memory",
+        }
+    }
+
+    /// The limit and the largest container, as a sentence without its full stop.
+    #[must_use]
+    pub fn circumstances(&self) -> String {
+        let limit = self.limit.map_or("no memory limit".to_owned(), |limit| {
+            format!("a memory limit of {} MiB", limit >> 20)
+        });
+        let largest = self.largest.as_ref().map(|(name, bytes)| {
+            format!(
+                ", and the node's largest container was {name} with {} MiB",
+                bytes >> 20
+            )
+        });
+        format!("the container had {limit}{}", largest.unwrap_or_default())
+    }
+
+    #[must_use]
+    pub fn event(&self) -> NewEvent {
+        NewEvent {
+            subject: Subject::Service(self.service.clone()),
+            what: format!("{} {}", self.service, self.problem()),
+            seen: self.circumstances(),
+            cause: None,
+        }
+    }
+}
+
+/// Names a recent kill in the findings about its service, so that their alerts do too, or else in a warning.
+pub(super) fn add_memory_kills(status: &ClusterStatus, findings: &mut Vec<Finding>) {
+    let mut kills = Vec::new();
+    for member in &status.members {
+        let reported = MemoryKill::reported(member.report.get(facts::MEMORY_KILLS)).into_iter();
+        kills.extend(
+            reported.map(|kill| (status.time.saturating_sub(kill.time), &member.name, kill)),
+        );
+    }
+    kills.retain(|(age, ..)| *age < QUIET);
+    kills.sort_by_key(|(age, _, kill)| (kill.service.clone(), *age));
+    kills.dedup_by(|(.., one), (.., other)| one.service == other.service);
+    for (age, node, kill) in kills {
+        let name = &kill.service;
+        let evidence = format!("A container on {node} {} {}.", kill.problem(), ago(age));
+        let mut own = findings
+            .iter_mut()
+            .filter(|finding| finding.subject == *name)
+            .peekable();
+        if own.peek().is_some() {
+            own.for_each(|finding| {
+                finding.evidence = format!("{evidence} {}", finding.evidence)
+                    .trim_end()
+                    .to_owned()
+            });
+        } else if kill.is_confirmed {
+            let finding =
+                Finding::warns(codes::SERVICE_OUT_OF_MEMORY, name, kill.problem()).since(age);
+            findings.push(finding.evidence(evidence).next(format!(
+                "Run `swarmer why {name}` to see its memory limit and the node's largest container."
+            )));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use swarmer_core::model::MemberSummary;
+
+    use super::*;
+
+    fn crash(seconds: u64, version: u32) -> Crash {
+        Crash {
+            task: format!("t{seconds}"),
+            time: seconds * 1000,
+            version,
+            ..Crash::default()
+        }
+    }
+
+    fn firsts(crashes: &Crashes) -> Vec<(&str, u64)> {
+        crashes
+            .series
+            .iter()
+            .map(|one| (one.first.task.as_str(), one.count))
+            .collect()
+    }
+
+    #[test]
+    fn a_series_keeps_its_first_crash_until_a_quiet_hour_or_a_new_version() {
+        let mut crashes = Crashes::default();
+        assert_eq!(crashes.add(vec![crash(16, 1), crash(10, 1)]), 1);
+        assert_eq!(crashes.add(vec![crash(16, 1), crash(22, 1)]), 0);
+        assert_eq!(firsts(&crashes), [("t10", 3)]);
+        assert_eq!(crashes.add(vec![crash(22, 1), crash(30, 2)]), 1);
+        assert_eq!(crashes.add(vec![crash(4000, 2), crash(8000, 2)]), 2);
+        assert_eq!(firsts(&crashes), [("t30", 1), ("t4000", 1), ("t8000", 1)]);
+    }
+
+    #[test]
+    fn a_day_in_a_crash_loop_is_one_series_with_few_writes() {
+        let (mut crashes, mut begun, mut writes) = (Crashes::default(), 0, 0);
+        for seconds in (6..86_400).step_by(6) {
+            let before = crashes.clone();
+            begun += crashes.add(vec![crash(seconds, 1)]);
+            writes += usize::from(crashes != before);
+        }
+        assert_eq!((begun, firsts(&crashes)[0].0), (1, "t6"));
+        assert!(writes < 400, "{writes}");
+    }
+
+    #[test]
+    fn a_memory_kill_is_named_once_and_only_for_its_own_service_and_series() {
+        let kill = |service: &str, time| MemoryKill {
+            service: service.into(),
+            time,
+            is_confirmed: true,
+            ..MemoryKill::default()
+        };
+        let mut crashes = Crashes::default();
+        crashes.add(vec![crash(100, 1)]);
+        assert_eq!(
+            crashes.add_kill("db", &[kill("web", 100_000), kill("db", 50_000)]),
+            None
+        );
+        assert!(crashes.add_kill("db", &[kill("db", 99_000)]).is_some());
+        assert_eq!(crashes.add_kill("db", &[kill("db", 200_000)]), None);
+
+        let fact = serde_json::to_string(&[kill("db", QUIET), kill("web", QUIET), kill("old", 0)])
+            .unwrap();
+        let node = MemberSummary {
+            name: "s1".into(),
+            report: [(facts::MEMORY_KILLS.into(), fact)].into(),
+            ..MemberSummary::default()
+        };
+        let status = ClusterStatus {
+            members: vec![node],
+            time: QUIET + 1,
+            ..ClusterStatus::default()
+        };
+        let mut findings = vec![Finding::fails(
+            codes::SERVICE_CRASH_LOOP,
+            "db",
+            "keeps exiting",
+        )];
+        add_memory_kills(&status, &mut findings);
+        assert!(
+            findings[0]
+                .evidence
+                .contains("on s1 was killed for lack of memory")
+        );
+        assert_eq!(
+            findings[1..]
+                .iter()
+                .map(Finding::to_string)
+                .collect::<Vec<_>>(),
+            ["web was killed for lack of memory"]
+        );
+    }
+}

@@ -1,0 +1,157 @@
+//! Which unreachable members stay, and which removed ones may join again.
+
+use swarmer_core::model::{LeaseEvent, Member, NodeId, Op, RemovalReason, Role};
+use swarmer_core::state::test_harness::{TestState, join, member};
+
+use crate::membership::returning::{AbsentNodes, Readmission, is_awaited};
+use crate::volumes::{Owner, VOLUMES, Volume, Volumes};
+
+const fn id(number: u128) -> NodeId {
+    NodeId::from_u128(number)
+}
+
+fn failed(test: &mut TestState, number: u128) -> Member {
+    test.lease(number, 1, LeaseEvent::Failed);
+    Member::clone(test.state.member(id(number)).unwrap())
+}
+
+#[test]
+fn l5_a_server_stays_unless_it_was_replaced_or_its_removal_lowers_the_quorum() {
+    for (voters, dead, stays) in [
+        (1..=3, 1..=1, true),
+        (2..=4, 1..=1, false),
+        (1..=4, 1..=1, false),
+        (1..=5, 1..=1, true),
+        (1..=5, 1..=2, false),
+    ] {
+        let mut test = TestState::formed();
+        for (number, name, key) in [(4, "n4", 4), (5, "n5", 5)] {
+            test.does(join(member(number, name, key)));
+            test.lease(number, 1, LeaseEvent::Held);
+        }
+        let dead: Vec<Member> = dead.map(|number| failed(&mut test, number)).collect();
+        let voters = voters.map(id).collect();
+        assert_eq!(
+            is_awaited(&test.state, &dead[0], &voters),
+            stays,
+            "{} of {voters:?}",
+            dead.len()
+        );
+    }
+}
+
+#[test]
+fn l5_a_worker_stays_while_it_owns_a_volume() {
+    let mut test = TestState::formed();
+    test.does(join(Member {
+        role: Role::Worker,
+        ..member(9, "w", 9)
+    }));
+    let worker = failed(&mut test, 9);
+    for (owner, stays) in [(9, true), (1, false)] {
+        let owner = Some(Owner {
+            node: id(owner),
+            name: String::new(),
+            mark: 1,
+        });
+        let mut volumes = Volumes::default();
+        volumes.volumes.insert(
+            "db".into(),
+            Volume {
+                owner,
+                ..Volume::default()
+            },
+        );
+        test.does(VOLUMES.put(Some(&volumes), None).unwrap());
+        assert_eq!(is_awaited(&test.state, &worker, &[id(1)].into()), stays);
+    }
+}
+
+#[test]
+fn t11_only_a_node_that_timed_out_and_was_neither_barred_nor_replaced_may_join_again() {
+    let (mut test, mut absent) = (TestState::formed(), AbsentNodes::default());
+    let (second, third) = (failed(&mut test, 2), failed(&mut test, 3));
+    absent.add(&third);
+    assert_eq!(
+        absent.readmission(&test.state, id(3)),
+        Readmission::Unknown,
+        "it is still a member"
+    );
+    for number in [2, 3] {
+        test.does(Op::MemberRemove(
+            id(number),
+            RemovalReason::SilentForTooLong,
+        ));
+    }
+    absent.prune(&test.state);
+    assert_eq!(absent.readmission(&test.state, id(3)), Readmission::Granted);
+    assert_eq!(
+        absent.readmission(&test.state, id(2)),
+        Readmission::Barred,
+        "an older version has removed it"
+    );
+
+    absent.add(&second).is_barred = true;
+    absent.add(&second);
+    assert_eq!(absent.readmission(&test.state, id(2)), Readmission::Barred);
+    assert!(absent.find("n2").is_none() && absent.find("N3").is_some());
+
+    test.does(join(member(7, "n3", 7)));
+    assert_eq!(absent.readmission(&test.state, id(3)), Readmission::Barred);
+    absent.prune(&test.state);
+    test.does(Op::MemberRemove(id(7), RemovalReason::Asked));
+    assert_eq!(
+        absent.readmission(&test.state, id(3)),
+        Readmission::Barred,
+        "its replacement has gone too"
+    );
+}
+
+#[test]
+fn labels_follow_a_node_that_returns_but_not_its_replacement() {
+    use crate::swarm::node_settings::{NODE_SETTINGS, Step, steps};
+    use crate::swarm::{NODES, NodeEntry, Nodes};
+    let listed = [
+        serde_json::json!({ "ID": "n", "Spec": { "Labels": { "gpu": "yes", "volume.db": "here" } } }),
+    ];
+    let entry = NodeEntry {
+        swarm: "n".into(),
+        name: "n3".into(),
+        address: String::new(),
+    };
+    let nodes = |number| {
+        NODES
+            .put(
+                Some(&Nodes {
+                    nodes: [(id(number), entry.clone())].into(),
+                }),
+                None,
+            )
+            .unwrap()
+    };
+    for is_returning in [true, false] {
+        let mut test = TestState::formed();
+        test.does(nodes(3));
+        failed(&mut test, 3);
+        let Some(Step::Save(_, mut settings)) = steps(&test.state, &listed).unwrap().pop() else {
+            panic!("the labels are not saved");
+        };
+        assert_eq!(Vec::from_iter(settings.labels.keys()), ["gpu"]);
+        settings.is_returning = is_returning;
+        test.does(
+            NODE_SETTINGS
+                .named(&id(3).to_string())
+                .put(Some(&settings), None)
+                .unwrap(),
+        );
+        test.does(join(member(7, "n3", 7)));
+        test.lease(7, 1, LeaseEvent::Held);
+        test.does(nodes(7));
+        let expected = if is_returning {
+            Step::Apply(id(3), "n".into(), settings)
+        } else {
+            Step::Delete(id(3))
+        };
+        assert_eq!(steps(&test.state, &listed).unwrap(), [expected]);
+    }
+}

@@ -1,0 +1,101 @@
+//! Finds the services whose replicas all run on one node although another node could run one. That is what a
+//! failover or a reboot leaves behind.
+
+use serde_json::Value;
+
+use super::capacity::{Capacity, WantedTask};
+use super::service::{ReplicatedService, UpdateState};
+use crate::spec::json::{
+    TasksByService, is_schedulable, is_task_wanted, items, string, unix_millis,
+};
+use crate::swarm::SwarmNode;
+
+/// The tasks must have run for this many milliseconds.
+const STEADY: u64 = 30_000;
+
+/// Returns each such service's name and its node's ID. The arguments are Docker's listings.
+#[must_use]
+pub fn crowded<'l>(
+    services: &'l Value,
+    tasks: &'l Value,
+    nodes: &Value,
+    now: u64,
+) -> Vec<(&'l str, &'l str)> {
+    let wanted = || items(tasks).filter(|task| is_task_wanted(task));
+    let by_service = TasksByService::new(wanted());
+    let found = items(services).filter_map(|listed| {
+        let own: Vec<&Value> = by_service.of(listed).collect();
+        let [first, _, ..] = own[..] else { return None };
+        let is_there = |task: &&Value| {
+            let age = now.saturating_sub(unix_millis(&task["Status"]["Timestamp"]));
+            task["NodeID"] == first["NodeID"]
+                && task["Status"]["State"] == "running"
+                && age >= STEADY
+        };
+        let service = ReplicatedService::read(listed, true).filter(|_| own.iter().all(is_there))?;
+        if service.obstacle.is_some() || service.update != UpdateState::Settled {
+            return None;
+        }
+        let others =
+            items(nodes).filter(|node| is_schedulable(node) && node["ID"] != first["NodeID"]);
+        let others = others.map(|node| SwarmNode {
+            id: string(&node["ID"]).to_owned(),
+            inspect: node.clone(),
+            ..SwarmNode::default()
+        });
+        let others: Vec<SwarmNode> = others.collect();
+        let load: Vec<WantedTask> = wanted()
+            .map(|task| WantedTask::read(task, None, false))
+            .collect();
+        let has_room = Capacity::new(others.iter(), &load).reserve(&service, 1) == 1;
+        has_room.then(|| (string(&listed["Spec"]["Name"]), string(&first["NodeID"])))
+    });
+    found.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn replicas_are_crowded_only_if_another_node_could_run_one() {
+        let reserved = json!({ "Reservations": { "MemoryBytes": 2000 } });
+        for (path, value, is_crowded) in [
+            ("/tasks/1/NodeID", json!("a"), true),
+            ("/tasks/1/NodeID", json!("b"), false),
+            ("/tasks/1/DesiredState", json!("shutdown"), false),
+            (
+                "/tasks/1/Status/Timestamp",
+                json!("1970-01-01T00:00:50Z"),
+                false,
+            ),
+            ("/nodes/1/Spec/Availability", json!("drain"), false),
+            (
+                "/services/0/Spec/TaskTemplate/Placement",
+                json!({ "Constraints": ["node.id == a"] }),
+                false,
+            ),
+            ("/services/0/Spec/TaskTemplate/Resources", reserved, false),
+            (
+                "/services/0/Spec/TaskTemplate/ContainerSpec",
+                json!({ "Mounts": [{ "Type": "volume" }] }),
+                false,
+            ),
+        ] {
+            let task = json!({ "ServiceID": "w", "NodeID": "a", "DesiredState": "running",
+                "Status": { "State": "running", "Timestamp": "1970-01-01T00:00:01Z" } });
+            let node = |id| {
+                json!({ "ID": id, "Status": { "State": "ready" }, "Spec": { "Availability": "active" },
+                "Description": { "Resources": { "MemoryBytes": 1000 } } })
+            };
+            let spec = json!({ "Name": "web", "Mode": { "Replicated": { "Replicas": 2 } },
+                "TaskTemplate": { "Placement": {}, "Resources": {}, "ContainerSpec": {} } });
+            let mut all = json!({ "services": [{ "ID": "w", "Spec": spec }], "tasks": [task, task], "nodes": [node("a"), node("b")] });
+            *all.pointer_mut(path).unwrap() = value;
+            let found = crowded(&all["services"], &all["tasks"], &all["nodes"], 60_000);
+            assert_eq!(found == [("web", "a")], is_crowded, "{path}: {found:?}");
+        }
+    }
+}

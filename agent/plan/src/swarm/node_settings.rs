@@ -1,0 +1,99 @@
+//! Carries an operator's node labels and drain over to a node that joins again after a timeout, because Swarm deletes
+//! them with the old node. A replacement of the same name gets nothing: it lacks the data that a label may stand for.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use swarmer_core::model::{MemberStatus, NodeId};
+use swarmer_core::state::{Record, RecordError, State};
+
+use super::records::NODES;
+use crate::membership::returning::ABSENT;
+use crate::spec::json::string;
+use crate::spec::pins::label;
+
+/// By the ID of the unreachable member.
+pub const NODE_SETTINGS: Record<NodeSettings> = Record::new("node-settings/");
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct NodeSettings {
+    pub name: String,
+    pub labels: BTreeMap<String, String>,
+    pub is_drained: bool,
+    /// The node has asked to join again.
+    pub is_returning: bool,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub enum Step {
+    Save(NodeId, NodeSettings),
+    /// Gives the Swarm node with this ID the settings, and deletes the record.
+    Apply(NodeId, String, NodeSettings),
+    Delete(NodeId),
+}
+
+fn is_unreachable(status: MemberStatus) -> bool {
+    matches!(status, MemberStatus::Lapsed | MemberStatus::Failed)
+}
+
+/// Whether [`steps`] can have any.
+#[must_use]
+pub fn is_needed(state: &State) -> bool {
+    state.members().any(|member| is_unreachable(member.status))
+        || NODE_SETTINGS.entries(state).next().is_some()
+}
+
+/// `listed` has the Swarm's nodes as Docker lists them.
+pub fn steps(state: &State, listed: &[Value]) -> Result<Vec<Step>, RecordError> {
+    let (recorded, absent) = (
+        NODES.read_or_default(state)?.0.nodes,
+        ABSENT.read_or_default(state)?.0,
+    );
+    let swarm_node = |id: NodeId| {
+        listed.iter().find(|node| {
+            recorded
+                .get(&id)
+                .is_some_and(|entry| node["ID"] == entry.swarm)
+        })
+    };
+    let mut steps = Vec::new();
+    for member in state
+        .members()
+        .filter(|member| is_unreachable(member.status))
+    {
+        let Some(spec) = swarm_node(member.id).map(|node| &node["Spec"]) else {
+            continue;
+        };
+        let labels = spec["Labels"].as_object().into_iter().flatten();
+        let labels = labels.filter(|(key, _)| !key.starts_with(&label("")));
+        let settings = NodeSettings {
+            name: member.name.to_string(),
+            labels: labels
+                .map(|(key, value)| (key.clone(), string(value).to_owned()))
+                .collect(),
+            is_drained: spec["Availability"] == "drain",
+            is_returning: false,
+        };
+        let is_due = match NODE_SETTINGS.named(&member.id.to_string()).read(state)?.0 {
+            Some(saved) => saved != settings,
+            None => settings.is_drained || !settings.labels.is_empty(),
+        };
+        steps.extend(is_due.then_some(Step::Save(member.id, settings)));
+    }
+    for (key, record, _) in NODE_SETTINGS.entries(state) {
+        let (Ok(id), settings) = (key.parse::<NodeId>(), NODE_SETTINGS.decode(record)?) else {
+            continue;
+        };
+        let may_return = absent.nodes.get(&id).is_some_and(|node| !node.is_barred);
+        steps.extend(match state.member_named(&settings.name) {
+            Some(member) if member.id == id && is_unreachable(member.status) => None,
+            Some(member) if member.id != id && settings.is_returning => swarm_node(member.id)
+                .map(|node| Step::Apply(id, string(&node["ID"]).to_owned(), settings)),
+            None if may_return => None,
+            _ => Some(Step::Delete(id)),
+        });
+    }
+    Ok(steps)
+}

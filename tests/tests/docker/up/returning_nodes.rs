@@ -1,0 +1,88 @@
+//! A server and a worker return with their engines after the cluster has removed them. Of four servers, one is removed
+//! because that lowers the quorum.
+
+use anyhow::{Result, ensure};
+use harness::phases::Phases;
+use serde_json::json;
+
+use super::{Project, is_possible, sh, start_with, until};
+
+#[test]
+fn t11_removed_nodes_return_with_their_engines_and_restored_data_wins() -> Result<()> {
+    if !is_possible("t11_removed_nodes_return_with_their_engines", &[]) {
+        return Ok(());
+    }
+    let phases = Phases::of("two databases are on s4");
+    let cluster = &start_with(4, 1, "timing: {grace: 10s, reap: 15s}\n")?;
+    let project = Project::new(cluster, "shop")?;
+    let database = |volume: &str| json!({ "volumes": [format!("{volume}:/data")], "deploy": { "placement": { "constraints": ["node.hostname != s2", "node.hostname != s3", "node.hostname != w1"] } } });
+    let mut web = database("none");
+    (web["volumes"], web["deploy"]["replicas"]) = (json!([]), json!(2));
+    project.compose(json!({
+        "services": { "kept": database("kept"), "restored": database("restored"), "web": web },
+        "volumes": { "kept": {}, "restored": {} },
+    }))?;
+    project.docker("node update --availability pause s1")?;
+    project.run("up")?;
+    project.docker("node update --availability active s1")?;
+    project.docker("node update --label-add gpu=yes w1")?;
+    project.inside("restored", "echo backed-up >/data/rows")?;
+    project.run("volume backup shop_restored")?;
+    for service in ["kept", "restored"] {
+        project.inside(service, "echo newest >/data/rows; sync")?;
+    }
+    until(cluster, "the shared node is a warning", || {
+        project.prints("why web", "has all its replicas on s4")
+    })?;
+
+    phases.phase("s4 is off, w1 is cut off, and one volume is restored");
+    cluster.node("s4").kill()?;
+    cluster.engine("s4").kill()?;
+    cluster.net().isolate("w1")?;
+    let server = cluster.node("s1");
+    until(cluster, "the Swarm has removed both nodes", || {
+        let nodes = project.docker("node ls -q")?;
+        ensure!(nodes.lines().count() == 3, "{nodes}");
+        Ok(())
+    })?;
+    // The operator works on w1.
+    harness::process::run(&mut server.swarmer_as_root(&[
+        "volume",
+        "restore",
+        "shop_restored",
+        "--yes",
+    ])?)?;
+
+    phases.phase("they return");
+    cluster.node("s4").start()?;
+    cluster.engine("s4").power_on()?;
+    cluster.net().heal_all()?;
+    until(cluster, "the database on s4 runs with its data", || {
+        ensure!(project.inside("kept", "cat /data/rows")? == "newest");
+        Ok(())
+    })?;
+    ensure!(project.inside("restored", "cat /data/rows")? == "backed-up");
+    until(cluster, "the old data is set aside", || {
+        sh(
+            cluster.node("s4"),
+            "cd /var/lib/docker; test ! -e volumes/shop_restored/_data/rows; test $(find . -name rows -path '*shop_restored*' | xargs cat | grep -c newest) = 1",
+        )
+    })?;
+    until(cluster, "the worker has its label again", || {
+        ensure!(
+            project
+                .docker("node ls -f node.label=gpu=yes")?
+                .contains("w1")
+        );
+        Ok(())
+    })?;
+    harness::process::run(&mut server.swarmer_as_root(&[
+        "status",
+        "--wait-healthy",
+        "--nodes",
+        "5",
+        "--timeout",
+        "3m",
+    ])?)
+    .map(drop)
+}
