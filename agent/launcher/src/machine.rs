@@ -19,6 +19,7 @@ for file in hosts resolv.conf hostname; do
 done
 rm -rf /etc/docker /etc/swarmer
 mkdir /etc/docker /etc/swarmer
+cp $directory/seed/daemon.json /etc/docker/
 mount --bind $directory/lib /var/lib
 mount -t tmpfs -o mode=755 run /run
 ip link set lo up
@@ -43,6 +44,9 @@ pub fn prepare(name: &str, address: Ipv4Addr, directory: &Path) -> io::Result<St
     // As in the image, the node uses its own DNS server.
     seed("resolv.conf", format!("nameserver {address}\n"))?;
     seed("hostname", format!("{name}\n"))?;
+    // As after `swarmer init`, container logs have a limit.
+    let settings = r#"{"log-opts": {"max-size": "16m", "max-file": "3"}}"#;
+    seed("daemon.json", format!("{settings}\n"))?;
     let directory = directory.display();
     Ok(format!("directory={directory}\nhostname {name}\n{SETUP}"))
 }

@@ -4,6 +4,7 @@
 mod alerts;
 pub mod boot;
 pub mod deploys;
+mod disks;
 pub mod docker;
 mod exits;
 pub mod firewall;

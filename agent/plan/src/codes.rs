@@ -18,10 +18,14 @@ pub const JOB_FAILED: &str = "job_failed";
 pub const JOB_INVALID: &str = "job_invalid";
 pub const JOB_SKIPPING_RUNS: &str = "job_skipping_runs";
 pub const LEADER_AWAITS_REPORTS: &str = "leader_awaits_reports";
+pub const LOGS_UNLIMITED: &str = "logs_unlimited";
 pub const NODE_CERTIFICATE_EXPIRED: &str = "node_certificate_expired";
 pub const NODE_CERTIFICATE_EXPIRING: &str = "node_certificate_expiring";
 pub const NODE_CLOCK_WRONG: &str = "node_clock_wrong";
 pub const NODE_CONTAINER_DNS_WRONG: &str = "node_container_dns_wrong";
+pub const NODE_DISK_FILLING: &str = "node_disk_filling";
+pub const NODE_DISK_FULL: &str = "node_disk_full";
+/// The finding of versions before 0.4.0, which the two above have replaced.
 pub const NODE_DISK_LOW: &str = "node_disk_low";
 pub const NODE_DNS_NOT_LISTENING: &str = "node_dns_not_listening";
 pub const NODE_FIREWALL_BLOCKS_CONTAINERS: &str = "node_firewall_blocks_containers";

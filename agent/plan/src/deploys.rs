@@ -31,6 +31,7 @@ use super::stacks::stack_changes::{Act, ServiceChanges, StackPlan};
 pub const DEPLOYS: Record<History> = Record::new("deploys/");
 /// Of each stack.
 const REMEMBERED: usize = 20;
+const REMEMBERED_ON_LOW_DISK: usize = 5;
 
 /// The deploys of one stack, the newest last.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -200,9 +201,29 @@ impl History {
         self.replace_wanted();
         self.removed = None;
         self.deploys.push(deploy);
+        self.keep_newest(REMEMBERED);
+    }
+
+    /// Forgets the older deploys if that lets images expire from the cluster's registry. `expires` tells which can.
+    pub fn shorten(&mut self, expires: impl Fn(&str) -> bool) {
+        let mut short = self.clone();
+        short.keep_newest(REMEMBERED_ON_LOW_DISK);
+        let kept: BTreeSet<&String> = short.images().collect();
+        if (self.images()).any(|image| !kept.contains(image) && expires(image)) {
+            *self = short;
+        }
+    }
+
+    pub fn images(&self) -> impl Iterator<Item = &String> {
+        self.deploys
+            .iter()
+            .flat_map(|deploy| deploy.images.values())
+    }
+
+    fn keep_newest(&mut self, count: usize) {
         // The last one that worked is worth more than its age.
         let good = self.ran_before(u64::MAX).map(|deploy| deploy.number);
-        let mut extra = self.deploys.len().saturating_sub(REMEMBERED);
+        let mut extra = self.deploys.len().saturating_sub(count);
         self.deploys.retain(|deploy| {
             let goes = extra > 0 && Some(deploy.number) != good;
             extra -= usize::from(goes);
@@ -293,6 +314,27 @@ mod tests {
         assert_eq!(history.find(50).unwrap().progress, Progress::Replaced);
         let read = DEPLOYS.decode(&DEPLOYS.encode(&history).unwrap()).unwrap();
         assert_eq!(read, history);
+    }
+
+    #[test]
+    fn a_history_is_shortened_only_if_that_frees_images() {
+        let mut history = History::default();
+        for number in 1..=9 {
+            let progress = match number {
+                2 => Progress::Done,
+                _ => Progress::Replaced,
+            };
+            let mut deploy = deploy(number, progress);
+            deploy.images = [("web", format!("web:{number}")), ("db", "db".to_owned())]
+                .map(|(name, image)| (name.to_owned(), image))
+                .into();
+            history.add(deploy);
+        }
+        history.shorten(|image| image == "db");
+        assert_eq!(history.deploys.len(), 9);
+        history.shorten(|_| true);
+        let numbers = history.deploys.iter().map(|deploy| deploy.number);
+        assert!(numbers.eq([2, 6, 7, 8, 9]), "the last good one stays");
     }
 
     #[test]

@@ -1,41 +1,49 @@
 //! The thresholds for free disk space. Each function takes the disk's size, and returns a number of free bytes.
 //!
-//! | Below | The agent | 10 GiB disk | 100 GiB disk |
+//! | Below | The agent | 20 GiB disk | 100 GiB or more |
 //! | --- | --- | ---: | ---: |
-//! | [`registry_low`] | keeps fewer backups in the registry's storage, and drops images that the bucket has | 4 GiB | 20 GiB |
-//! | [`repository_low`] | keeps fewer backups in a repository on a mounted file system | 2 GiB | 20 GiB |
-//! | [`status_warning`] | reports a warning | 2 GiB | 10 GiB |
+//! | [`low`] | sends an alert, and deletes caches: build cache, and images that the registry or the bucket has | 4 GiB | 20 GiB |
+//! | [`history_low`] | shortens the deploy histories, so that their images expire | 3.5 GiB | 17.5 GiB |
+//! | [`backups_low`] | keeps fewer backups in the registry's storage | 3 GiB | 15 GiB |
+//! | [`repository_low`] | keeps fewer backups in a repository on a mounted file system | 4 GiB | 15 GiB |
 //! | [`registry_reserve`] | stores no more images or backups in the registry's storage | 2 GiB | 10 GiB |
-//! | [`volume_reserve`] | stops copying and restoring volumes | 1 GiB | 2 GiB |
-//! | [`STATUS_FAILURE`] | reports a failure | 256 MiB | 256 MiB |
+//! | [`volume_reserve`] | stops copying and restoring volumes | 2 GiB | 2 GiB |
+//! | [`FULL`] | reports a failure | 256 MiB | 256 MiB |
 
 const GIB: u64 = 1 << 30;
 const RESERVE: u64 = 2 * GIB;
+/// A large disk needs no larger reserve than one of 100 GiB.
+const LARGEST_RESERVE: u64 = 10 * GIB;
 
 /// Raft's log and snapshots need this much.
-pub const STATUS_FAILURE: u64 = GIB / 4;
+pub const FULL: u64 = GIB / 4;
 
-#[must_use]
-pub fn status_warning(total: u64) -> u64 {
-    (total / 10).max(RESERVE)
-}
-
-/// The space that is left for the cluster's state. It is at most half of a tiny disk.
+/// The space that is left for the cluster's state. It is at most a fifth of a small disk.
 #[must_use]
 pub fn registry_reserve(total: u64) -> u64 {
-    status_warning(total).min(total / 2)
+    (total / 10).clamp(RESERVE, LARGEST_RESERVE).min(total / 5)
 }
 
-/// A fifth of the disk, and more on a disk below 20 GiB. Only a successful backup deletes older ones, so with a
-/// threshold at or below the reserve, backups would fail for good instead of being thinned.
 #[must_use]
-pub fn registry_low(total: u64) -> u64 {
+pub fn low(total: u64) -> u64 {
     2 * registry_reserve(total)
 }
 
 #[must_use]
+pub fn history_low(total: u64) -> u64 {
+    7 * registry_reserve(total) / 4
+}
+
+/// Only a successful backup deletes older ones, so with a threshold at or below the reserve, backups would fail for
+/// good instead of being thinned.
+#[must_use]
+pub fn backups_low(total: u64) -> u64 {
+    3 * registry_reserve(total) / 2
+}
+
+#[must_use]
 pub fn repository_low(total: u64) -> u64 {
-    total / 5
+    (total / 5).min(backups_low(u64::MAX))
 }
 
 /// The space that is left for the node's services and state.
@@ -51,27 +59,36 @@ mod tests {
     #[test]
     fn the_thresholds_are_as_documented() {
         let thresholds = [
-            registry_low,
+            low,
+            history_low,
+            backups_low,
             repository_low,
-            status_warning,
             registry_reserve,
             volume_reserve,
         ];
-        for (total, expected) in [
-            (10, [4, 2, 2, 2, 1]),
-            (20, [4, 4, 2, 2, 2]),
-            (100, [20, 20, 10, 10, 2]),
+        for (total, half_gibs) in [
+            (20, [8, 7, 6, 8, 4, 4]),
+            (100, [40, 35, 30, 30, 20, 4]),
+            (4000, [40, 35, 30, 30, 20, 4]),
         ] {
             let bytes = thresholds.map(|threshold| threshold(total * GIB));
-            assert_eq!(bytes, expected.map(|gib| gib * GIB), "{total} GiB");
+            assert_eq!(bytes, half_gibs.map(|half| half * GIB / 2), "{total} GiB");
         }
     }
 
     #[test]
-    fn backups_are_thinned_before_the_registry_refuses_them() {
-        for total in [GIB / 16, GIB, 4 * GIB, 10 * GIB, 1000 * GIB, u64::MAX] {
-            assert!(registry_low(total) >= registry_reserve(total) + total / 10);
-            assert!(registry_reserve(total) <= total / 2);
+    fn the_alert_and_the_caches_come_first_and_refusals_last() {
+        let order = [
+            low,
+            history_low,
+            backups_low,
+            registry_reserve,
+            volume_reserve,
+        ];
+        for total in [GIB / 16, GIB, 3 * GIB, 10 * GIB, 1000 * GIB, u64::MAX] {
+            let bytes = order.map(|threshold| threshold(total));
+            assert!(bytes.is_sorted_by(|one, next| one > next), "{bytes:?}");
+            assert!(low(total) < total / 2, "a half-empty disk is not low");
         }
     }
 }

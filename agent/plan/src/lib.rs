@@ -11,6 +11,7 @@ pub mod audit;
 pub mod codes;
 pub mod deploys;
 pub mod disk_limits;
+pub mod disks;
 pub mod health;
 pub mod jobs;
 pub mod leases;

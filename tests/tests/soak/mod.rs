@@ -3,6 +3,7 @@
 mod alert_targets;
 mod alerts;
 mod consul_clients;
+mod daily_deploys;
 mod demo_docker;
 mod go_client;
 mod histories;

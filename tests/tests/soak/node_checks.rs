@@ -123,7 +123,7 @@ fn break_and_repair_the_hosts(cluster: &Cluster, phases: &Phases) -> Result<()> 
     }
     shell(cluster, "s1", "nft delete table inet provider")?;
     cluster.engine("w1").kill()?;
-    let reboot = r#"echo '{"dns": ["172.17.0.1"]}' >/etc/docker/daemon.json
+    let reboot = r#"echo '{"dns": ["172.17.0.1"], "log-opts": {"max-size": "16m"}}' >/etc/docker/daemon.json
         sed -i '1i nameserver 127.0.0.1' /etc/resolv.conf
         ip link delete docker0"#;
     shell(cluster, "w1", reboot)?;

@@ -5,8 +5,9 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
+use swarmer_plan::node_checks::config_file;
 
-use super::daemon_json::{self, DaemonJson};
+use super::daemon_json::{self, Additions, DaemonJson};
 use super::facts::{Container, Docker, Engine, Facts, HostFirewall};
 use super::host_dns::{self, HostDns};
 use super::node_config;
@@ -26,10 +27,8 @@ pub enum Change {
     InstallTools {
         packages: Vec<String>,
     },
-    /// Makes `dns` the containers' first DNS server in daemon.json.
-    ConfigureDocker {
-        dns: IpAddr,
-    },
+    /// Edits daemon.json.
+    ConfigureDocker(Additions),
     InstallDocker,
     StartDocker,
     InstallPackage {
@@ -74,11 +73,8 @@ pub(crate) fn agent_start(changes: &[Change]) -> Option<usize> {
     (0..changes.len()).find(|index| {
         matches!(
             changes[*index..],
-            [
-                Change::ConfigureDocker { .. },
-                Change::RestartDocker { .. },
-                ..
-            ] | [Change::RestartDocker { .. } | Change::StartAgent, ..]
+            [Change::ConfigureDocker(_), Change::RestartDocker { .. }, ..]
+                | [Change::RestartDocker { .. } | Change::StartAgent, ..]
         )
     })
 }
@@ -90,11 +86,12 @@ impl fmt::Display for Change {
                 write!(f, "Allow in ufw: {}", ufw::summary(rules))
             }
             Self::InstallTools { packages } => write!(f, "Install {}", packages.join(" and ")),
-            Self::ConfigureDocker { dns } => write!(
-                f,
-                "Add {dns} as the containers' DNS server to {}",
-                daemon_json::PATH
-            ),
+            Self::ConfigureDocker(Additions { server, log_limit }) => {
+                let dns = server.map(|dns| format!("{dns} as the containers' DNS server"));
+                let logs = log_limit.then(|| "a size limit for container logs".to_owned());
+                let parts: Vec<String> = dns.into_iter().chain(logs).collect();
+                write!(f, "Add {} to {}", parts.join(" and "), daemon_json::PATH)
+            }
             Self::InstallDocker => f.write_str("Install Docker from the distribution's packages"),
             Self::StartDocker => f.write_str("Start Docker, and enable it at boot"),
             Self::InstallPackage { version } => write!(f, "Install the package swarmer {version}"),
@@ -145,8 +142,8 @@ pub(crate) fn changes(facts: &Facts, setup: &Setup) -> Vec<Change> {
     changes.extend((!packages.is_empty()).then_some(Change::InstallTools { packages }));
     // An engine that is started after this change needs no restart. A running engine is changed as late as
     // possible, so that a failed installation does not leave its containers with a DNS server that never starts.
-    let mut dns = container_dns(facts, setup).map(|dns| Change::ConfigureDocker { dns });
-    changes.extend(dns.take_if(|_| facts.engine().is_none()));
+    let mut settings = additions(facts, setup).map(Change::ConfigureDocker);
+    changes.extend(settings.take_if(|_| facts.engine().is_none()));
     changes.extend(match facts.docker {
         Docker::Missing => Some(Change::InstallDocker),
         Docker::Stopped => Some(Change::StartDocker),
@@ -164,7 +161,7 @@ pub(crate) fn changes(facts: &Facts, setup: &Setup) -> Vec<Change> {
     let is_unit_changed = path.is_some();
     changes.extend(path.map(|path| Change::AllowDataRoot { path }));
 
-    changes.extend(dns);
+    changes.extend(settings);
     let restarted = restarted_engine(facts, setup);
     let containers = restarted.map(|engine| engine.containers.as_slice());
     changes.extend(containers.map(|containers| Change::RestartDocker {
@@ -205,7 +202,7 @@ fn ufw_rules(facts: &Facts, setup: &Setup) -> (Vec<String>, Vec<String>) {
 
 pub(super) fn restarted_engine<'a>(facts: &'a Facts, setup: &Setup) -> Option<&'a Engine> {
     let engine = facts.engine()?;
-    (engine.restart_pending || container_dns(facts, setup).is_some()).then_some(engine)
+    (engine.restart_pending || additions(facts, setup).is_some()).then_some(engine)
 }
 
 /// The flag of dockerd that keeps `dns` in daemon.json from working. Docker does not start if a
@@ -222,6 +219,29 @@ pub(super) fn overriding_flag(engine: &Engine) -> Option<&'static str> {
             .any(is_other_file)
             .then_some("--config-file"),
     }
+}
+
+/// What must be added to daemon.json, if anything. The engine of a member is not restarted for the log limit alone.
+fn additions(facts: &Facts, setup: &Setup) -> Option<Additions> {
+    let server = container_dns(facts, setup);
+    let is_member = facts.config.is_some() && facts.has_node_data;
+    let log_limit = (server.is_some() || !is_member) && may_limit_logs(facts);
+    (server.is_some() || log_limit).then_some(Additions { server, log_limit })
+}
+
+/// Whether the user has left logging to Docker's default, and the engine reads daemon.json.
+fn may_limit_logs(facts: &Facts) -> bool {
+    let has_own_settings = facts.engine().is_some_and(|engine| {
+        let is_for_logs =
+            |word: &String| word.starts_with("--log-driver") || word.starts_with("--log-opt");
+        engine.arguments.iter().any(is_for_logs) || config_file(&words(engine)) != daemon_json::PATH
+    });
+    let file = DaemonJson::parse(facts.daemon_json.as_deref());
+    !has_own_settings && file.is_ok_and(|file| !file.has_log_settings())
+}
+
+fn words(engine: &Engine) -> Vec<&str> {
+    engine.arguments.iter().map(String::as_str).collect()
 }
 
 /// The DNS server to add to daemon.json, if one must be added and can be.

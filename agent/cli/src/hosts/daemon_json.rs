@@ -1,10 +1,12 @@
-//! Reads Docker's daemon.json, and edits its `dns` setting. Edits are made in the text, so that the
+//! Reads Docker's daemon.json, and edits `dns` and `log-opts`. Edits are made in the text, so that the
 //! order and formatting of all other settings are kept.
 
 use std::net::IpAddr;
 use std::ops::Range;
 
+use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
+use swarmer_plan::disks::LOG_OPTIONS;
 
 pub const PATH: &str = "/etc/docker/daemon.json";
 
@@ -12,6 +14,15 @@ pub const PATH: &str = "/etc/docker/daemon.json";
 pub struct DaemonJson {
     text: String,
     settings: Map<String, Value>,
+}
+
+/// What Swarmer adds to daemon.json.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Additions {
+    /// The containers' first DNS server.
+    pub server: Option<IpAddr>,
+    pub log_limit: bool,
 }
 
 /// Where a top-level setting is in the text.
@@ -61,9 +72,57 @@ impl DaemonJson {
         servers.map(Vec::as_slice).unwrap_or_default()
     }
 
-    /// The text with `server` as the first DNS server.
+    /// Whether the user has chosen a log driver or options for it.
     #[must_use]
-    pub fn with_dns(&self, server: IpAddr) -> String {
+    pub fn has_log_settings(&self) -> bool {
+        self.get("log-driver").is_some() || self.get("log-opts").is_some()
+    }
+
+    /// The text with the additions. Log settings of the user are kept.
+    #[must_use]
+    pub fn with(&self, additions: Additions) -> String {
+        let text = match additions.log_limit && !self.has_log_settings() {
+            true => self.with_setting("log-opts", LOG_OPTIONS),
+            false => self.text.clone(),
+        };
+        match (additions.server, Self::parse(Some(&text))) {
+            (Some(server), Ok(file)) => file.with_dns(server),
+            _ => text,
+        }
+    }
+
+    /// Whether any of the additions is still in the file as it was made.
+    #[must_use]
+    pub fn has_any(&self, additions: Additions) -> bool {
+        (additions.server).is_some_and(|server| self.dns().contains(&server))
+            || (additions.log_limit && self.own_log_limit().is_some())
+    }
+
+    /// Takes back [`Self::with`]. `original` is the text before that edit. If the user has edited the file since,
+    /// only the additions are removed. `None` means that the file is to be deleted.
+    #[must_use]
+    pub fn without(&self, additions: Additions, original: Option<&str>) -> Option<String> {
+        if Self::parse(original).is_ok_and(|before| before.with(additions) == self.text) {
+            return original.map(str::to_owned);
+        }
+        let text = match self.own_log_limit().filter(|_| additions.log_limit) {
+            Some(member) => self.replaced(self.with_comma(&member), ""),
+            None => self.text.clone(),
+        };
+        Some(match (additions.server, Self::parse(Some(&text))) {
+            (Some(server), Ok(file)) => file.without_dns(server),
+            _ => text,
+        })
+    }
+
+    fn own_log_limit(&self) -> Option<Member> {
+        let own: Value = serde_json::from_str(LOG_OPTIONS).ok()?;
+        self.member("log-opts")
+            .filter(|_| self.get("log-opts") == Some(&own))
+    }
+
+    /// The text with `server` as the first DNS server.
+    fn with_dns(&self, server: IpAddr) -> String {
         if self.dns().first() == Some(&server) {
             return self.text.clone();
         }
@@ -77,32 +136,31 @@ impl DaemonJson {
             let gap = if space.is_empty() { " " } else { "" };
             return self.replaced(inside..inside, &format!("{space}\"{server}\",{gap}"));
         }
+        self.with_setting("dns", &list)
+    }
+
+    /// The text with a new first setting.
+    fn with_setting(&self, key: &str, value: &str) -> String {
         if self.settings.is_empty() {
-            return format!("{{\n  \"dns\": {list}\n}}\n");
+            return format!("{{\n  \"{key}\": {value}\n}}\n");
         }
         let inside = self.space_at(0).len() + 1;
         let space = self.space_at(inside);
-        self.replaced(inside..inside, &format!("{space}\"dns\": {list},"))
+        self.replaced(inside..inside, &format!("{space}\"{key}\": {value},"))
     }
 
-    /// Takes back [`Self::with_dns`]. `original` is the text before that edit. If the user has edited
-    /// the file since, only `server` is removed. `None` means that the file is to be deleted.
-    #[must_use]
-    pub fn without_dns(&self, server: IpAddr, original: Option<&str>) -> Option<String> {
-        if Self::parse(original).is_ok_and(|before| before.with_dns(server) == self.text) {
-            return original.map(str::to_owned);
-        }
+    fn without_dns(&self, server: IpAddr) -> String {
         let mut servers = self.servers().to_vec();
         let is_ours = |entry: &Value| entry.as_str() == Some(server.to_string().as_str());
         let (Some(member), Some(ours)) = (self.member("dns"), servers.iter().position(is_ours))
         else {
-            return Some(self.text.clone());
+            return self.text.clone();
         };
         servers.remove(ours);
-        Some(match servers.is_empty() {
+        match servers.is_empty() {
             true => self.replaced(self.with_comma(&member), ""),
             false => self.replaced(member.value, &Value::Array(servers).to_string()),
-        })
+        }
     }
 
     /// The range of a setting with the white space before it, and with one of its commas.
@@ -163,6 +221,13 @@ mod tests {
         "10.0.0.1".parse().unwrap()
     }
 
+    fn dns() -> Additions {
+        Additions {
+            server: Some(server()),
+            log_limit: false,
+        }
+    }
+
     fn parsed(text: &str) -> DaemonJson {
         DaemonJson::parse(Some(text)).unwrap()
     }
@@ -193,10 +258,10 @@ mod tests {
         ] {
             assert_eq!(parsed(before).with_dns(server()), after);
             assert_eq!(parsed(after).with_dns(server()), after, "a second run");
-            let restored = parsed(after).without_dns(server(), Some(before));
+            let restored = parsed(after).without(dns(), Some(before));
             assert_eq!(restored.as_deref(), Some(before));
         }
-        assert_eq!(parsed(fresh).without_dns(server(), None), None);
+        assert_eq!(parsed(fresh).without(dns(), None), None);
     }
 
     #[test]
@@ -217,7 +282,38 @@ mod tests {
             ),
             (r#"{"dns": ["9.9.9.9"]}"#, r#"{"dns": ["9.9.9.9"]}"#),
         ] {
-            let text = parsed(edited).without_dns(server(), None);
+            let text = parsed(edited).without(dns(), None);
+            assert_eq!(text.as_deref(), Some(restored));
+        }
+    }
+
+    #[test]
+    fn the_log_limit_never_replaces_or_removes_a_setting_of_the_user() {
+        let both = Additions {
+            log_limit: true,
+            ..dns()
+        };
+        for (before, size) in [
+            ("", Some("16m")),
+            (r#"{"mtu": 1400}"#, Some("16m")),
+            (r#"{"log-driver": "journald"}"#, None),
+            (r#"{"log-opts": {"max-size": "7m"}}"#, Some("7m")),
+        ] {
+            let after = parsed(&parsed(before).with(both));
+            let found = after.get("log-opts").and_then(|it| it["max-size"].as_str());
+            assert_eq!((found, after.dns()), (size, vec![server()]), "{before}");
+            assert_eq!(after.without(both, Some(before)).as_deref(), Some(before));
+        }
+        let added = parsed(r#"{"mtu":1400}"#).with(both);
+        for (from, to, restored) in [
+            ("1400", "9000", r#"{"mtu":9000}"#),
+            (
+                "16m",
+                "1g",
+                r#"{"log-opts": {"max-size": "1g", "max-file": "3"},"mtu":1400}"#,
+            ),
+        ] {
+            let text = parsed(&added.replace(from, to)).without(both, None);
             assert_eq!(text.as_deref(), Some(restored));
         }
     }

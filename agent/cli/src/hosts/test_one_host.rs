@@ -60,7 +60,7 @@ fn finished() -> Facts {
     facts.daemon_json = Some(r#"{"dns": ["10.0.0.1"]}"#.to_owned());
     facts.package = Some("0.3.0".to_owned());
     facts.config = Some(setup().config);
-    facts.agent_running = true;
+    (facts.agent_running, facts.has_node_data) = (true, true);
     let text = host_dns::with_agent(facts.resolver.resolv_conf.as_bytes());
     facts.resolver.resolv_conf = String::from_utf8(text).unwrap();
     let files = HostDns::ResolvConf.files(&setup()).into_iter();
@@ -121,6 +121,44 @@ fn a_running_engine_is_configured_only_after_the_installation() {
     assert_eq!(kinds(&host), expected);
     let planned = changes(&host, &setup());
     assert_eq!(super::changes::agent_start(&planned), Some(1));
+}
+
+#[test]
+fn a_new_host_gets_a_log_limit_unless_the_user_has_chosen_a_setting() {
+    let cases: [(Edit, bool); 7] = [
+        (|_| {}, true),
+        (
+            |host| engine(host).arguments = vec!["--dns=8.8.8.8".into()],
+            true,
+        ),
+        (|host| host.has_node_data = true, false),
+        (
+            |host| host.daemon_json = Some(r#"{"log-driver": "local"}"#.into()),
+            false,
+        ),
+        (
+            |host| host.daemon_json = Some(r#"{"log-opts": {}}"#.into()),
+            false,
+        ),
+        (
+            |host| engine(host).arguments = vec!["--log-driver=syslog".into()],
+            false,
+        ),
+        (
+            |host| engine(host).arguments = vec!["--config-file=/a.json".into()],
+            false,
+        ),
+    ];
+    for (number, (edit, expected)) in cases.into_iter().enumerate() {
+        let mut facts = finished();
+        facts.has_node_data = false;
+        edit(&mut facts);
+        let planned = changes(&facts, &setup());
+        let limits =
+            |change: &Change| matches!(change, Change::ConfigureDocker(it) if it.log_limit);
+        assert_eq!(planned.iter().any(limits), expected, "case {number}");
+        assert!(!expected || kinds(&facts).contains("RestartDocker"));
+    }
 }
 
 #[test]

@@ -299,6 +299,7 @@ impl LeaderClient {
             Question::SwarmServices => Answer::SwarmServices(Vec::new()),
             Question::WorkerToken(..) => Answer::WorkerToken(false),
             Question::Audit(_) => return Err(Miss::Nothing("only workers send entries".into())),
+            Question::ImageUses(_) => return Err(Miss::Nothing("only workers ask this".into())),
             Question::Proxy(_) => Answer::Proxy(String::new()),
             Question::Leaving(_) | Question::Directories(_) => Answer::Volumes(String::new()),
         };

@@ -149,7 +149,7 @@ impl Snapshots {
         if latest.is_some_and(|present| present > index) {
             return Ok(());
         }
-        disk::replace(&self.file, bytes, PRIVATE)?;
+        disk::reserve::replace(&self.file, bytes, PRIVATE)?;
         *latest = Some(index);
         Ok(())
     }

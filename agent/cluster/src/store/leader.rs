@@ -55,6 +55,8 @@ pub enum Question {
     Directories(String),
     /// Stores the calling worker's audit log entries, which are in JSON. Any server newer than 0.2.0 answers.
     Audit(String),
+    /// Which of these image references a service or a deploy history uses. Any server newer than 0.3.0 answers.
+    ImageUses(Vec<String>),
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -77,6 +79,8 @@ pub enum Answer {
     Volumes(String),
     /// To [`Question::Audit`]: the entries are stored.
     Audit,
+    /// To [`Question::ImageUses`]: [`ImageUses`](swarmer_plan::disks::ImageUses) in JSON.
+    ImageUses(String),
 }
 
 /// The leader's view of the cluster. Times are milliseconds.

@@ -12,6 +12,10 @@ pub const CLOCK_OFFSET: &str = "clock_offset";
 /// Free bytes where the agent keeps its data.
 pub const DISK_FREE: &str = "disk_free";
 pub const DISK_SIZE: &str = "disk_size";
+/// The node's disks that are nearly full, as a JSON list of `plan::disks::LowDisk`.
+pub const LOW_DISKS: &str = "low_disks";
+/// `true` if the node's Docker Engine lets the logs of containers grow without a limit.
+pub const UNLIMITED_LOGS: &str = "unlimited_logs";
 /// The engine's host name, by which Docker knows the node. It may differ from the member's name.
 pub const ENGINE_NAME: &str = "engine_name";
 /// An `EngineRole`.

@@ -62,7 +62,13 @@ fn system_recursors(disk: &DataDir, own: &[IpAddr]) -> Result<Vec<SocketAddr>, D
     if found.is_empty() {
         return Ok(disk.read_versioned(RECURSORS, VERSION)?.unwrap_or_default());
     }
-    disk.write_versioned(RECURSORS, VERSION, &found)?;
+    // The file is only a cache, so the agent also starts on a full disk.
+    let saved: Option<Vec<SocketAddr>> = disk.read_versioned(RECURSORS, VERSION).ok().flatten();
+    if saved.as_ref() != Some(&found)
+        && let Err(error) = disk.write_versioned(RECURSORS, VERSION, &found)
+    {
+        tracing::warn!(%error, "cannot save the host's DNS servers");
+    }
     Ok(found)
 }
 

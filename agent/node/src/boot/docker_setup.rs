@@ -92,7 +92,8 @@ fn images(joined: &Joined<'_>, peers: Peers) -> Result<Images, AgentError> {
     let images = Images::open(&directory, peers, bucket.clone());
     let images = images.map_err(|cause| AgentError::Images { directory, cause })?;
     let (node, report) = (Arc::clone(&agent.node), Arc::clone(&joined.report));
-    let upkeep = UpkeepLoop::run(images.clone(), node, report, tasks.shutdown());
+    let grace = agent.config.timing.cleanup;
+    let upkeep = UpkeepLoop::run(images.clone(), node, report, grace, tasks.shutdown());
     tasks.critical("images", upkeep);
     if let Some(bucket) = bucket {
         let report = Arc::clone(&joined.report);
@@ -284,7 +285,7 @@ pub(super) fn deploys(joined: &Joined<'_>, server: &RaftServer) {
     let (is_manager, report) = (agent.config.manages_swarm(), Arc::clone(&joined.report));
     let jobs = Scheduler::run(agent.node.id, runner, is_manager, report, shutdown.clone());
     agent.tasks.critical("scheduled jobs", Box::pin(jobs));
-    let carrying = deploys::run(Arc::clone(&deploys), shutdown);
+    let carrying = deploys::run(Arc::clone(&deploys), agent.config.timing.cleanup, shutdown);
     agent.tasks.critical("deploys", carrying);
     if let Ok(engine) = manager(&agent.config, &agent.engine) {
         let (store, shutdown) = (Arc::clone(&agent.store), agent.tasks.shutdown());
@@ -406,6 +407,7 @@ pub(super) fn engine_proxy(joined: &Joined<'_>, listener: TcpListener) -> Result
         tls::https_server_config(Arc::clone(&agent.certificates))?,
         admit_operators(joined),
         agent.config.docker.socket.clone(),
+        Arc::clone(&agent.engine.additions),
         Arc::clone(agent.api.audit()),
     );
     let serving = proxy.run(listener, agent.tasks.shutdown().clone());

@@ -24,7 +24,7 @@ use super::listeners::MemberListeners;
 use super::raft_setup::{self, RaftServer};
 use super::run::{self, End};
 use super::termination::{self, TerminationWatcher};
-use super::{alert_setup, docker_setup, offsite_setup, recovery_setup, volume_setup};
+use super::{alert_setup, disk_setup, docker_setup, offsite_setup, recovery_setup, volume_setup};
 use crate::node_checks::NodeChecks;
 use crate::proxy::ProxyLeave;
 use crate::services::{cloud_machine, sync};
@@ -127,6 +127,7 @@ fn start_parts(
     joined.volumes = volume_setup::start(joined)?;
     volume_setup::check_losses(joined);
     offsite_setup::start(joined);
+    disk_setup::start(joined);
     let (sources, services) = (agent.sources.clone(), Arc::clone(services));
     let machine = cloud_machine::learn(sources, services, node.boot, shutdown.clone());
     tasks.spawn("machine", machine);

@@ -8,6 +8,7 @@ mod address;
 mod agent;
 mod alert_setup;
 mod bridges;
+mod disk_setup;
 mod dns_config;
 mod docker_setup;
 mod error;

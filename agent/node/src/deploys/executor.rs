@@ -18,8 +18,6 @@ use super::{DeployError, Deploys};
 
 const TICK: Duration = Duration::from_secs(1);
 const SWEEP: Duration = Duration::from_mins(10);
-/// What no record names is deleted after this: a record may be about to name it.
-const LEFT_OVER: Duration = Duration::from_hours(1);
 
 struct Executor {
     deploys: Arc<Deploys>,
@@ -29,10 +27,12 @@ struct Executor {
     /// The stacks that this server is busy with.
     busy: Arc<Mutex<BTreeSet<String>>>,
     log: Arc<Mutex<RepeatedLog>>,
+    /// What no record names is deleted after this: a record may be about to name it.
+    grace: Duration,
     swept: Instant,
 }
 
-pub async fn run(deploys: Arc<Deploys>, shutdown: Shutdown) {
+pub async fn run(deploys: Arc<Deploys>, grace: Duration, shutdown: Shutdown) {
     let watch = deploys.store.watch(vec![Topic::Internal, Topic::Members]);
     let round = Executor {
         deploys,
@@ -40,6 +40,7 @@ pub async fn run(deploys: Arc<Deploys>, shutdown: Shutdown) {
         read: BTreeMap::new(),
         busy: Arc::default(),
         log: Arc::default(),
+        grace,
         swept: clock::now(),
     };
     Looper::new("deploys", TICK, &shutdown).run(round).await;
@@ -59,13 +60,13 @@ impl Round for Executor {
                 self.may_continue(stack.clone());
             }
         }
-        if clock::now().duration_since(self.swept) > SWEEP {
+        if clock::now().duration_since(self.swept) > SWEEP.min(self.grace) {
             self.swept = clock::now();
             let is_current = self.deploys.store.linearize().await.is_ok();
             if let (true, Ok(named)) = (is_current, self.deploys.named()) {
-                let before = clock::wall() - LEFT_OVER;
+                let before = clock::wall() - self.grace;
                 self.deploys.stored.keep_only(&named, before);
-                if let Err(error) = self.deploys.delete_unused_verdicts(LEFT_OVER).await {
+                if let Err(error) = self.deploys.delete_unused_verdicts(self.grace).await {
                     tracing::warn!(
                         "cannot delete the results of old deploys: {}",
                         Chain(&error)

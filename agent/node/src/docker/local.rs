@@ -31,7 +31,7 @@ use super::error::EngineError;
 use super::failover::ReplicatedServices;
 use super::polled::Polled;
 use super::specs::typed;
-use super::{Engine, NodeChange, reach, read};
+use super::{Additions, Engine, NodeChange, reach, read};
 
 /// The timeout of most calls. A slow engine gets more time for all calls: see [`Latency`].
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -68,6 +68,7 @@ pub struct LocalEngine {
     latency: Mutex<Latency>,
     created: Instant,
     pub(super) polled: Polled,
+    pub(crate) additions: Arc<Additions>,
 }
 
 impl LocalEngine {
@@ -83,6 +84,7 @@ impl LocalEngine {
             latency: Mutex::default(),
             created: clock::now(),
             polled: Polled::default(),
+            additions: Arc::default(),
         }
     }
 

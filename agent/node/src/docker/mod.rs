@@ -30,6 +30,7 @@ mod service_log;
 pub mod services;
 mod specs;
 pub mod stacks;
+mod storage;
 mod surplus;
 mod task_volumes;
 #[cfg(test)]
@@ -48,6 +49,7 @@ pub use proxy::{Admit, EngineProxy};
 pub use sequence::{Outdated, in_sequence};
 pub use services::NewService;
 pub use stacks::{MayContinue, RollbackOptions, StackOptions};
+pub use storage::Additions;
 pub use task_volumes::VolumeEvent;
 pub use updates::Updated;
 pub use volumes::LocalVolume;

@@ -16,10 +16,10 @@ pub(super) struct EngineDnsReader {
 
 impl EngineDnsReader {
     pub(super) fn read(&mut self) -> EngineDns {
-        let started = fs::metadata(PID_FILE).and_then(|file| file.modified()).ok();
+        let started = engine_start();
         let setting = match self.last {
             Some((known, setting)) if Some(known) == started => setting,
-            _ => configured(),
+            _ => read_engine_settings(EngineDns::configured),
         };
         self.last = started.map(|started| (started, setting));
         setting.unwrap_or_else(|| {
@@ -28,7 +28,13 @@ impl EngineDnsReader {
     }
 }
 
-fn configured() -> Option<EngineDns> {
+/// When the running engine was started.
+pub(crate) fn engine_start() -> Option<SystemTime> {
+    fs::metadata(PID_FILE).and_then(|file| file.modified()).ok()
+}
+
+/// Calls `read` with the arguments of `dockerd` and the text of its daemon.json.
+pub(crate) fn read_engine_settings<T>(read: impl FnOnce(&[&str], &str) -> T) -> T {
     let pid = text(PID_FILE).trim().parse::<u32>();
     let command = pid.map(|pid| text(&format!("/proc/{pid}/cmdline")));
     let command = command.unwrap_or_default();
@@ -40,7 +46,7 @@ fn configured() -> Option<EngineDns> {
     {
         arguments.clear();
     }
-    EngineDns::configured(&arguments, &text(config_file(&arguments)))
+    read(&arguments, &text(config_file(&arguments)))
 }
 
 /// Whether the agent can be added to the host's systemd-resolved.

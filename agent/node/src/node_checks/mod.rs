@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dns_settings::EngineDnsReader;
+pub(crate) use dns_settings::{engine_start, read_engine_settings};
 use futures_util::future::join_all;
 use swarmer_cluster::local_node::LocalNode;
 use swarmer_cluster::store::Store;

@@ -211,7 +211,12 @@ impl Blobs {
 
     /// Whether the disk will be full soon.
     pub(super) fn is_low(&self) -> bool {
-        space(&self.root).is_ok_and(|disk| disk.free < disk_limits::registry_low(disk.total))
+        self.is_below(disk_limits::low)
+    }
+
+    /// `threshold` is one of [`disk_limits`].
+    pub(super) fn is_below(&self, threshold: fn(u64) -> u64) -> bool {
+        space(&self.root).is_ok_and(|disk| disk.free < threshold(disk.total))
     }
 
     pub(super) fn check_free_space(&self) -> io::Result<()> {

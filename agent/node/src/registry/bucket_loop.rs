@@ -144,9 +144,11 @@ impl BucketLoop {
         let mut count = 0;
         match self.bucket.index().await? {
             Some(saved) => {
-                for (name, repository) in &saved.repositories {
+                for (name, mut repository) in saved.repositories {
                     count += repository.manifests.len();
-                    self.restore(name, repository).await?;
+                    // This cluster lacks the deploy histories, so built images would expire at once.
+                    repository.keep_builds();
+                    self.restore(&name, &repository).await?;
                 }
             }
             None => {

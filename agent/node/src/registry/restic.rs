@@ -9,6 +9,7 @@ use hyper::{Method, Request, Response, StatusCode};
 use serde_json::{Value, json};
 use swarmer_api::digest::digest_of;
 use swarmer_cluster::store::StoreError;
+use swarmer_plan::disk_limits;
 use swarmer_plan::registry::{Algorithm, Digest};
 use swarmer_plan::spec::pins::is_name;
 
@@ -118,8 +119,15 @@ impl Images {
         Ok(())
     }
 
-    /// Whether this server's disk will be full soon; an error if it is.
+    /// Whether backups must be thinned; an error if the disk takes no more of them.
     pub(crate) fn is_short_of_space(&self) -> std::io::Result<bool> {
-        self.blobs.check_free_space().map(|()| self.blobs.is_low())
+        self.blobs.check_free_space()?;
+        Ok(self.blobs.is_below(disk_limits::backups_low))
+    }
+
+    /// The size of all backups in the registry's storage.
+    pub(crate) fn backup_bytes(&self) -> u64 {
+        let files = self.index.restic_files(RESTIC);
+        files.iter().map(|(_, file)| file.size).sum()
     }
 }

@@ -147,7 +147,7 @@ impl Images {
         images
     }
 
-    async fn delete_all(
+    pub(super) async fn delete_all(
         &self,
         name: &str,
         repository: &Repository,

@@ -154,6 +154,7 @@ mod tests {
             pushed: 9,
             needs: Vec::new(),
             subject: None,
+            built: None,
             own_name: true,
         };
         let digest = digest(byte);

@@ -25,8 +25,6 @@ const UNTIL_ALIVE: Duration = Duration::from_millis(100);
 /// The pause after a failure, and the time after which a running replication is reported.
 const SOON: Duration = Duration::from_secs(5);
 const CLEAN_EVERY: Duration = Duration::from_mins(10);
-/// Content that was not written, requested or referenced for this long does not belong to a running push.
-const GRACE: Duration = Duration::from_hours(1);
 /// How long a stopping agent tries to leave the catalog.
 const LEAVE_WITHIN: Duration = Duration::from_secs(2);
 
@@ -36,6 +34,8 @@ pub struct UpkeepLoop {
     report: Arc<Report>,
     watch: Watch,
     shutdown: Shutdown,
+    /// Content that was not written, requested or referenced for this long does not belong to a running push.
+    grace: Duration,
     cleaned: Instant,
     /// In Unix milliseconds.
     missing_since: Option<u64>,
@@ -54,6 +54,7 @@ impl UpkeepLoop {
         images: Images,
         node: Arc<LocalNode>,
         report: Arc<Report>,
+        grace: Duration,
         shutdown: &Shutdown,
     ) -> BoxFuture<'static, ()> {
         // A new server is not healthy until it has checked which replicas it lacks.
@@ -65,10 +66,11 @@ impl UpkeepLoop {
             node: Arc::clone(&node),
             report,
             shutdown: shutdown.clone(),
+            grace,
             cleaned: clock::now(),
             missing_since: None,
         };
-        let looper = Looper::new("images", TICK, shutdown);
+        let looper = Looper::new("images", TICK.min(grace), shutdown);
         Box::pin(async move {
             looper.run(this).await;
             let removed = tokio::time::timeout(LEAVE_WITHIN, row::remove(&store, &node)).await;
@@ -147,7 +149,8 @@ impl UpkeepLoop {
         let is_needed = move |digest: &Digest| {
             needed.contains(digest) && !(is_low && images.in_bucket(digest).is_some())
         };
-        let freed = blocking(move || blobs.clean(is_needed, GRACE));
+        let grace = self.grace;
+        let freed = blocking(move || blobs.clean(is_needed, grace));
         match freed.await {
             Ok(0) => {}
             Ok(freed) => {
@@ -187,8 +190,12 @@ impl Round for UpkeepLoop {
         let needed = self.images.index.needed();
         let lost = self.report_lost(&needed).await;
         let left = self.fetch(&(&needed - &lost)).await;
+        let interval = match self.images.blobs.is_low() {
+            true => TICK,
+            false => CLEAN_EVERY,
+        };
         // The content of an unfinished import looks unused.
-        if imported.is_ok() && clock::now() - self.cleaned >= CLEAN_EVERY {
+        if imported.is_ok() && clock::now() - self.cleaned >= interval.min(self.grace) {
             self.cleaned = clock::now();
             self.clean(needed).await;
         }

@@ -29,6 +29,7 @@ use swarmer_runtime::pki::{ALPN_JOIN, PeerIdentity, Token};
 use swarmer_runtime::rpc::{Handler, Incoming, MAX_PAYLOAD, Peer, PeerLimits};
 use swarmer_runtime::task::PeerLog;
 
+use crate::disks::answer_image_uses;
 use crate::proxy::ProxyConfigServer;
 use crate::swarm::copies::{StoredCopies, transfer};
 use crate::volumes;
@@ -364,6 +365,11 @@ impl Services {
                 answer
                     .await
                     .map_err(|error| CallError::Failed(error.to_string()))?
+            }
+            Question::ImageUses(references) => {
+                let answer = answer_image_uses(&self.store, &self.engine, &references);
+                let answer = Box::pin(answer).await;
+                answer.map_err(|error| CallError::Failed(error.to_string()))?
             }
             Question::Leaving(begin) => {
                 let answer = volumes::answer_leaving(&self.store, caller.node, begin).await;

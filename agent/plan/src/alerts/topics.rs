@@ -9,6 +9,8 @@ use super::message::sentence;
 use super::problems::{AVAILABILITY, JOB, Level, SERVICE, VOTERS};
 use crate::codes::*;
 
+const DISK: &str = "has MiB left";
+
 /// The findings that share a topic, or whose level is not their severity. Failed backups and renewals are failures
 /// here, although status only warns.
 const LEVELS: &[(&str, &str, Level)] = &[
@@ -39,8 +41,10 @@ const LEVELS: &[(&str, &str, Level)] = &[
     (VOTERS_MISSING, VOTERS, Level::Failure),
 ];
 
-/// The same for the findings that 0.3.0 does not have. They share the incident of a service that is down.
+/// The same for the findings that 0.3.0 does not have. They share the topics of older findings.
 const NEWER_LEVELS: &[(&str, &str, Level)] = &[
+    (NODE_DISK_FILLING, DISK, Level::Failure),
+    (NODE_DISK_FULL, DISK, Level::Outage),
     (SERVICE_CRASH_LOOP, SERVICE, Level::Failure),
     (SERVICE_REQUESTS_FAILING, SERVICE, Level::Outage),
 ];
@@ -59,7 +63,7 @@ const TOPICS: &[(&str, &str)] = &[
     (JOB_SKIPPING_RUNS, "is skipping its"),
     (NODE_CLOCK_WRONG, "has a clock"),
     (NODE_CONTAINER_DNS_WRONG, "does not give"),
-    (NODE_DISK_LOW, "has MiB left"),
+    (NODE_DISK_LOW, DISK),
     (NODE_DNS_NOT_LISTENING, "does not answer"),
     (NODE_FIREWALL_BLOCKS_CONTAINERS, "has a firewall"),
     (NODE_FIREWALL_BLOCKS_SWARM, "has a firewall"),
@@ -182,6 +186,7 @@ fn first_words(problem: &str) -> String {
 #[cfg(test)]
 mod tests {
     use serde_json::{Value, json};
+    use swarmer_core::model::facts;
 
     use super::super::problems::Key;
     use super::super::test_cluster::TestCluster;
@@ -220,6 +225,16 @@ mod tests {
     fn an_unknown_code_is_its_own_topic() {
         let finding = json!({ "code": "node_too_hot", "severity": "warns", "subject": "w1", "problem": "is down" });
         assert_eq!(key(finding), "0/node_too_hot/w1");
+    }
+
+    #[test]
+    fn a_default_target_hears_of_a_filling_disk_and_again_when_it_is_full() {
+        let mut cluster = TestCluster::new();
+        cluster.report("w1", facts::DISK_SIZE, "100000000000");
+        cluster.report("w1", facts::DISK_FREE, "15000000000");
+        assert_eq!(cluster.run(60), ["w1 has 14305 MiB left on its disk"]);
+        cluster.report("w1", facts::DISK_FREE, "0");
+        assert_eq!(cluster.run(60), ["w1 has 0 MiB left on its disk"]);
     }
 
     /// Observes the cluster for a minute with changed findings, and returns the webhook requests.

@@ -153,6 +153,10 @@ pub struct ImageRequest {
     pub image: String,
     /// Whether the server may contact the image's registry and pull the image.
     pub fetch: bool,
+    /// The tag under which `swarmer up` has built the image, or has found its earlier build. The image then expires
+    /// with the deploy history.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub built: Option<String>,
     pub logins: BTreeMap<String, String>,
 }
 

@@ -1,10 +1,9 @@
-//! Clocks, disks, certificates and firewalls of the reachable nodes.
+//! Clocks, certificates and firewalls of the reachable nodes.
 
 use swarmer_core::model::duration::age;
 use swarmer_core::model::{ClusterStatus, Finding, MemberSummary, facts, is_alive};
 
 use crate::codes;
-use crate::disk_limits;
 
 /// A larger clock offset causes a warning, in milliseconds.
 const CLOCK_WARNS: u64 = 5_000;
@@ -20,7 +19,6 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
         .flat_map(|member| {
             let found = [
                 clock(member, usual),
-                disk(member),
                 firewall(member),
                 certificate(member, status.time),
             ];
@@ -71,22 +69,6 @@ fn authority(status: &ClusterStatus) -> Option<Finding> {
             .evidence("The clock of the machine that created the CA was ahead.")
             .cost("Until then, programs that check the CA's validity period reject the cluster's certificates. The agents are not affected.")
             .next("Wait until the CA becomes valid. Or, to get a new CA, run `swarmer snapshot save`, create the cluster again with correct clocks, and run `swarmer snapshot restore`.")
-    })
-}
-
-fn disk(member: &MemberSummary) -> Option<Finding> {
-    let free: u64 = member.number(facts::DISK_FREE)?;
-    let size: u64 = member.number(facts::DISK_SIZE)?;
-    if free >= disk_limits::status_warning(size) {
-        return None;
-    }
-    let problem = format!("has {} MiB left on its disk", free >> 20);
-    let next = "`swarmer docker -- system df` shows how much space images and containers use.";
-    Some(if free < disk_limits::STATUS_FAILURE {
-        let finding = Finding::fails(codes::NODE_DISK_LOW, &member.name, problem);
-        finding.cost("A full disk stops the agent.").next(next)
-    } else {
-        Finding::warns(codes::NODE_DISK_LOW, &member.name, problem).next(next)
     })
 }
 

@@ -5,6 +5,7 @@ mod alerts;
 mod backups;
 mod causes;
 pub mod crashes;
+mod disks;
 mod epochs;
 mod exits;
 mod images;
@@ -42,6 +43,7 @@ pub fn findings(status: &ClusterStatus) -> Vec<Finding> {
     let mut findings = epochs::findings(status);
     findings.extend(servers::findings(status));
     findings.extend(machines::findings(status));
+    findings.extend(disks::findings(status));
     findings.extend(swarm::findings(status));
     findings.extend(node_checks::findings(status));
     findings.extend(images::findings(status));

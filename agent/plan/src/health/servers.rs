@@ -88,13 +88,14 @@ fn silent(member: &MemberSummary) -> Finding {
             "{evidence} It had tasks of {services}: `swarmer ps` shows whether they were replaced."
         );
     }
-    Finding::fails(codes::NODE_UNREACHABLE, &member.name, "is unreachable")
+    let finding = Finding::fails(codes::NODE_UNREACHABLE, &member.name, "is unreachable")
         .since(member.since)
         .evidence(evidence)
         .next(format!(
             "Restart or replace the machine. If it will not come back, run `swarmer members remove {}`.",
             member.name
-        ))
+        ));
+    super::disks::explain_outage(finding, member)
 }
 
 fn silent_workers(status: &ClusterStatus) -> Vec<Finding> {

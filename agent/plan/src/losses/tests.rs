@@ -150,6 +150,7 @@ fn an_image_is_lost_with_a_layer_of_any_of_its_platforms() {
             needs: vec![digest(needs)],
             subject: None,
             own_name: true,
+            built: None,
         };
         repository.manifests.insert(digest(manifest), record);
         repository

@@ -76,10 +76,14 @@ fn nameservers(resolv_conf: &str) -> impl Iterator<Item = &str> {
     rests.filter_map(|rest| rest.split_whitespace().next())
 }
 
-/// The first value of `--name VALUE` or `--name=VALUE`.
 fn option<'a>(arguments: &[&'a str], name: &str) -> Option<&'a str> {
-    let mut numbered = arguments.iter().copied().enumerate();
-    numbered.find_map(|(at, argument)| match argument.strip_prefix(name)? {
+    options(arguments, name).next()
+}
+
+/// The values of `--name VALUE` and `--name=VALUE`.
+pub(crate) fn options<'a>(arguments: &[&'a str], name: &str) -> impl Iterator<Item = &'a str> {
+    let numbered = arguments.iter().copied().enumerate();
+    numbered.filter_map(move |(at, argument)| match argument.strip_prefix(name)? {
         "" => arguments.get(at + 1).copied(),
         rest => rest.strip_prefix('='),
     })

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use swarmer_core::model::{Member, MemberStatus, NodeId, Role};
 
+pub(crate) use dns::options;
 pub use dns::{DnsSource, EngineDns, config_file, uses_resolved};
 pub use iptables::{Packet, Rules};
 

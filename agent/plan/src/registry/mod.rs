@@ -2,6 +2,7 @@
 //! state has the manifests of each repository and what its tags mean. Where the bytes are is not
 //! recorded: servers ask one another.
 
+mod built;
 mod deployers;
 mod digest;
 mod distribution;
@@ -12,6 +13,7 @@ mod retention;
 mod short_names;
 mod target;
 
+pub use built::{BUILD_TAG_LENGTH, CHANGED_SUFFIX, expired_builds, expiry_time, is_build_tag};
 pub use deployers::{
     ProtectedService, StackContent, UPLOADED_BLOBS, UploadedBlobs, check_push, check_request,
 };

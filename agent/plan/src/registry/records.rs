@@ -33,6 +33,9 @@ pub struct ManifestRecord {
     /// ([`super::short_name`]).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub own_name: bool,
+    /// As in [`TagRecord`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub built: Option<u64>,
 }
 
 impl ManifestRecord {
@@ -47,6 +50,7 @@ impl ManifestRecord {
             needs: manifest.needs,
             subject: manifest.subject,
             own_name: true,
+            built: None,
         }
     }
 }
@@ -62,6 +66,10 @@ pub struct TagRecord {
     /// What version 0.1.0 had stored under this tag.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub earlier: Option<Digest>,
+    /// When `swarmer up` last built or chose this image, in Unix seconds. Such an image expires with the deploy
+    /// history. A push replaces the record, so what a user pushes has no such time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub built: Option<u64>,
 }
 
 impl TagRecord {
@@ -72,6 +80,7 @@ impl TagRecord {
             pushed,
             own_name: true,
             earlier: None,
+            built: None,
         }
     }
 }

@@ -203,6 +203,7 @@ mod tests {
                 needs: vec![digest(100 + number)],
                 subject,
                 own_name: true,
+                built: None,
             };
             repository.manifests.insert(digest(number), record);
         };

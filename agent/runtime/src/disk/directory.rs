@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::error::DiskError;
 use super::lock::Lock;
-use super::{atomic, lock, versioned};
+use super::{atomic, lock, reserve, versioned};
 use swarmer_core::model::{JsonVersion, NodeId};
 
 /// The version of the directory's layout.
@@ -107,14 +107,20 @@ impl DataDir {
 
     /// Replaces a file whole, durably. After an error (a full disk) the old content is still there.
     pub fn write_atomic(&self, name: &str, bytes: &[u8], mode: u32) -> Result<(), DiskError> {
+        let path = self.with_parent(name)?;
+        let _writing = self.inner.writing.lock();
+        atomic::replace(&path, bytes, mode)
+    }
+
+    /// Returns the path of a file, after creating its directory.
+    fn with_parent(&self, name: &str) -> Result<PathBuf, DiskError> {
         let path = self.path(name);
         if let Some(directory) = path.parent()
             && !directory.is_dir()
         {
             atomic::make_directory(directory)?;
         }
-        let _writing = self.inner.writing.lock();
-        atomic::replace(&path, bytes, mode)
+        Ok(path)
     }
 
     /// Renames a file or directory, durably.
@@ -137,15 +143,17 @@ impl DataDir {
         read_versioned(&self.inner.root, name, known)
     }
 
-    /// Replaces a file (0600) with `body` as JSON that carries its version.
+    /// Replaces a file (0600) with `body` as JSON that carries its version. On a full disk, it uses the [`reserve`].
     pub fn write_versioned<T: Serialize>(
         &self,
         name: &str,
         version: JsonVersion,
         body: &T,
     ) -> Result<(), DiskError> {
-        let bytes = versioned::encode(&self.path(name), version, body)?;
-        self.write_atomic(name, &bytes, PRIVATE)
+        let path = self.with_parent(name)?;
+        let bytes = versioned::encode(&path, version, body)?;
+        let _writing = self.inner.writing.lock();
+        reserve::replace(&path, &bytes, PRIVATE)
     }
 }
 

@@ -42,9 +42,10 @@ pub(super) fn take(directory: &Path) -> Result<Lock, DiskError> {
         }
         Err(error) => return Err(DiskError::io("lock", &path)(error.into())),
     }
-    file.set_len(0)
+    // The lock works without the pid, so the agent also starts on a full disk.
+    let _ = file
+        .set_len(0)
         .and_then(|()| file.rewind())
-        .and_then(|()| writeln!(file, "{}", std::process::id()))
-        .map_err(DiskError::io("write", &path))?;
+        .and_then(|()| writeln!(file, "{}", std::process::id()));
     Ok(Lock { _held: file })
 }

@@ -8,6 +8,7 @@ mod atomic;
 mod directory;
 mod error;
 mod lock;
+pub mod reserve;
 mod secret;
 pub mod space;
 mod versioned;

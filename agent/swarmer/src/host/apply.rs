@@ -27,7 +27,7 @@ pub(super) fn run(request: &Apply, runtime: &Runtime) -> Result<(), Failure> {
                 report::step(
                     "Restore daemon.json and restart Docker, because the agent did not start",
                 );
-                if let Err(failure) = docker::restore_dns(runtime, &mut record) {
+                if let Err(failure) = docker::restore_settings(runtime, &mut record) {
                     report::warning(failure.to_string());
                 }
             }
@@ -57,7 +57,7 @@ fn make(
             }
             Ok(())
         }
-        Change::ConfigureDocker { dns } => docker::add_dns(*dns, record),
+        Change::ConfigureDocker(additions) => docker::add_settings(*additions, record),
         Change::InstallDocker => apt::install_docker().and_then(|()| docker::start(record)),
         Change::StartDocker => docker::start(record),
         Change::InstallPackage { .. } => match &request.package {

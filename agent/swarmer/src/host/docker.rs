@@ -1,12 +1,11 @@
 //! Inspects, configures and restarts the host's Docker Engine.
 
-use std::net::IpAddr;
 use std::path::Path;
 
 use serde_json::Value;
 use swarmer_cli::failure::Failure;
 use swarmer_cli::hosts::changes::needs_start;
-use swarmer_cli::hosts::daemon_json::{self, DaemonJson};
+use swarmer_cli::hosts::daemon_json::{self, Additions, DaemonJson};
 use swarmer_cli::hosts::facts::{Container, Docker, Engine, Swarm};
 use swarmer_core::config::encode_like;
 use swarmer_runtime::http_client::{AgentClient, Answer, Request, Target};
@@ -170,45 +169,51 @@ fn write_settings(text: Option<&str>) -> Result<(), Failure> {
     files::edit(daemon_json::PATH, &encode_like(&before, text))
 }
 
-pub(super) fn add_dns(server: IpAddr, record: &mut Record) -> Result<(), Failure> {
-    if parse(files::text(daemon_json::PATH)?.as_deref())?
-        .dns()
-        .first()
-        == Some(&server)
-    {
+pub(super) fn add_settings(wanted: Additions, record: &mut Record) -> Result<(), Failure> {
+    let present = parse(files::text(daemon_json::PATH)?.as_deref())?;
+    if present.with(wanted) == present.with(Additions::default()) {
         return Ok(());
     }
-    // An earlier run may have added another address.
-    remove_dns(record)?;
+    // An earlier run may have added another address, or only one of the settings.
+    let earlier = record.daemon_json.as_ref().map(|edit| edit.additions);
+    let earlier = earlier.unwrap_or_default();
+    remove_settings(record)?;
     let original = files::text(daemon_json::PATH)?;
-    let edited = parse(original.as_deref())?.with_dns(server);
-    record.daemon_json = Some(DaemonJsonEdit { server, original });
+    let file = parse(original.as_deref())?;
+    let additions = Additions {
+        server: wanted.server.or(earlier.server),
+        log_limit: (wanted.log_limit || earlier.log_limit) && !file.has_log_settings(),
+    };
+    let edited = file.with(additions);
+    record.daemon_json = Some(DaemonJsonEdit {
+        additions,
+        original,
+    });
     record.outdated_engine = invocation();
     record.save()?;
     write_settings(Some(&edited))
 }
 
-/// What [`remove_dns`] would write, or `None` if it would change nothing.
+/// What [`remove_settings`] would write, or `None` if it would change nothing.
 fn restored(record: &Record) -> Result<Option<Restored>, Failure> {
     let Some(edit) = &record.daemon_json else {
         return Ok(None);
     };
     let present = files::text(daemon_json::PATH)?;
     let file = parse(present.as_deref())?;
-    let has_server = file.dns().contains(&edit.server);
-    let text = file.without_dns(edit.server, edit.original.as_deref());
-    Ok(has_server.then_some(Restored { text }))
+    let text = file.without(edit.additions, edit.original.as_deref());
+    Ok(file.has_any(edit.additions).then_some(Restored { text }))
 }
 
 struct Restored {
     text: Option<String>,
 }
 
-pub(super) fn has_own_dns(record: &Record) -> Result<bool, Failure> {
+pub(super) fn has_own_settings(record: &Record) -> Result<bool, Failure> {
     Ok(restored(record)?.is_some())
 }
 
-pub(super) fn remove_dns(record: &mut Record) -> Result<(), Failure> {
+pub(super) fn remove_settings(record: &mut Record) -> Result<(), Failure> {
     if let Some(Restored { text }) = restored(record)? {
         // An engine that was never restarted still has the original settings.
         record.outdated_engine = invocation().filter(|_| !is_outdated(record));
@@ -250,7 +255,7 @@ fn ignore_interruptions(runtime: &Runtime) {
 fn roll_back(why: &str, record: &mut Record) -> Failure {
     let mut found = format!("Docker did not start: {why}");
     if record.daemon_json.is_some() {
-        let restored = remove_dns(record).map_err(|failure| failure.to_string());
+        let restored = remove_settings(record).map_err(|failure| failure.to_string());
         found += &match restored.and_then(|()| program::start("restart", UNIT)) {
             Ok(()) => "\n  daemon.json was restored, and Docker runs again.".to_owned(),
             Err(why) => format!("\n  Starting it with the former daemon.json also failed: {why}"),
@@ -259,9 +264,9 @@ fn roll_back(why: &str, record: &mut Record) -> Failure {
     Failure::not(found, SEE_LOG)
 }
 
-/// Gives the containers their former DNS servers back.
-pub(super) fn restore_dns(runtime: &Runtime, record: &mut Record) -> Result<(), Failure> {
-    remove_dns(record)?;
+/// Gives the engine its former settings back.
+pub(super) fn restore_settings(runtime: &Runtime, record: &mut Record) -> Result<(), Failure> {
+    remove_settings(record)?;
     restart(runtime, record)
 }
 

@@ -3,10 +3,10 @@
 //! record, because they carry a comment.
 
 use std::fs::File;
-use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 use swarmer_cli::failure::Failure;
+use swarmer_cli::hosts::daemon_json::Additions;
 use swarmer_cli::hosts::facts::Container;
 
 use super::{files, report};
@@ -31,7 +31,8 @@ pub(super) struct Record {
 
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct DaemonJsonEdit {
-    pub(super) server: IpAddr,
+    #[serde(flatten)]
+    pub(super) additions: Additions,
     /// The text before the edit, or `None` if there was no file.
     pub(super) original: Option<String>,
 }
@@ -84,7 +85,10 @@ mod tests {
             "outdated_engine": "5f", "created_config": true,
             "stopped_containers": [{"id": "a1", "name": "db", "is_task": false, "auto_remove": false}]}"#;
         let record = Record::parse(text.as_bytes()).unwrap();
-        assert_eq!(record.daemon_json.unwrap().original.unwrap(), "{}");
+        let edit = record.daemon_json.unwrap();
+        assert_eq!(edit.original.unwrap(), "{}");
+        assert_eq!(edit.additions.server, "10.0.0.1".parse().ok());
+        assert!(!edit.additions.log_limit);
         assert_eq!(record.outdated_engine.unwrap(), "5f");
         assert_eq!(record.stopped_containers[0].name, "db");
         assert!(record.created_config);

@@ -62,10 +62,10 @@ fn steps(runtime: &Runtime, record: &Record) -> Result<Vec<Step>, Failure> {
     let rules = ufw::own();
     steps.extend((!rules.is_empty()).then_some(Step::DeleteUfwRules(rules)));
     steps.extend((has_package || Path::new(NODE_CONFIG).exists()).then_some(Step::RemoveAgent));
-    let has_own_dns = docker::has_own_dns(record)?;
-    steps.extend(has_own_dns.then_some(Step::RestoreDaemonJson));
+    let has_own_settings = docker::has_own_settings(record)?;
+    steps.extend(has_own_settings.then_some(Step::RestoreDaemonJson));
     // An engine that has not yet read the added setting needs no restart to lose it.
-    let needs_restart = has_own_dns != docker::is_outdated(record);
+    let needs_restart = has_own_settings != docker::is_outdated(record);
     if docker::is_running() && (needs_restart || !record.stopped_containers.is_empty()) {
         steps.push(Step::RestartDocker(docker::containers(runtime)?));
     }
@@ -84,7 +84,9 @@ impl Step {
             Self::RemoveAgent => format!(
                 "Stop the agent, remove its firewall rules, and move its configuration to {KEPT_CONFIG}"
             ),
-            Self::RestoreDaemonJson => "Remove the agent from Docker's daemon.json".to_owned(),
+            Self::RestoreDaemonJson => {
+                "Remove Swarmer's settings from Docker's daemon.json".to_owned()
+            }
             Self::RestartDocker(containers) => restart_and_losses_text(containers),
             Self::RemovePackage => format!("Remove the package swarmer, and keep {DATA_DIR}"),
         }
@@ -95,7 +97,7 @@ impl Step {
             Self::RestoreResolver => resolver::undo(),
             Self::DeleteUfwRules(rules) => ufw::delete(rules),
             Self::RemoveAgent => remove_agent(runtime, record),
-            Self::RestoreDaemonJson => docker::remove_dns(record),
+            Self::RestoreDaemonJson => docker::remove_settings(record),
             Self::RestartDocker(_) => {
                 docker::restart(runtime, record)?;
                 docker::start_containers(runtime, record)

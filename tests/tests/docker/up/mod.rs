@@ -6,6 +6,7 @@ mod changes;
 mod commands;
 mod crashes;
 mod data;
+pub(crate) mod disks;
 mod everyday;
 mod findings;
 mod lifecycle;
@@ -134,20 +135,25 @@ pub(crate) fn start_with(servers: usize, workers: usize, more: &str) -> Result<C
         .docker()
         .registry()
         .start()?;
+    set_up(&cluster)?;
+    Ok(cluster)
+}
+
+/// Logs the operator in, and pushes the images.
+pub(crate) fn set_up(cluster: &Cluster) -> Result<()> {
     let server = cluster.node("s1");
-    let mut login = operator(&cluster).swarmer(&["login", &server.address().to_string()])?;
+    let mut login = operator(cluster).swarmer(&["login", &server.address().to_string()])?;
     process::run(login.env("SWARMER_TOKEN", cluster.token()))?;
-    until(&cluster, "all engines are in the Swarm", || {
+    until(cluster, "all engines are in the Swarm", || {
         let nodes = sh(server, "docker node ls --format {{.Status}}")?;
         ensure!(
-            nodes.matches("Ready").count() == workers + servers,
+            nodes.matches("Ready").count() == cluster.nodes().len(),
             "{nodes}"
         );
         Ok(())
     })?;
-    push(&cluster, BASE, "", "")?;
-    push(&cluster, WITH_VOLUME, "", "--change 'VOLUME /data'")?;
-    Ok(cluster)
+    push(cluster, BASE, "", "")?;
+    push(cluster, WITH_VOLUME, "", "--change 'VOLUME /data'")
 }
 
 /// Makes an image of BusyBox and of what `script` adds to `$root`, and pushes it.

@@ -97,6 +97,11 @@ fn inspect(phases: &Phases, site: &Site, hosts: &[BootedMachine]) -> Result<()> 
     for key in ["labels", "log-opts"] {
         ensure!(kept[key] == settings[key], "daemon.json is {kept}");
     }
+    let added: Value = serde_json::from_str(&hosts[0].run("cat /etc/docker/daemon.json")?)?;
+    ensure!(
+        added["log-opts"]["max-size"] == "16m",
+        "daemon.json is {added}"
+    );
     let running = hosts[1].run("docker inspect legacy --format {{.State.Running}}")?;
     ensure!(running.trim() == "true", "the container has stopped");
     secrets::none_is_left_behind(site, hosts)?;

@@ -321,7 +321,9 @@ fn show_policy(rules: &[Retention], connect: &Connect<'_>) -> Result<(), Failure
         return output::json(&rules);
     }
     if rules.is_empty() {
-        return output::line("There are no retention rules, so no image is removed automatically.");
+        return output::line(
+            "There are no retention rules, so no image that you have pushed is removed automatically.",
+        );
     }
     let mut table = Table::new(&["REPOSITORIES", "KEEP", "OLDER THAN"]);
     for rule in rules {

@@ -65,7 +65,7 @@ impl LogError {
 ///
 /// After a failed fsync it is unknown which pages reached the disk, and a second fsync may succeed
 /// without writing them. So the process must restart from what the disk holds. A full disk is no
-/// different: a server that cannot store its vote or its log must not take part in raft.
+/// different once the reserve is used up: a server that cannot store its vote or its log must not take part in raft.
 pub(super) fn die(error: &LogError) -> ! {
     let cause = std::error::Error::source(error).map_or_else(String::new, |c| format!(": {c}"));
     tracing::error!(

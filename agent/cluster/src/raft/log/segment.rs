@@ -6,6 +6,8 @@ use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use swarmer_runtime::disk::reserve;
+
 use super::error::LogError;
 use super::frame;
 use super::record::{Checkpoint, DecodeError, Record};
@@ -94,7 +96,7 @@ impl Segment {
             .mode(0o600)
             .open(&new)
             .map_err(LogError::io("create", &new))?;
-        file.write_all_at(&bytes, 0)
+        reserve::write_at(&file, &new, &bytes, 0)
             .and_then(|()| file.sync_all())
             .map_err(LogError::io("write", &new))?;
         let path = path_of(dir, number);
@@ -226,7 +228,7 @@ impl Segment {
 
     /// Writes at `offset`; not on disk before [`Self::sync`].
     pub(super) fn write(&self, bytes: &[u8], offset: u64) -> std::io::Result<()> {
-        self.file.write_all_at(bytes, offset)
+        reserve::write_at(&self.file, &self.path, bytes, offset)
     }
 
     pub(super) fn sync(&self) -> std::io::Result<Synced> {

@@ -208,6 +208,9 @@ section! {
         /// How long a node's certificate is valid.
         pub certificate: Duration =
             duration(Duration::from_hours(72), Duration::from_secs(10), Duration::from_hours(365 * 24)),
+        /// How long unused image data is kept, because a push or a deploy in progress may need it.
+        pub cleanup: Duration =
+            duration(Duration::from_hours(1), Duration::from_secs(10), Duration::from_hours(30 * 24)),
     }
 }
 

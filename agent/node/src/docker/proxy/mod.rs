@@ -3,7 +3,7 @@
 //! The engine itself opens no port, because it reads its certificate only when it starts. The proxy
 //! uses the node's current certificate for every handshake. Then it copies bytes in both directions,
 //! so `docker exec`, `attach` and `logs -f` work as they do on the socket. The only request that the proxy
-//! handles itself is that of [`port_forward`].
+//! handles itself is that of [`port_forward`]. It also notes for how long `swarmer up` builds an image.
 
 mod port_forward;
 #[cfg(test)]
@@ -27,12 +27,15 @@ use rustls::ServerConfig;
 use rustls::pki_types::CertificateDer;
 use socket2::{SockRef, TcpKeepalive};
 use swarmer_cluster::audit::{AuditedStream, Recorder, certificate_holder};
+use swarmer_plan::disks::BUILD_REQUEST;
 use swarmer_runtime::task::{AcceptLoop, Chain, PeerLog, Place, Shutdown};
 use tokio::io::{
     AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader,
 };
 use tokio::net::{TcpListener, TcpStream, UnixStream};
 use tokio_rustls::TlsAcceptor;
+
+use super::Additions;
 
 const HANDSHAKE: Duration = Duration::from_secs(10);
 /// A refused client gets the reason as the response to its first request, which must come in this
@@ -65,6 +68,7 @@ pub struct EngineProxy {
     tls: Arc<ServerConfig>,
     admit: Admit,
     socket: PathBuf,
+    additions: Arc<Additions>,
     refusals: Arc<PeerLog>,
     audit: Arc<Recorder>,
 }
@@ -77,12 +81,14 @@ impl EngineProxy {
         tls: Arc<ServerConfig>,
         admit: Admit,
         socket: PathBuf,
+        additions: Arc<Additions>,
         audit: Arc<Recorder>,
     ) -> Self {
         Self {
             tls,
             admit,
             socket,
+            additions,
             refusals: Arc::default(),
             audit,
         }
@@ -142,6 +148,7 @@ impl EngineProxy {
         let copy = async {
             // A client sends the beginning of its request in one TLS record.
             let request = client.fill_buf().await?;
+            let _build = built_image(request).map(|image| self.additions.begin_build(image));
             match request.starts_with(port_forward::REQUEST.as_bytes()) {
                 true => Box::pin(port_forward::serve(&mut client, &self.socket)).await,
                 false => relay(&mut client, &mut engine).await,
@@ -160,6 +167,12 @@ impl EngineProxy {
             let _ = tokio::time::timeout(CLOSE_TIMEOUT, client.shutdown()).await;
         }
     }
+}
+
+/// The image that `swarmer up` builds while the connection with this first request is open.
+fn built_image(request: &[u8]) -> Option<&str> {
+    let rest = request.strip_prefix(BUILD_REQUEST.as_bytes())?;
+    str::from_utf8(rest.split(|byte| *byte == b' ').next()?).ok()
 }
 
 /// Copies bytes in both directions. If the engine stops reading, the client still gets all of its output: a command

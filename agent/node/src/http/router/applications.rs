@@ -123,7 +123,7 @@ pub(super) fn compose_projects() -> Vec<Endpoint> {
         operator("/v1/swarmer/projects-nodes")
             .on("GET", swarm_services::platforms).deployers().says("Lists the platforms and labels of the Swarm's nodes, from which a deployer's `swarmer up` chooses the platform of a build"),
         operator("/v1/swarmer/projects-image")
-            .on("PUT", projects::image).deployers().says("Returns an image's VOLUME paths and exposed ports; with `fetch`, the server may pull the image").body(r#"{"image": "postgres:17", "fetch": true}"#),
+            .on("PUT", projects::image).deployers().says("Returns an image's VOLUME paths and exposed ports; with `fetch`, the server may pull the image, and `built` is the tag under which `swarmer up` has built it").body(r#"{"image": "postgres:17", "fetch": true}"#),
         operator("/v1/swarmer/projects-volumes/{name}")
             .on("DELETE", projects::discard_volumes).says("Sets the data in a removed stack's volumes aside, and keeps their backups and keys"),
         operator("/v1/swarmer/volumes-import/{name}").up_to(STACK_LIMIT)

@@ -157,6 +157,7 @@ impl Leader for MemoryLeader {
                 Question::Proxy(_) => Answer::Proxy(String::new()),
                 Question::Leaving(_) | Question::Directories(_) => Answer::Volumes(String::new()),
                 Question::Audit(_) => Answer::Audit,
+                Question::ImageUses(_) => Answer::ImageUses(String::new()),
                 Question::WorkerToken(..) => Answer::WorkerToken(false),
                 Question::Status => Answer::Status(StatusReport {
                     leader: Some(NODE),

@@ -18,8 +18,13 @@ pub(crate) fn usable(path: &Path) -> io::Result<u64> {
 /// The bytes that the content of `directory` takes, like `du`: holes do not count, and hard links count once.
 /// The directory may be in use, so whatever cannot be read is left out.
 pub(super) fn used(directory: &Path) -> u64 {
+    used_while(directory, || true)
+}
+
+/// Like [`used`], but stops counting when `may_continue` returns `false`.
+pub(crate) fn used_while(directory: &Path, may_continue: impl Fn() -> bool) -> u64 {
     let (mut pending, mut linked, mut bytes) = (vec![directory.to_owned()], HashSet::new(), 0_u64);
-    while let Some(directory) = pending.pop() {
+    while let Some(directory) = pending.pop().filter(|_| may_continue()) {
         for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
             let Ok(about) = entry.metadata() else {
                 continue;

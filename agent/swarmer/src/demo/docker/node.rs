@@ -19,8 +19,13 @@ use swarmer_runtime::pki::Token;
 pub(super) const PROGRAM: &str = "swarmer";
 /// The directory with a node's program and configuration, below its `/var/lib`.
 const INSTALLED: &str = "swarmer-demo";
-/// The address of Docker's bridge and the containers' DNS server, as in the image.
-const DAEMON_JSON: &str = r#"{ "bip": "172.17.0.1/16", "dns": ["172.17.0.1"] }"#;
+/// The address of Docker's bridge, the containers' DNS server and the limit of their logs, as in the image.
+const DAEMON_JSON: &str = r#"{
+  "bip": "172.17.0.1/16",
+  "dns": ["172.17.0.1"],
+  "log-opts": { "max-size": "16m", "max-file": "3" }
+}
+"#;
 /// Completes the setup of the machine.
 ///
 /// * A new `/sys` shows the machine's own interfaces, and keeps Docker from loading an AppArmor profile.

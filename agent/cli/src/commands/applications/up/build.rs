@@ -18,6 +18,7 @@ use swarmer_compose::builds::identity::is_remote;
 use swarmer_compose::builds::platform;
 use swarmer_compose::{Build, Translation};
 use swarmer_plan::policy::host_access;
+use swarmer_plan::registry::CHANGED_SUFFIX;
 use swarmer_plan::spec::choices::{ImageFacts, MountKind};
 use swarmer_runtime::http_client::Request;
 
@@ -99,7 +100,7 @@ pub(super) async fn images(
         nodes => nodes?,
     };
     let builds = Builds {
-        registry: Registry::find(connect).await?,
+        registry: Registry::find(connect, dry_run).await?,
         nodes,
         engines,
         data: data_directories(translation, Path::new(&session.project.directory)),
@@ -278,15 +279,22 @@ impl Builds<'_> {
             pull: self.options.pull || build.pull,
         };
         let image = self.registry.name(&build.name, &context.tag);
-        let node = match (&self.engines, self.options.build_local) {
-            (None, _) => builder.build_as_deployer(&image).await.map(|()| None)?,
-            (Some(_), true) => Some(builder.build_here(&nodes, &image).await?),
-            (Some(_), false) => Some(builder.build_on_node(&nodes, &image).await?),
+        // The announcement lasts until the image is pushed.
+        let (node, _announcement) = match (&self.engines, self.options.build_local) {
+            (None, _) => builder
+                .build_as_deployer(&image)
+                .await
+                .map(|()| (None, None))?,
+            (Some(_), true) => (Some(builder.build_here(&nodes, &image).await?), None),
+            (Some(_), false) => {
+                let (node, announcement) = builder.build_on_node(&nodes, &image).await?;
+                (Some(node), announcement)
+            }
         };
         // The tag must not name an image with other content than was hashed, or a later `up` would reuse that image.
         let tag = match self.context(build).await?.tag == context.tag {
             true => context.tag.clone(),
-            false => format!("{}-changed", context.tag),
+            false => format!("{}{CHANGED_SUFFIX}", context.tag),
         };
         progress::set(&format!("Uploading {}", build.name));
         if let Some(node) = node.filter(|_| !self.options.build_local) {
@@ -296,7 +304,6 @@ impl Builds<'_> {
                 docker.run(&["tag", &image, &name]).await?;
             }
             docker.run(&["push", "--quiet", &name]).await?;
-            builder::remove_other_tags(node, &name).await;
         } else {
             let saved = builder.docker.save(&image).await;
             docker_cli::succeeds(&["image", "rm", &image]).await;

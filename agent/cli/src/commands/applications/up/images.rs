@@ -117,6 +117,7 @@ async fn inspect(client: &AgentClient, image: &str, fetch: bool) -> Result<Image
     let mut request = ImageRequest {
         image: image.to_owned(),
         fetch,
+        built: None,
         logins: BTreeMap::new(),
     };
     loop {

@@ -106,6 +106,7 @@ impl LocalEngine {
         let answer = client.with_timeout(PULL_TIMEOUT).send(request).await;
         let answer =
             answer.map_err(|cause| EngineError::of_client("pull", &self.socket, cause).reason())?;
+        self.additions.record_pull(image);
         // Docker reports an error during the download in the last line of a successful response.
         self.image_facts(image).await.ok_or_else(|| {
             let text = answer.text();

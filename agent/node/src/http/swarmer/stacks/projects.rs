@@ -227,6 +227,7 @@ pub(crate) async fn image(api: Api, request: Request) -> Outcome {
     let ImageRequest {
         image,
         fetch,
+        built,
         logins,
     } = parsed(&request)?;
     let engine = api.parts().manager()?;
@@ -237,6 +238,9 @@ pub(crate) async fn image(api: Api, request: Request) -> Outcome {
         return Err(Problem::Denied(why));
     }
     api.store().linearize().await?;
+    if let (Some(tag), Ok(images)) = (built, api.parts().images()) {
+        Box::pin(images.mark_built(&image, &tag, request.caller.deployer_stack())).await?;
+    }
     let stored = async { api.parts().images().ok()?.config(&image).await };
     let mut answer = match stored.await {
         Some(config) => ImageAnswer::Found(facts::of_config(&config["config"], &config["history"])),

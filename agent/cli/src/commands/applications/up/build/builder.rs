@@ -2,20 +2,23 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use futures_util::future::join_all;
-use serde_json::json;
 use swarmer_compose::Build;
 use swarmer_plan::deploys::project::is_in_cluster_registry;
-use swarmer_plan::spec::image::ImageRef;
-use swarmer_plan::spec::json::{items, string};
-use swarmer_runtime::http_client::{Request, escape, escape_path};
+use swarmer_plan::disks::BUILD_REQUEST;
+use swarmer_plan::spec::json::string;
+use swarmer_runtime::http_client::{Request, escape_path};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::context::Context;
 use super::docker_cli::{DockerCli, succeeds};
 use crate::client::engines::Engine;
 use crate::failure::Failure;
 use crate::terminal::{output, progress};
+
+const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(20);
 
 pub(super) struct Builder<'b> {
     pub(super) docker: DockerCli,
@@ -27,16 +30,16 @@ pub(super) struct Builder<'b> {
 }
 
 impl Builder<'_> {
-    /// Builds `image` on one of `nodes`, and returns that node.
+    /// Builds `image` on one of `nodes`, and returns that node and the build's announcement.
     pub(super) async fn build_on_node<'n>(
         &self,
         nodes: &'n [Engine],
         image: &str,
-    ) -> Result<&'n Engine, Failure> {
+    ) -> Result<(&'n Engine, Option<Announcement<'n>>), Failure> {
         let (node, _) = self.choose(nodes).await?;
-        let docker = self.docker.on_node(node);
+        let (docker, announcement) = (self.docker.on_node(node), announce(node, image).await);
         self.run(&docker, &node.name, image, self.pull).await?;
-        Ok(node)
+        Ok((node, announcement))
     }
 
     /// Builds `image` with this machine's engine, which must get the base images itself.
@@ -155,18 +158,22 @@ impl Builder<'_> {
     }
 }
 
-/// Removes a repository's other tags from a node, where earlier builds have left them. The registry has those images,
-/// and Docker refuses to remove one that a container uses.
-pub(super) async fn remove_other_tags(node: &Engine, image: &str) {
-    let repository = ImageRef(image).repository();
-    let filters = escape(&json!({ "reference": [repository] }).to_string());
-    let path = format!("/images/json?filters={filters}");
-    let listed = node.call(Request::get(&path)).await.unwrap_or_default();
-    let tags = items(&listed).flat_map(|one| items(&one["RepoTags"]).map(string));
-    for tag in tags.filter(|tag| *tag != image && tag.starts_with(&format!("{repository}:"))) {
-        let path = format!("/images/{}", escape_path(tag));
-        let _ = node.call(Request::delete(&path)).await;
-    }
+/// A connection that tells a node's agent that a build is running. The agent later deletes the image and the cache
+/// that have appeared while the connection was open.
+pub(super) type Announcement<'n> = Box<dyn Send + 'n>;
+
+/// A failure only leaves the image and its cache on the node.
+async fn announce<'n>(node: &'n Engine, image: &str) -> Option<Announcement<'n>> {
+    let request = format!("{BUILD_REQUEST}{image} HTTP/1.1\r\nHost: docker\r\n\r\n");
+    let exchange = async {
+        let mut connection = node.client.tunnel().await.ok()?;
+        connection.write_all(request.as_bytes()).await.ok()?;
+        connection.flush().await.ok()?;
+        connection.read_u8().await.ok()?;
+        Some(Box::new(connection) as Announcement<'n>)
+    };
+    let answered = tokio::time::timeout(ANNOUNCE_TIMEOUT, Box::pin(exchange));
+    answered.await.ok().flatten()
 }
 
 async fn image_id(node: &Engine, image: &str) -> Option<String> {

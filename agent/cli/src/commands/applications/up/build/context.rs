@@ -14,7 +14,7 @@ use swarmer_compose::builds::dockerfile::Dockerfile;
 use swarmer_compose::builds::dockerignore::{self, Dockerignore};
 use swarmer_compose::builds::identity::{is_remote, settings};
 use swarmer_core::model::size;
-use swarmer_plan::registry::{Algorithm, Digest};
+use swarmer_plan::registry::{Algorithm, BUILD_TAG_LENGTH, Digest};
 
 use crate::failure::Failure;
 
@@ -23,7 +23,6 @@ const MAX_FILES: usize = 200_000;
 const MAX_BYTES: u64 = 4_000_000_000;
 /// The limit for a Dockerfile and a `.dockerignore`.
 const MAX_TEXT: u64 = 4 << 20;
-const TAG_LENGTH: usize = 20;
 
 /// Everything on this machine that a build depends on.
 pub(super) struct Context {
@@ -64,7 +63,7 @@ impl Context {
             }
         }
         let digest = Digest::new(Algorithm::Sha256, hash.finish().as_ref());
-        context.tag = digest.hex().chars().take(TAG_LENGTH).collect();
+        context.tag = digest.hex().chars().take(BUILD_TAG_LENGTH).collect();
         Ok(context)
     }
 

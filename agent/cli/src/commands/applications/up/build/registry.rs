@@ -8,7 +8,7 @@ use hyper::header::LOCATION;
 use serde_json::{Value, json};
 use swarmer_compose::builds::identity;
 use swarmer_core::model::REGISTRY_SERVICE;
-use swarmer_plan::deploys::project::ImageAnswer;
+use swarmer_plan::deploys::project::{ImageAnswer, ImageRequest};
 use swarmer_plan::registry::ImageSummary;
 use swarmer_plan::spec::choices::ImageFacts;
 use swarmer_runtime::http_client::{AgentClient, Request, Target};
@@ -32,10 +32,11 @@ pub(super) struct Registry {
     /// The addresses of the servers' registry ports.
     servers: Vec<String>,
     agent: AgentClient,
+    is_dry_run: bool,
 }
 
 impl Registry {
-    pub(super) async fn find(connect: &Connect<'_>) -> Result<Self, Failure> {
+    pub(super) async fn find(connect: &Connect<'_>, is_dry_run: bool) -> Result<Self, Failure> {
         let agent = connect.operator()?;
         let (_, status) = cluster_status::fetch_from(&agent).await?;
         let servers = status.members.iter().filter(|one| one.role == "server");
@@ -63,6 +64,7 @@ impl Registry {
             host: format!("{REGISTRY_SERVICE}.service.{dc}.{stack}:{port}"),
             servers: given.chain(own).collect(),
             agent,
+            is_dry_run,
         })
     }
 
@@ -71,7 +73,8 @@ impl Registry {
     }
 
     /// Returns the full reference and the settings of the image with this tag, if it exists. Unless the image
-    /// `is_new`, it may be in another repository of the stack.
+    /// `is_new`, it may be in another repository of the stack. Except in a dry run, the server notes that the image
+    /// is the result of a build, and is about to be deployed.
     pub(super) async fn image(
         &self,
         (repository, tag): (&str, &str),
@@ -85,7 +88,12 @@ impl Registry {
         let Some(reference) = found else {
             return Ok(None);
         };
-        let body = json!({ "image": reference }).to_string();
+        let request = ImageRequest {
+            image: reference.clone(),
+            built: (!self.is_dry_run).then(|| tag.to_owned()),
+            ..ImageRequest::default()
+        };
+        let body = json!(request).to_string();
         let answer = connect::ask(&self.agent, Request::put(FACTS, body)).await?;
         Ok(match connect::parse(&answer)? {
             ImageAnswer::Found(facts) => Some((reference, facts)),

@@ -1,0 +1,35 @@
+//! Starts the loops that keep this node's disks from filling up.
+
+use std::sync::Arc;
+
+use super::docker_setup;
+use super::member::Joined;
+use crate::disks::{Collector, EngineDisk, Monitor};
+use crate::registry::ExpiryLoop;
+
+pub(super) fn start(joined: &Joined<'_>) {
+    let agent = joined.agent;
+    let (config, tasks, shutdown) = (&agent.config, &agent.tasks, agent.tasks.shutdown());
+    let (images, grace) = (agent.api.parts().images.get(), config.timing.cleanup);
+    if let (Some(images), Ok(engine)) = (images, docker_setup::manager(config, &agent.engine)) {
+        let expiry = ExpiryLoop::run(images.clone(), engine, grace, shutdown);
+        tasks.spawn("expiry of built images", expiry);
+    }
+    // A node on a loopback address shares its host, and the host's engine, with other nodes.
+    let has_own_host = !agent.node.address.is_loopback();
+    let engine = (has_own_host && config.docker.enabled)
+        .then(|| (Arc::clone(&agent.engine), Arc::<EngineDisk>::default()));
+    if let Some((engine, disk)) = engine.clone() {
+        let (store, report) = (Arc::clone(&agent.store), Arc::clone(&joined.report));
+        let collector = Collector::new(engine, store, report, agent.disk.clone(), disk, grace);
+        tasks.spawn("image collector", Box::pin(collector.run(shutdown.clone())));
+    }
+    let monitor = Monitor::new(
+        Arc::clone(&joined.report),
+        config.data_dir.clone(),
+        images.map(|images| (config.images(), images.clone())),
+        engine,
+        has_own_host,
+    );
+    tasks.spawn("disks", monitor.run(shutdown.clone()));
+}

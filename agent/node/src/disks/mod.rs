@@ -1,0 +1,21 @@
+//! Keeps this node's disks from filling up. The [`Monitor`] reports the disks that are nearly full, and the
+//! [`Collector`] deletes the images and the build cache that Swarmer has left in the Docker Engine.
+//! [`swarmer_plan::disks`] decides what is deleted.
+
+mod collector;
+mod monitor;
+mod usage;
+
+use std::path::PathBuf;
+
+pub(crate) use collector::{Collector, answer_image_uses};
+pub(crate) use monitor::Monitor;
+use tokio::sync::watch;
+
+/// What the two loops know about the engine's disk.
+#[derive(Default)]
+pub(crate) struct EngineDisk {
+    /// Docker's data directory, once the engine has answered.
+    root: parking_lot::Mutex<Option<PathBuf>>,
+    is_low: watch::Sender<bool>,
+}

@@ -1,0 +1,164 @@
+//! Reports the disks that are nearly full, and what takes their space. It also keeps the agent's reserve filled.
+
+use std::convert::Infallible;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
+use swarmer_cluster::store::report::Report;
+use swarmer_core::model::facts;
+use swarmer_plan::disk_limits;
+use swarmer_plan::disks::LowDisk;
+use swarmer_runtime::disk::{reserve, space};
+use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
+
+use super::EngineDisk;
+use super::usage::{Measured, Sources};
+use crate::docker::LocalEngine;
+use crate::registry::Images;
+
+const TICK: Duration = Duration::from_secs(5);
+/// Measuring reads whole directory trees, so it is repeated only after this time, or after a large change.
+const MEASURE_EVERY: Duration = Duration::from_hours(1);
+
+pub(super) fn device(path: &Path) -> Option<u64> {
+    path.metadata().ok().map(|about| about.dev())
+}
+
+pub(crate) struct Monitor {
+    report: Arc<Report>,
+    data_dir: PathBuf,
+    registry: Option<(PathBuf, Images)>,
+    engine: Option<(Arc<LocalEngine>, Arc<EngineDisk>)>,
+    has_reserve: bool,
+    measured: Arc<Mutex<Measured>>,
+    measuring: Option<BoxFuture<'static, ()>>,
+    /// When the last measurement began, the disks that were low then, and Docker's data directory if it was known.
+    last: Option<(Instant, Vec<LowDisk>, Option<PathBuf>)>,
+}
+
+impl Monitor {
+    pub(crate) fn new(
+        report: Arc<Report>,
+        data_dir: PathBuf,
+        registry: Option<(PathBuf, Images)>,
+        engine: Option<(Arc<LocalEngine>, Arc<EngineDisk>)>,
+        has_reserve: bool,
+    ) -> Self {
+        Self {
+            report,
+            data_dir,
+            registry,
+            engine,
+            has_reserve,
+            measured: Arc::default(),
+            measuring: None,
+            last: None,
+        }
+    }
+
+    pub(crate) async fn run(self, shutdown: Shutdown) {
+        Looper::new("disks", TICK, &shutdown).run(self).await;
+    }
+
+    fn engine_root(&self) -> Option<PathBuf> {
+        self.engine.as_ref()?.1.root.lock().clone()
+    }
+
+    /// Returns each low disk once, and tells the collector whether the engine's disk is among them.
+    fn low_disks(&self) -> Vec<LowDisk> {
+        let (registry, root) = (
+            self.registry.as_ref().map(|(path, _)| path),
+            self.engine_root(),
+        );
+        let (mut devices, mut disks, mut is_engine_low) = (Vec::new(), Vec::new(), false);
+        for path in [Some(&self.data_dir), root.as_ref(), registry]
+            .into_iter()
+            .flatten()
+        {
+            let (Some(id), Ok(space)) = (device(path), space(path)) else {
+                continue;
+            };
+            // Whole MiB keep the report from changing with every write.
+            let disk = LowDisk::of(space.free >> 20 << 20, space.total);
+            let Some(disk) = disk.filter(|_| !devices.contains(&id)) else {
+                continue;
+            };
+            devices.push(id);
+            is_engine_low |= root.as_deref().and_then(device) == Some(id);
+            disks.push(LowDisk {
+                path: (*path != self.data_dir).then(|| path.display().to_string()),
+                has_registry: registry.and_then(|path| device(path)) == Some(id),
+                usage: self.measured.lock().of(id, space.used),
+                ..disk
+            });
+        }
+        if let Some((_, disk)) = &self.engine {
+            (disk.is_low)
+                .send_if_modified(|was| std::mem::replace(was, is_engine_low) != is_engine_low);
+        }
+        disks
+    }
+
+    fn measure_if_due(&mut self, disks: &[LowDisk]) {
+        let is_similar = |(then, now): (&LowDisk, &LowDisk)| {
+            then.free.abs_diff(now.free) < disk_limits::low(now.total) / 4
+        };
+        let is_current = self.last.as_ref().is_some_and(|(time, then, root)| {
+            clock::now() - *time < MEASURE_EVERY
+                && *root == self.engine_root()
+                && then.len() == disks.len()
+                && then.iter().zip(disks).all(is_similar)
+        });
+        if is_current || self.measuring.is_some() {
+            return;
+        }
+        self.last = Some((clock::now(), disks.to_vec(), self.engine_root()));
+        let engine = self.engine.as_ref().map(|(engine, _)| Arc::clone(engine));
+        let sources = Sources {
+            engine: engine.zip(self.engine_root()),
+            registry: self.registry.clone(),
+        };
+        self.measuring = Some(Box::pin(sources.measure(Arc::clone(&self.measured))));
+    }
+
+    fn refill_reserve(&self) {
+        let has_room = |free| free > disk_limits::FULL + reserve::SIZE;
+        if self.has_reserve
+            && space(&self.data_dir).is_ok_and(|disk| has_room(disk.free))
+            && let Err(error) = reserve::refill(&self.data_dir)
+        {
+            tracing::debug!(%error, "cannot reserve disk space for the agent's state");
+        }
+    }
+}
+
+impl Round for Monitor {
+    type Error = Infallible;
+
+    /// The measurement runs between the rounds.
+    async fn wake(&mut self) {
+        match &mut self.measuring {
+            Some(measuring) => measuring.await,
+            None => std::future::pending().await,
+        }
+        self.measuring = None;
+    }
+
+    async fn round(&mut self) -> Result<Next, Infallible> {
+        self.refill_reserve();
+        let disks = self.low_disks();
+        let text = serde_json::to_string(&disks).unwrap_or_default();
+        self.report.set(facts::LOW_DISKS, text);
+        if disks.is_empty() {
+            (self.last, self.measuring) = (None, None);
+            *self.measured.lock() = Measured::default();
+        } else {
+            self.measure_if_due(&disks);
+        }
+        Ok(Next::OnTick)
+    }
+}

@@ -1,0 +1,152 @@
+//! Lists and deletes the engine's images and build cache, and notes what Swarmer adds to them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use serde_json::{Value, json};
+use swarmer_plan::disks::{Build, EngineImage};
+use swarmer_plan::spec::json::{container_spec, items, string};
+use swarmer_runtime::http_client::{AgentClient, Request, Target, escape, escape_path};
+use swarmer_runtime::task::clock;
+use tokio::sync::Notify;
+
+use super::error::EngineError;
+use super::local::LocalEngine;
+
+/// For the calls in which the engine reads or deletes whole directory trees.
+const SLOW_TIMEOUT: Duration = Duration::from_mins(10);
+
+/// The builds and pulls that the collector has not taken note of yet.
+#[derive(Default)]
+pub struct Additions {
+    pending: Mutex<Pending>,
+    build_ended: Notify,
+}
+
+#[derive(Default)]
+struct Pending {
+    /// By start and image: when the build ended, unless it is running.
+    builds: BTreeMap<(u64, String), Option<u64>>,
+    pulls: BTreeSet<String>,
+}
+
+/// The build ends when this is dropped.
+pub(super) struct RunningBuild {
+    additions: Arc<Additions>,
+    key: (u64, String),
+}
+
+impl Drop for RunningBuild {
+    fn drop(&mut self) {
+        let (key, now) = (std::mem::take(&mut self.key), clock::unix_millis());
+        self.additions.pending.lock().builds.insert(key, Some(now));
+        self.additions.build_ended.notify_one();
+    }
+}
+
+impl Additions {
+    pub(super) fn begin_build(self: &Arc<Self>, image: &str) -> RunningBuild {
+        let key = (clock::unix_millis(), image.to_owned());
+        self.pending.lock().builds.insert(key.clone(), None);
+        let additions = Arc::clone(self);
+        RunningBuild { additions, key }
+    }
+
+    pub(super) fn record_pull(&self, image: &str) {
+        self.pending.lock().pulls.insert(image.to_owned());
+    }
+
+    pub(crate) async fn build_ended(&self) {
+        self.build_ended.notified().await;
+    }
+
+    /// Returns the builds and the pulled images. A running build is returned again by the next call.
+    pub(crate) fn take(&self) -> (Vec<Build>, BTreeSet<String>) {
+        let (mut pending, now) = (self.pending.lock(), clock::unix_millis());
+        let builds = pending.builds.iter().map(|((began, image), ended)| Build {
+            image: image.clone(),
+            began: *began,
+            ended: ended.unwrap_or(now),
+        });
+        let builds = builds.collect();
+        pending.builds.retain(|_, ended| ended.is_none());
+        (builds, std::mem::take(&mut pending.pulls))
+    }
+}
+
+impl LocalEngine {
+    /// The images of all services, and those to which `docker service rollback` would return them.
+    pub(crate) async fn wanted_images(&self) -> Result<Vec<String>, EngineError> {
+        let act = "service ls";
+        let services = self.get(act, "/services").await?;
+        // An unreadable list must not make all images look unused.
+        let services: Vec<Value> = super::specs::typed(act, &services)?;
+        let specs = (services.iter()).flat_map(|one| [&one["Spec"], &one["PreviousSpec"]]);
+        let images = specs.filter_map(|spec| container_spec(spec)["Image"].as_str());
+        Ok(images.map(str::to_owned).collect())
+    }
+
+    pub(crate) async fn engine_images(&self) -> Result<Vec<EngineImage>, EngineError> {
+        let listed = self.slowly("image ls", "GET", "/images/json").await?;
+        Ok(EngineImage::parse_all(&listed))
+    }
+
+    /// The IDs of the images of all containers, including stopped ones.
+    pub(crate) async fn container_images(&self) -> Result<BTreeSet<String>, EngineError> {
+        let path = "/containers/json?all=true";
+        let listed = self.slowly("container ls", "GET", path).await?;
+        let ids = items(&listed).map(|one| string(&one["ImageID"]).to_owned());
+        Ok(ids.collect())
+    }
+
+    /// Removes the image's known references one by one and without force. The image therefore stays if it has got a
+    /// tag or a container since it was listed.
+    pub(crate) async fn remove_image(&self, image: &EngineImage) -> Result<(), EngineError> {
+        let by_id = image.references.is_empty().then_some(&image.id);
+        for name in image.references.iter().chain(by_id) {
+            let path = format!("/images/{}?noprune=true", escape_path(name));
+            match self.slowly("image rm", "DELETE", &path).await {
+                // Docker removes a repository's digests with its last tag.
+                Ok(_) | Err(EngineError::Api { status: 404, .. }) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
+    /// The answer of `docker system df` for these kinds of objects. Engines before version 23 measure all kinds.
+    pub(crate) async fn disk_usage(&self, kinds: &[&str]) -> Result<Value, EngineError> {
+        let path = format!("/system/df?verbose=true&type={}", kinds.join("&type="));
+        self.slowly("system df", "GET", &path).await
+    }
+
+    /// Deletes one record of the build cache, unless a build or another record needs it.
+    pub(crate) async fn remove_cache(&self, id: &str) -> Result<(), EngineError> {
+        let filters = escape(&json!({ "id": [id] }).to_string());
+        let path = format!("/build/prune?all=true&filters={filters}");
+        self.slowly("builder prune", "POST", &path).await.map(drop)
+    }
+
+    async fn slowly(
+        &self,
+        act: &'static str,
+        method: &'static str,
+        path: &str,
+    ) -> Result<Value, EngineError> {
+        let client = AgentClient::new(Target::Socket(self.socket.clone()));
+        let request = Request::new(method, path, bytes::Bytes::new());
+        let answer = client.with_timeout(SLOW_TIMEOUT).send(request).await;
+        let answer = answer.map_err(|cause| EngineError::of_client(act, &self.socket, cause))?;
+        let body: Value = answer.json().unwrap_or_default();
+        match answer.is_success() {
+            true => Ok(body),
+            false => Err(EngineError::Api {
+                act,
+                status: answer.status,
+                message: string(&body["message"]).to_owned(),
+            }),
+        }
+    }
+}

@@ -1,0 +1,248 @@
+//! Marks the images that `swarmer up` builds, and removes them when they have left the deploy history.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures_util::future::BoxFuture;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use swarmer_cluster::store::StoreError;
+use swarmer_core::model::{NewEvent, Op, Requester, Subject};
+use swarmer_core::state::RecordError;
+use swarmer_plan::deploys::project::is_in_cluster_registry;
+use swarmer_plan::deploys::verdict::Verdicts;
+use swarmer_plan::deploys::{DEPLOYS, History, histories};
+use swarmer_plan::disk_limits;
+use swarmer_plan::registry::{
+    ImageName, ManifestRecord, TagRecord, belongs_to_stack, expired_builds, expiry_time,
+    is_build_tag, manifest_key, tag_key,
+};
+use swarmer_runtime::task::{Chain, Looper, Next, Round, Shutdown, clock};
+
+use super::images::Images;
+use super::retention::policy;
+use crate::docker::{EngineError, LocalEngine};
+
+const TICK: Duration = Duration::from_secs(15);
+/// The time between two passes while no history changes.
+const INTERVAL: Duration = Duration::from_mins(10);
+
+#[derive(Debug, thiserror::Error)]
+enum ExpiryError {
+    #[error(transparent)]
+    Engine(#[from] EngineError),
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    #[error(transparent)]
+    Record(#[from] RecordError),
+}
+
+fn stack_of(repository: &str) -> &str {
+    repository.split('/').next().unwrap_or_default()
+}
+
+impl Images {
+    /// Records that `swarmer up` has built `image` under `tag`, which can be in another repository of the same stack.
+    /// A deployer can mark only the images of its own stack.
+    pub async fn mark_built(
+        &self,
+        image: &str,
+        tag: &str,
+        deployer_stack: Option<&str>,
+    ) -> Result<(), StoreError> {
+        let image = ImageName::parse(image).filter(|image| {
+            deployer_stack.is_none_or(|stack| belongs_to_stack(&image.repository, stack))
+        });
+        let Some(image) = image.filter(|_| is_build_tag(tag)) else {
+            return Ok(());
+        };
+        let now = Some(clock::unix_millis() / 1000);
+        for (name, repository) in self.index.repositories_below(stack_of(&image.repository)) {
+            let digest = repository.tags.get(tag).map(|record| &record.digest);
+            let Some(digest) = digest.filter(|digest| image.digest.as_ref() == Some(digest)) else {
+                continue;
+            };
+            let parts = repository.manifests.get(digest).into_iter();
+            let parts = parts.flat_map(|manifest| &manifest.needs);
+            let parts = parts.filter(|part| repository.manifests.contains_key(part));
+            for manifest in parts.chain([digest]) {
+                let mark = |record: &mut ManifestRecord| record.built = now;
+                self.edit(manifest_key(&name, manifest), mark).await?;
+            }
+            let mark =
+                |record: &mut TagRecord| record.built = now.filter(|_| record.digest == *digest);
+            self.edit(tag_key(&name, tag), mark).await?;
+        }
+        Ok(())
+    }
+
+    /// Changes a record, unless a push or a deletion replaces it meanwhile.
+    async fn edit<T: Serialize + DeserializeOwned>(
+        &self,
+        key: String,
+        change: impl FnOnce(&mut T),
+    ) -> Result<(), StoreError> {
+        let store = self.peers.store();
+        let found = store.state().internal(&key).and_then(|(bytes, index)| {
+            let mut record: T = serde_json::from_slice(bytes).ok()?;
+            change(&mut record);
+            Some((serde_json::to_vec(&record).ok()?, index))
+        });
+        let Some((bytes, index)) = found else {
+            return Ok(());
+        };
+        let (value, expect) = (Some(bytes.into()), Some(index));
+        let put = Op::InternalPut { key, value, expect };
+        store.compare_and_set(put).await.map(drop)
+    }
+
+    /// Whether an image of a history would expire without that history.
+    fn can_expire(&self, image: &str) -> bool {
+        let name = ImageName::parse(image).filter(|_| is_in_cluster_registry(image));
+        name.is_some_and(|name| {
+            let digest = name.digest.as_ref();
+            let found = digest.and_then(|it| self.index.manifest(&name.repository, it.as_str()));
+            let rules = policy(self.peers.store());
+            found.is_some_and(|(_, record)| record.built.is_some())
+                && !rules.iter().any(|rule| rule.is_about(&name.repository))
+        })
+    }
+}
+
+/// Runs on every server. The leader removes the images, and a server with a low disk shortens the histories.
+pub struct ExpiryLoop {
+    images: Images,
+    engine: Arc<LocalEngine>,
+    grace: Duration,
+    /// When the last pass ran, and the index of the newest change of a history at that time.
+    last: Option<(Instant, u64)>,
+}
+
+impl ExpiryLoop {
+    pub fn run(
+        images: Images,
+        engine: Arc<LocalEngine>,
+        grace: Duration,
+        shutdown: &Shutdown,
+    ) -> BoxFuture<'static, ()> {
+        let this = Self {
+            images,
+            engine,
+            grace,
+            last: None,
+        };
+        Box::pin(Looper::new("expiry of built images", TICK.min(grace), shutdown).run(this))
+    }
+
+    async fn expire(&mut self) -> Result<(), ExpiryError> {
+        let store = self.images.peers.store();
+        let changed = DEPLOYS.entries(&store.state()).map(|(.., at)| at).max();
+        let changed = changed.unwrap_or(0);
+        let is_due = self.last.is_none_or(|(time, index)| {
+            index != changed || clock::now() - time >= INTERVAL.min(self.grace)
+        });
+        if !is_due || self.images.index.repositories().is_empty() {
+            return Ok(());
+        }
+        let mut used = self.engine.wanted_images().await?;
+        store.linearize().await?;
+        let mut all = BTreeMap::new();
+        // An unreadable history is an error, because its images would look unused.
+        for (stack, bytes, _) in DEPLOYS.entries(&store.state()) {
+            all.insert(stack.to_owned(), DEPLOYS.decode(bytes)?);
+        }
+        used.extend(all.values().flat_map(History::images).cloned());
+        let used: Vec<ImageName> = used.iter().filter_map(|it| ImageName::parse(it)).collect();
+        let (rules, now) = (policy(store), clock::unix_millis() / 1000);
+        for name in self.images.index.repositories().into_keys() {
+            // An operator's retention rule replaces the default.
+            let has_rule = rules.iter().any(|rule| rule.is_about(&name));
+            // It is read again, because an earlier deletion may have waited while `swarmer up` chose an image.
+            let Some(repository) = self.images.index.repository(&name).filter(|_| !has_rule) else {
+                continue;
+            };
+            let deploys = all
+                .get(stack_of(&name))
+                .into_iter()
+                .flat_map(|one| &one.deploys);
+            let times: Vec<u64> = deploys.map(|deploy| deploy.begun / 1000).collect();
+            let before = expiry_time(&times, self.grace.as_secs(), now);
+            let gone = expired_builds(&name, &repository, &used, before);
+            let images = self
+                .images
+                .delete_all(&name, &repository, gone)
+                .await?
+                .len();
+            if images > 0 {
+                tracing::info!(
+                    repository = name,
+                    images,
+                    "removed built images that no deploy history has any more"
+                );
+            }
+        }
+        self.last = Some((clock::now(), changed));
+        Ok(())
+    }
+
+    async fn shorten_histories(&self) -> Result<(), ExpiryError> {
+        let store = self.images.peers.store();
+        let stacks: Vec<(String, History)> = histories(&store.state()).collect();
+        for (stack, before) in stacks {
+            let shorten = |history: &mut History| {
+                let mut short = history.clone();
+                Verdicts::read(&store.state(), history).copy_to(&mut short);
+                short.shorten(|image| self.images.can_expire(image));
+                if short.deploys.len() < history.deploys.len() {
+                    *history = short;
+                }
+                Ok::<_, ExpiryError>(())
+            };
+            let left = store
+                .update(DEPLOYS.named(&stack), shorten)
+                .await?
+                .deploys
+                .len();
+            if left < before.deploys.len() {
+                let server = store.state().name_of(self.images.peers.me());
+                let event = NewEvent {
+                    subject: Subject::Cluster,
+                    what: format!("the history of stack {stack} was shortened to {left} deploys"),
+                    seen: format!(
+                        "the disk of {server} is nearly full, and the images of older deploys take space"
+                    ),
+                    cause: None,
+                };
+                store.add_event(Requester::Agent, event).await;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Round for ExpiryLoop {
+    type Error = std::convert::Infallible;
+
+    async fn wake(&mut self) {
+        std::future::pending().await
+    }
+
+    async fn round(&mut self) -> Result<Next, Self::Error> {
+        let Some(leader) = self.images.peers.store().contact().leader else {
+            return Ok(Next::OnTick);
+        };
+        if self.images.blobs.is_below(disk_limits::history_low)
+            && let Err(error) = self.shorten_histories().await
+        {
+            tracing::warn!("cannot shorten the deploy histories: {}", Chain(&error));
+        }
+        // The Swarm has a finding of its own if it cannot list its services.
+        if leader == self.images.peers.me()
+            && let Err(error) = self.expire().await
+        {
+            tracing::debug!("cannot remove expired images: {}", Chain(&error));
+        }
+        Ok(Next::OnTick)
+    }
+}

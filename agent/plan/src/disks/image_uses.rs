@@ -1,0 +1,67 @@
+//! Which of a node's images the cluster still uses. A server decides this, because workers know neither the Swarm's
+//! services nor the deploy histories.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use crate::spec::image::ImageRef;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ImageUse {
+    pub by_service: bool,
+    pub by_history: bool,
+}
+
+/// By reference. Unused references are left out.
+pub type ImageUses = BTreeMap<String, ImageUse>;
+
+/// Looks up a node's references, each with either a tag or a digest, among the images of services and histories.
+#[must_use]
+pub fn image_uses(references: &[String], services: &[String], histories: &[String]) -> ImageUses {
+    let [services, histories] = [services, histories]
+        .map(|images| images.iter().map(|one| key(one)).collect::<BTreeSet<_>>());
+    let uses = references.iter().map(|reference| {
+        let key = key(reference);
+        let used = ImageUse {
+            by_service: services.contains(&key),
+            by_history: histories.contains(&key),
+        };
+        (reference.clone(), used)
+    });
+    uses.filter(|(_, used)| *used != ImageUse::default())
+        .collect()
+}
+
+/// What identifies an image: its digest, or else its name as Docker lists it.
+pub(super) fn key(image: &str) -> String {
+    let image = ImageRef(image);
+    if let Some(digest) = image.digest() {
+        return digest.to_owned();
+    }
+    let prefixes = ["index.docker.io/", "docker.io/", "library/"].into_iter();
+    let name = prefixes.fold(image.repository(), |name, prefix| {
+        name.strip_prefix(prefix).unwrap_or(name)
+    });
+    format!("{name}:{}", image.tag().unwrap_or("latest"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reference_is_used_under_any_of_its_spellings() {
+        for (local, service, is_used) in [
+            ("nginx@sha256:1", "docker.io/library/nginx:1@sha256:1", true),
+            ("nginx@sha256:1", "nginx:1@sha256:2", false),
+            ("nginx:latest", "docker.io/library/nginx", true),
+            ("team/app:1", "docker.io/team/app:1", true),
+            ("team/app:1", "ghcr.io/team/app:1", false),
+        ] {
+            let uses = image_uses(&[local.to_owned()], &[service.to_owned()], &[]);
+            assert_eq!(uses.contains_key(local), is_used, "{local} {service}");
+        }
+    }
+}

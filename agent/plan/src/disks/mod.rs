@@ -1,0 +1,165 @@
+//! Keeps a node's disks from filling up: what a node reports about them, and which of its Docker Engine's images and
+//! build cache it deletes. The thresholds are in [`crate::disk_limits`].
+
+mod build_cache;
+mod engine_images;
+mod image_uses;
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+pub use build_cache::{Build, Builds, CacheRecord};
+pub use engine_images::{EngineImage, Observation, OwnImages};
+pub use image_uses::{ImageUse, ImageUses, image_uses};
+
+use crate::disk_limits;
+use crate::node_checks::options;
+use crate::spec::json::items;
+
+/// The value of `log-opts` in daemon.json that `swarmer init` sets. The machine image has the same.
+pub const LOG_OPTIONS: &str = r#"{"max-size": "16m", "max-file": "3"}"#;
+/// `swarmer up` keeps a connection to a node's engine open while it builds there. The connection begins with this
+/// text and the image's name. Docker ignores the parameter, so older agents pass the request on without harm.
+pub const BUILD_REQUEST: &str = "GET /_ping?swarmer-build=";
+
+/// What takes space on a disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Usage {
+    ContainerLogs,
+    ContainerFiles,
+    EngineImages,
+    BuildCache,
+    Volumes,
+    VolumeCopies,
+    RegistryImages,
+    Backups,
+    SystemLogs,
+    #[serde(other)]
+    Other,
+}
+
+/// A disk that is nearly full. Sizes are in bytes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct LowDisk {
+    /// A directory on the disk, unless it is the disk of the agent's data directory.
+    pub path: Option<String>,
+    pub free: u64,
+    pub total: u64,
+    pub has_registry: bool,
+    /// It has no names of services or volumes, because the deployers of all stacks can read findings about nodes.
+    pub usage: BTreeMap<Usage, u64>,
+}
+
+impl LowDisk {
+    /// Returns `None` for a disk that has enough room.
+    #[must_use]
+    pub fn of(free: u64, total: u64) -> Option<Self> {
+        (free < disk_limits::low(total).max(disk_limits::FULL)).then(|| Self {
+            free,
+            total,
+            ..Self::default()
+        })
+    }
+
+    #[must_use]
+    pub fn is_full(&self) -> bool {
+        self.free < disk_limits::FULL
+    }
+}
+
+/// Whether an engine lets container logs grow without a limit, given its default `driver`, the arguments of `dockerd`
+/// and the text of its daemon.json. All other drivers rotate their files, or send the logs elsewhere.
+#[must_use]
+pub fn has_unlimited_logs(driver: &str, arguments: &[&str], daemon_json: &str) -> bool {
+    let settings: Value = serde_json::from_str(daemon_json).unwrap_or_default();
+    driver == "json-file"
+        && settings["log-opts"]["max-size"].is_null()
+        && !options(arguments, "--log-opt").any(|option| option.starts_with("max-size="))
+}
+
+/// The items of one kind in the answer to `GET /system/df`. API version 1.52 has moved them.
+fn listed<'a>(
+    answer: &'a Value,
+    old: &str,
+    new: &str,
+) -> impl Iterator<Item = &'a Value> + use<'a> {
+    let moved = &answer[new]["Items"];
+    items(if moved.is_array() {
+        moved
+    } else {
+        &answer[old]
+    })
+}
+
+/// Reads an answer to `GET /system/df`. The kinds that it does not have are left out.
+#[must_use]
+pub fn engine_usage(answer: &Value) -> BTreeMap<Usage, u64> {
+    let bytes = |value: &Value| value.as_u64().unwrap_or(0);
+    let images = bytes(&answer["LayersSize"]).max(bytes(&answer["ImageUsage"]["TotalSize"]));
+    let files = listed(answer, "Containers", "ContainerUsage").map(|one| bytes(&one["SizeRw"]));
+    let volumes = listed(answer, "Volumes", "VolumeUsage");
+    let volumes = volumes.map(|one| bytes(&one["UsageData"]["Size"]));
+    // A shared record is a layer of an image.
+    let cache = listed(answer, "BuildCache", "BuildCacheUsage").filter(|one| one["Shared"] != true);
+    let usage = [
+        (Usage::EngineImages, images),
+        (Usage::ContainerFiles, files.sum()),
+        (Usage::Volumes, volumes.sum()),
+        (
+            Usage::BuildCache,
+            cache.map(|one| bytes(&one["Size"])).sum(),
+        ),
+    ];
+    usage.into_iter().filter(|(_, bytes)| *bytes > 0).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_the_default_driver_without_a_size_has_no_limit() {
+        let limited = format!(r#"{{"log-opts": {LOG_OPTIONS}}}"#);
+        for (driver, arguments, file, expected) in [
+            ("json-file", "dockerd", "", true),
+            (
+                "json-file",
+                "dockerd",
+                r#"{"log-opts": {"tag": "x"}}"#,
+                true,
+            ),
+            ("json-file", "dockerd", &limited, false),
+            (
+                "json-file",
+                "--log-opt tag=x --log-opt=max-size=1m",
+                "",
+                false,
+            ),
+            ("local", "dockerd", "", false),
+            ("journald", "dockerd", "", false),
+        ] {
+            let arguments: Vec<&str> = arguments.split(' ').collect();
+            let found = has_unlimited_logs(driver, &arguments, file);
+            assert_eq!(found, expected, "{driver} {arguments:?} {file}");
+        }
+    }
+
+    #[test]
+    fn shared_cache_and_volumes_of_unknown_size_do_not_count() {
+        let cache = json!([{ "Size": 5, "Shared": true }, { "Size": 3, "Shared": false }]);
+        let volumes = json!([{ "UsageData": { "Size": -1 } }]);
+        let old = json!({ "LayersSize": 9, "BuildCache": cache, "Volumes": volumes });
+        let new =
+            json!({ "ImageUsage": { "TotalSize": 9 }, "BuildCacheUsage": { "Items": cache } });
+        for answer in [old, new] {
+            let expected = [(Usage::EngineImages, 9), (Usage::BuildCache, 3)];
+            assert_eq!(engine_usage(&answer), expected.into());
+        }
+    }
+}
