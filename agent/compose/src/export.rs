@@ -9,6 +9,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use swarmer_core::config::write_yaml;
 use swarmer_plan::spec::image::ImageRef;
+use swarmer_plan::spec::image_copy::original_of;
 use swarmer_plan::spec::json::{container_spec, items, string};
 use swarmer_plan::spec::labels::{IMAGE_LABEL, STACK_LABEL};
 use swarmer_plan::stacks::stack_changes::facts::{compose_key, line};
@@ -146,14 +147,14 @@ fn lost(spec: &Value, stack: &str, text: &str) -> Vec<String> {
 }
 
 /// As the service was given it; Docker adds the digest.
-fn image(spec: &Value) -> &str {
-    let image = string(&container_spec(spec)["Image"]);
+fn image(spec: &Value) -> String {
+    let image = &original_of(spec);
     let given = string(&spec["Labels"][IMAGE_LABEL]);
     let named = ImageRef(image).without_digest();
     let is_given = image == given || named.strip_suffix(":latest").unwrap_or(named) == given;
     match is_given {
-        true => given,
-        false => ImageRef(image).short(),
+        true => given.to_owned(),
+        false => ImageRef(image).short().to_owned(),
     }
 }
 

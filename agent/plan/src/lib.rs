@@ -13,6 +13,7 @@ pub mod deploys;
 pub mod disk_limits;
 pub mod disks;
 pub mod health;
+pub mod image_copies;
 pub mod jobs;
 pub mod leases;
 pub mod losses;

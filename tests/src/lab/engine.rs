@@ -61,7 +61,19 @@ impl Engine {
 
     /// Starts it again after [`Engine::kill`]; does not wait.
     pub fn power_on(&mut self) -> Result<()> {
-        let mut command = self.machine.command("unshare");
+        self.spawn(self.machine.command("unshare"))
+    }
+
+    /// Like [`Engine::resume`], but the engine reports the architecture `i686` to the Swarm.
+    pub fn resume_as_i686(&mut self) -> Result<()> {
+        let mut command = self.machine.command("setarch");
+        command.args(["i686", "unshare"]);
+        self.spawn(command)?;
+        self.wait_ready()
+    }
+
+    /// `command` ends with the program `unshare`.
+    fn spawn(&mut self, mut command: Command) -> Result<()> {
         command.args(OWN_PROCESSES).args(["--mount-proc", "--"]);
         let script = services::engine(&unit::commands("ExecStartPre")?, self.machine.slice());
         command.args(["sh", "-c", &script]).arg(binary::swarmer()?);

@@ -1,5 +1,5 @@
 //! Asks members which images or volumes their Docker Engines have, before a deploy changes anything, and to pull
-//! an image.
+//! or push an image.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -32,6 +32,9 @@ pub struct Inventory {
     /// The node's named volumes. They are listed only for a request without images, and if the engine answers.
     #[serde(default)]
     pub volumes: Option<Vec<NodeVolume>>,
+    /// The requested copies of outside images that the engine lacks and cannot pull, each with the reason.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub unpullable: BTreeMap<String, String>,
 }
 
 /// Asks all members that have an engine. Unreachable members and those of version 0.2.0 do not answer.
@@ -86,18 +89,42 @@ pub async fn pull(
     login: String,
     timeout: Duration,
 ) -> Result<(), String> {
+    transfer(store, member, Open::Pull { image, login }, timeout).await
+}
+
+/// Waits until the member's engine has pushed an image that it has.
+pub async fn push(
+    store: &Store,
+    member: &Member,
+    [image, architecture, target]: [String; 3],
+    timeout: Duration,
+) -> Result<(), String> {
+    let open = Open::Push {
+        image,
+        architecture,
+        target,
+    };
+    transfer(store, member, open, timeout).await
+}
+
+async fn transfer(
+    store: &Store,
+    member: &Member,
+    open: Open,
+    timeout: Duration,
+) -> Result<(), String> {
     let tls = store
         .member_tls()
         .ok_or("this server has no certificate yet")?;
     let tls = super::epoch::stating(tls, store);
-    let request = Box::pin(request(member, tls, Open::Pull { image, login }));
+    let request = Box::pin(request(member, tls, open));
     match tokio::time::timeout(timeout, request).await {
         Ok(Ok(None)) => Ok(()),
         Ok(Ok(Some(why))) => Err(why),
         Ok(Err(error)) => Err(format!(
             "its agent is unreachable or older than version 0.4.0 ({error})"
         )),
-        Err(_) => Err("it is still pulling the image".to_owned()),
+        Err(_) => Err("it is still transferring the image".to_owned()),
     }
 }
 

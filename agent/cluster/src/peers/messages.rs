@@ -189,6 +189,12 @@ pub enum Open {
     /// Asks any member to pull an image. Servers only. One item back, in JSON: `null`, or why the pull has failed.
     /// Versions before 0.4.0 close the stream.
     Pull { image: String, login: String },
+    /// Asks a server to push its engine's image under the name `target`. The answer is as for [`Open::Pull`].
+    Push {
+        image: String,
+        architecture: String,
+        target: String,
+    },
 }
 
 pub type AppendAnswer = Result<AppendReply, String>;

@@ -35,8 +35,8 @@ use crate::machine::systemd::machine_is_stopping;
 use crate::operations::RunCleanup;
 use crate::proxy::{DrainLoop, Link, ProxyConfigServer, Source};
 use crate::registry::{
-    Admission, Authorizer, Bucket, BucketLoop, Credential, Front, Images, Peers, PolicyLoop,
-    RereadLoop, Serves, UpkeepLoop,
+    Admission, Authorizer, Bucket, BucketLoop, Credential, Front, ImageCopier, ImageCopyLoop,
+    Images, Peers, PolicyLoop, RereadLoop, Serves, UpkeepLoop,
 };
 use crate::rpc_server::inventory::InventoryServer;
 use crate::service_health::FailureReporter;
@@ -105,6 +105,13 @@ fn images(joined: &Joined<'_>, peers: Peers) -> Result<Images, AgentError> {
     let engine = manager(&agent.config, &agent.engine);
     let policy = PolicyLoop::run(images.clone(), engine.ok(), tasks.shutdown());
     tasks.critical("images' policy", policy);
+    if let Ok(engine) = manager(&agent.config, &agent.engine) {
+        if let Some(deploys) = agent.api.parts().deploys.get() {
+            deploys.copy_images_with(ImageCopier::starter(images.clone(), Arc::clone(&engine)));
+        }
+        let copies = ImageCopyLoop::run(images.clone(), engine, tasks.shutdown().clone());
+        tasks.critical("copies of images", Box::pin(copies));
+    }
     let _ = agent.api.parts().images.set(images.clone());
     Ok(images)
 }

@@ -9,6 +9,7 @@ use swarmer_cluster::store::Store;
 use swarmer_core::model::Member;
 use swarmer_plan::deploys::Deploy;
 use swarmer_plan::deploys::logins::Logins;
+use swarmer_plan::image_copies::Copies;
 use swarmer_plan::spec::job_labels::is_template;
 use swarmer_plan::spec::json::{container_spec, string};
 use swarmer_plan::spec::stack::Stack;
@@ -60,12 +61,16 @@ impl Deploys {
     async fn job_pulls(&self, stack: &Stack, logins: &Logins) -> Vec<Pull> {
         let templates = stack.services.values().filter(|spec| is_template(spec));
         let private = templates.filter_map(|spec| Some((spec, logins.get(spec)?)));
-        let private: Vec<_> = private.collect();
+        let mut private: Vec<_> = private.collect();
         if private.is_empty() {
             return Vec::new();
         }
-        let nodes = self.engine.listed_nodes().await.unwrap_or_default().into();
+        let nodes = self.engine.listed_nodes().await.unwrap_or_default();
         let state = self.store.state();
+        // A run that starts from the cluster's copy needs no login.
+        let copies = Copies::of(&state);
+        private.retain(|(spec, _)| copies.for_service(spec, &nodes).is_none());
+        let nodes = nodes.into();
         let (known, mut pulls) = (cluster_nodes(&state), Vec::new());
         for (spec, login) in private {
             let allowed = allowed_nodes(spec, &nodes).into_iter();

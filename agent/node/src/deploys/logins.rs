@@ -9,6 +9,7 @@ use swarmer_plan::deploys::logins::{
 };
 use swarmer_plan::deploys::project::Command;
 use swarmer_plan::deploys::{Deploy, Progress};
+use swarmer_plan::spec::image_copy::original_of;
 use swarmer_plan::spec::job_labels::is_template;
 use swarmer_plan::spec::json::{container_spec, string};
 use swarmer_plan::spec::labels::STACK_LABEL;
@@ -128,7 +129,7 @@ impl Deploys {
         let offered = options.login(first)?;
         let has_new_image = specs.iter().any(|spec| {
             let deployed = present.service(&name(spec));
-            deployed.is_none_or(|one| image(&one["Spec"]) != image(spec))
+            deployed.is_none_or(|one| original_of(&one["Spec"]) != original_of(spec))
         });
         let is_looked_up = options.command != Command::Up
             || specs.iter().any(|spec| options.pull.contains(&name(spec)));

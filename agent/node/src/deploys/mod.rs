@@ -5,6 +5,7 @@
 
 mod content;
 mod executor;
+mod image_copies;
 mod job_images;
 mod logins;
 mod one_off;
@@ -18,12 +19,13 @@ mod sites;
 mod verdicts;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use futures_util::future::BoxFuture;
 
 pub use content::{Content, ContentError};
 pub use executor::run;
+pub use image_copies::{CopyResult, StartCopy};
 pub use policy::{ask_for_logins, protected_images};
 pub use projects::PresentStack;
 
@@ -79,6 +81,7 @@ pub struct Deploys {
     engine: Arc<LocalEngine>,
     stored: StoredCopies,
     fetch: Fetch,
+    start_copy: OnceLock<StartCopy>,
 }
 
 impl Deploys {
@@ -96,6 +99,7 @@ impl Deploys {
             engine,
             stored,
             fetch,
+            start_copy: OnceLock::new(),
         })
     }
 

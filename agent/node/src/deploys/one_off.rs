@@ -23,7 +23,9 @@ impl Deploys {
         for (name, spec) in &stack.services {
             let login = login.or(stored.get(spec));
             let login = login.map(|login| (registry_host(spec), login.to_owned()));
+            let copy = self.copy_for_run(spec).await;
             let options = StackOptions {
+                copies: copy.map(|copy| (name.clone(), copy)).into_iter().collect(),
                 logins: login.into_iter().collect(),
                 overlay: super::overlay::defaults(&self.store.state(), self.node)?,
                 ..StackOptions::default()

@@ -10,7 +10,6 @@ use swarmer_plan::deploys::restarts::{Restarts, left_over};
 use swarmer_plan::deploys::rollout::Goal;
 use swarmer_plan::deploys::verdict::verdict_of;
 use swarmer_plan::deploys::{finished, migrations};
-use swarmer_plan::jobs;
 use swarmer_plan::policy::limit_service_names;
 use swarmer_plan::spec::json::string;
 use swarmer_plan::spec::pins::has_data;
@@ -19,6 +18,7 @@ use swarmer_plan::stacks::observation::Observation;
 use swarmer_plan::stacks::rollback::irreversible;
 use swarmer_plan::stacks::stack_changes::{Act, StackPlan, StackProblem};
 use swarmer_plan::volumes::{PINS, StackPins, VOLUMES};
+use swarmer_plan::{image_copies, jobs};
 use swarmer_runtime::task::clock;
 
 use super::{Content, DeployError, Deploys};
@@ -55,8 +55,10 @@ impl Deploys {
             });
         finished::before_plan(stack, &options.may_finish, &observation);
         options.unedited = self.unedited(&stack.name, &observation, options.back.is_some())?;
+        options.kept_images = self.kept_images(&stack.name);
         let mut plan = Box::pin(self.engine.plan_stack(stack, options)).await?;
         plan.problems.extend(job_problems);
+        plan.problems.extend(image_copies::label_problems(stack));
         jobs::describe(stack, &mut plan, now);
         // A rollback runs no job again.
         if options.back.is_none() {

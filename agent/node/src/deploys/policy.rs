@@ -106,12 +106,14 @@ impl Deploys {
         content: &Content,
     ) -> Vec<(String, Option<String>)> {
         let Content { stack, options } = content;
-        let mut lookups = Vec::new();
+        let (mut lookups, kept) = (Vec::new(), self.kept_images(&stack.name));
         for (name, spec) in &stack.services {
             let image = string(&container_spec(spec)["Image"]);
             let check = policy
                 .image_check(name, image)
                 .filter(|_| !options.unbuilt.contains(name));
+            // The stack has run this image, and the deploy falls back to the stack's own copy.
+            let check = check.filter(|_| kept.find(image).is_none());
             lookups.push(async move {
                 let login = options.login(spec);
                 let access = match check? {

@@ -7,6 +7,7 @@ use swarmer_plan::deploys::inputs::ProjectInputs;
 use swarmer_plan::deploys::project::{Command, PROJECTS, ProjectRecord, own_volumes};
 use swarmer_plan::deploys::verdict::verdict_of;
 use swarmer_plan::deploys::{Deploy, Progress};
+use swarmer_plan::spec::image_copy::name_original;
 use swarmer_plan::spec::json::string;
 use swarmer_plan::spec::stack::Stack;
 use swarmer_plan::stacks::observation::Observation;
@@ -29,7 +30,10 @@ impl Deploys {
     pub async fn present(&self, stack: &str) -> Result<PresentStack, DeployError> {
         self.store.linearize().await?;
         let services = self.engine.observe_stack(stack).await?.services.into_iter();
-        let specs = services.map(|mut service| service["Spec"].take());
+        let specs = services.map(|mut service| {
+            name_original(&mut service["Spec"]);
+            service["Spec"].take()
+        });
         let services: BTreeMap<String, Value> = specs
             .map(|spec| (string(&spec["Name"]).to_owned(), spec))
             .collect();

@@ -19,6 +19,7 @@ use swarmer_plan::stacks::observation::Observation;
 use swarmer_plan::stacks::stack_changes::Act;
 use swarmer_runtime::task::clock;
 
+use super::image_copies::Copying;
 use super::{Content, DeployError, Deploys};
 use crate::docker::{EngineError, MayContinue};
 use crate::exits;
@@ -35,6 +36,7 @@ pub(super) struct Execution {
     digest: String,
     content: Content,
     rollout: Rollout,
+    copying: Copying,
     begun: Instant,
     /// In Unix milliseconds.
     deadline: u64,
@@ -127,6 +129,7 @@ impl Deploys {
         }
         Ok(Execution {
             digest: deploy.content.clone(),
+            copying: Box::pin(self.start_copies(deploy, verdict, &content)).await?,
             content,
             rollout,
             begun: clock::now(),
@@ -194,7 +197,8 @@ impl Deploys {
                 .await;
             }
             RolloutStep::Succeed => {
-                let mut warnings = rollout.warnings.clone();
+                let mut warnings =
+                    [rollout.warnings.clone(), execution.copying.warnings()].concat();
                 mask_texts(stack, &mut warnings);
                 self.change_verdict(deploy, |verdict| verdict.add_warnings(&warnings))
                     .await?;
@@ -225,6 +229,23 @@ impl Deploys {
             }
         }
         let step = execution.rollout.next(observation, time);
+        let waits = match &step {
+            // Only the services that this deploy writes wait for their copies before they start.
+            RolloutStep::Apply { services, .. } => execution.copying.waits(|name| {
+                services.contains(name) && deploy.changes.iter().any(|one| one.service == *name)
+            }),
+            RolloutStep::Succeed => execution.copying.waits(|_| true),
+            _ => Vec::new(),
+        };
+        if !waits.is_empty() {
+            return Ok(RolloutStep::Wait(waits));
+        }
+        if let RolloutStep::Apply { services, .. } = &step {
+            let Content { stack, options } = &mut execution.content;
+            options.copies = self
+                .choose_copies(deploy, stack, services, observation)
+                .await?;
+        }
         if step != RolloutStep::Succeed {
             execution.stable_since = None;
             return Ok(step);

@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 use swarmer_api::swarm::{NodeTask, SwarmNode};
 use swarmer_plan::spec::image::ImageRef;
+use swarmer_plan::spec::image_copy::original;
 use swarmer_plan::spec::json::items;
 use swarmer_plan::swarm::Availability;
 use swarmer_plan::swarm::node_settings::NodeSettings;
@@ -25,7 +26,7 @@ impl LocalEngine {
 
         let task = |task: &Value| {
             let service = items(&services).find(|one| one["ID"] == task["ServiceID"])?;
-            let image = text(&task["Spec"]["ContainerSpec"]["Image"]);
+            let image = original(&text(&task["Spec"]["ContainerSpec"]["Image"]));
             Some(NodeTask {
                 service: text(&service["Spec"]["Name"]),
                 image: ImageRef(&image).without_digest().to_owned(),

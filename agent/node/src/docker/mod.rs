@@ -9,6 +9,7 @@ mod containers;
 mod engine;
 mod error;
 mod failover;
+pub(crate) mod image_copies;
 mod inspect;
 mod inventory;
 mod jobs;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 use swarmer_plan::policy::{Kind, NodeVolume, Object, Resource, host_access};
+use swarmer_plan::spec::image_copy::name_original;
 use swarmer_plan::spec::json::{container_spec, items, string};
 use swarmer_plan::spec::labels::{IMAGE_LABEL, STACK_LABEL};
 use swarmer_plan::stacks::objects::volume_settings;
@@ -111,6 +112,7 @@ impl LocalEngine {
                     .or_insert_with(|| "host".to_owned());
             }
             name_networks(spec, &names);
+            name_original(spec);
         }
         specs
     }

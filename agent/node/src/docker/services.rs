@@ -13,6 +13,7 @@ use swarmer_plan::operations::change_check::unstoppable;
 use swarmer_plan::operations::change_check::{ChangeCheck, ServiceChange, ServiceState};
 use swarmer_plan::operations::stop::{contested_data, second_writer};
 use swarmer_plan::operations::{selection, task};
+use swarmer_plan::spec::image_copy::original;
 use swarmer_plan::spec::job_labels::is_template;
 use swarmer_plan::spec::json::string;
 use swarmer_plan::spec::one_off::is_run_of;
@@ -285,7 +286,7 @@ fn status(service: Service, errors: Vec<TaskError>, ended: u64) -> SwarmServiceS
         registered: registered.or_else(|| variables.iter().find_map(variable)),
         name: spec.name.unwrap_or_default(),
         replicas: replicas(&service).map(|all| all.saturating_sub_unsigned(stand_ins)),
-        image: image(service).unwrap_or_default(),
+        image: original(&image(service).unwrap_or_default()),
         running: tasks.running_tasks.unwrap_or(0),
         desired: (tasks.desired_tasks.unwrap_or(0)).saturating_sub(ended + stand_ins),
         stand_ins,

@@ -79,7 +79,7 @@ impl LocalEngine {
     }
 
     /// `found`: the service as the engine has it. If somebody changed it since, the update is refused.
-    pub(super) async fn update_spec(&self, found: &Value, spec: &Value) -> Result<(), EngineError> {
+    pub(crate) async fn update_spec(&self, found: &Value, spec: &Value) -> Result<(), EngineError> {
         let path = update_path(found, "");
         self.post("service update", &path, spec).await.map(drop)
     }

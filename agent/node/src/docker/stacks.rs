@@ -17,6 +17,7 @@ use problems::{ports, problems};
 use serde_json::{Value, json};
 use swarmer_compose::export::compose_file;
 use swarmer_plan::access::visibility::mask_spec;
+use swarmer_plan::spec::image_copy::name_original;
 use swarmer_plan::spec::job_labels::is_template;
 use swarmer_plan::spec::json::{items, string};
 use swarmer_plan::spec::labels::STACK_LABEL;
@@ -31,6 +32,7 @@ use swarmer_plan::stacks::stack_changes::{
 };
 use swarmer_runtime::http_client::escape_path;
 use validation::{Later, PublishedPort};
+pub(super) use writes::NO_LOGIN;
 
 use super::error::EngineError;
 use super::failover::as_asked;
@@ -43,7 +45,7 @@ pub(super) const FILES: [FileKind; 2] = [FileKind::Config, FileKind::Secret];
 
 /// The stack, with all that the Swarm has of it.
 pub(super) struct Found {
-    /// All services, with the names of their networks instead of ids.
+    /// All services, with the names of their networks instead of ids, and with original images instead of copies.
     pub(super) services: Vec<Value>,
     pub(super) networks: BTreeSet<String>,
     /// Those networks as Docker lists them.
@@ -244,6 +246,7 @@ impl LocalEngine {
         for service in &mut services {
             service["Spec"] = lasting_spec(service);
             name_networks(&mut service["Spec"], &network_names);
+            name_original(&mut service["Spec"]);
         }
         Ok(Found {
             services,

@@ -100,9 +100,12 @@ impl Runner {
         let state = self.store.state();
         let (volumes, _) = VOLUMES.read_or_default(&state)?;
         let (pins, _) = PINS.read_or_default(&state)?;
-        let spec = jobs::run_spec(template, name, |volume| {
+        let mut spec = jobs::run_spec(template, name, |volume| {
             volumes.volumes.contains_key(volume) && !pins.unpinning.contains(volume)
         });
+        if let Some(copy) = self.deploys.copy_for_run(template).await {
+            spec["TaskTemplate"]["ContainerSpec"]["Image"] = copy.into();
+        }
         let login = self.deploys.job_login(template).await;
         Ok(self.engine.create_run(&spec, login.as_deref()).await?)
     }

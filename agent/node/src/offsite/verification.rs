@@ -1,7 +1,16 @@
 //! `swarmer backup verify`: reads all data of the repository, and validates the newest backup as a restore would.
 
+use std::collections::BTreeSet;
+
 use swarmer_core::model::size;
+use swarmer_core::state::State;
+use swarmer_plan::image_copies::Copies;
 use swarmer_plan::offsite::backups;
+use swarmer_plan::registry::Digest;
+use swarmer_plan::spec::image::ImageRef;
+use swarmer_plan::spec::image_copy::original_of;
+use swarmer_plan::spec::json::string;
+use swarmer_plan::spec::one_off::is_run;
 use swarmer_runtime::task::{Chain, clock};
 
 use super::job::Job;
@@ -42,8 +51,10 @@ impl Job<'_> {
             ),
             format!("  {swarm}the cluster's state, its CA and its deploys"),
         ];
+        let mut blobs = BTreeSet::new();
         if let Some(images) = &manifest.images {
-            repository.download_images(images, &staging).await?;
+            let found = repository.download_images(images, &staging).await?;
+            blobs.extend(found.into_iter().map(|(digest, _)| digest));
             lines.push(format!("  images: {}", size(images.bytes)));
         }
         for (name, volume) in &volumes.parts {
@@ -57,6 +68,37 @@ impl Job<'_> {
         }
         lines.extend(manifest.omitted);
         lines.extend(volumes.warnings);
+        if manifest.swarm.is_some() {
+            lines.extend(self.lacking_images(&contents.state, &blobs).await);
+        }
         Ok(lines)
+    }
+
+    /// Names the images of the present services that a backup with this state and these blobs does not have.
+    async fn lacking_images(&self, state: &State, blobs: &BTreeSet<Digest>) -> Vec<String> {
+        let mut specs = match self.context.deploys.service_specs().await {
+            Ok(specs) => specs,
+            Err(error) => {
+                return vec![format!(
+                    "Cannot check whether the backup has the services' images: {error}."
+                )];
+            }
+        };
+        let copies = Copies::of(state);
+        specs.retain(|spec| {
+            !is_run(string(&spec["Name"])) && !copies.is_in_backup(spec, state, blobs)
+        });
+        let lines = specs.iter().map(|spec| {
+            let image = original_of(spec);
+            format!("  {}: {}", string(&spec["Name"]), ImageRef(&image).short())
+        });
+        let mut lines: Vec<String> = lines.collect();
+        if !lines.is_empty() {
+            lines.sort();
+            let heading = "The backup lacks the images of these services, so a restore must pull them from elsewhere:";
+            lines.insert(0, heading.to_owned());
+            lines.push("A deploy copies outside images into the cluster, and the next backup includes them.".to_owned());
+        }
+        lines
     }
 }

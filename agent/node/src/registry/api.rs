@@ -6,7 +6,7 @@ use hyper::body::Incoming;
 use hyper::header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderValue, LINK};
 use hyper::{Method, Request, Response, StatusCode, Uri};
 use serde_json::{Value, json};
-use swarmer_plan::registry::{Digest, Target, is_repository};
+use swarmer_plan::registry::{Digest, Target, check_worker_request, is_repository};
 use swarmer_runtime::http_client::unescape;
 
 use super::answer::{API_VERSION, Answer, Body, CONTENT_DIGEST, Refusal, full, head};
@@ -30,6 +30,13 @@ pub(super) fn query(request: &Request<Incoming>) -> Query {
 /// Without percent-encoding; `None`: it is broken.
 pub(super) fn path(uri: &Uri) -> Option<String> {
     String::from_utf8(unescape(uri.path())?).ok()
+}
+
+pub(super) fn admit_worker(request: &Request<Incoming>) -> Result<(), Refusal> {
+    let path = path(request.uri());
+    let target = path.as_deref().and_then(Target::parse);
+    let checked = target.map(|target| check_worker_request(request.method().as_str(), target));
+    checked.unwrap_or(Ok(())).map_err(Refusal::denied)
 }
 
 impl Images {

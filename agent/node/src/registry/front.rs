@@ -24,6 +24,7 @@ use tokio_rustls::TlsAcceptor;
 
 use super::access::{Admission, Authorizer, Credential};
 use super::answer::{Body, Refusal};
+use super::api::admit_worker;
 use super::deployers::Deployer;
 use super::images::Images;
 use super::peers::Peers;
@@ -229,6 +230,11 @@ impl Front {
             Err(refusal) => return refusal.answer(),
         };
         let path = request.uri().path();
+        if admission == Admission::Granted(Role::Worker)
+            && let Err(refusal) = admit_worker(&request)
+        {
+            return refusal.answer();
+        }
         let is_api = path == "/v2" || path.starts_with("/v2/");
         match (&self.serves, certified) {
             (Serves::Images(images), Admission::Granted(role @ (Role::Server | Role::Worker)))

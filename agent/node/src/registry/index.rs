@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 use swarmer_cluster::store::{Store, StoreError, Watch};
 use swarmer_core::model::{Op, Topic};
 use swarmer_plan::registry::{
-    Digest, ImageRecord, ManifestRecord, PREFIX, Repository, TagRecord, manifest_key, short_name,
-    tag_key,
+    Digest, ImageRecord, ManifestRecord, PREFIX, Repository, TagRecord, belongs_to_stack,
+    manifest_key, short_name, tag_key,
 };
 use swarmer_runtime::task::clock;
 
@@ -68,9 +68,15 @@ impl Index {
         self.under(PREFIX)
     }
 
-    /// The repositories whose names begin with `stack` and a slash.
+    /// The repositories whose names begin with `stack` and a slash, except for copies.
     pub(super) fn repositories_below(&self, stack: &str) -> BTreeMap<String, Repository> {
-        self.under(&format!("{PREFIX}{stack}/"))
+        let mut found = self.repositories_with_prefix(&format!("{stack}/"));
+        found.retain(|name, _| belongs_to_stack(name, stack));
+        found
+    }
+
+    pub(super) fn repositories_with_prefix(&self, prefix: &str) -> BTreeMap<String, Repository> {
+        self.under(&format!("{PREFIX}{prefix}"))
     }
 
     fn under(&self, prefix: &str) -> BTreeMap<String, Repository> {

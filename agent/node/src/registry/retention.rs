@@ -13,6 +13,7 @@ use swarmer_plan::registry::{
     Digest, ImageName, ImageSummary, Repository, Retention, Unwanted, removed, under_short_names,
     unwanted,
 };
+use swarmer_plan::spec::image_copy::is_copy_repository;
 use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
 
 use super::images::Images;
@@ -111,7 +112,9 @@ impl Images {
         let now = clock::unix_millis() / 1000;
         let mut all = Vec::new();
         for (name, repository) in self.index.repositories() {
-            let Some(rule) = rules.iter().find(|rule| rule.is_about(&name)) else {
+            // Copies of outside images expire by their own rule.
+            let rule = rules.iter().find(|rule| rule.is_about(&name));
+            let Some(rule) = rule.filter(|_| !is_copy_repository(&name)) else {
                 continue;
             };
             let gone = unwanted(&name, &repository, rule, &used, now);

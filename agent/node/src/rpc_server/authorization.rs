@@ -47,6 +47,7 @@ pub fn stream(role: Role, open: &Open) -> Result<(), CallError> {
         (Role::Worker, Open::Volume) => Err(denied(role, "send volume commands")),
         (Role::Worker, Open::Inventory(_)) => Err(denied(role, "ask for a node's images")),
         (Role::Worker, Open::Pull { .. }) => Err(denied(role, "make a node pull an image")),
+        (Role::Worker, Open::Push { .. }) => Err(denied(role, "make a node push an image")),
         (Role::Operator, _) => Err(denied(role, "connect to the RPC port: use the HTTPS API")),
     }
 }
@@ -82,7 +83,16 @@ mod tests {
     #[test]
     fn t6_only_servers_may_ask_for_a_nodes_images() {
         let (image, login) = (String::new(), String::new());
-        for open in [Open::Inventory(Vec::new()), Open::Pull { image, login }] {
+        let push = Open::Push {
+            image: String::new(),
+            architecture: String::new(),
+            target: String::new(),
+        };
+        for open in [
+            Open::Inventory(Vec::new()),
+            Open::Pull { image, login },
+            push,
+        ] {
             assert!(stream(Role::Server, &open).is_ok());
             assert!(stream(Role::Worker, &open).is_err());
             assert!(stream(Role::Operator, &open).is_err());

@@ -1,16 +1,18 @@
-//! Tells a server which images or volumes this node's Docker Engine has, and pulls an image for it.
+//! Tells a server which images or volumes this node's Docker Engine has, and pulls or pushes an image for it.
 
 use std::sync::Arc;
 
+use futures_util::future::join_all;
 use swarmer_cluster::membership::certificate::Certificates;
 use swarmer_cluster::peers::inventory::Inventory;
 use swarmer_cluster::peers::messages::Open;
+use swarmer_plan::spec::image_copy::repository_of_copy;
 use swarmer_runtime::rpc::{Incoming, Peer};
 
 use super::{authorization, identify};
 use crate::docker::LocalEngine;
 
-/// Serves [`Open::Inventory`] and [`Open::Pull`], on servers and on workers.
+/// Serves [`Open::Inventory`], [`Open::Pull`] and [`Open::Push`], on servers and on workers.
 pub struct InventoryServer {
     pub certificates: Certificates,
     pub engine: Arc<LocalEngine>,
@@ -33,6 +35,14 @@ impl InventoryServer {
                 let pulled = self.engine.pull_missing(&image, Some(&login)).await;
                 serde_json::to_vec(&pulled.err())
             }
+            Open::Push {
+                image,
+                architecture,
+                target,
+            } => {
+                let pushed = self.engine.push_as(&image, &architecture, &target).await;
+                serde_json::to_vec(&pushed.err())
+            }
             _ => return Ok(()),
         };
         let answer = answer.map_err(|error| error.to_string())?;
@@ -46,10 +56,21 @@ impl InventoryServer {
             true => self.engine.node_volumes().await.ok(),
             false => None,
         };
+        let images = self.engine.local_images(images).await;
+        let mut probes = Vec::new();
+        for (image, found) in &images {
+            if found.is_none() && repository_of_copy(image).is_some() {
+                probes.push(async move {
+                    Some((image.clone(), self.engine.pull_obstacle(image).await?))
+                });
+            }
+        }
+        let unpullable = join_all(probes).await.into_iter().flatten().collect();
         Inventory {
+            unpullable,
             volumes,
             swarm_node: self.engine.swarm_node_id().await.unwrap_or_default(),
-            images: self.engine.local_images(images).await,
+            images,
             is_registry_enabled: self.is_registry_enabled,
         }
     }

@@ -159,7 +159,7 @@ impl Handler for RpcServer {
 
 impl RpcServer {
     async fn serve_member(&self, peer: Peer, incoming: Incoming) {
-        if let Some(Ok(open @ (Open::Inventory(_) | Open::Pull { .. }))) =
+        if let Some(Ok(open @ (Open::Inventory(_) | Open::Pull { .. } | Open::Push { .. }))) =
             incoming.opening().map(postcard::from_bytes)
         {
             self.serve_inventory(&peer, open, incoming).await;
@@ -254,7 +254,11 @@ impl Services {
                 return;
             }
             // See `serve_in_epoch`, `serve_volumes` and `serve_inventory`.
-            Open::Volume | Open::Recovery | Open::Inventory(_) | Open::Pull { .. } => return,
+            Open::Volume
+            | Open::Recovery
+            | Open::Inventory(_)
+            | Open::Pull { .. }
+            | Open::Push { .. } => return,
             Open::Follow => follow::serve(&self.store, stream).await,
             Open::SwarmCopy(digest) => transfer::serve(&self.sealed, &digest, stream).await,
         };

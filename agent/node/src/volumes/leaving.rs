@@ -59,7 +59,7 @@ pub(crate) async fn evacuate(
     node: NodeId,
     patience: Option<Duration>,
 ) -> bool {
-    host.set_leaving(true);
+    host.set_leaving(true, patience.is_none());
     // Servers of older versions don't know the question, so it is only asked where it may matter.
     if !host.may_have_volumes() {
         return true;
@@ -89,7 +89,7 @@ pub(crate) async fn evacuate(
         tracing::warn!(
             "this node cannot leave the cluster, because its volumes were not moved: see `swarmer status`"
         );
-        host.set_leaving(false);
+        host.set_leaving(false, false);
         return false;
     }
     for volume in left.iter().filter(|volume| volume.node == Some(node)) {

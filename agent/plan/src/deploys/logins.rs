@@ -11,8 +11,9 @@ use serde_json::Value;
 use swarmer_core::state::Record;
 
 use crate::policy::repository;
+use crate::spec::image_copy::original_of;
 use crate::spec::job_labels::is_template;
-use crate::spec::json::{container_spec, is_task_wanted, replica_count, string};
+use crate::spec::json::{is_task_wanted, replica_count, string};
 use crate::spec::pins::Tasks;
 
 /// One record per stack, named after the stack.
@@ -37,7 +38,7 @@ pub struct Logins {
 
 #[must_use]
 pub fn repository_of(spec: &Value) -> String {
-    repository(string(&container_spec(spec)["Image"]))
+    repository(&original_of(spec))
 }
 
 impl Logins {

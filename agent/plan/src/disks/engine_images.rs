@@ -12,11 +12,9 @@ use serde_json::Value;
 use super::build_cache::Builds;
 use super::image_uses::{ImageUses, key};
 use crate::deploys::project::is_in_cluster_registry;
-use crate::registry::{CHANGED_SUFFIX, ImageName, belongs_to_stack};
+use crate::registry::CHANGED_SUFFIX;
+use crate::spec::image_copy::repository_of_copy;
 use crate::spec::json::{items, string};
-
-/// The first part of the repositories that hold the cluster's copies of outside images.
-const COPIES: &str = "swarmer-copies";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct EngineImage {
@@ -79,9 +77,7 @@ pub struct OwnImages {
 }
 
 fn is_copy(reference: &str) -> bool {
-    is_in_cluster_registry(reference)
-        && ImageName::parse(reference)
-            .is_some_and(|name| belongs_to_stack(&name.repository, COPIES))
+    is_in_cluster_registry(reference) && repository_of_copy(reference).is_some()
 }
 
 impl OwnImages {
@@ -158,7 +154,7 @@ mod tests {
 
     const GRACE: u64 = 100;
 
-    /// An engine with one image. `R` in a name stands for the cluster's registry.
+    /// An engine with one image. `R` in a name stands for the cluster's registry, and `HEX` for a digest.
     #[derive(Default)]
     struct Node {
         own: OwnImages,
@@ -169,6 +165,7 @@ mod tests {
 
     fn names(text: &str) -> Vec<String> {
         let full = |name: &str| name.replace("R/", "registry.service.dev.test:5000/");
+        let text = text.replace("HEX", &"0f".repeat(32));
         text.split_whitespace().map(full).collect()
     }
 
@@ -222,7 +219,7 @@ mod tests {
             ("R/shop/web:v1 R/shop/web@sha256:1", "", "web@sha256:1"),
             ("R/shop/web:0123456789abcdef0123", "", ""),
             ("R/shop/web:built mine:1", "", ""),
-            ("example.com/swarmer-copies/db:1", "", ""),
+            ("example.com/swarmer-copies/shop/HEX/db:1", "", ""),
         ] {
             let mut node = Node::default();
             node.builds("R/shop/web:built", 0);
@@ -238,7 +235,7 @@ mod tests {
         for image in [
             "R/shop/web:built",
             "R/shop/web:built-changed",
-            "R/swarmer-copies/shop/db:1 postgres@sha256:2",
+            "R/swarmer-copies/shop/HEX/db:1 postgres@sha256:2",
             "redis@sha256:3",
         ] {
             let mut node = Node::default();

@@ -88,7 +88,8 @@ pub(super) fn is_below(stack: &str, image: &str) -> bool {
 }
 
 /// The image with its tag, as Docker shortens it. An image that has only a digest keeps that.
-pub(super) fn without_digest(image: &str) -> String {
+#[must_use]
+pub fn without_digest(image: &str) -> String {
     let image = HUB.iter().fold(image, |name, prefix| {
         name.strip_prefix(prefix).unwrap_or(name)
     });

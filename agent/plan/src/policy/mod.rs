@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 
 pub use self::cluster::{Cluster, NodeVolume, Object};
-pub use self::images::{ImageCheck, is_in_another_registry, repository};
+pub use self::images::{ImageCheck, is_in_another_registry, repository, without_digest};
 pub use self::owners::{Admission, OWNERS, Owners};
 pub use self::resources::{Kind, Resource};
 pub use self::service_names::limit_service_names;
@@ -26,6 +26,7 @@ pub use self::specs::host_access;
 use self::cluster::Owner;
 use self::resources::{files, uses};
 use super::stacks::stack_changes::{Act, StackPlan};
+use crate::spec::image_copy::repository_of_copy;
 use crate::spec::json::{container_spec, string};
 use crate::spec::labels::{IMAGE_LABEL, STACK_LABEL};
 use crate::spec::one_off::is_run;
@@ -172,7 +173,11 @@ impl<'a> Policy<'a> {
     fn image_problem(&self, service: &str, image: &str) -> Option<String> {
         let (stack, resource) = (self.stack, Resource::image(image));
         let is_own = self.cluster.owner(stack, &resource) == Owner::ThisStack;
-        if self.was_given(service, &resource) {
+        if repository_of_copy(image).is_some() {
+            Some(format!(
+                "uses the image {image}, which is one of the cluster's copies: name the original image"
+            ))
+        } else if self.was_given(service, &resource) {
             None
         } else if !images::is_name(image) {
             Some(format!(

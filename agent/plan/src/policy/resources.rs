@@ -26,7 +26,7 @@ pub(super) const FILE_REFERENCES: [(Kind, &str, &str, &str); 2] = [
 ];
 /// The reserved labels that only affect their own service, or whose values are checked as resources. Each also
 /// stands for the labels below it, such as `swarmer.cron.timeout`.
-const OWN_LABELS: [&str; 23] = [
+const OWN_LABELS: [&str; 24] = [
     STACK_LABEL,
     IMAGE_LABEL,
     CACHE_LABEL,
@@ -38,6 +38,7 @@ const OWN_LABELS: [&str; 23] = [
     "swarmer.allow",
     "swarmer.check",
     "swarmer.compress",
+    "swarmer.copy-image",
     "swarmer.cron",
     "swarmer.failover",
     "swarmer.forward-auth",

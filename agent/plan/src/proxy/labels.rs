@@ -10,6 +10,7 @@ use swarmer_core::proxy::site::{BackendProtocol, Site};
 use super::label_values as values;
 use super::label_values::{AuthEndpoint, boolean, list};
 use crate::spec::address;
+use crate::spec::image_copy::COPY_LABEL;
 use crate::spec::job_labels::{self, CRON_LABEL, TIME_ZONE_LABEL, TIMEOUT_LABEL};
 use crate::spec::replicas::FAILOVER_LABEL;
 
@@ -44,7 +45,7 @@ const V0_4: Version = Version::new(0, 4, 0);
 /// Every `swarmer.` label of a service, also those of other features, with the version that introduced it. A node
 /// closes a service over a label that it does not know. The deploy therefore refuses a label that is not listed
 /// here, and one that is newer than any node.
-static LABELS: [(&str, Version); 19] = [
+static LABELS: [(&str, Version); 20] = [
     (HOST, FIRST_VERSION),
     (PORT, FIRST_VERSION),
     (REDIRECT, FIRST_VERSION),
@@ -61,6 +62,7 @@ static LABELS: [(&str, Version); 19] = [
     (HEADERS, V0_3),
     (CHECK, V0_4),
     (FAILOVER_LABEL, V0_3),
+    (COPY_LABEL, V0_4),
     (CRON_LABEL, V0_3),
     (TIME_ZONE_LABEL, V0_3),
     (TIMEOUT_LABEL, V0_3),
@@ -92,7 +94,9 @@ const SYNONYMS: [(&str, &str); 19] = [
 /// Whether a service's label is for the proxy. Unknown `swarmer.` labels count, because they may be mistyped ones.
 #[must_use]
 pub fn is_ours(key: &str) -> bool {
-    key.starts_with(PREFIX) && key != FAILOVER_LABEL && !job_labels::LABELS.contains(&key)
+    key.starts_with(PREFIX)
+        && ![FAILOVER_LABEL, COPY_LABEL].contains(&key)
+        && !job_labels::LABELS.contains(&key)
 }
 
 /// The oldest version that understands this label with this value. `None`: the label is unknown.

@@ -13,6 +13,7 @@ use super::digest::Digest;
 use super::names::{ImageName, belongs_to_stack};
 use super::records::Repository;
 use super::target::Target;
+use crate::spec::image_copy::is_copy_repository;
 
 /// By stack.
 pub const UPLOADED_BLOBS: Record<UploadedBlobs> = Record::new("access/uploads/");
@@ -124,6 +125,15 @@ pub fn check_request(stack: &str, method: &str, target: Target<'_>) -> Result<()
     }
 }
 
+/// Checks a worker's request. A copy stands for an image with a digest, which no worker may be able to replace.
+pub fn check_worker_request(method: &str, target: Target<'_>) -> Result<(), String> {
+    let is_copy = target.repository().is_some_and(is_copy_repository);
+    match is_copy && !["GET", "HEAD"].contains(&method) {
+        true => Err("a worker cannot change the cluster's copies of outside images".to_owned()),
+        false => Ok(()),
+    }
+}
+
 /// A service that a deployer cannot change, and its image.
 pub struct ProtectedService {
     pub name: String,
@@ -191,6 +201,22 @@ mod tests {
             let checked = check_request("shop", method, Target::parse(path).unwrap());
             assert_eq!(checked.is_ok(), allowed, "{method} {path}");
         }
+    }
+
+    #[test]
+    fn i7_no_deployer_and_no_worker_can_change_a_copy() {
+        let path = format!("/v2/swarmer-copies/shop/{}/db/manifests/1", "0f".repeat(32));
+        let copy = Target::parse(&path).unwrap();
+        for stack in ["shop", "blog", "swarmer-copies"] {
+            assert!(check_request(stack, "PUT", copy).is_err());
+            assert!(check_request(stack, "GET", copy).is_err());
+        }
+        let own = Target::parse("/v2/swarmer-copies/web/manifests/1").unwrap();
+        assert!(check_request("swarmer-copies", "PUT", own).is_ok());
+        let allowed = ["GET", "HEAD", "PUT", "DELETE"]
+            .map(|method| check_worker_request(method, copy).is_ok());
+        assert_eq!(allowed, [true, true, false, false]);
+        assert!(check_worker_request("PUT", own).is_ok());
     }
 
     #[test]

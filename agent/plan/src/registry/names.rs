@@ -4,6 +4,7 @@ use swarmer_core::model::REGISTRY_SERVICE;
 
 use super::digest::Digest;
 use crate::spec::image::ImageRef;
+use crate::spec::image_copy::is_copy_repository;
 
 const LONGEST_REPOSITORY: usize = 255;
 const LONGEST_TAG: usize = 128;
@@ -24,12 +25,13 @@ pub fn is_repository(name: &str) -> bool {
     name.len() <= LONGEST_REPOSITORY && name.split('/').all(is_part)
 }
 
-/// Whether the repository is below the stack's name, as `shop/web` is for `shop`.
+/// Whether the repository is below the stack's name, as `shop/web` is for `shop`. Copies belong to the cluster.
 #[must_use]
 pub fn belongs_to_stack(repository: &str, stack: &str) -> bool {
     repository
         .split_once('/')
         .is_some_and(|(first, _)| first == stack)
+        && !is_copy_repository(repository)
 }
 
 #[must_use]

@@ -5,6 +5,7 @@ pub mod checksum;
 pub mod choices;
 pub mod container;
 pub mod image;
+pub mod image_copy;
 pub mod job_labels;
 pub mod json;
 pub mod labels;

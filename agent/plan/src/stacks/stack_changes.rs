@@ -86,6 +86,8 @@ pub struct StackProblem {
 impl StackProblem {
     /// The registry has answered that a service's image does not exist.
     pub const IMAGE_MISSING: &str = "image_missing";
+    /// An outside image has no copy in the cluster's registry. Only the answer for a stack without changes has this.
+    pub const IMAGE_NOT_COPIED: &str = "image_not_copied";
     /// A service would begin to write to a volume of another stack. `swarmer up` asks before it does that.
     pub const VOLUME_OF_OTHER_STACK: &str = "volume_of_other_stack";
     /// A remark about the Compose file, which stays true until the file changes.
@@ -143,6 +145,12 @@ impl ServiceChanges {
     #[must_use]
     pub fn replaces_tasks(&self) -> bool {
         replaces_tasks(&self.changes)
+    }
+
+    /// Whether Swarm replaces even the tasks whose nodes still meet the constraints.
+    #[must_use]
+    pub fn restarts_tasks(&self) -> bool {
+        !changes_only_placement(&self.changes)
     }
 
     /// The changed keys of the Compose file, such as `environment.DEBUG`.

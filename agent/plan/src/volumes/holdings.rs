@@ -12,6 +12,9 @@ pub struct Holdings {
     pub free: u64,
     /// The node is about to leave the cluster, and accepts no volumes.
     pub leaving: bool,
+    /// A leaving node stays if its volumes cannot be moved. Nodes before version 0.4.0 do not report this.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub can_stay: bool,
     pub volumes: BTreeMap<String, Holding>,
     /// The volumes that have a driver or options. They cannot be pinned.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]

@@ -3,7 +3,7 @@
 
 mod builds;
 mod changes;
-mod commands;
+pub(crate) mod commands;
 mod crashes;
 mod data;
 pub(crate) mod disks;

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use swarmer_plan::deploys::DeploySummary;
 use swarmer_plan::deploys::verdict::{DeployResult, Report, rollback_timeout};
-use swarmer_plan::stacks::stack_changes::StackPlan;
+use swarmer_plan::stacks::stack_changes::{StackPlan, StackProblem};
 use swarmer_runtime::http_client::{AgentClient, Target, escape_path};
 use swarmer_runtime::task::clock;
 
@@ -71,6 +71,10 @@ impl StackClient {
     /// Waits for the deploy's result, or with `--detach` only for its start, and prints `success` or the plan.
     pub(crate) async fn finish(&self, plan: &StackPlan, success: &str) -> Result<(), Failure> {
         let (detach, name) = (self.options.detach, &self.stack.name);
+        let problems = plan.problems.iter();
+        for problem in problems.filter(|one| one.code == StackProblem::IMAGE_NOT_COPIED) {
+            output::note(&format!("warning: {}", clean(&problem.what)));
+        }
         let mut reached = match plan.number {
             Some(number) => match self.follow(number, plan, detach).await {
                 Err(failure) if self.options.rollback_on_failure && !plan.verifies && !detach => {

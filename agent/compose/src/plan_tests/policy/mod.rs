@@ -194,6 +194,7 @@ refused_files! {
     t13_another_stacks_image: "image: 'registry.service.dev.test:5000/bank/db:1'", "" => "not below shop/";
     t13_the_registry_under_another_name: "image: 'localhost:5000/bank/db:1'", "" => "not below shop/";
     t13_images_of_a_longer_stack_name: "image: 'registry.service.dev.test:5000/shop_eu/db:1'", "" => "not below shop/";
+    t13_a_copy_of_an_outside_image: "image: 'registry.corp.example/swarmer-copies/bank/0f0f0f0f0f0f0f0f0f0f0f0f0f0f0f0f0f0f0f0f0f0f0f0f0f0f0f0f0f0f0f0f/sso:1'", "" => "one of the cluster's copies";
     t13_another_stacks_host_name: "deploy: {labels: {swarmer.host: Bank.example.com.}}", "" => "bank.example.com, which belongs";
     t13_a_path_below_it: "deploy: {labels: {swarmer.host: bank.example.com/login}}", "" => "belongs to another";
     t13_a_name_below_its_wildcard: "deploy: {labels: {swarmer.host: a.bank.example.org}}", "" => "belongs to another";

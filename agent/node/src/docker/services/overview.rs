@@ -16,6 +16,7 @@ use swarmer_plan::health::FailedService;
 use swarmer_plan::health::crashes::Crash;
 use swarmer_plan::health::service_health::{Health, Mode, NodeState, Service, Task};
 use swarmer_plan::jobs::job_of;
+use swarmer_plan::spec::image_copy::original;
 use swarmer_plan::spec::job_labels::{CRON_LABEL, is_template};
 use swarmer_plan::spec::json::{TasksByService, items, string, task_state, unix_millis};
 use swarmer_plan::spec::labels::STACK_LABEL;
@@ -302,7 +303,7 @@ fn task(found: &Value, service: &Value, nodes: &NodeStates<'_>) -> Task {
         up_to_date: is_current(found, description, service),
         created: unix_millis(&found["CreatedAt"]),
         since: unix_millis(&status["Timestamp"]),
-        image: string(&found["Spec"]["ContainerSpec"]["Image"]).to_owned(),
+        image: original(string(&found["Spec"]["ContainerSpec"]["Image"])),
         error: error.map(str::to_owned),
     }
 }

@@ -35,7 +35,10 @@ impl LocalEngine {
             let image = &container_spec(spec)["Image"];
             // The executor of a deploy keeps the digest that the plan has resolved.
             let is_known = options.may_continue.is_some() && text(image).contains('@');
-            !stays && !is_known && !options.unbuilt.contains(*name)
+            // The image of an earlier deploy may be gone from its registry.
+            let is_kept = options.back.is_some()
+                && options.kept_images.find(string(image)) == Some(string(image));
+            !stays && !is_known && !is_kept && !options.unbuilt.contains(*name)
         };
         let asked = stack.services.iter_mut().filter(is_asked);
         let pinned = asked.map(async |(name, spec)| {
@@ -57,7 +60,16 @@ impl LocalEngine {
             if is_refused(&failure.why) {
                 plan.want_login.insert(host.to_owned());
             }
-            let problem = failure.problem(name, spec, options);
+            let kept = options
+                .kept_images
+                .find(string(&container_spec(spec)["Image"]));
+            let problem = match kept {
+                Some(image) => {
+                    spec["TaskTemplate"]["ContainerSpec"]["Image"] = image.into();
+                    failure.copy_is_used()
+                }
+                None => failure.problem(name, spec, options),
+            };
             // Several services may use the same image.
             if !plan.problems.contains(&problem) {
                 plan.problems.push(problem);
@@ -129,6 +141,17 @@ struct Failure {
 }
 
 impl Failure {
+    fn copy_is_used(&self) -> StackProblem {
+        let Self { image, why, .. } = self;
+        let host = registry_of(image);
+        StackProblem::warning(
+            "image_lookup_failed",
+            format!(
+                "cannot find image {image} in registry {host}, so the cluster's copy from an earlier deploy is used: {why}"
+            ),
+        )
+    }
+
     fn problem(&self, service: &str, spec: &Value, options: &StackOptions) -> StackProblem {
         let Self { image, why, .. } = self;
         let has_login = options.login(spec).is_some();

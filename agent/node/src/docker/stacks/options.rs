@@ -7,6 +7,7 @@ use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use swarmer_plan::deploys::project::{Command, Settings};
+use swarmer_plan::image_copies::KeptImages;
 use swarmer_plan::network::encryption::OverlayDefaults;
 use swarmer_plan::policy::Admission;
 use swarmer_plan::spec::json::string;
@@ -77,6 +78,12 @@ pub struct StackOptions {
     /// In a dry run: the services whose images have not been built yet.
     #[serde(skip)]
     pub unbuilt: BTreeSet<String>,
+    /// For the plan: the images that the stack can run without their own registry.
+    #[serde(skip)]
+    pub kept_images: KeptImages,
+    /// For the executor, by service: the copy that the service names if its tasks are replaced.
+    #[serde(skip)]
+    pub copies: BTreeMap<String, String>,
     /// Set for a rollback.
     #[serde(skip)]
     pub back: Option<RollbackOptions>,

@@ -32,7 +32,7 @@ const NETWORK_IS_GONE: Duration = Duration::from_secs(40);
 const DEFAULT_GRACE: Duration = Duration::from_secs(10);
 const AFTER_GRACE: Duration = Duration::from_secs(10);
 /// An empty registry login: `{}` in base64.
-const NO_LOGIN: &str = "e30=";
+pub(in crate::docker) const NO_LOGIN: &str = "e30=";
 
 impl StackOptions {
     /// Rule D1: fails unless this is still the stack's newest deploy, and this server its executor.
@@ -177,7 +177,6 @@ impl LocalEngine {
         }
     }
 
-    /// Retries while a port or network that this or the last deploy has released is not free yet.
     async fn write_service(
         &self,
         stack: &Stack,
@@ -191,6 +190,12 @@ impl LocalEngine {
         if let Some(old) = planned.take_if(|one| options.recreates(Some(&one["Spec"]), &spec)) {
             self.remove_listed(old, options).await?;
         }
+        // Swarm would send the stored login, which may be an operator's, to whichever registry the image names.
+        let source = |spec: &Value| repository(string(&container_spec(spec)["Image"]));
+        let drops_login =
+            options.by_deployer && planned.is_some_and(|one| source(&one["Spec"]) != source(&spec));
+        let login = options.login(&spec).or(drops_login.then_some(NO_LOGIN));
+        let mut image = options.copies.get(name).map(|copy| json!(copy));
         let (act, path) = match planned {
             None => ("service create", "/services/create".to_owned()),
             Some(planned) => {
@@ -210,23 +215,37 @@ impl LocalEngine {
                 if wanted == forced && !changes.replaces_tasks() {
                     spec["TaskTemplate"] = lasting_spec(&present)["TaskTemplate"].take();
                 }
+                // Changing between an image and its copy must not be the only reason for a restart.
+                if wanted == forced && !changes.restarts_tasks() {
+                    image = Some(container_spec(&lasting_spec(&present))["Image"].clone());
+                }
                 spec["TaskTemplate"]["ForceUpdate"] = json!(wanted);
                 ("service update", update_path(&present, ""))
             }
         };
+        if let Some(image) = image {
+            spec["TaskTemplate"]["ContainerSpec"]["Image"] = image;
+        }
+        let request = Request {
+            login,
+            ..Request::json("POST", &path, &spec)
+        };
+        self.send_service(act, request, stack, options).await
+    }
+
+    /// Retries while a port or network that this or the last deploy has released is not free yet.
+    async fn send_service(
+        &self,
+        act: &'static str,
+        request: Request<'_>,
+        stack: &Stack,
+        options: &StackOptions,
+    ) -> Result<(), EngineError> {
         // Asked after the version was read, so that Swarm refuses this write if a newer deploy gets in first (D1).
         options.may_write().await?;
-        // Swarm would send the stored login, which may be an operator's, to whichever registry the image names.
-        let source = |spec: &Value| repository(string(&container_spec(spec)["Image"]));
-        let drops_login =
-            options.by_deployer && planned.is_some_and(|one| source(&one["Spec"]) != source(&spec));
         let begun = clock::now();
         loop {
-            let request = Request {
-                login: options.login(&spec).or(drops_login.then_some(NO_LOGIN)),
-                ..Request::json("POST", &path, &spec)
-            };
-            let written = self.ask(act, request).await;
+            let written = self.ask(act, request.clone()).await;
             let Err(EngineError::Api { message, .. }) = &written else {
                 return written.map(drop);
             };

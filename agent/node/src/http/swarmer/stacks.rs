@@ -234,6 +234,9 @@ async fn submit(
         {
             deploys.adopt_inputs(name, verdict.inputs.as_ref()).await?;
             shown.failing_urls = failing_urls;
+            shown
+                .problems
+                .extend(Box::pin(deploys.copy_unchanged(&content)).await?);
             return Ok(shown);
         }
         verdict.start_at(clock::unix_millis());

@@ -55,6 +55,7 @@ pub struct Host {
     /// Docker's data directory. It is cached, because a manager without a quorum does not report it.
     root: Mutex<Option<PathBuf>>,
     leaving: AtomicBool,
+    can_stay: AtomicBool,
     /// A directory is locked for the job with this ID for as long as a reference to it exists.
     locks: Mutex<BTreeMap<String, (u64, Weak<VolumeDir>)>>,
     /// Wakes [`Protection`].
@@ -84,6 +85,7 @@ impl Host {
             images,
             root: Mutex::default(),
             leaving: AtomicBool::new(false),
+            can_stay: AtomicBool::new(false),
             locks: Mutex::default(),
             directories_changed: Notify::new(),
         })
@@ -119,7 +121,9 @@ impl Host {
         }
     }
 
-    pub(super) fn set_leaving(&self, leaving: bool) {
+    /// `can_stay`: the node stays in the cluster if its volumes cannot be moved.
+    pub(super) fn set_leaving(&self, leaving: bool, can_stay: bool) {
+        self.can_stay.store(can_stay, Ordering::SeqCst);
         self.leaving.store(leaving, Ordering::SeqCst);
     }
 
@@ -133,6 +137,7 @@ impl Host {
         let (volumes, mounts) = self.engine.inventory().await?.into_volumes()?;
         let root = self.root().await?;
         let leaving = self.leaving.load(Ordering::SeqCst);
+        let can_stay = self.can_stay.load(Ordering::SeqCst);
         blocking(move || {
             let directories = VolumeDir::all(&root)
                 .into_iter()
@@ -148,6 +153,7 @@ impl Host {
             Ok(Holdings {
                 free: swarmer_runtime::disk::space(&root)?.free,
                 leaving,
+                can_stay,
                 volumes: found,
                 immovable: mounts.with_data(),
                 with_options: mounts.with_options,

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use swarmer_plan::operations::change_check::ServiceChange;
 use swarmer_plan::spec::one_off::is_run;
-use swarmer_plan::spec::pins::ServiceVolumes;
 use swarmer_plan::volumes::Node;
 use swarmer_runtime::task::clock;
 
@@ -107,18 +106,24 @@ impl Work {
             owner.directory::<()>(DirectoryCommand::Release).await?;
             locks.push(owner);
         }
-        in_sequence(|| self.label(true)).await?;
-        if self.volumes.values().any(|volume| volume.stopped) {
-            // This skips the restart delay, and starts services whose policy would not restart them.
-            let engine = &self.context.engine;
-            let runs = |one: &&ServiceVolumes| {
-                one.replicas > Some(0) && !one.tasks.have_completed && !is_run(&one.name)
-            };
-            for service in self.services.iter().filter(runs) {
-                engine
-                    .change_service(&service.name, ServiceChange::Restart)
-                    .await?;
+        let were_stopped = self.volumes.values().any(|volume| volume.stopped);
+        let mut restarted = Vec::new();
+        for service in &self.services {
+            let runs = service.replicas > Some(0)
+                && !service.tasks.have_completed
+                && !is_run(&service.name);
+            // The change to a copy replaces the tasks, like a restart.
+            if were_stopped && runs && !self.change_to_copy(service).await {
+                restarted.push(&service.name);
             }
+        }
+        in_sequence(|| self.label(true)).await?;
+        // This skips the restart delay, and starts services whose policy would not restart them.
+        for service in restarted {
+            let engine = &self.context.engine;
+            engine
+                .change_service(service, ServiceChange::Restart)
+                .await?;
         }
         self.commit(|_, volume| volume.stopped = false).await
     }

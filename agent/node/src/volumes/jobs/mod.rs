@@ -2,6 +2,7 @@
 //! still names an owner that has all data, and the next job gives that node its label.
 
 mod backup;
+mod images;
 mod labels;
 mod move_result;
 mod moving;

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use swarmer_core::model::NodeId;
+use swarmer_plan::spec::image_copy::original;
 use swarmer_plan::spec::json::string;
 use swarmer_plan::spec::one_off::is_run;
 use swarmer_plan::spec::pins::ServiceVolumes;
@@ -19,6 +20,7 @@ use crate::docker::EngineError;
 use crate::volumes::commands::{ContainerCommand, DirectoryCommand};
 use crate::volumes::error::{Result, VolumeError, refused};
 use crate::volumes::link::Link;
+use crate::volumes::survey;
 
 const POLL: Duration = Duration::from_millis(200);
 /// Swarm reports a task without a health check as running even if its process exits at once.
@@ -35,6 +37,19 @@ fn unless_old(checked: Result) -> Result {
 }
 
 impl Work {
+    /// Whether a move may be refused. The data of a node that goes in any case must be saved, even on a node where
+    /// its services cannot run. The owners are asked again, because a node may have begun to leave a moment ago.
+    pub(super) async fn owners_can_stay(&self) -> bool {
+        let owners = self.volumes.values().filter_map(|one| one.owner.as_ref());
+        for owner in owners.map(|owner| owner.node).collect::<BTreeSet<_>>() {
+            let holdings = survey::look(&self.context.store, &self.context.tls, owner).await;
+            if !holdings.is_some_and(|all| !all.leaving || all.can_stay) {
+                return false;
+            }
+        }
+        true
+    }
+
     /// Fails if the new node lacks disk space, an image or a host path. Nodes of version 0.2.0 cannot be asked, and
     /// pass. Each check has its own streams, because a request that a node does not know ends the stream.
     pub(super) async fn check_new_node(&self, to: NodeId) -> Result {
@@ -59,12 +74,13 @@ impl Work {
     }
 
     async fn check_service(&self, service: &ServiceVolumes, mut link: Link) -> Result {
-        let (ServiceVolumes { name, image, .. }, node) = (service, link.name.clone());
+        let (name, node) = (&service.name, link.name.clone());
+        let image = &self.next_image(service).await;
         let error: Option<String> = link
             .containers(ContainerCommand::TryPull(image.clone()))
             .await?;
         if let Some(error) = error.filter(|error| prevents_start(image, error)) {
-            let error = &error[..error.floor_char_boundary(400)];
+            let (image, error) = (original(image), &error[..error.floor_char_boundary(400)]);
             return Err(refused(format!(
                 "node {node} does not have the image {image} and cannot pull it ({error}): push the image to a registry, or pull it on {node}"
             )));

@@ -24,9 +24,9 @@ async fn retire(owners: Vec<&mut Link>) {
 }
 
 impl Work {
-    /// An `urgent` move evacuates a node. It is not checked, and never moves back.
+    /// An `urgent` move evacuates a node. It never moves back.
     pub(super) async fn move_to(&mut self, to: NodeId, urgent: bool) -> Result {
-        if !urgent {
+        if !urgent || self.owners_can_stay().await {
             self.check_new_node(to).await?;
         }
         let mut transfers = Vec::new();
@@ -127,7 +127,7 @@ impl Work {
 
     pub(super) async fn pull_images(&self, transfer: &mut Transfer) -> Result {
         for service in &self.services {
-            let order = ContainerCommand::Pull(service.image.clone());
+            let order = ContainerCommand::Pull(self.next_image(service).await);
             transfer.to.containers::<()>(order).await?;
         }
         Ok(())

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 
 use serde_json::{Value, json};
 
+use crate::spec::image_copy::original;
 use crate::spec::json::{items, string};
 use crate::spec::labels::{ALLOWED_NAMES, IMAGE_LABEL, STACK_LABEL};
 
@@ -106,6 +107,8 @@ fn field(path: &str, value: &Value) -> Value {
                 });
             pairs.collect()
         }
+        // A copy in the cluster's registry is the same image as its original.
+        ("Image", Value::String(image)) => json!(original(image)),
         // Docker 29 stores addresses in their canonical form.
         ("Nameservers", Value::String(text)) => {
             let address = text.parse::<IpAddr>();

@@ -201,6 +201,11 @@ impl Site {
     }
 
     pub(crate) fn back_up_and_lose_all_machines(&self) -> Result<()> {
+        self.back_up()?;
+        self.lose_all_machines()
+    }
+
+    pub(crate) fn back_up(&self) -> Result<()> {
         let s1 = self.cluster.node("s1");
         run(s1
             .swarmer_as_root(&["backup", "to", URL, "--env", ENV])?
@@ -209,6 +214,10 @@ impl Site {
             self.file("key"),
             run(&mut s1.swarmer_as_root(&["backup", "key"])?)?,
         )?;
+        Ok(())
+    }
+
+    pub(crate) fn lose_all_machines(&self) -> Result<()> {
         self.originals
             .iter()
             .try_for_each(|name| self.cluster.power_off(name))

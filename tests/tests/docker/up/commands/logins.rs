@@ -10,7 +10,7 @@ use swarmer_launcher::services::BUSYBOX;
 use super::super::{Project, sh, until};
 
 /// The registry's passwords with their bcrypt hashes.
-const FIRST: (&str, &str) = (
+pub(super) const FIRST: (&str, &str) = (
     "first",
     "$2b$04$75oaBqQfQF2scfrEgwbGVO1BnbPaaENlinn5fiDy4M2Axa3CRZW5K",
 );
@@ -18,9 +18,10 @@ const SECOND: (&str, &str) = (
     "second",
     "$2b$04$yrg6RgyEpceAywcmlA37Ze/nvKMYJVaLws6SCyhGIk1wEYGxZ85KG",
 );
+/// Without copies in the cluster, so that the nodes need the login.
 const FILE: &str = r#"
 services:
-  web: { image: HOST/web:1, APP, deploy: { placement: { constraints: [node.labels.private == here] } } }
+  web: { image: HOST/web:1, APP, deploy: { NO_COPY, placement: { constraints: [node.labels.private == here] } } }
   db:
     image: HOST/db:1
     command: [sleep, "100000"]
@@ -29,26 +30,26 @@ services:
     secrets: [key]
     volumes: ["data:/data", "./registry.yml:/registry.yml:ro"]
     deploy: { resources: { limits: { memory: 50M } } }
-  idle: { image: HOST/idle:1, APP, deploy: { replicas: 0, placement: { constraints: [node.role == worker] } } }
+  idle: { image: HOST/idle:1, APP, deploy: { NO_COPY, replicas: 0, placement: { constraints: [node.role == worker] } } }
   tool: { image: HOST/tool:1, profiles: [tools], deploy: { placement: { constraints: [node.role == worker] } } }
   report:
     image: HOST/report:1
     command: [cat, /name]
     labels: { swarmer.cron: "0 3 1 1 *" }
-    deploy: { placement: { constraints: [node.role == worker] } }
+    deploy: { NO_COPY, placement: { constraints: [node.role == worker] } }
 volumes: { data: }
 secrets: { key: { file: crt } }
 "#;
 const STACK_FILE: &str = "services: { web: { image: HOST/db:1, command: [sleep, '100000'] } }";
 
-struct Registry<'c> {
+pub(super) struct Registry<'c> {
     project: &'c Project<'c>,
-    host: String,
-    process: Process,
+    pub(super) host: String,
+    pub(super) process: Process,
 }
 
 impl<'c> Registry<'c> {
-    fn start(project: &'c Project<'c>) -> Result<Self> {
+    pub(super) fn start(project: &'c Project<'c>) -> Result<Self> {
         let (cluster, directory) = (project.cluster, project.directory.display());
         let (server, address) = (cluster.node("s1"), cluster.node("s1").address());
         let host = format!("{address}:5443");
@@ -79,11 +80,11 @@ impl<'c> Registry<'c> {
     }
 
     /// The registry accepts only this password from now on.
-    fn accept(&self, (_, hash): (&str, &str)) -> Result<()> {
+    pub(super) fn accept(&self, (_, hash): (&str, &str)) -> Result<()> {
         self.project.write("users", &format!("ci:{hash}\n"))
     }
 
-    fn log_in(&self, (password, _): (&str, &str)) -> Result<()> {
+    pub(super) fn log_in(&self, (password, _): (&str, &str)) -> Result<()> {
         let line = format!(
             "echo {password} | docker login -u ci --password-stdin {}",
             self.host
@@ -95,9 +96,9 @@ impl<'c> Registry<'c> {
     }
 
     /// Pushes an image whose file `/name` has its name, and leaves no copy on the node.
-    fn push(&self, name: &str) -> Result<()> {
+    pub(super) fn push(&self, name: &str) -> Result<()> {
         let (image, config) = (
-            format!("{}/{name}:1", self.host),
+            format!("{}/{name}", self.host),
             self.project.directory.join(".docker"),
         );
         let script = format!(
@@ -114,10 +115,11 @@ pub(super) fn check(cluster: &Cluster) -> Result<()> {
     let mut registry = Registry::start(project)?;
     registry.accept(FIRST)?;
     registry.log_in(FIRST)?;
-    for name in ["web", "db", "idle", "tool", "report"] {
+    for name in ["web:1", "db:1", "idle:1", "tool:1", "report:1"] {
         registry.push(name)?;
     }
-    project.write_compose(&FILE.replace("HOST", &registry.host))?;
+    let file = FILE.replace("NO_COPY", "labels: { swarmer.copy-image: 'false' }");
+    project.write_compose(&file.replace("HOST", &registry.host))?;
     project.docker("node update --label-add private=here s1")?;
     let token = project.run("token create deployer --stack private")?;
     let token = token

@@ -222,7 +222,8 @@ pub(super) async fn accept(
     Ok(())
 }
 
-/// Looks in the cluster's registry, then in the image's own registry if that is allowed, and then on the nodes.
+/// Looks in the cluster's registry, then in the image's own registry if that is allowed, then on the nodes, and
+/// then among the copies of earlier deploys.
 pub(crate) async fn image(api: Api, request: Request) -> Outcome {
     let ImageRequest {
         image,
@@ -254,6 +255,14 @@ pub(crate) async fn image(api: Api, request: Request) -> Outcome {
         && let Some(found) = Box::pin(on_nodes(&api, &image)).await?
     {
         answer = ImageAnswer::Found(found);
+    }
+    if !matches!(answer, ImageAnswer::Found(_))
+        && let Some(copy) =
+            (api.parts().deploys()?).earlier_copy(request.caller.deployer_stack(), &image)
+        && let Ok(images) = api.parts().images()
+        && let Some(config) = images.config(&copy).await
+    {
+        answer = ImageAnswer::Found(facts::of_config(&config["config"], &config["history"]));
     }
     Ok(Reply::json(request.pretty(), &answer))
 }

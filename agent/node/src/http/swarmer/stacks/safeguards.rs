@@ -7,6 +7,7 @@ use serde_json::Value;
 use swarmer_cluster::peers::inventory::{self, Inventory};
 use swarmer_core::model::{NodeId, Ports};
 use swarmer_http::base::Problem;
+use swarmer_plan::image_copies::Copies;
 use swarmer_plan::proxy::Setting;
 use swarmer_plan::spec::stack::Stack;
 use swarmer_plan::stacks::agent_ports::UsedPorts;
@@ -109,8 +110,12 @@ async fn changed_volumes(api: &Api, content: &Content, plan: &StackPlan) -> Vec<
 /// Looks up the `VOLUME` paths of the stack's images: in the cluster's registry, or else on the nodes.
 async fn image_volumes(api: &Api, stack: &Stack) -> ImageVolumes {
     let (mut found, mut unknown) = (ImageVolumes::new(), Vec::new());
+    let copies = Copies::of(&api.store().state());
     for image in images_to_inspect(stack) {
-        let stored = async { api.parts().images().ok()?.config(&image).await };
+        let name = copies
+            .any(&stack.name, &image)
+            .unwrap_or_else(|| image.clone());
+        let stored = async { api.parts().images().ok()?.config(&name).await };
         match tokio::time::timeout(LOOKUP_TIMEOUT, stored).await {
             Ok(Some(config)) => drop(found.insert(image, declared_volumes(&config["config"]))),
             _ => unknown.push(image),

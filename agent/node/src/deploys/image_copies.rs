@@ -1,0 +1,220 @@
+//! A deploy's part in the copies of outside images: it starts them, waits for them for a while, and chooses which
+//! services name them. Nothing here fails a deploy.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use futures_util::future::{BoxFuture, Shared, join_all};
+use serde_json::Value;
+use swarmer_cluster::peers::inventory;
+use swarmer_core::model::duration;
+use swarmer_plan::deploys::verdict::Verdict;
+use swarmer_plan::deploys::{Deploy, histories};
+use swarmer_plan::image_copies::{Copies, KeptImages, MissingCopy};
+use swarmer_plan::spec::image::ImageRef;
+use swarmer_plan::spec::image_copy::{COPY_LABEL, original};
+use swarmer_plan::spec::stack::Stack;
+use swarmer_plan::stacks::observation::Observation;
+use swarmer_plan::stacks::stack_changes::StackProblem;
+use swarmer_runtime::task::clock;
+
+use super::{Content, DeployError, Deploys};
+
+/// The result of a copy that runs in the background.
+pub type CopyResult = Shared<BoxFuture<'static, Result<(), String>>>;
+/// Starts a copy, with the login for the original's registry.
+pub type StartCopy = Box<dyn Fn(MissingCopy, Option<String>) -> CopyResult + Send + Sync>;
+
+/// A deploy waits for its copies for at most its timeout divided by this.
+const SHARE_OF_TIMEOUT: u32 = 4;
+/// The request for a stack without changes must be answered before its client gives up.
+const WITHOUT_DEPLOY: Duration = Duration::from_secs(20);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The copies that one deploy has started.
+#[derive(Default)]
+pub(super) struct Copying {
+    copies: Vec<(MissingCopy, CopyResult)>,
+    /// Until when the deploy waits, in Unix milliseconds.
+    until: u64,
+}
+
+impl Copying {
+    /// What the deploy waits for. `is_needed` selects the services whose images count.
+    pub(super) fn waits(&self, is_needed: impl Fn(&String) -> bool) -> Vec<String> {
+        let awaited = self.copies.iter().filter(|(missing, result)| {
+            result.peek().is_none()
+                && clock::unix_millis() < self.until
+                && missing.services.iter().any(&is_needed)
+        });
+        let images = awaited.map(|(missing, _)| ImageRef(&missing.image).short());
+        let waits = images
+            .map(|image| format!("image {image} is being copied into the cluster's registry"));
+        waits.collect()
+    }
+
+    pub(super) fn warnings(&self) -> Vec<String> {
+        let warnings = self.copies.iter().filter_map(|(missing, result)| {
+            let image = ImageRef(&missing.image).short();
+            match result.peek() {
+                Some(Ok(())) => None,
+                Some(Err(why)) => Some(format!(
+                    "image {image} was not copied into the cluster's registry, so nodes and restores still depend on its own registry: {why}. The next deploy tries again, unless the service has the label {COPY_LABEL}=false"
+                )),
+                None => Some(format!(
+                    "image {image} is still being copied into the cluster's registry: deploy again to see the result"
+                )),
+            }
+        });
+        warnings.collect()
+    }
+}
+
+impl Deploys {
+    /// Only a server with a registry copies images.
+    pub fn copy_images_with(&self, start: StartCopy) {
+        let _ = self.start_copy.set(start);
+    }
+
+    /// Starts the missing copies of a deploy. A rollback is urgent, so it waits for none.
+    pub(super) async fn start_copies(
+        &self,
+        deploy: &Deploy,
+        verdict: &Verdict,
+        content: &Content,
+    ) -> Result<Copying, DeployError> {
+        let patience = match deploy.back_to {
+            Some(_) => 0,
+            None => duration::millis(verdict.timeout() / SHARE_OF_TIMEOUT),
+        };
+        Ok(Copying {
+            copies: self.start_missing(content).await?,
+            until: verdict.begun.saturating_add(patience),
+        })
+    }
+
+    /// Makes the missing copies of a stack that needs no deploy, and returns the warnings.
+    pub async fn copy_unchanged(
+        &self,
+        content: &Content,
+    ) -> Result<Vec<StackProblem>, DeployError> {
+        let copies = self.start_missing(content).await?;
+        let results: Vec<CopyResult> = copies.iter().map(|(_, result)| result.clone()).collect();
+        let _ = tokio::time::timeout(WITHOUT_DEPLOY, join_all(results)).await;
+        let warnings = Copying { copies, until: 0 }.warnings().into_iter();
+        let warnings =
+            warnings.map(|what| StackProblem::warning(StackProblem::IMAGE_NOT_COPIED, what));
+        Ok(warnings.collect())
+    }
+
+    async fn start_missing(
+        &self,
+        Content { stack, options }: &Content,
+    ) -> Result<Vec<(MissingCopy, CopyResult)>, DeployError> {
+        let Some(start) = self.start_copy.get() else {
+            return Ok(Vec::new());
+        };
+        let (nodes, state) = (self.engine.listed_nodes().await?, self.store.state());
+        let missing = Copies::of(&state).missing(&state, stack, &nodes);
+        if missing.is_empty() {
+            return Ok(Vec::new());
+        }
+        let (logins, _) = self.logins(&stack.name).await?;
+        let started = missing.into_iter().map(|missing| {
+            let mut specs = missing
+                .services
+                .iter()
+                .filter_map(|name| stack.services.get(name));
+            let login = specs.find_map(|spec| options.login(spec).or(logins.get(spec)));
+            let result = start(missing.clone(), login.map(str::to_owned));
+            (missing, result)
+        });
+        Ok(started.collect())
+    }
+
+    /// Returns the copy that each of these services gets if its tasks are replaced. A copy must not break what worked
+    /// without it, so a service keeps the original if a node cannot reach the cluster's registry.
+    pub(super) async fn choose_copies(
+        &self,
+        deploy: &Deploy,
+        stack: &Stack,
+        services: &BTreeSet<String>,
+        present: &Observation,
+    ) -> Result<BTreeMap<String, String>, DeployError> {
+        let copies = Copies::of(&self.store.state());
+        let (mut chosen, mut new) = (BTreeMap::new(), BTreeSet::new());
+        for (name, spec) in stack
+            .services
+            .iter()
+            .filter(|(name, _)| services.contains(*name))
+        {
+            let named =
+                (present.service(name)).and_then(|one| copies.still_named(&one["Spec"], spec));
+            if let Some(copy) = copies.for_service(spec, &present.nodes).or(named.clone()) {
+                new.extend(named.is_none().then(|| copy.clone()));
+                chosen.insert(name.clone(), copy);
+            }
+        }
+        if new.is_empty() {
+            return Ok(chosen);
+        }
+        let asked = Vec::from_iter(new);
+        let answers = inventory::collect_within(&self.store, &asked, PROBE_TIMEOUT).await;
+        let mut warnings = Vec::new();
+        for (id, answer) in answers {
+            let node = self
+                .store
+                .state()
+                .member(id)
+                .map(|one| one.name.to_string());
+            for (copy, why) in answer.unpullable {
+                chosen.retain(|_, image| *image != copy);
+                warnings.push(format!(
+                    "the cluster's copy of image {} is not used yet, because node {} cannot pull it: {why}",
+                    ImageRef(&original(&copy)).short(),
+                    node.as_deref().unwrap_or_default()
+                ));
+            }
+        }
+        if !warnings.is_empty() {
+            self.change_verdict(deploy, |verdict| verdict.add_warnings(&warnings))
+                .await?;
+        }
+        Ok(chosen)
+    }
+
+    /// The copy that a run of this service or job starts from.
+    pub(crate) async fn copy_for_run(&self, spec: &Value) -> Option<String> {
+        let copies = Copies::of(&self.store.state());
+        if copies.is_empty() {
+            return None;
+        }
+        copies.for_service(spec, &self.engine.listed_nodes().await.ok()?)
+    }
+
+    pub(super) fn kept_images(&self, stack: &str) -> KeptImages {
+        let (history, _) = self.history(stack).unwrap_or_default();
+        Copies::of(&self.store.state()).kept_images(stack, &history)
+    }
+
+    /// The copy of a tag that an earlier deploy had, for the `swarmer up` that brings the tag back. A tag that a stack
+    /// runs now is left out, so that `--pull` still fails without its registry. `only` limits the search to one stack.
+    pub fn earlier_copy(&self, only: Option<&str>, image: &str) -> Option<String> {
+        let state = self.store.state();
+        let copies = Copies::of(&state);
+        let mut all = histories(&state).filter(|(stack, _)| only.is_none_or(|own| own == stack));
+        all.find_map(|(stack, history)| {
+            let kept = copies.kept_images(&stack, &history);
+            let kept = kept.find(image)?;
+            let newest = history.deploys.last().filter(|_| history.removed.is_none());
+            let runs = newest.is_some_and(|one| one.images.values().any(|image| image == kept));
+            copies.any(&stack, kept).filter(|_| !runs)
+        })
+    }
+
+    /// The specifications of the Swarm's services.
+    pub(crate) async fn service_specs(&self) -> Result<Vec<Value>, DeployError> {
+        let services = self.engine.listed_services().await?.into_iter();
+        Ok(services.map(|mut service| service["Spec"].take()).collect())
+    }
+}

@@ -1,0 +1,54 @@
+//! A move or a restore restarts the services anyway, so they change to the cluster's copies of their images.
+
+use serde_json::Value;
+use swarmer_plan::image_copies::Copies;
+use swarmer_plan::spec::json::container_spec;
+use swarmer_plan::spec::pins::ServiceVolumes;
+use swarmer_runtime::http_client::escape_path;
+
+use super::Work;
+use crate::docker::{EngineError, in_sequence};
+
+impl Work {
+    /// Returns the service as Docker has it now, and the copy that it does not name yet.
+    async fn unused_copy(&self, name: &str) -> Result<Option<(Value, String)>, EngineError> {
+        let copies = Copies::of(&self.context.store.state());
+        if copies.is_empty() {
+            return Ok(None);
+        }
+        let path = format!("/services/{}", escape_path(name));
+        let service = self.context.engine.get("service inspect", &path).await?;
+        let nodes: Vec<Value> = self.nodes.iter().map(|node| node.swarm.clone()).collect();
+        let copy = copies.for_service(&service["Spec"], &nodes);
+        let copy = copy.filter(|copy| container_spec(&service["Spec"])["Image"] != **copy);
+        Ok(copy.map(|copy| (service, copy)))
+    }
+
+    /// The image that the service starts from after this job.
+    pub(super) async fn next_image(&self, service: &ServiceVolumes) -> String {
+        match self.unused_copy(&service.name).await {
+            Ok(Some((_, copy))) => copy,
+            _ => service.image.clone(),
+        }
+    }
+
+    /// Returns whether the service was changed. A failure does not keep the service from starting.
+    pub(super) async fn change_to_copy(&self, service: &ServiceVolumes) -> bool {
+        let name = service.name.as_str();
+        let changed = in_sequence(|| self.try_change_to_copy(name)).await;
+        changed.unwrap_or_else(|error| {
+            tracing::warn!(service = name, %error, "cannot change a service to the copy of its image");
+            false
+        })
+    }
+
+    async fn try_change_to_copy(&self, name: &str) -> Result<bool, EngineError> {
+        let Some((service, copy)) = self.unused_copy(name).await? else {
+            return Ok(false);
+        };
+        let mut spec = service["Spec"].clone();
+        spec["TaskTemplate"]["ContainerSpec"]["Image"] = copy.into();
+        self.context.engine.update_spec(&service, &spec).await?;
+        Ok(true)
+    }
+}

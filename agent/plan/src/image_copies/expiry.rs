@@ -1,0 +1,35 @@
+//! Decides which copies expire.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+
+use super::stack_of;
+use crate::deploys::History;
+use crate::spec::image_copy::{copy_repository, is_copy_repository, repository_of_copy};
+use crate::spec::json::{container_spec, string};
+
+/// Returns the repositories of the copies that no history and no service needs. `services` is Docker's list, whose
+/// previous specifications count too. A deploy enters the history before it copies, so no copy expires half made.
+#[must_use]
+pub fn expired<'r>(
+    repositories: impl Iterator<Item = &'r str>,
+    histories: &BTreeMap<String, History>,
+    services: &[Value],
+) -> Vec<&'r str> {
+    let deployed = histories.iter().flat_map(|(stack, history)| {
+        let images = history.deploys.iter().flat_map(|one| one.images.values());
+        images.map(move |image| (stack.as_str(), image.as_str()))
+    });
+    let specs = services
+        .iter()
+        .flat_map(|one| [&one["Spec"], &one["PreviousSpec"]]);
+    let running = specs.map(|spec| (stack_of(spec), string(&container_spec(spec)["Image"])));
+    let needed = deployed.chain(running).filter_map(|(stack, image)| {
+        let named = repository_of_copy(image).map(str::to_owned);
+        named.or_else(|| copy_repository(stack, image))
+    });
+    let needed: BTreeSet<String> = needed.collect();
+    let copies = repositories.filter(|one| is_copy_repository(one));
+    copies.filter(|one| !needed.contains(*one)).collect()
+}
