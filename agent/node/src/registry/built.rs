@@ -18,6 +18,7 @@ use swarmer_plan::registry::{
     ImageName, ManifestRecord, TagRecord, belongs_to_stack, expired_builds, expiry_time,
     is_build_tag, manifest_key, tag_key,
 };
+use swarmer_plan::spec::image_copy::repository_of_copy;
 use swarmer_runtime::task::{Chain, Looper, Next, Round, Shutdown, clock};
 
 use super::images::Images;
@@ -97,8 +98,11 @@ impl Images {
         store.compare_and_set(put).await.map(drop)
     }
 
-    /// Whether an image of a history would expire without that history.
+    /// Whether an image of a history would expire without that history: a build, or the copy of an outside image.
     fn can_expire(&self, image: &str) -> bool {
+        if repository_of_copy(image).is_some() {
+            return true;
+        }
         let name = ImageName::parse(image).filter(|_| is_in_cluster_registry(image));
         name.is_some_and(|name| {
             let digest = name.digest.as_ref();

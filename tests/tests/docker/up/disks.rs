@@ -1,5 +1,6 @@
 //! Disks that fill up: the alerts, what the cluster deletes and what it leaves alone, and a disk that is full.
 
+use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::sync::Arc;
@@ -19,7 +20,7 @@ use crate::cluster::alerts::{alert, receives};
 
 /// A user's image in the repository of the builds, with a tag that looks like that of a build.
 const PUSHED: &str = "registry.service.dev.test:5000/daily/web:0123456789abcdef0123";
-const RELEASES: usize = 7;
+const RELEASES: usize = 6;
 /// The history of a stack on a server with a low disk.
 const SHORT_HISTORY: usize = 5;
 
@@ -58,6 +59,18 @@ pub(crate) fn stored_images(project: &Project<'_>) -> Result<Vec<Value>> {
 pub(crate) fn layers(node: &Node) -> Result<usize> {
     let find = "find /var/lib/docker /var/lib/containerd -name merged -prune -o -name bundle -type f -print 2>/dev/null";
     Ok(sh(node, &format!("{find} | wc -l"))?.trim().parse()?)
+}
+
+/// The IDs of the layers in a node's build cache.
+fn cached_layers(node: &Node) -> Result<BTreeSet<String>> {
+    let usage = sh(
+        node,
+        "curl -sS --unix-socket /run/docker.sock http://docker/system/df",
+    )?;
+    let usage: Value = serde_json::from_str(&usage)?;
+    let records = usage["BuildCache"].as_array().into_iter().flatten();
+    let layers = records.filter(|one| one["Type"] == "regular");
+    Ok(layers.map(|one| one["ID"].to_string()).collect())
 }
 
 /// The findings of this kind, as the operator's node sees them.
@@ -118,6 +131,8 @@ fn i5_i6_filling_disks_are_reported_and_cleaned_and_a_full_one_stops_no_agent() 
         "cd $(mktemp -d); echo mine >own; printf 'FROM {BASE}\\nCOPY own /own' >Dockerfile; DOCKER_BUILDKIT=1 docker build -q"
     );
     sh(server, &format!("{build} -t cached .; docker rmi cached"))?;
+    let users_cache = cached_layers(server)?;
+    ensure!(!users_cache.is_empty(), "the user's build left no cache");
     (0..RELEASES).try_for_each(|_| release(project, "w1"))?;
     ensure!(stored_images(project)?.len() == RELEASES + 1);
     ensure!(layers(worker)? == RELEASES, "the history needs them all");
@@ -129,7 +144,7 @@ fn i5_i6_filling_disks_are_reported_and_cleaned_and_a_full_one_stops_no_agent() 
     fill(server, "/var/lib/swarmer", 650)?;
     fill(server, "/var/lib/docker", 3000)?;
     fill(worker, "/var/lib/docker", 3000)?;
-    check_cleanup(project)?;
+    check_cleanup(project, &users_cache)?;
     check_alerts(cluster, target)?;
     project.run("status --wait-healthy --timeout 1m")?;
     project.run(&format!(
@@ -141,7 +156,7 @@ fn i5_i6_filling_disks_are_reported_and_cleaned_and_a_full_one_stops_no_agent() 
     check_full_disk(project, target)
 }
 
-fn check_cleanup(project: &Project<'_>) -> Result<()> {
+fn check_cleanup(project: &Project<'_>, users_cache: &BTreeSet<String>) -> Result<()> {
     let cluster = project.cluster;
     let (server, worker) = (cluster.node("s1"), cluster.node("w1"));
     // Each engine keeps the service's image, and that of `docker service rollback`.
@@ -157,11 +172,8 @@ fn check_cleanup(project: &Project<'_>) -> Result<()> {
     let tag = PUSHED.rsplit(':').next().unwrap_or_default();
     ensure!(stored_images(project)?.iter().any(|one| one["tag"] == tag));
     project.docker(&format!("image inspect {PUSHED} {BASE}"))?;
-    let cache = harness::swarm::ask(server, "/system/df?type=build-cache")?.to_string();
-    ensure!(
-        cache.contains("COPY own"),
-        "the user's cache is gone: {cache}"
-    );
+    let cache = cached_layers(server)?;
+    ensure!(users_cache.is_subset(&cache), "the user's cache is gone");
     Ok(())
 }
 
