@@ -4,6 +4,7 @@
 //! entry here names those servers and the executor. [`rollout`] decides the deploy's steps and its result, which
 //! is stored in a [`verdict`].
 
+pub mod backups;
 pub mod executors;
 pub mod exit_causes;
 pub mod finished;

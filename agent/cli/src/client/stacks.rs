@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-pub(crate) use self::follow::explain;
+pub(crate) use self::follow::{backup_advice, explain};
 pub(crate) use self::old_servers::update_has_failed;
 use swarmer_core::model::duration;
 use swarmer_plan::deploys::project::Command;

@@ -3,6 +3,7 @@
 //! Invariants: before anything is written to the Swarm, two servers have the deploy's content on their disks; and
 //! before each service is written or removed, this server is still the executor of the newest deploy (D1).
 
+mod backups;
 mod content;
 mod executor;
 mod image_copies;
@@ -166,7 +167,7 @@ impl Deploys {
                 Some(target) => verdict_of(&self.store.state(), target).and_then(|one| one.inputs),
                 None => verdict.inputs.clone(),
             },
-            ..verdict.clone()
+            ..self.with_data_plan(verdict, content, plan, &earlier)?
         };
         let record = VERDICTS.named(&deploy.content);
         self.store.write(record.put(Some(&verdict), None)?).await?;

@@ -11,6 +11,7 @@ use swarmer_plan::deploys::rollout::Failure;
 use swarmer_plan::deploys::verdict::{Outcome, VERDICTS, Verdict, Verdicts, verdict_of};
 use swarmer_plan::deploys::{DEPLOYS, Deploy, DeploySummary, History};
 use swarmer_plan::stacks::masking::mask_texts;
+use swarmer_plan::volumes::VOLUMES;
 use swarmer_runtime::task::clock;
 
 use super::{DeployError, Deploys};
@@ -25,8 +26,19 @@ impl Deploys {
     /// Describes the deploys of a stack, newest first.
     pub fn summaries<'d>(&'d self, history: &'d History) -> impl Iterator<Item = DeploySummary> {
         let verdicts = Verdicts::read(&self.store.state(), history);
+        let has_backups = verdicts.0.values().any(|verdict| verdict.backup.is_some());
+        let volumes = has_backups.then(|| VOLUMES.read_or_default(&self.store.state()).ok());
+        let (volumes, _) = volumes.flatten().unwrap_or_default();
         history.deploys.iter().rev().map(move |deploy| {
             let mut summary = verdicts.summary(history, deploy);
+            if let Some(backup) = verdicts
+                .0
+                .get(&deploy.number)
+                .and_then(|one| one.backup.as_ref())
+            {
+                summary.report.backup = backup.link(&volumes);
+                summary.report.warnings.extend(backup.warning.clone());
+            }
             let outcome = verdicts.0.get(&deploy.number);
             if let Some(Outcome::Failed { log: Some(log), .. }) =
                 outcome.and_then(|verdict| verdict.outcome.as_ref())

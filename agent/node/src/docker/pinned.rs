@@ -135,7 +135,8 @@ impl LocalEngine {
         self.get_all("node ls", "/nodes").await
     }
 
-    /// Tasks are only read for the services that have a volume's constraint, or mount a volume of interest.
+    /// Also returns the services that reserve resources. Tasks are only read for the services that have a volume's
+    /// constraint, mount a volume of interest, or compete with a pinned service for resources.
     pub async fn services_with_volumes(
         &self,
         is_of_interest: impl Fn(&str) -> bool,
@@ -148,9 +149,13 @@ impl LocalEngine {
         let is_pinned = |name: &String| {
             is_of_interest(name) || all.iter().any(|(_, one)| one.pins.contains(name))
         };
-        let watched = all
+        // The choice of a volume's node must know what other services have reserved there.
+        let competes = all
             .iter()
-            .filter(|(_, one)| one.pins.union(&one.mounts).any(is_pinned));
+            .any(|(_, one)| !one.pins.is_empty() && one.needs.reserves());
+        let watched = all.iter().filter(|(_, one)| {
+            one.pins.union(&one.mounts).any(is_pinned) || competes && one.needs.reserves()
+        });
         let ids: Vec<&Value> = watched.map(|(raw, _)| &raw["ID"]).collect();
         let path = format!(
             "/tasks?filters={}",
@@ -233,6 +238,6 @@ fn with_volumes(listing: &[u8]) -> Vec<(Value, ServiceVolumes)> {
         };
         (raw, service)
     });
-    all.filter(|(_, one)| !one.mounts.is_empty() || !one.pins.is_empty())
+    all.filter(|(_, one)| !one.mounts.is_empty() || !one.pins.is_empty() || one.needs.reserves())
         .collect()
 }

@@ -25,6 +25,7 @@ pub(crate) fn table() -> Vec<Endpoint> {
         applications::tasks(),
         jobs::scheduled_jobs(),
         storage::pinned_volumes(),
+        storage::several_volumes(),
         storage::offsite_backup(),
         audit::audit_log(),
         alerts::alert_targets(),

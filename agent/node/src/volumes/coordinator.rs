@@ -1,5 +1,7 @@
 //! Runs on every server and reports the pinned volumes. While its engine leads the Swarm, it records new pins,
-//! keeps their constraints in place, and starts the jobs that [`next`] decides on.
+//! keeps their constraints in place, and starts the jobs that [`plan::next`] decides on.
+
+mod dispatch;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,18 +13,17 @@ use swarmer_cluster::store::Watch;
 use swarmer_cluster::store::report::Report;
 use swarmer_core::model::{NodeId, Topic, facts};
 use swarmer_core::state::State;
-use swarmer_plan::spec::pins::{ServiceVolumes, groups, misuse};
+use swarmer_plan::spec::pins::{ServiceVolumes, misuse};
 use swarmer_plan::swarm::{NODES, Nodes};
 use swarmer_plan::volumes as plan;
 use swarmer_plan::volumes::{
-    Failure, Holdings, IdleRound, Job, Node, PINS, Pins, RecordIndexes, StrayTask, VolumeJobKind,
-    Volumes, VolumesInput, next,
+    Holdings, IdleRound, Node, PINS, Pins, RecordIndexes, StrayTask, VolumeJobKind, Volumes,
+    VolumesInput,
 };
-use swarmer_runtime::pki::random;
-use swarmer_runtime::task::{self, AbortOnDrop, Looper, Next, Round, Shutdown, clock};
+use swarmer_runtime::task::{AbortOnDrop, Looper, Next, Round, Shutdown, clock};
 
 use super::error::{Result, VolumeError};
-use super::jobs::{Context, SeparateRestores, Work};
+use super::jobs::{Context, SeparateRestores};
 use super::waiting::Waiting;
 use super::{pinning, record, survey};
 
@@ -30,8 +31,6 @@ use super::{pinning, record, survey};
 const TICK: Duration = Duration::from_secs(2);
 /// How long a node's holdings are cached while nothing is about to change.
 const BELIEVED: Duration = Duration::from_mins(1);
-/// Backups share the network and the disks with services.
-const BACKUPS_AT_ONCE: usize = 2;
 
 /// The decoded records, which are only decoded again when their indexes change.
 #[derive(Default)]
@@ -122,6 +121,7 @@ impl Coordinator {
             volumes: recorded,
             pins,
             services: &services,
+            planned: &[],
             nodes: &nodes,
             now: clock::unix_millis(),
         };
@@ -159,10 +159,12 @@ impl Coordinator {
         let mut nodes = self.survey(members, listed).await;
         let images = plan::unresolved_images(&volumes, services);
         survey::find_images(&context.store, &mut nodes, &images).await;
+        let planned = dispatch::planned_services(&context.store.state(), &volumes, services);
         let view = VolumesInput {
             volumes: &volumes,
             pins,
             services,
+            planned: &planned,
             nodes: &nodes,
             now: clock::unix_millis(),
         };
@@ -176,21 +178,7 @@ impl Coordinator {
         for name in &pins.unpinning {
             pinning::continue_unpin(&context, &view, listed, name).await?;
         }
-        let is_unpinning = |name: &String| {
-            pins.unpinning.contains(name)
-                && volumes.volumes.get(name).is_some_and(|one| !one.stopped)
-        };
-        let mut all = groups(volumes.volumes.keys(), services);
-        // The group with the oldest backup comes first.
-        let newest = |name: &String| Some(volumes.volumes.get(name)?.backups.last()?.time);
-        all.sort_by_key(|group| group.first().and_then(newest));
-        for group in all {
-            if group.iter().all(is_at_rest) && !group.iter().any(is_unpinning) {
-                self.follow(&view, &group).await?;
-            } else if !group.iter().any(is_unpinning) {
-                self.label_during_backup(&view, &group);
-            }
-        }
+        self.dispatch(&view, recorded).await?;
         if is_enforced {
             self.idle = IdleRound::of(records.indexes, listed, &view);
         }
@@ -202,30 +190,6 @@ impl Coordinator {
     async fn watch_restores_and_tasks(&mut self, view: &VolumesInput<'_>) -> Result {
         self.separate_restores.start(&self.context, view).await?;
         self.waiting.look(&self.context.engine, view).await
-    }
-
-    /// Lets a service that is scaled up from 0 start while a backup, a check or a repair of its volumes runs.
-    fn label_during_backup(&mut self, view: &VolumesInput<'_>, group: &BTreeSet<String>) {
-        let Some(job_id) = plan::backup_that_delays_start(view, group) else {
-            return;
-        };
-        if !self.running.contains_key(&job_id) || self.labelling.contains_key(&job_id) {
-            return;
-        }
-        let mut volumes = view.volumes.select(group);
-        volumes.retain(|_, volume| volume.job_id() == Some(job_id));
-        let work = Work {
-            context: Arc::clone(&self.context),
-            job_id,
-            volumes,
-            services: view.services_of(group).cloned().collect(),
-            nodes: view.nodes.to_vec(),
-        };
-        let task = task::spawn(
-            "label during a backup",
-            Box::pin(work.label_during_backup()),
-        );
-        self.labelling.insert(job_id, task.abort_on_drop());
     }
 
     /// Forgets the holdings of the nodes on which a task has started, because Docker may have created an empty
@@ -269,6 +233,7 @@ impl Coordinator {
             volume.services = users.map(|service| service.name.clone()).collect();
             volume.misuse = misuse(name, services);
         }
+        all.assign_stacks(services);
         all.drop_jobs(|id| !self.running.contains_key(&id), clock::unix_millis());
         all.clear_interruptions(services);
         all.volumes
@@ -298,76 +263,6 @@ impl Coordinator {
     fn known_nodes(&self, members: &Nodes, listed: &[Value]) -> Vec<Node> {
         let cached = |id: NodeId| self.holdings.get(&id).map(|(_, found)| found.clone());
         survey::nodes(&self.context.store.state(), members, listed, cached)
-    }
-
-    /// Records the decision and starts its job, unless the volumes have changed in the meantime.
-    async fn follow(&mut self, view: &VolumesInput<'_>, group: &BTreeSet<String>) -> Result {
-        let kinds = self.running.values().map(|(kind, _)| *kind);
-        let backups = kinds.filter(|kind| *kind == VolumeJobKind::Backup).count();
-        let decision = match next(view, group) {
-            plan::Next::Start(Job::Backup { .. }) if backups >= BACKUPS_AT_ONCE => {
-                plan::Next::Nothing
-            }
-            other => other,
-        };
-        if matches!(decision, plan::Next::Refuse(VolumeJobKind::Move, _)) {
-            let forced = group.intersection(&view.pins.forced_moves).cloned();
-            pinning::end_forced_moves(&self.context.store, forced.collect()).await?;
-        }
-        let (before, job_id) = (view.volumes.select(group), random::u64());
-        let mut after = before.clone();
-        for volume in after.values_mut() {
-            match &decision {
-                plan::Next::Nothing => volume.blocked = None,
-                plan::Next::Blocked(why) => {
-                    volume.blocked = Some(why.clone());
-                    volume.failures.remove(&VolumeJobKind::Pin);
-                }
-                plan::Next::Start(job) => {
-                    (volume.blocked, volume.job) = (None, Some((job.kind(), job_id)))
-                }
-                plan::Next::Refuse(kind, why) => {
-                    let (time, why) = (view.now, why.clone());
-                    volume.end(*kind, Some(Failure { time, why }));
-                }
-            }
-        }
-        if after == before {
-            return Ok(());
-        }
-        let recorded = record::change(&self.context.store, |all| {
-            if before
-                .iter()
-                .any(|(name, one)| all.volumes.get(name) != Some(one))
-            {
-                return Err(VolumeError::Replaced);
-            }
-            all.volumes.extend(after.clone());
-            Ok(())
-        });
-        let job = match (recorded.await, decision) {
-            (Ok(_), plan::Next::Start(job)) => job,
-            (Ok(_) | Err(VolumeError::Replaced), _) => return Ok(()),
-            (Err(error), _) => return Err(error),
-        };
-        let mut services: Vec<ServiceVolumes> = view.services_of(group).cloned().collect();
-        if job.kind() == VolumeJobKind::Restore || after.values().any(|volume| volume.stopped) {
-            // A shutdown or an earlier job may have stopped a database, which then exits successfully too.
-            for service in &mut services {
-                service.tasks.have_completed &= service.is_job;
-            }
-        }
-        let work = Work {
-            context: Arc::clone(&self.context),
-            job_id,
-            volumes: after,
-            services,
-            nodes: view.nodes.to_vec(),
-        };
-        let kind = job.kind();
-        let running = task::spawn("job on volumes", Box::pin(work.run(job)));
-        self.running.insert(job_id, (kind, running.abort_on_drop()));
-        Ok(())
     }
 }
 

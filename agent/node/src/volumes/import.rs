@@ -100,6 +100,7 @@ impl Import<'_> {
             volumes: &record::read(self.store).await?,
             pins: &pinning::read(self.store).await?,
             services,
+            planned: &[],
             nodes,
             now: clock::unix_millis(),
         };

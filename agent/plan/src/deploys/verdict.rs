@@ -11,9 +11,11 @@ use serde::{Deserialize, Serialize};
 use swarmer_core::model::duration;
 use swarmer_core::state::{Record, State};
 
+use super::backups::{BackupLink, DeployBackup};
 use super::inputs::ProjectInputs;
 use super::project::Command;
 use super::{Deploy, DeploySummary, History, Progress};
+use crate::volumes::PlannedService;
 
 pub const VERDICTS: Record<Verdict> = Record::new("deploy-verdicts/");
 /// The timeout of a deploy whose request names none.
@@ -54,6 +56,12 @@ pub struct Verdict {
     pub failing_urls: Vec<String>,
     /// What `swarmer up` has read. A rollback has the inputs of its target.
     pub inputs: Option<ProjectInputs>,
+    /// The backup that precedes the deploy, if it needs one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub backup: Option<DeployBackup>,
+    /// If the deploy creates volumes: the services that the choice of their node must consider.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub pinned_services: Vec<PlannedService>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -100,6 +108,9 @@ pub struct Report {
     /// A clause for each URL that does not work, although the deploy has succeeded.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub failing_urls: Vec<String>,
+    /// The backup from just before the deploy.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub backup: Option<BackupLink>,
 }
 
 /// The timeout of the automatic rollback of a deploy with this timeout.

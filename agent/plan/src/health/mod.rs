@@ -10,6 +10,7 @@ mod epochs;
 mod exits;
 mod images;
 mod limits;
+mod lost_volumes;
 mod machines;
 mod node_checks;
 mod offsite;
@@ -29,6 +30,7 @@ use crate::codes;
 
 pub use causes::by_cause;
 pub use exits::{ExitKind, FailedService};
+pub use lost_volumes::{Applications, explain_lost_volumes};
 pub use offsite::backups_line;
 pub use routes::failing_routes;
 

@@ -15,6 +15,7 @@ fn volume(node: NodeId, service: &str) -> Volume {
         snapshot: time.to_string(),
         paused: 0,
         asked: false,
+        before_deploy: false,
     };
     let name = "s".to_owned();
     Volume {

@@ -10,6 +10,7 @@ fn kept_ids<'a>(backups: impl Iterator<Item = &'a OffsiteBackup>, short: bool) -
         snapshot: backup.snapshot.clone(),
         paused: 0,
         asked: backup.requested,
+        before_deploy: false,
     });
     let staying = kept(&plain.collect::<Vec<_>>(), short).into_iter();
     staying.map(|backup| backup.snapshot).collect()

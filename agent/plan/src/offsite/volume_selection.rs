@@ -157,6 +157,7 @@ mod tests {
             snapshot: time.to_string(),
             paused: 0,
             asked: false,
+            before_deploy: false,
         };
         let mut all = Volumes::default();
         for (name, service, times) in rows {

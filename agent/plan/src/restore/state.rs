@@ -192,6 +192,7 @@ pub(super) fn record_backups(volume: &mut Volume, listing: &BTreeMap<u64, String
             snapshot: id.clone(),
             paused: 0,
             asked: false,
+            before_deploy: false,
         })
     });
     volume.backups = backups.collect();

@@ -159,6 +159,7 @@ fn all_snapshots_in_the_repository_of_a_volume_are_recorded() {
             snapshot: snapshot.into(),
             paused: 0,
             asked: false,
+            before_deploy: false,
         });
     }
     let listing = [(2, "b2"), (3, "c3"), (4, "d4")].map(|(time, id)| (time, id.to_owned()));
@@ -194,6 +195,7 @@ fn busy_cluster() -> State {
             snapshot: "a".into(),
             paused: 0,
             asked: false,
+            before_deploy: false,
         }],
         ..Volume::default()
     };

@@ -10,6 +10,7 @@ pub mod job_labels;
 pub mod json;
 pub mod labels;
 pub mod latency;
+pub mod needs;
 pub mod one_off;
 pub mod pins;
 pub mod placement;

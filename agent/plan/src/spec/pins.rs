@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 
 use crate::spec::json::{is_task_wanted, items, string};
 use crate::spec::labels::{CACHE_LABEL, SHARED_LABEL, STACK_LABEL};
+use crate::spec::needs::Needs;
 use crate::spec::one_off::{is_one_shot, is_run};
 use crate::spec::replicas::is_half_way;
 
@@ -126,6 +127,7 @@ pub struct ServiceVolumes {
     pub pins: BTreeSet<String>,
     /// The constraints that are not pins.
     pub constraints: Vec<String>,
+    pub needs: Needs,
     /// The named volumes that the service mounts, except those with a driver or options, such as NFS.
     pub mounts: BTreeSet<String>,
     /// The volumes in `mounts` that are neither read-only nor caches.
@@ -163,6 +165,7 @@ impl ServiceVolumes {
             name: name.to_owned(),
             stack: spec["Labels"][STACK_LABEL].as_str().map(str::to_owned),
             image: string(&container["Image"]).to_owned(),
+            needs: Needs::of(spec),
             replicas: replicated.map(|mode| mode["Replicas"].as_u64().unwrap_or(1)),
             starts_first: orders.iter().any(|order| *order == "start-first"),
             grace: grace.map_or(10, |nanos| nanos.div_ceil(1_000_000_000)),

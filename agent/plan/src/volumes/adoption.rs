@@ -102,6 +102,7 @@ mod tests {
             snapshot: time.to_string(),
             paused: 0,
             asked: false,
+            before_deploy: false,
         };
         let mut all = volumes(Some((VolumeJobKind::Backup, 7)));
         adopt(

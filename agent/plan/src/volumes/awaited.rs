@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use swarmer_core::model::size;
 
 use super::pin_records::Pins;
+use super::placement::Placement;
 use super::records::{Repository, Volume, VolumeJobKind};
 use super::scheduler::{Job, Next};
 use super::view::{Node, VolumesInput};
@@ -95,21 +96,24 @@ fn decide(view: &VolumesInput<'_>, names: &BTreeSet<String>) -> Option<Next> {
         unmet.or_else(|| lack_of_space(server, node, bytes))
     };
     let suitable = candidates.clone().filter(|node| objection(node).is_none());
-    Some(match suitable.max_by_key(|node| usable(node)) {
-        Some(node) => Next::Start(Job::Restore {
-            backup_server: server.id,
-            to: node.id,
-            time: backup.time,
-            lost: false,
-        }),
-        None => {
-            let reasons: BTreeSet<String> = candidates.filter_map(objection).take(3).collect();
-            let reasons = Vec::from_iter(reasons).join("; ");
-            blocked(&format!(
-                "no node can take it ({reasons}). It is restored as soon as a node can"
-            ))
-        }
-    })
+    let placement = Placement::new(view, names);
+    Some(
+        match suitable.max_by_key(|node| (placement.rate(node), usable(node))) {
+            Some(node) => Next::Start(Job::Restore {
+                backup_server: server.id,
+                to: node.id,
+                time: backup.time,
+                lost: false,
+            }),
+            None => {
+                let reasons: BTreeSet<String> = candidates.filter_map(objection).take(3).collect();
+                let reasons = Vec::from_iter(reasons).join("; ");
+                blocked(&format!(
+                    "no node can take it ({reasons}). It is restored as soon as a node can"
+                ))
+            }
+        },
+    )
 }
 
 fn usable(node: &Node) -> u64 {
@@ -195,6 +199,7 @@ mod tests {
                 volumes: &self.volumes,
                 pins: &self.pins,
                 services: &self.services,
+                planned: &[],
                 nodes: &self.nodes,
                 now: 100_000,
             };

@@ -64,14 +64,19 @@ pub fn kept_or_held(backups: &[Backup], short: bool, held: &[Shrinkage]) -> Vec<
 
 /// Returns the last backup of each of the last 24 hours and 7 days (UTC) that have one, the newest 4, and the
 /// last 4 that were requested within a day. If disk space is `short`, these numbers are 2, 2, 1 and 1.
+/// The backups that deploys have made within a week count like requested ones, but separately.
 /// `backups` is sorted with the oldest first.
 #[must_use]
 pub fn kept(backups: &[Backup], short: bool) -> Vec<Backup> {
     let (hours, days, last) = if short { (2, 2, 1) } else { (24, 7, 4) };
     let now = backups.last().map_or(0, |newest| newest.time);
     let newest = || backups.iter().rev();
-    let asked = newest().filter(|copy| copy.asked && now.saturating_sub(copy.time) < 24 * HOUR);
+    let asked = newest().filter(|copy| copy.asked && !copy.before_deploy);
+    let asked = asked.filter(|copy| now.saturating_sub(copy.time) < 24 * HOUR);
+    let of_deploys = newest().filter(|copy| copy.before_deploy);
+    let of_deploys = of_deploys.filter(|copy| now.saturating_sub(copy.time) < 7 * 24 * HOUR);
     let recent = newest().take(last).chain(asked.take(last));
+    let recent = recent.chain(of_deploys.take(last));
     let mut staying: BTreeSet<_> = recent.map(|copy| &copy.snapshot).collect();
     for (length, count) in [(HOUR, hours), (24 * HOUR, days)] {
         let periods = backups.chunk_by(|one, next| one.time / length == next.time / length);

@@ -236,6 +236,7 @@ mod tests {
             snapshot: time.to_string(),
             paused: 0,
             asked: false,
+            before_deploy: false,
         };
         let files = Some(1);
         let size = BackupSize { time, bytes, files };

@@ -86,6 +86,7 @@ impl World {
             volumes: &self.volumes,
             pins: &self.pins,
             services: &self.services,
+            planned: &[],
             nodes: &self.nodes,
             now: 1,
         }

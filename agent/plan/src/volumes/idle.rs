@@ -135,6 +135,7 @@ mod tests {
                 volumes: &self.volumes,
                 pins: &self.pins,
                 services: &self.services,
+                planned: &[],
                 nodes: &self.nodes,
                 now: self.now,
             }

@@ -117,6 +117,7 @@ mod tests {
                 volumes: &Volumes::default(),
                 pins: &Pins::default(),
                 services: &[service],
+                planned: &[],
                 nodes: &[node(1, Some(&[])), node(2, on_second)],
                 now: 0,
             };

@@ -23,11 +23,14 @@ mod lost_packs;
 mod move_result;
 mod passes;
 mod pin_records;
+mod placement;
 mod records;
+mod restore_choice;
 mod restores;
 mod scheduler;
 mod separate_restore;
 mod stack_pins;
+mod stacks;
 mod summary;
 mod undone_jobs;
 mod view;
@@ -38,6 +41,8 @@ mod directory_tests;
 mod pin_tests;
 #[cfg(test)]
 mod restore_tests;
+#[cfg(test)]
+mod stack_tests;
 #[cfg(test)]
 mod tests;
 
@@ -60,14 +65,17 @@ pub use lost_packs::PackSearch;
 pub use move_result::{LONGEST_START, TaskStart, prevents_start, required_host_paths, task_start};
 pub use passes::{LONGEST_STOP, WriteActivity, final_pass_refusal, is_last_live_pass};
 pub use pin_records::{NOT_PINNABLE, PIN_FINDINGS, PINS, PinProgress, PinState, Pins, StrayTask};
+pub use placement::PlannedService;
 pub use records::{
     Backup, Failure, Owner, Repository, VOLUMES, Volume, VolumeJobKind, VolumeRequest, Volumes,
     pre_backup_services,
 };
+pub use restore_choice::{CompleteBackups, RestoreChoice};
 pub use restores::{RESTORES, Restores, UndoPoint, UndoState};
 pub use scheduler::{Job, Next, backup_that_delays_start, next};
 pub use separate_restore::{RestorePlan, RestoreProgress, SeparateRestore, check_separate_name};
 pub use stack_pins::StackPins;
+pub use stacks::joins_backup;
 pub(crate) use summary::reported;
 pub use summary::{Summary, backup_group, backup_health, pinned, refresh_pinned};
 pub use undone_jobs::undone_jobs;

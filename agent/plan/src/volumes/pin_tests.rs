@@ -86,6 +86,7 @@ impl World {
             volumes: &self.volumes,
             pins: &self.pins,
             services: std::slice::from_ref(&self.service),
+            planned: &[],
             nodes: &self.nodes,
             now: 1,
         }

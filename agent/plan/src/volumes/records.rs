@@ -8,6 +8,7 @@ use swarmer_core::model::NodeId;
 use swarmer_core::state::Record;
 
 use super::backup_schedule::Schedule;
+use super::summary::backup_group;
 use crate::spec::one_off::is_run;
 use crate::spec::pins::ServiceVolumes;
 
@@ -32,6 +33,9 @@ pub struct Volume {
     pub stopped: bool,
     /// The services that are pinned to the volume.
     pub services: BTreeSet<String>,
+    /// The stack that the volume belongs to. Version 0.3.0 drops this field, and a newer leader sets it again.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stack: Option<String>,
     /// The size at the last backup or move.
     pub bytes: Option<u64>,
     /// restic's password, encrypted with the cluster's data key.
@@ -44,8 +48,14 @@ pub struct Volume {
     pub repository: Repository,
     #[serde(rename = "wish")]
     pub request: Option<VolumeRequest>,
+    /// The request is one for the whole stack. Version 0.3.0 carries it out for each group of volumes separately.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub with_stack: bool,
     /// The kind and the random ID of the only job that may change the volume.
     pub job: Option<(VolumeJobKind, u64)>,
+    /// The node to which that job brings the volume. It only guides the placement of other volumes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub destination: Option<NodeId>,
     /// The failure of the last job of each kind, if that job failed.
     pub failures: BTreeMap<VolumeJobKind, Failure>,
     /// A sentence that says why the volume's services cannot run.
@@ -107,6 +117,9 @@ pub struct Backup {
     pub paused: u64,
     /// Whether an operator requested the backup, for example before a migration.
     pub asked: bool,
+    /// Whether a deploy links to the backup. Version 0.3.0 drops this field, and keeps the backup as a requested one.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub before_deploy: bool,
 }
 
 /// A request from an operator, or from a node that is leaving.
@@ -181,7 +194,7 @@ impl Volume {
 
     /// Records the end of a job, and clears the request for a job of that kind.
     pub fn end(&mut self, kind: VolumeJobKind, failure: Option<Failure>) {
-        self.job = None;
+        (self.job, self.destination) = (None, None);
         match (
             self.request.take_if(|request| request.kind() == kind),
             &failure,
@@ -268,10 +281,16 @@ impl Volumes {
     }
 
     /// Records a request, and cancels the job that works on the volume, together with that job's request.
+    /// The other groups of a stack's backup keep their requests, so the next job backs them up.
     pub fn ask(&mut self, name: &str, request: &VolumeRequest, time: u64) {
         let running = self.volumes.get(name).and_then(Volume::job_id);
+        let group = running.map(|_| backup_group(name, &self.summaries()));
         let cancelled = self.volumes.iter().filter(|(other, volume)| {
-            *other == name || running.is_some() && volume.job_id() == running
+            let is_linked = group.as_ref().is_some_and(|group| group.contains(*other));
+            let is_in_job = |(kind, id): (VolumeJobKind, u64)| {
+                Some(id) == running && (kind != VolumeJobKind::Backup || is_linked)
+            };
+            *other == name || volume.job.is_some_and(is_in_job)
         });
         let cancelled: BTreeSet<String> = cancelled.map(|(other, _)| other.clone()).collect();
         self.drop_jobs(|id| Some(id) == running, time);
@@ -285,7 +304,7 @@ impl Volumes {
             }
             if other == name {
                 volume.failures.remove(&request.kind());
-                volume.request = Some(request.clone());
+                (volume.request, volume.with_stack) = (Some(request.clone()), false);
             }
         }
     }

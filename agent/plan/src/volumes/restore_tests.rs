@@ -38,6 +38,7 @@ fn db(owner: Owner) -> BTreeMap<String, Volume> {
         snapshot: "abc".into(),
         paused: 0,
         asked: false,
+        before_deploy: false,
     };
     let volume = Volume {
         owner: Some(owner),
@@ -66,6 +67,7 @@ fn with_view<T>(
         volumes,
         pins,
         services: &[],
+        planned: &[],
         nodes,
         now: 0,
     })

@@ -50,6 +50,15 @@ impl Job {
             Self::SetAside(..) => VolumeJobKind::Cleanup,
         }
     }
+
+    /// The node that is to own the volumes afterwards, if the job has chosen one.
+    #[must_use]
+    pub fn destination(&self) -> Option<NodeId> {
+        match self {
+            Self::Adopt(_, to) | Self::Move { to, .. } | Self::Restore { to, .. } => Some(*to),
+            _ => None,
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -138,10 +147,7 @@ impl Group<'_> {
             )
         };
         let away = |preferred: &[NodeId]| {
-            let is_preferred = |node: &Node| match preferred {
-                [] => node.holding(name).mirror,
-                some => some.contains(&node.id),
-            };
+            let is_preferred = |node: &Node| preferred.contains(&node.id);
             let to = self
                 .view
                 .best_owner(self.names, Some(owner.id), is_preferred);

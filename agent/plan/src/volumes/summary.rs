@@ -20,6 +20,8 @@ pub struct Summary {
     pub node: Option<NodeId>,
     pub since: u64,
     pub services: BTreeSet<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stack: Option<String>,
     pub bytes: Option<u64>,
     pub every: u64,
     pub newest: Option<Backup>,
@@ -48,6 +50,7 @@ impl Summary {
             node: owner.map(|owner| owner.node),
             since: volume.since,
             services: volume.services.clone(),
+            stack: volume.stack.clone(),
             bytes: volume.bytes,
             every: volume.schedule.every,
             newest: volume.backups.last().cloned(),

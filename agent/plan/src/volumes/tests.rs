@@ -26,6 +26,7 @@ fn copy(time: u64) -> Backup {
         snapshot: time.to_string(),
         paused: 0,
         asked: false,
+        before_deploy: false,
     }
 }
 
@@ -86,6 +87,7 @@ impl World {
             volumes: &Volumes { volumes },
             pins: &Pins::default(),
             services: std::slice::from_ref(&self.service),
+            planned: &[],
             nodes: &self.nodes,
             now: self.now,
         };

@@ -9,6 +9,7 @@ use swarmer_core::model::NodeId;
 use super::directory_check::mistaken_mounts;
 use super::holdings::{Holding, Holdings, ImmovableMount};
 use super::pin_records::Pins;
+use super::placement::Placement;
 use super::records::{Volume, VolumeJobKind, Volumes};
 use crate::spec::json::{is_schedulable, string};
 use crate::spec::pins::{HERE, ServiceVolumes, label};
@@ -32,6 +33,8 @@ pub struct VolumesInput<'a> {
     pub volumes: &'a Volumes,
     pub pins: &'a Pins,
     pub services: &'a [ServiceVolumes],
+    /// The services that deploys are about to write. Only the choice of a new owner considers them.
+    pub planned: &'a [ServiceVolumes],
     pub nodes: &'a [Node],
     /// The current time, in Unix milliseconds.
     pub now: u64,
@@ -87,7 +90,7 @@ impl Node {
         self.holdings.as_ref().is_some_and(|all| !all.leaving)
     }
 
-    fn free(&self) -> u64 {
+    pub(super) fn free(&self) -> u64 {
         self.holdings.as_ref().map_or(0, |all| all.free)
     }
 }
@@ -205,7 +208,8 @@ impl<'a> VolumesInput<'a> {
     }
 
     /// Chooses an owner other than `not`: first by preference, then by local copies of images that no registry has,
-    /// then by the fewest volumes, then by free space.
+    /// then by room and by the other volumes of the stack, then by a mirror that shortens a move, then by the fewest
+    /// volumes, and then by free space.
     pub(super) fn best_owner(
         &self,
         group: &BTreeSet<String>,
@@ -214,6 +218,7 @@ impl<'a> VolumesInput<'a> {
     ) -> Result<NodeId, String> {
         let others = || self.nodes.iter().filter(|node| Some(node.id) != not);
         let fit = others().filter(|node| self.objection(group, node).is_none());
+        let placement = Placement::new(self, group);
         let best = fit.max_by_key(|node| {
             let all = self.volumes.volumes.values();
             let count = all.filter(|volume| volume.is_on(node.id)).count();
@@ -221,7 +226,11 @@ impl<'a> VolumesInput<'a> {
             let images = services
                 .filter(|one| node.images.contains(&one.image))
                 .count();
-            (is_preferred(node), images, Reverse(count), node.free())
+            let mirrors = group
+                .iter()
+                .filter(|name| not.is_some() && node.holding(name).mirror);
+            let by_load = (mirrors.count(), Reverse(count), node.free());
+            (is_preferred(node), images, placement.rate(node), by_load)
         });
         best.map(|node| node.id).ok_or_else(|| {
             let objections = others().filter_map(|node| self.objection(group, node));

@@ -107,6 +107,8 @@ const EXAMPLES: &[(&str, &[(&str, &str)])] = &[
         ("Back up a volume now, and then every hour", "volume backup shop_db --every 1h"),
         ("Restore its latest backup", "volume restore shop_db"),
         ("Move the volume to another node", "volume move shop_db worker-2"),
+        ("Back up all volumes of the stack shop at one moment", "volume backup --stack shop"),
+        ("Restore all volumes of a node that has died", "volume restore --from-node worker-1"),
     ]),
     ("backup", &[
         ("Back up the cluster to S3 every hour", "backup to s3:HOST/BUCKET/prod --env AWS_ACCESS_KEY_ID,AWS_SECRET_ACCESS_KEY"),

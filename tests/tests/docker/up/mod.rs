@@ -12,6 +12,7 @@ mod findings;
 mod lifecycle;
 mod returning_nodes;
 mod slips;
+mod together;
 mod visitors;
 use std::fs;
 use std::path::PathBuf;

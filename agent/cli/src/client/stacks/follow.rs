@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use swarmer_core::model::list;
 use swarmer_plan::deploys::DeploySummary;
 use swarmer_plan::deploys::verdict::{DeployResult, Report, rollback_timeout};
 use swarmer_plan::stacks::stack_changes::{StackPlan, StackProblem};
@@ -247,6 +248,9 @@ impl StackClient {
                 "Run `swarmer ps {name}` to see what runs now. Fix the cause and deploy again."
             );
         }
+        if let Some(advice) = backup_advice(name, deploy) {
+            next = format!("{next}\n  {advice}");
+        }
         if let Some(rollback) = &report.rollback {
             found = format!("{found}\n{}", clean(rollback));
         }
@@ -273,6 +277,23 @@ impl StackClient {
         let name = &self.stack.name;
         format!("Run `swarmer stack history {name}` to list the stack's deploys.")
     }
+}
+
+/// Names the command that restores the backup from just before the deploy, if that backup exists.
+pub(crate) fn backup_advice(stack: &str, deploy: &DeploySummary) -> Option<String> {
+    let backup = deploy.report.backup.as_ref()?;
+    let time = clock::utc(backup.time.filter(|_| !backup.ids.is_empty())?);
+    let command = |id| format!("`swarmer volume restore --stack {stack} --backup {id}`");
+    let caveat = match backup.is_retry || deploy.back_to.is_some() {
+        true => ", and may already have had the changes of the deploy before it",
+        false => "",
+    };
+    Some(clean(&format!(
+        "Before deploy {}, the data of {} was backed up at {time} UTC{caveat}. To return to it, roll back, and then run {}.",
+        deploy.number,
+        list(&Vec::from_iter(backup.volumes.iter().map(String::as_str))),
+        Vec::from_iter(backup.ids.iter().map(command)).join(" and ")
+    )))
 }
 
 /// The reason of a failure, and the failing container's log. Containers must not control the terminal.

@@ -6,6 +6,7 @@ use clap::{Args, Subcommand};
 use serde_json::json;
 use swarmer_api::responses::StackSummary;
 use swarmer_plan::deploys::DeploySummary;
+use swarmer_plan::deploys::backups::BackupLink;
 use swarmer_plan::deploys::verdict::DeployResult;
 use swarmer_plan::spec::stack::Stack;
 use swarmer_runtime::http_client::{Request, escape_path};
@@ -13,7 +14,7 @@ use swarmer_runtime::task::clock;
 
 use crate::client::connect::{self, Connect};
 use crate::client::project::ProjectOptions;
-use crate::client::stacks::{Options, StackClient, Timeout, explain};
+use crate::client::stacks::{Options, StackClient, Timeout, backup_advice, explain};
 use crate::failure::Failure;
 use crate::terminal::table::{Table, clean};
 use crate::terminal::{consent, output};
@@ -158,6 +159,14 @@ fn details(deploy: &DeploySummary) -> String {
     text
 }
 
+fn backup_note(backup: &BackupLink) -> String {
+    match (backup.time, backup.ids.is_empty()) {
+        (None, _) => "its backup failed".to_owned(),
+        (Some(_), true) => "its backup has expired".to_owned(),
+        (Some(_), false) => format!("after backup {}", backup.ids.join(" and ")),
+    }
+}
+
 async fn list(connect: &Connect<'_>) -> Result<(), Failure> {
     let client = connect.operator()?;
     let stacks: BTreeMap<String, StackSummary> =
@@ -194,7 +203,22 @@ async fn history(name: &str, connect: &Connect<'_>) -> Result<(), Failure> {
     let undone = deploys
         .iter()
         .find(|one| one.report.rollback_deploy == Some(newest.number));
-    let details = details(undone.unwrap_or(newest));
+    let mut details = details(undone.unwrap_or(newest));
+    // The backup of a rollback or a retry may already contain the damage that the user wants to undo.
+    let releases = deploys.iter().filter(|one| {
+        one.back_to.is_none()
+            && one
+                .report
+                .backup
+                .as_ref()
+                .is_some_and(|backup| !backup.is_retry)
+    });
+    if let Some(advice) = releases
+        .chain(&deploys)
+        .find_map(|one| backup_advice(name, one))
+    {
+        details = format!("{details}\n{advice}\n");
+    }
     // As in a log, the newest is the nearest to the prompt.
     deploys.reverse();
     let mut table = Table::new(&["DEPLOY", "WHEN (UTC)", "BY", "STATE", "CHANGES"]);
@@ -203,6 +227,7 @@ async fn history(name: &str, connect: &Connect<'_>) -> Result<(), Failure> {
         let back = deploy.back_to.map(|number| format!("rollback to {number}"));
         let what: Vec<String> = back
             .into_iter()
+            .chain(deploy.report.backup.as_ref().map(backup_note))
             .chain(deploy.report.reason.or(deploy.error))
             .chain(deploy.changes)
             .collect();

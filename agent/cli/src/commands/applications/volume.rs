@@ -4,6 +4,7 @@ mod adopt;
 mod backups;
 pub(crate) mod pins;
 mod restore;
+mod several;
 
 use adopt::AdoptArguments;
 use backups::{companions, names};
@@ -47,8 +48,11 @@ pub enum VolumeCommand {
     },
     /// Move a volume and its services to another node. The services stop only for the final sync
     Move {
-        /// The name of the volume
+        /// The name of the volume, or of the stack with --stack
         volume: String,
+        /// Move all volumes of a stack to one node
+        #[arg(long)]
+        stack: bool,
         /// The target node. If omitted, the cluster chooses one, and moves the volume even if the downtime will be long
         node: Option<String>,
         /// Move even if a service leaves data behind in a volume that is anonymous, not pinned, or bound to a host path
@@ -87,8 +91,11 @@ pub enum VolumeCommand {
 
 #[derive(Args)]
 pub struct BackupArguments {
-    /// The name of the volume
+    /// The name of the volume, or of the stack with --stack
     volume: String,
+    /// Back up all volumes of a stack at one moment
+    #[arg(long, conflicts_with_all = ["to", "env", "before"])]
+    stack: bool,
     /// The interval between backups, such as 1h (initially 15m). It applies to all volumes that are backed up together. `off` disables scheduled backups, and no backup is made now
     #[arg(long, value_name = "INTERVAL", value_parser = interval)]
     every: Option<u64>,
@@ -141,6 +148,9 @@ fn in_project(volume: &str) -> Option<String> {
 
 pub(crate) async fn run(mut command: VolumeCommand, connect: &Connect<'_>) -> Result<(), Failure> {
     let client = connect.operator()?;
+    if let Some(done) = Box::pin(several::run(&command, &client, connect.json())).await {
+        return done;
+    }
     let is_unknown = async |volume: &str| {
         let answer = client
             .send(Request::get(&(path("", volume) + "?stale")))
@@ -154,7 +164,10 @@ pub(crate) async fn run(mut command: VolumeCommand, connect: &Connect<'_>) -> Re
     {
         *volume = full;
     }
-    Box::pin(carry_out(&command, client, connect.json())).await
+    match Box::pin(carry_out(&command, client.clone(), connect.json())).await {
+        Err(failure) => Err(several::suggest_flag(&command, &client, failure).await),
+        done => done,
+    }
 }
 
 async fn carry_out(
@@ -162,7 +175,6 @@ async fn carry_out(
     client: AgentClient,
     json: bool,
 ) -> Result<(), Failure> {
-    let to = |node: &Option<String>| format!("?to={}", escape(node.as_deref().unwrap_or_default()));
     let (volume, kind, path, body) = match command {
         VolumeCommand::Ls { volume } => return list(&client, volume.as_deref(), json).await,
         VolumeCommand::Key { volume } => {
@@ -186,10 +198,11 @@ async fn carry_out(
             volume,
             node,
             force,
+            ..
         } => (
             volume,
             VolumeJobKind::Move,
-            path("-move", volume) + &to(node) + if *force { "&force" } else { "&check" },
+            path("-move", volume) + &move_query(node.as_deref(), *force),
             String::new(),
         ),
         VolumeCommand::Backup(backup) => (
@@ -214,6 +227,11 @@ async fn carry_out(
             &companions(&client, volume).await.unwrap_or_default(),
         ),
     }
+}
+
+fn move_query(node: Option<&str>, force: bool) -> String {
+    let option = if force { "force" } else { "check" };
+    format!("?to={}&{option}", escape(node.unwrap_or_default()))
 }
 
 /// Says what has happened to the `others` in the group of the volume that is `done`.
@@ -250,7 +268,8 @@ fn report_group(
     Ok(())
 }
 
-fn report(command: &VolumeCommand, done: &Summary, json: bool) -> Result<(), Failure> {
+/// Fails if the job has ended without an error, but not with the result that the command asked for.
+fn check(command: &VolumeCommand, done: &Summary) -> Result<(), Failure> {
     let volume = &done.name;
     if let (VolumeCommand::Backup(backup), Some(damage)) = (command, &done.backup_health.damage)
         && backup.every != Some(0)
@@ -264,13 +283,10 @@ fn report(command: &VolumeCommand, done: &Summary, json: bool) -> Result<(), Fai
             "Run `swarmer status` for the next step.",
         ));
     }
-    match (command, &done.newest) {
-        (
-            VolumeCommand::Move {
-                node: Some(node), ..
-            },
-            _,
-        ) if !node.eq_ignore_ascii_case(&done.owner) && node.parse().ok() != done.node => {
+    match command {
+        VolumeCommand::Move {
+            node: Some(node), ..
+        } if !node.eq_ignore_ascii_case(&done.owner) && node.parse().ok() != done.node => {
             Err(Failure::not(
                 format!(
                     "{volume} is now on {}, not on the requested node, because a newer request overrode this one",
@@ -279,6 +295,14 @@ fn report(command: &VolumeCommand, done: &Summary, json: bool) -> Result<(), Fai
                 "",
             ))
         }
+        _ => Ok(()),
+    }
+}
+
+fn report(command: &VolumeCommand, done: &Summary, json: bool) -> Result<(), Failure> {
+    check(command, done)?;
+    let volume = &done.name;
+    match (command, &done.newest) {
         _ if json => output::json(done),
         (VolumeCommand::Backup(backup), _) if backup.every == Some(0) => {
             output::line(&format!("Scheduled backups of {volume} are disabled."))

@@ -118,6 +118,7 @@ mod tests {
                 snapshot: "270d9145abcdef".to_owned(),
                 paused: 0,
                 asked: false,
+                before_deploy: false,
             }),
             is_checked: true,
         };

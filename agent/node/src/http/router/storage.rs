@@ -2,7 +2,7 @@
 
 use swarmer_http::endpoint::{Endpoint, STALE, operator};
 
-use crate::http::swarmer::volumes::{self, backups, pins, restores};
+use crate::http::swarmer::volumes::{self, backups, pins, restores, several};
 use crate::http::swarmer::{losses, offsite};
 
 #[rustfmt::skip]
@@ -56,6 +56,37 @@ pub(super) fn pinned_volumes() -> Vec<Endpoint> {
             .on("GET", volumes::key).says("Returns the password that encrypts a volume's backups").query(STALE),
         operator("/v1/swarmer/recovery/losses")
             .on("GET", losses::list).says("Lists the volumes whose node is gone, and the images and deploys that no server has"),
+    ]
+}
+
+#[rustfmt::skip]
+pub(super) fn several_volumes() -> Vec<Endpoint> {
+    const TO: (&str, &str) = ("to", "Node to restore to (default: each volume's node, or any node if that one is unavailable)");
+    const TIMES: &str = r#"{"shop_db": 1798285745974}"#;
+    vec![
+        operator("/v1/swarmer/volumes-copy-stack/{name}")
+            .on("PUT", backups::back_up_stack).says("Starts a backup of a stack's volumes at one moment, updates their interval, and returns their names")
+            .body(r#"{"every": 900000}"#),
+        operator("/v1/swarmer/volumes-move-stack/{name}")
+            .on("PUT", several::move_stack).says("Starts moving a stack's volumes to one node, and returns the names of those that move").query(&[
+                ("to", "Destination node (default: any other node)"),
+                ("check", "Refuse if a service would leave data behind that cannot move (the default with `to`)"),
+                ("force", "Move even if a service leaves data behind"),
+            ]),
+        operator("/v1/swarmer/volumes-restore-stack/{name}")
+            .on("GET", several::choose_for_stack).says("Returns the backups that a restore of a stack would use").query(&[
+                ("backup", "ID of a backup of one of the volumes (default: the newest moment at which all were backed up)"),
+            ])
+            .on("PUT", several::restore_stack).says("Starts restoring a stack's volumes from the backups of these times, which replaces their current data").query(&[TO])
+            .body(TIMES),
+        operator("/v1/swarmer/volumes-restore-node/{name}")
+            .on("GET", several::choose_for_node).says("Returns the backups that a restore of a lost node's volumes would use")
+            .on("PUT", several::restore_node).says("Starts restoring a lost node's volumes on other nodes, from the backups of these times").query(&[TO])
+            .body(TIMES),
+        operator("/v1/swarmer/volumes-undo-stack/{name}")
+            .on("GET", several::show_undo).says("Returns, for each volume of a stack, its part of the latest restore")
+            .on("PUT", several::undo).says("Starts undoing the restores of these times, and sets the volumes' current data aside")
+            .body(TIMES),
     ]
 }
 

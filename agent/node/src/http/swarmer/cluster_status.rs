@@ -13,12 +13,14 @@ use swarmer_core::state::State;
 use swarmer_http::base::{Outcome, Problem, Reply, Request, parse_uint, read};
 use swarmer_http::consul::status::lease_check;
 use swarmer_plan::access::visibility::limit_status;
+use swarmer_plan::deploys::DEPLOYS;
 use swarmer_plan::health;
 use swarmer_plan::services::failures;
 use swarmer_plan::volumes::{VOLUMES, refresh_pinned};
 use swarmer_runtime::task::clock;
 
 use crate::http::Api;
+use crate::proxy;
 
 /// After this the reply contains only what this node knows itself.
 const PATIENCE: Duration = Duration::from_secs(3);
@@ -26,6 +28,8 @@ const PATIENCE: Duration = Duration::from_secs(3);
 pub(crate) async fn status(api: Api, request: Request) -> Outcome {
     let mut status = current_status(&api).await;
     if let Some(stack) = request.caller.deployer_stack() {
+        // What a dead node means for the volumes and URLs of other stacks is not for a deployer.
+        status.findings = health::findings(&status);
         limit_status(&mut status, stack, &*api.features().swarm_services().await);
     }
     Ok(Reply::json(request.pretty(), &status))
@@ -40,11 +44,11 @@ pub(super) async fn current_status(api: &Api) -> ClusterStatus {
     {
         refresh_pinned(&mut status, &recorded);
     }
-    with_findings(status)
+    with_findings(api, status)
 }
 
 pub(crate) async fn cluster_status(api: &Api) -> ClusterStatus {
-    with_findings(status_without_findings(api).await)
+    with_findings(api, status_without_findings(api).await)
 }
 
 /// The findings about routes whose requests fail. There are none while the cluster has no leader.
@@ -52,9 +56,25 @@ pub(super) async fn failing_routes(api: &Api) -> Vec<Finding> {
     health::failing_routes(&status_without_findings(api).await)
 }
 
-fn with_findings(mut status: ClusterStatus) -> ClusterStatus {
+fn with_findings(api: &Api, mut status: ClusterStatus) -> ClusterStatus {
     status.findings = health::findings(&status);
+    health::explain_lost_volumes(&mut status, || applications(api).unwrap_or_default());
     status
+}
+
+/// `None` if the proxy is off.
+fn applications(api: &Api) -> Option<health::Applications> {
+    let state = api.store().state();
+    let sites = proxy::sites(&state, &proxy::setting(&state).ok()??, api.node()).ok()?;
+    let urls = sites.sites.iter().flat_map(|site| {
+        let places = site.places.iter();
+        places.map(|place| (site.name.clone(), format!("https://{place}")))
+    });
+    let stacks = DEPLOYS.entries(&state).map(|(name, ..)| name.to_owned());
+    Some(health::Applications {
+        stacks: stacks.collect(),
+        urls: urls.collect(),
+    })
 }
 
 async fn status_without_findings(api: &Api) -> ClusterStatus {

@@ -4,6 +4,7 @@
 pub(crate) mod backups;
 pub(crate) mod pins;
 pub(crate) mod restores;
+pub(crate) mod several;
 
 use serde_json::json;
 use swarmer_api::responses::VolumeDetails;
@@ -115,17 +116,25 @@ pub(crate) async fn move_to(api: Api, request: Request) -> Outcome {
     let preferred = request.query.get("prefer").unwrap_or_default().split(',');
     let away = VolumeRequest::Evacuate(preferred.filter_map(|id| id.parse().ok()).collect());
     let wanted = target(&api, &request)?.map_or(away, VolumeRequest::Move);
+    record_move_options(&api, &request, &[name]).await?;
+    ask(&api, name, &wanted).await
+}
+
+/// Records whether the next move of these volumes may leave other data behind.
+async fn record_move_options(api: &Api, request: &Request, names: &[&str]) -> Result<(), Problem> {
     let query = &request.query;
     let is_forced = query.has("force");
     let is_checked = (query.some("to").is_some() || query.has("check")) && !is_forced;
     pinning::change(api.store(), |pins| {
-        pins.checked_moves.retain(|other| other != name);
-        pins.checked_moves.extend(is_checked.then(|| name.into()));
-        pins.forced_moves.retain(|other| other != name);
-        pins.forced_moves.extend(is_forced.then(|| name.into()));
+        for &name in names {
+            pins.checked_moves.retain(|other| other != name);
+            pins.checked_moves.extend(is_checked.then(|| name.into()));
+            pins.forced_moves.retain(|other| other != name);
+            pins.forced_moves.extend(is_forced.then(|| name.into()));
+        }
     })
     .await?;
-    ask(&api, name, &wanted).await
+    Ok(())
 }
 
 pub(super) async fn ask(api: &Api, name: &str, request: &VolumeRequest) -> Outcome {

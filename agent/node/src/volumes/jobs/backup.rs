@@ -2,34 +2,31 @@
 //! restic repository. Only that counts as a backup, so an interrupted job harms no earlier one (V3).
 
 mod maintenance;
+mod parts;
 mod repository;
 
 use std::collections::BTreeMap;
 
 use maintenance::Attempt;
-use swarmer_core::model::{NodeId, duration, size};
-use swarmer_plan::volumes::{
-    Backup, BackupSize, BackupState, Shrinkage, Volume, kept_or_held, pre_backup_services,
-};
-use swarmer_runtime::pki::random;
+pub(super) use parts::run;
+use swarmer_core::model::size;
+use swarmer_plan::volumes::{Backup, BackupSize, BackupState, Shrinkage, Volume, kept_or_held};
 use swarmer_runtime::task::{Chain, clock};
 
 use super::Work;
-use super::transfer::{Transfer, catch_up};
 use crate::volumes::backup_state;
-use crate::volumes::commands::{ContainerCommand, CopierCommand, ResticCommand};
+use crate::volumes::commands::ResticCommand;
 use crate::volumes::error::{Result, VolumeError, refused};
 
 /// The new backup of each volume.
 type NewBackups = BTreeMap<String, (Backup, BackupSize)>;
 
 impl Work {
-    /// Backs up the volumes through the server `backup_server`. If that fails with new settings, they are undone.
-    pub(super) async fn backup(&mut self, backup_server: NodeId) -> Result {
-        let Err(error) = Box::pin(self.back_up(backup_server)).await else {
-            return Ok(());
+    /// Undoes the backup settings that no backup has confirmed, and adds that to the error of the failed backup.
+    async fn revert_settings(&mut self, error: VolumeError) -> VolumeError {
+        let Ok(states) = backup_state::read(&self.context.store) else {
+            return error;
         };
-        let states = backup_state::read(&self.context.store)?;
         let revert =
             |name: &str, volume: &mut Volume| states.of(name, volume).revert_settings(volume);
         let mut volumes = self.volumes.iter();
@@ -41,79 +38,9 @@ impl Work {
                 .is_ok()
         {
             let why = Chain(&error);
-            return Err(refused(format!(
-                "{why}. The new backup settings were not saved"
-            )));
+            return refused(format!("{why}. The new backup settings were not saved"));
         }
-        Err(error)
-    }
-
-    async fn back_up(&mut self, server: NodeId) -> Result {
-        let before = self.volumes.clone();
-        let requested = before.values().any(|volume| volume.request.is_some());
-        let attempt = |volume, time| Attempt {
-            volume,
-            server,
-            time,
-            requested,
-        };
-        let (mut transfers, mut short, mut host) = (Vec::new(), false, None);
-        for (name, volume) in &before {
-            let (mut owner, mirror) =
-                (self.link_owner(name).await?, self.link(server, name).await?);
-            let opened = self.open_repository(attempt(name, 0)).await?;
-            (short, host) = (short || opened.0, opened.1);
-            if !volume.schedule.before.is_empty() {
-                let services = pre_backup_services(name, volume, &self.services);
-                let order = ContainerCommand::Run(services, volume.schedule.before.clone());
-                owner.containers::<()>(order).await?;
-            }
-            transfers.push(Transfer::begin(name, owner, mirror).await?);
-        }
-        catch_up(&mut transfers, false).await?;
-        let time = clock::unix_millis();
-        let paused = last_pass(&mut transfers).await?;
-        for transfer in &mut transfers {
-            let token = random::u64();
-            transfer.to.copier::<()>(CopierCommand::Seal(token)).await?;
-            transfer
-                .from
-                .copier::<()>(CopierCommand::Seal(token))
-                .await?;
-        }
-
-        let store = &self.context.store;
-        backup_state::change(store, &before, |_, _, state| {
-            state.interrupted.extend(host.clone())
-        })
-        .await?;
-        let mut new = NewBackups::new();
-        for (name, transfer) in before.keys().zip(&transfers) {
-            let stored = match self.store(attempt(name, time)).await {
-                Ok(stored) => stored,
-                Err(error) => {
-                    self.examine_failure(attempt(name, time), &error, host.as_deref())
-                        .await;
-                    return Err(error);
-                }
-            };
-            let (bytes, files, snapshot) = (transfer.bytes, stored.files, stored.snapshot);
-            let backup = Backup {
-                time,
-                snapshot,
-                paused,
-                asked: requested,
-            };
-            new.insert(name.clone(), (backup, BackupSize { time, bytes, files }));
-        }
-        self.record_backups(&new, short).await?;
-        for (name, volume) in &before {
-            let previous = volume.backups.last().map(|backup| backup.time);
-            if self.maintain(attempt(name, time), previous, short).await {
-                self.record_finished(name, host.as_deref()).await;
-            }
-        }
-        Ok(())
+        error
     }
 
     /// Records that this job has left no lock in the repository.
@@ -200,26 +127,4 @@ impl Work {
         }
         Ok(())
     }
-}
-
-/// Copies the last changes, and returns how long the containers were paused, in milliseconds.
-async fn last_pass(transfers: &mut [Transfer]) -> Result<u64> {
-    let begun = clock::now();
-    for transfer in &mut *transfers {
-        transfer
-            .from
-            .containers::<()>(ContainerCommand::Pause)
-            .await?;
-    }
-    for transfer in &mut *transfers {
-        transfer.pass(false).await?;
-    }
-    // A container with several volumes was paused by the first transfer.
-    for transfer in transfers.iter_mut().rev() {
-        transfer
-            .from
-            .containers::<()>(ContainerCommand::Resume)
-            .await?;
-    }
-    Ok(duration::millis(begun.elapsed()))
 }

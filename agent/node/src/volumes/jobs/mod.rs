@@ -53,13 +53,17 @@ pub(super) struct Work {
 }
 
 impl Work {
-    pub(super) async fn run(mut self, job: Job) {
+    /// A backup is made at the same moment as those of the `companions`, each of which has its backup server.
+    pub(super) async fn run(mut self, job: Job, mut companions: Vec<(Self, NodeId)>) {
         let kind = job.kind();
         let done = match job {
             Job::Adopt(name, node) => self.adopt(&name, node).await,
             Job::Label => self.start_services().await,
             Job::Move { to, urgent } => self.move_to(to, urgent).await,
-            Job::Backup { backup_server } => self.backup(backup_server).await,
+            Job::Backup { backup_server } => {
+                companions.insert(0, (self, backup_server));
+                return Box::pin(backup::run(companions)).await;
+            }
             Job::Restore {
                 backup_server,
                 to,
@@ -69,6 +73,11 @@ impl Work {
             Job::Undo(time) => self.undo(time).await,
             Job::SetAside(name, node) => self.set_aside(&name, node).await,
         };
+        self.end(kind, done).await;
+    }
+
+    /// Records the result, and releases the volumes.
+    async fn end(&mut self, kind: VolumeJobKind, done: Result) {
         let failure = done.err().map(|error| Failure {
             time: clock::unix_millis(),
             why: Chain(&error).to_string(),

@@ -174,6 +174,7 @@ impl Work {
             },
             pins: &Pins::default(),
             services: &self.services,
+            planned: &[],
             nodes: &self.nodes,
             now: clock::unix_millis(),
         };

@@ -62,8 +62,14 @@ impl Transfer {
         Ok(pass.took)
     }
 
+    /// Pauses the volume's containers, unless [`catch_up`] has found that unnecessary.
+    pub(super) async fn pause(&mut self) -> Result {
+        self.pause_ends = self.pause_ends.map(|_| clock::now() + LONGEST_STOP);
+        self.from.containers(ContainerCommand::Pause).await
+    }
+
     /// Ends the transfer so that the next one can build on the mirror.
-    async fn seal(&mut self) -> Result {
+    pub(super) async fn seal(&mut self) -> Result {
         let token = random::u64();
         self.to.copier::<()>(CopierCommand::Seal(token)).await?;
         self.from.copier(CopierCommand::Seal(token)).await
@@ -88,21 +94,24 @@ pub(super) async fn check_space(names: &str, sources: &mut [Link], targets: &mut
     }
 }
 
-/// Prepares the final pass of a backup, which must follow at once. If no volume is changing, the mirrors are
-/// already consistent, and the pause and the final pass are skipped. `urgent` lifts the time limit.
-pub(super) async fn catch_up(transfers: &mut [Transfer], urgent: bool) -> Result {
+/// Prepares the final pass of a backup, which must follow soon. If no volume is changing, the mirrors are already
+/// consistent. The pause and the final pass are then skipped, if `may_skip_pause`.
+pub(super) async fn catch_up(transfers: &mut [Transfer], may_skip_pause: bool) -> Result {
+    for transfer in &mut *transfers {
+        (transfer.from.skips_pause, transfer.pause_ends) = (false, None);
+    }
     let mut took = live_passes(transfers).await?;
     if activity(transfers) == WriteActivity::Settled {
         took.push(live_pass(transfers).await?);
     }
     // All volumes must be unchanged in the same round, so that their mirrors show the same moment.
-    if activity(transfers) == WriteActivity::Unchanged {
+    if may_skip_pause && activity(transfers) == WriteActivity::Unchanged {
         for transfer in transfers {
             transfer.from.skips_pause = true;
         }
         return Ok(());
     }
-    let is_limited = !urgent && is_in_use(transfers).await?;
+    let is_limited = is_in_use(transfers).await?;
     if let Some(why) = final_pass_refusal(&took, files(transfers), is_limited) {
         for transfer in transfers {
             transfer.seal().await?;
@@ -113,6 +122,15 @@ pub(super) async fn catch_up(transfers: &mut [Transfer], urgent: bool) -> Result
         transfer.pause_ends = is_limited.then(|| clock::now() + LONGEST_STOP);
     }
     Ok(())
+}
+
+/// Whether the volumes have not changed since [`catch_up`] decided to skip their pause.
+pub(super) async fn are_still_unchanged(transfers: &mut [Transfer]) -> Result<bool> {
+    for transfer in &mut *transfers {
+        transfer.from.skips_pause = false;
+    }
+    live_pass(transfers).await?;
+    Ok(activity(transfers) == WriteActivity::Unchanged)
 }
 
 /// Prepares the final pass of a move. `urgent` lifts the time limit.
@@ -130,7 +148,7 @@ pub(super) async fn catch_up_for_move(transfers: &mut [Transfer], urgent: bool) 
 }
 
 /// Copies while the services run, until the passes are short or stop getting shorter. Returns their durations.
-async fn live_passes(transfers: &mut [Transfer]) -> Result<Vec<Duration>> {
+pub(super) async fn live_passes(transfers: &mut [Transfer]) -> Result<Vec<Duration>> {
     let mut took = Vec::new();
     loop {
         took.push(live_pass(transfers).await?);

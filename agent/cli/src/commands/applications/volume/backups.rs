@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use serde_json::json;
 use swarmer_api::responses::VolumeDetails;
 use swarmer_core::model::size;
-use swarmer_plan::volumes::{Backup, Summary, backup_group};
+use swarmer_plan::volumes::{Backup, RestoreChoice, Summary, backup_group};
 use swarmer_runtime::http_client::{AgentClient, Request};
 use swarmer_runtime::task::clock;
 
@@ -27,23 +27,32 @@ pub(super) async fn companions(
     Ok(all)
 }
 
+/// These volumes, followed by their [`companions`].
+pub(super) async fn with_companions(
+    client: &AgentClient,
+    volumes: &[&String],
+) -> Result<Vec<Summary>, Failure> {
+    let mut all: Vec<Summary> = connect::read(client, VOLUMES).await?;
+    let groups = volumes.iter().flat_map(|name| backup_group(name, &all));
+    let linked: BTreeSet<String> = groups.collect();
+    all.retain(|one| linked.contains(&one.name));
+    all.sort_by_key(|one| !volumes.contains(&&one.name));
+    Ok(all)
+}
+
 pub(super) fn names<'a>(names: impl IntoIterator<Item = &'a String>) -> String {
     let names: Vec<&str> = names.into_iter().map(String::as_str).collect();
     names.join(", ")
 }
 
-/// Describes which volumes and services a restore of the backup that was made at `time` affects.
+/// Describes which volumes and services a restore of these volumes' backups from `time` affects.
 pub(super) async fn restore_effects(
     client: &AgentClient,
-    volume: &str,
+    volumes: &[&String],
     time: u64,
 ) -> Result<Vec<String>, Failure> {
-    let others = companions(client, volume)
-        .await?
-        .into_iter()
-        .map(|other| other.name);
     let (mut restored, mut services, mut notes) = (Vec::new(), BTreeSet::new(), Vec::new());
-    for name in [volume.to_owned()].into_iter().chain(others) {
+    for Summary { name, .. } in with_companions(client, volumes).await? {
         let details: VolumeDetails = connect::read(client, &path("", &name)).await?;
         if details.summary.backup_health.incomplete.contains(&time) {
             notes.push(format!("This backup of {name} is incomplete, so the restore will fail. Choose another one with --backup."));
@@ -51,9 +60,7 @@ pub(super) async fn restore_effects(
         services.extend(details.summary.services);
         match details.backups.iter().any(|backup| backup.time == time) {
             true => restored.push(name),
-            false => notes.push(format!(
-                "{name} has no backup from that time, and stays as it is."
-            )),
+            false => notes.push(RestoreChoice::stays(&name)),
         }
     }
     let mut lines = vec![format!(

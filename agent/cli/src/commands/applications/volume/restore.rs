@@ -27,22 +27,28 @@ const OLD_LEADER: &str = "that copy is gone";
 
 #[derive(Args)]
 pub struct RestoreArguments {
-    /// The name of the volume
+    /// The name of the volume, of the stack with --stack, or of the lost node with --from-node
     pub(super) volume: String,
+    /// Restore all volumes of a stack, from backups of one moment
+    #[arg(long, conflicts_with = "new_name")]
+    pub(super) stack: bool,
+    /// Restore all volumes of a node that is unreachable or was removed, each from its newest backup
+    #[arg(long, conflicts_with_all = ["stack", "backup", "new_name", "undo"])]
+    pub(super) from_node: bool,
     /// The node to restore to. Default: the volume's current node, or any node if that one is lost
-    node: Option<String>,
+    pub(super) node: Option<String>,
     /// Restore this backup instead of the newest complete one. `swarmer volume ls VOLUME` lists the IDs
     #[arg(long, alias = "copy", value_name = "ID")]
-    backup: Option<String>,
+    pub(super) backup: Option<String>,
     /// Restore into a new Docker volume with this name. The pinned volume and its services are not touched
     #[arg(long = "as", value_name = "NEW")]
     new_name: Option<String>,
     /// Bring back the data from just before the latest restore. The current data is set aside
     #[arg(long, conflicts_with_all = ["node", "backup", "new_name"])]
-    undo: bool,
+    pub(super) undo: bool,
     /// Do not ask for confirmation. Required when there is no terminal
     #[arg(long)]
-    yes: bool,
+    pub(super) yes: bool,
 }
 
 pub(super) async fn run(
@@ -63,7 +69,7 @@ pub(super) async fn run(
         return separate(client, &route, volume, new, json).await;
     }
     let mut costs = vec![format!("The backup was made at {}.", when(time))];
-    costs.extend(backups::restore_effects(client, volume, time).await?);
+    costs.extend(backups::restore_effects(client, &[volume], time).await?);
     consent::confirm(&format!("Restore {volume}"), &costs, *yes, json)?;
     let earlier = undo_state(client, volume).await.unwrap_or_default().next;
     connect::ask(
@@ -76,7 +82,7 @@ pub(super) async fn run(
         return output::json(&done);
     }
     print_nodes(client, &done).await?;
-    print_undone_jobs(client, &done).await?;
+    print_undone_jobs(client, &done.services).await?;
     match undo_state(client, volume).await.unwrap_or_default().next {
         Some(point) if Some(point.time) != earlier.map(|earlier| earlier.time) => {
             output::line(&format!(
@@ -87,7 +93,7 @@ pub(super) async fn run(
     }
 }
 
-fn when(time: u64) -> String {
+pub(super) fn when(time: u64) -> String {
     let ago = duration::ago(clock::unix_millis().saturating_sub(time));
     format!("{} UTC, {ago}", clock::utc(time))
 }
@@ -115,13 +121,16 @@ async fn print_nodes(client: &AgentClient, done: &Summary) -> Result<(), Failure
 }
 
 /// Names the jobs, such as migrations, whose changes the restored data lacks. A restore runs none of them.
-async fn print_undone_jobs(client: &AgentClient, done: &Summary) -> Result<(), Failure> {
+pub(super) async fn print_undone_jobs(
+    client: &AgentClient,
+    services: &BTreeSet<String>,
+) -> Result<(), Failure> {
     // The restore has succeeded, even if the stacks cannot be read now.
     let stacks: BTreeMap<String, StackSummary> = connect::read(client, "/v1/swarmer/stacks/")
         .await
         .unwrap_or_default();
     let is_affected = |stack: &&String| {
-        done.services
+        services
             .iter()
             .any(|service| name_in_file(service, stack).is_some())
     };
@@ -141,16 +150,20 @@ async fn print_undone_jobs(client: &AgentClient, done: &Summary) -> Result<(), F
 }
 
 /// Explains the answer of a server that does not have the route. Other answers with 404 are about a node or a volume.
-fn explain_old_server(failure: Failure) -> Failure {
+pub(super) fn explain_unknown_route(failure: Failure, advice: &str) -> Failure {
     match &failure {
         Failure::Refused {
             status: 404, text, ..
         } if !text.contains('"') && !text.contains('`') => Failure::not(
             "nothing was changed: the server does not know this request",
-            OLD_SERVERS,
+            advice,
         ),
         _ => failure,
     }
+}
+
+fn explain_old_server(failure: Failure) -> Failure {
+    explain_unknown_route(failure, OLD_SERVERS)
 }
 
 async fn separate(
@@ -195,13 +208,13 @@ async fn separate(
     ))
 }
 
-async fn undo_state(client: &AgentClient, volume: &str) -> Result<UndoState, Failure> {
+pub(super) async fn undo_state(client: &AgentClient, volume: &str) -> Result<UndoState, Failure> {
     let state = connect::read(client, &path("-undo", volume)).await;
     state.map_err(explain_old_server)
 }
 
 /// Describes what the undo does to each volume of the group.
-fn undo_effects(point: &UndoPoint, group: &[Summary]) -> Vec<String> {
+pub(super) fn undo_effects(point: &UndoPoint, group: &[Summary]) -> Vec<String> {
     let (affected, others): (Vec<_>, Vec<_>) = group
         .iter()
         .partition(|one| point.previous.contains_key(&one.name));
@@ -287,15 +300,20 @@ async fn undo(
     }
     print_nodes(client, &done).await?;
     let state = undo_state(client, volume).await.unwrap_or_default();
-    for place in state.undone.iter().flat_map(|point| &point.set_aside) {
-        output::line(&format!(
-            "The replaced data stays in {place} until you delete it."
-        ))?;
-    }
+    print_set_aside(state.undone.iter().flat_map(|point| &point.set_aside))?;
     state.next.map_or(Ok(()), |earlier| {
         output::line(&format!(
             "Another --undo would also undo the restore at {}.",
             when(earlier.time)
         ))
     })
+}
+
+pub(super) fn print_set_aside<'p>(
+    places: impl IntoIterator<Item = &'p String>,
+) -> Result<(), Failure> {
+    let line = |place| format!("The replaced data stays in {place} until you delete it.");
+    places
+        .into_iter()
+        .try_for_each(|place| output::line(&line(place)))
 }

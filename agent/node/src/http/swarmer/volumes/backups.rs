@@ -1,12 +1,13 @@
 //! `/v1/swarmer/volumes-copy`, `volumes-adopt` and `volumes-release`: backup settings, repositories and held backups.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Deserialize;
 use swarmer_http::base::{Outcome, Problem, Reply, Request};
-use swarmer_plan::volumes::{Summary, Volume, VolumeJobKind, VolumeRequest, backup_group};
+use swarmer_plan::volumes::{Volume, VolumeJobKind, VolumeRequest, Volumes, backup_group};
 use swarmer_runtime::task::clock;
 
+use super::several::stack_volumes;
 use super::{details, named, record_event};
 use crate::http::Api;
 use crate::volumes::record::{self, Environment};
@@ -25,6 +26,57 @@ struct ScheduleChange {
     env: Environment,
 }
 
+impl ScheduleChange {
+    fn of(request: &Request) -> Result<Self, Problem> {
+        let change = match request.body.is_empty() {
+            true => Self::default(),
+            false => serde_json::from_slice(&request.body)
+                .map_err(|error| Problem::Bad(format!("invalid backup schedule: {error}")))?,
+        };
+        match change.every {
+            Some(1..SHORTEST_INTERVAL) => Err(Problem::bad("the minimum interval is 10 s")),
+            _ => Ok(change),
+        }
+    }
+}
+
+/// Remembers the settings of these volumes, so that they apply again if the first backup with the new ones fails.
+async fn before_new_settings(
+    api: &Api,
+    volumes: &BTreeMap<String, Volume>,
+    every: Option<u64>,
+) -> Result<(), VolumeError> {
+    backup_state::change(api.store(), volumes, |_, volume, state| match every {
+        // No backup follows that could confirm the settings, and a later failure must not enable the schedule.
+        Some(0) => state.confirm_settings(),
+        _ => state.remember_settings(volume),
+    })
+    .await
+}
+
+/// Gives the volumes in `scheduled` the new interval, and requests a backup of `names` unless that interval is 0.
+fn ask_with_interval(
+    all: &mut Volumes,
+    names: &BTreeSet<String>,
+    scheduled: &BTreeMap<String, Volume>,
+    every: Option<u64>,
+) -> Result<(), VolumeError> {
+    for name in names {
+        all.check_not_moving(name).map_err(VolumeError::Refused)?;
+    }
+    let volumes = all.volumes.iter_mut();
+    for (_, volume) in volumes.filter(|(name, _)| scheduled.contains_key(*name)) {
+        volume.schedule.every = every.unwrap_or(volume.schedule.every);
+        if every == Some(0) {
+            volume.failures.remove(&VolumeJobKind::Backup);
+        }
+    }
+    for name in names.iter().filter(|_| every != Some(0)) {
+        all.ask(name, &VolumeRequest::Backup, clock::unix_millis());
+    }
+    Ok(())
+}
+
 /// The volumes that are backed up together with `name`, including itself.
 async fn group(api: &Api, name: &str) -> Result<BTreeMap<String, Volume>, Problem> {
     let mut all = record::read(api.store()).await?;
@@ -36,14 +88,7 @@ async fn group(api: &Api, name: &str) -> Result<BTreeMap<String, Volume>, Proble
 /// The interval applies to the whole group. The command and the repository belong to the named volume.
 pub(crate) async fn back_up(api: Api, request: Request) -> Outcome {
     let (name, before) = named(&api, &request).await?;
-    let change = match request.body.is_empty() {
-        true => ScheduleChange::default(),
-        false => serde_json::from_slice(&request.body)
-            .map_err(|error| Problem::Bad(format!("invalid backup schedule: {error}")))?,
-    };
-    if matches!(change.every, Some(1..SHORTEST_INTERVAL)) {
-        return Err(Problem::bad("the minimum interval is 10 s"));
-    }
+    let change = ScheduleChange::of(&request)?;
     let key = api.parts().authority()?.data_key();
     // The same address alone keeps its login.
     let is_new = |address: &String| *address != before.schedule.to.shown || !change.env.is_empty();
@@ -65,20 +110,10 @@ pub(crate) async fn back_up(api: Api, request: Request) -> Outcome {
     }
     let group = group(&api, name).await?;
     if change.every.is_some() || change.before.is_some() || to.is_some() {
-        backup_state::change(api.store(), &group, |_, volume, state| match change.every {
-            // No backup follows that could confirm the settings, and a later failure must not enable the schedule.
-            Some(0) => state.confirm_settings(),
-            _ => state.remember_settings(volume),
-        })
-        .await?;
+        before_new_settings(&api, &group, change.every).await?;
     }
     record::change(api.store(), |all| {
         let volume = record::find(all, name)?;
-        if Summary::of(name, volume).is_moving() {
-            return Err(VolumeError::Refused(format!(
-                "volume {name} is being moved or restored: try again when that has finished"
-            )));
-        }
         let schedule = &mut volume.schedule;
         schedule.before = change.before.as_ref().unwrap_or(&schedule.before).clone();
         schedule.to = to.as_ref().unwrap_or(&schedule.to).clone();
@@ -86,23 +121,32 @@ pub(crate) async fn back_up(api: Api, request: Request) -> Outcome {
         if !volume.changes_repository() {
             volume.repository = volume.schedule.to.clone();
         }
-        for (_, volume) in all
-            .volumes
-            .iter_mut()
-            .filter(|(other, _)| group.contains_key(*other))
-        {
-            volume.schedule.every = change.every.unwrap_or(volume.schedule.every);
-            if change.every == Some(0) {
-                volume.failures.remove(&VolumeJobKind::Backup);
-            }
-        }
-        if change.every != Some(0) {
-            all.ask(name, &VolumeRequest::Backup, clock::unix_millis());
-        }
-        Ok(())
+        ask_with_interval(all, &[name.to_owned()].into(), &group, change.every)
     })
     .await?;
     Ok(Reply::empty())
+}
+
+/// Answers with the names of the stack's volumes.
+pub(crate) async fn back_up_stack(api: Api, request: Request) -> Outcome {
+    let (all, names) = stack_volumes(&api, &request).await?;
+    let change = ScheduleChange::of(&request)?;
+    if change.before.is_some() || change.to.is_some() || !change.env.is_empty() {
+        return Err(Problem::bad(
+            "a pre-backup command and a repository belong to one volume: name that volume instead of the stack",
+        ));
+    }
+    let summaries = all.summaries();
+    let groups = names.iter().flat_map(|name| backup_group(name, &summaries));
+    let scheduled = all.select(&groups.collect());
+    if change.every.is_some() {
+        before_new_settings(&api, &scheduled, change.every).await?;
+    }
+    record::change(api.store(), |all| {
+        ask_with_interval(all, &names, &scheduled, change.every)
+    })
+    .await?;
+    Ok(Reply::json(request.pretty(), &names))
 }
 
 #[derive(Deserialize)]

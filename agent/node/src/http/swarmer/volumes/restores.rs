@@ -32,12 +32,20 @@ fn backup_time(api: &Api, request: &Request, name: &str, volume: &Volume) -> Res
     })
 }
 
+/// Whether the volume's node is unreachable, or is no longer a member.
+pub(super) fn is_lost(api: &Api, volume: &Volume) -> bool {
+    let state = api.store().state();
+    let owner = volume
+        .owner
+        .as_ref()
+        .and_then(|owner| state.member(owner.node));
+    owner.is_none_or(|owner| owner.status != MemberStatus::Alive)
+}
+
 pub(crate) async fn in_place(api: Api, request: Request) -> Outcome {
     let (name, volume) = named(&api, &request).await?;
     let time = backup_time(&api, &request, name, &volume)?;
-    let state = api.store().state();
-    let owner = volume.owner.and_then(|owner| state.member(owner.node));
-    let lost = owner.is_none_or(|owner| owner.status != MemberStatus::Alive);
+    let lost = is_lost(&api, &volume);
     let to = target(&api, &request)?;
     record_event(&api, &request, format!("restoring volume {name}")).await;
     ask(&api, name, &VolumeRequest::Restore { time, to, lost }).await

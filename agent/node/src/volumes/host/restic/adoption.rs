@@ -27,6 +27,7 @@ fn backups(snapshots: Vec<Snapshot>) -> Vec<Backup> {
             snapshot: one.id,
             paused: 0,
             asked: false,
+            before_deploy: false,
         })
     });
     let mut backups: Vec<Backup> = backups.collect();

@@ -1,0 +1,225 @@
+//! Records the decision about each group of volumes, and starts its job.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use swarmer_core::model::NodeId;
+use swarmer_core::state::State;
+use swarmer_plan::deploys::DEPLOYS;
+use swarmer_plan::deploys::verdict::verdict_of;
+use swarmer_plan::spec::pins::{ServiceVolumes, groups};
+use swarmer_plan::volumes::{
+    Failure, Job, Next, Volume, VolumeJobKind, Volumes, VolumesInput, backup_that_delays_start,
+    joins_backup, next,
+};
+use swarmer_runtime::pki::random;
+use swarmer_runtime::task;
+
+use super::Coordinator;
+use crate::volumes::error::{Result, VolumeError};
+use crate::volumes::jobs::Work;
+use crate::volumes::{pinning, record};
+
+/// Backups share the network and the disks with services. A requested one may run in addition.
+const BACKUPS_AT_ONCE: usize = 2;
+/// Each restore runs restic, and a dead node may have had many volumes.
+const RESTORES_AT_ONCE: usize = 4;
+
+type Group = BTreeSet<String>;
+
+/// The services that running deploys have yet to write, of the stacks that have a volume without a node.
+pub(super) fn planned_services(
+    state: &State,
+    all: &Volumes,
+    present: &[ServiceVolumes],
+) -> Vec<ServiceVolumes> {
+    let new = all.volumes.values().filter(|one| one.owner.is_none());
+    let stacks: BTreeSet<&String> = new.filter_map(|one| one.stack.as_ref()).collect();
+    let of_stack = |stack: &String| {
+        let history = DEPLOYS.named(stack).read(state).ok()?.0?;
+        let newest = history.deploys.last().filter(|_| history.removed.is_none());
+        let verdict = verdict_of(state, newest?).filter(|one| one.outcome.is_none())?;
+        let services = verdict.pinned_services.into_iter();
+        Some(Vec::from_iter(
+            services.filter_map(|one| one.unless_in(stack, present)),
+        ))
+    };
+    stacks.into_iter().filter_map(of_stack).flatten().collect()
+}
+
+impl Coordinator {
+    /// `recorded` is the record at the start of the round. Each decision sees those that were made before it.
+    pub(super) async fn dispatch(&mut self, view: &VolumesInput<'_>, recorded: &Volumes) -> Result {
+        let mut volumes = view.volumes.clone();
+        let mut all = volumes.join_stack_requests(groups(volumes.volumes.keys(), view.services));
+        let is_unpinning = |name: &String| {
+            view.pins.unpinning.contains(name)
+                && volumes.volumes.get(name).is_some_and(|one| !one.stopped)
+        };
+        all.retain(|group| !group.iter().any(is_unpinning));
+        // The group with the oldest backup comes first.
+        let newest = |name: &String| Some(volumes.volumes.get(name)?.backups.last()?.time);
+        all.sort_by_key(|group| group.first().and_then(newest));
+        for group in &all {
+            let view = VolumesInput {
+                volumes: &volumes,
+                ..*view
+            };
+            let is_at_rest =
+                |group: &Group| group.iter().all(|one| volumes.is_at_rest(one, recorded));
+            if !is_at_rest(group) {
+                self.label_during_backup(&view, group);
+                continue;
+            }
+            let (decision, mut companions) = (self.within_limits(&view, group), Vec::new());
+            if matches!(decision, Next::Start(Job::Backup { .. })) {
+                for other in all.iter().filter(|one| *one != group && is_at_rest(one)) {
+                    companions
+                        .extend(joins_backup(&view, group, other).map(|server| (other, server)));
+                }
+            }
+            let changed = self.follow(&view, group, decision, &companions).await?;
+            volumes.volumes.extend(changed);
+        }
+        Ok(())
+    }
+
+    /// The decision about a group, unless too many jobs of that kind are running.
+    fn within_limits(&self, view: &VolumesInput<'_>, group: &Group) -> Next {
+        let decision = next(view, group);
+        let mut volumes = group
+            .iter()
+            .filter_map(|name| view.volumes.volumes.get(name));
+        let is_requested = volumes.any(|volume| volume.request.is_some());
+        let (kind, limit) = match &decision {
+            Next::Start(job @ Job::Backup { .. }) => {
+                (job.kind(), BACKUPS_AT_ONCE + usize::from(is_requested))
+            }
+            Next::Start(job @ Job::Restore { .. }) => (job.kind(), RESTORES_AT_ONCE),
+            _ => return decision,
+        };
+        let running = self.running.values().filter(|(other, _)| *other == kind);
+        match running.count() < limit {
+            true => decision,
+            false => Next::Nothing,
+        }
+    }
+
+    /// Records the decision and starts its job, unless the volumes have changed in the meantime. The `companions` are
+    /// backed up in the same job. Returns the records that it has changed.
+    async fn follow(
+        &mut self,
+        view: &VolumesInput<'_>,
+        group: &Group,
+        decision: Next,
+        companions: &[(&Group, NodeId)],
+    ) -> Result<BTreeMap<String, Volume>> {
+        if matches!(decision, Next::Refuse(VolumeJobKind::Move, _)) {
+            let forced = group.intersection(&view.pins.forced_moves).cloned();
+            pinning::end_forced_moves(&self.context.store, forced.collect()).await?;
+        }
+        let (mut before, job_id) = (view.volumes.select(group), random::u64());
+        for (other, _) in companions {
+            before.extend(view.volumes.select(other));
+        }
+        let mut after = before.clone();
+        for volume in after.values_mut() {
+            apply(&decision, volume, job_id, view.now);
+        }
+        if after == before {
+            return Ok(BTreeMap::new());
+        }
+        let recorded = record::change(&self.context.store, |all| {
+            if before
+                .iter()
+                .any(|(name, one)| all.volumes.get(name) != Some(one))
+            {
+                return Err(VolumeError::Replaced);
+            }
+            all.volumes.extend(after.clone());
+            Ok(())
+        });
+        match recorded.await {
+            Err(VolumeError::Replaced) => return Ok(BTreeMap::new()),
+            other => drop(other?),
+        }
+        if let Next::Start(job) = decision {
+            let kind = job.kind();
+            let work = |group| self.work(view, group, &after, (kind, job_id));
+            let companions = companions
+                .iter()
+                .map(|(other, server)| (work(other), *server));
+            let running = Box::pin(work(group).run(job, companions.collect()));
+            let running = task::spawn("job on volumes", running);
+            self.running.insert(job_id, (kind, running.abort_on_drop()));
+        }
+        Ok(after)
+    }
+
+    /// The work of a job on one group. `records` has at least the volumes of that group.
+    fn work(
+        &self,
+        view: &VolumesInput<'_>,
+        group: &Group,
+        records: &BTreeMap<String, Volume>,
+        (kind, job_id): (VolumeJobKind, u64),
+    ) -> Work {
+        let own = group
+            .iter()
+            .filter_map(|name| Some((name.clone(), records.get(name)?.clone())));
+        let volumes: BTreeMap<String, Volume> = own.collect();
+        let mut services: Vec<ServiceVolumes> = view.services_of(group).cloned().collect();
+        if kind == VolumeJobKind::Restore || volumes.values().any(|volume| volume.stopped) {
+            // A shutdown or an earlier job may have stopped a database, which then exits successfully too.
+            for service in &mut services {
+                service.tasks.have_completed &= service.is_job;
+            }
+        }
+        Work {
+            context: Arc::clone(&self.context),
+            job_id,
+            volumes,
+            services,
+            nodes: view.nodes.to_vec(),
+        }
+    }
+
+    /// Lets a service that is scaled up from 0 start while a backup, a check or a repair of its volumes runs.
+    fn label_during_backup(&mut self, view: &VolumesInput<'_>, group: &Group) {
+        let Some(job_id) = backup_that_delays_start(view, group) else {
+            return;
+        };
+        if !self.running.contains_key(&job_id) || self.labelling.contains_key(&job_id) {
+            return;
+        }
+        let work = self.work(
+            view,
+            group,
+            &view.volumes.volumes,
+            (VolumeJobKind::Backup, job_id),
+        );
+        let task = task::spawn(
+            "label during a backup",
+            Box::pin(work.label_during_backup()),
+        );
+        self.labelling.insert(job_id, task.abort_on_drop());
+    }
+}
+
+fn apply(decision: &Next, volume: &mut Volume, job_id: u64, time: u64) {
+    match decision {
+        Next::Nothing => volume.blocked = None,
+        Next::Blocked(why) => {
+            volume.blocked = Some(why.clone());
+            volume.failures.remove(&VolumeJobKind::Pin);
+        }
+        Next::Start(job) => {
+            (volume.blocked, volume.job) = (None, Some((job.kind(), job_id)));
+            volume.destination = job.destination();
+        }
+        Next::Refuse(kind, why) => {
+            let why = why.clone();
+            volume.end(*kind, Some(Failure { time, why }));
+        }
+    }
+}

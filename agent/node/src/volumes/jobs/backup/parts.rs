@@ -1,0 +1,255 @@
+//! The steps of a backup job. It has a part for each group of volumes, and all parts show the same moment: no container
+//! resumes until all are paused. Each resumes as soon as its own volumes are copied, so a large volume does not prolong
+//! the pause of a database. A part that fails drops out, and the others continue.
+
+use std::collections::BTreeMap;
+use std::time::Instant;
+
+use futures_util::future::join_all;
+use swarmer_core::model::{NodeId, duration};
+use swarmer_plan::volumes::{Backup, BackupSize, Volume, VolumeJobKind, pre_backup_services};
+use swarmer_runtime::task::clock;
+
+use super::maintenance::Attempt;
+use super::{NewBackups, Work};
+use crate::volumes::backup_state;
+use crate::volumes::commands::ContainerCommand;
+use crate::volumes::error::{Result, VolumeError};
+use crate::volumes::jobs::transfer::{Transfer, are_still_unchanged, catch_up, live_passes};
+
+#[derive(Clone, Copy)]
+enum Step {
+    /// Opens the repositories, and runs the pre-backup commands.
+    Prepare,
+    CopyLive,
+    CatchUp {
+        may_skip_pause: bool,
+    },
+    Pause,
+    /// Copies the last changes, and resumes the containers.
+    FinalPass,
+    /// Finds out whether volumes whose containers were not paused have changed around the moment of the backup.
+    CheckUnpaused,
+    Seal,
+    /// Stores and records the backups, with this time.
+    Store(u64),
+}
+
+struct Part {
+    work: Work,
+    /// The server that has the mirrors and runs restic.
+    server: NodeId,
+    /// The volumes as they were when the job began.
+    before: BTreeMap<String, Volume>,
+    transfers: Vec<Transfer>,
+    /// The repository's disk is nearly full.
+    short: bool,
+    /// The backup server's host name in restic's locks.
+    host: Option<String>,
+    paused_at: Option<Instant>,
+    /// How long the containers were paused, in milliseconds.
+    paused: u64,
+    /// The mirrors may not show the same moment as those of the other parts.
+    has_missed_moment: bool,
+    failure: Option<VolumeError>,
+}
+
+/// Backs up each group through its backup server, and records the results.
+pub(in crate::volumes::jobs) async fn run(groups: Vec<(Work, NodeId)>) {
+    let mut parts: Vec<Part> = groups.into_iter().map(Part::new).collect();
+    in_turn(&mut parts, Step::Prepare).await;
+    let is_joint = parts.len() > 1;
+    if is_joint {
+        in_turn(&mut parts, Step::CopyLive).await;
+    }
+    let mut time = capture(&mut parts, true).await;
+    if is_joint {
+        at_once(&mut parts, Step::CheckUnpaused).await;
+    }
+    if parts.iter().any(|part| part.has_missed_moment) {
+        time = capture(&mut parts, false).await;
+    }
+    in_turn(&mut parts, Step::Seal).await;
+    in_turn(&mut parts, Step::Store(time)).await;
+    for part in parts {
+        Box::pin(part.finish(time)).await;
+    }
+}
+
+/// Brings the mirrors to the state of one moment, and returns its time.
+async fn capture(parts: &mut [Part], may_skip_pause: bool) -> u64 {
+    at_once(parts, Step::CatchUp { may_skip_pause }).await;
+    at_once(parts, Step::Pause).await;
+    let time = clock::unix_millis();
+    at_once(parts, Step::FinalPass).await;
+    time
+}
+
+/// For steps that run restic or copy much data. Afterwards, the parts that have failed so far are ended.
+async fn in_turn(parts: &mut Vec<Part>, step: Step) {
+    for mut part in std::mem::take(parts) {
+        Box::pin(part.take(step)).await;
+        match part.failure.take() {
+            Some(error) => Box::pin(part.fail(error)).await,
+            None => parts.push(part),
+        }
+    }
+}
+
+async fn at_once(parts: &mut [Part], step: Step) {
+    let mut steps = Vec::new();
+    for part in parts {
+        steps.push(Box::pin(part.take(step)));
+    }
+    join_all(steps).await;
+}
+
+impl Part {
+    fn new((work, server): (Work, NodeId)) -> Self {
+        Self {
+            before: work.volumes.clone(),
+            work,
+            server,
+            transfers: Vec::new(),
+            short: false,
+            host: None,
+            paused_at: None,
+            paused: 0,
+            has_missed_moment: false,
+            failure: None,
+        }
+    }
+
+    fn attempt<'n>(&self, volume: &'n str, time: u64) -> Attempt<'n> {
+        Attempt {
+            volume,
+            server: self.server,
+            time,
+            requested: self.before.values().any(|one| one.request.is_some()),
+        }
+    }
+
+    async fn take(&mut self, step: Step) {
+        if self.failure.is_some() {
+            return;
+        }
+        let done = match step {
+            Step::Prepare => self.prepare().await,
+            Step::CopyLive => live_passes(&mut self.transfers).await.map(drop),
+            Step::CatchUp { may_skip_pause } => catch_up(&mut self.transfers, may_skip_pause).await,
+            Step::Pause => self.pause().await,
+            Step::FinalPass => self.final_pass().await,
+            Step::CheckUnpaused => self.check_unpaused().await,
+            Step::Seal => self.seal().await,
+            Step::Store(time) => self.store(time).await,
+        };
+        if let Err(error) = done {
+            // Closing the streams resumes the containers.
+            self.transfers.clear();
+            self.failure = Some(error);
+        }
+    }
+
+    async fn prepare(&mut self) -> Result {
+        for (name, volume) in &self.before {
+            let mut owner = self.work.link_owner(name).await?;
+            let mirror = self.work.link(self.server, name).await?;
+            let (short, host) = self.work.open_repository(self.attempt(name, 0)).await?;
+            (self.short, self.host) = (self.short || short, host);
+            if !volume.schedule.before.is_empty() {
+                let services = pre_backup_services(name, volume, &self.work.services);
+                let order = ContainerCommand::Run(services, volume.schedule.before.clone());
+                owner.containers::<()>(order).await?;
+            }
+            let transfer = Transfer::begin(name, owner, mirror).await?;
+            self.transfers.push(transfer);
+        }
+        Ok(())
+    }
+
+    async fn pause(&mut self) -> Result {
+        let is_needed = self.transfers.iter().any(|one| !one.from.skips_pause);
+        self.paused_at = is_needed.then(clock::now);
+        for transfer in &mut self.transfers {
+            transfer.pause().await?;
+        }
+        Ok(())
+    }
+
+    async fn final_pass(&mut self) -> Result {
+        for transfer in &mut self.transfers {
+            transfer.pass(false).await?;
+        }
+        // A container with several volumes was paused by the first transfer.
+        for transfer in self.transfers.iter_mut().rev() {
+            let order = ContainerCommand::Resume;
+            transfer.from.containers::<()>(order).await?;
+        }
+        self.paused += self
+            .paused_at
+            .map_or(0, |then| duration::millis(then.elapsed()));
+        Ok(())
+    }
+
+    async fn check_unpaused(&mut self) -> Result {
+        self.has_missed_moment =
+            self.paused_at.is_none() && !are_still_unchanged(&mut self.transfers).await?;
+        Ok(())
+    }
+
+    async fn seal(&mut self) -> Result {
+        for transfer in &mut self.transfers {
+            transfer.seal().await?;
+        }
+        Ok(())
+    }
+
+    async fn store(&mut self, time: u64) -> Result {
+        let host = self.host.clone();
+        backup_state::change(&self.work.context.store, &self.before, |_, _, state| {
+            state.interrupted.extend(host.clone())
+        })
+        .await?;
+        let mut new = NewBackups::new();
+        for transfer in &self.transfers {
+            let attempt = self.attempt(&transfer.volume, time);
+            let stored = match self.work.store(attempt).await {
+                Ok(stored) => stored,
+                Err(error) => {
+                    (self.work.examine_failure(attempt, &error, host.as_deref())).await;
+                    return Err(error);
+                }
+            };
+            let (bytes, files) = (transfer.bytes, stored.files);
+            let backup = Backup {
+                time,
+                snapshot: stored.snapshot,
+                paused: self.paused,
+                asked: attempt.requested,
+                before_deploy: false,
+            };
+            new.insert(
+                transfer.volume.clone(),
+                (backup, BackupSize { time, bytes, files }),
+            );
+        }
+        self.work.record_backups(&new, self.short).await
+    }
+
+    async fn finish(mut self, time: u64) {
+        for (name, volume) in &self.before {
+            let previous = volume.backups.last().map(|backup| backup.time);
+            let attempt = self.attempt(name, time);
+            if self.work.maintain(attempt, previous, self.short).await {
+                self.work.record_finished(name, self.host.as_deref()).await;
+            }
+        }
+        self.transfers.clear();
+        self.work.end(VolumeJobKind::Backup, Ok(())).await;
+    }
+
+    async fn fail(mut self, error: VolumeError) {
+        let error = self.work.revert_settings(error).await;
+        self.work.end(VolumeJobKind::Backup, Err(error)).await;
+    }
+}

@@ -1,0 +1,257 @@
+//! Backs up a stack's data before a deploy that may change it in a way that a rollback cannot undo (D5).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use swarmer_core::model::{duration, list};
+
+use super::History;
+use crate::spec::json::{container_spec, string};
+use crate::spec::pins::ServiceVolumes;
+use crate::spec::stack::Stack;
+use crate::stacks::stack_changes::{Act, ServiceChanges, StackPlan};
+use crate::volumes::{PlannedService, Volume, VolumeJobKind, VolumeRequest, Volumes};
+
+/// The longest wait for the backup, in milliseconds. A deploy spends at most a quarter of its time on it.
+const LONGEST_WAIT: u64 = 120_000;
+/// A deploy that begins this soon after an unsuccessful one is its retry.
+const RETRY_WITHIN: u64 = 3 * 3_600_000;
+
+/// The backup of one deploy. Times are Unix milliseconds.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct DeployBackup {
+    volumes: BTreeSet<String>,
+    /// The previous deploy has made a backup and has failed, so this backup may contain its damage.
+    is_retry: bool,
+    /// The deploy creates volumes. A running backup could keep them from getting their node, so a slow one is cancelled.
+    creates_volumes: bool,
+    /// When the deploy began to wait.
+    since: Option<u64>,
+    /// By requested volume: the time of its newest backup before the request. `None`: nothing was requested yet.
+    previous: Option<BTreeMap<String, u64>>,
+    /// By volume: the time of the backup that was made.
+    times: BTreeMap<String, u64>,
+    /// A sentence that names the volumes without a backup.
+    pub warning: Option<String>,
+    /// The deploy no longer waits.
+    pub is_over: bool,
+}
+
+/// How the API shows the backup of a deploy.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct BackupLink {
+    /// When the backup was made. `None`: it has failed, or took too long.
+    pub time: Option<u64>,
+    /// The IDs for `swarmer volume restore --stack`. There is none once the backup has expired, and there are several
+    /// if the volumes could not be backed up at one moment.
+    pub ids: Vec<String>,
+    /// The volumes whose backup still exists.
+    pub volumes: BTreeSet<String>,
+    /// The deploy has followed a failed one, whose changes the backup may contain.
+    pub is_retry: bool,
+}
+
+/// A deploy that has just been planned.
+pub struct NewDeploy<'a> {
+    pub stack: &'a Stack,
+    pub plan: &'a StackPlan,
+    /// The jobs that a rollback does not run.
+    pub skipped: &'a BTreeSet<String>,
+    /// The stack's earlier deploys.
+    pub history: &'a History,
+    pub volumes: &'a Volumes,
+    /// In Unix milliseconds.
+    pub begun: u64,
+}
+
+impl NewDeploy<'_> {
+    /// Returns `None` if the deploy needs no backup. `previous` is the backup of the deploy before it.
+    #[must_use]
+    pub fn backup(&self, previous: Option<&DeployBackup>) -> Option<DeployBackup> {
+        let (last, planned) = (self.history.deploys.last(), &self.plan.services);
+        if last.is_none() && planned.iter().all(|one| one.act == Act::Create) {
+            return None;
+        }
+        let (mut at_risk, mut is_needed) = (BTreeSet::new(), false);
+        for service in planned.iter().filter(|one| one.is_written()) {
+            let name = &service.name;
+            if self.stack.is_awaited(name) && !self.skipped.contains(name) {
+                at_risk.extend(self.written_by(&self.stack.with_dependencies(name)));
+                is_needed = true;
+            } else if self.gets_new_image(service) {
+                at_risk.extend(self.written_by(&[name.clone()].into()));
+            }
+        }
+        let existing = |name: &String| {
+            let volume = self.volumes.volumes.get(name);
+            volume.filter(|volume| volume.owner.is_some())
+        };
+        at_risk.retain(|name| existing(name).is_some());
+        let mut volumes = self.volumes.of_stack(&self.stack.name);
+        volumes.extend(self.written_by(&self.stack.services.keys().cloned().collect()));
+        volumes.retain(|name| {
+            existing(name).is_some_and(|one| one.schedule.every > 0 || at_risk.contains(name))
+        });
+        let has_backup = previous.is_some_and(|one| !one.times.is_empty() || one.is_retry);
+        ((is_needed || !at_risk.is_empty()) && !volumes.is_empty()).then(|| DeployBackup {
+            volumes,
+            is_retry: has_backup
+                && last.is_some_and(|deploy| {
+                    !deploy.ran && self.begun.abs_diff(deploy.begun) < RETRY_WITHIN
+                }),
+            creates_volumes: !PlannedService::all_of(self.stack, self.volumes).is_empty(),
+            ..DeployBackup::default()
+        })
+    }
+
+    fn written_by(&self, services: &BTreeSet<String>) -> BTreeSet<String> {
+        let specs = self.stack.services.iter();
+        let specs = specs.filter(|(name, _)| services.contains(*name));
+        let volumes = specs.flat_map(|(name, spec)| ServiceVolumes::of(name, spec).writes);
+        volumes.collect()
+    }
+
+    /// A service that is created may find the data of an earlier one, as after `swarmer down`.
+    fn gets_new_image(&self, service: &ServiceChanges) -> bool {
+        if service.act != Act::Create {
+            return service.changes.iter().any(|one| one.key == ["image"]);
+        }
+        let spec = self.stack.services.get(&service.name);
+        let image = spec.map(|spec| string(&container_spec(spec)["Image"]));
+        let last = self.history.deploys.last();
+        image != (last.and_then(|deploy| deploy.images.get(&service.name))).map(String::as_str)
+    }
+}
+
+fn is_busy(volume: &Volume) -> bool {
+    volume.job.is_some() || volume.request.is_some()
+}
+
+fn newest(volume: &Volume) -> u64 {
+    volume.backups.last().map_or(0, |backup| backup.time)
+}
+
+impl DeployBackup {
+    /// Requests the backup in `all`, or finds out its result. `deadline` is the deploy's.
+    ///
+    /// A running job is never cancelled. The request waits for it, so that all volumes are backed up at one moment,
+    /// but only for half of the time.
+    pub fn advance(&mut self, all: &mut Volumes, now: u64, deadline: u64) {
+        let since = *self.since.get_or_insert(now);
+        let limit = LONGEST_WAIT.min(deadline.saturating_sub(since) / 4);
+        let waited = now.abs_diff(since);
+        let own = all.volumes.iter_mut();
+        let own: Vec<_> = own
+            .filter(|(name, _)| self.volumes.contains(*name))
+            .collect();
+        let Some(previous) = &self.previous else {
+            if waited >= limit / 2 || !own.iter().any(|(_, volume)| is_busy(volume)) {
+                let idle = own.into_iter().filter(|(_, volume)| !is_busy(volume));
+                let requested = idle.map(|(name, volume)| {
+                    volume.failures.remove(&VolumeJobKind::Backup);
+                    volume.request = Some(VolumeRequest::Backup);
+                    (name.clone(), newest(volume))
+                });
+                self.previous = Some(requested.collect());
+            }
+            return;
+        };
+        let is_fresh = |name: &String, volume: &Volume| {
+            previous
+                .get(name)
+                .is_some_and(|time| *time != newest(volume))
+        };
+        let is_pending = |name: &String, volume: &Volume| {
+            let is_requested = volume.request == Some(VolumeRequest::Backup);
+            previous.contains_key(name) && is_requested && !is_fresh(name, volume)
+        };
+        if waited < limit && own.iter().any(|(name, volume)| is_pending(name, volume)) {
+            return;
+        }
+        let mut missing: BTreeMap<String, Vec<&str>> = BTreeMap::new();
+        for (name, volume) in own {
+            let why = match volume.failures.get(&VolumeJobKind::Backup) {
+                _ if is_fresh(name, volume) => None,
+                _ if is_pending(name, volume) => Some(format!(
+                    "the backup took longer than {}",
+                    duration::age(limit)
+                )),
+                Some(failure) if previous.contains_key(name) => Some(failure.why.clone()),
+                _ => Some("another operation was using the data".to_owned()),
+            };
+            if let Some(why) = why {
+                missing.entry(why).or_default().push(name);
+            } else if let Some(backup) = volume.backups.last_mut() {
+                backup.before_deploy = !self.is_retry;
+                self.times.insert(name.clone(), backup.time);
+            }
+        }
+        let missing = missing.iter();
+        let missing: Vec<String> =
+            (missing.map(|(why, names)| format!("{} ({why})", list(names)))).collect();
+        self.warning = (!missing.is_empty()).then(|| {
+            format!(
+                "the deploy continued without a backup of {}",
+                missing.join(", and of ")
+            )
+        });
+        self.is_over = true;
+        if self.creates_volumes {
+            self.cancel(all, now);
+        }
+    }
+
+    /// Cancels the requested backups that have not been made yet.
+    fn cancel(&self, all: &mut Volumes, now: u64) {
+        let mut jobs = BTreeSet::new();
+        for (name, volume) in &mut all.volumes {
+            let is_late = self
+                .previous
+                .as_ref()
+                .is_some_and(|all| all.contains_key(name))
+                && !self.times.contains_key(name);
+            if volume
+                .request
+                .take_if(|request| is_late && *request == VolumeRequest::Backup)
+                .is_some()
+            {
+                jobs.extend(
+                    volume
+                        .job
+                        .filter(|(kind, _)| *kind == VolumeJobKind::Backup)
+                        .map(|(_, id)| id),
+                );
+            }
+        }
+        all.drop_jobs(|id| jobs.contains(&id), now);
+    }
+
+    /// Returns `None` while the deploy waits for its backup, or if it has ended before that.
+    #[must_use]
+    pub fn link(&self, all: &Volumes) -> Option<BackupLink> {
+        let (mut ids, mut volumes) = (BTreeMap::new(), BTreeSet::new());
+        for (name, time) in &self.times {
+            let mut backups = all
+                .volumes
+                .get(name)
+                .into_iter()
+                .flat_map(|one| &one.backups);
+            if let Some(backup) = backups.find(|backup| backup.time == *time) {
+                ids.entry(time)
+                    .or_insert_with(|| backup.snapshot.chars().take(8).collect());
+                volumes.insert(name.clone());
+            }
+        }
+        self.is_over.then(|| BackupLink {
+            time: self.times.values().min().copied(),
+            ids: ids.into_values().collect(),
+            is_retry: self.is_retry,
+            volumes,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests;

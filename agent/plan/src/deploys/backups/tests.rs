@@ -1,0 +1,214 @@
+use serde_json::json;
+use swarmer_core::model::NodeId;
+
+use super::super::Progress;
+use super::super::tests::deploy;
+use super::*;
+use crate::spec::stack::Condition;
+use crate::stacks::stack_changes::service_changes;
+use crate::volumes::{Backup, Failure, Owner};
+
+const DEADLINE: u64 = 600_000;
+
+fn volumes() -> Volumes {
+    let volume = Volume {
+        owner: Some(Owner {
+            node: NodeId::from(1),
+            name: "s1".into(),
+            mark: 7,
+        }),
+        stack: Some("shop".into()),
+        ..Volume::default()
+    };
+    let volumes = ["db", "files"].map(|name| (name.to_owned(), volume.clone()));
+    Volumes {
+        volumes: volumes.into(),
+    }
+}
+
+/// Plans a deploy in which `changed` gets another `key` of its container. The key `new` creates all services.
+fn planned(changed: &str, key: &str, history: &History, volumes: &Volumes) -> Option<DeployBackup> {
+    let spec = |volume: Option<&str>| {
+        let mounts = Vec::from_iter(volume.map(|name| json!({ "Type": "volume", "Source": name })));
+        json!({ "TaskTemplate": { "ContainerSpec": { "Image": "a:1", "Mounts": mounts } } })
+    };
+    let services = [
+        ("db", Some("db")),
+        ("web", Some("files")),
+        ("migrate", None),
+        ("worker", None),
+    ];
+    let needs = |name: &str, other: &str, condition| {
+        (name.to_owned(), [(other.to_owned(), condition)].into())
+    };
+    let stack = Stack {
+        name: "shop".into(),
+        services: services
+            .map(|(name, volume)| (name.to_owned(), spec(volume)))
+            .into(),
+        depends_on: [
+            needs("web", "migrate", Condition::Completed),
+            needs("migrate", "db", Condition::Healthy),
+        ]
+        .into(),
+        ..Stack::default()
+    };
+    let changes = stack.services.iter().map(|(name, spec)| {
+        let mut present = spec.clone();
+        if name == changed {
+            present["TaskTemplate"]["ContainerSpec"][key] = json!("other");
+        }
+        service_changes(name, (key != "new").then_some(&present), spec)
+    });
+    let plan = StackPlan {
+        services: changes.collect(),
+        ..StackPlan::default()
+    };
+    let deploy = NewDeploy {
+        stack: &stack,
+        plan: &plan,
+        skipped: &BTreeSet::new(),
+        history,
+        volumes,
+        begun: 0,
+    };
+    deploy.backup(None)
+}
+
+fn deployed() -> History {
+    let mut history = History::default();
+    history.add(deploy(1, Progress::Done));
+    history
+}
+
+#[test]
+fn d5_a_migration_or_a_new_image_for_a_service_with_data_needs_a_backup() {
+    for (changed, key, expected) in [
+        ("", "", false),
+        ("migrate", "User", true),
+        ("db", "Image", true),
+        ("db", "User", false),
+        ("worker", "Image", false),
+        ("", "new", true),
+    ] {
+        let backup = planned(changed, key, &deployed(), &volumes());
+        assert_eq!(
+            backup.map(|one| one.volumes.len()),
+            expected.then_some(2),
+            "{changed} {key}"
+        );
+    }
+    assert_eq!(planned("", "new", &History::default(), &volumes()), None);
+    assert_eq!(
+        planned("migrate", "User", &deployed(), &Volumes::default()),
+        None
+    );
+}
+
+#[test]
+fn a_volume_without_a_schedule_is_backed_up_only_if_the_deploy_endangers_it() {
+    let mut all = volumes();
+    for volume in all.volumes.values_mut() {
+        volume.schedule.every = 0;
+    }
+    for (changed, expected) in [("migrate", "db"), ("web", "files")] {
+        let backup = planned(changed, "Image", &deployed(), &all).unwrap();
+        assert!(backup.volumes.iter().eq([expected]));
+    }
+}
+
+fn finish(all: &mut Volumes, name: &str, failure: Option<&str>) {
+    let volume = all.volumes.get_mut(name).unwrap();
+    volume.backups.extend(failure.is_none().then(|| Backup {
+        time: 5,
+        snapshot: format!("{name}-0123456789"),
+        paused: 0,
+        asked: true,
+        before_deploy: false,
+    }));
+    let failure = failure.map(|why| Failure {
+        time: 5,
+        why: why.to_owned(),
+    });
+    volume.end(VolumeJobKind::Backup, failure);
+}
+
+fn waiting(all: &mut Volumes) -> DeployBackup {
+    let mut backup = planned("db", "Image", &deployed(), all).unwrap();
+    for now in [0, 1] {
+        backup.advance(all, now, DEADLINE);
+    }
+    assert!(!backup.is_over && backup.link(all).is_none());
+    backup
+}
+
+#[test]
+fn d5_a_deploy_waits_for_its_backup_and_links_to_it() {
+    for is_retry in [false, true] {
+        let mut all = volumes();
+        let mut backup = DeployBackup {
+            is_retry,
+            ..waiting(&mut all)
+        };
+        for name in ["db", "files"] {
+            assert!(!backup.is_over);
+            finish(&mut all, name, None);
+            backup.advance(&mut all, 6, DEADLINE);
+        }
+        assert_eq!(backup.warning, None);
+        assert_eq!(backup.link(&all).unwrap().ids, ["db-01234"]);
+        assert_eq!(all.volumes["files"].backups[0].before_deploy, !is_retry);
+        let expired = backup.link(&volumes()).unwrap();
+        assert!(expired.time == Some(5) && expired.ids.is_empty());
+    }
+}
+
+#[test]
+fn d5_a_failed_or_slow_backup_only_warns() {
+    for (now, deadline) in [(LONGEST_WAIT, DEADLINE), (10_000, 40_000)] {
+        let mut all = volumes();
+        let mut backup = waiting(&mut all);
+        finish(&mut all, "db", Some("the disk is full"));
+        backup.advance(&mut all, now - 1, deadline);
+        assert!(!backup.is_over);
+        backup.advance(&mut all, now, deadline);
+        assert_eq!(backup.link(&all), Some(BackupLink::default()));
+        let warning = backup.warning.unwrap();
+        assert!(
+            warning.contains("files (the backup took longer than"),
+            "{warning}"
+        );
+        assert!(warning.contains("db (the disk is full)"), "{warning}");
+    }
+}
+
+#[test]
+fn a_slow_backup_continues_unless_it_would_delay_a_new_volume() {
+    for creates_volumes in [false, true] {
+        let mut all = volumes();
+        let mut backup = DeployBackup {
+            creates_volumes,
+            ..waiting(&mut all)
+        };
+        all.volumes.get_mut("db").unwrap().job = Some((VolumeJobKind::Backup, 1));
+        backup.advance(&mut all, LONGEST_WAIT, DEADLINE);
+        assert_eq!(all.volumes.values().any(is_busy), !creates_volumes);
+    }
+}
+
+#[test]
+fn a_deploy_cancels_no_move() {
+    let (mut all, request) = (volumes(), Some(VolumeRequest::Move(NodeId::from(2))));
+    all.volumes
+        .get_mut("files")
+        .unwrap()
+        .request
+        .clone_from(&request);
+    let mut backup = waiting(&mut all);
+    assert_eq!(all.volumes["db"].request, None);
+    backup.advance(&mut all, LONGEST_WAIT / 2, DEADLINE);
+    finish(&mut all, "db", None);
+    backup.advance(&mut all, LONGEST_WAIT / 2 + 1, DEADLINE);
+    assert!(backup.warning.unwrap().contains("files (another operation"));
+    assert_eq!(all.volumes["files"].request, request);
+}

@@ -1,0 +1,197 @@
+//! Adds to the finding about a dead node what its volumes mean for the applications, and how to bring them back. An
+//! alert shows only that finding in full.
+
+use std::collections::BTreeSet;
+
+use swarmer_core::model::{ClusterStatus, Finding, duration, list};
+
+use super::is_unreachable;
+use crate::codes;
+use crate::stacks::stack_changes::name_in_file;
+use crate::volumes::{Summary, pinned};
+
+/// What the cluster serves.
+#[derive(Default)]
+pub struct Applications {
+    pub stacks: BTreeSet<String>,
+    /// The proxy's URLs, each after the name of its service.
+    pub urls: Vec<(String, String)>,
+}
+
+impl Applications {
+    /// The URLs of the volumes' services, and of the other services of their stacks.
+    fn urls_of(&self, volumes: &[&Summary]) -> Vec<&str> {
+        let recorded = volumes.iter().filter_map(|volume| volume.stack.as_ref());
+        let known: BTreeSet<&String> = self.stacks.iter().chain(recorded).collect();
+        let stack_of = |service: &str| {
+            let mut longest_first = known.iter().rev().copied();
+            longest_first.find(|stack| name_in_file(service, stack).is_some())
+        };
+        let users = || volumes.iter().flat_map(|volume| &volume.services);
+        let stacks: BTreeSet<&String> = users().filter_map(|one| stack_of(one)).collect();
+        let affected = self.urls.iter().filter(|(service, _)| {
+            users().any(|one| one == service)
+                || stack_of(service).is_some_and(|stack| stacks.contains(stack))
+        });
+        let urls: BTreeSet<&str> = affected.map(|(_, url)| url.as_str()).collect();
+        urls.into_iter().collect()
+    }
+}
+
+/// Completes the status's findings. `applications` is called only if a node is unreachable or has left with a volume.
+pub fn explain_lost_volumes(
+    status: &mut ClusterStatus,
+    applications: impl FnOnce() -> Applications,
+) {
+    let codes = [
+        codes::NODE_UNREACHABLE,
+        codes::WORKERS_UNREACHABLE,
+        codes::VOLUME_NODE_LEFT,
+    ];
+    let is_about_loss = |finding: &Finding| codes.contains(&finding.code.as_str());
+    if !status.findings.iter().any(is_about_loss) {
+        return;
+    }
+    let (all, applications) = (pinned(status), applications());
+    for finding in status.findings.iter_mut().filter(|one| is_about_loss(one)) {
+        let is_lost = |volume: &&Summary| {
+            let mut members = status.members.iter();
+            let owner = members.find(|member| Some(member.id) == volume.node);
+            match (finding.code.as_str(), owner) {
+                (codes::VOLUME_NODE_LEFT, _) => {
+                    finding.subject.strip_prefix("volume ") == Some(volume.name.as_str())
+                }
+                (_, None) => false,
+                (codes::NODE_UNREACHABLE, Some(owner)) => owner.name == finding.subject,
+                (_, Some(owner)) => owner.role != "server" && is_unreachable(owner),
+            }
+        };
+        let lost: Vec<&Summary> = all.iter().filter(is_lost).collect();
+        if finding.code != codes::VOLUME_NODE_LEFT {
+            append(&mut finding.cost, &describe_backups(&lost, status.time));
+        }
+        let urls = applications.urls_of(&lost);
+        if !urls.is_empty() {
+            append(
+                &mut finding.cost,
+                &format!("This affects {} until the data is back.", list(&urls)),
+            );
+        }
+        let restorable = lost.iter().filter(|volume| volume.newest.is_some());
+        for node in BTreeSet::from_iter(restorable.map(|volume| &volume.owner)) {
+            append(
+                &mut finding.next,
+                &format!(
+                    "If {node} cannot return with its disk, first run `swarmer volume restore --from-node {node}`, which restores all its volumes on other nodes and loses what was written since their backups."
+                ),
+            );
+        }
+    }
+}
+
+fn append(text: &mut String, sentence: &str) {
+    *text = format!("{text} {sentence}").trim().to_owned();
+}
+
+fn describe_backups(volumes: &[&Summary], now: u64) -> String {
+    let names = |has_backup: bool| {
+        let found = volumes
+            .iter()
+            .filter(|one| one.newest.is_some() == has_backup);
+        list(&Vec::from_iter(found.map(|one| one.name.as_str())))
+    };
+    let times = || {
+        volumes
+            .iter()
+            .filter_map(|one| Some(one.newest.as_ref()?.time))
+    };
+    let age = |time: u64| duration::age(now.saturating_sub(time));
+    let mut text = String::new();
+    if let (Some(least), Some(most)) = (times().max().map(age), times().min().map(age)) {
+        let ages = match least == most {
+            true => most,
+            false => format!("{least} to {most}"),
+        };
+        text = format!(
+            "The data of {} is unavailable, and was last backed up {ages} ago.",
+            names(true)
+        );
+    }
+    if volumes.iter().any(|one| one.newest.is_none()) {
+        append(
+            &mut text,
+            &format!(
+                "The data of {} is unavailable, and has no backup.",
+                names(false)
+            ),
+        );
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+    use swarmer_core::model::{NodeId, facts};
+
+    use super::super::findings;
+    use super::super::tests::{report, whole};
+    use super::*;
+
+    /// The finding with this code, after `change` has happened to w1, which has the volumes of the stack `shop`.
+    fn explained(code: &str, change: fn(&mut ClusterStatus)) -> Finding {
+        let (mut status, node) = (whole(), NodeId::from_u128(7));
+        status.members[3].id = node;
+        let volume = |name: &str, age: Option<u64>| {
+            let backup = |age| json!({ "time": status.time - age, "snapshot": "a", "paused": 0, "asked": false });
+            json!({ "name": name, "home": "w1", "node": node, "services": [name], "newest": age.map(backup) })
+        };
+        let volumes = json!([
+            volume("shop_db", Some(20_000)),
+            volume("shop_files", Some(40_000)),
+            volume("shop_new", None),
+        ]);
+        report(
+            &mut status.members[0],
+            facts::VOLUMES_PINNED,
+            &volumes.to_string(),
+        );
+        change(&mut status);
+        status.findings = findings(&status);
+        explain_lost_volumes(&mut status, || Applications {
+            stacks: ["shop", "shop_two"].map(str::to_owned).into(),
+            urls: ["shop_web", "shop_two_web", "blog_web"]
+                .map(|service| (service.to_owned(), format!("https://{service}")))
+                .into(),
+        });
+        let mut all = status.findings.into_iter();
+        all.find(|one| one.code == code).unwrap()
+    }
+
+    #[test]
+    fn the_finding_about_a_dead_node_names_the_backups_the_urls_and_the_command() {
+        let dead = explained(codes::NODE_UNREACHABLE, |status| {
+            status.members[3].status = "failed".into()
+        });
+        assert_eq!(
+            dead.cost,
+            "The data of shop_db and shop_files is unavailable, and was last backed up 20 s to 40 s ago. \
+             The data of shop_new is unavailable, and has no backup. This affects https://shop_web until the data is back."
+        );
+        let removed = explained(codes::VOLUME_NODE_LEFT, |status| {
+            drop(status.members.remove(3))
+        });
+        assert!(removed.cost.contains("affects https://shop_web until"));
+        for finding in [dead, removed] {
+            assert!(
+                finding
+                    .next
+                    .contains("`swarmer volume restore --from-node w1`")
+            );
+        }
+        let other = explained(codes::NODE_UNREACHABLE, |status| {
+            status.members[4].status = "failed".into()
+        });
+        assert!(other.cost.is_empty() && !other.next.contains("restore"));
+    }
+}

@@ -1,0 +1,122 @@
+//! Chooses the backups for a restore of a whole stack, or of all volumes of a lost node.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use swarmer_core::model::{duration, list};
+
+use super::records::Volumes;
+use super::restores::{Restores, UndoPoint};
+use super::summary::backup_group;
+
+/// By volume: the times of the backups that can be restored.
+pub type CompleteBackups = BTreeMap<String, BTreeSet<u64>>;
+
+/// The answer of `GET /v1/swarmer/volumes-restore-stack/NAME` and `volumes-restore-node/NAME`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct RestoreChoice {
+    /// By volume: the time of its backup, in Unix milliseconds.
+    pub times: BTreeMap<String, u64>,
+    /// Sentences that the operator should read before confirming.
+    pub notes: Vec<String>,
+    /// The volumes that stay unavailable, because their node is lost and they have no such backup.
+    pub lost: BTreeSet<String>,
+}
+
+/// The newest time at which all of these backups exist. Volumes without any backup do not count.
+fn newest_common<'b>(all: impl Iterator<Item = &'b BTreeSet<u64>>) -> Option<u64> {
+    let all: Vec<_> = all.filter(|times| !times.is_empty()).collect();
+    let mut newest_first = all.first()?.iter().rev().copied();
+    newest_first.find(|time| all.iter().all(|times| times.contains(time)))
+}
+
+impl RestoreChoice {
+    /// Chooses the newest moment at which the whole stack was backed up.
+    #[must_use]
+    pub fn of_stack(all: &Volumes, complete: &CompleteBackups) -> Self {
+        let Some(time) = newest_common(complete.values()) else {
+            return Self::of_groups(all, complete);
+        };
+        let mut choice = Self::at(time, complete);
+        for (name, times) in complete {
+            if let Some(newer) = times.last().filter(|newest| **newest > time) {
+                choice.notes.push(format!(
+                    "{name} has a backup that is {} newer, but the stack's other volumes have none from that moment. `swarmer volume restore {name}` would restore it.",
+                    duration::age(newer - time)
+                ));
+            }
+        }
+        choice
+    }
+
+    /// Chooses the backups that were made at `time`.
+    #[must_use]
+    pub fn at(time: u64, backups: &CompleteBackups) -> Self {
+        let mut choice = Self::default();
+        for (name, times) in backups {
+            match times.contains(&time) {
+                true => drop(choice.times.insert(name.clone(), time)),
+                false => choice.notes.push(Self::stays(name)),
+            }
+        }
+        choice
+    }
+
+    #[must_use]
+    pub fn stays(volume: &str) -> String {
+        format!("{volume} has no backup from that time, and stays as it is.")
+    }
+
+    /// Chooses the newest backup of each service's volumes, which loses the least data.
+    #[must_use]
+    pub fn of_groups(all: &Volumes, complete: &CompleteBackups) -> Self {
+        let (summaries, mut choice) = (all.summaries(), Self::default());
+        let mut moments: BTreeMap<&String, BTreeSet<u64>> = BTreeMap::new();
+        for (name, times) in complete {
+            let Some(newest) = times.last() else {
+                (choice.notes).push(format!(
+                    "{name} has no complete backup, and is not restored."
+                ));
+                continue;
+            };
+            let group = backup_group(name, &summaries);
+            let common = newest_common(group.iter().filter_map(|one| complete.get(one)));
+            let time = common.unwrap_or(*newest);
+            choice.times.insert(name.clone(), time);
+            if let Some(stack) = all.volumes.get(name).and_then(|one| one.stack.as_ref()) {
+                moments.entry(stack).or_default().insert(time);
+            }
+        }
+        moments.retain(|_, times| times.len() > 1);
+        if !moments.is_empty() {
+            let stacks: Vec<&str> = moments.into_keys().map(String::as_str).collect();
+            choice.notes.push(format!(
+                "These backups of {} are from different moments, so the data in the volumes may not match.",
+                list(&stacks)
+            ));
+        }
+        choice
+    }
+}
+
+impl Restores {
+    /// By volume: what undoes the latest restore of these volumes. That restore has one point for each of their nodes.
+    #[must_use]
+    pub fn latest_points(
+        &self,
+        all: &Volumes,
+        names: &BTreeSet<String>,
+    ) -> BTreeMap<String, UndoPoint> {
+        let volumes = all.select(names).into_iter();
+        let points = volumes.filter_map(|(name, volume)| {
+            let point = self.undo_state(&name, &volume).next?;
+            Some((name, point))
+        });
+        let mut points: BTreeMap<String, UndoPoint> = points.collect();
+        let latest = points.values().max_by_key(|point| point.time);
+        let backup = latest.map(|point| point.backup);
+        points.retain(|_, point| Some(point.backup) == backup);
+        points
+    }
+}
