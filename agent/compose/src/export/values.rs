@@ -3,6 +3,7 @@
 use serde_json::{Map, Value, json};
 use swarmer_plan::deploys::finished::MAY_FINISH;
 use swarmer_plan::spec::json::{items, string};
+use swarmer_plan::spec::labels::FINISHED_LABEL;
 use swarmer_plan::stacks::stack_changes::canonical::{OWN_LABELS, default};
 use swarmer_plan::stacks::stack_changes::facts::{line, port_line, text};
 
@@ -67,7 +68,10 @@ pub(super) fn dollars(value: Value) -> Value {
 
 pub(super) fn labels(all: &Value) -> Value {
     let own = all.as_object().into_iter().flatten();
-    let own = own.filter(|(name, _)| !OWN_LABELS.contains(&name.as_str()) && *name != MAY_FINISH);
+    let own = own.filter(|(name, _)| {
+        !OWN_LABELS.contains(&name.as_str())
+            && ![MAY_FINISH, FINISHED_LABEL].contains(&name.as_str())
+    });
     own.map(|(name, text)| (name.clone(), text.clone()))
         .collect()
 }

@@ -14,6 +14,7 @@ use swarmer_plan::policy::limit_service_names;
 use swarmer_plan::spec::json::string;
 use swarmer_plan::spec::pins::has_data;
 use swarmer_plan::spec::stack::Stack;
+use swarmer_plan::stacks::completed_jobs;
 use swarmer_plan::stacks::observation::Observation;
 use swarmer_plan::stacks::rollback::irreversible;
 use swarmer_plan::stacks::stack_changes::{Act, StackPlan, StackProblem};
@@ -54,6 +55,7 @@ impl Deploys {
                 succeeded.is_some_and(|deploy| deploy.images.contains_key(name))
             });
         finished::before_plan(stack, &options.may_finish, &observation);
+        completed_jobs::before_plan(stack, &observation);
         options.unedited = self.unedited(&stack.name, &observation, options.back.is_some())?;
         options.kept_images = self.kept_images(&stack.name);
         let mut plan = Box::pin(self.engine.plan_stack(stack, options)).await?;
@@ -65,6 +67,7 @@ impl Deploys {
             finished::after_plan(stack, &options.may_finish, &mut plan);
         }
         let goal = self.plan_restarts(stack, options, &observation, &mut plan)?;
+        completed_jobs::after_plan(stack, &plan);
         pins.after_plan(stack, &mut plan);
         Box::pin(self.review_logins(stack, options, &observation, &mut plan)).await?;
         Box::pin(self.check_starts(stack, &observation, &mut plan)).await?;

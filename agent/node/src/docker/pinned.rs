@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use swarmer_plan::spec::image::ImageRef;
 use swarmer_plan::spec::json::{TasksByService, unix_millis};
 use swarmer_plan::spec::pins::{HERE, ServiceVolumes, Tasks, constraint, label, set_pin};
+use swarmer_plan::stacks::completed_jobs;
 use swarmer_runtime::http_client::{Request, escape, escape_path};
 
 use super::error::EngineError;
@@ -194,6 +195,16 @@ impl LocalEngine {
             );
         }
         self.update_spec(&found, &spec).await
+    }
+
+    /// Retires the service if it is a job that has completed, so that Swarm does not repeat it.
+    pub async fn retire_job(&self, name: &str) -> Result<(), EngineError> {
+        let path = format!("/services/{}", escape_path(name));
+        let found = self.get("service inspect", &path).await?;
+        match completed_jobs::retired(&found, &self.inspect_tasks(name).await?) {
+            Some(spec) => self.update_spec(&found, &spec).await,
+            None => Ok(()),
+        }
     }
 
     /// Sets the labels of these volumes on `node`, and removes those of other volumes. `node` is Docker's listing,

@@ -19,6 +19,7 @@ use swarmer_plan::spec::json::string;
 use swarmer_plan::spec::one_off::is_run_of;
 use swarmer_plan::spec::replicas::Replicas;
 use swarmer_plan::spec::stopped;
+use swarmer_plan::stacks::completed_jobs;
 use swarmer_runtime::http_client::escape_path;
 
 use super::error::EngineError;
@@ -190,6 +191,9 @@ impl LocalEngine {
                 status: 400,
                 message: obstacle.problem,
             });
+        }
+        if matches!(change, ServiceChange::Restart | ServiceChange::Image(_)) {
+            completed_jobs::reactivate(&mut spec);
         }
         let task = &mut spec["TaskTemplate"];
         match change {

@@ -13,10 +13,10 @@ use serde_json::{Value, json};
 
 use super::super::stacks::observation::Observation;
 use crate::spec::json::{endpoint_ports, string, unix_millis};
+use crate::spec::labels::FINISHED_LABEL;
 use crate::spec::stack::{Condition, Stack};
 use crate::stacks::stack_changes::{Act, StackPlan};
 
-const LABEL: &str = "swarmer:finished";
 /// Version 0.3.0 does not set this label, so its services are always restarted.
 pub const MAY_FINISH: &str = "swarmer:may-finish";
 /// A service that has not finished this many milliseconds after its last update is a server.
@@ -26,11 +26,11 @@ const SERVER_AFTER: u64 = 60_000;
 
 #[must_use]
 pub fn is_finished(spec: &Value) -> bool {
-    spec["Labels"][LABEL].is_string() && spec["Mode"]["Replicated"]["Replicas"] == 0
+    spec["Labels"][FINISHED_LABEL].is_string() && spec["Mode"]["Replicated"]["Replicas"] == 0
 }
 
 pub fn set_finished(spec: &mut Value) {
-    spec["Labels"][LABEL] = json!("true");
+    spec["Labels"][FINISHED_LABEL] = json!("true");
     spec["Mode"]["Replicated"]["Replicas"] = json!(0);
     set_may_finish(spec, false);
 }
@@ -182,7 +182,7 @@ pub fn after_plan(stack: &mut Stack, may_finish: &BTreeSet<String>, plan: &mut S
         if is_finished(spec) {
             spec["Mode"]["Replicated"]["Replicas"] = json!(1);
             if let Some(labels) = spec["Labels"].as_object_mut() {
-                labels.remove(LABEL);
+                labels.remove(FINISHED_LABEL);
             }
             "The service had finished, and runs again.".clone_into(&mut planned.how);
         }

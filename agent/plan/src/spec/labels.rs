@@ -15,3 +15,6 @@ pub const SHARED_LABEL: &str = "swarmer.shared";
 /// The label of a container that a deployer has started. It lists the names and IDs that its specification gives
 /// it, separated by commas. Any others come from the image, and are ignored.
 pub const ALLOWED_NAMES: &str = "swarmer:service-names";
+
+/// Marks a one-off command or a job that has run, and that Swarm must not repeat.
+pub const FINISHED_LABEL: &str = "swarmer:finished";

@@ -1,6 +1,7 @@
 //! What a deploy would change in a stack, and what it observes.
 
 pub mod agent_ports;
+pub mod completed_jobs;
 pub mod deferred;
 pub mod masking;
 pub mod objects;

@@ -312,7 +312,9 @@ fn how_a_job_runs(act: Act, wanted: &Value) -> Option<String> {
     if job.is_null() && on_each.is_null() {
         return None;
     }
-    let times = match job["TotalCompletions"].as_u64() {
+    // A retired job asks for no completions until the deploy reactivates it.
+    let completions = job["TotalCompletions"].as_u64().filter(|count| *count > 0);
+    let times = match completions.or(job["MaxConcurrent"].as_u64()) {
         _ if !on_each.is_null() => "once on each node".to_owned(),
         None | Some(1) => "once".to_owned(),
         Some(times) => format!("{times} times"),

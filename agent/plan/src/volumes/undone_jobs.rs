@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::records::Volumes;
 use super::restores::Restores;
-use crate::spec::json::unix_millis;
 use crate::spec::stack::Stack;
-use crate::stacks::observation::{Observation, Task};
+use crate::stacks::completed_jobs::{end, retired_at};
+use crate::stacks::observation::Observation;
 use crate::stacks::rollback;
 
 /// Returns each such job with the restored volume. A job writes to its own volumes and those of its dependencies.
@@ -20,10 +20,9 @@ pub fn undone_jobs(
 ) -> BTreeMap<String, String> {
     let awaited = stack.services.keys().filter(|name| stack.is_awaited(name));
     let undone = awaited.filter_map(|job| {
-        let runs = present
-            .tasks_of(present.service(job)?)
-            .filter(|task| task.state() == "complete");
-        let ended = runs.map(end).max()?;
+        let service = present.service(job)?;
+        let runs = (present.tasks_of(service)).filter(|task| task.state() == "complete");
+        let ended = retired_at(&service["Spec"]).or(runs.map(|task| end(task.json)).max())?;
         let related = stack.with_dependencies(job);
         let mounted = |is_related: &dyn Fn(&String) -> bool| -> BTreeSet<&str> {
             let services = stack.services.iter().filter(|(name, _)| is_related(name));
@@ -42,14 +41,6 @@ pub fn undone_jobs(
         Some((job.clone(), name.to_owned()))
     });
     undone.collect()
-}
-
-/// A restore overwrites the time at which a task on its volume has ended, so the task's start must do instead.
-fn end(task: Task<'_>) -> u64 {
-    match task.json["Status"]["State"] == "complete" {
-        true => unix_millis(&task.json["Status"]["Timestamp"]),
-        false => task.created(),
-    }
 }
 
 #[cfg(test)]

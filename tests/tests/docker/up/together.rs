@@ -9,9 +9,6 @@ use serde_json::{Value, json};
 
 use super::{Project, is_possible, start, until};
 
-/// Writes all the time, and appends the line that it receives to its schema.
-const DATABASE: &str = "while sleep 0.1; do date >/data/clock; done & exec nc -ll -p 5432 -e sh -c 'head -n 1 >>/data/schema'";
-
 #[test]
 fn the_data_of_a_stack_stays_together() -> Result<()> {
     if !is_possible("the_data_of_a_stack_stays_together", &[]) {
@@ -60,8 +57,8 @@ fn deploy(shop: &Project<'_>) -> Result<()> {
     shop.docker("node update --label-add web=yes w2")?;
     shop.compose(json!({
         "services": {
-            "db": { "run": DATABASE, "volumes": ["db:/data"] },
-            "migrate": { "run": "until echo $V | nc db 5432; do sleep 1; done", "depends_on": ["db"] },
+            "db": { "run": "while sleep 0.1; do date >/data/clock; done", "volumes": ["db:/data"] },
+            "migrate": { "run": "echo $V >>/data/schema", "volumes": ["db:/data"], "depends_on": ["db"] },
             "web": {
                 "run": "echo ok >/www/index.html; exec httpd -f -p 8080 -h /www",
                 "volumes": ["files:/files"],
@@ -197,7 +194,12 @@ fn lose_the_node(shop: &Project<'_>) -> Result<()> {
     shop.attempt("status")?;
     shop.run(&restore_command(&alert)?)?;
     ensure!(until(cluster, "the volumes are on one node", || node(shop))? == "w1");
+    // Neither a move nor a restore has repeated the migration, and a deploy does not either.
+    shop.prints("up", "migrate (unchanged)")?;
+    shop.prints("ps", "completed")?;
     ensure!(data(shop)? == "1\n2\n3\nnew\n");
+    shop.run("restart migrate")?;
+    ensure!(data(shop)? == "1\n2\n3\n3\nnew\n");
     until(cluster, "the site is served", || {
         shop.https("shop.example.com", "/")
     })

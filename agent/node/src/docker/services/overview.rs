@@ -22,6 +22,7 @@ use swarmer_plan::spec::json::{TasksByService, items, string, task_state, unix_m
 use swarmer_plan::spec::labels::STACK_LABEL;
 use swarmer_plan::spec::one_off::{RUN_LABEL, is_never_restarted, is_server};
 use swarmer_plan::spec::replicas::Replicas;
+use swarmer_plan::stacks::completed_jobs::retired_at;
 use swarmer_plan::stacks::observation::is_current;
 use swarmer_plan::swarm::{Records, crowded};
 use swarmer_runtime::http_client::{Request, escape, escape_path};
@@ -204,7 +205,7 @@ fn overviews(
         let route = failing_routes.iter().find(|one| one.subject == status.name);
         service.failing_requests = route.map(|finding| finding.problem.clone());
         let mut verdict = service.verdict(now);
-        if is_finished(&found["Spec"]) {
+        if is_finished(&found["Spec"]) || retired_at(&found["Spec"]).is_some() {
             (verdict.health, verdict.reason) = (Health::Completed, None);
         }
         let schedule = found["Spec"]["Labels"][CRON_LABEL].as_str();

@@ -58,6 +58,12 @@ impl Work {
 
     /// Afterwards no container runs on the directories of these owners, and none can start (V2).
     pub(super) async fn stop_services(&mut self, owners: Vec<&mut Link>) -> Result {
+        for job in self.services.iter().filter(|one| one.is_job) {
+            // The job may have been removed meanwhile, and an evacuation must not fail over it.
+            if let Err(error) = in_sequence(|| self.context.engine.retire_job(&job.name)).await {
+                tracing::warn!(service = job.name, %error, "cannot keep Swarm from repeating the job");
+            }
+        }
         self.commit(|_, volume| volume.stopped = true).await?;
         in_sequence(|| self.label(false)).await?;
         for owner in owners {
