@@ -10,6 +10,8 @@
 //! | [`volume_reserve`] | stops copying and restoring volumes | 2 GiB | 2 GiB |
 //! | [`FULL`] | reports a failure | 256 MiB | 256 MiB |
 
+use std::time::Duration;
+
 const GIB: u64 = 1 << 30;
 const RESERVE: u64 = 2 * GIB;
 /// A large disk needs no larger reserve than one of 100 GiB.
@@ -52,9 +54,30 @@ pub fn volume_reserve(total: u64) -> u64 {
     (total / 10).min(RESERVE)
 }
 
+/// Measures how long a disk has been below a threshold without a break.
+#[derive(Debug, Default)]
+pub struct Shortage(Option<Duration>);
+
+impl Shortage {
+    /// Records one reading, with the time since any fixed moment. `None`: the disk has enough space.
+    pub fn duration(&mut self, is_below: bool, now: Duration) -> Option<Duration> {
+        self.0 = is_below.then(|| self.0.unwrap_or(now));
+        self.0.map(|since| now.saturating_sub(since))
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn one_good_reading_ends_a_shortage() {
+        let mut shortage = Shortage::default();
+        for (second, expected) in [(0, Some(0)), (5, Some(5)), (6, None), (7, Some(0))] {
+            let found = shortage.duration(expected.is_some(), Duration::from_secs(second));
+            assert_eq!(found, expected.map(Duration::from_secs));
+        }
+    }
 
     #[test]
     fn the_thresholds_are_as_documented() {

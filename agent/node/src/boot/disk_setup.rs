@@ -21,7 +21,8 @@ pub(super) fn start(joined: &Joined<'_>) {
         .then(|| (Arc::clone(&agent.engine), Arc::<EngineDisk>::default()));
     if let Some((engine, disk)) = engine.clone() {
         let (store, report) = (Arc::clone(&agent.store), Arc::clone(&joined.report));
-        let collector = Collector::new(engine, store, report, agent.disk.clone(), disk, grace);
+        let (node, data) = (agent.node.id, agent.disk.clone());
+        let collector = Collector::new(node, engine, store, report, data, disk, grace);
         tasks.spawn("image collector", Box::pin(collector.run(shutdown.clone())));
     }
     let monitor = Monitor::new(

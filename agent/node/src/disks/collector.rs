@@ -8,12 +8,12 @@ use std::time::{Duration, Instant, SystemTime};
 use serde::{Deserialize, Serialize};
 use swarmer_cluster::store::report::Report;
 use swarmer_cluster::store::{Answer, Question, Store, StoreError};
-use swarmer_core::model::{JsonVersion, duration, facts};
+use swarmer_core::model::{JsonVersion, NodeId, Role, duration, facts};
 use swarmer_core::state::RecordError;
 use swarmer_plan::deploys::DEPLOYS;
 use swarmer_plan::disks::{
-    Builds, CacheRecord, EngineImage, ImageUses, Observation, OwnImages, has_unlimited_logs,
-    image_uses,
+    Builds, CacheRecord, EngineImage, ImageUses, Observation, OwnImages, collects_images,
+    has_unlimited_logs, image_uses,
 };
 use swarmer_plan::spec::json::string;
 use swarmer_runtime::disk::DataDir;
@@ -42,6 +42,8 @@ pub(crate) enum CollectError {
     Record(#[from] RecordError),
     #[error("cannot read the server's list of the images in use")]
     Malformed(#[from] serde_json::Error),
+    #[error("no server can say which images are in use")]
+    NoServer,
 }
 
 /// What Swarmer has added to the engine. If the file is lost, those images and that cache stay.
@@ -53,6 +55,7 @@ struct Inventory {
 }
 
 pub(crate) struct Collector {
+    node: NodeId,
     engine: Arc<LocalEngine>,
     store: Arc<Store>,
     report: Arc<Report>,
@@ -73,6 +76,7 @@ pub(crate) struct Collector {
 
 impl Collector {
     pub(crate) fn new(
+        node: NodeId,
         engine: Arc<LocalEngine>,
         store: Arc<Store>,
         report: Arc<Report>,
@@ -83,6 +87,7 @@ impl Collector {
         let saved: Option<Inventory> = data.read_versioned(FILE, VERSION).ok().flatten();
         let saved = saved.unwrap_or_default();
         Self {
+            node,
             engine,
             store,
             report,
@@ -192,7 +197,13 @@ impl Collector {
             return Ok(ImageUses::new());
         }
         if self.store.is_replica() {
-            return find_uses(&self.store, &self.engine, &references).await;
+            match find_uses(&self.store, &self.engine, &references).await {
+                // This server's engine may not be a Swarm manager.
+                Err(CollectError::Engine(_)) if self.can_ask() => {}
+                found => return found,
+            }
+        } else if !self.can_ask() {
+            return Err(CollectError::NoServer);
         }
         let question = Question::ImageUses(references);
         let text = match self.store.leader()?.ask(question).await? {
@@ -200,6 +211,17 @@ impl Collector {
             _ => String::new(),
         };
         Ok(serde_json::from_str(&text)?)
+    }
+
+    /// A server can ask only the leader, and a worker any server. A question that none of them knows would be
+    /// repeated in vain.
+    fn can_ask(&self) -> bool {
+        let (state, leader) = (self.store.state(), self.store.contact().leader);
+        let mut servers = state.members().filter(|one| one.role == Role::Server);
+        servers.any(|one| {
+            let is_asked = !self.store.is_replica() || Some(one.id) == leader;
+            is_asked && one.id != self.node && collects_images(&one.version)
+        })
     }
 
     async fn remove_cache(&mut self, is_low: bool, may_forget: bool) -> Result<(), EngineError> {

@@ -13,7 +13,7 @@ use swarmer_core::state::RecordError;
 use swarmer_plan::deploys::project::is_in_cluster_registry;
 use swarmer_plan::deploys::verdict::Verdicts;
 use swarmer_plan::deploys::{DEPLOYS, History, histories};
-use swarmer_plan::disk_limits;
+use swarmer_plan::disk_limits::{self, Shortage};
 use swarmer_plan::registry::{
     ImageName, ManifestRecord, TagRecord, belongs_to_stack, expired_builds, expiry_time,
     is_build_tag, manifest_key, tag_key,
@@ -28,6 +28,8 @@ use crate::docker::{EngineError, LocalEngine};
 const TICK: Duration = Duration::from_secs(15);
 /// The time between two passes while no history changes.
 const INTERVAL: Duration = Duration::from_mins(10);
+/// A history cannot be brought back, so a disk that a build or a backup fills for a moment does not shorten it.
+const LASTING_SHORTAGE: Duration = Duration::from_mins(15);
 
 #[derive(Debug, thiserror::Error)]
 enum ExpiryError {
@@ -121,6 +123,8 @@ pub struct ExpiryLoop {
     grace: Duration,
     /// When the last pass ran, and the index of the newest change of a history at that time.
     last: Option<(Instant, u64)>,
+    started: Instant,
+    shortage: Shortage,
 }
 
 impl ExpiryLoop {
@@ -135,6 +139,8 @@ impl ExpiryLoop {
             engine,
             grace,
             last: None,
+            started: clock::now(),
+            shortage: Shortage::default(),
         };
         Box::pin(Looper::new("expiry of built images", TICK.min(grace), shutdown).run(this))
     }
@@ -233,10 +239,14 @@ impl Round for ExpiryLoop {
     }
 
     async fn round(&mut self) -> Result<Next, Self::Error> {
+        let is_below = self.images.blobs.is_below(disk_limits::history_low);
+        let shortage = self
+            .shortage
+            .duration(is_below, clock::now() - self.started);
         let Some(leader) = self.images.peers.store().contact().leader else {
             return Ok(Next::OnTick);
         };
-        if self.images.blobs.is_below(disk_limits::history_low)
+        if shortage >= Some(LASTING_SHORTAGE.min(self.grace))
             && let Err(error) = self.shorten_histories().await
         {
             tracing::warn!("cannot shorten the deploy histories: {}", Chain(&error));

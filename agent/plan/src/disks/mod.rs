@@ -7,6 +7,7 @@ mod image_uses;
 
 use std::collections::BTreeMap;
 
+use semver::Version;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -23,6 +24,12 @@ pub const LOG_OPTIONS: &str = r#"{"max-size": "16m", "max-file": "3"}"#;
 /// `swarmer up` keeps a connection to a node's engine open while it builds there. The connection begins with this
 /// text and the image's name. Docker ignores the parameter, so older agents pass the request on without harm.
 pub const BUILD_REQUEST: &str = "GET /_ping?swarmer-build=";
+
+/// Whether an agent of this version deletes old builds, and answers the question which images are in use.
+#[must_use]
+pub fn collects_images(version: &str) -> bool {
+    Version::parse(version).is_ok_and(|one| (one.major, one.minor) >= (0, 4))
+}
 
 /// What takes space on a disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

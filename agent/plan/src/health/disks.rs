@@ -88,7 +88,7 @@ fn describe(usage: Usage) -> (&'static str, &'static str) {
     match usage {
         Usage::ContainerLogs => (
             "container logs",
-            "Set `max-size` under `logging` for the service that logs the most, and deploy it again.",
+            "To free the space now, empty the largest `containers/*/*-json.log` in Docker's data directory with `truncate -s 0 FILE`. Then set `max-size` under `logging` for that container's service, and deploy it again.",
         ),
         Usage::ContainerFiles => (
             "files in containers",
@@ -202,6 +202,7 @@ mod tests {
         assert_eq!(finding.to_string(), expected);
         let expected = "by container logs (15.0 GB) and volumes (2.0 GB).";
         assert!(finding.evidence.ends_with(expected), "{finding:?}");
+        assert!(finding.next.contains("truncate"), "{finding:?}");
         assert!(finding.next.contains("max-size"), "{finding:?}");
     }
 

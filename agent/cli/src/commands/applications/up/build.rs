@@ -280,7 +280,7 @@ impl Builds<'_> {
         };
         let image = self.registry.name(&build.name, &context.tag);
         // The announcement lasts until the image is pushed.
-        let (node, _announcement) = match (&self.engines, self.options.build_local) {
+        let (node, announcement) = match (&self.engines, self.options.build_local) {
             (None, _) => builder
                 .build_as_deployer(&image)
                 .await
@@ -304,6 +304,9 @@ impl Builds<'_> {
                 docker.run(&["tag", &image, &name]).await?;
             }
             docker.run(&["push", "--quiet", &name]).await?;
+            if announcement.is_none() {
+                builder::remove_earlier_builds(node, &name).await;
+            }
         } else {
             let saved = builder.docker.save(&image).await;
             docker_cli::succeeds(&["image", "rm", &image]).await;

@@ -5,11 +5,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use serde_json::json;
 use swarmer_compose::Build;
 use swarmer_plan::deploys::project::is_in_cluster_registry;
-use swarmer_plan::disks::BUILD_REQUEST;
-use swarmer_plan::spec::json::string;
-use swarmer_runtime::http_client::{Request, escape_path};
+use swarmer_plan::disks::{BUILD_REQUEST, collects_images};
+use swarmer_plan::registry::is_build_tag;
+use swarmer_plan::spec::image::ImageRef;
+use swarmer_plan::spec::json::{items, string};
+use swarmer_runtime::http_client::{Request, escape, escape_path};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::context::Context;
@@ -162,8 +165,11 @@ impl Builder<'_> {
 /// that have appeared while the connection was open.
 pub(super) type Announcement<'n> = Box<dyn Send + 'n>;
 
-/// A failure only leaves the image and its cache on the node.
+/// Returns `None` if the node's agent does not know of the build, and will thus not delete its image.
 async fn announce<'n>(node: &'n Engine, image: &str) -> Option<Announcement<'n>> {
+    if !collects_images(&node.version) {
+        return None;
+    }
     let request = format!("{BUILD_REQUEST}{image} HTTP/1.1\r\nHost: docker\r\n\r\n");
     let exchange = async {
         let mut connection = node.client.tunnel().await.ok()?;
@@ -174,6 +180,24 @@ async fn announce<'n>(node: &'n Engine, image: &str) -> Option<Announcement<'n>>
     };
     let answered = tokio::time::timeout(ANNOUNCE_TIMEOUT, Box::pin(exchange));
     answered.await.ok().flatten()
+}
+
+/// Removes the tags that earlier builds of the image's repository have left on a node. The registry has those images,
+/// and Docker refuses to remove one that a container uses.
+pub(super) async fn remove_earlier_builds(node: &Engine, image: &str) {
+    let repository = ImageRef(image).repository();
+    let filters = escape(&json!({ "reference": [repository] }).to_string());
+    let path = format!("/images/json?filters={filters}");
+    let listed = node.call(Request::get(&path)).await.unwrap_or_default();
+    let is_earlier_build = |name: &&str| {
+        let other = ImageRef(name);
+        *name != image && other.repository() == repository && other.tag().is_some_and(is_build_tag)
+    };
+    let names = items(&listed).flat_map(|one| items(&one["RepoTags"]).map(string));
+    for name in names.filter(is_earlier_build) {
+        let path = format!("/images/{}", escape_path(name));
+        let _ = node.call(Request::delete(&path)).await;
+    }
 }
 
 async fn image_id(node: &Engine, image: &str) -> Option<String> {
