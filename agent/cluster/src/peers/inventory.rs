@@ -19,6 +19,7 @@ use crate::store::Store;
 
 /// A member that has not answered within this time is left out.
 const TIMEOUT: Duration = Duration::from_secs(4);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A member's answer to [`Open::Inventory`], in JSON.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -48,13 +49,35 @@ pub async fn collect_within(
     images: &[String],
     timeout: Duration,
 ) -> BTreeMap<NodeId, Inventory> {
+    collect_from(store, images, timeout, |_| true).await
+}
+
+/// Asks the chosen members whether they can pull these copies of outside images, and returns the answers of those
+/// that cannot. Members before version 0.4.0 never object.
+pub async fn probe(
+    store: &Store,
+    copies: &[String],
+    is_asked: impl Fn(NodeId) -> bool,
+) -> BTreeMap<NodeId, Inventory> {
+    let mut answers = collect_from(store, copies, PROBE_TIMEOUT, is_asked).await;
+    answers.retain(|_, answer| !answer.unpullable.is_empty());
+    answers
+}
+
+async fn collect_from(
+    store: &Store,
+    images: &[String],
+    timeout: Duration,
+    is_asked: impl Fn(NodeId) -> bool,
+) -> BTreeMap<NodeId, Inventory> {
     let Some(tls) = store.member_tls() else {
         return BTreeMap::new();
     };
     let (state, tls) = (store.state(), &super::epoch::stating(tls, store));
     let members = state
         .members()
-        .filter(|member| member.ports.docker != 0 && member.status != MemberStatus::Failed);
+        .filter(|member| member.ports.docker != 0 && member.status != MemberStatus::Failed)
+        .filter(|member| is_asked(member.id));
     let requests = members.map(|member| ask(member, tls, images, timeout));
     let requests: Vec<_> = requests.collect();
     join_all(requests).await.into_iter().flatten().collect()

@@ -105,11 +105,11 @@ fn images(joined: &Joined<'_>, peers: Peers) -> Result<Images, AgentError> {
     let engine = manager(&agent.config, &agent.engine);
     let policy = PolicyLoop::run(images.clone(), engine.ok(), tasks.shutdown());
     tasks.critical("images' policy", policy);
-    if let Ok(engine) = manager(&agent.config, &agent.engine) {
-        if let Some(deploys) = agent.api.parts().deploys.get() {
-            deploys.copy_images_with(ImageCopier::starter(images.clone(), Arc::clone(&engine)));
-        }
-        let copies = ImageCopyLoop::run(images.clone(), engine, tasks.shutdown().clone());
+    if let Ok(engine) = manager(&agent.config, &agent.engine)
+        && let Some(deploys) = agent.api.parts().deploys.get().cloned()
+    {
+        deploys.copy_images_with(ImageCopier::starter(images.clone(), Arc::clone(&engine)));
+        let copies = ImageCopyLoop::run(images.clone(), engine, deploys, tasks.shutdown().clone());
         tasks.critical("copies of images", Box::pin(copies));
     }
     let _ = agent.api.parts().images.set(images.clone());

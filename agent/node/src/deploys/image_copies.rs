@@ -8,12 +8,15 @@ use futures_util::future::{BoxFuture, Shared, join_all};
 use serde_json::Value;
 use swarmer_cluster::peers::inventory;
 use swarmer_core::model::duration;
+use swarmer_plan::deploys::logins::Access;
+use swarmer_plan::deploys::rollout::Failure;
 use swarmer_plan::deploys::verdict::Verdict;
 use swarmer_plan::deploys::{Deploy, histories};
-use swarmer_plan::image_copies::{Copies, KeptImages, MissingCopy};
+use swarmer_plan::image_copies::{Copies, KeptImages, MissingCopy, without_copy};
 use swarmer_plan::spec::image::ImageRef;
-use swarmer_plan::spec::image_copy::{COPY_LABEL, original};
+use swarmer_plan::spec::image_copy::{COPY_LABEL, original, original_of};
 use swarmer_plan::spec::stack::Stack;
+use swarmer_plan::stacks::agent_ports::allowed_nodes;
 use swarmer_plan::stacks::observation::Observation;
 use swarmer_plan::stacks::stack_changes::StackProblem;
 use swarmer_runtime::task::clock;
@@ -29,7 +32,6 @@ pub type StartCopy = Box<dyn Fn(MissingCopy, Option<String>) -> CopyResult + Sen
 const SHARE_OF_TIMEOUT: u32 = 4;
 /// The request for a stack without changes must be answered before its client gives up.
 const WITHOUT_DEPLOY: Duration = Duration::from_secs(20);
-const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The copies that one deploy has started.
 #[derive(Default)]
@@ -159,7 +161,7 @@ impl Deploys {
             return Ok(chosen);
         }
         let asked = Vec::from_iter(new);
-        let answers = inventory::collect_within(&self.store, &asked, PROBE_TIMEOUT).await;
+        let answers = inventory::probe(&self.store, &asked, |_| true).await;
         let mut warnings = Vec::new();
         for (id, answer) in answers {
             let node = self
@@ -183,13 +185,38 @@ impl Deploys {
         Ok(chosen)
     }
 
-    /// The copy that a run of this service or job starts from.
+    /// The copy that a run of this service or job starts from, unless one of its nodes cannot pull it.
     pub(crate) async fn copy_for_run(&self, spec: &Value) -> Option<String> {
         let copies = Copies::of(&self.store.state());
         if copies.is_empty() {
             return None;
         }
-        copies.for_service(spec, &self.engine.listed_nodes().await.ok()?)
+        let nodes = self.engine.listed_nodes().await.ok()?;
+        let copy = copies.for_service(spec, &nodes)?;
+        let objections = inventory::probe(&self.store, std::slice::from_ref(&copy), |_| true).await;
+        let nodes = nodes.into();
+        let allowed = allowed_nodes(spec, &nodes);
+        let mut objecting = objections.values().map(|one| &one.swarm_node);
+        let is_blocked = objecting.any(|id| allowed.iter().any(|node| node["ID"] == **id));
+        (!is_blocked).then_some(copy)
+    }
+
+    /// Whether the image's own registry provides the image of a stack's service now.
+    pub(crate) async fn is_original_available(&self, spec: &Value) -> bool {
+        let (image, login) = (original_of(spec), self.job_login(spec).await);
+        self.engine.access_soon(&image, login.as_deref()).await == Access::Granted
+    }
+
+    /// Whether the deploy's failure is a failed pull, after which the leader gives the service its other image.
+    pub(super) fn awaits_repair(&self, failure: &Failure, present: &Observation) -> bool {
+        let name = failure.service.as_ref();
+        let service = name.and_then(|name| present.service(name));
+        let service = service.filter(|_| !failure.is_outside_change && !failure.timed_out);
+        let (tasks, nodes) = (&present.tasks, &present.nodes);
+        service.is_some_and(|one| {
+            let copies = Copies::of(&self.store.state());
+            copies.repair(one, tasks, nodes).is_some() || without_copy(one, tasks, nodes).is_some()
+        })
     }
 
     pub(super) fn kept_images(&self, stack: &str) -> KeptImages {

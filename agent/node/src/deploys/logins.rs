@@ -80,7 +80,10 @@ impl Deploys {
             };
             let (host, stored) = (registry_host(first), logins.get(first));
             if access != Access::Granted {
-                let warning = stored.map(|_| not_accepted(&host, access));
+                let is_users = !options.inherited_logins.contains(&offered);
+                let warning = stored
+                    .filter(|_| is_users)
+                    .map(|_| not_accepted(&host, access));
                 let warning = warning.filter(|one| !plan.problems.contains(one));
                 plan.problems.extend(warning);
                 options
@@ -134,7 +137,14 @@ impl Deploys {
         let is_looked_up = options.command != Command::Up
             || specs.iter().any(|spec| options.pull.contains(&name(spec)));
         let ask = |login| Box::pin(self.engine.access_soon(image(first), login));
-        let access = match Offer::of(offered, logins.get(first), has_new_image, is_looked_up) {
+        let mut offer = Offer::of(offered, logins.get(first), has_new_image, is_looked_up);
+        if options.inherited_logins.contains(offered) {
+            offer = offer.when_inherited(specs.iter().all(|spec| {
+                let deployed = present.service(&name(spec));
+                deployed.is_some_and(|one| repository_of(&one["Spec"]) == repository_of(spec))
+            }));
+        }
+        let access = match offer {
             Offer::Accept => Access::Granted,
             Offer::UnlessRefused => match ask(Some(offered)).await {
                 Access::Refused => Access::Refused,

@@ -53,7 +53,9 @@ impl Deploys {
             Err(why) => return Ok(Some(why)),
         };
         let (mut content, _) = self.earlier(stack, Some(target), false, false).await?;
-        content.options.logins.extend(deployed.options.logins);
+        let newer = deployed.options.logins;
+        (content.options.inherited_logins).extend(newer.values().cloned());
+        content.options.logins.extend(newer);
         content.options.unwanted = created;
         content.options.back = Some(RollbackOptions { rescaled });
         content.options.by_deployer = deployed.options.by_deployer;
@@ -118,6 +120,7 @@ impl Deploys {
         }?;
         let mut content = self.content(found).await?.into_whole();
         content.options = StackOptions {
+            inherited_logins: content.options.logins.values().cloned().collect(),
             logins: content.options.logins,
             command: content.options.command,
             settings: content.options.settings,

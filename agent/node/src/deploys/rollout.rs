@@ -238,6 +238,11 @@ impl Deploys {
                 services.contains(name) && deploy.changes.iter().any(|one| one.service == *name)
             }),
             RolloutStep::Succeed => execution.copying.waits(|_| true),
+            RolloutStep::Fail(failure)
+                if time.unix < execution.deadline && self.awaits_repair(failure, observation) =>
+            {
+                vec![failure.reason.clone()]
+            }
             _ => Vec::new(),
         };
         if !waits.is_empty() {

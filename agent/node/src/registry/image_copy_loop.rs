@@ -8,18 +8,15 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 use swarmer_core::model::{NewEvent, Requester, Subject};
-use swarmer_core::state::State;
 use swarmer_plan::deploys::DEPLOYS;
-use swarmer_plan::deploys::verdict::verdict_of;
-use swarmer_plan::image_copies::{Copies, expired};
+use swarmer_plan::image_copies::{Copies, ReturnDelay, expired, names_copy, without_copy};
 use swarmer_plan::spec::image::ImageRef;
-use swarmer_plan::spec::image_copy::{COPIES, original_of, repository_of_copy};
-use swarmer_plan::spec::json::{container_spec, string};
-use swarmer_plan::spec::labels::STACK_LABEL;
+use swarmer_plan::spec::image_copy::{COPIES, original_of};
+use swarmer_plan::spec::json::string;
 use swarmer_runtime::task::{Chain, Looper, Next, Round, Shutdown, clock};
 
 use super::images::Images;
-use crate::deploys::DeployError;
+use crate::deploys::{DeployError, Deploys};
 use crate::docker::LocalEngine;
 
 const TICK: Duration = Duration::from_secs(5);
@@ -28,16 +25,26 @@ const EXPIRE_EVERY: Duration = Duration::from_secs(30);
 pub struct ImageCopyLoop {
     images: Images,
     engine: Arc<LocalEngine>,
+    deploys: Arc<Deploys>,
+    /// By service ID.
+    delays: BTreeMap<String, ReturnDelay>,
     last_expiry: Instant,
     /// Whether the cluster has had copies since this agent started. A service may name a copy that was deleted.
     has_seen_copies: bool,
 }
 
 impl ImageCopyLoop {
-    pub async fn run(images: Images, engine: Arc<LocalEngine>, shutdown: Shutdown) {
+    pub async fn run(
+        images: Images,
+        engine: Arc<LocalEngine>,
+        deploys: Arc<Deploys>,
+        shutdown: Shutdown,
+    ) {
         let this = Self {
             images,
             engine,
+            deploys,
+            delays: BTreeMap::new(),
             last_expiry: clock::now(),
             has_seen_copies: false,
         };
@@ -48,23 +55,45 @@ impl ImageCopyLoop {
         }
     }
 
-    async fn repair(&self) -> Result<(), DeployError> {
+    /// `is_thorough`: the services that name an intact copy are checked too. They are many, and rarely need it.
+    async fn repair(&mut self, is_thorough: bool) -> Result<(), DeployError> {
         let (mut services, nodes) =
             tokio::try_join!(self.engine.listed_services(), self.engine.listed_nodes())?;
-        let store = self.images.peers.store();
-        let copies = Copies::of(&store.state());
-        services.retain(|one| copies.may_repair(one, &nodes) && !is_deploying(&store.state(), one));
+        (self.delays).retain(|id, _| services.iter().any(|one| one["ID"] == **id));
+        let copies = Copies::of(&self.images.peers.store().state());
+        services.retain(|one| {
+            is_thorough && names_copy(&one["Spec"]) || copies.may_repair(one, &nodes)
+        });
         let ids = Vec::from_iter(services.iter().map(|one| string(&one["ID"])));
         let tasks = self.engine.tasks_by("service", &ids).await?;
         for service in &services {
-            if let Some(spec) = copies.repair(service, &tasks, &nodes) {
+            let mut spec = copies.repair(service, &tasks, &nodes);
+            if spec.is_none() && is_thorough {
+                let original = without_copy(service, &tasks, &nodes);
+                spec = self.unless_delayed(service, original).await;
+            }
+            if let Some(spec) = spec {
                 self.engine.update_spec(service, &spec).await?;
                 let event = repaired(&spec);
                 tracing::info!("{}", event.what);
+                let store = self.images.peers.store();
                 store.add_event(Requester::Agent, event).await;
             }
         }
         Ok(())
+    }
+
+    /// An original that is gone must not replace the replicas that run from the copy.
+    async fn unless_delayed(&mut self, service: &Value, original: Option<Value>) -> Option<Value> {
+        let id = string(&service["ID"]).to_owned();
+        let delay = self.delays.entry(id).or_default();
+        let is_over = delay.is_over(original.is_some());
+        let original = original.filter(|_| is_over)?;
+        if !self.deploys.is_original_available(&original).await {
+            return None;
+        }
+        delay.restart();
+        Some(original)
     }
 
     async fn expire(&self) -> Result<(), DeployError> {
@@ -104,29 +133,17 @@ impl ImageCopyLoop {
     }
 }
 
-/// A deploy chooses the images of its services itself, and judges their tasks.
-fn is_deploying(state: &State, service: &Value) -> bool {
-    let stack = string(&service["Spec"]["Labels"][STACK_LABEL]);
-    let (history, _) = DEPLOYS
-        .named(stack)
-        .read_or_default(state)
-        .unwrap_or_default();
-    let newest = history.deploys.last().filter(|_| history.removed.is_none());
-    let verdict = newest.and_then(|deploy| verdict_of(state, deploy));
-    verdict.is_some_and(|verdict| verdict.outcome.is_none())
-}
-
 fn repaired(spec: &Value) -> NewEvent {
     let (name, original) = (string(&spec["Name"]), original_of(spec));
     let image = ImageRef(&original).short();
-    let (what, seen) = match repository_of_copy(string(&container_spec(spec)["Image"])) {
-        Some(_) => (
+    let (what, seen) = match names_copy(spec) {
+        true => (
             format!("{name} now uses the cluster's copy of {image}"),
             "a node could not pull the image from its own registry",
         ),
-        None => (
+        false => (
             format!("{name} now pulls {image} from the image's own registry"),
-            "the cluster has no copy that one of the service's nodes can use",
+            "a node could not pull the cluster's copy of the image",
         ),
     };
     NewEvent {
@@ -157,7 +174,7 @@ impl Round for ImageCopyLoop {
         let is_due = clock::now() - self.last_expiry >= EXPIRE_EVERY;
         // An engine that is not a working manager is reported elsewhere.
         if (self.has_seen_copies || is_due)
-            && let Err(error) = Box::pin(self.repair()).await
+            && let Err(error) = Box::pin(self.repair(is_due)).await
         {
             tracing::debug!(
                 "cannot check whether services can pull their images: {}",

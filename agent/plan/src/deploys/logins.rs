@@ -107,6 +107,17 @@ impl Offer {
             (None, false) => Self::Ignore,
         }
     }
+
+    /// The decision for a login that a rollback takes from an earlier deploy, and that is thus older than a stored
+    /// one. `is_deployed`: the Swarm has the repository's services, and with them their present login.
+    #[must_use]
+    pub fn when_inherited(self, is_deployed: bool) -> Self {
+        match self {
+            Self::UnlessRefused | Self::IfGranted if is_deployed => Self::Ignore,
+            Self::UnlessRefused => Self::IfGranted,
+            other => other,
+        }
+    }
 }
 
 /// Whether Swarm can be given a new login for a service.
@@ -208,6 +219,19 @@ mod tests {
                 Offer::of("mine", stored, has_new_image, is_looked_up),
                 expected
             );
+        }
+    }
+
+    #[test]
+    fn a_rollback_does_not_bring_back_a_replaced_login() {
+        for (stored, is_deployed, expected) in [
+            (Some("new"), true, Offer::Ignore),
+            (Some("new"), false, Offer::IfGranted),
+            (Some("old"), true, Offer::Accept),
+            (None, false, Offer::Accept),
+        ] {
+            let offer = Offer::of("old", stored, true, true);
+            assert_eq!(offer.when_inherited(is_deployed), expected);
         }
     }
 

@@ -11,6 +11,7 @@ use self::reasons::{failure, missing, timeout, with_cause};
 use super::super::stacks::observation::{Observation, Task};
 use super::finished;
 use super::readiness::{Check, Readiness, STABLE, Stage};
+use crate::spec::image_copy::name_original;
 use crate::spec::json::string;
 use crate::spec::stack::{Condition, Stack};
 
@@ -420,9 +421,12 @@ impl Rollout {
     }
 }
 
-/// The task template without what an operator may change harmlessly: a restart, or the placement.
+/// The task template without what an operator may change harmlessly: a restart, or the placement. An image
+/// and its copy count as the same.
 fn template(service: &Value) -> Value {
-    let mut template = service["Spec"]["TaskTemplate"].clone();
+    let mut spec = service["Spec"].clone();
+    name_original(&mut spec);
+    let mut template = spec["TaskTemplate"].take();
     if let Some(keys) = template.as_object_mut() {
         keys.remove("ForceUpdate");
         keys.remove("Placement");

@@ -16,6 +16,7 @@ use swarmer_core::model::{REGISTRY_SERVICE, Role, version_of};
 use swarmer_core::state::State;
 
 pub use self::expiry::expired;
+pub use self::repair::{ReturnDelay, names_copy, without_copy};
 use crate::deploys::History;
 use crate::deploys::project::is_in_cluster_registry;
 use crate::disk_limits;
@@ -58,19 +59,37 @@ pub struct MissingCopy {
     pub services: BTreeSet<String>,
 }
 
-/// The images in a stack's history that have a copy, the newest last.
+/// The images in a stack's history that have a copy, each with the copy's architectures, the newest last.
 #[derive(Clone, Debug, Default)]
-pub struct KeptImages(Vec<String>);
+pub struct KeptImages(Vec<(String, Architectures)>);
 
 impl KeptImages {
     /// The image with this digest. For a name without a digest: the newest image that was deployed with its tag.
     #[must_use]
     pub fn find(&self, image: &str) -> Option<&str> {
-        let fits = |kept: &&String| match ImageRef(image).digest() {
-            Some(_) => *kept == image,
-            None => without_digest(kept) == without_digest(image),
+        self.entry(image).map(|(kept, _)| kept.as_str())
+    }
+
+    /// Gives a service the kept image in place of one that its registry does not provide, and returns whether there
+    /// is one. Without platforms, the service could go to a node for which there is no copy.
+    pub fn apply(&self, spec: &mut Value) -> bool {
+        let Some((image, has)) = self.entry(string(&container_spec(spec)["Image"])) else {
+            return false;
         };
-        self.0.iter().rfind(fits).map(String::as_str)
+        let task = &mut spec["TaskTemplate"];
+        task["ContainerSpec"]["Image"] = json!(image);
+        if items(&task["Placement"]["Platforms"]).next().is_none() {
+            task["Placement"]["Platforms"] = platforms(has);
+        }
+        true
+    }
+
+    fn entry(&self, image: &str) -> Option<&(String, Architectures)> {
+        let mut all = self.0.iter();
+        all.rfind(|(kept, _)| match ImageRef(image).digest() {
+            Some(_) => kept == image,
+            None => without_digest(kept) == without_digest(image),
+        })
     }
 }
 
@@ -167,8 +186,11 @@ impl Copies {
     #[must_use]
     pub fn kept_images(&self, stack: &str, history: &History) -> KeptImages {
         let images = history.deploys.iter().flat_map(|one| one.images.values());
-        let kept = images.filter(|image| self.any(stack, image).is_some());
-        KeptImages(kept.cloned().collect())
+        let kept = images.filter(|_| self.host.is_some()).filter_map(|image| {
+            let (has, _) = self.index(&copy_repository(stack, image)?, &BTreeSet::new())?;
+            Some((image.clone(), has.clone()))
+        });
+        KeptImages(kept.collect())
     }
 
     /// Whether a backup with these copies, this `state` and these `blobs` has the image of a service.
@@ -229,9 +251,7 @@ impl Copies {
         let platforms = items(&spec["TaskTemplate"]["Placement"]["Platforms"]);
         let offered: Vec<&str> = platforms.map(|one| string(&one["Architecture"])).collect();
         let is_offered = |own: &&str| {
-            // A specification leaves the architecture `arm` out.
-            let listed = if *own == "arm" { "" } else { *own };
-            !own.is_empty() && (offered.is_empty() || offered.contains(&listed))
+            !own.is_empty() && (offered.is_empty() || offered.contains(&as_platform(own)))
         };
         let all = self
             .candidates(spec, nodes)
@@ -264,6 +284,22 @@ fn architecture_of(node: &Value) -> &str {
         "armv6l" | "armv7l" => "arm",
         other => other,
     }
+}
+
+/// A specification leaves the architecture `arm` out, because nodes have other names for it.
+fn as_platform(architecture: &str) -> &str {
+    if architecture == "arm" {
+        ""
+    } else {
+        architecture
+    }
+}
+
+/// The value of `Placement.Platforms` that limits a service to these architectures.
+fn platforms(architectures: &Architectures) -> Value {
+    let all = architectures.iter();
+    all.map(|one| json!({ "OS": "linux", "Architecture": as_platform(one) }))
+        .collect()
 }
 
 /// Runs have their stack in a label of their own.

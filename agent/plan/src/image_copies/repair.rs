@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
-use super::{Copies, architecture_of, is_opted_in, stack_of};
-use crate::spec::image_copy::{copy_repository, original, repository_of_copy};
+use super::{Copies, architecture_of, is_opted_in, platforms, stack_of};
+use crate::spec::image_copy::{copy_repository, name_original, original, repository_of_copy};
 use crate::spec::json::{container_spec, is_schedulable, replica_count, string, unix_millis};
 use crate::spec::one_off::is_run;
 use crate::spec::replicas::is_half_way;
@@ -27,33 +27,14 @@ impl Copies {
     /// Returns the service's new specification. All objects are as Docker lists them.
     #[must_use]
     pub fn repair(&self, service: &Value, tasks: &[Value], nodes: &[Value]) -> Option<Value> {
-        let image = &container_spec(&service["Spec"])["Image"];
-        let mut newest = BTreeMap::new();
-        let own = tasks.iter().filter(|one| one["ServiceID"] == service["ID"]);
-        let mut own: Vec<&Value> = own.collect();
-        own.retain(|task| !BEFORE_PULLED.contains(&string(&task["Status"]["State"])));
-        own.sort_by_key(|task| unix_millis(&task["CreatedAt"]));
-        for task in own {
-            let slot = task["Slot"].as_u64().filter(|slot| *slot > 0);
-            newest.insert(slot.ok_or(string(&task["NodeID"])), task);
-        }
-        newest.into_values().find_map(|task| {
-            let error = string(&task["Status"]["Err"]).to_lowercase();
-            let lacks_image = task["Status"]["State"] == "rejected"
-                && task["Spec"]["ContainerSpec"]["Image"] == *image
-                && PULL_ERRORS.iter().any(|word| error.contains(word));
-            let node = nodes.iter().find(|node| node["ID"] == task["NodeID"]);
-            let node = node.filter(|node| lacks_image && is_schedulable(node))?;
-            self.alternative(service, node, nodes)
-        })
+        let mut lacking = lacking_nodes(service, tasks, nodes).into_iter();
+        lacking.find_map(|node| self.alternative(service, node, nodes))
     }
 
     /// The specification with which `node` may be able to start the service.
     fn alternative(&self, service: &Value, node: &Value, nodes: &[Value]) -> Option<Value> {
         let spec = &service["Spec"];
-        // An update would run a job again.
-        let keeps_running = replica_count(spec) > Some(0) || spec["Mode"]["Global"].is_object();
-        if !keeps_running || is_run(string(&spec["Name"])) || is_half_way(service) {
+        if !may_change(service) {
             return None;
         }
         let image = string(&container_spec(spec)["Image"]);
@@ -78,11 +59,81 @@ impl Copies {
         let mut repaired = with_image(copy);
         if !has.is_superset(&self.architectures(spec, nodes)) {
             // Otherwise the nodes of the other architectures would send the service back to the original.
-            let platforms = has
-                .iter()
-                .map(|one| json!({ "OS": "linux", "Architecture": one }));
-            repaired["TaskTemplate"]["Placement"]["Platforms"] = platforms.collect();
+            repaired["TaskTemplate"]["Placement"]["Platforms"] = platforms(has);
         }
         Some(repaired)
+    }
+}
+
+fn may_change(service: &Value) -> bool {
+    let spec = &service["Spec"];
+    // An update would run a job again.
+    let keeps_running = replica_count(spec) > Some(0) || spec["Mode"]["Global"].is_object();
+    keeps_running && !is_run(string(&spec["Name"])) && !is_half_way(service)
+}
+
+/// The nodes that have rejected the newest task of a slot because they could not pull the service's present image.
+fn lacking_nodes<'n>(service: &Value, tasks: &[Value], nodes: &'n [Value]) -> Vec<&'n Value> {
+    let image = &container_spec(&service["Spec"])["Image"];
+    let mut newest = BTreeMap::new();
+    let own = tasks.iter().filter(|one| one["ServiceID"] == service["ID"]);
+    let mut own: Vec<&Value> = own.collect();
+    own.retain(|task| !BEFORE_PULLED.contains(&string(&task["Status"]["State"])));
+    own.sort_by_key(|task| unix_millis(&task["CreatedAt"]));
+    for task in own {
+        let slot = task["Slot"].as_u64().filter(|slot| *slot > 0);
+        newest.insert(slot.ok_or(string(&task["NodeID"])), task);
+    }
+    let lacking = newest.into_values().filter_map(|task| {
+        let error = string(&task["Status"]["Err"]).to_lowercase();
+        let lacks_image = task["Status"]["State"] == "rejected"
+            && task["Spec"]["ContainerSpec"]["Image"] == *image
+            && PULL_ERRORS.iter().any(|word| error.contains(word));
+        let node = nodes.iter().find(|node| node["ID"] == task["NodeID"]);
+        node.filter(|node| lacks_image && is_schedulable(node))
+    });
+    lacking.collect()
+}
+
+#[must_use]
+pub fn names_copy(spec: &Value) -> bool {
+    repository_of_copy(string(&container_spec(spec)["Image"])).is_some()
+}
+
+/// The service's specification with its original image, if a node cannot pull the copy that it names.
+#[must_use]
+pub fn without_copy(service: &Value, tasks: &[Value], nodes: &[Value]) -> Option<Value> {
+    let is_failing = names_copy(&service["Spec"])
+        && may_change(service)
+        && !lacking_nodes(service, tasks, nodes).is_empty();
+    let mut spec = is_failing.then(|| service["Spec"].clone())?;
+    name_original(&mut spec);
+    Some(spec)
+}
+
+/// Delays a service's return from an intact copy to the original. The cluster's registry may be unreachable only
+/// for a moment, and a node that can pull neither image must not keep restarting the service's other replicas.
+#[derive(Debug, Default)]
+pub struct ReturnDelay {
+    /// The consecutive checks in which a node could not pull the copy.
+    failures: u32,
+    returns: u32,
+}
+
+impl ReturnDelay {
+    const MOST_DOUBLINGS: u32 = 8;
+
+    /// Records one check, and returns whether the pulls have failed for long enough.
+    pub fn is_over(&mut self, is_failing: bool) -> bool {
+        self.failures = match is_failing {
+            true => self.failures.saturating_add(1),
+            false => 0,
+        };
+        self.failures >= 2 << self.returns
+    }
+
+    /// Records a return, which doubles the next delay.
+    pub fn restart(&mut self) {
+        (self.failures, self.returns) = (0, Self::MOST_DOUBLINGS.min(self.returns + 1));
     }
 }

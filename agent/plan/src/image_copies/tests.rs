@@ -170,7 +170,7 @@ fn a_plan_sees_no_difference_between_an_image_and_its_copy() {
 }
 
 /// `states` are those of one slot's tasks on `node`, the newest last.
-fn repair(copies: &Copies, spec: &Value, states: &str, node: &str, names: &str) -> Option<Value> {
+fn tasks(spec: &Value, states: &str, node: &str) -> Vec<Value> {
     let task = |(second, state)| {
         json!({
             "ServiceID": "s", "Slot": 1, "NodeID": node, "Spec": spec["TaskTemplate"],
@@ -178,7 +178,11 @@ fn repair(copies: &Copies, spec: &Value, states: &str, node: &str, names: &str) 
             "Status": { "State": state, "Err": "No such image: db" },
         })
     };
-    let tasks: Vec<Value> = states.split(' ').enumerate().map(task).collect();
+    states.split(' ').enumerate().map(task).collect()
+}
+
+fn repair(copies: &Copies, spec: &Value, states: &str, node: &str, names: &str) -> Option<Value> {
+    let tasks = tasks(spec, states, node);
     copies.repair(&json!({ "ID": "s", "Spec": spec }), &tasks, &nodes(names))
 }
 
@@ -257,4 +261,41 @@ fn a_copy_leaves_room_for_builds_and_backups() {
     for (total, free, size, expected) in [(20, 5, 1, true), (20, 5, 2, false), (500, 60, 1, true)] {
         assert_eq!(has_room(total << 30, free << 30, size << 30), expected);
     }
+}
+
+#[test]
+fn a_service_may_return_to_its_original_while_a_node_cannot_pull_the_copy() {
+    for (named, states, expected) in [
+        (copy(), "running rejected preparing", true),
+        (copy(), "rejected running", false),
+        (image(1), "rejected", false),
+    ] {
+        let service = json!({ "ID": "s", "Spec": spec(&named) });
+        let found = without_copy(
+            &service,
+            &tasks(&spec(&named), states, "x86"),
+            &nodes("x86"),
+        );
+        assert_eq!(found, expected.then(|| spec(&image(1))), "{named} {states}");
+    }
+}
+
+#[test]
+fn each_return_to_an_original_waits_twice_as_long() {
+    let mut delay = ReturnDelay::default();
+    for is_failing in [true, false, true, false] {
+        assert!(!delay.is_over(is_failing));
+    }
+    for expected in [2, 4, 8] {
+        assert_eq!((1..99).find(|_| delay.is_over(true)), Some(expected));
+        delay.restart();
+    }
+}
+
+#[test]
+fn a_kept_image_limits_its_service_to_the_architectures_of_the_copy() {
+    let (copies, mut wanted) = (copies(&["amd64"]), spec("vendor.example/db:1"));
+    let kept = copies.kept_images("shop", &history(&[image(1)]));
+    assert!(kept.apply(&mut wanted));
+    assert_eq!(copies.for_service(&wanted, &nodes("x86 arm")), Some(copy()));
 }

@@ -62,6 +62,9 @@ pub struct Volume {
     pub blocked: Option<String>,
     /// Sentences that say how services endanger the data.
     pub misuse: Vec<String>,
+    /// The nodes that have failed the check before a move since the owner last changed, the latest last.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unfit_nodes: Vec<NodeId>,
 }
 
 /// The services in whose container the pre-backup command may run: those that can write to the volume, if any. Runs
@@ -190,6 +193,12 @@ impl Volume {
     #[must_use]
     pub fn job_id(&self) -> Option<u64> {
         self.job.map(|(_, job_id)| job_id)
+    }
+
+    /// Makes this node the last choice for the next move, so that repeated attempts try each node in turn.
+    pub fn note_unfit(&mut self, node: NodeId) {
+        self.unfit_nodes.retain(|other| *other != node);
+        self.unfit_nodes.push(node);
     }
 
     /// Records the end of a job, and clears the request for a job of that kind.

@@ -373,3 +373,14 @@ fn a_run_holds_off_a_move_but_not_a_drain() {
     let writers = [World::new().service, world.service];
     assert!(misuse("db", &writers).is_empty());
 }
+
+#[test]
+fn a_refused_evacuation_tries_each_node_in_turn() {
+    let mut world = World::settled();
+    world.service.constraints.clear();
+    world.nodes[1].swarm["Spec"]["Availability"] = json!("drain");
+    for to in [W2, S1, W2, S1] {
+        world.starts(Job::Move { to, urgent: true });
+        world.volume.note_unfit(to);
+    }
+}

@@ -209,7 +209,7 @@ impl<'a> VolumesInput<'a> {
 
     /// Chooses an owner other than `not`: first by preference, then by local copies of images that no registry has,
     /// then by room and by the other volumes of the stack, then by a mirror that shortens a move, then by the fewest
-    /// volumes, and then by free space.
+    /// volumes, and then by free space. For a move, the nodes that have failed its check come last.
     pub(super) fn best_owner(
         &self,
         group: &BTreeSet<String>,
@@ -230,7 +230,12 @@ impl<'a> VolumesInput<'a> {
                 .iter()
                 .filter(|name| not.is_some() && node.holding(name).mirror);
             let by_load = (mirrors.count(), Reverse(count), node.free());
-            (is_preferred(node), images, placement.rate(node), by_load)
+            let moving = group.iter().filter(|_| not.is_some());
+            let unfit = moving.filter_map(|name| self.volumes.volumes.get(name));
+            let unfit =
+                unfit.filter_map(|one| one.unfit_nodes.iter().position(|id| *id == node.id));
+            let first = (Reverse(unfit.max()), is_preferred(node));
+            (first, images, placement.rate(node), by_load)
         });
         best.map(|node| node.id).ok_or_else(|| {
             let objections = others().filter_map(|node| self.objection(group, node));

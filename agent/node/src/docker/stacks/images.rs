@@ -60,15 +60,9 @@ impl LocalEngine {
             if is_refused(&failure.why) {
                 plan.want_login.insert(host.to_owned());
             }
-            let kept = options
-                .kept_images
-                .find(string(&container_spec(spec)["Image"]));
-            let problem = match kept {
-                Some(image) => {
-                    spec["TaskTemplate"]["ContainerSpec"]["Image"] = image.into();
-                    failure.copy_is_used()
-                }
-                None => failure.problem(name, spec, options),
+            let problem = match options.kept_images.apply(spec) {
+                true => failure.copy_is_used(),
+                false => failure.problem(name, spec, options),
             };
             // Several services may use the same image.
             if !plan.problems.contains(&problem) {

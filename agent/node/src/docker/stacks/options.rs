@@ -40,6 +40,9 @@ pub struct StackOptions {
     /// These services get no login from `logins`, and keep the one that the Swarm has.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub withheld_logins: BTreeSet<String>,
+    /// For a rollback: those of `logins` that come from an earlier deploy, and not from the user.
+    #[serde(skip)]
+    pub inherited_logins: BTreeSet<String>,
     #[serde(skip)]
     pub login_plan: LoginPlan,
     /// These services are removed even without `prune`: the orphans of `swarmer up`, or the services that a

@@ -1,6 +1,8 @@
 //! A move or a restore restarts the services anyway, so they change to the cluster's copies of their images.
 
 use serde_json::Value;
+use swarmer_cluster::peers::inventory;
+use swarmer_core::model::NodeId;
 use swarmer_plan::image_copies::Copies;
 use swarmer_plan::spec::json::container_spec;
 use swarmer_plan::spec::pins::ServiceVolumes;
@@ -10,8 +12,12 @@ use super::Work;
 use crate::docker::{EngineError, in_sequence};
 
 impl Work {
-    /// Returns the service as Docker has it now, and the copy that it does not name yet.
-    async fn unused_copy(&self, name: &str) -> Result<Option<(Value, String)>, EngineError> {
+    /// Returns the service as Docker has it now, and the copy that it does not name yet, unless `node` cannot pull it.
+    async fn unused_copy(
+        &self,
+        name: &str,
+        node: NodeId,
+    ) -> Result<Option<(Value, String)>, EngineError> {
         let copies = Copies::of(&self.context.store.state());
         if copies.is_empty() {
             return Ok(None);
@@ -20,13 +26,19 @@ impl Work {
         let service = self.context.engine.get("service inspect", &path).await?;
         let nodes: Vec<Value> = self.nodes.iter().map(|node| node.swarm.clone()).collect();
         let copy = copies.for_service(&service["Spec"], &nodes);
-        let copy = copy.filter(|copy| container_spec(&service["Spec"])["Image"] != **copy);
+        let mut copy = Vec::from_iter(copy);
+        copy.retain(|copy| container_spec(&service["Spec"])["Image"] != **copy);
+        if copy.is_empty() {
+            return Ok(None);
+        }
+        let objections = inventory::probe(&self.context.store, &copy, |id| id == node).await;
+        let copy = copy.pop().filter(|_| objections.is_empty());
         Ok(copy.map(|copy| (service, copy)))
     }
 
-    /// The image that the service starts from after this job.
-    pub(super) async fn next_image(&self, service: &ServiceVolumes) -> String {
-        match self.unused_copy(&service.name).await {
+    /// The image that the service starts from on `node` after this job.
+    pub(super) async fn next_image(&self, service: &ServiceVolumes, node: NodeId) -> String {
+        match self.unused_copy(&service.name, node).await {
             Ok(Some((_, copy))) => copy,
             _ => service.image.clone(),
         }
@@ -43,7 +55,10 @@ impl Work {
     }
 
     async fn try_change_to_copy(&self, name: &str) -> Result<bool, EngineError> {
-        let Some((service, copy)) = self.unused_copy(name).await? else {
+        let Some(owner) = self.volumes.values().find_map(|one| one.owner.as_ref()) else {
+            return Ok(false);
+        };
+        let Some((service, copy)) = self.unused_copy(name, owner.node).await? else {
             return Ok(false);
         };
         let mut spec = service["Spec"].clone();

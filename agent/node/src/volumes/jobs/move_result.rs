@@ -75,7 +75,7 @@ impl Work {
 
     async fn check_service(&self, service: &ServiceVolumes, mut link: Link) -> Result {
         let (name, node) = (&service.name, link.name.clone());
-        let image = &self.next_image(service).await;
+        let image = &self.next_image(service, link.node).await;
         let error: Option<String> = link
             .containers(ContainerCommand::TryPull(image.clone()))
             .await?;

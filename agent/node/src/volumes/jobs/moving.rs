@@ -26,8 +26,11 @@ async fn retire(owners: Vec<&mut Link>) {
 impl Work {
     /// An `urgent` move evacuates a node. It never moves back.
     pub(super) async fn move_to(&mut self, to: NodeId, urgent: bool) -> Result {
-        if !urgent || self.owners_can_stay().await {
-            self.check_new_node(to).await?;
+        if (!urgent || self.owners_can_stay().await)
+            && let Err(error) = self.check_new_node(to).await
+        {
+            self.commit(|_, volume| volume.note_unfit(to)).await?;
+            return Err(error);
         }
         let mut transfers = Vec::new();
         for (name, volume) in &self.volumes {
@@ -127,7 +130,7 @@ impl Work {
 
     pub(super) async fn pull_images(&self, transfer: &mut Transfer) -> Result {
         for service in &self.services {
-            let order = ContainerCommand::Pull(self.next_image(service).await);
+            let order = ContainerCommand::Pull(self.next_image(service, transfer.to.node).await);
             transfer.to.containers::<()>(order).await?;
         }
         Ok(())
@@ -153,6 +156,7 @@ impl Work {
                 let (node, name) = (transfer.to.node, transfer.to.name.clone());
                 volume.owner = Some(Owner { node, name, mark });
                 volume.bytes = Some(transfer.bytes);
+                volume.unfit_nodes.clear();
             }
         })
         .await

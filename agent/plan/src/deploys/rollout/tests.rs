@@ -449,3 +449,16 @@ fn a_service_that_may_finish_is_stopped_when_it_exits_with_0() {
         }
     }
 }
+
+#[test]
+fn a_service_may_change_to_the_copy_of_its_image() {
+    let hex = "0f".repeat(32);
+    let mut web = replicated("web", 1);
+    web["Spec"]["TaskTemplate"] = version(&format!("web:1@sha256:{hex}"));
+    let mut swarm = Swarm::of(&[web]);
+    swarm.step(1);
+    let copy = format!("registry:5000/swarmer-copies/shop/{hex}/web:1@sha256:ab");
+    swarm.seen.services[0]["Spec"]["TaskTemplate"] = version(&copy);
+    swarm.add("web", 1, "running", 1);
+    assert_eq!(swarm.run(2).1, "succeed");
+}

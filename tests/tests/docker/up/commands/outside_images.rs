@@ -22,6 +22,7 @@ const OLD: &str = r#"
 services:
   db: { image: "HOST/old-db:1", APP, volumes: ["data:/data"], deploy: { labels: { swarmer.copy-image: "COPY" } } }
   web: { image: "HOST/old-web:1", APP, deploy: { labels: { swarmer.copy-image: "COPY" } } }
+  api: { image: "HOST/old-api:1", APP, deploy: { placement: { constraints: [node.role == worker] }, labels: { swarmer.copy-image: "COPY" } } }
   report:
     image: HOST/report:1
     command: [cat, /name]
@@ -58,6 +59,7 @@ fn stacks_outlive_the_registry_of_their_images() -> Result<()> {
     for name in [
         "db:1",
         "db:2",
+        "old-api:1",
         "old-db:1",
         "old-web:1",
         "report:1",
@@ -92,6 +94,9 @@ fn stacks_outlive_the_registry_of_their_images() -> Result<()> {
         !said?.contains("warning: image"),
         "an existing copy is made again"
     );
+    // The new constraint sends a service that names its original to a node that lacks the image.
+    old.up(&OLD.replace("worker", "manager"), "true", "old is up")?;
+    ensure!(old.image_in_swarm("old_api")?.starts_with(COPIES));
     vendor.run("stack rollback --yes")?;
     vendor.prints("exec -T db cat /name", "I am db:1")?;
     sh(
