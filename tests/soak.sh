@@ -6,7 +6,7 @@
 set -u
 cd "$(dirname "$0")/.." || exit
 parts='keys images partitions volumes deploys applications recovery replacement hosts upgrades upgrades-0.2.0 upgrades-0.3.0'
-parts="$parts others engine-host engine-28"
+parts="$parts half-year others engine-host engine-28"
 
 # Several parts repeat short tests of `make test-all`, with the release binary and more rounds of faults.
 keys='test(/::(kv_faults|histories)::/)'
@@ -14,7 +14,8 @@ images='test(/^soak::images::|^cluster::images::faults::i1_no/)'
 partitions='test(/^soak::volumes::partitions::/)'
 volumes="test(/^(soak|docker)::volumes::/) - $partitions"
 applications='test(/^soak::up::(django|virtual_ips)::/)'
-deploys="test(/^soak::(stacks|up)::|::deploy_faults::/) - $applications"
+half_year='test(/^soak::up::half_year::/)'
+deploys="test(/^soak::(stacks|up)::|::deploy_faults::/) - $applications - $half_year"
 recovery='test(/^(soak|docker)::recovery::/)'
 replacement='test(/^(soak|docker)::(replacement|swarm_recovery)::/)'
 hosts='test(/^soak::(hosts|demo_docker|node_checks|proxy)::/) - test(::two_versions::)'
@@ -23,7 +24,7 @@ upgrades='test(/::(upgrade|two_versions)::/)'
 fixed_release='test(/upgrade::(package|volumes|undo|an_image_whose)|pinned_data_moves/)'
 # A new soak test belongs to the part "others" unless one of the other parts matches it.
 assigned="$keys | $images | $partitions | ($volumes) | ($deploys) | $applications | $recovery | $replacement"
-assigned="$assigned | ($hosts) | $upgrades"
+assigned="$assigned | ($hosts) | $upgrades | $half_year"
 engines='test(/^docker::(proxy::from_outside|proxy::labels|silent_nodes|volumes)::/)'
 
 # Sets the filter and the environment of a part, and builds the old release that the part needs.
@@ -35,6 +36,7 @@ prepare() {
     volumes) filter=$volumes ;;
     deploys) filter=$deploys ;;
     applications) filter=$applications ;;
+    half-year) filter=$half_year ;;
     recovery) filter=$recovery ;;
     replacement) filter=$replacement ;;
     hosts) filter=$hosts ;;

@@ -240,7 +240,7 @@ impl<'c> Project<'c> {
     }
 
     /// `swarmer` with these words.
-    fn command(&self, words: &[&str]) -> Result<Command> {
+    pub(crate) fn command(&self, words: &[&str]) -> Result<Command> {
         let mut command = self.program(binary::swarmer()?);
         command.args(words);
         Ok(command)

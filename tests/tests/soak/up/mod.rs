@@ -2,6 +2,7 @@
 
 mod django;
 mod example;
+mod half_year;
 mod outside_images;
 mod shop;
 mod virtual_ips;

@@ -10,7 +10,7 @@ use swarmer_launcher::services::BUSYBOX;
 use super::super::{Project, sh, until};
 
 /// The registry's passwords with their bcrypt hashes.
-pub(super) const FIRST: (&str, &str) = (
+pub(crate) const FIRST: (&str, &str) = (
     "first",
     "$2b$04$75oaBqQfQF2scfrEgwbGVO1BnbPaaENlinn5fiDy4M2Axa3CRZW5K",
 );
@@ -42,14 +42,14 @@ secrets: { key: { file: crt } }
 "#;
 const STACK_FILE: &str = "services: { web: { image: HOST/db:1, command: [sleep, '100000'] } }";
 
-pub(super) struct Registry<'c> {
+pub(crate) struct Registry<'c> {
     project: &'c Project<'c>,
-    pub(super) host: String,
-    pub(super) process: Process,
+    pub(crate) host: String,
+    pub(crate) process: Process,
 }
 
 impl<'c> Registry<'c> {
-    pub(super) fn start(project: &'c Project<'c>) -> Result<Self> {
+    pub(crate) fn start(project: &'c Project<'c>) -> Result<Self> {
         let (cluster, directory) = (project.cluster, project.directory.display());
         let (server, address) = (cluster.node("s1"), cluster.node("s1").address());
         let host = format!("{address}:5443");
@@ -80,11 +80,11 @@ impl<'c> Registry<'c> {
     }
 
     /// The registry accepts only this password from now on.
-    pub(super) fn accept(&self, (_, hash): (&str, &str)) -> Result<()> {
+    pub(crate) fn accept(&self, (_, hash): (&str, &str)) -> Result<()> {
         self.project.write("users", &format!("ci:{hash}\n"))
     }
 
-    pub(super) fn log_in(&self, (password, _): (&str, &str)) -> Result<()> {
+    pub(crate) fn log_in(&self, (password, _): (&str, &str)) -> Result<()> {
         let line = format!(
             "echo {password} | docker login -u ci --password-stdin {}",
             self.host
@@ -96,7 +96,7 @@ impl<'c> Registry<'c> {
     }
 
     /// Pushes an image whose file `/name` has its name, and leaves no copy on the node.
-    pub(super) fn push(&self, name: &str) -> Result<()> {
+    pub(crate) fn push(&self, name: &str) -> Result<()> {
         let (image, config) = (
             format!("{}/{name}", self.host),
             self.project.directory.join(".docker"),

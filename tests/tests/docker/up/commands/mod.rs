@@ -1,7 +1,7 @@
 //! The commands that follow the first deploy of a project, and registry logins. The checks share one cluster.
 
 pub(crate) mod image_sources;
-mod logins;
+pub(crate) mod logins;
 mod one_off;
 mod outside_images;
 mod stopping;

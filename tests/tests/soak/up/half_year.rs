@@ -1,0 +1,225 @@
+//! Half a year of daily deploys on three small servers that get no other care.
+
+use std::fs;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use harness::lab::Lab;
+use harness::needs::Need;
+use harness::phases::Phases;
+use harness::{Cluster, Node, process, wait};
+use swarmer_launcher::Settings;
+
+use super::visitor::{HOST, Visitor, all_get};
+use crate::docker::proxy::entry;
+use crate::docker::up::commands::logins::{FIRST, Registry};
+use crate::docker::up::{BASE, Project, is_possible, set_up, sh, until};
+
+const DAYS: usize = 180;
+const HISTORY: usize = 20;
+const TIMING: &str = "timing: { reap: 40s, cleanup: 30s }";
+/// Longer than `timing.reap`, and than the cleanup takes.
+const PAUSE: Duration = Duration::from_secs(90);
+/// Each release adds 8 MB to the registry and to the engine, which would be 2.9 GB on each disk of 2 GiB.
+const DISK: &str = "truncate -s 2G $0/disk; mkfs.ext4 -q -m 0 $0/disk; mount -o loop $0/disk /var/lib; mkdir /var/lib/docker /var/lib/swarmer";
+const LAYER: &str = "head -c 8000000 /dev/urandom >app/bundle";
+const COMPOSE: &str = r#"
+x-server: &server
+  command: nc -ll -p 80 -e sh /server.sh
+  stop_signal: SIGKILL
+services:
+  web:
+    <<: *server
+    build: { context: ./app, network: none }
+    deploy: { replicas: 3, update_config: { parallelism: 3, monitor: 1s } }
+  db:
+    <<: *server
+    image: OUTSIDE/db:1
+    volumes: ["data:/data", "./db.sh:/server.sh:ro"]
+    deploy: { placement: { constraints: [node.hostname != s1] } }
+  chatty:
+    image: OUTSIDE/db:1
+    command: [sh, -c, "while sleep 1; do yes $$(printf %08000d 0) | head -n 40; done"]
+    stop_signal: SIGKILL
+    deploy: { mode: global }
+volumes: { data: }
+"#;
+const READ_REQUEST: &str = r"read method path rest
+while read header && [ ${#header} -gt 1 ]; do :; done
+answer() { printf 'HTTP/1.1 %s X\r\nConnection: close\r\n\r\n%s' $1 $2; }
+";
+/// A path other than `/` adds a row.
+const DB: &str = "[ $path = / ] || { echo ${path#/} >>/data/rows; sync /data/rows; }\nanswer 200 $(cat /data/rows | tr '\\n' ,)";
+const WEB: &str = "if rows=$(wget -T 5 -qO- http://db$path); then answer 200 $(cat /release):$rows; else answer 503; fi";
+/// Makes the engine's Swarm certificate one that has expired during a long absence.
+const EXPIRE: &str = "cd /var/lib/docker/swarm/certificates
+subject=$(openssl x509 -in swarm-node.crt -noout -subject -nameopt compat | sed s/^subject=//)
+openssl req -new -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout /run/key -subj $subject -out /run/request
+openssl x509 -req -in /run/request -key /run/key -days -1 -out swarm-node.crt";
+
+#[test]
+#[ignore = "takes half an hour: make soak"]
+fn half_a_year_needs_no_repair_and_no_more_disk_or_memory() -> Result<()> {
+    if !is_possible(
+        "half_a_year_needs_no_repair",
+        &["docker-registry", "openssl"].map(Need::Program),
+    ) {
+        return Ok(());
+    }
+    let phases = Phases::of("half a year");
+    let cluster = &start()?;
+    let _proxies = cluster
+        .nodes()
+        .iter()
+        .map(entry)
+        .collect::<Result<Vec<_>>>()?;
+    let project = &Project::new(cluster, "shop")?;
+    let mut outside = Registry::start(project)?;
+    outside.accept(FIRST)?;
+    outside.log_in(FIRST)?;
+    outside.push("db:1")?;
+    process::run(project.program("sh").args(["-c", "cp .docker/config.json ~/.docker/"]))?;
+    project.write("compose.yaml", &COMPOSE.replace("OUTSIDE", &outside.host))?;
+    project.write("db.sh", &format!("{READ_REQUEST}{DB}"))?;
+    project.write("app/server.sh", &format!("{READ_REQUEST}{WEB}"))?;
+    project.write("app/Dockerfile", &format!("FROM {BASE}\nEXPOSE 80\nCOPY . /\n"))?;
+    let visitors = [Visitor::new(
+        cluster.net(),
+        "ann",
+        cluster.node("s1").address(),
+        &format!("https://{HOST}"),
+    )?];
+    let page = |release: usize, day: usize| {
+        (1..=day).fold(format!("{release}:"), |page, row| format!("{page}{row},"))
+    };
+
+    let mut figures = Vec::new();
+    for day in 1..=DAYS {
+        release(project, day).with_context(|| format!("day {day}"))?;
+        visitors[0].request("POST", &format!("/{day}"))?;
+        all_get(&visitors, &page(day, day))?;
+        match day {
+            10 => outside.process.kill()?,
+            20 | 30 | 120 => reboot(cluster, ["s1", "s2", "s3"][day / 10 % 3], None)?,
+            40 | 90 => {
+                phases.phase(&format!("day {day}: the database's server is away"));
+                reboot(
+                    cluster,
+                    project.owner("shop_data")?.name(),
+                    Some(if day == 90 { EXPIRE } else { ":" }),
+                )?;
+            }
+            60 | DAYS => {
+                phases.phase(&format!("day {day}: disks and memory"));
+                wait::sleep("the cleanup runs", PAUSE);
+                figures.push(
+                    cluster
+                        .nodes()
+                        .iter()
+                        .map(measure)
+                        .collect::<Result<Vec<_>>>()?,
+                );
+            }
+            _ => continue,
+        }
+        until(cluster, "the site serves all rows", || {
+            all_get(&visitors, &page(day, day))
+        })?;
+    }
+
+    phases.phase("a rollback to the oldest deploy of the history");
+    let oldest = DAYS - HISTORY + 1;
+    project.run(&format!("stack rollback shop {oldest} --yes"))?;
+    all_get(&visitors, &page(oldest, DAYS))?;
+    for (before, after) in figures[0].iter().zip(&figures[1]) {
+        let has_grown = before
+            .iter()
+            .zip(after)
+            .any(|(before, after)| after * 10 > before * 12);
+        ensure!(
+            !has_grown,
+            "KiB of disk and memory on days 60 and {DAYS}: {figures:?}"
+        );
+    }
+    Ok(())
+}
+
+fn start() -> Result<Cluster> {
+    let lab = Arc::new(Lab::new()?);
+    let cluster = Cluster::of(3)
+        .in_lab(&lab)
+        .docker()
+        .registry()
+        .with(TIMING)
+        .prepare()?;
+    for node in cluster.nodes() {
+        cluster.engine(node.name()).kill()?;
+        process::run(node.command("sh").args(["-ec", DISK]).arg(node.folder()))?;
+        let registry = Settings::filesystem(Path::new("/var/lib/swarmer/registry"));
+        node.reconfigure(|settings| settings.registry = Some(registry));
+        cluster.engine(node.name()).resume()?;
+    }
+    cluster.start_all()?;
+    cluster.wait_serving()?;
+    set_up(&cluster)?;
+    Ok(cluster)
+}
+
+fn release(project: &Project<'_>, day: usize) -> Result<()> {
+    project.write("app/release", &day.to_string())?;
+    process::run(project.program("sh").args(["-c", LAYER]))?;
+    let mut up = project.command(&["up", "--host", &format!("web={HOST}"), "--ca", "cluster"])?;
+    process::run(&mut up).map(drop)
+}
+
+/// With `while_away`, the power fails, that script runs, and the server stays off for longer than `timing.reap`.
+fn reboot(cluster: &Cluster, name: &str, while_away: Option<&str>) -> Result<()> {
+    let node = cluster.node(name);
+    if let Some(script) = while_away {
+        node.kill()?;
+        cluster.engine(name).kill()?;
+        sh(node, script)?;
+        wait::sleep("the server is away", PAUSE);
+    } else {
+        cluster.engine(name).stop()?;
+        node.terminate()?;
+    }
+    node.start()?;
+    cluster.engine(name).power_on()?;
+    until(cluster, "the cluster is healthy", || {
+        let wait = [
+            "status",
+            "--wait-healthy",
+            "--nodes",
+            "3",
+            "--timeout",
+            "5m",
+        ];
+        process::run(&mut node.swarmer_as_root(&wait)?).map(drop)
+    })
+}
+
+/// The used disk space and the agent's private memory, in KiB.
+fn measure(node: &Node) -> Result<[u64; 2]> {
+    let disk = sh(node, "sync; df --output=used /var/lib | tail -1")?
+        .trim()
+        .parse()?;
+    let status = fs::read_to_string(format!("/proc/{}/status", node.pid()?))?;
+    let memory = status
+        .lines()
+        .find_map(|line| line.strip_prefix("RssAnon:"))
+        .context("no RssAnon")?;
+    let memory = memory.trim().trim_end_matches(" kB").parse()?;
+    let parts = sh(
+        node,
+        "cd /var/lib; du -xsm swarmer/* docker/* | sort -rn | head -6 | xargs",
+    )?;
+    eprintln!(
+        "    {}: {disk} KiB of disk ({}), {memory} KiB of memory",
+        node.name(),
+        parts.trim()
+    );
+    Ok([disk, memory])
+}
