@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use swarmer_core::model::{Member, NodeId, Role};
+use swarmer_core::state::epoch::Epoch;
 use swarmer_plan::membership::bootstrap::{Proposal, ServerInfo};
 use swarmer_plan::membership::returning::Readmission;
 use swarmer_runtime::pki::proof::{self, Binding};
@@ -157,8 +158,8 @@ impl JoinChannel {
         }
     }
 
-    pub async fn readmit(&self, node: NodeId) -> Result<Readmission, JoinError> {
-        match self.call(&JoinCall::Readmit(node), JOIN).await? {
+    pub async fn readmit(&self, node: NodeId, epoch: Epoch) -> Result<Readmission, JoinError> {
+        match self.call(&JoinCall::Readmit(node, epoch), JOIN).await? {
             JoinReply::Readmission(answer) => Ok(answer),
             _ => Err(self.garbled()),
         }

@@ -3,6 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 use swarmer_core::model::{Member, NodeId, Role, TokenId};
+use swarmer_core::state::epoch::Epoch;
 use swarmer_plan::membership::bootstrap::{Proposal, ServerInfo};
 use swarmer_plan::membership::returning::Readmission;
 use swarmer_runtime::pki::proof::{self, Binding};
@@ -37,8 +38,9 @@ pub enum JoinCall {
     Login,
     /// `swarmer join` asks which cluster this is. Servers before 0.3.0 refuse the call.
     Describe,
-    /// A node asks whether it was removed under this ID, and may join again. Servers before 0.4.0 refuse the call.
-    Readmit(NodeId),
+    /// A node asks whether it was removed under this ID in its epoch, and may join again.
+    /// Servers before 0.4.0 refuse the call.
+    Readmit(NodeId, Epoch),
 }
 
 /// The answer to a [`JoinCall`].

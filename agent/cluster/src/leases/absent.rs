@@ -20,6 +20,11 @@ pub(super) async fn remove(context: &LeaderContext, overdue: &[NodeId]) -> Resul
     });
     let (before, index) = ABSENT.read_or_default(&state)?;
     let mut absent = before.clone();
+    absent.awaited.extend(
+        overdue
+            .iter()
+            .filter(|id| removed.iter().all(|one| one.id != **id)),
+    );
     absent.prune(&state);
     // A node that died while it was leaving was meant to go.
     for member in removed

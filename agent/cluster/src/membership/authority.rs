@@ -14,6 +14,7 @@ use swarmer_core::model::{
     CaRow, ClusterId, Member, MemberStatus, NodeId, Op, Operator, Reply, Requester, Role, TokenId,
     TokenRow,
 };
+use swarmer_core::state::epoch::Epoch;
 use swarmer_plan::membership::bootstrap::{BootstrapState, Proposal, ServerInfo};
 use swarmer_plan::membership::returning::Readmission;
 use swarmer_runtime::pki::{
@@ -373,10 +374,10 @@ impl Host for Authority {
         })))
     }
 
-    fn readmit(&self, node: NodeId) -> BoxFuture<'static, Readmission> {
+    fn readmit(&self, node: NodeId, epoch: Epoch) -> BoxFuture<'static, Readmission> {
         let store = Arc::clone(&self.store);
         Box::pin(async move {
-            readmission::answer(&store, node)
+            readmission::answer(&store, node, epoch)
                 .await
                 .unwrap_or(Readmission::Unknown)
         })

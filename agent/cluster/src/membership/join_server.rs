@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use swarmer_api::credentials::FounderBundle;
 use swarmer_api::join_messages::{JoinCall, JoinReply, VERSION};
 use swarmer_core::model::{Member, NodeId, Role, TokenId};
+use swarmer_core::state::epoch::Epoch;
 use swarmer_plan::membership::bootstrap::{Proposal, ServerInfo};
 use swarmer_plan::membership::returning::Readmission;
 use swarmer_runtime::pki::proof::{self, Binding};
@@ -55,7 +56,7 @@ pub trait Host: Send + Sync + 'static {
         Err("this server is not a member of a cluster yet".to_owned())
     }
     /// Answers [`JoinCall::Readmit`].
-    fn readmit(&self, _node: NodeId) -> BoxFuture<'static, Readmission> {
+    fn readmit(&self, _node: NodeId, _epoch: Epoch) -> BoxFuture<'static, Readmission> {
         std::future::ready(Readmission::Unknown).boxed()
     }
 
@@ -277,7 +278,9 @@ async fn serve_proven(
             host.admit(joiner, None).await
         }
         JoinCall::Describe => host.describe(),
-        JoinCall::Readmit(node) => Ok(JoinReply::Readmission(host.readmit(node).await)),
+        JoinCall::Readmit(node, epoch) => {
+            Ok(JoinReply::Readmission(host.readmit(node, epoch).await))
+        }
         JoinCall::Hello { .. } | JoinCall::Prove(_) => {
             Err("the join handshake is already complete".into())
         }

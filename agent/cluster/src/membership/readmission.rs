@@ -12,7 +12,8 @@ use swarmer_api::credentials;
 use swarmer_api::join_client::{JoinChannel, JoinError};
 use swarmer_clouds::Sources;
 use swarmer_core::model::NodeId;
-use swarmer_plan::membership::returning::{ABSENT, Readmission};
+use swarmer_core::state::epoch::Epoch;
+use swarmer_plan::membership::returning::{ABSENT, Readmission, has_authority};
 use swarmer_plan::swarm::node_settings::NODE_SETTINGS;
 use swarmer_runtime::disk::DataDir;
 use swarmer_runtime::pki::{Csr, Token};
@@ -107,7 +108,7 @@ impl ReadmissionRequest {
             questions.push(async move {
                 JoinChannel::open(server, token, csr, node.name.as_str())
                     .await?
-                    .readmit(node.id)
+                    .readmit(node.id, self.store.epoch())
                     .await
             });
         }
@@ -117,8 +118,8 @@ impl ReadmissionRequest {
 }
 
 /// A server's answer. `None`: it has no quorum.
-pub(super) async fn answer(store: &Store, node: NodeId) -> Option<Readmission> {
-    if !store.state().is_fenced(node) {
+pub(super) async fn answer(store: &Store, node: NodeId, epoch: Epoch) -> Option<Readmission> {
+    if !store.state().is_fenced(node) || !has_authority(store.epoch(), epoch) {
         return Some(Readmission::Unknown);
     }
     store.linearize().await.ok()?;

@@ -42,7 +42,10 @@ impl Backends {
     pub(super) fn find(context: &Context<'_>, services: &[Service<'_>], shipped: &Stack) -> Self {
         let declared = context.sections.stack(BTreeMap::new()).configs;
         let mut backends = Self::default();
-        for server in services.iter().filter(|one| !one.is_job()) {
+        for server in services
+            .iter()
+            .filter(|one| !one.is_job() && !context.inputs.has_old_servers)
+        {
             let names = items(&container_spec(&server.spec)["Configs"]);
             let names = names.map(|config| string(&config["ConfigName"]));
             let files = names.filter_map(|name| shipped.configs.get(name).or(declared.get(name)));

@@ -33,9 +33,11 @@ mod tests;
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 
+use serde_json::Value;
 use swarmer_core::config::diagnostics::Diagnostics;
 use swarmer_core::config::error::ConfigErrors;
 use swarmer_core::config::field::Field;
+use swarmer_plan::spec::pins::has_data;
 use swarmer_plan::spec::stack::Stack;
 
 use self::context::{Context, Service};
@@ -78,8 +80,8 @@ pub struct Translation {
 }
 
 impl Translation {
-    /// Returns the named services with those that a deploy of them includes: their dependencies, and the services
-    /// that restart after them. All have their names in Docker.
+    /// Returns the named services with those that a deploy of them includes: their dependencies, and the services and
+    /// jobs that start again after them. All have their names in Docker.
     #[must_use]
     pub fn with_related(&self, named: &BTreeSet<String>) -> BTreeSet<String> {
         let stack = &self.stack;
@@ -88,9 +90,23 @@ impl Translation {
             .iter()
             .filter(|(_, causes)| !causes.is_disjoint(named));
         let dependencies = named.iter().flat_map(|name| stack.with_dependencies(name));
-        dependencies
-            .chain(restarted.map(|(name, _)| name.clone()))
-            .collect()
+        let is_stateless = |name: &&String| {
+            stack
+                .services
+                .get(*name)
+                .is_some_and(|spec| !has_data(spec))
+        };
+        let jobs = stack.depends_on.iter().filter(|(name, needed)| {
+            stack.is_awaited(name)
+                && needed
+                    .keys()
+                    .filter(is_stateless)
+                    .any(|one| named.contains(one))
+        });
+        let followers = restarted
+            .map(|(name, _)| name)
+            .chain(jobs.map(|(name, _)| name));
+        dependencies.chain(followers.cloned()).collect()
     }
 
     /// Leaves out everything that only other services need. `selected` has names in Docker.
@@ -188,6 +204,13 @@ fn translate_services(context: &Context<'_>, entries: &[(&str, Field<'_>)]) -> T
     for service in &mut services {
         lifecycle::translate(context, service, awaited.contains(service.name));
         tmpfs::translate(context, service);
+        let variables = service.spec.pointer_mut("/TaskTemplate/ContainerSpec/Env");
+        if let Some(variables) = variables
+            .and_then(Value::as_array_mut)
+            .filter(|_| context.inputs.has_old_servers)
+        {
+            variables.retain(|one| one.as_str().is_none_or(|one| one.contains('=')));
+        }
     }
     ports.extend(translate_ports(context, &mut services));
 

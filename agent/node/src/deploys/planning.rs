@@ -1,6 +1,5 @@
 //! Completes the plan of a deploy with what the stack's present tasks reveal.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use swarmer_core::model::{Member, MemberStatus};
@@ -11,8 +10,6 @@ use swarmer_plan::deploys::rollout::Goal;
 use swarmer_plan::deploys::verdict::verdict_of;
 use swarmer_plan::deploys::{finished, migrations};
 use swarmer_plan::policy::limit_service_names;
-use swarmer_plan::spec::json::string;
-use swarmer_plan::spec::pins::has_data;
 use swarmer_plan::spec::stack::Stack;
 use swarmer_plan::stacks::completed_jobs;
 use swarmer_plan::stacks::observation::Observation;
@@ -56,7 +53,14 @@ impl Deploys {
             });
         finished::before_plan(stack, &options.may_finish, &observation);
         completed_jobs::before_plan(stack, &observation);
-        options.unedited = self.unedited(&stack.name, &observation, options.back.is_some())?;
+        let (record, _) = PROJECTS
+            .named(&stack.name)
+            .read_or_default(&self.store.state())?;
+        let present = observation
+            .services
+            .iter()
+            .filter(|_| options.back.is_none());
+        options.unedited = record.unedited(present.map(|one| &one["Spec"]));
         options.kept_images = self.kept_images(&stack.name);
         let mut plan = Box::pin(self.engine.plan_stack(stack, options)).await?;
         plan.problems.extend(job_problems);
@@ -83,21 +87,6 @@ impl Deploys {
         let has_succeeded = history.deploys.last().is_some_and(|newest| newest.ran);
         let runs = has_succeeded && !plan.changes() && goal.is_met(&observation, now);
         Ok((plan, runs))
-    }
-
-    /// The services with data that have not been edited since version 0.3.0 deployed them.
-    fn unedited(
-        &self,
-        stack: &str,
-        present: &Observation,
-        is_rollback: bool,
-    ) -> Result<BTreeSet<String>, DeployError> {
-        let (record, _) = PROJECTS.named(stack).read_or_default(&self.store.state())?;
-        let specs = present.services.iter().map(|one| &one["Spec"]);
-        let names = specs
-            .filter(|spec| has_data(spec) && !is_rollback)
-            .map(|spec| string(&spec["Name"]).to_owned());
-        Ok(names.filter(|name| !record.edited.contains(name)).collect())
     }
 
     /// Adds to the plan the unchanged services that start again, and what each service waits for.

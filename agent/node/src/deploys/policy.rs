@@ -9,6 +9,7 @@ use swarmer_cluster::store::Store;
 use swarmer_core::state::{RecordError, State};
 use swarmer_plan::deploys::logins::Access;
 use swarmer_plan::deploys::project::PROJECTS;
+use swarmer_plan::membership::returning::is_overdue;
 use swarmer_plan::policy::{Cluster, ImageCheck, Kind, OWNERS, Object, Owners, Policy, Resource};
 use swarmer_plan::spec::json::{container_spec, string};
 use swarmer_plan::spec::labels::IMAGE_LABEL;
@@ -183,7 +184,10 @@ async fn survey(store: &Store, engine: &LocalEngine) -> Result<Cluster, DeployEr
     let mut inventories = Box::pin(inventory::collect(store, &[])).await;
     let mut cluster = Box::pin(survey_swarm(store, engine)).await?;
     let state = store.state();
-    for member in state.members().filter(|member| member.ports.docker != 0) {
+    for member in state
+        .members()
+        .filter(|member| member.ports.docker != 0 && !is_overdue(&state, member))
+    {
         let Some(volumes) = inventories.remove(&member.id).and_then(|one| one.volumes) else {
             cluster.unanswered.push(member.name.to_string());
             continue;

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::Value;
+use swarmer_core::model::Role;
 use swarmer_plan::deploys::inputs::ProjectInputs;
 use swarmer_plan::deploys::project::{Command, PROJECTS, ProjectRecord, own_volumes};
 use swarmer_plan::deploys::verdict::verdict_of;
@@ -10,6 +11,7 @@ use swarmer_plan::deploys::{Deploy, Progress};
 use swarmer_plan::spec::image_copy::name_original;
 use swarmer_plan::spec::json::string;
 use swarmer_plan::spec::stack::Stack;
+use swarmer_plan::stacks::deferred::is_too_old;
 use swarmer_plan::stacks::observation::Observation;
 use swarmer_plan::stacks::rollback::volumes;
 use swarmer_plan::stacks::stack_changes::StackPlan;
@@ -91,6 +93,15 @@ impl Deploys {
             if !record.accept(plan, started.unwrap_or(now), now) {
                 return Err(DeployError::Overtaken);
             }
+            // While a server is old, `swarmer up` leaves the new settings out, so they must still be deferred later.
+            if self
+                .store
+                .state()
+                .members()
+                .any(|one| one.role == Role::Server && is_too_old(&one.version))
+            {
+                record.edited.clear();
+            }
             add_volumes(record, &stack.name, &stack.services);
             if let Some(settings) = options.settings.as_ref().filter(|_| options.back.is_none()) {
                 record.settings.clone_from(settings);
@@ -143,6 +154,26 @@ impl Deploys {
             Some(deploy) => Ok(Some(self.content(deploy).await?.into_whole().stack)),
             None => Ok(None),
         }
+    }
+
+    /// [`Self::deployed_stack`] with the services that later deploys have written before they failed.
+    pub async fn running_stack(&self, name: &str) -> Result<Option<Stack>, DeployError> {
+        let (mut running, (history, _)) = (self.deployed_stack(name).await?, self.history(name)?);
+        let succeeded = history
+            .ran_before(u64::MAX)
+            .map_or(0, |deploy| deploy.number);
+        for deploy in history.deploys.iter().filter(|one| one.number > succeeded) {
+            let applied = verdict_of(&self.store.state(), deploy)
+                .unwrap_or_default()
+                .applied;
+            if let Some(earlier) = running.take_if(|_| !applied.is_empty()) {
+                let mut written = self.content(deploy).await?.stack;
+                written.retain(|service| applied.contains(service));
+                written.complete_with(earlier);
+                running = Some(written);
+            }
+        }
+        Ok(running)
     }
 
     pub(super) fn undone_jobs(

@@ -17,6 +17,7 @@ use problems::{ports, problems};
 use serde_json::{Value, json};
 use swarmer_compose::export::compose_file;
 use swarmer_plan::access::visibility::mask_spec;
+use swarmer_plan::deploys::project::Command;
 use swarmer_plan::spec::image_copy::name_original;
 use swarmer_plan::spec::job_labels::is_template;
 use swarmer_plan::spec::json::{items, string};
@@ -81,19 +82,22 @@ impl Found {
     /// Leaves an unedited service with data as it is, if only settings that version 0.3.0 ignored would restart it.
     fn defer_new_settings(&self, stack: &mut Stack, options: &StackOptions, plan: &mut StackPlan) {
         for (name, spec) in &mut stack.services {
-            let Some(present) = self
-                .service(name)
-                .filter(|_| options.unedited.contains(name))
-            else {
+            let Some(present) = self.service(name) else {
                 continue;
             };
+            if options.command == Command::Up && options.back.is_none() {
+                plan.problems
+                    .extend(deferred::keep_keys_readable(&present["Spec"], spec));
+            }
+            if !options.unedited.contains(name) {
+                continue;
+            }
             let changes = |wanted: &Value| {
                 let mut named = wanted.clone();
                 refer(&mut named, &self.files);
                 service_changes(name, Some(&present["Spec"]), &named)
             };
-            let is_pulled = options.pull_by_policy.contains(name);
-            let kept = deferred::without_new_settings(&present["Spec"], spec, is_pulled);
+            let kept = deferred::without_new_settings(&present["Spec"], spec);
             if changes(spec).replaces_tasks() && !changes(&kept).replaces_tasks() {
                 plan.problems.push(deferred::warning(&changes(spec)));
                 *spec = kept;

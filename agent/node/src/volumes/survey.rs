@@ -11,6 +11,7 @@ use swarmer_cluster::peers::inventory;
 use swarmer_cluster::store::Store;
 use swarmer_core::model::{MemberStatus, NodeId, Role};
 use swarmer_core::state::State;
+use swarmer_plan::membership::returning::is_overdue;
 use swarmer_plan::swarm::{NODES, Nodes};
 use swarmer_plan::volumes::{Holdings, Node};
 
@@ -52,7 +53,11 @@ pub(super) fn nodes(
         Some(Node {
             id: *id,
             name: entry.name.clone(),
-            server: state.member(*id)?.role == Role::Server,
+            server: state
+                .member(*id)
+                .filter(|one| !is_overdue(state, one))?
+                .role
+                == Role::Server,
             swarm: listed
                 .iter()
                 .find(|node| node["ID"] == entry.swarm)?

@@ -25,7 +25,20 @@ pub fn waits(stack: &Stack, present: &Observation, changed: &BTreeSet<&str>) -> 
             format!("the deploy waits until the running job {name} has ended. If the job hangs, end it with `swarmer {stop} {name}`")
         })
     });
-    waits.collect()
+    // `swarmer job stop` removes the job's service, whose container may take its grace period to stop.
+    let is_stopping = present.all_tasks().any(|task| {
+        let is_removed = present
+            .services
+            .iter()
+            .all(|one| one["ID"] != task.json["ServiceID"]);
+        is_removed
+            && !task.json["JobIteration"].is_null()
+            && task.state() == "running"
+            && task.is_on_ready_node()
+    });
+    let stopping = (is_stopping && !changed.is_empty())
+        .then(|| "the deploy waits until an aborted job has stopped".to_owned());
+    waits.chain(stopping).collect()
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use crate::spec::choices::{Choices, ImageFacts};
 use crate::spec::image::ImageRef;
 use crate::spec::json::{container_spec, items, string};
 use crate::spec::labels::STACK_LABEL;
-use crate::spec::pins::ServiceVolumes;
+use crate::spec::pins::{ServiceVolumes, has_data};
 use crate::spec::stack::Stack;
 use crate::stacks::stack_changes::{Act, StackPlan, StackProblem, name_in_file};
 
@@ -43,6 +43,14 @@ pub struct ProjectRecord {
 }
 
 impl ProjectRecord {
+    /// Those of the `present` services that have data, and have not been edited since version 0.3.0 deployed them.
+    pub fn unedited<'s>(&self, present: impl Iterator<Item = &'s Value>) -> BTreeSet<String> {
+        let names = present
+            .filter(|spec| has_data(spec))
+            .map(|spec| string(&spec["Name"]).to_owned());
+        names.filter(|name| !self.edited.contains(name)).collect()
+    }
+
     /// Records a deploy whose command began at `started`. Returns `false` if a later command has overtaken it.
     /// A time in the future comes from a wrong clock, and must not block deploys.
     pub fn accept(&mut self, plan: &StackPlan, started: u64, now: u64) -> bool {
@@ -114,6 +122,8 @@ pub struct ProjectState {
     pub now: Option<u64>,
     /// The awaited jobs whose last run a restore has undone, each with the restored volume.
     pub undone_jobs: BTreeMap<String, String>,
+    /// See [`ProjectRecord::unedited`].
+    pub unedited: BTreeSet<String>,
 }
 
 /// The body of `PUT /v1/swarmer/projects/STACK`. Services have their names in Docker.
@@ -131,8 +141,6 @@ pub struct UpRequest {
     pub remove_orphans: bool,
     /// The services whose image tags are looked up again.
     pub pull: BTreeSet<String>,
-    /// The services for which only their `pull_policy` asks for the newest image.
-    pub pull_by_policy: BTreeSet<String>,
     /// The command has named services, and `stack` has only those.
     pub is_partial: bool,
     pub inputs: Option<ProjectInputs>,

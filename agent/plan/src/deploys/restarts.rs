@@ -65,8 +65,8 @@ impl Restarts<'_> {
             replaced.insert(planned.name.clone());
             restarted.insert(planned.name.clone());
         }
-        for name in replaced.difference(&jobs) {
-            for backend in self.cached_backends(stack, name, &replaced, &jobs) {
+        for name in replaced.difference(&jobs).filter(|_| self.is_up) {
+            for backend in cached_backends(stack, name, &replaced, &jobs) {
                 let conditions = stack.depends_on.entry(name.clone()).or_default();
                 conditions.entry(backend).or_insert(Condition::Healthy);
             }
@@ -146,69 +146,73 @@ impl Restarts<'_> {
                 "The service restarts, because {other} is replaced."
             ));
         }
-        let backend = self
-            .cached_backends(stack, name, replaced, jobs)
-            .pop_first()?;
+        let backend = cached_backends(stack, name, replaced, jobs)
+            .pop_first()
+            .filter(|_| self.is_up)?;
         Some(format!(
             "The service restarts, because {backend} gets new addresses and has no virtual IP."
         ))
     }
+}
 
-    /// The replaced services whose addresses this service is likely to have resolved only once, as nginx does.
-    fn cached_backends(
-        &self,
-        stack: &Stack,
-        name: &str,
-        replaced: &BTreeSet<String>,
-        jobs: &BTreeSet<String>,
-    ) -> BTreeSet<String> {
-        let Some(spec) = stack
-            .services
-            .get(name)
-            .filter(|_| self.is_up && !jobs.contains(name))
-        else {
-            return BTreeSet::new();
+/// The services that must restart if these are replaced, because those have no virtual IP.
+#[must_use]
+pub fn front_servers(stack: &Stack, replaced: &BTreeSet<String>) -> Vec<String> {
+    let (jobs, names) = (jobs(stack), stack.services.keys());
+    names
+        .filter(|name| !cached_backends(stack, name, replaced, &jobs).is_empty())
+        .cloned()
+        .collect()
+}
+
+/// The replaced services whose addresses this service is likely to have resolved only once, as nginx does.
+fn cached_backends(
+    stack: &Stack,
+    name: &str,
+    replaced: &BTreeSet<String>,
+    jobs: &BTreeSet<String>,
+) -> BTreeSet<String> {
+    let Some(spec) = stack.services.get(name).filter(|_| !jobs.contains(name)) else {
+        return BTreeSet::new();
+    };
+    let words = words(stack, spec);
+    let label = format!(
+        "{} {}",
+        name_in_file(name, &stack.name).unwrap_or(name),
+        image_name(spec)
+    );
+    let is_front = FRONT_NAMES.iter().any(|word| label.contains(word))
+        || FRONT_DIRECTIVES.iter().any(|word| words.contains(*word));
+    let is_public =
+        spec["Labels"]["swarmer.host"].is_string() || endpoint_ports(spec).next().is_some();
+    let declared = stack.depends_on.get(name).filter(|all| !all.is_empty());
+    let is_named = |other: &Value| {
+        let networks = items(&other["TaskTemplate"]["Networks"]);
+        networks
+            .flat_map(|one| items(&one["Aliases"]))
+            .any(|alias| words.contains(string(alias)))
+    };
+    let mut others = stack.services.iter().filter(|(other, _)| *other != name);
+    let is_opaque = is_public && declared.is_none() && !others.any(|(_, other)| is_named(other));
+    let backends = stack.services.iter().filter(|(other, backend)| {
+        let moves = replaced.contains(*other) && backend["EndpointSpec"]["Mode"] == "dnsrr";
+        let is_server = !jobs.contains(*other) && !is_template(backend);
+        let is_declared = declared.is_some_and(|all| all.contains_key(*other));
+        let volumes = ServiceVolumes::of(other, backend);
+        let is_backend = match is_front {
+            true => is_declared || is_named(backend) || is_opaque,
+            // An application in front of another one is often built on nginx. One in front of a database is not.
+            false => is_declared && is_public && volumes.writes.is_subset(&volumes.shared),
         };
-        let words = words(stack, spec);
-        let label = format!(
-            "{} {}",
-            name_in_file(name, &stack.name).unwrap_or(name),
-            image_name(spec)
-        );
-        let is_front = FRONT_NAMES.iter().any(|word| label.contains(word))
-            || FRONT_DIRECTIVES.iter().any(|word| words.contains(*word));
-        let is_public =
-            spec["Labels"]["swarmer.host"].is_string() || endpoint_ports(spec).next().is_some();
-        let declared = stack.depends_on.get(name).filter(|all| !all.is_empty());
-        let is_named = |other: &Value| {
-            let networks = items(&other["TaskTemplate"]["Networks"]);
-            networks
-                .flat_map(|one| items(&one["Aliases"]))
-                .any(|alias| words.contains(string(alias)))
-        };
-        let mut others = stack.services.iter().filter(|(other, _)| *other != name);
-        let is_opaque =
-            is_public && declared.is_none() && !others.any(|(_, other)| is_named(other));
-        let backends = stack.services.iter().filter(|(other, backend)| {
-            let moves = replaced.contains(*other) && backend["EndpointSpec"]["Mode"] == "dnsrr";
-            let is_server = !jobs.contains(*other) && !is_template(backend);
-            let is_declared = declared.is_some_and(|all| all.contains_key(*other));
-            let volumes = ServiceVolumes::of(other, backend);
-            let is_backend = match is_front {
-                true => is_declared || is_named(backend) || is_opaque,
-                // An application in front of another one is often built on nginx. One in front of a database is not.
-                false => is_declared && is_public && volumes.writes.is_subset(&volumes.shared),
-            };
-            // The restart of a database client with data of its own would cost more than it is likely to gain.
-            let may_restart = !has_data(spec) || is_front && is_public;
-            moves
-                && is_server
-                && is_backend
-                && may_restart
-                && !stack.with_dependencies(other).contains(name)
-        });
-        backends.map(|(other, _)| other.clone()).collect()
-    }
+        // The restart of a database client with data of its own would cost more than it is likely to gain.
+        let may_restart = !has_data(spec) || is_front && is_public;
+        moves
+            && is_server
+            && is_backend
+            && may_restart
+            && !stack.with_dependencies(other).contains(name)
+    });
+    backends.map(|(other, _)| other.clone()).collect()
 }
 
 /// The last part of the image's repository, such as `nginx`.

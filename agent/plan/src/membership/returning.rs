@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use swarmer_core::model::{ClusterTime, Member, MemberStatus, NodeId, Role};
+use swarmer_core::state::epoch::Epoch;
 use swarmer_core::state::{Record, State};
 
 use crate::volumes::VOLUMES;
@@ -18,6 +19,8 @@ const MOST: usize = 1000;
 #[serde(default)]
 pub struct AbsentNodes {
     pub nodes: BTreeMap<NodeId, AbsentNode>,
+    /// The members that have stayed after the timeout.
+    pub awaited: BTreeSet<NodeId>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -59,6 +62,22 @@ pub fn is_awaited(state: &State, member: &Member, voters: &BTreeSet<NodeId>) -> 
     voters.contains(&member.id) && working / 2 == voters.len() / 2
 }
 
+/// Whether a member has been unreachable for longer than `timing.reap`. New volumes no longer wait for its report.
+#[must_use]
+pub fn is_overdue(state: &State, member: &Member) -> bool {
+    member.status == MemberStatus::Failed
+        && ABSENT
+            .read_or_default(state)
+            .is_ok_and(|(absent, _)| absent.awaited.contains(&member.id))
+}
+
+/// Whether a server in the epoch `own` may decide about a node in the epoch `theirs`. After a recovery, the old servers
+/// may still run, and must not lure the recovered cluster's nodes back (E2).
+#[must_use]
+pub fn has_authority(own: Epoch, theirs: Epoch) -> bool {
+    theirs == own || theirs.number < own.number
+}
+
 impl AbsentNodes {
     /// Records a member that is about to be removed after the timeout.
     pub fn add(&mut self, member: &Member) -> &mut AbsentNode {
@@ -86,6 +105,11 @@ impl AbsentNodes {
 
     /// Forgets the nodes that have returned, and those whose name now belongs to another node.
     pub fn prune(&mut self, state: &State) {
+        self.awaited.retain(|id| {
+            state
+                .member(*id)
+                .is_some_and(|one| one.status == MemberStatus::Failed)
+        });
         self.nodes.retain(|id, node| {
             let holder = state.member_named(&node.name);
             holder.is_none_or(|holder| holder.id == *id && holder.status == MemberStatus::Failed)

@@ -53,6 +53,9 @@ pub struct Stack {
     /// For each service, the milliseconds after which its health check has used up its tries.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub start_limits: BTreeMap<String, u64>,
+    /// The jobs that are awaited by services which a partial deploy has left out.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub awaited: BTreeSet<String>,
 }
 
 impl Stack {
@@ -60,7 +63,8 @@ impl Stack {
     #[must_use]
     pub fn is_awaited(&self, service: &str) -> bool {
         let mut conditions = self.depends_on.values();
-        conditions.any(|all| all.get(service) == Some(&Condition::Completed))
+        self.awaited.contains(service)
+            || conditions.any(|all| all.get(service) == Some(&Condition::Completed))
     }
 
     /// The service itself, and everything that it depends on, also indirectly.
@@ -83,6 +87,12 @@ impl Stack {
     /// Removes all other services, and the networks, configs and secrets that only they use.
     pub fn retain(&mut self, keeps: impl Fn(&str) -> bool) {
         self.services.retain(|name, _| keeps(name));
+        self.awaited = self
+            .services
+            .keys()
+            .filter(|name| self.is_awaited(name))
+            .cloned()
+            .collect();
         self.depends_on.retain(|name, conditions| {
             conditions.retain(|dependency, _| keeps(dependency));
             keeps(name)
@@ -110,6 +120,7 @@ impl Stack {
             other.append(own);
             *own = other;
         }
+        self.awaited.clear();
         add(&mut self.services, other.services);
         add(&mut self.networks, other.networks);
         add(&mut self.configs, other.configs);

@@ -1,31 +1,30 @@
 //! The settings that version 0.3.0 ignored. An upgrade must not restart a database, so an existing service with
 //! data gets them only when it is edited.
 
+use semver::Version;
 use serde_json::Value;
 
 use super::stack_changes::{ServiceChanges, StackProblem};
 use crate::spec::json::{container_spec, items, string};
-use crate::spec::labels::{IMAGE_LABEL, SHARED_LABEL};
+use crate::spec::labels::SHARED_LABEL;
 use crate::spec::stack::PORT_CHECK;
 
 /// The lists of words whose quotes version 0.3.0 did not compare.
 const COMMANDS: [&str; 3] = ["/Command", "/Args", "/Healthcheck/Test"];
 
-/// Returns `wanted` with the `present` value of each such setting. `is_pulled_by_policy`: only `pull_policy` has
-/// looked for a newer image.
+/// The first version that defers these settings.
+const FIRST_VERSION: Version = Version::new(0, 4, 0);
+
+/// Whether a server of this version would apply the settings at once.
 #[must_use]
-pub fn without_new_settings(present: &Value, wanted: &Value, is_pulled_by_policy: bool) -> Value {
+pub fn is_too_old(version: &str) -> bool {
+    Version::parse(version).is_ok_and(|version| version < FIRST_VERSION)
+}
+
+/// Returns `wanted` with the `present` value of each such setting.
+#[must_use]
+pub fn without_new_settings(present: &Value, wanted: &Value) -> Value {
     let (mut spec, old) = (wanted.clone(), container_spec(present));
-    let tag = |spec: &Value| {
-        string(&spec["Labels"][IMAGE_LABEL])
-            .split('@')
-            .next()
-            .map(str::to_owned)
-    };
-    if is_pulled_by_policy && tag(present) == tag(wanted) {
-        spec["Labels"][IMAGE_LABEL] = present["Labels"][IMAGE_LABEL].clone();
-        spec["TaskTemplate"]["ContainerSpec"]["Image"] = old["Image"].clone();
-    }
     let new = &mut spec["TaskTemplate"]["ContainerSpec"];
     if let Some(variables) = new.get_mut("Env").and_then(Value::as_array_mut) {
         variables
@@ -45,6 +44,36 @@ pub fn without_new_settings(present: &Value, wanted: &Value, is_pulled_by_policy
             new.clone_from(old);
         }
     }
+    keep_file_modes(old, new, |_| true);
+    leave_out_backend_settings(present, &mut spec);
+    spec
+}
+
+/// Keeps a deployed key readable for all users of its container, unless the service names its user. Many images start
+/// as root and then switch to a user who could no longer read it. Returns a warning if a mode was kept.
+pub fn keep_keys_readable(present: &Value, wanted: &mut Value) -> Option<StackProblem> {
+    let name = string(&wanted["Name"]).to_owned();
+    let new = wanted
+        .pointer_mut("/TaskTemplate/ContainerSpec")
+        .filter(|new| string(&new["User"]).is_empty())?;
+    let kept = keep_file_modes(container_spec(present), new, |file| file["UID"] == "0").join(", ");
+    let what = format!(
+        "all users of {name} can still read {kept}, because the program may not run as root. For a private mode, set `user:`"
+    );
+    (!kept.is_empty()).then(|| StackProblem {
+        service: Some(name),
+        ..StackProblem::warning("setting_deferred", what)
+    })
+}
+
+/// Gives the shipped files that are to become private their `old` owner and mode, and returns their paths.
+fn keep_file_modes(old: &Value, new: &mut Value, is_meant: impl Fn(&Value) -> bool) -> Vec<String> {
+    let is_private = |file: &Value| {
+        file["Mode"]
+            .as_u64()
+            .is_some_and(|mode| mode.trailing_zeros() >= 6)
+    };
+    let mut kept = Vec::new();
     for (list, name) in [("Configs", "ConfigName"), ("Secrets", "SecretName")] {
         let references = new
             .get_mut(list)
@@ -52,18 +81,18 @@ pub fn without_new_settings(present: &Value, wanted: &Value, is_pulled_by_policy
             .into_iter()
             .flatten();
         for reference in references.filter(|one| is_shipped(string(&one[name]))) {
-            let mut had = items(&old[list]).map(|one| &one["File"]);
-            let had = had.find(|file| file["Name"] == reference["File"]["Name"]);
-            let is_private = reference["File"]["Mode"]
-                .as_u64()
-                .is_some_and(|mode| mode.trailing_zeros() >= 6);
-            if let Some(file) = had.filter(|_| is_private) {
+            let (wanted, mut had) = (
+                &reference["File"],
+                items(&old[list]).map(|one| &one["File"]),
+            );
+            let had = had.find(|file| file["Name"] == wanted["Name"] && !is_private(file));
+            if let Some(file) = had.filter(|_| is_private(wanted) && is_meant(wanted)) {
+                kept.push(string(&file["Name"]).to_owned());
                 reference["File"] = file.clone();
             }
         }
     }
-    leave_out_backend_settings(present, &mut spec);
-    spec
+    kept
 }
 
 /// Leaves out what `swarmer up` adds to a web server's backend, so that its new container can start first.
@@ -126,7 +155,7 @@ mod tests {
     use crate::stacks::stack_changes::service_changes;
 
     fn spec(container: &Value) -> Value {
-        json!({ "Labels": { IMAGE_LABEL: "db:1" }, "TaskTemplate": { "ContainerSpec": container } })
+        json!({ "TaskTemplate": { "ContainerSpec": container } })
     }
 
     fn key(name: &str, mode: u32) -> Value {
@@ -164,7 +193,7 @@ mod tests {
             let present = backend(check(had, u32::from(had == test)), labels, None);
             let wanted = backend(check(test, 1), shared.clone(), first);
             assert!(service_changes("web", Some(&present), &wanted).replaces_tasks());
-            let kept = without_new_settings(&present, &wanted, false);
+            let kept = without_new_settings(&present, &wanted);
             let found = service_changes("web", Some(&present), &kept).replaces_tasks();
             let found = (found, kept["UpdateConfig"]["Order"].as_str());
             assert_eq!(found, (restarts, order), "{had:?} {was_shared} {test:?}");
@@ -174,64 +203,69 @@ mod tests {
     #[test]
     fn only_what_version_0_3_ignored_is_left_out() {
         let shipped = "shop_key-0a1b2c3d";
-        for (present, wanted, is_pulled_by_policy, restarts) in [
+        for (present, wanted, restarts) in [
             (
                 json!({ "Env": ["A=1"] }),
                 json!({ "Env": ["A=1", "DEBUG"] }),
-                false,
                 false,
             ),
             (
                 json!({ "Env": ["A=1"] }),
                 json!({ "Env": ["A=2", "DEBUG"] }),
-                false,
                 true,
             ),
-            (
-                json!({ "Env": ["A=1"] }),
-                json!({ "Env": ["A"] }),
-                false,
-                true,
-            ),
+            (json!({ "Env": ["A=1"] }), json!({ "Env": ["A"] }), true),
             (
                 json!({ "Args": ["a", "b"] }),
                 json!({ "Args": ["a b"] }),
-                false,
                 false,
             ),
             (
                 json!({ "Args": ["a", "b"] }),
                 json!({ "Args": ["a c"] }),
-                false,
                 true,
             ),
             (
                 json!({ "User": "a" }),
                 json!({ "User": "a", "Labels": { "x": "" } }),
                 false,
-                false,
             ),
-            (key(shipped, 0o444), key(shipped, 0o400), false, false),
-            (key(shipped, 0o444), key(shipped, 0o555), false, true),
-            (key("shop_key", 0o444), key("shop_key", 0o400), false, true),
+            (key(shipped, 0o444), key(shipped, 0o400), false),
+            (key(shipped, 0o444), key(shipped, 0o555), true),
+            (key("shop_key", 0o444), key("shop_key", 0o400), true),
             (
                 json!({ "Image": "db:1@a" }),
                 json!({ "Image": "db:1@b" }),
-                true,
-                false,
-            ),
-            (
-                json!({ "Image": "db:1@a" }),
-                json!({ "Image": "db:1@b" }),
-                false,
                 true,
             ),
         ] {
             let (present, wanted) = (spec(&present), spec(&wanted));
             assert!(service_changes("db", Some(&present), &wanted).replaces_tasks());
-            let kept = without_new_settings(&present, &wanted, is_pulled_by_policy);
+            let kept = without_new_settings(&present, &wanted);
             let found = service_changes("db", Some(&present), &kept).replaces_tasks();
             assert_eq!(found, restarts, "{wanted}");
+        }
+    }
+
+    #[test]
+    fn a_deployed_key_becomes_private_only_for_a_known_user() {
+        for (user, uid, had, mode) in [
+            ("", "0", 0o444, 0o444),
+            ("root", "0", 0o444, 0o400),
+            ("", "999", 0o444, 0o400),
+            ("", "0", 0o400, 0o400),
+        ] {
+            let mut container = key("shop_key-0a1b2c3d", 0o400);
+            container["User"] = json!(user);
+            container["Secrets"][0]["File"]["UID"] = json!(uid);
+            let mut wanted = spec(&container);
+            let warning = keep_keys_readable(&spec(&key("shop_key-0a1b2c3d", had)), &mut wanted);
+            assert_eq!(
+                container_spec(&wanted)["Secrets"][0]["File"]["Mode"],
+                mode,
+                "{user} {uid}"
+            );
+            assert_eq!(warning.is_some(), mode == 0o444);
         }
     }
 }

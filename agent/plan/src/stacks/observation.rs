@@ -46,7 +46,7 @@ impl Observation {
         found.map(|task| task.id().to_owned())
     }
 
-    pub(super) fn all_tasks(&self) -> impl Iterator<Item = Task<'_>> {
+    pub(crate) fn all_tasks(&self) -> impl Iterator<Item = Task<'_>> {
         self.tasks.iter().map(|json| self.task(json))
     }
 

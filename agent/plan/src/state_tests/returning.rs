@@ -137,7 +137,7 @@ fn labels_follow_a_node_that_returns_but_not_its_replacement() {
             panic!("the labels are not saved");
         };
         assert_eq!(Vec::from_iter(settings.labels.keys()), ["gpu"]);
-        settings.is_returning = is_returning;
+        (settings.is_returning, settings.node) = (is_returning, "removed".into());
         test.does(
             NODE_SETTINGS
                 .named(&id(3).to_string())
@@ -154,4 +154,16 @@ fn labels_follow_a_node_that_returns_but_not_its_replacement() {
         };
         assert_eq!(steps(&test.state, &listed).unwrap(), [expected]);
     }
+}
+
+#[test]
+fn e2_old_servers_do_not_decide_about_the_nodes_of_a_recovered_cluster() {
+    let epoch = |number, id| swarmer_core::state::epoch::Epoch {
+        number,
+        time: 0,
+        id,
+    };
+    let decides = crate::membership::returning::has_authority;
+    assert!(decides(epoch(1, 1), epoch(1, 1)) && decides(epoch(1, 1), epoch(0, 0)));
+    assert!(!decides(epoch(0, 0), epoch(1, 1)) && !decides(epoch(1, 2), epoch(1, 1)));
 }

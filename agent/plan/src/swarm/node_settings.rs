@@ -20,6 +20,8 @@ pub const NODE_SETTINGS: Record<NodeSettings> = Record::new("node-settings/");
 #[serde(default)]
 pub struct NodeSettings {
     pub name: String,
+    /// The Swarm node that has the settings.
+    pub node: String,
     pub labels: BTreeMap<String, String>,
     pub is_drained: bool,
     /// The node has asked to join again.
@@ -63,13 +65,15 @@ pub fn steps(state: &State, listed: &[Value]) -> Result<Vec<Step>, RecordError> 
         .members()
         .filter(|member| is_unreachable(member.status))
     {
-        let Some(spec) = swarm_node(member.id).map(|node| &node["Spec"]) else {
+        let Some(node) = swarm_node(member.id) else {
             continue;
         };
+        let spec = &node["Spec"];
         let labels = spec["Labels"].as_object().into_iter().flatten();
         let labels = labels.filter(|(key, _)| !key.starts_with(&label("")));
         let settings = NodeSettings {
             name: member.name.to_string(),
+            node: string(&node["ID"]).to_owned(),
             labels: labels
                 .map(|(key, value)| (key.clone(), string(value).to_owned()))
                 .collect(),
@@ -89,8 +93,15 @@ pub fn steps(state: &State, listed: &[Value]) -> Result<Vec<Step>, RecordError> 
         let may_return = absent.nodes.get(&id).is_some_and(|node| !node.is_barred);
         steps.extend(match state.member_named(&settings.name) {
             Some(member) if member.id == id && is_unreachable(member.status) => None,
-            Some(member) if member.id != id && settings.is_returning => swarm_node(member.id)
-                .map(|node| Step::Apply(id, string(&node["ID"]).to_owned(), settings)),
+            // A member that has stayed gets a new Swarm node too if its Swarm certificate has expired.
+            Some(member) if member.id == id || settings.is_returning => match swarm_node(member.id)
+            {
+                Some(node) if node["ID"] != settings.node => {
+                    Some(Step::Apply(id, string(&node["ID"]).to_owned(), settings))
+                }
+                Some(node) if node["Status"]["State"] == "ready" => Some(Step::Delete(id)),
+                _ => None,
+            },
             None if may_return => None,
             _ => Some(Step::Delete(id)),
         });

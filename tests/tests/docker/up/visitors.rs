@@ -92,6 +92,7 @@ pub(super) fn check_front_server(cluster: &Cluster) -> Result<()> {
         ("one", "up"),
         ("two", "up"),
         ("one", "stack rollback behind --yes"),
+        ("three", "up web --no-deps"),
     ] {
         project.write(".env", &format!("STATUS=200\nPAGE={page}"))?;
         project.run(line)?;

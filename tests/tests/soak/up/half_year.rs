@@ -38,7 +38,7 @@ services:
     <<: *server
     image: OUTSIDE/db:1
     volumes: ["data:/data", "./db.sh:/server.sh:ro"]
-    deploy: { placement: { constraints: [node.hostname != s1] } }
+    deploy: { endpoint_mode: dnsrr, placement: { constraints: [node.hostname != s1] } }
   chatty:
     image: OUTSIDE/db:1
     command: [sh, -c, "while sleep 1; do yes $$(printf %08000d 0) | head -n 40; done"]
@@ -80,11 +80,18 @@ fn half_a_year_needs_no_repair_and_no_more_disk_or_memory() -> Result<()> {
     outside.accept(FIRST)?;
     outside.log_in(FIRST)?;
     outside.push("db:1")?;
-    process::run(project.program("sh").args(["-c", "cp .docker/config.json ~/.docker/"]))?;
+    process::run(
+        project
+            .program("sh")
+            .args(["-c", "cp .docker/config.json ~/.docker/"]),
+    )?;
     project.write("compose.yaml", &COMPOSE.replace("OUTSIDE", &outside.host))?;
     project.write("db.sh", &format!("{READ_REQUEST}{DB}"))?;
     project.write("app/server.sh", &format!("{READ_REQUEST}{WEB}"))?;
-    project.write("app/Dockerfile", &format!("FROM {BASE}\nEXPOSE 80\nCOPY . /\n"))?;
+    project.write(
+        "app/Dockerfile",
+        &format!("FROM {BASE}\nEXPOSE 80\nCOPY . /\n"),
+    )?;
     let visitors = [Visitor::new(
         cluster.net(),
         "ann",

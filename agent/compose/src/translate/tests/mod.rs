@@ -21,6 +21,7 @@ struct Case {
     files: BTreeMap<String, String>,
     choices: Choices,
     has_ipvs: bool,
+    has_old_servers: bool,
     images: BTreeMap<String, ImageFacts>,
     deployed: BTreeMap<String, String>,
 }
@@ -32,6 +33,7 @@ impl Case {
             files: [("compose.yaml".to_owned(), compose.to_owned())].into(),
             choices: Choices::default(),
             has_ipvs: true,
+            has_old_servers: false,
             images: BTreeMap::new(),
             deployed: BTreeMap::new(),
         }
@@ -78,6 +80,7 @@ impl Case {
             variable: &variable,
             choices: &self.choices,
             has_ipvs: self.has_ipvs,
+            has_old_servers: self.has_old_servers,
             reserved_ports: &[(53, "the agent".to_owned())].into(),
             images: &self.images,
             deployed: &self.deployed,

@@ -69,9 +69,6 @@ pub struct StackOptions {
     /// The services with data that have not been edited since version 0.3.0 deployed them.
     #[serde(skip)]
     pub unedited: BTreeSet<String>,
-    /// The services that are in `pull` only because of their `pull_policy`.
-    #[serde(skip)]
-    pub pull_by_policy: BTreeSet<String>,
     /// What the policy has found out about a deployer's stack.
     #[serde(skip)]
     pub admission: Admission,

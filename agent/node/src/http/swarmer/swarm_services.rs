@@ -206,12 +206,12 @@ pub(crate) async fn log(api: Api, request: Request) -> Outcome {
 }
 
 pub(crate) async fn crashes(api: Api, request: Request) -> Outcome {
-    let (name, deploys) = (name(&request)?, api.parts().deploys()?);
+    let name = name(&request)?;
     api.check_service(&request, name).await?;
     let (mut crashes, _) = CRASHES.named(name).read_or_default(&api.store().state())?;
     let is_deployer = request.caller.deployer_stack().is_some();
     for series in &mut crashes.series {
-        series.log = deploys
+        series.log = (api.parts().deploys()?)
             .open_log(&std::mem::take(&mut series.sealed_log))
             .unwrap_or_default();
         // The largest container may belong to another stack.

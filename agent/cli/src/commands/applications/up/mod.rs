@@ -112,7 +112,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     let translation = images.translate(&session)?;
     let mut request = UpRequest {
         inputs: Some(slips::inputs(&session)),
-        pull: images.pull.clone(),
+        pull: &images.pull | &translation.pulled,
         unbuilt: images.unbuilt.clone(),
         remove_orphans: arguments.remove_orphans,
         ca,

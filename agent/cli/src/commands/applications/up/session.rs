@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use swarmer_compose::{Inputs, LoadedProject, Note, Translation};
 use swarmer_core::model::{MemberSummary, facts};
 use swarmer_plan::deploys::project::{ProjectState, Settings, UpRequest};
+use swarmer_plan::deploys::restarts::front_servers;
 use swarmer_plan::spec::choices::ImageFacts;
+use swarmer_plan::stacks::deferred::is_too_old;
 use swarmer_plan::stacks::stack_changes::{StackPlan, name_in_file};
 
 use super::local_files::Disk;
@@ -24,6 +26,7 @@ pub(super) struct Session {
     reserved_ports: BTreeMap<u16, String>,
     /// The only services that are deployed, by their names in Docker. `None`: all are.
     selected: Option<BTreeSet<String>>,
+    has_old_servers: bool,
 }
 
 impl Session {
@@ -63,6 +66,8 @@ impl Session {
             state,
             previous,
             reserved_ports,
+            has_old_servers: (status.members.iter())
+                .any(|one| one.role == "server" && is_too_old(&one.version)),
             selected: None,
         })
     }
@@ -74,6 +79,7 @@ impl Session {
             state: ProjectState::default(),
             previous: Settings::default(),
             reserved_ports: BTreeMap::new(),
+            has_old_servers: false,
             selected: None,
         }
     }
@@ -88,11 +94,30 @@ impl Session {
             variable: &|name| std::env::var(name).ok(),
             choices: &self.state.settings.choices,
             has_ipvs: self.state.settings.without_ipvs.is_empty(),
+            has_old_servers: self.has_old_servers,
             reserved_ports: &self.reserved_ports,
             images,
             deployed: &self.state.services,
         };
         let mut translation = self.project.translate(&inputs).map_err(Failure::Config)?;
+        // A newer image could be a new major version of a database, which nobody has asked for yet.
+        let is_deferred =
+            |name: &String| self.has_old_servers || self.state.unedited.contains(name);
+        for name in translation.pulled.extract_if(.., is_deferred) {
+            let until = match self.has_old_servers {
+                true => "all servers run version 0.4.0",
+                false => {
+                    "the service has been changed once, because it has data and earlier versions of Swarmer ignored the key"
+                }
+            };
+            translation.notes.push(Note {
+                services: Vec::from_iter(
+                    name_in_file(&name, &self.project.name).map(str::to_owned),
+                ),
+                text: format!("pull_policy is ignored until {until}"),
+                is_warning: true,
+            });
+        }
         if let Some(selected) = &self.selected {
             translation.select(selected);
         }
@@ -124,6 +149,8 @@ impl Session {
         if with_related {
             selected = whole.with_related(&selected);
         }
+        // Without these, the site would be down.
+        selected.extend(front_servers(&whole.stack, &selected));
         let others = whole
             .stack
             .services
@@ -187,7 +214,6 @@ impl Session {
             settings: self.settings(translation),
             previous: self.previous.choices.clone(),
             may_finish: translation.may_finish.clone(),
-            pull_by_policy: translation.pulled.clone(),
             is_partial: self.selected.is_some(),
             started: self.state.now,
             orphans: self
@@ -224,12 +250,8 @@ impl Session {
     ) -> Vec<Note> {
         let mut texts = slips.to_vec();
         let stack = &translation.stack;
-        if !plan.checks_urls
-            && !(stack.restarts_after.is_empty()
-                && stack.optional.is_empty()
-                && translation.pulled.is_empty())
-        {
-            texts.push("the server runs a version before 0.4.0, which ignores pull_policy, and `restart` and `required` in depends_on".to_owned());
+        if !(plan.checks_urls || stack.restarts_after.is_empty() && stack.optional.is_empty()) {
+            texts.push("the server runs a version before 0.4.0, which ignores `restart` and `required` in depends_on".to_owned());
         }
         let (before, now) = (&self.previous.files, self.file_names());
         if !before.is_empty() && *before != now && slips.is_empty() {

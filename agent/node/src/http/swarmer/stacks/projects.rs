@@ -79,6 +79,7 @@ pub(crate) async fn show(api: Api, request: Request) -> Outcome {
         let mounted = BTreeSet::from_iter(present.services.values().flat_map(volumes));
         pinned.retain(|one| record.volumes.contains(one) || mounted.contains(one.as_str()));
     }
+    let unedited = record.unedited(present.services.values());
     let services = present.services.into_iter();
     let images =
         services.map(|(name, spec)| (name, string(&spec["Labels"][IMAGE_LABEL]).to_owned()));
@@ -96,6 +97,7 @@ pub(crate) async fn show(api: Api, request: Request) -> Outcome {
         inputs: deploys.inputs(name)?,
         now: Some(clock::unix_millis()),
         undone_jobs,
+        unedited,
     };
     Ok(Reply::json(request.pretty(), &answer))
 }
@@ -136,8 +138,7 @@ pub(crate) async fn up(api: Api, request: Request) -> Outcome {
         logins: input.logins,
         unwanted: removed.cloned().collect(),
         may_finish: input.may_finish,
-        pull_by_policy: &input.pull_by_policy - &input.pull,
-        pull: &input.pull | &input.pull_by_policy,
+        pull: input.pull,
         settings: Some(input.settings),
         others,
         unbuilt: input.unbuilt,
@@ -163,7 +164,7 @@ async fn other_services(api: &Api, input: &UpRequest) -> Result<Option<Stack>, P
     let deployed = api
         .parts()
         .deploys()?
-        .deployed_stack(&input.stack.name)
+        .running_stack(&input.stack.name)
         .await?;
     Ok(deployed.map(|mut others| {
         let depends_on = others.depends_on.clone();
