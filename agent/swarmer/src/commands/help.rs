@@ -106,8 +106,6 @@ const EXAMPLES: &[(&str, &[(&str, &str)])] = &[
     ("volume", &[
         ("Back up a volume now, and then every hour", "volume backup shop_db --every 1h"),
         ("Restore its latest backup", "volume restore shop_db"),
-        ("Move the volume to another node", "volume move shop_db worker-2"),
-        ("Back up all volumes of the stack shop at one moment", "volume backup --stack shop"),
         ("Restore all volumes of a node that has died", "volume restore --from-node worker-1"),
     ]),
     ("backup", &[
