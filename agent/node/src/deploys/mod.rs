@@ -126,6 +126,7 @@ impl Deploys {
         let sealed = content.seal(&self.stored)?;
         let digest = self.stored.put(&sealed, None).map_err(ContentError::from)?;
         let services = &content.stack.services;
+        let others = content.options.others.iter();
         let image = |spec| string(&container_spec(spec)["Image"]).to_owned();
         let written = plan.services.iter().filter(|one| one.is_written());
         let mut jobs = jobs(&content.stack);
@@ -140,17 +141,11 @@ impl Deploys {
             size: sealed.len() as u64,
             kept: [self.node].into(),
             carrier: self.node,
-            images: services
+            images: (services
                 .iter()
-                .chain(
-                    content
-                        .options
-                        .others
-                        .iter()
-                        .flat_map(|others| &others.services),
-                )
-                .map(|(name, spec)| (name.clone(), image(spec)))
-                .collect(),
+                .chain(others.flat_map(|others| &others.services)))
+            .map(|(name, spec)| (name.clone(), image(spec)))
+            .collect(),
             changes: changed(plan),
             jobs: jobs.into_iter().collect(),
             progress: Progress::Wanted,

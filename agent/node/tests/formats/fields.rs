@@ -15,6 +15,7 @@ use swarmer_cluster::store::{Answer, Question, StoreError};
 use swarmer_core::model::*;
 use swarmer_core::state::{CatalogRow, Row, State};
 use swarmer_plan::membership::bootstrap::BootstrapState;
+use swarmer_plan::membership::returning::Readmission;
 use swarmer_plan::services::checks::{Probe, Reach};
 use swarmer_plan::services::sync::LocalRows;
 use swarmer_plan::spec::container::Protocol;
@@ -68,12 +69,8 @@ fn registry(json: bool) -> Registry {
         Author,
         Change
     );
-    trace!(
-        tracer,
-        samples,
-        format::Payload<'static>,
-        format::Checkpoint
-    );
+    trace!(tracer, samples, format::Payload<'static>);
+    trace!(tracer, samples, format::Checkpoint);
     trace!(
         tracer,
         samples,
@@ -97,12 +94,8 @@ fn registry(json: bool) -> Registry {
         tracer,
         samples, RaftCall, RaftReply, Call, CallError, CallReply, Open, Followed
     );
-    trace!(
-        tracer,
-        samples,
-        swarmer_plan::membership::returning::Readmission
-    );
-    trace!(tracer, samples, BootstrapState, JoinCall, JoinReply);
+    trace!(tracer, samples, Readmission, BootstrapState);
+    trace!(tracer, samples, JoinCall, JoinReply);
     trace!(tracer, samples, NodeCredentials, FounderBundle);
     if json {
         trace!(tracer, samples, Reach, Probe, Record, LocalRows);

@@ -39,19 +39,17 @@ fn t11_removed_nodes_return_with_their_engines_and_restored_data_wins() -> Resul
     cluster.node("s4").kill()?;
     cluster.engine("s4").kill()?;
     cluster.net().isolate("w1")?;
-    let server = cluster.node("s1");
+    let on_s1 = |line: &str| {
+        let words: Vec<&str> = line.split(' ').collect();
+        harness::process::run(&mut cluster.node("s1").swarmer_as_root(&words)?)
+    };
     until(cluster, "the Swarm has removed both nodes", || {
         let nodes = project.docker("node ls -q")?;
         ensure!(nodes.lines().count() == 3, "{nodes}");
         Ok(())
     })?;
     // The operator works on w1.
-    harness::process::run(&mut server.swarmer_as_root(&[
-        "volume",
-        "restore",
-        "shop_restored",
-        "--yes",
-    ])?)?;
+    on_s1("volume restore shop_restored --yes")?;
 
     phases.phase("they return");
     // With the configuration of a first server, which a blank node would take as the order to form a cluster.
@@ -80,13 +78,5 @@ fn t11_removed_nodes_return_with_their_engines_and_restored_data_wins() -> Resul
         );
         Ok(())
     })?;
-    harness::process::run(&mut server.swarmer_as_root(&[
-        "status",
-        "--wait-healthy",
-        "--nodes",
-        "5",
-        "--timeout",
-        "3m",
-    ])?)
-    .map(drop)
+    on_s1("status --wait-healthy --nodes 5 --timeout 3m").map(drop)
 }

@@ -76,22 +76,7 @@ fn half_a_year_needs_no_repair_and_no_more_disk_or_memory() -> Result<()> {
         .map(entry)
         .collect::<Result<Vec<_>>>()?;
     let project = &Project::new(cluster, "shop")?;
-    let mut outside = Registry::start(project)?;
-    outside.accept(FIRST)?;
-    outside.log_in(FIRST)?;
-    outside.push("db:1")?;
-    process::run(
-        project
-            .program("sh")
-            .args(["-c", "cp .docker/config.json ~/.docker/"]),
-    )?;
-    project.write("compose.yaml", &COMPOSE.replace("OUTSIDE", &outside.host))?;
-    project.write("db.sh", &format!("{READ_REQUEST}{DB}"))?;
-    project.write("app/server.sh", &format!("{READ_REQUEST}{WEB}"))?;
-    project.write(
-        "app/Dockerfile",
-        &format!("FROM {BASE}\nEXPOSE 80\nCOPY . /\n"),
-    )?;
+    let mut outside = write_project(project)?;
     let visitors = [Visitor::new(
         cluster.net(),
         "ann",
@@ -121,13 +106,8 @@ fn half_a_year_needs_no_repair_and_no_more_disk_or_memory() -> Result<()> {
             60 | DAYS => {
                 phases.phase(&format!("day {day}: disks and memory"));
                 wait::sleep("the cleanup runs", PAUSE);
-                figures.push(
-                    cluster
-                        .nodes()
-                        .iter()
-                        .map(measure)
-                        .collect::<Result<Vec<_>>>()?,
-                );
+                let measured = cluster.nodes().iter().map(measure);
+                figures.push(measured.collect::<Result<Vec<_>>>()?);
             }
             _ => continue,
         }
@@ -172,6 +152,27 @@ fn start() -> Result<Cluster> {
     cluster.wait_serving()?;
     set_up(&cluster)?;
     Ok(cluster)
+}
+
+/// Returns the outside registry that has the project's images.
+fn write_project<'c>(project: &'c Project<'c>) -> Result<Registry<'c>> {
+    let outside = Registry::start(project)?;
+    outside.accept(FIRST)?;
+    outside.log_in(FIRST)?;
+    outside.push("db:1")?;
+    process::run(
+        project
+            .program("sh")
+            .args(["-c", "cp .docker/config.json ~/.docker/"]),
+    )?;
+    project.write("compose.yaml", &COMPOSE.replace("OUTSIDE", &outside.host))?;
+    project.write("db.sh", &format!("{READ_REQUEST}{DB}"))?;
+    project.write("app/server.sh", &format!("{READ_REQUEST}{WEB}"))?;
+    project.write(
+        "app/Dockerfile",
+        &format!("FROM {BASE}\nEXPOSE 80\nCOPY . /\n"),
+    )?;
+    Ok(outside)
 }
 
 fn release(project: &Project<'_>, day: usize) -> Result<()> {

@@ -77,6 +77,16 @@ pub(in crate::docker) fn problems(
     let fails = fails
         .into_iter()
         .map(|what| StackProblem::failure("stack_invalid", what));
+    let all = fails
+        .chain(late_ports(stack, found))
+        .chain(found.networks_of(stack).problems(options.strictness()))
+        .chain(other_writers(stack, &found.services))
+        .chain(unmet_constraints(stack, found, options))
+        .chain(memory(stack, found));
+    all.chain(notes).collect()
+}
+
+fn unmet_constraints(stack: &Stack, found: &Found, options: &StackOptions) -> Vec<StackProblem> {
     let unmet = stack.services.iter().filter_map(|(name, spec)| {
         let unmet = unmet(spec, &found.nodes)?;
         Some(StackProblem {
@@ -86,13 +96,7 @@ pub(in crate::docker) fn problems(
             ))
         })
     });
-    let all = fails
-        .chain(late_ports(stack, found))
-        .chain(found.networks_of(stack).problems(options.strictness()))
-        .chain(other_writers(stack, &found.services))
-        .chain(unmet)
-        .chain(memory(stack, found));
-    all.chain(notes).collect()
+    unmet.collect()
 }
 
 /// A service that waits for a dependency keeps its ingress ports until then, so no earlier service can take them.

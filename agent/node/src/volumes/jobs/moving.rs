@@ -26,12 +26,7 @@ async fn retire(owners: Vec<&mut Link>) {
 impl Work {
     /// An `urgent` move evacuates a node. It never moves back.
     pub(super) async fn move_to(&mut self, to: NodeId, urgent: bool) -> Result {
-        if (!urgent || self.owners_can_stay().await)
-            && let Err(error) = self.check_new_node(to).await
-        {
-            self.commit(|_, volume| volume.note_unfit(to)).await?;
-            return Err(error);
-        }
+        self.refuse_unfit_node(to, urgent).await?;
         let mut transfers = Vec::new();
         for (name, volume) in &self.volumes {
             if !volume.is_on(to) {
@@ -100,6 +95,17 @@ impl Work {
                 "{why}. The volume stays there, because it may have been written to or its previous node accepts no tasks. Fix the service, or move the volume again"
             )))
         })
+    }
+
+    /// An urgent move takes any node, unless the volumes can stay where they are.
+    async fn refuse_unfit_node(&mut self, to: NodeId, urgent: bool) -> Result {
+        if (!urgent || self.owners_can_stay().await)
+            && let Err(error) = self.check_new_node(to).await
+        {
+            self.commit(|_, volume| volume.note_unfit(to)).await?;
+            return Err(error);
+        }
+        Ok(())
     }
 
     /// Does nothing if a newer request has replaced this job, because that request may be forced too.

@@ -56,15 +56,7 @@ fn stacks_outlive_the_registry_of_their_images() -> Result<()> {
     let mut registry = Registry::start(outside)?;
     registry.accept(FIRST)?;
     registry.log_in(FIRST)?;
-    for name in [
-        "db:1",
-        "db:2",
-        "old-api:1",
-        "old-db:1",
-        "old-web:1",
-        "report:1",
-        "large:1",
-    ] {
+    for name in "db:1 db:2 old-api:1 old-db:1 old-web:1 report:1 large:1".split(' ') {
         registry.push(name)?;
     }
     outside.write("host", &registry.host)?;
@@ -88,6 +80,32 @@ fn stacks_outlive_the_registry_of_their_images() -> Result<()> {
     sh(s1, "docker image prune -af")?;
     let [vendor, old, large] = ["vendor", "old", "large"].map(|name| Project::new(cluster, name));
     let (vendor, old, large) = (&vendor?, &old?, &large?);
+    deploy_without_the_registry(vendor, old, large)?;
+
+    phases.phase("the worker is drained");
+    drain_the_worker(vendor, old)?;
+
+    phases.phase("all machines are lost");
+    restore(&site, old)?;
+
+    phases.phase("a node that has the copy needs no registry at all");
+    site.first().kill()?;
+    let find = "docker ps -q -f name=old_web";
+    let killed = sh(site.first(), &format!("docker kill $({find})"))?;
+    wait::until("the service runs again", WITHIN, || {
+        wait::briefly(Duration::from_millis(300));
+        let found = sh(site.first(), find)?;
+        ensure!(!found.trim().is_empty() && found != killed);
+        Ok(())
+    })
+}
+
+fn deploy_without_the_registry(
+    vendor: &Project<'_>,
+    old: &Project<'_>,
+    large: &Project<'_>,
+) -> Result<()> {
+    let cluster = old.cluster;
     let (took, said) = wait::timed(|| old.up(OLD, "true", "nothing has changed"));
     eprintln!("    an unchanged `up` with its copies took {took:?}");
     ensure!(
@@ -111,11 +129,14 @@ fn stacks_outlive_the_registry_of_their_images() -> Result<()> {
     vendor.prints("exec -T db cat /name", "I am db:2")?;
     large.fails("volume move large_data", "does not have the image")?;
     large.run("down")?;
+    Ok(())
+}
 
-    phases.phase("the worker is drained");
+fn drain_the_worker(vendor: &Project<'_>, old: &Project<'_>) -> Result<()> {
+    let (cluster, s1) = (old.cluster, old.cluster.node("s1"));
     old.in_volume("old_data", "echo first >orders")?;
     let web = old.tasks("old_web")?;
-    outside.docker("node update --availability drain w1")?;
+    old.docker("node update --availability drain w1")?;
     until(cluster, "all services run on the server", || {
         let names = sh(s1, "docker ps --format {{.Names}}")?;
         ensure!(
@@ -137,20 +158,6 @@ fn stacks_outlive_the_registry_of_their_images() -> Result<()> {
             listed.matches("swarmer-copies/vendor/").count() == 2,
             "{listed}"
         );
-        Ok(())
-    })?;
-
-    phases.phase("all machines are lost");
-    restore(&site, old)?;
-
-    phases.phase("a node that has the copy needs no registry at all");
-    site.first().kill()?;
-    let find = "docker ps -q -f name=old_web";
-    let killed = sh(site.first(), &format!("docker kill $({find})"))?;
-    wait::until("the service runs again", WITHIN, || {
-        wait::briefly(Duration::from_millis(300));
-        let found = sh(site.first(), find)?;
-        ensure!(!found.trim().is_empty() && found != killed);
         Ok(())
     })
 }
