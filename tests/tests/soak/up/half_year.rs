@@ -50,9 +50,10 @@ const READ_REQUEST: &str = r"read method path rest
 while read header && [ ${#header} -gt 1 ]; do :; done
 answer() { printf 'HTTP/1.1 %s X\r\nConnection: close\r\n\r\n%s' $1 $2; }
 ";
-/// A path other than `/` adds a row.
-const DB: &str = "[ $path = / ] || { echo ${path#/} >>/data/rows; sync /data/rows; }\nanswer 200 $(cat /data/rows | tr '\\n' ,)";
-const WEB: &str = "if rows=$(wget -T 5 -qO- http://db$path); then answer 200 $(cat /release):$rows; else answer 503; fi";
+/// A POST request adds a row.
+const DB: &str = "[ $method != POST ] || { echo ${path#/} >>/data/rows; sync /data/rows; }\nanswer 200 $(cat /data/rows | tr '\\n' ,)";
+const WEB: &str = r#"response=$(printf '%s %s HTTP/1.0\n\n' $method $path | nc -w 5 db 80)
+if [ "$response" ]; then answer 200 $(cat /release):${response##*[[:space:]]}; else answer 503; fi"#;
 /// Makes the engine's Swarm certificate one that has expired during a long absence.
 const EXPIRE: &str = "cd /var/lib/docker/swarm/certificates
 subject=$(openssl x509 -in swarm-node.crt -noout -subject -nameopt compat | sed s/^subject=//)
