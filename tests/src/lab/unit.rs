@@ -54,6 +54,7 @@ fn packaged(file: &str) -> Result<String> {
 pub(super) struct Unit {
     capabilities: String,
     writable: Vec<String>,
+    environment: Vec<(String, String)>,
 }
 
 impl Unit {
@@ -97,9 +98,14 @@ impl Unit {
         ];
         let paths = get("ReadWritePaths")?.split_whitespace();
         writable.extend(paths.map(|path| path.trim_start_matches('-').to_owned()));
+        let variables = get("Environment")?.split_whitespace();
+        let variables = variables.filter_map(|variable| variable.split_once('='));
         Ok(Self {
             capabilities,
             writable,
+            environment: variables
+                .map(|(name, value)| (name.to_owned(), value.to_owned()))
+                .collect(),
         })
     }
 
@@ -116,6 +122,7 @@ impl Unit {
             "sh",
         ]);
         unshare.arg(&self.capabilities).arg(self.writable.join(" "));
+        unshare.envs(self.environment.iter().cloned());
     }
 }
 

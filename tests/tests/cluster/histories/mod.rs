@@ -128,14 +128,17 @@ pub(crate) fn checked(cluster: &Cluster, query: &'static str, rounds: u64) -> Re
             scope.spawn(move || run.client(node, random))
         });
         let clients: Vec<_> = clients.collect();
-        let disturbed = (0..rounds).try_for_each(|_| disturb(cluster, &mut faults));
+        // A busy machine needs more rounds for enough operations.
+        let is_short = || run.count.load(Ordering::Relaxed) < 2000;
+        let mut needed = (0..rounds * 10).take_while(|round| *round < rounds || is_short());
+        let disturbed = needed.try_for_each(|_| disturb(cluster, &mut faults));
         run.over.store(true, Ordering::Relaxed);
         let seen = clients
             .into_iter()
             .flat_map(|client| client.join().expect("no panic"));
         disturbed.map(|()| seen.collect())
     })?;
-    eprintln!("    {} operations in {rounds} rounds", history.len());
+    eprintln!("    {} operations", history.len());
     ensure!(history.iter().filter(|one| one.end > 0).count() > 1000);
     let mut checker = Command::new(binary::target_directory()?.join(CHECKER));
     with_input(&mut checker, &serde_json::to_vec(&history)?)

@@ -22,9 +22,9 @@ const HISTORY: usize = 20;
 const TIMING: &str = "timing: { reap: 40s, cleanup: 30s }";
 /// Longer than `timing.reap`, and than the cleanup takes.
 const PAUSE: Duration = Duration::from_secs(90);
-/// Each release adds 8 MB to the registry and to the engine, which would be 2.9 GB on each disk of 2 GiB.
+/// Each release adds 10 MB to the registry and to the engine, which would be 3.6 GB on each disk of 2 GiB.
 const DISK: &str = "truncate -s 2G $0/disk; mkfs.ext4 -q -m 0 $0/disk; mount -o loop $0/disk /var/lib; mkdir /var/lib/docker /var/lib/swarmer";
-const LAYER: &str = "head -c 8000000 /dev/urandom >app/bundle";
+const LAYER: &str = "head -c 10000000 /dev/urandom >app/bundle";
 const COMPOSE: &str = r#"
 x-server: &server
   command: nc -ll -p 80 -e sh /server.sh

@@ -1,7 +1,7 @@
 //! The Swarm's state as one manager keeps it (`/var/lib/docker/swarm`), packed while its engine runs.
 
 use std::fs;
-use std::io;
+use std::io::{self, Read as _};
 use std::path::Path;
 use std::time::SystemTime;
 
@@ -69,12 +69,13 @@ fn add(tar: &mut tar::Builder<GzEncoder<Vec<u8>>>, swarm: &Path, part: &Path) ->
         if entry.file_type()?.is_dir() {
             add(tar, swarm, &name)?;
         } else if name.extension().is_none_or(|ending| ending != "tmp") {
-            // Read first, so that the length in the header is that of the content.
-            let bytes = fs::read(entry.path())?;
+            let file = fs::File::open(entry.path())?;
+            let size = file.metadata()?.len();
             let mut header = tar::Header::new_gnu();
             header.set_mode(0o600);
-            header.set_size(bytes.len() as u64);
-            tar.append_data(&mut header, &name, &bytes[..])?;
+            header.set_size(size);
+            // The engine reserves 64 MB of zeros for a log file, and may cut off the unused ones meanwhile.
+            tar.append_data(&mut header, &name, file.chain(io::repeat(0)).take(size))?;
         }
     }
     Ok(())
