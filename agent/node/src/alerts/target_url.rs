@@ -120,12 +120,10 @@ fn http(scheme: &str, parts: Parts<'_>) -> Result<TargetUrl, UrlError> {
     };
     let trimmed = path.trim_end_matches('/');
     let protocol = match (prefix, host.to_ascii_lowercase().as_str()) {
-        ("" | "slack", "discord.com" | "discordapp.com") if !trimmed.ends_with("/slack") => {
-            Protocol::Slack(uri(user, &format!("{trimmed}/slack"))?)
+        ("" | "slack", "discord.com" | "discordapp.com") => {
+            Protocol::Slack(uri(user, &discord_path(trimmed))?)
         }
-        ("slack", _) | ("", "hooks.slack.com" | "discord.com" | "discordapp.com") => {
-            Protocol::Slack(uri(user, path)?)
-        }
+        ("slack", _) | ("", "hooks.slack.com") => Protocol::Slack(uri(user, path)?),
         ("ntfy", _) | ("", "ntfy.sh") => {
             let (root, topic) = trimmed.rsplit_once('/').unwrap_or_default();
             let allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
@@ -151,6 +149,17 @@ fn http(scheme: &str, parts: Parts<'_>) -> Result<TargetUrl, UrlError> {
         protocol,
         secrets: secrets.collect(),
     })
+}
+
+/// The path of a Discord webhook's Slack-compatible endpoint. Before version 8, which includes URLs without a version,
+/// Discord's API sends `Retry-After` in milliseconds instead of seconds.
+fn discord_path(path: &str) -> String {
+    let path = path.strip_suffix("/slack").unwrap_or(path);
+    let old = ["/api/webhooks/", "/api/v6/webhooks/", "/api/v7/webhooks/"];
+    match old.iter().find_map(|prefix| path.strip_prefix(prefix)) {
+        Some(webhook) => format!("/api/v10/webhooks/{webhook}/slack"),
+        None => format!("{path}/slack"),
+    }
 }
 
 fn mail(parts: Parts<'_>, implicit_tls: bool) -> Result<TargetUrl, UrlError> {
@@ -264,8 +273,11 @@ mod tests {
             ("http://u:p@[::1]:81/a@b", "webhook http://u:p@[::1]:81/a@b"),
             ("https://hooks.slack.com/services/x", "slack https://hooks.slack.com/services/x"),
             ("slack+https://a.test/hooks/x", "slack https://a.test/hooks/x"),
-            ("https://discord.com/api/webhooks/1/x", "slack https://discord.com/api/webhooks/1/x/slack"),
-            ("https://discord.com/api/webhooks/1/x/slack", "slack https://discord.com/api/webhooks/1/x/slack"),
+            ("https://discord.com/api/webhooks/1/x", "slack https://discord.com/api/v10/webhooks/1/x/slack"),
+            ("https://discord.com/api/webhooks/1/x/slack", "slack https://discord.com/api/v10/webhooks/1/x/slack"),
+            ("slack+https://discordapp.com/api/v6/webhooks/1/x/?thread_id=2", "slack https://discordapp.com/api/v10/webhooks/1/x/slack?thread_id=2"),
+            ("https://discord.com/api/v11/webhooks/1/x", "slack https://discord.com/api/v11/webhooks/1/x/slack"),
+            ("slack+https://a.test/api/webhooks/1/x", "slack https://a.test/api/webhooks/1/x"),
             ("https://ntfy.sh/shop", "ntfy https://ntfy.sh/ shop"),
             ("ntfy+https://tk_1@a.test/sub/shop/", "ntfy https://:tk_1@a.test/sub/ shop"),
             ("smtp://me@a.test:p%2F+@@mx.test?to=b+c@b.test,d@b.test", "mx.test 587 me@a.test:p/+@ me@a.test b+c@b.test d@b.test a.test"),
