@@ -7,6 +7,7 @@ pub mod client;
 pub mod commands;
 pub mod failure;
 pub mod hosts;
+mod os;
 mod setup;
 pub mod terminal;
 pub mod text_file;

@@ -108,7 +108,8 @@ fn bind_tcp(address: SocketAddr, later: bool) -> io::Result<TcpListener> {
 fn bind_udp(address: SocketAddr, later: bool) -> io::Result<UdpSocket> {
     let socket = socket(address, Type::DGRAM, Protocol::UDP, later)?;
     socket.set_reuse_port(true)?;
-    socket.set_recv_buffer_size(RECEIVE_BUFFER)?;
+    // Linux reduces a size that is too large, but macOS may refuse it. The default size works too.
+    let _ = socket.set_recv_buffer_size(RECEIVE_BUFFER);
     socket.bind(&address.into())?;
     UdpSocket::from_std(socket.into())
 }
@@ -116,15 +117,17 @@ fn bind_udp(address: SocketAddr, later: bool) -> io::Result<UdpSocket> {
 fn socket(address: SocketAddr, kind: Type, protocol: Protocol, later: bool) -> io::Result<Socket> {
     let socket = Socket::new(Domain::for_address(address), kind, Some(protocol))?;
     socket.set_nonblocking(true)?;
+    if address.is_ipv6() {
+        socket.set_only_v6(true)?;
+    }
     match address {
-        SocketAddr::V4(_) if later => socket.set_freebind_v4(true)?,
-        SocketAddr::V6(_) => {
-            socket.set_only_v6(true)?;
-            if later {
-                socket.set_freebind_v6(true)?;
-            }
-        }
-        SocketAddr::V4(_) => {}
+        _ if !later => {}
+        #[cfg(target_os = "linux")]
+        SocketAddr::V4(_) => socket.set_freebind_v4(true)?,
+        #[cfg(target_os = "linux")]
+        SocketAddr::V6(_) => socket.set_freebind_v6(true)?,
+        #[cfg(not(target_os = "linux"))]
+        _ => return Err(io::ErrorKind::Unsupported.into()),
     }
     Ok(socket)
 }

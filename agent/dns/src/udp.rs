@@ -1,12 +1,11 @@
 //! DNS over UDP: one task for each socket.
 
-use std::io::{self, IoSlice};
+use std::io;
 use std::net::SocketAddr;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rustix::net::{MMsgHdr, SendAncillaryBuffer, SendFlags, SocketAddrAny, sendmmsg};
 use tokio::net::UdpSocket;
 
 use swarmer_runtime::task::{Shutdown, spawn};
@@ -118,7 +117,10 @@ impl Answers {
     }
 
     async fn send(&mut self, socket: &UdpSocket) {
+        #[cfg(target_os = "linux")]
         let sent = self.send_together(socket);
+        #[cfg(not(target_os = "linux"))]
+        let sent = 0;
         for (range, client) in self.packets.drain(..).skip(sent) {
             send(socket, &self.bytes[range], client).await;
         }
@@ -126,12 +128,15 @@ impl Answers {
     }
 
     /// In one system call, which stops at a packet that fails or would wait. Returns how many were sent.
+    #[cfg(target_os = "linux")]
     fn send_together(&self, socket: &UdpSocket) -> usize {
+        use rustix::net::{MMsgHdr, SendAncillaryBuffer, SendFlags, SocketAddrAny, sendmmsg};
+
         if self.packets.len() < 2 {
             return 0;
         }
         let parts = self.packets.iter().map(|(range, client)| {
-            let bytes = [IoSlice::new(&self.bytes[range.clone()])];
+            let bytes = [io::IoSlice::new(&self.bytes[range.clone()])];
             (
                 SocketAddrAny::from(*client),
                 bytes,

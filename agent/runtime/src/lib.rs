@@ -9,6 +9,7 @@ pub mod disk;
 pub mod http_client;
 pub mod metrics;
 pub mod nat;
+#[cfg(target_os = "linux")]
 pub mod notify;
 pub mod pki;
 pub mod rpc;

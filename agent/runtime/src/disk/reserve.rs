@@ -49,8 +49,13 @@ pub fn write_at(file: &File, path: &Path, bytes: &[u8], offset: u64) -> io::Resu
                 if error.kind() == io::ErrorKind::StorageFull && release(path, bytes.len()) =>
             {
                 // This keeps the freed blocks for the next writes. If it fails, so may the write, which is repeated.
-                let length = MARGIN / 2 + bytes.len() as u64;
-                let _ = fallocate(file, FallocateFlags::KEEP_SIZE, offset, length);
+                #[cfg(target_os = "linux")]
+                let _ = fallocate(
+                    file,
+                    FallocateFlags::KEEP_SIZE,
+                    offset,
+                    MARGIN / 2 + bytes.len() as u64,
+                );
             }
             result => return result,
         }

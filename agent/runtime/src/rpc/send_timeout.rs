@@ -3,6 +3,7 @@
 //! Linux also applies this timeout while a reachable receiver keeps its window closed, such as one that waits for
 //! its disk. A bulk transfer therefore needs a longer timeout than other connections.
 
+use std::io;
 use std::time::Duration;
 
 use socket2::{SockRef, Socket};
@@ -22,9 +23,20 @@ impl SendTimeout {
 
     pub(super) fn set(&self, timeout: Duration) {
         if let Some(socket) = &self.0
-            && let Err(error) = socket.set_tcp_user_timeout(Some(timeout))
+            && let Err(error) = apply(socket, timeout)
         {
             tracing::debug!(%error, "cannot change the TCP user timeout of an RPC stream");
         }
     }
+}
+
+#[cfg(target_os = "linux")]
+pub(super) fn apply(socket: &Socket, timeout: Duration) -> io::Result<()> {
+    socket.set_tcp_user_timeout(Some(timeout))
+}
+
+/// macOS lacks the option. Its only RPC calls are logins, which have their own deadline.
+#[cfg(not(target_os = "linux"))]
+pub(super) fn apply(_: &Socket, _: Duration) -> io::Result<()> {
+    Err(io::ErrorKind::Unsupported.into())
 }

@@ -212,7 +212,7 @@ pub(super) fn tune(tcp: &TcpStream) {
     let tuned = tcp
         .set_nodelay(true)
         .and_then(|()| socket.set_tcp_keepalive(&probes))
-        .and_then(|()| socket.set_tcp_user_timeout(Some(send_timeout::USUAL)));
+        .and_then(|()| send_timeout::apply(&socket, send_timeout::USUAL));
     if let Err(error) = tuned {
         tracing::debug!(%error, "cannot set the TCP options (no-delay, keepalive, user timeout) of an RPC connection");
     }

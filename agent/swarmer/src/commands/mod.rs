@@ -7,29 +7,40 @@
 #[cfg(test)]
 mod test_manual;
 #[cfg(test)]
+#[cfg(target_os = "linux")]
 mod test_released;
 
+#[cfg(target_os = "linux")]
 mod agent;
 mod command_line;
 mod discover;
 mod effect;
 mod help;
+#[cfg(target_os = "linux")]
+mod linux;
+// On Linux, only tests use this module.
+#[cfg(any(test, target_os = "macos"))]
+#[cfg_attr(target_os = "linux", allow(dead_code))]
+mod macos;
+#[cfg(target_os = "linux")]
 mod proxy_process;
+#[cfg(target_os = "linux")]
 mod restore;
 
-use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
-use swarmer_cli::client::connect::{Common, Connect, NODE_CONFIG};
+use swarmer_cli::client::connect::{Common, Connect};
 use swarmer_cli::commands::{Command, Work};
 use swarmer_cli::failure::Failure;
 use swarmer_cli::terminal::{self, output, progress};
 use swarmer_runtime::task;
 
 use self::effect::Effect;
-use crate::systemd::{engine_unit, package_unit};
-use crate::{console, demo, host};
+#[cfg(target_os = "linux")]
+use self::linux as platform;
+#[cfg(target_os = "macos")]
+use self::macos as platform;
 
 /// Run Compose files on a self-healing Docker Swarm cluster with HTTPS, backups and rolling upgrades.
 #[derive(Parser)]
@@ -43,47 +54,17 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Program {
-    /// Run the agent of this node
-    #[command(after_help = agent::exit_codes())]
-    Agent {
-        /// The node's configuration file.
-        #[arg(long, value_name = "FILE", default_value = NODE_CONFIG)]
-        config: PathBuf,
-    },
-    /// Run a demo cluster on this machine, with or without Docker
-    Demo(demo::Arguments),
     #[command(flatten)]
     Operator(Command),
+    /// List the machines that the `join` setting discovers
+    Discover(discover::Arguments),
     #[command(flatten)]
-    Linux(LinuxCommand),
-    /// Inspect or change this host for `init`, `members add`, `join` and `uninstall`
-    #[command(subcommand, hide = true)]
-    Host(host::HostCommand),
+    Linux(platform::LinuxCommand),
     /// Print a shell completion script
     Completions {
         /// The shell to generate the completion script for
         shell: clap_complete::Shell,
     },
-}
-
-/// The commands that need the agent's code or a Linux host.
-#[derive(Subcommand)]
-enum LinuxCommand {
-    /// List the machines that the `join` setting discovers
-    Discover(discover::Arguments),
-    /// Restore a cluster from its off-site backup, on a fresh machine
-    Restore(restore::Arguments),
-    /// Show the live status screen of this node
-    Console(console::Arguments),
-    /// Delay Docker's start until the agent confirms that this node's Swarm state is up to date
-    #[command(hide = true)]
-    EngineStarting(engine_unit::Arguments),
-    /// Remove this node's containers from DNS before the Docker Engine stops
-    #[command(hide = true)]
-    EngineStopping(engine_unit::Arguments),
-    /// Wait until this node's agent is healthy
-    #[command(hide = true)]
-    AgentWhole(package_unit::Arguments),
 }
 
 pub(crate) fn main() -> ExitCode {
@@ -92,21 +73,19 @@ pub(crate) fn main() -> ExitCode {
     let common = common.with_environment(|name| std::env::var(name).ok());
     terminal::set_up(common.json);
     match program {
-        Program::Agent { config } => agent::main(&config),
-        Program::Demo(arguments) => demo::main(&arguments, common.json),
         // It serves with all cores.
         Program::Operator(Command::Proxy(ref arguments))
             if let Some(socket) = arguments.serves() =>
         {
-            proxy_process::serve(socket)
+            platform::serve_proxy(socket)
         }
         Program::Operator(command) => {
             exit(complete(effect, &common, |connect| command.run(connect)))
         }
-        Program::Linux(command) => exit(complete(effect, &common, |connect| {
-            Box::pin(run(command, connect))
+        Program::Discover(arguments) => exit(complete(effect, &common, |connect| {
+            Box::pin(async move { discover::run(&arguments, connect).await })
         })),
-        Program::Host(command) => exit(host::run(&command)),
+        Program::Linux(command) => platform::run(command, effect, &common),
         Program::Completions { shell } => {
             let mut script = Vec::new();
             let mut command = command_line::command();
@@ -144,17 +123,6 @@ fn complete(
     done.map_err(|failure| connect.explain(failure))
 }
 
-async fn run(command: LinuxCommand, connect: &Connect<'_>) -> Result<(), Failure> {
-    match command {
-        LinuxCommand::Discover(arguments) => discover::run(&arguments, connect).await,
-        LinuxCommand::Restore(arguments) => restore::run(&arguments, connect).await,
-        LinuxCommand::Console(arguments) => console::run(&arguments, connect).await,
-        LinuxCommand::EngineStarting(arguments) => engine_unit::starting(&arguments, connect).await,
-        LinuxCommand::EngineStopping(arguments) => engine_unit::stopping(&arguments, connect).await,
-        LinuxCommand::AgentWhole(arguments) => package_unit::run(&arguments, connect).await,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -169,9 +137,6 @@ mod tests {
         for words in [
             &["swarmer"][..],
             &["swarmer", "fly"],
-            &["swarmer", "demo", "--servers", "0"],
-            &["swarmer", "demo", "--servers", "10"],
-            &["swarmer", "demo", "--detach", "stop"],
             &["swarmer", "kv", "get"],
             &["swarmer", "kv", "delete", "a", "--recurse", "--cas", "1"],
             &["swarmer", "token", "derive", "king"],

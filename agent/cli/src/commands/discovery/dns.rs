@@ -18,6 +18,7 @@ use crate::client::cluster_status;
 use crate::client::connect::{self, Connect};
 use crate::client::operator_files::{ClusterFile, OperatorFiles};
 use crate::failure::Failure;
+use crate::os::Os;
 use crate::terminal::output;
 
 /// How often the list of nodes is fetched.
@@ -100,7 +101,8 @@ async fn serve(arguments: &Serve, connect: &Connect<'_>) -> Result<(), Failure> 
         registry: None,
         ttl: 0,
     };
-    let dns = Dns::forwarder(config, Arc::clone(&nodes)).map_err(|error| cannot_listen(&error))?;
+    let dns = Dns::forwarder(config, Arc::clone(&nodes))
+        .map_err(|error| cannot_listen(&error, Os::CURRENT))?;
     let at = dns.addresses();
     announce(of, &at, &cluster.dns(), &recursors, connect)?;
     let serving = task::spawn("dns", dns.serve(Shutdown::new()));
@@ -128,8 +130,12 @@ fn announce(
             false => all.join(", "),
         }
     };
+    let (resolver, others) = match Os::CURRENT {
+        Os::Linux => ("systemd-resolved", "dnsmasq, NetworkManager"),
+        Os::Mac => ("macos", "dnsmasq"),
+    };
     output::line(&format!(
-        "DNS on {}: forwarding queries for cluster {of} to {}, and all other queries to {}\nTo make this machine use this server, see `swarmer dns snippet {of} --for systemd-resolved` (or dnsmasq, NetworkManager)",
+        "DNS on {}: forwarding queries for cluster {of} to {}, and all other queries to {}\nTo make this machine use this server, see `swarmer dns snippet {of} --for {resolver}` (or {others})",
         list(at),
         list(nodes),
         list(resolvers)
@@ -181,15 +187,17 @@ async fn refresh(
     }
 }
 
-fn cannot_listen(error: &DnsError) -> Failure {
+fn cannot_listen(error: &DnsError, os: Os) -> Failure {
     let next = "choose another address with --listen ADDR:PORT";
     match error {
         DnsError::InUse { address, transport } => Failure::not(
             format!("another program is already listening on {address} ({transport})"),
-            format!(
-                "`ss -lnp 'sport = :{}'` shows which program; {next}",
-                address.port()
-            ),
+            match (os, address.port()) {
+                (Os::Linux, port) => {
+                    format!("`ss -lnp 'sport = :{port}'` shows which program; {next}")
+                }
+                (Os::Mac, port) => format!("`sudo lsof -i :{port}` shows which program; {next}"),
+            },
         ),
         DnsError::NotAllowed { address, .. } => Failure::not(
             format!("cannot listen on {address}: ports below 1024 require root"),

@@ -38,6 +38,7 @@ enum Resolver {
     Dnsmasq,
     #[value(name = "NetworkManager", alias = "networkmanager")]
     NetworkManager,
+    Macos,
 }
 
 /// Files to write, and what to run afterwards.
@@ -102,7 +103,24 @@ fn snippet(resolver: Resolver, stack: &Name, dc: &Name, servers: &[SocketAddr]) 
             ],
             then: "systemctl restart NetworkManager (it needs the program dnsmasq: Debian's dnsmasq-base)",
         },
+        Resolver::Macos => Snippet {
+            files: domains
+                .iter()
+                .map(|zone| (format!("/etc/resolver/{zone}"), macos(servers)))
+                .collect(),
+            then: "sudo killall -HUP mDNSResponder",
+        },
     }
+}
+
+/// The format of resolver(5). A file has one port, so servers with another port than the first are left out.
+fn macos(servers: &[SocketAddr]) -> String {
+    let port = servers.first().map_or(53, SocketAddr::port);
+    let mut text = String::new();
+    for at in servers.iter().filter(|at| at.port() == port) {
+        text.push_str(&format!("nameserver {}\n", at.ip()));
+    }
+    format!("{text}port {port}\n")
 }
 
 /// `rebind-domain-ok`: private addresses are expected in these answers.
@@ -156,6 +174,22 @@ mod tests {
         assert_eq!(
             lines,
             text(Resolver::NetworkManager, &["127.0.0.1:5354", "10.0.0.1:53"])
+        );
+    }
+
+    #[test]
+    fn macos_gets_one_file_for_each_domain() {
+        let (stack, dc) = (Name::new("vagrant").unwrap(), Name::new("dev").unwrap());
+        let files = snippet(Resolver::Macos, &stack, &dc, &[LISTEN]).files;
+        assert_eq!(files.len(), domains("vagrant", "dev").len());
+        assert_eq!(files[0].0, "/etc/resolver/dev.vagrant");
+        assert_eq!(files[0].1, "nameserver 127.0.0.1\nport 5354\n");
+        assert_eq!(
+            text(
+                Resolver::Macos,
+                &["10.0.0.1:53", "10.0.0.2:54", "[fd00::1]:53"]
+            ),
+            "nameserver 10.0.0.1\nnameserver fd00::1\nport 53\n"
         );
     }
 

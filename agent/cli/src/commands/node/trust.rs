@@ -11,6 +11,7 @@ use super::trust_plan::{self as plan, Family, Step};
 use crate::client::connect::Connect;
 use crate::client::operator_files::OperatorFiles;
 use crate::failure::Failure;
+use crate::os::Os;
 use crate::terminal::consent::confirm;
 use crate::terminal::output;
 use swarmer_runtime::pki::CertStore;
@@ -50,6 +51,7 @@ impl Plan {
 }
 
 pub(crate) fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Failure> {
+    check_system(Os::CURRENT, &arguments.root, arguments.undo)?;
     let connect = &connect.to(arguments.of.as_ref());
     let of = connect.required_cluster()?;
     let files = OperatorFiles::find(of)?;
@@ -86,6 +88,24 @@ pub(crate) fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Fa
             }
         }),
     }
+}
+
+/// Homebrew can create one of Linux's CA directories on a Mac, but macOS does not read it. Another root is a Linux
+/// system, such as a machine image.
+fn check_system(os: Os, root: &Path, undo: bool) -> Result<(), Failure> {
+    if os == Os::Linux || root != Path::new("/") {
+        return Ok(());
+    }
+    let change = match undo {
+        true => "remove-trusted-cert -d",
+        false => "add-trusted-cert -d -r trustRoot -k /Library/Keychains/System.keychain",
+    };
+    Err(Failure::not(
+        "`swarmer trust` changes only the trust stores of Linux, but this machine runs macOS",
+        format!(
+            "Run `swarmer ca show >ca.pem` and `sudo security {change} ca.pem`, and then restart Docker Desktop."
+        ),
+    ))
 }
 
 fn make(arguments: &Arguments, stack: &str, dc: &str, ca: &str) -> Result<Plan, Failure> {
@@ -168,4 +188,22 @@ fn print(plan: &Plan, done: bool) -> Result<(), Failure> {
         "command": plan.command,
         "done": done,
     }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_mac_is_referred_to_its_keychain() {
+        let advice = |os, root, undo| match check_system(os, Path::new(root), undo) {
+            Err(Failure::Not { next, .. }) => Some(next),
+            other => other.map(|()| None).unwrap(),
+        };
+        assert_eq!(advice(Os::Linux, "/", false), None);
+        assert_eq!(advice(Os::Mac, "/tmp/image", false), None);
+        for (undo, command) in [(false, "add-trusted-cert"), (true, "remove-trusted-cert")] {
+            assert!(advice(Os::Mac, "/", undo).unwrap().contains(command));
+        }
+    }
 }

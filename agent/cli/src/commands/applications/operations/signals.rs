@@ -1,5 +1,7 @@
 //! The signals that end a command, caught so that it can restore the terminal and clean up first.
 
+use std::process::Command;
+
 use futures_util::future::select_all;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
@@ -40,10 +42,29 @@ pub(super) fn ended_by(signal: SignalKind) -> Failure {
     Failure::Child(u8::try_from(128 + signal.as_raw_value()).unwrap_or(1))
 }
 
-/// Whether SIGHUP is ignored, which is the lowest bit of the mask. Catching the signal would undo `nohup`.
+/// Whether SIGHUP is ignored. Catching the signal would undo `nohup`. macOS has no `/proc` to ask, but a child inherits
+/// an ignored signal.
 fn is_under_nohup() -> bool {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    let mask = mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
-    mask.is_some_and(|mask| mask & 1 == 1)
+    survives_hangup(Command::new("/bin/sh"))
+}
+
+fn survives_hangup(mut shell: Command) -> bool {
+    let ended = shell.args(["-c", "kill -HUP $$"]).output();
+    ended.is_ok_and(|ended| ended.status.success())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn only_a_child_of_nohup_survives_a_hangup() {
+        // Children get the default action for a caught signal, even if the tests run under `nohup`.
+        let _caught = signal(SignalKind::hangup()).unwrap();
+        assert!(!is_under_nohup());
+        // The `nohup` of macOS fails without a console.
+        let mut nohup = Command::new("/bin/sh");
+        nohup.args(["-c", r#"trap '' HUP; exec /bin/sh "$@""#, "nohup"]);
+        assert!(survives_hangup(nohup));
+    }
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use swarmer_compose::{Note, PinnedVolume, Translation};
+#[cfg(target_os = "linux")]
 use swarmer_copier::read_parts;
 use swarmer_core::model::size;
 use swarmer_plan::spec::stack::Stack;
@@ -17,10 +18,41 @@ use super::session::Session;
 use crate::client::connect::{self, LocalAgent};
 use crate::client::volumes;
 use crate::failure::Failure;
+use crate::os::Os;
 use crate::terminal::{consent, output, progress};
 
 const LOCAL_ENGINE_TIMEOUT: Duration = Duration::from_secs(3);
 const PART_TIMEOUT: Duration = Duration::from_mins(5);
+const LOAD_BY_HAND: &str = "load the data afterwards with `swarmer cp` or `swarmer exec`";
+
+/// Refuses `--copy-data` on macOS. Docker's volumes are inside a virtual machine there, and the files of a bind mount
+/// do not have the owners that containers see.
+pub(super) fn check_can_copy(os: Os) -> Result<(), Failure> {
+    match os {
+        Os::Linux => Ok(()),
+        Os::Mac => Err(Failure::not(
+            "--copy-data needs Linux, but this machine runs macOS",
+            format!("Nothing was changed. Omit --copy-data, and {LOAD_BY_HAND}."),
+        )),
+    }
+}
+
+/// The warning about local data that is not copied.
+fn left_behind(name: &str, volume: &str, os: Os) -> String {
+    let next = match os {
+        Os::Linux => "add --copy-data to copy it. After this deploy, that needs `swarmer down --volumes` first".to_owned(),
+        Os::Mac => format!("--copy-data needs Linux, so {LOAD_BY_HAND}"),
+    };
+    format!(
+        "{name} stays on this machine, and the new volume {volume} starts without that data: {next}"
+    )
+}
+
+/// The copier uses system calls that only Linux has. [`check_can_copy`] keeps commands from getting here.
+#[cfg(not(target_os = "linux"))]
+fn read_parts(_: &Path, _: &mut dyn FnMut(Vec<u8>) -> io::Result<()>) -> io::Result<u64> {
+    Err(io::ErrorKind::Unsupported.into())
+}
 
 #[derive(Default)]
 pub(super) struct LocalData {
@@ -45,6 +77,7 @@ impl LocalData {
         copy: bool,
         may_ask: bool,
     ) -> Result<Self, Failure> {
+        let may_ask = may_ask && check_can_copy(Os::CURRENT).is_ok();
         let mut found = Self::default();
         for volume in &translation.volumes {
             let exists = session.state.pinned.contains(&volume.name);
@@ -64,9 +97,7 @@ impl LocalData {
                     "{name} is not copied, because volume {volume} already exists: to start again from the local data, first run `swarmer down --volumes`"
                 ),
                 (false, true) => format!("{name} is copied into the new volume {volume}"),
-                (false, false) => format!(
-                    "{name} stays on this machine, and the new volume {volume} starts without that data: add --copy-data to copy it. After this deploy, that needs `swarmer down --volumes` first"
-                ),
+                (false, false) => left_behind(name, volume, Os::CURRENT),
             };
             found.notes.push(Note {
                 services: Vec::new(),
@@ -161,7 +192,7 @@ impl Source {
     fn explain(&self, failure: &Failure) -> Failure {
         let next = match failure {
             Failure::File { cause, .. } if cause.kind() == io::ErrorKind::PermissionDenied => {
-                "The files probably belong to a container's user: run the command with `sudo -E`."
+                "The files probably belong to a container's user: run the command with `sudo --preserve-env=HOME`, which keeps your login. Add the variables that the project needs, as in `--preserve-env=HOME,NAME`."
             }
             Failure::File { .. } => {
                 "Stop the local containers with `docker compose stop`, and try again."
@@ -181,19 +212,56 @@ impl Source {
 /// The directory of a volume that Compose has created in this machine's Docker Engine. On a node, the cluster
 /// uses that volume itself.
 async fn compose_volume(name: &str) -> Option<String> {
-    let host = std::env::var("DOCKER_HOST").unwrap_or_default();
-    let socket = Path::new(
-        host.strip_prefix("unix://")
-            .unwrap_or("/var/run/docker.sock"),
-    );
-    if LocalAgent::find() == Some(LocalAgent::Node) || !socket.exists() {
+    let variable = |name| std::env::var(name).unwrap_or_default();
+    let sockets = engine_sockets(&variable("DOCKER_HOST"), &variable("HOME"), Os::CURRENT);
+    let socket = sockets.into_iter().find(|socket| socket.exists())?;
+    if LocalAgent::find() == Some(LocalAgent::Node) {
         return None;
     }
-    let client =
-        AgentClient::new(Target::Socket(socket.to_owned())).with_timeout(LOCAL_ENGINE_TIMEOUT);
+    let client = AgentClient::new(Target::Socket(socket)).with_timeout(LOCAL_ENGINE_TIMEOUT);
     let volume: Value = connect::read(&client, &format!("/volumes/{}", escape_path(name)))
         .await
         .ok()?;
     volume["Labels"]["com.docker.compose.project"].as_str()?;
     volume["Mountpoint"].as_str().map(str::to_owned)
+}
+
+/// Where this machine's Docker Engine may listen. Docker Desktop creates the usual socket only with root's consent.
+fn engine_sockets(docker_host: &str, home: &str, os: Os) -> Vec<PathBuf> {
+    let usual = PathBuf::from("/var/run/docker.sock");
+    match (docker_host.strip_prefix("unix://"), os) {
+        (Some(named), _) => vec![named.into()],
+        (None, Os::Linux) => vec![usual],
+        (None, Os::Mac) => vec![usual, Path::new(home).join(".docker/run/docker.sock")],
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn macos_refuses_to_copy_data_and_says_what_stays_behind() {
+        assert!(check_can_copy(Os::Linux).is_ok());
+        let refusal = check_can_copy(Os::Mac).unwrap_err().to_string();
+        assert!(refusal.contains("needs Linux"), "{refusal}");
+        for (os, advice) in [(Os::Linux, "add --copy-data"), (Os::Mac, "`swarmer cp`")] {
+            let text = left_behind("./data", "shop_data", os);
+            assert!(text.starts_with("./data stays on this machine"), "{text}");
+            assert!(text.contains(advice), "{text}");
+        }
+    }
+
+    #[test]
+    fn macos_also_looks_for_docker_desktop() {
+        let (usual, desktop) = ("/var/run/docker.sock", "/Users/ann/.docker/run/docker.sock");
+        for (docker_host, os, expected) in [
+            ("", Os::Linux, vec![usual]),
+            ("", Os::Mac, vec![usual, desktop]),
+            ("unix:///tmp/engine", Os::Mac, vec!["/tmp/engine"]),
+        ] {
+            let expected: Vec<_> = expected.into_iter().map(PathBuf::from).collect();
+            assert_eq!(engine_sockets(docker_host, "/Users/ann", os), expected);
+        }
+    }
 }

@@ -35,6 +35,7 @@ use crate::client::connect::Connect;
 use crate::client::project::ProjectOptions;
 use crate::client::stacks::{Options, StackClient, Timeout, refuse};
 use crate::failure::Failure;
+use crate::os::Os;
 use crate::terminal::table::clean;
 use crate::terminal::{consent, output};
 
@@ -184,13 +185,14 @@ fn success(stack: &str, plan: &StackPlan, detach: bool) -> String {
     urls.fold(result, |text, url| format!("{text}\n  {url}"))
 }
 
-/// Refuses the flags that need an operator, before anything is built.
+/// Refuses the flags that need an operator or Linux, before anything is built.
 fn check_role(
     arguments: &Arguments,
     session: &Session,
     connect: &Connect<'_>,
 ) -> Result<(), Failure> {
     if arguments.copy_data {
+        local_data::check_can_copy(Os::CURRENT)?;
         connect.require_operator("--copy-data")?;
     }
     if session.state.proxy_ca.is_none() && arguments.choices.needs_proxy() {

@@ -1,0 +1,101 @@
+//! The commands that need the agent's code or a Linux host. The module `macos` has their counterparts.
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use clap::Subcommand;
+use swarmer_cli::client::connect::{Common, NODE_CONFIG};
+
+use super::effect::Effect;
+pub(super) use super::proxy_process::serve as serve_proxy;
+use super::{agent, complete, exit, restore};
+use crate::systemd::{engine_unit, package_unit};
+use crate::{console, demo, host};
+
+#[derive(Subcommand)]
+pub(super) enum LinuxCommand {
+    /// Run the agent of this node
+    #[command(after_help = agent::exit_codes())]
+    Agent {
+        /// The node's configuration file.
+        #[arg(long, value_name = "FILE", default_value = NODE_CONFIG)]
+        config: PathBuf,
+    },
+    /// Run a demo cluster on this machine, with or without Docker
+    Demo(demo::Arguments),
+    /// Restore a cluster from its off-site backup, on a fresh machine
+    Restore(restore::Arguments),
+    /// Show the live status screen of this node
+    Console(console::Arguments),
+    /// Delay Docker's start until the agent confirms that this node's Swarm state is up to date
+    #[command(hide = true)]
+    EngineStarting(engine_unit::Arguments),
+    /// Remove this node's containers from DNS before the Docker Engine stops
+    #[command(hide = true)]
+    EngineStopping(engine_unit::Arguments),
+    /// Wait until this node's agent is healthy
+    #[command(hide = true)]
+    AgentWhole(package_unit::Arguments),
+    /// Inspect or change this host for `init`, `members add`, `join` and `uninstall`
+    #[command(subcommand, hide = true)]
+    Host(host::HostCommand),
+}
+
+pub(super) fn run(command: LinuxCommand, effect: Effect, common: &Common) -> ExitCode {
+    exit(match command {
+        LinuxCommand::Agent { config } => return agent::main(&config),
+        LinuxCommand::Demo(arguments) => return demo::main(&arguments, common.json),
+        LinuxCommand::Restore(arguments) => complete(effect, common, |connect| {
+            Box::pin(async move { restore::run(&arguments, connect).await })
+        }),
+        LinuxCommand::Console(arguments) => complete(effect, common, |connect| {
+            Box::pin(async move { console::run(&arguments, connect).await })
+        }),
+        LinuxCommand::EngineStarting(arguments) => complete(effect, common, |connect| {
+            Box::pin(async move { engine_unit::starting(&arguments, connect).await })
+        }),
+        LinuxCommand::EngineStopping(arguments) => complete(effect, common, |connect| {
+            Box::pin(async move { engine_unit::stopping(&arguments, connect).await })
+        }),
+        LinuxCommand::AgentWhole(arguments) => complete(effect, common, |connect| {
+            Box::pin(async move { package_unit::run(&arguments, connect).await })
+        }),
+        LinuxCommand::Host(command) => host::run(&command),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use clap::{Command, Parser as _};
+
+    use super::super::{Arguments, macos};
+    use super::*;
+
+    /// The names of the commands, and whether each is hidden.
+    fn names<T: Subcommand>() -> BTreeMap<String, bool> {
+        let root = T::augment_subcommands(Command::new("swarmer"));
+        let commands = root.get_subcommands();
+        commands
+            .map(|command| (command.get_name().to_owned(), command.is_hide_set()))
+            .collect()
+    }
+
+    #[test]
+    fn macos_knows_every_linux_command() {
+        assert_eq!(names::<macos::LinuxCommand>(), names::<LinuxCommand>());
+    }
+
+    #[test]
+    fn wrong_arguments_of_the_demo_are_refused() {
+        for words in [
+            ["--servers", "0"],
+            ["--servers", "10"],
+            ["--detach", "stop"],
+        ] {
+            let line = ["swarmer", "demo"].into_iter().chain(words);
+            assert!(Arguments::try_parse_from(line).is_err(), "{words:?}");
+        }
+    }
+}
