@@ -18,6 +18,8 @@ locals {
       swarm_gossip  = { protocol = "tcp", port = 7946, to = ["nodes"] }
       swarm_gossip2 = { protocol = "udp", port = 7946, to = ["nodes"] }
       swarm_overlay = { protocol = "udp", port = local.ports.overlay, to = ["nodes"] }
+      # ESP carries encrypted overlay networks. It has no ports.
+      swarm_esp = { protocol = "50", port = 0, to = ["nodes"] }
     } : {},
     { for one in var.published : "${one.protocol}-${one.from}" => { protocol = one.protocol, port = one.from, last = one.to, to = ["nodes", "operators", "bastion", "clients"] } },
   )

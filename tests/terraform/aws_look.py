@@ -58,6 +58,8 @@ class Look:
                     others += [names[one["GroupId"]].removeprefix(group_prefix) for one in rule["UserIdGroupPairs"]]
                     port, last = rule.get("FromPort", "all"), rule.get("ToPort", "all")
                     port = port if port == last else (port, last)
+                    # AWS ignores the ports of other protocols, but moto returns them.
+                    port = port if rule["IpProtocol"] in ("tcp", "udp") else "all"
                     found |= {(short, direction, rule["IpProtocol"], port, other) for other in others}
         return found
 

@@ -59,6 +59,22 @@ run "the_swarm_s_data_port_follows_the_settings" {
   }
 }
 
+run "esp_passes_between_nodes_only" {
+  command = plan
+  variables {
+    operator_cidrs = ["10.8.0.0/24"]
+    client_cidrs   = ["10.9.0.0/24"]
+  }
+  assert {
+    condition     = alltrue([for rule in [aws_security_group_rule.among_nodes["swarm_esp"], aws_security_group_rule.to_nodes["swarm_esp"]] : rule.protocol == "50" && rule.self])
+    error_message = "Encrypted overlay networks need ESP, in and out."
+  }
+  assert {
+    condition     = alltrue([for rule in aws_security_group_rule.by_network : rule.protocol != "50"])
+    error_message = "Only nodes may send ESP."
+  }
+}
+
 run "ports_follow_the_settings" {
   command = plan
   variables {
