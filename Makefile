@@ -33,7 +33,7 @@ LINT_PATH := PATH="$(CURDIR)/target/lint-conda/bin:$(CURDIR)/target/lint-python/
 .NOTPARALLEL:
 .PHONY: help demo build ui pictures fix test test-all compile unit integration report soak bench bench-limits
 .PHONY: check format licenses advisories lint check-ui terraform test-terraform
-.PHONY: setup setup-lint setup-soak setup-image deb box image iso packer test-image
+.PHONY: setup setup-lint setup-soak setup-image deb dist box image iso packer test-image
 
 help:
 	@echo 'make demo            Start a real cluster on this machine; as root, with Docker Engines and a shop'
@@ -50,6 +50,7 @@ help:
 	@echo 'make integration     Run the other integration tests (ONLY=kv_faults selects tests by name)'
 	@echo 'make soak            Run the long integration tests on the release binary, with ROUNDS=$(ROUNDS) rounds of faults'
 	@echo '                     (ONLY=kv_faults selects tests by name, PART=keys one of `tests/soak.sh --list`)'
+	@echo '                     PART=arm64 tests the ARM64 program, and PART=macos type-checks the one for macOS'
 	@echo 'make test-image      Build the disk image and the ISO, then boot and test them'
 	@echo 'make test-terraform  Create, inspect, replace and destroy clusters on AWS and vSphere simulators'
 	@echo 'make bench           Run benchmarks against etcd, Consul, dnsmasq, Knot, HAProxy, nginx and Traefik'
@@ -57,6 +58,7 @@ help:
 	@echo 'make bench-limits    Check the speed limits of the integration tests; needs an idle machine'
 	@echo
 	@echo 'make deb             Build the Debian package, for existing hosts'
+	@echo 'make dist            Build a release in $(TARGET)/dist: programs and packages for x86-64 and ARM64, with checksums'
 	@echo 'make box             Build the Vagrant box for libvirt'
 	@echo 'make image           Build the disk image'
 	@echo 'make iso             Build the bootable ISO'
@@ -178,11 +180,16 @@ bench-limits: setup-soak build
 # With ONLY, the tests run once, with the default Docker Engine and the default old release.
 soak: setup-soak build
 	$(if $(filter two_versions% upgrade%,$(ONLY)),tests/fixtures/v0.2.0/build.sh)
+	$(if $(findstring arm64,$(ONLY)),$(MAKE) dist)
 	SWARMER_ROUNDS=$(ROUNDS) $(RELEASE_TESTS) $(if $(ONLY),,tests/soak.sh '$(PART)') \
 		$(NEXTEST) --profile soak --run-ignored all $(ONLY)
 
 deb: build
 	@packer/deb/build.sh $(SWARMER) $(IMAGES)
+
+dist:
+	@tests/setup.sh dist
+	@tools/dist/build.sh
 
 box: setup-image build
 	@SWARMER=$(SWARMER) OUTPUT=$(IMAGES) packer/build.sh box

@@ -1,5 +1,5 @@
 #!/bin/sh
-# setup.sh [packages|programs|lint|demo|demo-docker|image|docker-plugins|terraform|soak|bench]:
+# setup.sh [packages|programs|lint|demo|demo-docker|image|docker-plugins|terraform|soak|bench|dist]:
 # installs what the tests need and this machine lacks, and says what it installed. Meant for Debian 12 with Rust;
 # elsewhere, or without root, it names what is missing, and the tests that need it fail.
 #
@@ -138,6 +138,32 @@ linters() {
         "$here/target/lint-python" "$@"
     pinned agent/ui/node_modules "$(cat "$here/agent/ui/package.json" "$here/agent/ui/package-lock.json" | sha256sum)" \
         npm ci --prefix "$here/agent/ui" --include=dev --ignore-scripts --no-audit --no-fund
+}
+
+has_rust_target() {
+    [ -d "$(cd "$here" && rustc --print target-libdir --target "$1")" ]
+}
+
+# The tools of `make dist`. If rustup cannot install a target, tools/dist/cargo.sh compiles its standard library.
+cross_compilers() {
+    set -- cargo-zigbuild==0.24.1 ziglang==0.17.1
+    pinned target/zig "$*" sh -c 'python3 -m venv "$0" && "$0/bin/pip" install -q --no-compile "$@"' "$here/target/zig" "$@"
+    for target in x86_64-unknown-linux-gnu aarch64-unknown-linux-gnu aarch64-apple-darwin; do
+        if has_rust_target $target; then
+            continue
+        elif (cd "$here" && rustup target add $target) >/dev/null 2>&1; then
+            echo "setup: installed the Rust target $target"
+        else
+            from_conda rust-src --no-deps "rust-src=$(cd "$here" && rustc --version | cut -d ' ' -f 2)"
+        fi
+    done
+}
+
+# The packages that the web UI bundles, for their licence files.
+ui_packages() {
+    mkdir -p "$here/target/ui-packages" &&
+        cp "$here/agent/ui/package.json" "$here/agent/ui/package-lock.json" "$here/target/ui-packages" &&
+        npm ci --prefix "$here/target/ui-packages" --omit=dev --ignore-scripts --no-audit --no-fund
 }
 
 # go_install PROGRAM PACKAGE@VERSION
@@ -377,6 +403,16 @@ soak)
     for module in django gunicorn psycopg2 pkg_resources; do
         [ -d /usr/lib/python3/dist-packages/$module ] || want "python3-$(echo $module | tr _ -)"
     done
+    # The ARM64 program runs in an emulator, with Debian's C library for that CPU.
+    have qemu-aarch64-static qemu-user-static
+    [ -e /usr/aarch64-linux-gnu/lib/libc.so.6 ] || want libc6-arm64-cross
+    ;;
+dist)
+    have git git
+    have xz xz-utils
+    have python3 python3
+    python3 -c 'import ensurepip' >/dev/null 2>&1 || want python3-venv
+    have npm npm
     ;;
 bench)
     have dnsmasq dnsmasq-base
@@ -436,6 +472,10 @@ soak)
         build -tags remove_all_sd,enable_consul_sd
     newest_engine
     traefik
+    ;;
+dist)
+    cross_compilers
+    pinned target/ui-packages "$(sha256sum <"$here/agent/ui/package-lock.json")" ui_packages
     ;;
 bench)
     from_go consul/consul github.com/hashicorp/consul@v1.12.9 build

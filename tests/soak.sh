@@ -1,12 +1,13 @@
 #!/bin/sh
 # soak.sh --list: prints the names of the parts of `make soak`.
 # soak.sh PARTS COMMAND...: runs the nextest command once for each of the parts, or for all parts if PARTS is empty.
+# The part "macos" runs no tests: it type-checks the program for macOS.
 #
 # The scheduled workflow runs each part as a job. If a part takes nearly an hour, divide it.
 set -u
 cd "$(dirname "$0")/.." || exit
 parts='keys images partitions volumes deploys applications recovery replacement hosts upgrades upgrades-0.2.0 upgrades-0.3.0'
-parts="$parts half-year others engine-host engine-28"
+parts="$parts half-year others engine-host engine-28 arm64 macos"
 
 # Several parts repeat short tests of `make test-all`, with the release binary and more rounds of faults.
 keys='test(/::(kv_faults|histories)::/)'
@@ -20,11 +21,12 @@ recovery='test(/^(soak|docker)::recovery::/)'
 replacement='test(/^(soak|docker)::(replacement|swarm_recovery)::/)'
 hosts='test(/^soak::(hosts|demo_docker|node_checks|proxy)::/) - test(::two_versions::)'
 upgrades='test(/::(upgrade|two_versions)::/)'
+arm64='test(/^soak::arm64::/)'
 # These tests do not start the release that SWARMER_OLD_RELEASE names.
 fixed_release='test(/upgrade::(package|volumes|undo|an_image_whose)|pinned_data_moves/)'
 # A new soak test belongs to the part "others" unless one of the other parts matches it.
 assigned="$keys | $images | $partitions | ($volumes) | ($deploys) | $applications | $recovery | $replacement"
-assigned="$assigned | ($hosts) | $upgrades | $half_year"
+assigned="$assigned | ($hosts) | $upgrades | $half_year | $arm64"
 engines='test(/^docker::(proxy::from_outside|proxy::labels|silent_nodes|volumes)::/)'
 
 # Sets the filter and the environment of a part, and builds the old release that the part needs.
@@ -49,6 +51,10 @@ prepare() {
         export SWARMER_OLD_RELEASE="${1#upgrades-}"
         tests/fixtures/v0.2.0/build.sh && "tests/fixtures/v$SWARMER_OLD_RELEASE/build.sh"
         ;;
+    arm64)
+        filter=$arm64
+        make dist && export SWARMER_BIN="${CARGO_TARGET_DIR:-$PWD/target}/x86_64-unknown-linux-gnu/release/swarmer"
+        ;;
     others) filter="test(/^soak::|::(alerts|conformance|retries|prometheus)::/) - ($assigned)" ;;
     engine-host)
         filter=$engines
@@ -66,6 +72,15 @@ prepare() {
     esac
 }
 
+# run PART COMMAND...
+run() {
+    if [ "$1" = macos ]; then
+        tests/setup.sh dist && tools/dist/macos.sh check
+    else
+        prepare "$1" && shift && "$@" --filterset "$filter"
+    fi
+}
+
 if [ "$1" = --list ]; then
     echo "$parts"
     exit
@@ -75,7 +90,7 @@ shift
 failed=
 for part in $chosen; do
     start=$(date +%s)
-    (prepare "$part" && "$@" --filterset "$filter") || failed="$failed $part"
+    (run "$part" "$@") || failed="$failed $part"
     echo "make soak: the part $part took $((($(date +%s) - start) / 60)) minutes"
 done
 [ -z "$failed" ] || echo "make soak: these parts failed:$failed"

@@ -7,33 +7,55 @@ on:
 permissions:
   contents: read
 
+env:
+  # The programs download the packages for their hosts from this directory.
+  SWARMER_RELEASE_URL: ${{ github.server_url }}/${{ github.repository }}/releases/download/${{ github.ref_name }}
+
 jobs:
   test:
     uses: ./.github/workflows/test.yml
 
-  build:
+  linux:
     runs-on: ubuntu-24.04
-    timeout-minutes: 60
-    # The package targets Debian 12. A binary that is linked on the runner can need a newer glibc.
+    timeout-minutes: 90
+    # tests/setup.sh installs its tools as root on Debian 12.
     container: rust:1-bookworm
     steps:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      - name: Build the package, the binary and their checksums
+      - name: Build the programs, the packages, the licence notices and their checksums
         run: |
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           rustup toolchain install
           .ci/release "$GITHUB_REF_NAME"
       - uses: actions/upload-artifact@v4
         with:
-          name: release
-          path: target/artifacts/
+          name: linux
+          path: target/dist/
+          if-no-files-found: error
+
+  macos:
+    runs-on: macos-15
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: rustup toolchain install
+      - name: Run the unit tests
+        run: tools/dist/macos.sh test
+      - name: Build the operator's programs
+        run: tools/dist/macos.sh build
+      - uses: actions/upload-artifact@v4
+        with:
+          name: macos
+          path: target/dist/
           if-no-files-found: error
 
   # This job is separate so that the build scripts of dependencies never run with write permission.
   publish:
-    needs: [test, build]
+    needs: [test, linux, macos]
     runs-on: ubuntu-24.04
     timeout-minutes: 10
     permissions:
@@ -41,12 +63,13 @@ jobs:
     steps:
       - uses: actions/download-artifact@v4
         with:
-          name: release
+          merge-multiple: true
       - name: Create a draft release
         env:
           GH_TOKEN: ${{ github.token }}
           GH_REPO: ${{ github.repository }}
         run: |
+          sha256sum swarmer_*_darwin_* >>SHA256SUMS
           sha256sum --check SHA256SUMS
           gh release create "$GITHUB_REF_NAME" --draft --verify-tag --title "Swarmer ${GITHUB_REF_NAME#v}" \
             --notes "CHANGELOG.md lists the changes." ./*

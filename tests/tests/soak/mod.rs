@@ -2,6 +2,7 @@
 
 mod alert_targets;
 mod alerts;
+mod arm64;
 mod consul_clients;
 mod daily_deploys;
 mod demo_docker;
