@@ -41,7 +41,10 @@ prepare() {
     half-year) filter=$half_year ;;
     recovery) filter=$recovery ;;
     replacement) filter=$replacement ;;
-    hosts) filter=$hosts ;;
+    hosts)
+        filter=$hosts
+        tests/fixtures/v0.3.0/build.sh
+        ;;
     upgrades)
         filter=$upgrades
         tests/fixtures/v0.2.0/build.sh

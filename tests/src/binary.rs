@@ -60,6 +60,10 @@ pub fn swarmer_0_2_0() -> Result<PathBuf> {
     built_release("0.2.0")
 }
 
+pub fn swarmer_0_3_0() -> Result<PathBuf> {
+    built_release("0.3.0")
+}
+
 /// The program of a release, which the `build.sh` among its fixtures builds from git.
 fn built_release(version: &str) -> Result<PathBuf> {
     let program = target_directory()?.join(format!("swarmer-{version}"));

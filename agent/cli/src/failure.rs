@@ -176,6 +176,11 @@ fn next_of(error: &ClientError) -> Option<&'static str> {
                 "A certificate has expired or belongs to another cluster. Run `swarmer login ADDRESS` to get new certificates.",
             )
         }
+        ClientError::Unreachable(failed) if failed.iter().any(|one| one.at.ends_with(":2376")) => {
+            Some(
+                "Allow port 2376 from this machine, in the node's firewall and at your provider. If it is open, check the node with `swarmer status`.",
+            )
+        }
         ClientError::Unreachable(_) => Some(
             "On the node, check the agent with `systemctl status swarmer` and `journalctl -u swarmer`.\n  `swarmer use` shows your default cluster. To reach another, run `swarmer login ADDRESS`, or add --cluster STACK:DC or --http ADDR.",
         ),

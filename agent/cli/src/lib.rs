@@ -8,8 +8,11 @@ pub mod commands;
 pub mod failure;
 pub mod hosts;
 mod os;
+mod packages;
 mod setup;
 pub mod terminal;
 pub mod text_file;
 mod upgrade;
 mod web_ui;
+
+pub use setup::restore;

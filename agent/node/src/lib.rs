@@ -12,7 +12,7 @@ pub mod http;
 mod jobs;
 mod losses;
 pub mod machine;
-mod node_checks;
+pub mod node_checks;
 pub mod offsite;
 mod operations;
 pub mod proxy;

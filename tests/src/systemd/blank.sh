@@ -62,6 +62,23 @@ END
     systemctl enable systemd-resolved.service link-dns.service
     ln -sf ../run/systemd/resolve/stub-resolv.conf /etc/resolv.conf
 fi
+if has global-dns; then
+    mkdir -p /etc/systemd/resolved.conf.d
+    printf '[Resolve]\nDNS=%s\n' "$(cat resolver)" >/etc/systemd/resolved.conf.d/Provider.conf
+fi
+
+if has rewriter; then
+    cp /etc/resolv.conf /etc/resolv.wanted
+    cat >/etc/systemd/system/rewriter.service <<END
+[Service]
+ExecStart=sh -c 'while sleep 0.3; do cmp -s /etc/resolv.wanted /etc/resolv.conf || cp /etc/resolv.wanted /etc/resolv.conf; done'
+
+[Install]
+WantedBy=multi-user.target
+END
+    systemctl enable rewriter.service
+fi
+
 if has ufw; then
     dpkg --install /usr/share/test-packages/ufw_*.deb
     systemctl enable ufw.service

@@ -9,7 +9,7 @@ mod machine;
 mod site;
 
 pub use machine::BootedMachine;
-pub use site::{OPERATOR_ADDRESS, OUTSIDE_ADDRESS, OUTSIDE_NAME, SHOP_NAME, Site, Trait};
+pub use site::{OPERATOR_ADDRESS, OUTSIDE_ADDRESS, OUTSIDE_NAME, RESOLVER, SHOP_NAME, Site, Trait};
 
 use crate::needs::Need;
 

@@ -25,13 +25,14 @@ pub const OUTSIDE_ADDRESS: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 200);
 pub const SHOP_NAME: &str = "shop.example.com";
 pub const OPERATOR_ADDRESS: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 242);
 /// The upstream DNS server, which runs on the router.
-const RESOLVER: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 253);
-const HOSTS: [(&str, Ipv4Addr); 5] = [
+pub const RESOLVER: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 253);
+const HOSTS: [(&str, Ipv4Addr); 6] = [
     ("host1", Ipv4Addr::new(192, 0, 2, 2)),
     ("host2", Ipv4Addr::new(198, 51, 100, 2)),
     ("host3", Ipv4Addr::new(203, 0, 113, 2)),
     ("host4", Ipv4Addr::new(192, 0, 2, 18)),
     ("host5", Ipv4Addr::new(198, 51, 100, 18)),
+    ("host6", Ipv4Addr::new(203, 0, 113, 18)),
 ];
 const BLANK: &str = include_str!("blank.sh");
 const OPERATOR: &str = include_str!("operator.sh");
@@ -41,6 +42,10 @@ const OPERATOR: &str = include_str!("operator.sh");
 pub enum Trait {
     /// systemd-resolved runs, and `/etc/resolv.conf` is a link to its stub file.
     Resolved,
+    /// With [`Self::Resolved`]: the DNS server is a global setting, as at DigitalOcean.
+    GlobalDns,
+    /// A program restores its own `/etc/resolv.conf` after each change, as tailscaled does.
+    Rewriter,
     /// Only the user `admin` can log in, and may use `sudo` without a password.
     SudoUser,
     /// ufw is installed, but not enabled.
@@ -50,12 +55,21 @@ pub enum Trait {
 }
 
 impl Trait {
-    pub const ALL: [Self; 4] = [Self::Resolved, Self::SudoUser, Self::Ufw, Self::NoDocker];
+    pub const ALL: [Self; 6] = [
+        Self::Resolved,
+        Self::GlobalDns,
+        Self::Rewriter,
+        Self::SudoUser,
+        Self::Ufw,
+        Self::NoDocker,
+    ];
 
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Resolved => "resolved",
+            Self::GlobalDns => "global-dns",
+            Self::Rewriter => "rewriter",
             Self::SudoUser => "sudo",
             Self::Ufw => "ufw",
             Self::NoDocker => "no-docker",
@@ -104,7 +118,7 @@ impl Site {
         })
     }
 
-    /// Starts a blank machine, and does not wait for it. The names are `host1` to `host5`.
+    /// Starts a blank machine, and does not wait for it. The names are `host1` to `host6`.
     pub fn boot(&self, name: &str, traits: &[Trait]) -> Result<BootedMachine> {
         let known = HOSTS.iter().find(|(known, _)| *known == name);
         let &(_, address) = known.with_context(|| format!("the site has no address for {name}"))?;

@@ -1,5 +1,6 @@
 //! The client of the agents' HTTP API: which agent to ask, with which credentials.
 
+pub mod check_containers;
 pub mod cluster_status;
 pub mod connect;
 pub(crate) mod default_cluster;

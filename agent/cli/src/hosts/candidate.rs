@@ -48,7 +48,7 @@ impl Candidate {
     /// Whether the data directory is left over from a node that was uninstalled.
     #[must_use]
     pub(crate) fn has_old_data(&self) -> bool {
-        self.facts.has_node_data && self.facts.config.is_none()
+        self.facts.has_node_data && self.facts.config.is_none() && !self.facts.is_restoring
     }
 
     #[must_use]

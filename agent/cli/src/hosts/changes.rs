@@ -5,9 +5,11 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
+use swarmer_core::config::Config;
 use swarmer_plan::node_checks::config_file;
 
 use super::daemon_json::{self, Additions, DaemonJson};
+use super::etc_hosts;
 use super::facts::{Container, Docker, Engine, Facts, HostFirewall};
 use super::host_dns::{self, HostDns};
 use super::node_config;
@@ -38,6 +40,8 @@ pub enum Change {
     AllowDataRoot {
         path: String,
     },
+    /// Adds the registry to /etc/hosts.
+    AddRegistry,
     /// `containers` has the names of the running containers.
     RestartDocker {
         containers: Vec<String>,
@@ -54,11 +58,6 @@ pub enum Change {
 }
 
 impl Change {
-    #[must_use]
-    pub(crate) fn needs_package(&self) -> bool {
-        matches!(self, Self::InstallPackage { .. })
-    }
-
     /// Whether other hosts cannot reach this one before the change.
     #[must_use]
     pub(crate) fn is_firewall(&self) -> bool {
@@ -98,6 +97,7 @@ impl fmt::Display for Change {
             Self::AllowDataRoot { path } => {
                 write!(f, "Let the agent write to Docker's data directory {path}")
             }
+            Self::AddRegistry => write!(f, "Add the cluster's registry to {}", etc_hosts::PATH),
             Self::RestartDocker { containers } => f.write_str(&restart_text(containers)),
             Self::StartAgent => f.write_str("Write /etc/swarmer/swarmer.yaml and start the agent"),
             Self::StartContainers => {
@@ -161,6 +161,7 @@ pub(crate) fn changes(facts: &Facts, setup: &Setup) -> Vec<Change> {
     let is_unit_changed = path.is_some();
     changes.extend(path.map(|path| Change::AllowDataRoot { path }));
 
+    changes.extend(lacks_registry(facts, setup).then_some(Change::AddRegistry));
     changes.extend(settings);
     let restarted = restarted_engine(facts, setup);
     let containers = restarted.map(|engine| engine.containers.as_slice());
@@ -178,6 +179,27 @@ pub(crate) fn changes(facts: &Facts, setup: &Setup) -> Vec<Change> {
     changes.extend((!late.is_empty()).then_some(Change::OpenUfwForSwarm { rules: late }));
     changes.extend(host_dns::needed(facts, setup).map(Change::HostDns));
     changes
+}
+
+/// The changes that `swarmer restore` makes to the machine on which it runs. It starts the agent itself, and installs
+/// nothing. ufw is opened only if the agent's firewall protects the ports.
+#[must_use]
+pub fn before_restore(facts: &Facts, setup: &Setup, has_firewall: bool) -> Vec<Change> {
+    let mut changes = changes(facts, setup);
+    changes.retain(|change| match change {
+        Change::OpenUfw { .. } => has_firewall,
+        Change::ConfigureDocker(_) | Change::RestartDocker { .. } => true,
+        Change::AllowDataRoot { .. } | Change::AddRegistry | Change::HostDns(_) => true,
+        _ => false,
+    });
+    changes
+}
+
+fn lacks_registry(facts: &Facts, setup: &Setup) -> bool {
+    let config = Config::parse(node_config::PATH, &setup.config);
+    let file = facts.resolver.hosts.as_bytes();
+    config.is_ok_and(|config| config.registry.enabled)
+        && etc_hosts::with_registry(file, setup.address, &setup.stack, &setup.dc) != file
 }
 
 /// Whether a container may have to be started after Docker's restart. Swarm replaces its tasks.
@@ -207,7 +229,7 @@ pub(super) fn restarted_engine<'a>(facts: &'a Facts, setup: &Setup) -> Option<&'
 
 /// The flag of dockerd that keeps `dns` in daemon.json from working. Docker does not start if a
 /// setting is both a flag and in the file.
-pub(super) fn overriding_flag(engine: &Engine) -> Option<&'static str> {
+pub(crate) fn overriding_flag(engine: &Engine) -> Option<&'static str> {
     let words = engine.arguments.iter();
     let words: Vec<&str> = words.flat_map(|word| word.splitn(2, '=')).collect();
     let is_other_file =

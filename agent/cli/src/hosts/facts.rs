@@ -26,6 +26,12 @@ pub struct Facts {
     pub daemon_json: Option<String>,
     pub resolver: Resolver,
     pub firewall: HostFirewall,
+    /// The output of `iptables -S`.
+    #[serde(default)]
+    pub iptables: String,
+    /// Whether a restore has begun on this host, and has not ended.
+    #[serde(default)]
+    pub is_restoring: bool,
     /// The version of the `swarmer` package, if it is completely installed.
     pub package: Option<String>,
     /// The packages that a node needs besides Docker's, and that are not installed.
@@ -172,6 +178,9 @@ pub struct Container {
 pub struct Resolver {
     /// The text of /etc/resolv.conf.
     pub resolv_conf: String,
+    /// The text of /etc/hosts.
+    #[serde(default)]
+    pub hosts: String,
     /// The file that /etc/resolv.conf is, after following symbolic links.
     pub target: String,
     /// The configuration of systemd-resolved without Swarmer's file, if that service is running.

@@ -1,10 +1,10 @@
-//! Decides how a host's own programs, Docker among them, resolve the cluster's names.
-
-use serde::{Deserialize, Serialize};
-use swarmer_plan::node_checks::resolved::{RESOLVED_DROP_IN, has_global_servers};
+//! Decides how a host's own programs resolve the cluster's names. Docker does not depend on this, because the registry
+//! is in [`super::etc_hosts`].
 
 use super::facts::{Facts, Resolver};
 use super::protocol::Setup;
+use super::resolved::{RESOLVED_DROP_IN, has_global_servers};
+use serde::{Deserialize, Serialize};
 
 pub const RESOLV_CONF: &str = "/etc/resolv.conf";
 pub const PATH_UNIT: &str = "/etc/systemd/system/swarmer-resolv-conf.path";
@@ -14,6 +14,12 @@ const MARK: &str = "# Swarmer keeps its agent as the first nameserver (swarmer-r
 const NAMESERVER: &str = "nameserver 127.0.0.1";
 const AGENT: &str = "127.0.0.1";
 const RESOLVED_STUB: &str = "127.0.0.53";
+/// systemd-resolved rewrites the files in this directory whenever a link changes, as at the start of each container.
+pub const RESOLVED_FILES: &str = "/run/systemd/resolve/";
+const REPLACED_LINK: &str = "# Swarmer has replaced a link to ";
+/// The watcher gives way to a program that has rewritten the file this often within [`FIGHT_SECONDS`].
+const FIGHT_ROUNDS: usize = 4;
+const FIGHT_SECONDS: u64 = 120;
 
 const PATH_TEXT: &str = "[Unit]
 Description=Watch for programs that rewrite /etc/resolv.conf
@@ -50,16 +56,15 @@ pub enum HostDns {
 }
 
 impl HostDns {
+    /// Returns `None` if the host's resolver must be left alone.
     #[must_use]
-    pub fn of(resolver: &Resolver) -> Self {
-        let Some(conf) = &resolver.resolved_conf else {
-            return Self::ResolvConf;
-        };
-        let is_in_use = resolver.target.starts_with("/run/systemd/resolve/")
-            || nameservers(&resolver.resolv_conf) == [RESOLVED_STUB];
-        match is_in_use && !has_global_servers(conf) {
-            true => Self::Resolved,
-            false => Self::ResolvConf,
+    pub fn of(resolver: &Resolver) -> Option<Self> {
+        let is_link = resolver.target.starts_with(RESOLVED_FILES);
+        let is_stub = is_stub(&resolver.resolv_conf);
+        match &resolver.resolved_conf {
+            Some(conf) if (is_link || is_stub) && !has_global_servers(conf) => Some(Self::Resolved),
+            Some(_) if resolver.uses_nss_resolve || is_link && !is_stub => None,
+            _ => (!resolver.is_read_only).then_some(Self::ResolvConf),
         }
     }
 
@@ -83,18 +88,60 @@ impl HostDns {
 /// The method that must be set up, or `None` if the host already asks the agent.
 #[must_use]
 pub(crate) fn needed(facts: &Facts, setup: &Setup) -> Option<HostDns> {
-    let method = HostDns::of(&facts.resolver);
+    let method = HostDns::of(&facts.resolver)?;
     let files = method.files(setup);
     let has_files = files.iter().all(|(path, text)| facts.has_file(path, text));
-    let text = &facts.resolver.resolv_conf;
-    let first = nameservers(text).first().copied().unwrap_or_default();
-    let asks_agent = first == AGENT || first == setup.address.to_string();
-    let is_done = match method {
-        HostDns::Resolved => has_files,
-        // Without the mark, the user has set it up by hand.
-        HostDns::ResolvConf => asks_agent && (has_files || !text.contains(MARK)),
-    };
+    // Without the mark, the user has set it up by hand.
+    let is_by_hand = asks_agent(facts, setup) && !facts.resolver.resolv_conf.contains(MARK);
+    let is_done = has_files || method == HostDns::ResolvConf && is_by_hand;
     (!is_done).then_some(method)
+}
+
+/// Whether the agent is the first nameserver in resolv.conf.
+pub(super) fn asks_agent(facts: &Facts, setup: &Setup) -> bool {
+    let servers = nameservers(&facts.resolver.resolv_conf);
+    let first = servers.first().copied().unwrap_or_default();
+    first == AGENT || first == setup.address.to_string()
+}
+
+/// Whether resolv.conf names only systemd-resolved, apart from the lines of [`with_agent`].
+fn is_stub(resolv_conf: &str) -> bool {
+    let others = without_agent(resolv_conf.as_bytes());
+    nameservers(&String::from_utf8_lossy(&others)) == [RESOLVED_STUB]
+}
+
+/// The file that takes the place of a link to one of [`RESOLVED_FILES`], or `None` if the link must stay, because a
+/// copy of the servers behind it would become outdated.
+#[must_use]
+pub fn instead_of_link(link: &str, resolv_conf: &str) -> Option<Vec<u8>> {
+    let others = without_agent(resolv_conf.as_bytes());
+    let others = String::from_utf8_lossy(&others);
+    let settings = others
+        .lines()
+        .filter(|line| !line.is_empty() && !line.starts_with('#'));
+    let settings: Vec<&str> = settings.collect();
+    let text = format!("{REPLACED_LINK}{link}\n{}\n", settings.join("\n"));
+    is_stub(resolv_conf).then(|| with_agent(text.as_bytes()))
+}
+
+/// The link that [`instead_of_link`] has replaced.
+#[must_use]
+pub fn replaced_link(resolv_conf: &str) -> Option<&str> {
+    resolv_conf
+        .lines()
+        .find_map(|line| line.strip_prefix(REPLACED_LINK))
+}
+
+/// Decides whether the watcher repairs resolv.conf once more. `earlier` has the times of its repairs in seconds, and the
+/// result is the list to keep. Some programs, such as tailscaled, undo each change at once.
+#[must_use]
+pub fn next_repair(earlier: &[u64], now: u64) -> Option<Vec<u64>> {
+    let recent = earlier
+        .iter()
+        .copied()
+        .filter(|time| now.abs_diff(*time) < FIGHT_SECONDS);
+    let repairs: Vec<u64> = recent.chain([now]).collect();
+    (repairs.len() <= FIGHT_ROUNDS).then_some(repairs)
 }
 
 /// Exactly the cluster's own domains. The agent forwards other names to the machine's resolvers, so
@@ -158,7 +205,7 @@ mod tests {
     fn systemd_resolved_is_used_only_if_it_would_ask_the_agent() {
         let stub = "/run/systemd/resolve/stub-resolv.conf";
         let uplink = "/run/systemd/resolve/resolv.conf";
-        let (resolved, file) = (HostDns::Resolved, HostDns::ResolvConf);
+        let (resolved, file) = (Some(HostDns::Resolved), Some(HostDns::ResolvConf));
         for (target, server, conf, expected) in [
             (stub, "127.0.0.53", Some("[Resolve]\n#DNS=\n"), resolved),
             (uplink, "10.0.0.2", Some(""), resolved),
@@ -166,6 +213,7 @@ mod tests {
             (stub, "127.0.0.53", Some("DNS=9.9.9.9\nDNS=\n"), resolved),
             (stub, "127.0.0.53", Some("DNS = 9.9.9.9\n"), file),
             (stub, "127.0.0.53", Some("DNSSEC=yes\n"), file),
+            (uplink, "9.9.9.9", Some("DNS=9.9.9.9\n"), None),
             (RESOLV_CONF, "10.0.0.2", Some(""), file),
             (RESOLV_CONF, "10.0.0.2", None, file),
         ] {
@@ -177,6 +225,29 @@ mod tests {
             };
             assert_eq!(HostDns::of(&resolver), expected, "{resolver:?}");
         }
+    }
+
+    #[test]
+    fn a_file_of_systemd_resolved_is_replaced_and_never_edited() {
+        let (link, stub) = (
+            "../run/stub",
+            "# Do not edit.\n\nnameserver 127.0.0.53\nsearch lan\n",
+        );
+        let edited_by_0_3 = String::from_utf8(with_agent(stub.as_bytes())).unwrap();
+        for text in [stub, &edited_by_0_3] {
+            let file = String::from_utf8(instead_of_link(link, text).unwrap()).unwrap();
+            assert_eq!(nameservers(&file), [AGENT, RESOLVED_STUB]);
+            assert!(file.ends_with("search lan\n") && !file.contains("Do not edit"));
+            assert_eq!(replaced_link(&file), Some(link));
+        }
+        assert_eq!(instead_of_link(link, "nameserver 10.0.0.2\n"), None);
+    }
+
+    #[test]
+    fn the_watcher_gives_way_to_a_program_that_fights_back() {
+        assert_eq!(next_repair(&[1, 2, 3], 4), Some(vec![1, 2, 3, 4]));
+        assert_eq!(next_repair(&[1, 2, 3, 4], 5), None);
+        assert_eq!(next_repair(&[1, 2, 3, 4], 600), Some(vec![600]));
     }
 
     #[test]

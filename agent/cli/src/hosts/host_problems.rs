@@ -62,7 +62,7 @@ pub(crate) fn problems(facts: &Facts, setup: &Setup) -> Vec<Problem> {
 }
 
 fn system(facts: &Facts) -> Option<Problem> {
-    const SUPPORTED: &str = "Swarmer supports Debian 12 and 13, and Ubuntu 22.04 and 24.04.";
+    const SUPPORTED: &str = "Swarmer supports Debian 12 and 13, and Ubuntu 22.04, 24.04 and 26.04.";
     let system = &facts.system;
     let name = &system.name;
     if !system.has_apt {
@@ -73,7 +73,7 @@ fn system(facts: &Facts) -> Option<Problem> {
         return Some(fatal("systemd is not running", next));
     }
     match (system.id.as_str(), system.version.as_str()) {
-        ("debian", "12" | "13") | ("ubuntu", "24.04") => None,
+        ("debian", "12" | "13") | ("ubuntu", "24.04" | "26.04") => None,
         ("ubuntu", "22.04") => Some(warning(
             "Ubuntu 22.04 has restic 0.12, but servers need 0.14 or later for backups",
             "If this host is a server, put a newer restic into /usr/local/bin.",
@@ -182,7 +182,11 @@ fn engine_settings(facts: &Facts) -> Option<Problem> {
             return Some(fatal(format!("{path} is invalid: {why}"), next));
         }
     };
-    if file.get("firewall-backend").and_then(Value::as_str) == Some("nftables") {
+    let allows_nftables = file
+        .get("features")
+        .is_some_and(|all| all["swarm-nftables"] == true);
+    if file.get("firewall-backend").and_then(Value::as_str) == Some("nftables") && !allows_nftables
+    {
         return Some(fatal(
             "Docker refuses Swarm mode with \"firewall-backend\": \"nftables\"",
             format!("Remove that setting from {path}, and run `systemctl restart docker`."),
@@ -256,27 +260,24 @@ fn restart(engine: &Engine) -> Vec<Problem> {
 
 fn resolver(facts: &Facts, setup: &Setup) -> Option<Problem> {
     let resolver = &facts.resolver;
-    if HostDns::of(resolver) == HostDns::Resolved {
-        return None;
-    }
-    if resolver.is_read_only && host_dns::needed(facts, setup).is_some() {
-        return Some(fatal(
-            "/etc/resolv.conf is read-only, and Docker needs the agent there to find the registry",
-            "Run `chattr -i /etc/resolv.conf`, or make `nameserver 127.0.0.1` its first line yourself.",
-        ));
-    }
-    if resolver.uses_nss_resolve && resolver.resolved_conf.is_some() {
-        return Some(fatal(
-            "systemd-resolved has its own global DNS settings, and /etc/nsswitch.conf sends all lookups there, so Docker would not find the registry",
-            "Remove `resolve [!UNAVAIL=return]` from the hosts line of /etc/nsswitch.conf.",
-        ));
-    }
-    host_dns::rotates(&resolver.resolv_conf).then(|| {
-        warning(
-            "/etc/resolv.conf has `options rotate`, so some lookups of the cluster's names will fail",
-            "Remove that option.",
-        )
-    })
+    let cause = match HostDns::of(resolver) {
+        Some(HostDns::Resolved) => return None,
+        None if host_dns::asks_agent(facts, setup) => return None,
+        None if resolver.is_read_only => "/etc/resolv.conf is read-only",
+        None => "systemd-resolved has its own global DNS settings",
+        Some(HostDns::ResolvConf) => {
+            return host_dns::rotates(&resolver.resolv_conf).then(|| {
+                warning(
+                    "/etc/resolv.conf has `options rotate`, so some of the host's own lookups of the cluster's names will fail",
+                    "Remove that option. Docker and its containers are not affected.",
+                )
+            });
+        }
+    };
+    Some(warning(
+        format!("{cause}, so the host's own programs will not resolve the names of services"),
+        "Docker and its containers are not affected. To look up a name on the host, run `dig @127.0.0.1 NAME`.",
+    ))
 }
 
 fn firewall(facts: &Facts, setup: &Setup) -> Vec<Problem> {

@@ -12,7 +12,7 @@ use super::node_config::{self, Cluster, DEFAULT_DATA_PORT, Node};
 
 const DEFAULT_STACK: &str = "swarmer";
 const DEFAULT_DC: &str = "dc1";
-const USUAL_SERVERS: usize = 3;
+pub(super) const USUAL_SERVERS: usize = 3;
 const OTHER_CLUSTER: &str = "Leave the host out, or first run `swarmer uninstall` for it.";
 
 /// The options of `swarmer init`.
@@ -307,7 +307,7 @@ fn check_may_join(
 }
 
 /// A member keeps its role. `role` gives the role of any other host, from its index and address.
-fn nodes(
+pub(super) fn nodes(
     hosts: &[Candidate],
     addresses: &[IpAddr],
     taken: &[&str],
@@ -332,8 +332,7 @@ fn nodes(
     });
     Ok(nodes.collect())
 }
-
-fn tolerance(servers: usize) -> Option<Problem> {
+pub(super) fn tolerance(servers: usize) -> Option<Problem> {
     match servers {
         2 => Some(warning(
             "with two servers, the loss of either one stops all changes to the cluster",

@@ -9,9 +9,9 @@ use super::candidate::{self, Candidate};
 use super::departure::{self, Departure};
 use super::facts::{Address, Docker, Engine, Facts, Port, Swarm};
 use super::layout::{self, Layout, Options};
-use super::protocol::Reach;
+use super::protocol::{Backup, Reach};
 use super::reachability::{self, Target};
-use super::{addresses, node_config};
+use super::{addresses, node_config, restoration};
 
 const TOKEN: &str = "swarmer-server-token";
 
@@ -360,4 +360,37 @@ fn an_interrupted_uninstall_keeps_its_decisions() {
     assert_eq!(keeps_swarm, Some(vec![stop(false), stop(false)]));
     assert_eq!(resumed(Some(true), None, false), None);
     assert_eq!(resumed(Some(true), Some(true), true), None);
+}
+
+#[test]
+fn a_restore_begins_on_the_host_with_the_former_managers_address() {
+    let plan = |hosts: &[Candidate], manager: &str| {
+        let backup = Backup {
+            manager: Some(ip(manager)),
+            ..Backup::default()
+        };
+        let planned =
+            restoration::layout(hosts, &first_addresses(hosts), &Options::default(), &backup);
+        let (layout, first) = planned.unwrap();
+        (roles(&layout), first)
+    };
+    assert_eq!(plan(&hosts(4), "10.9.9.9"), ("sssw".to_owned(), 0));
+    assert_eq!(plan(&hosts(4), "10.0.0.4"), ("ssws".to_owned(), 3));
+    assert_eq!(plan(&hosts(2), "10.0.0.2"), ("ws".to_owned(), 1));
+    let mut interrupted = hosts(3);
+    interrupted[2].facts.is_restoring = true;
+    assert_eq!(plan(&interrupted, "10.0.0.1").1, 2);
+}
+
+#[test]
+fn a_restore_refuses_nodes_and_swarms_unless_it_has_made_them() {
+    let mut all = hosts(3);
+    assert_eq!(restoration::problems(&all), []);
+    in_swarm(&mut all[0], true, "10.9.9.9");
+    all[1].facts.config = Some(String::new());
+    assert_eq!(restoration::problems(&all).len(), 2);
+    (all[0].facts.is_restoring, all[0].facts.has_node_data) = (true, true);
+    restoration::forget_interrupted_swarm(&mut all[0]);
+    assert_eq!(restoration::problems(&all), []);
+    assert!(!all[0].has_old_data());
 }

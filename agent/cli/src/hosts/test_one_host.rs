@@ -4,12 +4,14 @@ use swarmer_core::config::{Config, Recursors};
 use swarmer_core::model::Role;
 
 use super::changes::{Change, DATA_ROOT_DROP_IN, changes, config_text, data_root_drop_in};
-use super::facts::{Container, Docker, Engine, Facts, HostFirewall, Port, Socket, Swarm, System};
+use super::facts::{
+    Address, Container, Docker, Engine, Facts, HostFirewall, Port, Socket, Swarm, System,
+};
 use super::host_dns::{self, HostDns};
 use super::host_problems::problems;
 use super::node_config::{self, Cluster, Node};
 use super::protocol::Setup;
-use super::ufw;
+use super::{etc_hosts, iptables, ufw};
 
 fn setup() -> Setup {
     let cluster = Cluster {
@@ -63,6 +65,8 @@ fn finished() -> Facts {
     (facts.agent_running, facts.has_node_data) = (true, true);
     let text = host_dns::with_agent(facts.resolver.resolv_conf.as_bytes());
     facts.resolver.resolv_conf = String::from_utf8(text).unwrap();
+    let hosts = etc_hosts::with_registry(b"", setup().address, "a", "b");
+    facts.resolver.hosts = String::from_utf8(hosts).unwrap();
     let files = HostDns::ResolvConf.files(&setup()).into_iter();
     facts.own_files = files.map(|(path, text)| (path.to_owned(), text)).collect();
     facts
@@ -108,7 +112,7 @@ type Edit = fn(&mut Facts);
 
 #[test]
 fn a_blank_host_gets_docker_without_a_restart() {
-    let expected = "ConfigureDocker InstallDocker InstallPackage StartAgent HostDns";
+    let expected = "ConfigureDocker InstallDocker InstallPackage AddRegistry StartAgent HostDns";
     assert_eq!(kinds(&blank()), expected);
     assert_eq!(problems(&blank(), &setup()), []);
 }
@@ -164,7 +168,7 @@ fn a_new_host_gets_a_log_limit_unless_the_user_has_chosen_a_setting() {
 #[test]
 fn only_what_is_missing_is_changed() {
     let restart = "ConfigureDocker RestartDocker StartContainers";
-    let cases: [(Edit, &str); 12] = [
+    let cases: [(Edit, &str); 14] = [
         (|_| {}, ""),
         (|host| host.daemon_json = None, restart),
         (
@@ -184,6 +188,11 @@ fn only_what_is_missing_is_changed() {
         (|host| host.package = None, "InstallPackage"),
         (|host| host.agent_running = false, "StartAgent"),
         (|host| host.own_files.clear(), "HostDns"),
+        (|host| host.resolver.hosts.clear(), "AddRegistry"),
+        (
+            |host| host.resolver.resolv_conf = "nameserver 100.100.100.100\n".into(),
+            "",
+        ),
         (
             |host| engine(host).data_root = "/srv/docker".into(),
             "AllowDataRoot StartAgent",
@@ -243,6 +252,35 @@ fn ufw_keeps_the_users_rules_and_never_exposes_a_running_swarm() {
 }
 
 #[test]
+fn a_plain_iptables_firewall_gets_all_its_rules_at_once() {
+    let mut facts = blank();
+    facts.addresses.push(Address {
+        interface: "eth0".to_owned(),
+        network: "10.0.0.1/24".parse().unwrap(),
+        is_default: true,
+    });
+    let nodes = ["10.0.0.1", "10.0.0.2"].map(|text| text.parse().unwrap());
+    assert_eq!(iptables::problem(&facts, &setup(), &nodes), None);
+    facts.iptables = "-A INPUT -p tcp -m tcp --dport 22 -j ACCEPT\n-A INPUT -j REJECT\n".to_owned();
+    let alone = iptables::problem(&facts, &setup(), &nodes[..1]).unwrap();
+    assert!(alone.text.contains("its containers"), "{alone:?}");
+    let problem = iptables::problem(&facts, &setup(), &nodes).unwrap();
+    assert!(problem.is_fatal && problem.next.contains("80,443,2376"));
+    let added = problem.next.replace("iptables -I", "-A");
+    facts.iptables = format!("{added}\n{}", facts.iptables);
+    assert_eq!(iptables::problem(&facts, &setup(), &nodes), None);
+}
+
+#[test]
+fn newer_systems_and_engines_are_accepted() {
+    let mut facts = blank();
+    (facts.system.id, facts.system.version) = ("ubuntu".into(), "26.04".into());
+    let file = r#"{"firewall-backend": "nftables", "features": {"swarm-nftables": true}}"#;
+    facts.daemon_json = Some(file.into());
+    assert_eq!(problems(&facts, &setup()), []);
+}
+
+#[test]
 fn problems_name_their_cause() {
     let cases: [(Edit, &str, bool); 14] = [
         (|host| host.system.has_systemd = false, "systemd", true),
@@ -274,7 +312,7 @@ fn problems_name_their_cause() {
             "nftables",
             true,
         ),
-        (|host| host.resolver.is_read_only = true, "read-only", true),
+        (|host| host.resolver.is_read_only = true, "read-only", false),
         (
             |host| host.firewall = HostFirewall::Firewalld,
             "firewalld",

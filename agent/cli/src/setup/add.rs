@@ -7,7 +7,7 @@ use serde_json::json;
 use swarmer_api::join_client::{JoinChannel, JoinError};
 use swarmer_api::responses::{CreatedToken, TokenSummary};
 use swarmer_core::config::Secret;
-use swarmer_core::model::{ClusterStatus, Role, text};
+use swarmer_core::model::{ClusterStatus, MemberSummary, Role, facts, text};
 use swarmer_plan::health;
 use swarmer_plan::network::NetworkSettings;
 use swarmer_runtime::http_client::{self, AgentClient, Request};
@@ -17,16 +17,18 @@ use swarmer_runtime::task::clock;
 use super::encryption::{self, Encryption};
 use super::options::SetupOptions;
 use super::plan::{Existing, Plan, Survey};
+use super::proof::{Manager, Proof};
 use super::shell::Shell;
 use super::ssh::SshOptions;
 use super::{operator, report, wait};
 use crate::client::cluster_status::{self, has_leader};
 use crate::client::connect::{self, Connect};
+use crate::client::engines::{self, Engines};
 use crate::client::login;
 use crate::failure::Failure;
 use crate::hosts::facts::Port;
+use crate::hosts::layout;
 use crate::hosts::reachability::Target;
-use crate::hosts::{candidate, layout};
 use crate::terminal::{consent, output};
 
 const TOKENS: &str = "/v1/swarmer/tokens";
@@ -77,7 +79,7 @@ pub(crate) async fn add(arguments: &AddArguments, connect: &Connect<'_>) -> Resu
     // The real tokens are created only after the user has agreed.
     let placeholder = Token::generate_server();
     let placeholder = placeholder.derive(*role).unwrap_or(placeholder);
-    let Some((mut plan, status)) =
+    let Some((mut plan, status, encryption)) =
         Box::pin(prepare(&client, hosts, ssh, setup, &placeholder)).await?
     else {
         return Ok(());
@@ -94,16 +96,33 @@ pub(crate) async fn add(arguments: &AddArguments, connect: &Connect<'_>) -> Resu
             *token = connect::parse::<CreatedToken>(&answer)?.token;
         }
     }
-    Box::pin(finish(&plan, &status))
+    Box::pin(finish(&plan, &status, &encryption, Some(connect)))
         .await
-        .map_err(report::unfinished)?;
+        .map_err(report::unfinished)
+}
+
+/// Stores the new nodes' addresses, and returns the engine of a manager that was a member before.
+async fn existing_manager(
+    plan: &Plan,
+    before: &ClusterStatus,
+    connect: &Connect<'_>,
+) -> Result<Manager<'static>, Failure> {
     if let Some(files) = connect.files()? {
-        let translated = operator::translated_addresses(&plan).await;
+        let translated = operator::translated_addresses(plan).await;
         files.save_nat(&files.nat().into_iter().chain(translated).collect())?;
-        // This stores the addresses of new servers.
         cluster_status::fetch(connect).await?;
     }
-    Ok(())
+    let is_old = |member: &&MemberSummary| plan.parts().all(|part| part.node.name != member.name);
+    let member = engines::by_preference(before).into_iter().find(is_old);
+    let engine = async {
+        let id = member.map(|member| member.reported(facts::SWARM_NODE));
+        Engines::connect(connect)
+            .await?
+            .node(&id.unwrap_or_default())
+    };
+    Ok(Box::pin(engine)
+        .await
+        .map_or_else(Manager::Unreachable, Manager::Member))
 }
 
 pub(crate) async fn join(arguments: &JoinArguments, connect: &Connect<'_>) -> Result<(), Failure> {
@@ -113,7 +132,7 @@ pub(crate) async fn join(arguments: &JoinArguments, connect: &Connect<'_>) -> Re
     let client = Box::pin(client_with(&token, &arguments.server)).await?;
     let ssh = SshOptions::default();
     match Box::pin(prepare(&client, &[], &ssh, &arguments.setup, &token)).await? {
-        Some((plan, status)) => Box::pin(finish(&plan, &status))
+        Some((plan, status, encryption)) => Box::pin(finish(&plan, &status, &encryption, None))
             .await
             .map_err(report::unfinished),
         None => Ok(()),
@@ -182,7 +201,7 @@ async fn prepare(
     ssh: &SshOptions,
     options: &SetupOptions,
     token: &Token,
-) -> Result<Option<(Plan, ClusterStatus)>, Failure> {
+) -> Result<Option<(Plan, ClusterStatus, Encryption)>, Failure> {
     let (_, status) = cluster_status::fetch_from(client).await?;
     if !has_leader(&status) {
         return Err(Failure::not(
@@ -207,18 +226,16 @@ async fn prepare(
         let tokens = vec![token.expose(); survey.hosts.len()];
         let plan = survey.plan(layout.map_err(report::failure)?, tokens)?;
         let encryption = match settings.encryption {
-            true => Encryption::require(&plan).await?,
+            true => Encryption::require(&plan, &[]).await?,
             false => Encryption::Declined,
         };
         Ok((plan, encryption))
     };
     let (mut plan, encryption) = Box::pin(checks).await.map_err(report::unchanged)?;
-    if !settings.encryption && encryption::crosses_internet(&plan) {
-        plan.warnings.push(candidate::warning(
-            "traffic between containers on different hosts crosses public networks unencrypted",
-            "If ESP passes between the hosts, run `swarmer swarm encryption on`.",
-        ));
-    }
+    plan.warnings.extend(match encryption.is_on() {
+        true => encryption.engine_warning(&plan, &status.members),
+        false => encryption::plaintext_warning(&plan),
+    });
     let mut lines = vec![plan.firewall_text(), encryption.text()];
     let voters = new_voters(&plan, &status);
     lines.extend(voters.map(|voters| format!("The number of voting servers rises to {voters}.")));
@@ -227,7 +244,7 @@ async fn prepare(
         return output::line("This was a dry run. Nothing was changed.").map(|()| None);
     }
     plan.confirm(options, voters.is_some())?;
-    Ok(Some((plan, status)))
+    Ok(Some((plan, status, encryption)))
 }
 
 fn existing(status: &ClusterStatus) -> Existing {
@@ -249,6 +266,7 @@ fn existing(status: &ClusterStatus) -> Existing {
     });
     Existing {
         members: members.collect(),
+        is_restored: false,
         clock_offset: (status.time != 0)
             .then(|| status.time.wrapping_sub(clock::unix_millis()).cast_signed()),
     }
@@ -259,7 +277,13 @@ fn new_voters(plan: &Plan, before: &ClusterStatus) -> Option<u32> {
     (expect > before.expect.unwrap_or(expect)).then_some(expect)
 }
 
-async fn finish(plan: &Plan, before: &ClusterStatus) -> Result<(), Failure> {
+/// `connect` is `None` for `join`, which has no access to another node's engine.
+async fn finish(
+    plan: &Plan,
+    before: &ClusterStatus,
+    encryption: &Encryption,
+    connect: Option<&Connect<'_>>,
+) -> Result<(), Failure> {
     let observer = plan
         .survey
         .hosts
@@ -284,7 +308,20 @@ async fn finish(plan: &Plan, before: &ClusterStatus) -> Result<(), Failure> {
     let ignored: Vec<String> = failing
         .filter(|subject| !names.contains(&subject.as_str()))
         .collect();
-    wait::healthy(plan, observer, &ignored).await?;
+    wait::healthy(plan, observer, |finding| {
+        !ignored.contains(&finding.subject)
+    })
+    .await?;
+    let manager = match connect {
+        Some(connect) => Box::pin(existing_manager(plan, before, connect)).await?,
+        None => Manager::None,
+    };
+    let proof = Proof {
+        plan,
+        is_encrypted: encryption.is_on(),
+        is_new_swarm: false,
+    };
+    Box::pin(proof.run(manager)).await?;
     let state = match health::upgrade_blockers(&observer.status().await?).as_slice() {
         [] => "The cluster is healthy.",
         _ => "The cluster has other problems: run `swarmer status`.",

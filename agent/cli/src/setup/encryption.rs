@@ -1,16 +1,21 @@
 //! Decides whether the cluster's overlay networks are encrypted.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use futures_util::future::join_all;
-use swarmer_core::model::is_public;
+use swarmer_core::model::{MemberSummary, is_public};
+use swarmer_plan::network::encryption::{MATCH_ENGINES, incompatible_engines};
 use swarmer_plan::network::esp::{self, EspReport, EspRequest};
+use swarmer_plan::network::probes::ProbeReport;
 use swarmer_runtime::pki::random;
 
 use super::plan::Plan;
 use super::report;
 use crate::failure::Failure;
+use crate::hosts::candidate;
 use crate::hosts::changes::Change;
+use crate::hosts::host_problems::Problem;
 use crate::hosts::node_config::DEFAULT_DATA_PORT;
 use crate::terminal::{consent, output};
 
@@ -36,15 +41,15 @@ impl Encryption {
         })
     }
 
-    /// Checks that new hosts can take part in a cluster that encrypts. There is no shell on the other
-    /// members, so only the kernels are tested.
-    pub(super) async fn require(plan: &Plan) -> Result<Self, Failure> {
+    /// Checks that new hosts can take part in a cluster that encrypts. Packets are exchanged only with `peers`,
+    /// because there is no shell on the other members.
+    pub(super) async fn require(plan: &Plan, peers: &[IpAddr]) -> Result<Self, Failure> {
         let is_complete = plan
             .parts()
             .all(|part| part.candidate.membership().is_some());
         let problems = match is_complete {
             true => Vec::new(),
-            false => probe(plan, &[]).await?,
+            false => probe(plan, peers).await?,
         };
         if problems.is_empty() {
             return Ok(Self::AlreadyOn);
@@ -54,6 +59,32 @@ impl Encryption {
             problems.join(" ")
         );
         Err(Failure::not(text, NEXT))
+    }
+
+    pub(super) fn is_on(&self) -> bool {
+        matches!(self, Self::AlreadyOn | Self::TurnOn)
+    }
+
+    /// Warns of Docker Engines that cannot encrypt to each other. A distribution may have patched its engine, so only
+    /// the check at the end decides. `members` are the cluster's other nodes.
+    pub(super) fn engine_warning(&self, plan: &Plan, members: &[MemberSummary]) -> Option<Problem> {
+        let new = plan.parts().filter_map(|part| {
+            let engine = part.candidate.facts.engine()?;
+            Some((part.node.name.as_str(), engine.version.clone()))
+        });
+        let mut all: BTreeMap<&str, String> = new.collect();
+        for member in members {
+            let engine = ProbeReport::of(&member.report)
+                .unwrap_or_default()
+                .encrypting_engine;
+            all.entry(&member.name).or_insert(engine);
+        }
+        let all: Vec<(&str, &str)> = all
+            .iter()
+            .map(|(name, version)| (*name, version.as_str()))
+            .collect();
+        let text = incompatible_engines(&all).filter(|_| self.is_on())?;
+        Some(candidate::warning(text, MATCH_ENGINES))
     }
 
     pub(super) fn text(&self) -> String {
@@ -106,7 +137,17 @@ fn old_engines(plan: &Plan) -> Vec<String> {
     old.collect()
 }
 
-pub(super) fn crosses_internet(plan: &Plan) -> bool {
+/// For hosts that are added to a cluster that does not encrypt.
+pub(super) fn plaintext_warning(plan: &Plan) -> Option<Problem> {
+    crosses_internet(plan).then(|| {
+        candidate::warning(
+            "traffic between containers on different hosts crosses public networks unencrypted",
+            "If ESP passes between the hosts, run `swarmer swarm encryption on`.",
+        )
+    })
+}
+
+fn crosses_internet(plan: &Plan) -> bool {
     let addresses = plan.all_addresses();
     addresses.len() > 1 && addresses.into_iter().any(is_public)
 }

@@ -9,14 +9,16 @@ use serde::de::DeserializeOwned;
 use swarmer_core::model::ClusterStatus;
 use swarmer_runtime::task::clock;
 
-use super::program::{INSTALLED, Program};
+use super::program::INSTALLED;
 use super::report;
 use super::shell::{Process, Shell};
 use super::ssh::SshOptions;
 use crate::failure::Failure;
 use crate::hosts::candidate::Candidate;
+use crate::hosts::changes::Change;
 use crate::hosts::facts::Facts;
-use crate::hosts::protocol::Progress;
+use crate::hosts::node_config::Node;
+use crate::hosts::protocol::{Apply, LOCK, Progress, Setup};
 use crate::terminal::{consent, output, table};
 
 /// Creates a private directory, and removes it when standard input is closed. /tmp and /run often
@@ -62,6 +64,14 @@ pub(super) async fn connect(
     report::all(results)
 }
 
+/// Writes one line of JSON.
+pub(super) async fn send(process: &mut Process, input: &impl Serialize) -> Result<(), Failure> {
+    let line = serde_json::to_string(input);
+    let line = line.map_err(|error| Failure::file("encode", "a request", error.into()))?;
+    process.write(format!("{line}\n").as_bytes()).await;
+    Ok(())
+}
+
 impl Host {
     async fn new(shell: Shell) -> Result<Self, Failure> {
         let mut holder = shell.start(HOLD_DIRECTORY).await?;
@@ -80,8 +90,14 @@ impl Host {
         &self.shell.label
     }
 
-    pub(super) async fn upload(&self, program: &Program) -> Result<(), Failure> {
-        Box::pin(program.upload(&self.shell, &self.directory)).await
+    /// The facts would become outdated while the work of an interrupted command goes on.
+    pub(super) async fn wait_for_earlier_run(&self) -> Result<(), Failure> {
+        let script = format!("flock -n {LOCK} true || {{ echo busy; flock {LOCK} true; }}");
+        let mut process = self.shell.start(&script).await?;
+        if process.line().await.is_some() {
+            self.print("Waiting for an earlier run of Swarmer on this host to finish");
+        }
+        process.finish().await.map(drop)
     }
 
     pub(super) async fn inspect(&self) -> Result<Candidate, Failure> {
@@ -116,9 +132,7 @@ impl Host {
             .shell
             .start(&format!("exec {}/swarmer host {command}", self.directory))
             .await?;
-        let line = serde_json::to_string(input);
-        let line = line.map_err(|error| Failure::file("encode", "a request", error.into()))?;
-        process.write(format!("{line}\n").as_bytes()).await;
+        send(&mut process, input).await?;
         Ok(process)
     }
 
@@ -144,19 +158,21 @@ impl Host {
         self.read(&mut self.start(command, input).await?).await
     }
 
-    /// Runs `apply` or `undo`, and passes the text of each step and warning to `show`.
+    /// Runs `apply`, `undo` or `restore`, passes the text of each step and warning to `show`, and returns the summary.
     pub(super) async fn follow(
         &self,
         command: &str,
         input: &impl Serialize,
         mut show: impl FnMut(String),
-    ) -> Result<(), Failure> {
+    ) -> Result<Vec<String>, Failure> {
+        let mut summary = Vec::new();
         let mut process = self.start(command, input).await?;
         while let Some(line) = process.line().await {
             match self.parse(&line)? {
                 Progress::Step(text) => show(text),
                 Progress::Warning(text) => show(format!("Warning: {text}")),
-                Progress::Done => return process.finish().await.map(drop),
+                Progress::Summary(text) => summary.push(table::clean(&text)),
+                Progress::Done => return process.finish().await.map(|_| summary),
             }
         }
         process.finish().await?;
@@ -164,6 +180,18 @@ impl Host {
             format!("`swarmer host {command}` ended before it was done"),
             "",
         ))
+    }
+
+    pub(super) async fn apply(&self, setup: Setup, changes: Vec<Change>) -> Result<(), Failure> {
+        let package = format!("{}/swarmer.deb", self.directory);
+        let request = Apply {
+            setup,
+            changes,
+            package,
+        };
+        Box::pin(self.follow("apply", &request, |text| self.print(&text)))
+            .await
+            .map(drop)
     }
 
     /// Prints a line about this host.
@@ -178,6 +206,15 @@ impl Host {
         self.shell
             .within(REQUEST_LIMIT, &what, self.shell.run(&script, b""))
             .await
+    }
+
+    /// Creates a join token for a node that has none yet. The host must be a server.
+    pub(super) async fn create_token(&self, node: &Node) -> Result<String, Failure> {
+        let words = format!(
+            "token create {} '--description=node {}'",
+            node.role, node.name
+        );
+        Ok(self.swarmer(&words).await?.trim().to_owned())
     }
 
     pub(super) async fn status(&self) -> Result<ClusterStatus, Failure> {

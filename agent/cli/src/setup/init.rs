@@ -5,10 +5,10 @@ use swarmer_core::model::{Name, Role};
 use swarmer_runtime::pki::Token;
 
 use super::encryption::Encryption;
-use super::host::Host;
-use super::operator::Operator;
-use super::options::SetupOptions;
+use super::operator::{self, Operator};
+use super::options::{SetupOptions, odd_number};
 use super::plan::{Existing, Plan, Survey};
+use super::proof::{Manager, Proof};
 use super::ssh::SshOptions;
 use super::{report, wait};
 use crate::failure::Failure;
@@ -39,15 +39,6 @@ pub struct Arguments {
     setup: SetupOptions,
     #[command(flatten)]
     ssh: SshOptions,
-}
-
-fn odd_number(text: &str) -> Result<usize, &'static str> {
-    match text.parse() {
-        Ok(number @ (1 | 3 | 5 | 7 | 9)) => Ok(number),
-        _ => {
-            Err("use 1, 3, 5, 7 or 9, because an even number of servers tolerates no more failures")
-        }
-    }
 }
 
 pub(crate) async fn run(arguments: &Arguments) -> Result<(), Failure> {
@@ -96,13 +87,14 @@ async fn check(arguments: &Arguments, operator: &Operator) -> Result<(Plan, Encr
         _ => worker.expose(),
     });
     let tokens = tokens.collect();
-    let plan = survey.plan(layout, tokens)?;
+    let mut plan = survey.plan(layout, tokens)?;
     operator.check_name_is_free(&plan)?;
     let encryption = match (is_encrypted(&plan).await, arguments.no_encryption) {
-        (true, _) => Encryption::require(&plan).await?,
+        (true, _) => Encryption::require(&plan, &[]).await?,
         (false, true) => Encryption::Declined,
         (false, false) => Encryption::test(&plan).await?,
     };
+    plan.warnings.extend(encryption.engine_warning(&plan, &[]));
     Ok((plan, encryption))
 }
 
@@ -128,16 +120,20 @@ async fn finish(plan: &Plan, encryption: &Encryption, operator: &Operator) -> Re
     if matches!(encryption, Encryption::TurnOn) {
         server.swarmer("swarm encryption on").await?;
     }
-    wait::healthy(plan, server, &[]).await?;
+    wait::healthy(plan, server, |_| true).await?;
+    // The login comes first, so that the operator can look into a cluster that fails the checks.
+    let login = Box::pin(operator.log_in(plan, server)).await?;
+    let proof = Proof {
+        plan,
+        is_encrypted: encryption.is_on(),
+        is_new_swarm: plan.parts().all(|part| part.candidate.swarm().is_none()),
+    };
+    Box::pin(proof.run(Manager::Host(server))).await?;
     let name = plan.cluster_name();
     output::line(&format!("\nThe cluster {name} is healthy."))?;
-    let Some(directory) = Box::pin(operator.log_in(plan, server)).await? else {
-        return explain_missing_login(server);
-    };
-    output::line(&format!(
-        "Logged in as an operator. The credentials are in {}.",
-        directory.display()
-    ))?;
+    if !operator::report_login(login.as_deref(), server)? {
+        return Ok(());
+    }
     let selection = operator
         .selection(&name)
         .map(|command| format!("  {command}\n"));
@@ -145,14 +141,4 @@ async fn finish(plan: &Plan, encryption: &Encryption, operator: &Operator) -> Re
         "\nNext, in the directory of your Compose file:\n{}  swarmer up",
         selection.unwrap_or_default()
     ))
-}
-
-fn explain_missing_login(server: &Host) -> Result<(), Failure> {
-    output::note(&format!(
-        "Warning: you are not logged in, because this machine cannot reach any server on port 8300.\n  \
-         Allow the TCP ports 8300, 8501, 5000 and 2376 from this machine, or connect to the hosts' network, and run this command again.\n  \
-         Until then, run `sudo swarmer up` and other commands on {}.",
-        server.label()
-    ));
-    Ok(())
 }

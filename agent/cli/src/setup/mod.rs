@@ -1,4 +1,4 @@
-//! Sets up hosts as nodes, and removes them again: `init`, `members add`, `join` and `uninstall`.
+//! Sets up hosts as nodes, and removes them again: `init`, `members add`, `join`, `restore` and `uninstall`.
 //!
 //! Each command opens a root shell on its hosts, copies the program there, and runs `swarmer host`.
 //! `crate::hosts` makes the decisions. Nothing changes until all hosts have passed the checks.
@@ -12,7 +12,9 @@ mod operator;
 mod options;
 mod plan;
 mod program;
+mod proof;
 mod report;
+pub mod restore;
 mod shell;
 mod ssh;
 pub(crate) mod uninstall;

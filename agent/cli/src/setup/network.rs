@@ -190,7 +190,11 @@ async fn probe(
 
 /// Whether this machine can connect to the RPC port at `address`.
 pub(super) async fn accepts(address: IpAddr) -> bool {
-    let connect = TcpStream::connect((address, DEFAULT_RPC_PORT));
+    is_open(address, DEFAULT_RPC_PORT).await
+}
+
+pub(super) async fn is_open(address: IpAddr, port: u16) -> bool {
+    let connect = TcpStream::connect((address, port));
     matches!(
         tokio::time::timeout(CONNECT_LIMIT, connect).await,
         Ok(Ok(_))

@@ -14,6 +14,7 @@ use crate::client::default_cluster::Logins;
 use crate::client::operator_files::{self, OperatorFiles};
 use crate::client::{cluster_status, login};
 use crate::failure::Failure;
+use crate::terminal::output;
 use swarmer_runtime::http_client::AgentClient;
 use swarmer_runtime::pki::Token;
 
@@ -76,7 +77,8 @@ impl Operator {
         ))
     }
 
-    /// Logs in with a token of this machine's own, which can be revoked alone. A login that works is kept.
+    /// Logs in with a token of this machine's own, which can be revoked alone. A login that works is kept,
+    /// unless the cluster was restored: its backup may be older than that login's token.
     /// Returns the directory of the credentials, or `None` if this machine reaches no server.
     pub(super) async fn log_in(
         &self,
@@ -86,7 +88,7 @@ impl Operator {
         let cluster = &plan.layout.cluster;
         let files = self.files(&cluster.stack, &cluster.dc);
         let translated = translated_addresses(plan).await;
-        if !works(&files).await {
+        if plan.survey.is_restored() || !works(&files).await {
             let reachable = cluster.servers.iter().map(|server| {
                 network::accepts(translated.get(&server.ip()).copied().unwrap_or(server.ip()))
             });
@@ -148,7 +150,23 @@ impl Operator {
     }
 }
 
-async fn works(files: &OperatorFiles) -> bool {
+/// Prints the result of [`Operator::log_in`], and returns whether the user is logged in.
+pub(super) fn report_login(directory: Option<&Path>, server: &Host) -> Result<bool, Failure> {
+    match directory {
+        Some(directory) => output::line(&format!(
+            "Logged in as an operator. The credentials are in {}.",
+            directory.display()
+        ))?,
+        None => output::note(&format!(
+            "Warning: you are not logged in, because this machine cannot reach any server on port 8300.\n  \
+             Allow the TCP ports 8300, 8501, 5000 and 2376 from this machine, or connect to the hosts' network, and run `swarmer init` with the same hosts.\n  \
+             Until then, run `sudo swarmer up` and other commands on {}.",
+            server.label()
+        )),
+    }
+    Ok(directory.is_some())
+}
+pub(super) async fn works(files: &OperatorFiles) -> bool {
     match files.target() {
         Ok(target) => cluster_status::fetch_from(&AgentClient::new(target))
             .await

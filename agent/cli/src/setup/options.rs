@@ -1,4 +1,4 @@
-//! The options that `init`, `members add` and `join` share.
+//! The options that `init`, `members add`, `join` and `restore` share.
 
 use std::fmt::Display;
 use std::net::IpAddr;
@@ -11,6 +11,7 @@ use swarmer_core::model::Name;
 
 use crate::failure::Failure;
 use crate::hosts::candidate::Candidate;
+use crate::packages::Source;
 
 #[derive(Args)]
 pub(super) struct SetupOptions {
@@ -23,9 +24,12 @@ pub(super) struct SetupOptions {
     /// Give a host this node name (default: its host name)
     #[arg(long, value_name = "[HOST=]NAME")]
     name: Vec<ForHost<Name>>,
-    /// Install this package, instead of one made from the running program
+    /// Install this package, instead of one made from the running program. Repeat it for hosts with different CPUs
     #[arg(long, value_name = "FILE")]
-    pub(super) deb: Option<PathBuf>,
+    deb: Vec<PathBuf>,
+    /// Get each host's package from this release, and check it against the release's SHA256SUMS
+    #[arg(long, value_name = "DIR|URL")]
+    release: Option<String>,
     /// Check the hosts and show the changes, but do not make them
     #[arg(long)]
     pub(super) dry_run: bool,
@@ -35,6 +39,22 @@ pub(super) struct SetupOptions {
 }
 
 impl SetupOptions {
+    pub(super) fn packages(&self) -> Result<Source, Failure> {
+        Source::new(&self.deb, self.release.as_deref())
+    }
+
+    /// Whether an option is given that only applies to hosts that are being set up.
+    pub(super) fn needs_hosts(&self) -> bool {
+        let has_package = !self.deb.is_empty() || self.release.is_some();
+        let names_host = self.name.iter().any(|name| name.host.is_some());
+        has_package || names_host || self.network.is_some() || !self.address.is_empty()
+    }
+
+    /// The value of `--name` for this machine.
+    pub(super) fn own_name(&self) -> Option<&str> {
+        self.name.last().map(|name| name.value.as_str())
+    }
+
     /// Copies `--address` and `--name` to the hosts that they are meant for.
     pub(super) fn assign(&self, hosts: &mut [Candidate]) -> Result<(), Failure> {
         for address in &self.address {
@@ -44,6 +64,16 @@ impl SetupOptions {
             name.host(hosts, "--name")?.name = Some(name.value.clone());
         }
         Ok(())
+    }
+}
+
+/// Parses `--servers`.
+pub(super) fn odd_number(text: &str) -> Result<usize, &'static str> {
+    match text.parse() {
+        Ok(number @ (1 | 3 | 5 | 7 | 9)) => Ok(number),
+        _ => {
+            Err("use 1, 3, 5, 7 or 9, because an even number of servers tolerates no more failures")
+        }
     }
 }
 

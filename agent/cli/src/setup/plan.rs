@@ -1,4 +1,4 @@
-//! The steps that `init`, `members add` and `join` share: check the hosts, show the changes, and make them.
+//! The steps that `init`, `members add`, `join` and `restore` share: check the hosts, show the changes, and make them.
 
 use std::net::IpAddr;
 
@@ -9,19 +9,19 @@ use swarmer_core::model::{Role, is_public};
 use super::host::{self, Host};
 use super::network::NetworkTest;
 use super::options::SetupOptions;
-use super::program::{Program, VERSION};
-use super::report;
 use super::ssh::SshOptions;
+use super::{program, report};
 use crate::failure::Failure;
-use crate::hosts::addresses;
 use crate::hosts::candidate::{self, Candidate};
 use crate::hosts::changes::{self, Change};
 use crate::hosts::facts::HostFirewall;
 use crate::hosts::host_problems::{self, Problem};
 use crate::hosts::layout::Layout;
 use crate::hosts::node_config::{self, Node};
-use crate::hosts::protocol::{Apply, Setup};
+use crate::hosts::protocol::Setup;
 use crate::hosts::reachability::Target;
+use crate::hosts::{addresses, iptables, restoration};
+use crate::packages::VERSION;
 use crate::terminal::table::Table;
 use crate::terminal::{consent, output};
 
@@ -33,6 +33,8 @@ pub(super) struct Existing {
     /// The RPC ports of the live nodes, servers first.
     pub(super) members: Vec<Target>,
     pub(super) clock_offset: Option<i64>,
+    /// Whether the cluster comes from a backup.
+    pub(super) is_restored: bool,
 }
 
 /// Hosts that have been inspected, each with the address that it will use.
@@ -40,8 +42,7 @@ pub(super) struct Survey {
     pub(super) hosts: Vec<Host>,
     pub(super) candidates: Vec<Candidate>,
     pub(super) addresses: Vec<IpAddr>,
-    problems: Vec<Problem>,
-    program: Program,
+    pub(super) problems: Vec<Problem>,
     existing: Existing,
 }
 
@@ -52,14 +53,21 @@ impl Survey {
         options: &SetupOptions,
         existing: Existing,
     ) -> Result<Self, Failure> {
-        let program = Program::load(options.deb.as_deref())?;
+        let packages = options.packages()?;
         let hosts = host::connect(targets, ssh).await?;
         let labels: Vec<&str> = hosts.iter().map(Host::label).collect();
         output::line(&format!("Checking {}", swarmer_core::model::list(&labels)))?;
         // An upload would delay other responses, which would look like a wrong clock.
-        report::all(join_all(hosts.iter().map(|host| host.upload(&program))).await)?;
+        Box::pin(program::upload(&hosts, packages)).await?;
+        report::all(join_all(hosts.iter().map(Host::wait_for_earlier_run)).await)?;
         let mut candidates = report::all(join_all(hosts.iter().map(Host::inspect)).await)?;
         options.assign(&mut candidates)?;
+        if existing.is_restored {
+            candidates
+                .iter_mut()
+                .for_each(restoration::forget_interrupted_swarm);
+            report::check(restoration::problems(&candidates))?;
+        }
         let mut problems = report::check(candidate::problems(&candidates, existing.clock_offset))?;
         let server = existing.members.first().map(|member| member.address);
         let choices =
@@ -77,9 +85,12 @@ impl Survey {
             candidates,
             addresses: outcome.addresses,
             problems,
-            program,
             existing,
         })
+    }
+
+    pub(super) fn is_restored(&self) -> bool {
+        self.existing.is_restored
     }
 
     /// Finishes the checks. `tokens` has the join token of each host.
@@ -97,6 +108,7 @@ impl Survey {
         for part in plan.parts() {
             let (facts, setup) = (&part.candidate.facts, plan.setup(&part));
             let own = host_problems::problems(facts, &setup).into_iter();
+            let own = own.chain(iptables::problem(facts, &setup, &plan.all_addresses()));
             problems.extend(own.map(|problem| Problem {
                 text: format!("{}: {}", part.host.label(), problem.text),
                 ..problem
@@ -189,15 +201,21 @@ impl Plan {
     }
 
     /// A host that is already a member keeps its configuration.
-    fn setup(&self, part: &Part<'_>) -> Setup {
+    pub(super) fn setup(&self, part: &Part<'_>) -> Setup {
         let (cluster, facts) = (&self.layout.cluster, &part.candidate.facts);
         let membership = part.candidate.membership();
         let kept = facts.config.clone().filter(|_| membership.is_some());
         let has_firewall = membership
             .as_ref()
             .map_or(cluster.firewall, |config| config.firewall.enabled);
+        let mut rendered = cluster.clone();
+        // Only founders list themselves, and a restored cluster has none.
+        let is_restored = self.survey.is_restored();
+        rendered
+            .servers
+            .retain(|server| !is_restored || server.ip() != part.node.address);
         Setup {
-            config: kept.unwrap_or_else(|| node_config::render(cluster, part.node, part.token)),
+            config: kept.unwrap_or_else(|| node_config::render(&rendered, part.node, part.token)),
             stack: cluster.stack.clone(),
             dc: cluster.dc.clone(),
             address: part.node.address,
@@ -296,6 +314,12 @@ impl Plan {
     }
 
     pub(super) async fn apply(&self) -> Result<(), Failure> {
+        Box::pin(self.install()).await?;
+        Box::pin(self.start(|_| true)).await
+    }
+
+    /// Makes the changes that come before the agents' start.
+    pub(super) async fn install(&self) -> Result<(), Failure> {
         self.in_parallel(Stage::Firewall, |_| true).await?;
         let Survey {
             hosts,
@@ -323,12 +347,18 @@ impl Plan {
                 directory.trim()
             ));
         }
-        self.in_parallel(Stage::Install, |_| true).await?;
+        self.in_parallel(Stage::Install, |_| true).await
+    }
+
+    /// Starts the agents of the included hosts.
+    pub(super) async fn start(&self, includes: impl Fn(&Part<'_>) -> bool) -> Result<(), Failure> {
         // Servers come first, because a second run recovers the token from one of them.
         for role in [Role::Server, Role::Worker] {
             // Restarting several engines of a running Swarm at once would stop its services, or cost it its quorum.
             let is_next = |part: &Part<'_>, is_in_swarm: bool| {
-                part.node.role == role && part.candidate.swarm().is_some() == is_in_swarm
+                part.node.role == role
+                    && part.candidate.swarm().is_some() == is_in_swarm
+                    && includes(part)
             };
             for part in self.parts().filter(|part| is_next(part, true)) {
                 Box::pin(self.apply_to(&part, Stage::Start)).await?;
@@ -359,25 +389,29 @@ impl Plan {
     }
 
     async fn apply_to(&self, part: &Part<'_>, stage: Stage) -> Result<(), Failure> {
-        let (host, changes) = (part.host, part.changes_of(stage));
-        if changes.is_empty() {
-            return Ok(());
+        self.make(part, part.changes_of(stage)).await
+    }
+
+    /// Makes the changes that belong to the start of a host's agent, except that `start` starts the agent.
+    pub(super) async fn start_with<T>(
+        &self,
+        part: &Part<'_>,
+        start: impl Future<Output = Result<T, Failure>>,
+    ) -> Result<T, Failure> {
+        let changes = part.changes_of(Stage::Start);
+        let mut around = changes.splitn(2, |change| *change == Change::StartAgent);
+        self.make(part, around.next().unwrap_or_default().to_vec())
+            .await?;
+        let started = start.await?;
+        self.make(part, around.next().unwrap_or_default().to_vec())
+            .await?;
+        Ok(started)
+    }
+
+    async fn make(&self, part: &Part<'_>, changes: Vec<Change>) -> Result<(), Failure> {
+        match changes.is_empty() {
+            true => Ok(()),
+            false => part.host.apply(self.setup(part), changes).await,
         }
-        let package = match changes.iter().any(Change::needs_package) {
-            true => Some(
-                self.survey
-                    .program
-                    .package(&host.shell, &host.directory)
-                    .await?,
-            ),
-            false => None,
-        };
-        let request = Apply {
-            setup: self.setup(part),
-            changes,
-            package,
-        };
-        host.follow("apply", &request, |text| host.print(&text))
-            .await
     }
 }

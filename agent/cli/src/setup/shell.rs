@@ -17,12 +17,13 @@ use crate::failure::Failure;
 use crate::terminal::{consent, output, table};
 use swarmer_core::config::Secret;
 
-/// Skips the lines before the mark, which is the password if sudo did not ask for it.
-const READER: &str = r##"while read -r line; do if [ "$line" = "#swarmer" ]; then read -r line; eval "$line"; exit; fi; done; exit 1"##;
-const PRELUDE: &str = r##"printf '\n#swarmer\n'; printf '\n#swarmer\n' >&2; cd /; umask 022; export LC_ALL=C PATH="$PATH:/usr/sbin:/sbin"; unset SWARMER_CLUSTER SWARMER_HTTP SWARMER_TOKEN CONSUL_HTTP_ADDR"##;
+/// Announces itself, and skips the lines before the mark, which is the password if sudo did not ask for it.
+const READER: &str = r##"echo; echo "#swarmer"; while read -r line; do if [ "$line" = "#swarmer" ]; then read -r line; eval "$line"; exit; fi; done; exit 1"##;
+const PRELUDE: &str = r##"printf '\n#swarmer\n' >&2; cd /; umask 022; export LC_ALL=C PATH="$PATH:/usr/sbin:/sbin"; unset SWARMER_CLUSTER SWARMER_HTTP SWARMER_TOKEN CONSUL_HTTP_ADDR"##;
 const SUDO: &str = "sudo -n";
 const SUDO_WITH_PASSWORD: &str = "sudo -k -S -p ''";
 const PASSWORD_ATTEMPTS: usize = 3;
+const STARTS_WITHIN: Duration = Duration::from_mins(2);
 const SHOWN_LINES: usize = 15;
 const LOCAL: &str = "this machine";
 
@@ -36,6 +37,12 @@ pub(super) struct Shell {
 
 impl Shell {
     pub(super) fn local() -> Result<Self, Failure> {
+        if !cfg!(target_os = "linux") {
+            return Err(Failure::not(
+                "this machine cannot be a node, because it does not run Linux",
+                "Name Linux hosts, as in `swarmer init root@HOST` or `swarmer members add root@HOST`.",
+            ));
+        }
         if !rustix::process::geteuid().is_root() {
             return Err(Failure::not(
                 "changing this machine requires root",
@@ -90,7 +97,7 @@ impl Shell {
     /// Starts a script, which must be one line. The script is not killed when the result is dropped,
     /// but its standard input is closed.
     pub(super) async fn start(&self, script: &str) -> Result<Process, Failure> {
-        let mut command = match &self.connection {
+        let command = match &self.connection {
             None => {
                 let mut command = Command::new("sh");
                 command.args(["-c", READER]);
@@ -105,6 +112,11 @@ impl Shell {
                 connection.command(&format!("{sudo} sh -c '{READER}'"))
             }
         };
+        self.start_in(command, script).await
+    }
+
+    /// `command` runs [`READER`].
+    async fn start_in(&self, mut command: Command, script: &str) -> Result<Process, Failure> {
         let (log, errors) = ssh::log_file()?;
         command
             .stdin(Stdio::piped())
@@ -121,10 +133,16 @@ impl Shell {
             log,
         };
         let password = self.password.as_ref().map_or("", Secret::expose);
-        process
-            .write(format!("{password}\n{MARK}\n{PRELUDE}; {script}\n").as_bytes())
-            .await;
-        if ssh::read_mark(&mut process.output).await.is_ok() {
+        process.write(format!("{password}\n").as_bytes()).await;
+        // Some versions of sudo-rs swallow the input that arrives with the password, so the script waits for the shell.
+        let started = async { Ok(ssh::read_mark(&mut process.output).await.is_ok()) };
+        if self
+            .within(STARTS_WITHIN, "the start of a root shell", started)
+            .await?
+        {
+            process
+                .write(format!("{MARK}\n{PRELUDE}; {script}\n").as_bytes())
+                .await;
             return Ok(process);
         }
         process.finish().await?;
@@ -269,5 +287,20 @@ mod tests {
             .run("echo 'swarmer: the disk is full' >&2; false", b"")
             .await;
         assert_eq!(failed.unwrap_err().to_string(), "web: the disk is full");
+    }
+
+    #[tokio::test]
+    async fn the_script_survives_a_sudo_that_reads_more_than_the_password() {
+        let shell = Shell {
+            label: "web".to_owned(),
+            connection: None,
+            password: Some(Secret::new("secret")),
+        };
+        let mut sudo = Command::new("sh");
+        sudo.arg("-c").arg(format!(
+            "sleep 0.2; dd bs=4096 count=1 >/dev/null 2>&1; {READER}"
+        ));
+        let mut process = shell.start_in(sudo, "echo ran").await.unwrap();
+        assert_eq!(process.finish().await.unwrap(), "ran\n");
     }
 }

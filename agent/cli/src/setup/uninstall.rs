@@ -10,7 +10,7 @@ use swarmer_plan::membership::removal::{self, Removal};
 
 use super::host::{self, Host};
 use super::operator::Operator;
-use super::program::{INSTALLED, Program};
+use super::program::{self, INSTALLED};
 use super::ssh::SshOptions;
 use super::{report, wait};
 use crate::client::poll;
@@ -18,6 +18,7 @@ use crate::failure::Failure;
 use crate::hosts::candidate::Candidate;
 use crate::hosts::departure::{self, Departure, Departures};
 use crate::hosts::protocol::Undo;
+use crate::packages::Source;
 use crate::terminal::{consent, output};
 
 const LEAVES_SWARM: Departure = Departure::Stop { leaves_swarm: true };
@@ -114,7 +115,11 @@ async fn inspect(host: Host) -> Result<Option<Installation>, Failure> {
         host.directory
     );
     if host.shell.run(&copy, b"").await.is_err() {
-        host.upload(&Program::load(None)?).await?;
+        Box::pin(program::upload(
+            std::slice::from_ref(&host),
+            Source::new(&[], None)?,
+        ))
+        .await?;
     }
     let candidate = host.inspect().await?;
     let facts = &candidate.facts;

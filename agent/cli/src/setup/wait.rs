@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use swarmer_core::model::{ClusterStatus, duration, text};
-use swarmer_plan::health;
+use swarmer_core::model::{ClusterStatus, Finding, duration, text};
+use swarmer_plan::{codes, health};
 use swarmer_runtime::task::clock;
 
 use super::host::Host;
@@ -59,17 +59,18 @@ pub(super) async fn joined(plan: &Plan, observer: &Host) -> Result<(), Failure> 
     until("all nodes have joined", LIMIT, &plan.survey.hosts, missing).await
 }
 
-/// Findings about the subjects in `ignored` do not count, because they failed before this command.
+/// Waits until no finding that `counts` is left.
 pub(super) async fn healthy(
     plan: &Plan,
     observer: &Host,
-    ignored: &[String],
+    counts: impl Fn(&Finding) -> bool,
 ) -> Result<(), Failure> {
     let mut was_healthy = false;
     let missing = async || {
         let status = Box::pin(observer.status()).await?;
         let mut findings = health::upgrade_blockers(&status);
-        findings.retain(|finding| !ignored.contains(&finding.subject));
+        findings.extend(pending_rejoin(&status));
+        findings.retain(&counts);
         let texts: Vec<String> = findings.iter().map(ToString::to_string).collect();
         let missing = not_joined(plan, &status).or((!texts.is_empty()).then(|| texts.join("; ")));
         // A node reports a restart of its engine with a delay, so one healthy status is not enough.
@@ -77,6 +78,17 @@ pub(super) async fn healthy(
         Ok(missing.or((!is_confirmed).then(|| "almost done".to_owned())))
     };
     until("the cluster is healthy", LIMIT, &plan.survey.hosts, missing).await
+}
+
+/// With three managers, an engine that the Swarm lists at a former address joins again, which restarts its containers.
+fn pending_rejoin(status: &ClusterStatus) -> Option<Finding> {
+    let mut findings = status
+        .findings
+        .iter()
+        .filter(|_| status.swarm.managers.len() >= 3);
+    findings
+        .find(|finding| finding.code == codes::SWARM_ADDRESS_OUTDATED)
+        .cloned()
 }
 
 fn not_joined(plan: &Plan, status: &ClusterStatus) -> Option<String> {

@@ -10,7 +10,6 @@ mod state_store;
 mod swarm;
 mod text;
 
-use std::path::PathBuf;
 use std::time::Duration;
 
 use base64::Engine as _;
@@ -32,6 +31,7 @@ use crate::client::cluster_status;
 use crate::client::connect::{self, Connect};
 use crate::client::poll::timeout as duration;
 use crate::failure::Failure;
+use crate::packages::VERSION;
 use crate::terminal::consent::confirm;
 use crate::terminal::{output, progress};
 
@@ -57,11 +57,10 @@ struct Wanted {
     /// Shell command that replaces a node's machine after the node has left; {name} is the node's name. Example: 'vagrant destroy -f {name} && vagrant up {name}'. If omitted, the upgrade waits for you to replace each machine
     #[arg(long, value_name = "COMMAND")]
     replace: Option<String>,
-    /// Install this Swarmer Debian package on each host instead of replacing machines. A host rolls back to its previous package if the new agent is not healthy within --timeout
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["replace", "accept_loss", "same_versions"])]
-    deb: Option<PathBuf>,
+    #[command(flatten)]
+    packages: package::Options,
     /// Shell command that updates a host in place after its node was drained, and may reboot it; {address} and {name} are the node's address and name. Example: 'ssh root@{address} "apt-get -y upgrade && reboot"'
-    #[arg(long, value_name = "COMMAND", conflicts_with_all = ["replace", "deb", "same_versions"])]
+    #[arg(long, value_name = "COMMAND", conflicts_with_all = ["replace", "same_versions"])]
     in_place: Option<String>,
     /// Additional health check: a URL that must not return an error, or a shell command that must succeed, while each upgraded node is monitored
     #[arg(long, value_name = "URL|COMMAND")]
@@ -175,15 +174,23 @@ async fn drive(begins: Begins, wanted: &Wanted, connect: &Connect<'_>) -> Result
     if begins == Begins::Undoing {
         preconditions::check_undo(last.as_ref(), wanted)?;
     }
+    let packages = Box::pin(wanted.packages.choose(connect, &status)).await?;
     let goes_on =
         |roll: &RollingUpgrade| roll.state != UpgradeState::Ended && begins != Begins::Undoing;
-    let roll = match last.clone().filter(goes_on) {
+    let mut roll = match last.clone().filter(goes_on) {
         Some(roll) => {
-            preconditions::check_resume(&roll, begins, wanted)?;
+            preconditions::check_resume(&roll, begins, wanted, packages.as_ref())?;
             output::line("resuming the unfinished upgrade")?;
             adapt_in_place(roll.goes_on(driver, &accepted), &status)
         }
         None if begins == Begins::Nothing => return Err(none()),
+        None if wanted
+            .packages
+            .outdated(&status)
+            .is_some_and(|nodes| nodes.is_empty()) =>
+        {
+            return output::line(&format!("All nodes already run Swarmer {VERSION}."));
+        }
         None => {
             let mut unfinished = last
                 .clone()
@@ -191,13 +198,19 @@ async fn drive(begins: Begins, wanted: &Wanted, connect: &Connect<'_>) -> Result
             if let Some(unfinished) = &mut unfinished {
                 fill_emptied(connect, &status, unfinished).await?;
             }
-            let wishes = wishes(begins, wanted, last, &status, connect).await?;
+            let wishes = wishes(begins, wanted, last, &status, packages.as_ref())?;
             let mut roll = adapt_in_place(RollingUpgrade::plan(&status, &wishes, driver), &status);
             ask(&mut roll, wanted, &options, &status, connect).await?;
+            if let Some(packages) = &packages {
+                progress::during("", packages.push(connect, &status)).await?;
+            }
             keep_settings(&kept, connect, &status, &roll, unfinished).await?;
             roll
         }
     };
+    if let Some(packages) = &packages {
+        packages.assign(&mut roll);
+    }
     kept.save(&status, &roll).await?;
     Orchestrator::new(connect, options, kept, roll)
         .run(status)
@@ -244,24 +257,21 @@ async fn fill_emptied(
     Ok(filled)
 }
 
-/// The options of a new upgrade. A package is uploaded here.
-async fn wishes(
+/// The options of a new upgrade.
+fn wishes(
     begins: Begins,
     wanted: &Wanted,
     last: Option<RollingUpgrade>,
     status: &ClusterStatus,
-    connect: &Connect<'_>,
+    packages: Option<&package::Choice>,
 ) -> Result<UpgradeRequest, Failure> {
     Ok(UpgradeRequest {
         accepted: wanted.accept_loss.iter().cloned().collect(),
         only: match begins {
             Begins::Undoing => Some(last.ok_or_else(none)?.new_machines()),
-            Begins::Anything | Begins::Nothing => None,
+            Begins::Anything | Begins::Nothing => wanted.packages.outdated(status),
         },
-        package: match &wanted.deb {
-            Some(file) => Some(progress::during("", package::push(connect, status, file)).await?),
-            None => None,
-        },
+        package: packages.and_then(package::Choice::first),
         in_place: wanted.in_place.is_some(),
     })
 }
@@ -286,7 +296,12 @@ async fn ask(
             None => acts.single().await,
         },
     };
-    let lines = text::plan(roll, &outlook);
+    let mut lines = text::plan(roll, &outlook);
+    if roll.package.is_none() && !roll.in_place && wanted.replace.is_none() {
+        lines.push(format!(
+            "This upgrade waits for you to replace each machine. On hosts that `swarmer init` has set up, run `swarmer upgrade --agents` instead, which installs Swarmer {VERSION} and keeps the machines."
+        ));
+    }
     let count = roll.names_at(&UpgradeStep::Waits).len();
     if count == 0 {
         return Err(Failure::not(lines.join("\n"), "no machine can be upgraded"));
@@ -358,7 +373,7 @@ async fn undriven(
 fn none() -> Failure {
     Failure::not(
         "no upgrade has been started",
-        "start one with `swarmer upgrade --replace COMMAND`, `--in-place COMMAND` or `--deb FILE`",
+        "start one with `swarmer upgrade --agents`, `--replace COMMAND`, `--in-place COMMAND` or `--deb FILE`",
     )
 }
 

@@ -1,27 +1,30 @@
-//! `--deb`: the package goes to the cluster's registry once. Each host gets it from there, and installs it itself.
+//! `--agents` and `--deb`: each package goes to the cluster's registry once. Each host gets it from there, and installs it itself.
 
-use std::path::Path;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::Bytes;
-use serde_json::json;
+use clap::Args;
+use futures_util::future::join_all;
+use semver::Version;
+use serde_json::{Value, json};
 use swarmer_api::digest::digest_of;
 use swarmer_api::responses::PackageStatus;
-use swarmer_core::model::{ClusterStatus, MemberSummary};
+use swarmer_core::model::{ClusterStatus, MemberSummary, NodeId, facts};
 use swarmer_plan::registry::{Algorithm, Digest};
-use swarmer_plan::upgrade::rolling::UpgradeStep;
+use swarmer_plan::upgrade::rolling::{RollingUpgrade, UpgradeStep};
 use swarmer_runtime::http_client::{AgentClient, Request, escape};
 
 use super::node_actions::client_of;
 use super::rolling::Led;
 use crate::client::connect::{self, Connect};
 use crate::failure::Failure;
+use crate::packages::{Package, Source, VERSION};
 use crate::terminal::progress;
 
 const REPOSITORY: &str = "/v2/swarmer/package";
 const PACKAGE: &str = "/v1/swarmer/upgrade/package";
-/// How each Debian package begins.
-const MAGIC: &[u8] = b"!<arch>\ndebian-binary";
 const MEDIA_TYPE: &str = "application/vnd.debian.binary-package";
 const EMPTY_TYPE: &str = "application/vnd.oci.empty.v1+json";
 const EMPTY: &[u8] = b"{}";
@@ -30,30 +33,161 @@ const APT_WITHIN: Duration = Duration::from_mins(10);
 /// For an upload over a slow line.
 const UPLOADED_WITHIN: Duration = Duration::from_mins(15);
 
-/// Of the package in this file.
-pub(super) fn digest(file: &Path) -> Result<Digest, Failure> {
-    Ok(digest_of(&read(file)?, Algorithm::Sha256))
+/// For an engine to tell its architecture.
+const ANSWERS_WITHIN: Duration = Duration::from_secs(5);
+
+#[derive(Args)]
+#[group(id = "packages", multiple = true, conflicts_with_all = ["replace", "in_place", "accept_loss", "same_versions"])]
+pub(super) struct Options {
+    /// Upgrade the agent on each host to the version of this program, instead of replacing machines. A host rolls back to its previous package if the new agent is not healthy within --timeout
+    #[arg(long)]
+    agents: bool,
+    /// Like --agents, with the packages of this release, which are checked against its SHA256SUMS
+    #[arg(long, value_name = "DIR|URL")]
+    release: Option<String>,
+    /// Like --agents, with this Debian package of any version. Repeat it for hosts with different CPUs
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["agents", "release"])]
+    deb: Vec<PathBuf>,
 }
 
-fn read(file: &Path) -> Result<Vec<u8>, Failure> {
-    let package = std::fs::read(file);
-    let package = package.map_err(|error| Failure::file("read", file.display(), error))?;
-    if !package.starts_with(MAGIC) {
-        return Err(Failure::usage(
-            format!("{} is not a Debian package", file.display()),
-            "download Swarmer's .deb file from a release, or build it with `make deb`",
-        ));
+impl Options {
+    fn wants_own_version(&self) -> bool {
+        self.agents || self.release.is_some()
     }
-    Ok(package)
+
+    /// The nodes that run another version than this program, if the options ask for its version.
+    pub(super) fn outdated(&self, status: &ClusterStatus) -> Option<BTreeSet<NodeId>> {
+        let others = status
+            .members
+            .iter()
+            .filter(|member| member.version != VERSION);
+        self.wants_own_version()
+            .then(|| others.map(|member| member.id).collect())
+    }
+
+    /// Returns `None` if the upgrade installs no package. It fails if any node would get a wrong one.
+    pub(super) async fn choose(
+        &self,
+        connect: &Connect<'_>,
+        status: &ClusterStatus,
+    ) -> Result<Option<Choice>, Failure> {
+        if !self.wants_own_version() && self.deb.is_empty() {
+            return Ok(None);
+        }
+        let is_newer = |member: &&MemberSummary| {
+            Version::parse(&member.version).ok() > Version::parse(VERSION).ok()
+        };
+        if let Some(newer) = status
+            .members
+            .iter()
+            .find(is_newer)
+            .filter(|_| self.wants_own_version())
+        {
+            return Err(Failure::not(
+                format!(
+                    "{} runs Swarmer {}, which is newer than this program ({VERSION})",
+                    newer.name, newer.version
+                ),
+                "Install the newer program on this machine. To go back to an older version, run `swarmer upgrade undo --deb FILE`.",
+            ));
+        }
+        let mut source = Source::new(&self.deb, self.release.as_deref())?;
+        let known = join_all(
+            status
+                .members
+                .iter()
+                .map(|member| architecture(connect, member)),
+        )
+        .await;
+        let likely = known
+            .iter()
+            .flatten()
+            .next()
+            .map_or(source.likely_architecture(), String::as_str)
+            .to_owned();
+        let mut choice = Choice::default();
+        for (member, architecture) in status.members.iter().zip(known) {
+            let package = Box::pin(source.package(architecture.as_ref().unwrap_or(&likely))).await;
+            let package = package.map_err(|failure| match failure {
+                Failure::Not { found, next } => {
+                    Failure::not(format!("{}: {found}", member.name), next)
+                }
+                other => other,
+            })?;
+            let same = choice
+                .packages
+                .iter()
+                .find(|(_, other)| other.bytes.as_ptr() == package.bytes.as_ptr());
+            let digest = same.map_or_else(
+                || digest_of(&package.bytes, Algorithm::Sha256),
+                |(digest, _)| digest.clone(),
+            );
+            choice.of_node.insert(member.id, digest.clone());
+            choice.packages.insert(digest, package);
+        }
+        Ok(Some(choice))
+    }
+}
+
+/// Agents before 0.4.0 do not report their architecture, but their engines do. If it stays unknown, apt still refuses
+/// a wrong package on that host.
+async fn architecture(connect: &Connect<'_>, member: &MemberSummary) -> Option<String> {
+    if let Some(reported) = member.report.get(facts::ARCHITECTURE) {
+        return Some(reported.clone());
+    }
+    let engine = connect
+        .client_at(member.address_of(|ports| ports.docker)?)
+        .ok()?;
+    let version: Value = connect::read(&engine.with_timeout(ANSWERS_WITHIN), "/version")
+        .await
+        .ok()?;
+    let architecture = version["Arch"].as_str()?;
+    ["amd64", "arm64"]
+        .contains(&architecture)
+        .then(|| architecture.to_owned())
+}
+
+/// The package for each node.
+#[derive(Default)]
+pub(super) struct Choice {
+    packages: BTreeMap<Digest, Package>,
+    of_node: BTreeMap<NodeId, Digest>,
+}
+
+impl Choice {
+    pub(super) fn first(&self) -> Option<Digest> {
+        self.packages.keys().next().cloned()
+    }
+
+    pub(super) fn contains(&self, digest: &Digest) -> bool {
+        self.packages.contains_key(digest)
+    }
+
+    pub(super) fn assign(&self, roll: &mut RollingUpgrade) {
+        roll.other_packages.clone_from(&self.of_node);
+        roll.other_packages
+            .retain(|_, digest| Some(&*digest) != roll.package.as_ref());
+    }
+
+    pub(super) async fn push(
+        &self,
+        connect: &Connect<'_>,
+        status: &ClusterStatus,
+    ) -> Result<(), Failure> {
+        for package in self.packages.values() {
+            Box::pin(push(connect, status, package)).await?;
+        }
+        Ok(())
+    }
 }
 
 /// Stores the package in the registry, under its file's name.
-pub(super) async fn push(
+async fn push(
     connect: &Connect<'_>,
     status: &ClusterStatus,
-    file: &Path,
+    package: &Package,
 ) -> Result<Digest, Failure> {
-    let package = Bytes::from(read(file)?);
+    let (file, package) = (Path::new(&package.name), &package.bytes);
     let mut failed = Failure::not(
         "cannot upload the package: no server with a registry is reachable",
         "",

@@ -14,13 +14,17 @@ pub(super) fn check_resume(
     roll: &RollingUpgrade,
     begins: Begins,
     wanted: &Wanted,
+    packages: Option<&package::Choice>,
 ) -> Result<(), Failure> {
     if roll.in_place && wanted.in_place.is_none() {
         return Err(unfinished_in_place());
     }
-    let package = wanted.deb.as_deref().map(package::digest).transpose()?;
-    let names_package = begins == Begins::Anything || package.is_some();
-    if roll.in_place == wanted.in_place.is_some() && (!names_package || package == roll.package) {
+    let is_same_package = match (packages, &roll.package) {
+        (Some(packages), Some(digest)) => packages.contains(digest),
+        (None, Some(_)) => begins != Begins::Anything,
+        (packages, None) => packages.is_none(),
+    };
+    if roll.in_place == wanted.in_place.is_some() && is_same_package {
         return Ok(());
     }
     Err(Failure::not(
@@ -70,7 +74,7 @@ pub(super) fn check_in_place(command: &str, status: &ClusterStatus) -> Result<()
             "--in-place requires Swarmer 0.3.0 or later on all servers, but an older version runs on {}",
             text::list(&old)
         ),
-        "upgrade the agents first, with `swarmer upgrade --deb FILE`",
+        "upgrade the agents first, with `swarmer upgrade --agents`",
     ))
 }
 

@@ -323,6 +323,7 @@ impl<'c> Orchestrator<'c> {
                 {
                     return Ok(Led::Waits(why.to_owned()));
                 }
+                let package = self.roll.other_packages.get(&member.id).unwrap_or(package);
                 let host = Host::new(self.connect, member, package)?;
                 Ok(host.step(&machine.step, took, self.options.joins).await)
             }

@@ -16,6 +16,7 @@ const LOOK: Duration = Duration::from_secs(1);
 
 pub async fn run(store: Arc<Store>, report: Arc<Report>, data_dir: PathBuf, shutdown: Shutdown) {
     report.set(facts::IPVS, has_ipvs().to_string());
+    report.set(facts::ARCHITECTURE, facts::own_architecture());
     let (mut leader, mut due) = (None, clock::now());
     loop {
         let leads = store.contact().leader;

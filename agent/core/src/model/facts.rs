@@ -2,6 +2,8 @@
 
 /// Of the server that sends alerts: the findings about failing targets, as JSON. Empty if there are none.
 pub const ALERT_FINDINGS: &str = "alert_findings";
+/// The CPU architecture of the node's agent, as Debian names it.
+pub const ARCHITECTURE: &str = "architecture";
 /// Unix seconds.
 pub const CERTIFICATE_EXPIRES: &str = "certificate_expires";
 /// The node's clock when it sent the report, in Unix milliseconds. The leader turns it into
@@ -26,6 +28,8 @@ pub const FIREWALL_ERROR: &str = "firewall_error";
 pub const IPVS: &str = "ipvs";
 /// The problems that the node has found on its host, as a JSON list of `plan::node_checks::Problem`.
 pub const HOST_PROBLEMS: &str = "host_problems";
+/// The node's MTU and the results of its overlay probes, as JSON of `plan::network::probes::ProbeReport`.
+pub const OVERLAY_PROBES: &str = "overlay_probes";
 /// Of the leader of a recovered cluster: the removed servers that still run their old state, as `s2,s3`.
 pub const FORMER_SERVERS: &str = "former_servers";
 /// The server on which the cluster was recovered without this server, which still has a quorum.
@@ -101,3 +105,15 @@ pub const BACKUP_HEALTH: &str = "backup_health";
 pub const OFFSITE_BACKUP: &str = "offsite_backup";
 /// Of servers: the findings about scheduled jobs, as `plan::jobs::report` writes them.
 pub const JOB_FINDINGS: &str = "job_findings";
+
+/// The architecture of this program, as Debian names it.
+#[must_use]
+pub fn own_architecture() -> &'static str {
+    match std::env::consts::ARCH {
+        "x86_64" => "amd64",
+        "aarch64" => "arm64",
+        "arm" => "armhf",
+        "x86" => "i386",
+        other => other,
+    }
+}

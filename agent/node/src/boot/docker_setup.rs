@@ -118,11 +118,7 @@ fn images(joined: &Joined<'_>, peers: Peers) -> Result<Images, AgentError> {
 
 /// By these names clients know the registry.
 fn registry_names(node: &LocalNode) -> [String; 3] {
-    [
-        format!("registry.service.{}.{}", node.dc, node.stack),
-        format!("registry.service.{}", node.stack),
-        format!("registry.service.{}", node.dc),
-    ]
+    swarmer_plan::node_checks::registry_names(node.stack.as_str(), node.dc.as_str())
 }
 
 /// A server's own certificate has the registry's names.

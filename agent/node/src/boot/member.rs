@@ -25,7 +25,7 @@ use super::raft_setup::{self, RaftServer};
 use super::run::{self, End};
 use super::termination::{self, TerminationWatcher};
 use super::{alert_setup, disk_setup, docker_setup, offsite_setup, recovery_setup, volume_setup};
-use crate::node_checks::NodeChecks;
+use crate::node_checks::{NodeChecks, OverlayProbes};
 use crate::proxy::ProxyLeave;
 use crate::services::{cloud_machine, sync};
 use crate::volumes::Host;
@@ -141,6 +141,10 @@ fn start_parts(
     tasks.spawn("machine facts", facts);
     if let Some(checks) = NodeChecks::new(&agent.config, node, &agent.store, &joined.report) {
         tasks.spawn("node checks", checks.run(shutdown.clone()));
+    }
+    let (store, engine) = (&agent.store, &agent.engine);
+    if let Some(probes) = OverlayProbes::new(&agent.config, node, store, engine, &joined.report) {
+        tasks.spawn("overlay probes", probes.run(shutdown.clone()));
     }
     tracing::info!(cluster = %joined.credentials.cluster, "this node is a member of the cluster");
     Ok(swarm)

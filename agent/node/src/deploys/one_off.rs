@@ -27,7 +27,7 @@ impl Deploys {
             let options = StackOptions {
                 copies: copy.map(|copy| (name.clone(), copy)).into_iter().collect(),
                 logins: login.into_iter().collect(),
-                overlay: super::overlay::defaults(&self.store.state(), self.node)?,
+                overlay: super::overlay::defaults(&self.store, self.node).await?,
                 ..StackOptions::default()
             };
             let names = BTreeSet::from([name.clone()]);

@@ -1,24 +1,27 @@
 //! Reads the defaults for the overlay networks that a deploy creates.
 
-use std::fs;
-use std::net::IpAddr;
-
+use swarmer_cluster::store::{Answer, Question, Store};
 use swarmer_core::model::NodeId;
-use swarmer_core::state::{RecordError, State};
+use swarmer_core::state::RecordError;
 use swarmer_plan::network::encryption::{ENCRYPTION, OverlayDefaults};
+use swarmer_plan::network::probes::smallest_mtu;
+
+use crate::docker::mtu_at;
 
 /// `node` is this node.
-pub(super) fn defaults(state: &State, node: NodeId) -> Result<OverlayDefaults, RecordError> {
+pub(super) async fn defaults(store: &Store, node: NodeId) -> Result<OverlayDefaults, RecordError> {
+    let reported = reported_mtu(store).await;
+    let state = store.state();
+    let own = state.member(node).and_then(|member| mtu_at(member.address));
     Ok(OverlayDefaults {
-        encrypted: ENCRYPTION.read_or_default(state)?.0.enabled,
-        host_mtu: state.member(node).and_then(|member| mtu_at(member.address)),
+        encrypted: ENCRYPTION.read_or_default(&state)?.0.enabled,
+        host_mtu: own.into_iter().chain(reported).min(),
     })
 }
 
-/// Returns the MTU of the interface that has this address.
-fn mtu_at(address: IpAddr) -> Option<u32> {
-    let interfaces = if_addrs::get_if_addrs().ok()?;
-    let interface = interfaces.iter().find(|one| one.ip() == address)?;
-    let mtu = fs::read_to_string(format!("/sys/class/net/{}/mtu", interface.name));
-    mtu.ok()?.trim().parse().ok()
+async fn reported_mtu(store: &Store) -> Option<u32> {
+    match store.leader().ok()?.ask(Question::Status).await {
+        Ok(Answer::Status(status)) => smallest_mtu(status.leases.iter().map(|lease| &lease.report)),
+        _ => None,
+    }
 }

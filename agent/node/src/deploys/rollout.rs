@@ -97,7 +97,7 @@ impl Deploys {
     async fn resume(&self, deploy: &Deploy, verdict: &Verdict) -> Result<Execution, DeployError> {
         let mut content = self.content(deploy).await?;
         content.options.may_continue = Some(self.is_still_mine(&content.stack.name, deploy.number));
-        content.options.overlay = super::overlay::defaults(&self.store.state(), self.node)?;
+        content.options.overlay = super::overlay::defaults(&self.store, self.node).await?;
         let mut goal = Goal::of(&content.stack, &content.options.skipped);
         goal.updated = deploy
             .changes

@@ -19,6 +19,7 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use serde_json::Value;
 use swarmer_core::proxy::protocol::PORT;
+use swarmer_plan::network::encryption::DEFAULT_MTU;
 use swarmer_plan::spec::latency::{Latency, MAX_EXTRA_TIME};
 use swarmer_plan::swarm::{
     Availability, EngineInfo, JoinOffer, LABEL, Networks, ReplicatedService, SwarmView,
@@ -358,8 +359,17 @@ impl Engine for LocalEngine {
             self.call(act, timeout, async |docker| {
                 docker.init_swarm(request).await
             })
-            .await
-            .map(drop)
+            .await?;
+            let mtu = super::mtu_at(advertise.ip()).filter(|mtu| !force && *mtu < DEFAULT_MTU);
+            if let Some(mtu) = mtu
+                && let Err(error) = self.fit_ingress(mtu).await
+            {
+                tracing::warn!(
+                    mtu,
+                    "cannot give the network ingress this host's MTU: {error}"
+                );
+            }
+            Ok(())
         })
     }
 

@@ -45,6 +45,7 @@ pub use engine::{Engine, NodeChange};
 pub use error::EngineError;
 pub use inventory::Inventory;
 pub use local::LocalEngine;
+pub use networks::mtu_at;
 pub use pinned::VolumeUser;
 pub use proxy::{Admit, EngineProxy};
 pub use sequence::{Outdated, in_sequence};

@@ -2,18 +2,36 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::time::Duration;
 
 use ipnet::Ipv4Net;
 use serde_json::{Value, json};
+use swarmer_plan::network::encryption::{MTU, mtu_of};
 use swarmer_plan::network::firewall::Observation;
 use swarmer_plan::spec::json::items;
-use swarmer_runtime::http_client::escape;
+use swarmer_runtime::http_client::{Request, escape};
+use swarmer_runtime::task::clock;
 use swarmer_runtime::task_network::GATEWAY_BRIDGE;
 
 use super::engine::Engine as _;
 use super::error::EngineError;
 use super::local::LocalEngine;
 use super::stacks::files::text;
+
+const RECREATED_WITHIN: Duration = Duration::from_secs(30);
+const RETRY: Duration = Duration::from_millis(200);
+
+/// Returns the MTU of the interface that has this address.
+#[must_use]
+pub fn mtu_at(address: IpAddr) -> Option<u32> {
+    let interfaces = if_addrs::get_if_addrs().ok()?;
+    let interface = interfaces.iter().find(|one| one.ip() == address)?;
+    let mtu = std::fs::read_to_string(format!(
+        "/sys/class/net/{}/mtu",
+        interface.name.split(':').next()?
+    ));
+    mtu.ok()?.trim().parse().ok()
+}
 
 impl LocalEngine {
     /// Returns the names and subnets of the Swarm's networks. Only managers know them all.
@@ -31,11 +49,7 @@ impl LocalEngine {
         };
         let message = error.to_string();
         let observation = if message.contains("Worker nodes") {
-            let filter = escape(&json!({ "driver": ["overlay"] }).to_string());
-            let path = format!("/networks?filters={filter}");
-            self.get("network ls", &path)
-                .await
-                .map(Observation::Networks)
+            self.overlay_networks().await.map(Observation::Networks)
         } else if error.is_not_running() || message.contains("docker swarm init") {
             Err(error)
         } else {
@@ -50,6 +64,39 @@ impl LocalEngine {
         let swarm = self.get("swarm inspect", "/swarm").await.ok()?;
         let port = u16::try_from(swarm["DataPathPort"].as_u64()?).ok()?;
         (port != 0).then_some(port)
+    }
+
+    /// A manager lists all overlay networks, and a worker those that its containers use.
+    pub(crate) async fn overlay_networks(&self) -> Result<Value, EngineError> {
+        let filter = escape(&json!({ "driver": ["overlay"] }).to_string());
+        self.get("network ls", &format!("/networks?filters={filter}"))
+            .await
+    }
+
+    /// Recreates the network ingress if its MTU is larger than `mtu`. Docker creates it with 1500, and cannot change
+    /// it. Call this only for a Swarm that has just been created. Docker refuses it if a service uses the network.
+    pub async fn fit_ingress(&self, mtu: u32) -> Result<(), EngineError> {
+        let networks = self.overlay_networks().await?;
+        let is_too_large = |one: &&Value| one["Ingress"] == true && mtu_of(one) > mtu;
+        let Some(old) = items(&networks).find(is_too_large) else {
+            return Ok(());
+        };
+        let path = format!("/networks/{}", text(&old["Id"]));
+        self.ask("network rm", Request::delete(&path)).await?;
+        let new = json!({
+            "Name": old["Name"], "Driver": "overlay", "Ingress": true,
+            "IPAM": { "Config": old["IPAM"]["Config"] }, "Options": { MTU: mtu.to_string() },
+        });
+        // Docker removes the old network in the background, and refuses a new one until then.
+        let begun = clock::now();
+        loop {
+            match self.post("network create", "/networks/create", &new).await {
+                Err(_) if clock::now() - begun < RECREATED_WITHIN => {
+                    tokio::time::sleep(RETRY).await
+                }
+                created => return created.map(drop),
+            }
+        }
     }
 
     /// The containers' addresses on [`GATEWAY_BRIDGE`], by container ID.

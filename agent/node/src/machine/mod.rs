@@ -2,6 +2,6 @@
 
 pub(crate) mod boot_status;
 pub mod log;
-pub(crate) mod package;
+pub mod package;
 pub(crate) mod stop;
 pub(crate) mod systemd;

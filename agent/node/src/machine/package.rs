@@ -47,6 +47,12 @@ pub(crate) enum PackageError {
     Registry(#[from] io::Error),
 }
 
+/// Whether this machine was created from Swarmer's image.
+#[must_use]
+pub fn is_machine_image() -> bool {
+    Path::new(IMAGE).exists()
+}
+
 /// Whether the file of the running program was replaced or deleted since the agent started.
 pub(crate) fn program_was_replaced() -> bool {
     let program = std::fs::read_link("/proc/self/exe");
@@ -60,7 +66,7 @@ impl Package {
 
     /// Downloads the package and starts its installation. The new agent must be healthy within `seconds`.
     pub(crate) async fn install(&self, digest: &Digest, seconds: u64) -> Result<(), PackageError> {
-        if Path::new(IMAGE).exists() {
+        if is_machine_image() {
             return Err(PackageError::IsImage);
         }
         if !Path::new(INSTALLER).exists() {

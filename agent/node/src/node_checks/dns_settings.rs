@@ -3,8 +3,7 @@
 use std::fs;
 use std::time::SystemTime;
 
-use swarmer_plan::node_checks::resolved::RESOLVED_DROP_IN;
-use swarmer_plan::node_checks::{self, EngineDns, config_file};
+use swarmer_plan::node_checks::{EngineDns, config_file};
 
 const PID_FILE: &str = "/run/docker.pid";
 
@@ -47,22 +46,6 @@ pub(crate) fn read_engine_settings<T>(read: impl FnOnce(&[&str], &str) -> T) -> 
         arguments.clear();
     }
     read(&arguments, &text(config_file(&arguments)))
-}
-
-/// Whether the agent can be added to the host's systemd-resolved.
-pub(super) fn uses_resolved() -> bool {
-    let drop_ins = fs::read_dir("/etc/systemd/resolved.conf.d")
-        .into_iter()
-        .flatten()
-        .flatten();
-    let mut files: Vec<String> = drop_ins
-        .map(|file| file.path().display().to_string())
-        .collect();
-    files.retain(|path| path.ends_with(".conf") && path != RESOLVED_DROP_IN);
-    files.sort();
-    files.insert(0, "/etc/systemd/resolved.conf".to_owned());
-    let texts: Vec<String> = files.iter().map(|path| text(path)).collect();
-    node_checks::uses_resolved(&resolv_conf(), &texts.join("\n"))
 }
 
 fn resolv_conf() -> String {

@@ -4,6 +4,7 @@
 //! A round starts no container and does not call the Docker Engine.
 
 mod dns_settings;
+mod overlay;
 mod probes;
 
 use std::collections::BTreeSet;
@@ -15,6 +16,8 @@ use std::time::Duration;
 use dns_settings::EngineDnsReader;
 pub(crate) use dns_settings::{engine_start, read_engine_settings};
 use futures_util::future::join_all;
+pub(crate) use overlay::OverlayProbes;
+pub use probes::server_resolves;
 use swarmer_cluster::local_node::LocalNode;
 use swarmer_cluster::store::Store;
 use swarmer_cluster::store::report::Report;
@@ -83,7 +86,7 @@ impl NodeChecks {
     /// Whether the agent's own DNS knows `name`. Otherwise a failed lookup says nothing about the host.
     async fn agent_resolves(&self, name: &str) -> bool {
         let agent = SocketAddr::new(self.node.address, self.node.ports.dns);
-        probes::server_resolves(agent, name).await
+        server_resolves(agent, name).await
     }
 
     async fn host_dns(&self) -> Option<Problem> {
@@ -91,8 +94,8 @@ impl NodeChecks {
         let fails = self.has_registry
             && !probes::host_resolves(&name).await
             && self.agent_resolves(&name).await;
-        fails.then(|| Problem::HostDns {
-            uses_resolved: dns_settings::uses_resolved(),
+        fails.then_some(Problem::HostDns {
+            uses_resolved: false,
         })
     }
 
@@ -135,7 +138,7 @@ impl NodeChecks {
             self.node.name, self.node.dc, self.node.stack
         );
         let resolves = match found.server.filter(|server| !server.is_loopback()) {
-            Some(server) => probes::server_resolves(SocketAddr::new(server, DNS_PORT), &name).await,
+            Some(server) => server_resolves(SocketAddr::new(server, DNS_PORT), &name).await,
             None => false,
         };
         let is_local = |server: Ipv4Addr| {

@@ -29,7 +29,7 @@ pub(super) async fn host_resolves(name: &str) -> bool {
 }
 
 /// Whether the DNS server at `server` has an address for `name`.
-pub(super) async fn server_resolves(server: SocketAddr, name: &str) -> bool {
+pub async fn server_resolves(server: SocketAddr, name: &str) -> bool {
     for kind in [RecordType::A, RecordType::AAAA] {
         match timeout(TIMEOUT, ask(server, name, kind)).await {
             Ok(Ok(answer)) if answer.answers.is_empty() => {}

@@ -1,6 +1,7 @@
 //! Reads and verifies everything that a restore needs, before anything is changed.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use swarmer_cluster::membership::new_cluster::JOIN_KEY;
@@ -111,6 +112,18 @@ impl Download {
     }
 
     /// The state in the backup, with the former members.
+    /// The certificate of the cluster's CA, in PEM.
+    #[must_use]
+    pub fn ca(&self) -> &str {
+        &self.contents.secrets.authority.cert_pem
+    }
+
+    /// The address of the manager whose Swarm state is in the backup.
+    #[must_use]
+    pub fn former_manager(&self) -> Option<SocketAddr> {
+        self.swarm.as_ref()?.manager.parse().ok()
+    }
+
     #[must_use]
     pub fn state(&self) -> &State {
         &self.contents.state

@@ -89,10 +89,7 @@ pub async fn install(
             .map(|token| (token.role(), token.expose()))
             .collect(),
         swarm_node: swarm.node.clone(),
-        former_manager: download
-            .swarm
-            .as_ref()
-            .and_then(|swarm| swarm.manager.parse().ok()),
+        former_manager: download.former_manager(),
         stopped: swarm.stopped.clone(),
         volumes: awaited_volumes(&volumes, &awaited),
         warnings: download.warnings(),

@@ -55,6 +55,14 @@ impl Installed {
         Ok(bytes.map(|bytes| FORMAT.decode(&bytes)).transpose()?)
     }
 
+    /// Whether a restore has begun to change this machine, and has not ended.
+    #[must_use]
+    pub fn is_unfinished(data_dir: &Path) -> bool {
+        [RESTORING, FILE]
+            .iter()
+            .any(|name| data_dir.join(name).exists())
+    }
+
     pub(super) fn save(&self, data_dir: &Path) -> Result {
         Ok(disk::replace(
             &data_dir.join(FILE),

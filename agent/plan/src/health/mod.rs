@@ -14,6 +14,7 @@ mod lost_volumes;
 mod machines;
 mod node_checks;
 mod offsite;
+mod overlay;
 mod pinned;
 mod proxy;
 mod routes;
@@ -48,6 +49,7 @@ pub fn findings(status: &ClusterStatus) -> Vec<Finding> {
     findings.extend(disks::findings(status));
     findings.extend(swarm::findings(status));
     findings.extend(node_checks::findings(status));
+    findings.extend(overlay::findings(status));
     findings.extend(images::findings(status));
     let mut symptoms = swarm::missing_tasks(status);
     symptoms.extend(exits::findings(status, &symptoms));

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use swarmer_core::model::{ClusterStatus, Finding, MemberSummary, NodeId, facts, is_alive, list};
 
 use crate::codes;
-use crate::node_checks::{Bridge, DnsSource, EngineDns, Firewall, Port, Problem};
+use crate::node_checks::{Bridge, DnsSource, EngineDns, Firewall, Port, Problem, registry_names};
 use crate::spec::swarm::EngineRole;
 
 /// A fix lists at most this many addresses. In a larger cluster it has a placeholder for the nodes' network.
@@ -52,7 +52,7 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
     findings
 }
 
-fn is_in_swarm(node: &MemberSummary) -> bool {
+pub(super) fn is_in_swarm(node: &MemberSummary) -> bool {
     let role = EngineRole::reported(&node.report);
     !matches!(role, None | Some(EngineRole::Off | EngineRole::Left))
 }
@@ -60,7 +60,7 @@ fn is_in_swarm(node: &MemberSummary) -> bool {
 fn dns(status: &ClusterStatus, node: &MemberSummary, problem: &Problem) -> Option<Finding> {
     let name = &node.name;
     Some(match *problem {
-        Problem::HostDns { uses_resolved } => host_dns(status, node, uses_resolved),
+        Problem::HostDns { .. } => host_dns(status, node),
         Problem::ContainerDns { found, agent } => container_dns(name, found, agent),
         Problem::NotListening { address } => Finding::warns(
             codes::NODE_DNS_NOT_LISTENING,
@@ -74,40 +74,13 @@ fn dns(status: &ClusterStatus, node: &MemberSummary, problem: &Problem) -> Optio
     })
 }
 
-fn host_dns(status: &ClusterStatus, node: &MemberSummary, uses_resolved: bool) -> Finding {
-    let (name, zone) = (&node.name, format!("{}.{}", status.dc, status.stack));
-    let next = match (uses_resolved, node.ports.dns) {
-        (true, port) => {
-            let routed = format!("{zone} ~service.{} ~service.{}", status.stack, status.dc);
-            let port = if port == 53 {
-                String::new()
-            } else {
-                format!(":{port}")
-            };
-            format!(
-                "Run this on {name}: `mkdir -p /etc/systemd/resolved.conf.d && \
-                 printf '[Resolve]\\nDNS=127.0.0.1{port}\\nDomains=~{routed}\\n' >/etc/systemd/resolved.conf.d/swarmer.conf && \
-                 systemctl restart systemd-resolved`"
-            )
-        }
-        (false, 53) => format!(
-            "Run `sed -i '1i nameserver 127.0.0.1' /etc/resolv.conf` on {name}. \
-             If NetworkManager, resolvconf or a DHCP client writes that file, add the server to that program's configuration."
-        ),
-        (false, port) => format!(
-            "On {name}, make the host's resolver forward {zone} to 127.0.0.1, port {port}. \
-             Or remove `dns.port` from swarmer.yaml, and add `nameserver 127.0.0.1` at the top of /etc/resolv.conf."
-        ),
-    };
-    let resolver = if uses_resolved {
-        "systemd-resolved"
-    } else {
-        "The host's resolver"
-    };
-    Finding::warns(codes::NODE_HOST_DNS_WRONG, name, format!("cannot resolve registry.service.{zone}"))
-        .evidence(format!("{resolver} does not forward the cluster's names to the agent."))
+fn host_dns(status: &ClusterStatus, node: &MemberSummary) -> Finding {
+    let (name, stack, dc) = (&node.name, &status.stack, &status.dc);
+    let line = format!("{} {}", node.address, registry_names(stack, dc).join(" "));
+    Finding::warns(codes::NODE_HOST_DNS_WRONG, name, format!("cannot resolve registry.service.{dc}.{stack}"))
+        .evidence("The name is not in /etc/hosts, and the host's resolver does not ask the agent.")
         .cost("Docker on this node cannot pull images from the cluster's registry, so tasks that need them do not start.")
-        .next(next)
+        .next(format!("Run this on {name}: `echo '{line}' >>/etc/hosts`"))
 }
 
 fn container_dns(name: &str, found: EngineDns, agent: IpAddr) -> Finding {
@@ -323,18 +296,12 @@ mod tests {
             agent,
         };
         let (firewall, bridge) = (Firewall::Ufw, Bridge::Default);
-        let cases: [(&[Problem], &str); 8] = [
-            (
-                &[Problem::HostDns {
-                    uses_resolved: true,
-                }],
-                r"DNS=127.0.0.1\nDomains=~dev.test ~service.test ~service.dev\n",
-            ),
+        let cases: [(&[Problem], &str); 7] = [
             (
                 &[Problem::HostDns {
                     uses_resolved: false,
                 }],
-                "1i nameserver 127.0.0.1",
+                "10.0.0.4 registry.service.dev.test registry.service.test registry.service.dev' >>/etc/hosts",
             ),
             (&[dns(DnsSource::ResolvConf)], r#""dns": ["172.18.0.1"]"#),
             (&[dns(DnsSource::Flag)], "`--dns 172.18.0.1`"),

@@ -1,8 +1,8 @@
-//! Decides whether a new overlay network gets Docker's IPsec encryption.
+//! Decides whether a new overlay network gets Docker's IPsec encryption, and which MTU it gets.
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use swarmer_core::model::{Member, Role};
+use swarmer_core::model::{Member, Role, list};
 use swarmer_core::state::Record;
 
 pub const ENCRYPTION: Record<Encryption> = Record::new("network/encryption");
@@ -10,9 +10,9 @@ pub const ENCRYPTION: Record<Encryption> = Record::new("network/encryption");
 /// Docker encrypts a network that has this option, whatever its value.
 const ENCRYPTED: &str = "encrypted";
 /// The MTU of the hosts' network. Docker subtracts the VXLAN and ESP headers from it.
-const MTU: &str = "com.docker.network.driver.mtu";
+pub const MTU: &str = "com.docker.network.driver.mtu";
 /// The MTU that Docker assumes without the option.
-const DEFAULT_MTU: u32 = 1500;
+pub const DEFAULT_MTU: u32 = 1500;
 
 /// The cluster-wide setting. Without the record, encryption is off.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -21,10 +21,10 @@ pub struct Encryption {
 }
 
 /// The defaults for the overlay networks that a deploy creates.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OverlayDefaults {
     pub encrypted: bool,
-    /// The MTU of the interface that connects this node to the others.
+    /// The smallest MTU of the interfaces that connect the nodes.
     pub host_mtu: Option<u32>,
 }
 
@@ -33,22 +33,71 @@ impl OverlayDefaults {
     ///
     /// The defaults are not part of a stack's definition, so they never make a deploy report a change.
     pub fn apply(self, network: &mut Value) {
-        if !self.encrypted || network["Driver"] != "overlay" {
+        let mtu = self.host_mtu.filter(|mtu| *mtu < DEFAULT_MTU);
+        if network["Driver"] != "overlay" || !self.encrypted && mtu.is_none() {
             return;
         }
         let mut options = network["Options"].as_object().cloned().unwrap_or_default();
         let setting = options.get(ENCRYPTED).and_then(Value::as_str);
-        if setting.is_some_and(|text| text.eq_ignore_ascii_case("false")) {
+        if self.encrypted && setting.is_some_and(|text| text.eq_ignore_ascii_case("false")) {
             options.remove(ENCRYPTED);
-        } else {
+        } else if self.encrypted {
             options.entry(ENCRYPTED).or_insert_with(|| json!(""));
-            if let Some(mtu) = self.host_mtu.filter(|mtu| *mtu < DEFAULT_MTU) {
-                options.entry(MTU).or_insert_with(|| json!(mtu.to_string()));
-            }
+        }
+        if let Some(mtu) = mtu {
+            options.entry(MTU).or_insert_with(|| json!(mtu.to_string()));
         }
         network["Options"] = options.into();
     }
 }
+
+/// Whether a network, as Docker lists it, is encrypted.
+#[must_use]
+pub fn is_encrypted(network: &Value) -> bool {
+    network["Options"].get(ENCRYPTED).is_some()
+}
+
+/// The hosts' MTU that a network, as Docker lists it, was created for.
+#[must_use]
+pub fn mtu_of(network: &Value) -> u32 {
+    let option = network["Options"][MTU].as_str();
+    let option = option.and_then(|text| text.parse().ok());
+    option.filter(|mtu| *mtu > 0).unwrap_or(DEFAULT_MTU)
+}
+
+/// Explains which of these Docker Engines cannot exchange encrypted traffic. Each comes as its host and its version.
+///
+/// A few releases derive other IPsec security parameter indexes than all releases before and after them.
+#[must_use]
+pub fn incompatible_engines(engines: &[(&str, &str)]) -> Option<String> {
+    let differs = |version: &str| {
+        let numbers = version.split(|letter: char| !letter.is_ascii_digit());
+        let numbers: Vec<u32> = numbers.take(3).filter_map(|one| one.parse().ok()).collect();
+        matches!(
+            numbers[..],
+            [25, 0, 13 | 14] | [28, 2, 2] | [29, 0 | 1, _] | [29, 2, 0]
+        )
+    };
+    let known = engines.iter().filter(|(_, version)| !version.is_empty());
+    let (odd, usual): (Vec<_>, Vec<_>) = known.partition(|(_, version)| differs(version));
+    let name = |group: &[&(&str, &str)]| {
+        let each = group
+            .iter()
+            .map(|(host, version)| format!("{version} on {host}"));
+        let each: Vec<String> = each.collect();
+        list(&each.iter().map(String::as_str).collect::<Vec<_>>())
+    };
+    (!odd.is_empty() && !usual.is_empty()).then(|| {
+        format!(
+            "Docker {} cannot exchange encrypted traffic with Docker {}",
+            name(&odd),
+            name(&usual)
+        )
+    })
+}
+
+/// The fix for [`incompatible_engines`].
+pub const MATCH_ENGINES: &str = "Install the same version of Docker on all nodes, or replace 25.0.13, 25.0.14, 28.2.2 and 29.0.0 to 29.2.0 with 29.2.1 or later.";
 
 /// Returns a server that would ignore the setting, and create unencrypted networks when it executes a deploy.
 pub fn outdated_server<'m>(mut members: impl Iterator<Item = &'m Member>) -> Option<&'m Member> {
@@ -89,7 +138,8 @@ mod tests {
                 json!({ ENCRYPTED: "true" }),
                 json!({ ENCRYPTED: "true" }),
             ),
-            (1450, json!({ ENCRYPTED: "false" }), json!({})),
+            (1500, json!({ ENCRYPTED: "false" }), json!({})),
+            (1450, json!({ ENCRYPTED: "false" }), json!({ MTU: "1450" })),
         ] {
             assert_eq!(options(true, host_mtu, "overlay", &given), expected);
         }
@@ -99,6 +149,29 @@ mod tests {
     fn n3_other_drivers_and_clusters_without_the_record_are_unchanged() {
         assert_eq!(options(true, 1450, "macvlan", &json!({})), json!({}));
         let default = Encryption::default().enabled;
-        assert_eq!(options(default, 1450, "overlay", &Value::Null), Value::Null);
+        assert_eq!(options(default, 1500, "overlay", &Value::Null), Value::Null);
+    }
+
+    #[test]
+    fn an_unencrypted_network_gets_the_hosts_mtu_too() {
+        let network = json!({ "Options": options(false, 1280, "overlay", &Value::Null) });
+        assert_eq!((mtu_of(&network), is_encrypted(&network)), (1280, false));
+        assert_eq!(mtu_of(&json!({})), 1500);
+    }
+
+    #[test]
+    fn only_a_mix_of_the_two_kinds_of_engines_is_incompatible() {
+        for (one, other, is_incompatible) in [
+            ("29.1.3", "26.1.5+dfsg1", true),
+            ("29.2.0", "29.2.1", true),
+            ("28.2.2-0ubuntu1", "28.2.1", true),
+            ("25.0.14", "25.0.12", true),
+            ("29.1.3", "28.2.2", false),
+            ("29.10.0", "20.10.24", false),
+            ("29.1.3", "", false),
+        ] {
+            let found = incompatible_engines(&[("a", one), ("b", other)]);
+            assert_eq!(found.is_some(), is_incompatible, "{one} and {other}");
+        }
     }
 }

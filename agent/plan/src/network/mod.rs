@@ -1,8 +1,10 @@
-//! Protects the traffic between nodes: the members-only firewall and the encryption of overlay networks.
+//! Protects the traffic between nodes: the members-only firewall, and the encryption and the checks of
+//! overlay networks.
 
 pub mod encryption;
 pub mod esp;
 pub mod firewall;
+pub mod probes;
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;

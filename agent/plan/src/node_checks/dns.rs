@@ -5,8 +5,6 @@ use std::net::IpAddr;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::node_checks::resolved::has_global_servers;
-
 /// The address of systemd-resolved's stub resolver.
 const STUB: &str = "127.0.0.53";
 
@@ -61,13 +59,10 @@ pub fn config_file<'a>(arguments: &[&'a str]) -> &'a str {
     option(arguments, "--config-file").unwrap_or("/etc/docker/daemon.json")
 }
 
-/// Whether the host uses systemd-resolved, and the agent can be added to it. `resolved_conf` is the text of its
-/// configuration files.
+/// The names under which Docker pulls from the cluster's registry.
 #[must_use]
-pub fn uses_resolved(resolv_conf: &str, resolved_conf: &str) -> bool {
-    let is_in_use = nameservers(resolv_conf).any(|server| server == STUB)
-        || resolv_conf.contains("managed by man:systemd-resolved");
-    is_in_use && !has_global_servers(resolved_conf)
+pub fn registry_names(stack: &str, dc: &str) -> [String; 3] {
+    [&format!("{dc}.{stack}"), stack, dc].map(|zone| format!("registry.service.{zone}"))
 }
 
 fn nameservers(resolv_conf: &str) -> impl Iterator<Item = &str> {
@@ -135,19 +130,16 @@ mod tests {
     #[test]
     fn containers_inherit_the_first_resolver_that_is_not_on_loopback() {
         let behind_stub = "nameserver 127.0.0.1\nnameserver 10.0.2.3\n";
-        for (resolv_conf, server, is_resolved) in [
-            ("nameserver 127.0.0.53\noptions edns0\n", "10.0.2.3", true),
+        for (resolv_conf, server) in [
+            ("nameserver 127.0.0.53\noptions edns0\n", "10.0.2.3"),
             (
                 "# nameserver 1.1.1.1\nnameserver 127.0.0.1\nnameserver 9.9.9.9\n",
                 "9.9.9.9",
-                false,
             ),
-            ("nameserver 127.0.0.1\n", "none", false),
+            ("nameserver 127.0.0.1\n", "none"),
         ] {
             let found = EngineDns::inherited(resolv_conf, behind_stub);
             assert_eq!(found.server, server.parse().ok(), "{resolv_conf}");
-            assert_eq!(uses_resolved(resolv_conf, "#DNS="), is_resolved);
-            assert!(!uses_resolved(resolv_conf, "DNS=9.9.9.9"));
         }
     }
 }

@@ -3,8 +3,6 @@
 
 mod dns;
 mod iptables;
-pub mod resolved;
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::IpAddr;
@@ -14,7 +12,7 @@ use serde_json::Value;
 use swarmer_core::model::{Member, MemberStatus, NodeId, Role};
 
 pub(crate) use dns::options;
-pub use dns::{DnsSource, EngineDns, config_file, uses_resolved};
+pub use dns::{DnsSource, EngineDns, config_file, registry_names};
 pub use iptables::{Packet, Rules};
 
 /// A problem is reported once this many consecutive rounds have found it.
@@ -27,7 +25,7 @@ const NEIGHBOURS: usize = 2;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Problem {
-    /// The host does not resolve the registry's name, although the agent does.
+    /// The host does not resolve the registry's name, although the agent does. Only 0.3.0 reads the field.
     HostDns { uses_resolved: bool },
     /// Containers use a DNS server that does not know the cluster's names. They should use `agent`.
     ContainerDns { found: EngineDns, agent: IpAddr },

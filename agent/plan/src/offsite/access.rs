@@ -93,7 +93,7 @@ pub fn advice(
             "The bucket must not be part of the host name: write the address as s3:HOST/BUCKET/PATH"
         }
         Purpose::Restore if is_denied => {
-            "Export valid credentials, such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and keep them with `sudo -E`"
+            "Export valid credentials, such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and with sudo, keep them with `sudo --preserve-env=NAME,NAME`"
         }
         _ if is_denied && !has_credentials => {
             "No credentials were given: export them, and name them in `swarmer backup to URL --env NAMES`"
@@ -189,7 +189,7 @@ mod tests {
             (Backup, "s3:host/b", denied, "rejected"),
             (Backup, "s3:host/b", unknown, "rejected"),
             (Backup, "s3:host/b", missing, "is gone"),
-            (Restore, "s3:host/b", denied, "sudo -E"),
+            (Restore, "s3:host/b", denied, "--preserve-env="),
             (Restore, "s3:host/b", missing, "whole URL"),
             (Restore, "/mnt/prod", wrong, "64 digits"),
         ] {

@@ -44,6 +44,9 @@ pub struct RollingUpgrade {
     /// The agent's package in the cluster's registry, if the upgrade only installs that package.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub package: Option<Digest>,
+    /// The nodes that get another package, because they have another architecture. Versions before 0.4.0 drop it.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub other_packages: BTreeMap<NodeId, Digest>,
     /// Whether the machines stay, and the operator's command updates each of them.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub in_place: bool,

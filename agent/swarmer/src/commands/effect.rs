@@ -55,11 +55,14 @@ impl Effect {
         let has = |flag| matches!(matches.try_get_one(flag), Ok(Some(true)));
         let sets_level = path == "log-level" && matches.contains_id("filter");
         let sets_encryption = path == "swarm encryption" && matches.contains_id("setting");
+        let restores_hosts = path == "restore" && matches.contains_id("hosts");
         Self {
             changes_cluster: sets_level
                 || sets_encryption
                 || CHANGING.contains(&path.as_str()) && !has("dry_run"),
-            shows_progress: !WITHOUT_PROGRESS.contains(&path.as_str()) && !has("watch"),
+            shows_progress: !WITHOUT_PROGRESS.contains(&path.as_str())
+                && !has("watch")
+                && !restores_hosts,
         }
     }
 }

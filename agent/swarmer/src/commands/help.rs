@@ -114,8 +114,8 @@ const EXAMPLES: &[(&str, &[(&str, &str)])] = &[
         ("Check that the newest backup can be restored", "backup verify"),
     ]),
     ("restore", &[
-        ("Restore the newest backup, and enter the recovery key at a prompt", "restore s3:HOST/BUCKET/prod"),
-        ("Restore from a script", "restore s3:HOST/BUCKET/prod --key-file recovery.key --admin-network 10.0.0.0/24 --yes"),
+        ("Restore the newest backup on blank hosts, and enter the recovery key at a prompt", "restore s3:HOST/BUCKET/prod root@host1 root@host2 root@host3"),
+        ("Restore on this machine, from a script", "restore s3:HOST/BUCKET/prod --key-file recovery.key --admin-network 10.0.0.0/24 --yes"),
     ]),
     ("registry", &[
         ("List the tags of an image", "registry tags shop/web"),
@@ -180,7 +180,7 @@ const EXAMPLES: &[(&str, &[(&str, &str)])] = &[
     ]),
     ("upgrade", &[
         ("Replace every Vagrant machine with one from the new image", "upgrade --replace 'vagrant destroy -f {name} && vagrant up {name}'"),
-        ("Install a new package on every host", "upgrade --deb swarmer.deb"),
+        ("Install the version of this program on every host", "upgrade --agents"),
         ("Update and reboot every host", "upgrade --in-place 'ssh root@{address} \"apt-get -y upgrade && reboot\"'"),
     ]),
     ("token", &[

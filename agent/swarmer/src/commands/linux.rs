@@ -23,8 +23,8 @@ pub(super) enum LinuxCommand {
     },
     /// Run a demo cluster on this machine, with or without Docker
     Demo(demo::Arguments),
-    /// Restore a cluster from its off-site backup, on a fresh machine
-    Restore(restore::Arguments),
+    /// Restore a cluster from its off-site backup, on blank hosts or on this machine
+    Restore(Box<restore::Arguments>),
     /// Show the live status screen of this node
     Console(console::Arguments),
     /// Delay Docker's start until the agent confirms that this node's Swarm state is up to date
@@ -36,7 +36,7 @@ pub(super) enum LinuxCommand {
     /// Wait until this node's agent is healthy
     #[command(hide = true)]
     AgentWhole(package_unit::Arguments),
-    /// Inspect or change this host for `init`, `members add`, `join` and `uninstall`
+    /// Inspect or change this host for `init`, `members add`, `join`, `restore` and `uninstall`
     #[command(subcommand, hide = true)]
     Host(host::HostCommand),
 }

@@ -9,6 +9,7 @@ use swarmer_cli::client::connect::Common;
 use swarmer_cli::failure::Failure;
 
 use super::effect::Effect;
+use super::{complete, exit};
 
 const ON_A_NODE: &str = "Run it on a node. To create a cluster on Linux hosts from this machine, run `swarmer init root@HOST`.";
 
@@ -18,8 +19,8 @@ pub(super) enum LinuxCommand {
     Agent(Ignored),
     /// Run a demo cluster on this machine (needs Linux)
     Demo(Ignored),
-    /// Restore a cluster from its off-site backup (needs Linux)
-    Restore(Ignored),
+    /// Restore a cluster from its off-site backup, on blank hosts
+    Restore(Box<swarmer_cli::restore::Arguments>),
     /// Show the live status screen of a node (needs Linux)
     Console(Ignored),
     #[command(hide = true)]
@@ -45,7 +46,7 @@ impl LinuxCommand {
             Self::Demo(_) => ("demo", "Run it in a Linux virtual machine."),
             Self::Restore(_) => (
                 "restore",
-                "Run it on the host that becomes the cluster's first server.",
+                "Name blank Linux hosts after the URL, such as root@HOST.",
             ),
             Self::Console(_) => (
                 "console",
@@ -67,8 +68,15 @@ fn needs_linux(name: &str, next: &str) -> Failure {
     )
 }
 
-pub(super) fn run(command: LinuxCommand, _: Effect, _: &Common) -> ExitCode {
-    command.into_refusal().report()
+pub(super) fn run(command: LinuxCommand, effect: Effect, common: &Common) -> ExitCode {
+    match command {
+        LinuxCommand::Restore(arguments) if arguments.has_hosts() => {
+            exit(complete(effect, common, |connect| {
+                Box::pin(async move { arguments.over_ssh(connect.json()).await })
+            }))
+        }
+        other => other.into_refusal().report(),
+    }
 }
 
 pub(super) fn serve_proxy(_socket: &Path) -> ExitCode {

@@ -13,7 +13,9 @@ use super::record::{self, Record};
 use super::{apt, docker, files, program, report, resolver, ufw};
 
 pub(super) fn run(request: &Apply, runtime: &Runtime) -> Result<(), Failure> {
-    Config::parse(NODE_CONFIG, &request.setup.config).map_err(Failure::Config)?;
+    if request.changes.contains(&Change::StartAgent) {
+        Config::parse(NODE_CONFIG, &request.setup.config).map_err(Failure::Config)?;
+    }
     let _lock = record::lock(false)?;
     let mut record = Record::load()?;
     // The file tells `swarmer uninstall` that this host has something to take back.
@@ -39,8 +41,7 @@ pub(super) fn run(request: &Apply, runtime: &Runtime) -> Result<(), Failure> {
     }
     report::done()
 }
-
-fn make(
+pub(super) fn make(
     change: &Change,
     request: &Apply,
     runtime: &Runtime,
@@ -60,13 +61,13 @@ fn make(
         Change::ConfigureDocker(additions) => docker::add_settings(*additions, record),
         Change::InstallDocker => apt::install_docker().and_then(|()| docker::start(record)),
         Change::StartDocker => docker::start(record),
-        Change::InstallPackage { .. } => match &request.package {
-            Some(path) => apt::install_file(path),
-            None => Err(Failure::not(
-                "no package was sent to this host",
-                "Name one with --deb.",
-            )),
-        },
+        Change::InstallPackage { .. } => apt::install_file(&request.package),
+        Change::AddRegistry => {
+            let Setup {
+                address, stack, dc, ..
+            } = &request.setup;
+            resolver::add_registry(*address, stack, dc)
+        }
         Change::AllowDataRoot { path } => {
             let text = changes::data_root_drop_in(path);
             files::write(DATA_ROOT_DROP_IN, text.as_bytes(), 0o644)?;

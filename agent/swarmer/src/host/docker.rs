@@ -17,7 +17,7 @@ use super::record::{DaemonJsonEdit, Record};
 use super::{apt, files, program, report};
 
 const UNIT: &str = "docker.service";
-const SOCKET: &str = "/var/run/docker.sock";
+pub(super) const SOCKET: &str = "/var/run/docker.sock";
 const SEE_LOG: &str = "See `journalctl -u docker` on that host, and run this command again.";
 
 pub(super) fn inspect(runtime: &Runtime, record: &Record) -> Result<Docker, Failure> {

@@ -11,7 +11,8 @@ use swarmer_cli::hosts::changes::DATA_ROOT_DROP_IN;
 use swarmer_cli::hosts::daemon_json;
 use swarmer_cli::hosts::facts::{Address, Facts, Port, Socket, System};
 use swarmer_cli::hosts::host_dns::{PATH_UNIT, SERVICE_UNIT};
-use swarmer_plan::node_checks::resolved::RESOLVED_DROP_IN;
+use swarmer_cli::hosts::resolved::RESOLVED_DROP_IN;
+use swarmer_node::restore::Installed;
 use swarmer_runtime::disk::space;
 use swarmer_runtime::task::clock;
 use tokio::runtime::Runtime;
@@ -52,6 +53,8 @@ pub(super) fn facts(runtime: &Runtime) -> Result<Facts, Failure> {
         daemon_json: files::text(daemon_json::PATH)?,
         resolver: resolver::inspect(),
         firewall: ufw::inspect(),
+        iptables: program::output("iptables", &["-S"]).unwrap_or_default(),
+        is_restoring: Installed::is_unfinished(Path::new(DATA_DIR)),
         package: package.map(|(_, version)| version),
         missing_packages: missing_packages(),
         config: files::text(NODE_CONFIG)?,

@@ -1,16 +1,20 @@
-//! `swarmer host`: the part of `init`, `members add`, `join` and `uninstall` that runs on each host,
+//! `swarmer host`: the part of `init`, `members add`, `join`, `restore` and `uninstall` that runs on each host,
 //! as root. Input and output are lines of JSON, whose types are in `crate::hosts`.
 
 mod apply;
 mod apt;
+mod check;
 mod docker;
 mod files;
 mod inspect;
+mod ping;
+mod preparation;
 mod program;
 mod reachability;
 mod record;
 mod report;
 mod resolver;
+mod restore;
 mod ufw;
 mod undo;
 
@@ -19,7 +23,10 @@ use std::io::{self, BufRead as _};
 use clap::Subcommand;
 use serde::de::DeserializeOwned;
 use swarmer_cli::failure::Failure;
+use swarmer_runtime::task;
 use tokio::runtime::{Builder, Runtime};
+
+pub(crate) use self::preparation::Preparation;
 
 #[derive(Subcommand)]
 pub(crate) enum HostCommand {
@@ -37,6 +44,18 @@ pub(crate) enum HostCommand {
     Undo,
     /// Put the agent back into /etc/resolv.conf after another program has rewritten the file
     ResolvConf,
+    /// Put the registry into /etc/hosts, at the node's current address
+    RegistryHosts,
+    /// Create an overlay network for the checks, and remove it afterwards
+    Overlay,
+    /// Check the registry, DNS and the overlay network with a container
+    Check,
+    /// Describe an off-site backup
+    Backup,
+    /// Restore an off-site backup on this host
+    Restore,
+    /// End a restore
+    Restored,
 }
 
 pub(crate) fn run(command: &HostCommand) -> Result<(), Failure> {
@@ -51,7 +70,13 @@ pub(crate) fn run(command: &HostCommand) -> Result<(), Failure> {
         HostCommand::Esp => report::line(&crate::esp_probe::probe(&input()?)),
         HostCommand::Apply => apply::run(&input()?, &runtime()?),
         HostCommand::Undo => undo::run(&input()?, &runtime()?),
-        HostCommand::ResolvConf => resolver::add_agent(),
+        HostCommand::ResolvConf => resolver::repair(),
+        HostCommand::RegistryHosts => resolver::keep_registry(),
+        HostCommand::Overlay => check::hold_network(&input()?, &runtime()?),
+        HostCommand::Check => check::run(&input()?, &runtime()?),
+        HostCommand::Backup => task::block_on(&runtime()?, Box::pin(restore::describe(input()?))),
+        HostCommand::Restore => task::block_on(&runtime()?, Box::pin(restore::run(input()?))),
+        HostCommand::Restored => restore::finish(),
     }
 }
 

@@ -8,11 +8,11 @@ use serde::{Deserialize, Serialize};
 use swarmer_cli::failure::Failure;
 use swarmer_cli::hosts::daemon_json::Additions;
 use swarmer_cli::hosts::facts::Container;
+use swarmer_cli::hosts::protocol::LOCK;
 
 use super::{files, report};
 
 pub(super) const PATH: &str = "/etc/swarmer/host-changes.json";
-const LOCK: &str = "/run/swarmer-host.lock";
 const VERSION: u32 = 1;
 
 #[derive(Default, Serialize, Deserialize)]
@@ -61,7 +61,7 @@ impl Record {
     }
 }
 
-/// Waits until no other `apply` or `undo` runs. One keeps running after its connection is lost.
+/// Waits until no other `apply`, `undo` or `restore` runs.
 /// A dry run does not report the wait, because its steps are shown as the plan.
 pub(super) fn lock(is_dry_run: bool) -> Result<File, Failure> {
     let failed = |error| Failure::file("lock", LOCK, error);

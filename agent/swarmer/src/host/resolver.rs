@@ -1,14 +1,19 @@
 //! Makes the host's own programs ask the agent for the cluster's names, and takes that back.
 
+use std::net::IpAddr;
 use std::path::Path;
 
 use rustix::fs::{Access, access};
 use rustix::io::Errno;
+use swarmer_cli::client::connect::NODE_CONFIG;
 use swarmer_cli::failure::Failure;
+use swarmer_cli::hosts::etc_hosts;
 use swarmer_cli::hosts::facts::Resolver;
 use swarmer_cli::hosts::host_dns::{self, HostDns, PATH_UNIT, RESOLV_CONF, SERVICE_UNIT};
 use swarmer_cli::hosts::protocol::Setup;
-use swarmer_plan::node_checks::resolved::RESOLVED_DROP_IN;
+use swarmer_cli::hosts::resolved::RESOLVED_DROP_IN;
+use swarmer_core::config::Config;
+use swarmer_runtime::task::clock;
 
 use super::files;
 use super::program::{self, systemctl};
@@ -16,6 +21,9 @@ use super::program::{self, systemctl};
 const RESOLVED: &str = "systemd-resolved.service";
 const WATCHER: &str = "swarmer-resolv-conf.path";
 const WRITER: &str = "swarmer-resolv-conf.service";
+const HOSTS_WATCHER: &str = "swarmer-hosts.path";
+/// The times of the watcher's recent repairs of resolv.conf.
+const REPAIRS: &str = "/run/swarmer-resolv-conf.repairs";
 
 pub(super) fn inspect() -> Resolver {
     let nsswitch = files::lossy("/etc/nsswitch.conf");
@@ -24,6 +32,7 @@ pub(super) fn inspect() -> Resolver {
     let writable = access(RESOLV_CONF, Access::WRITE_OK);
     Resolver {
         resolv_conf: files::lossy(RESOLV_CONF),
+        hosts: files::lossy(etc_hosts::PATH),
         target: files::target(Path::new(RESOLV_CONF)).display().to_string(),
         resolved_conf: program::is_active(RESOLVED).then(resolved_conf),
         uses_nss_resolve: sources.any(|source| source == "resolve"),
@@ -55,8 +64,7 @@ pub(super) fn set_up(method: HostDns, setup: &Setup) -> Result<(), Failure> {
         HostDns::Resolved => systemctl(&["restart", RESOLVED]),
         HostDns::ResolvConf => systemctl(&["enable", WATCHER, WRITER])
             .and_then(|()| add_agent())
-            .and_then(|()| systemctl(&["start", WATCHER]))
-            .inspect(|()| start_dockers_resolver()),
+            .and_then(|()| systemctl(&["start", WATCHER])),
     };
     if done.is_err() {
         // With the files in place, the next run would take this change for finished.
@@ -65,29 +73,93 @@ pub(super) fn set_up(method: HostDns, setup: &Setup) -> Result<(), Failure> {
     done
 }
 
-/// An engine that was built with Go 1.19, such as Debian 12's, uses the resolv.conf of its start until 5 seconds
-/// after its first lookup. Without this lookup, which always fails, the first push or pull would fail instead.
-fn start_dockers_resolver() {
-    program::run("timeout", &["2", "docker", "pull", "swarmer.invalid/none"]);
+/// Runs whenever resolv.conf has changed.
+pub(super) fn repair() -> Result<(), Failure> {
+    let text = files::read(RESOLV_CONF)?.unwrap_or_default();
+    if host_dns::with_agent(&text) == text && !is_resolveds_file() {
+        return Ok(());
+    }
+    let earlier: Vec<u64> = serde_json::from_str(&files::lossy(REPAIRS)).unwrap_or_default();
+    let Some(repairs) = host_dns::next_repair(&earlier, clock::unix_millis() / 1000) else {
+        eprintln!(
+            "Another program keeps rewriting {RESOLV_CONF}, so the agent is not added again."
+        );
+        return Ok(());
+    };
+    files::write(REPAIRS, format!("{repairs:?}").as_bytes(), 0o644)?;
+    add_agent()
 }
 
-pub(super) fn add_agent() -> Result<(), Failure> {
-    rewrite(host_dns::with_agent)
+fn is_resolveds_file() -> bool {
+    files::target(Path::new(RESOLV_CONF)).starts_with(host_dns::RESOLVED_FILES)
 }
 
-fn rewrite(change: fn(&[u8]) -> Vec<u8>) -> Result<(), Failure> {
-    let before = files::read(RESOLV_CONF)?.unwrap_or_default();
+fn add_agent() -> Result<(), Failure> {
+    if !is_resolveds_file() {
+        return rewrite(RESOLV_CONF, host_dns::with_agent);
+    }
+    let link = std::fs::read_link(RESOLV_CONF)
+        .map_err(|error| Failure::file("read", RESOLV_CONF, error))?;
+    let text = host_dns::instead_of_link(&link.to_string_lossy(), &files::lossy(RESOLV_CONF));
+    text.map_or(Ok(()), |text| files::write(RESOLV_CONF, &text, 0o644))
+}
+
+fn remove_agent() -> Result<(), Failure> {
+    let text = files::lossy(RESOLV_CONF);
+    let Some(link) = host_dns::replaced_link(&text) else {
+        return rewrite(RESOLV_CONF, host_dns::without_agent);
+    };
+    let new = format!("{RESOLV_CONF}.swarmer");
+    files::remove(&new)?;
+    let restored =
+        std::os::unix::fs::symlink(link, &new).and_then(|()| std::fs::rename(&new, RESOLV_CONF));
+    restored.map_err(|error| Failure::file("restore", RESOLV_CONF, error))
+}
+
+fn rewrite(path: &str, change: impl FnOnce(&[u8]) -> Vec<u8>) -> Result<(), Failure> {
+    let before = files::read(path)?.unwrap_or_default();
     let after = change(&before);
     match after == before {
         true => Ok(()),
-        false => files::edit(RESOLV_CONF, &after),
+        false => files::edit(path, &after),
     }
 }
 
-/// Whether [`undo`] has anything to do.
+pub(super) fn add_registry(address: IpAddr, stack: &str, dc: &str) -> Result<(), Failure> {
+    rewrite(etc_hosts::PATH, |file| {
+        etc_hosts::with_registry(file, address, stack, dc)
+    })
+}
+
+/// Runs before the agent starts, and whenever /etc/hosts has changed. A wrong configuration is the agent's to report.
+pub(super) fn keep_registry() -> Result<(), Failure> {
+    let Ok(config) = Config::parse(NODE_CONFIG, &files::text(NODE_CONFIG)?.unwrap_or_default())
+    else {
+        return Ok(());
+    };
+    let interfaces = if_addrs::get_if_addrs().unwrap_or_default();
+    let own: Vec<_> = interfaces
+        .iter()
+        .map(|one| (one.name.clone(), one.ip()))
+        .collect();
+    match config.admin_network.pick(&own) {
+        _ if !config.registry.enabled => rewrite(etc_hosts::PATH, etc_hosts::without_registry),
+        Some(address) => add_registry(address, config.stack.as_str(), config.dc.as_str()),
+        None => Ok(()),
+    }
+}
+
+pub(super) fn remove_registry() -> Result<(), Failure> {
+    // A package before 0.4.0 has no such unit.
+    program::run("systemctl", &["stop", HOSTS_WATCHER]);
+    rewrite(etc_hosts::PATH, etc_hosts::without_registry)
+}
+
+/// Whether [`undo`] or [`remove_registry`] has anything to do.
 pub(super) fn is_set_up() -> bool {
     let own = [RESOLVED_DROP_IN, SERVICE_UNIT, PATH_UNIT];
-    own.iter().any(|path| Path::new(path).exists())
+    let hosts = files::lossy(etc_hosts::PATH).into_bytes();
+    own.iter().any(|path| Path::new(path).exists()) || etc_hosts::without_registry(&hosts) != hosts
 }
 
 pub(super) fn undo() -> Result<(), Failure> {
@@ -96,7 +168,7 @@ pub(super) fn undo() -> Result<(), Failure> {
             // An interrupted run may have left only one of the units.
             program::run("systemctl", &["disable", "--now", unit]);
         }
-        rewrite(host_dns::without_agent)?;
+        remove_agent()?;
         files::remove(PATH_UNIT)?;
         files::remove(SERVICE_UNIT)?;
         systemctl(&["daemon-reload"])?;

@@ -9,6 +9,7 @@ use swarmer_cli::hosts::changes::{DATA_ROOT_DROP_IN, restart_text};
 use swarmer_cli::hosts::facts::Container;
 use swarmer_cli::hosts::protocol::Undo;
 use swarmer_core::config::Config;
+use swarmer_plan::network::probes;
 use swarmer_runtime::task::{self, Chain};
 use tokio::runtime::Runtime;
 
@@ -94,7 +95,7 @@ impl Step {
 
     fn take(&self, runtime: &Runtime, record: &mut Record) -> Result<(), Failure> {
         match self {
-            Self::RestoreResolver => resolver::undo(),
+            Self::RestoreResolver => resolver::remove_registry().and_then(|()| resolver::undo()),
             Self::DeleteUfwRules(rules) => ufw::delete(rules),
             Self::RemoveAgent => remove_agent(runtime, record),
             Self::RestoreDaemonJson => docker::remove_settings(record),
@@ -149,7 +150,7 @@ fn remove_agent(runtime: &Runtime, record: &Record) -> Result<(), Failure> {
                 "Check `nft list tables` on that host, and run this command again.",
             )
         })?;
-        for table in ["swarmer-fence", "swarmer-forward"] {
+        for table in ["swarmer-fence", "swarmer-forward", probes::TABLE] {
             // Most hosts do not have these tables.
             program::run("nft", &["delete", "table", "inet", table]);
         }

@@ -1,7 +1,5 @@
 //! The life of a cluster after `swarmer init`: hosts are added, rebooted, updated and removed.
 
-use std::time::Duration;
-
 use anyhow::{Result, ensure};
 use harness::phases::Phases;
 use harness::systemd::{BootedMachine, OUTSIDE_NAME, Site, Trait};
@@ -24,7 +22,7 @@ END
 ";
 /// Prints what `swarmer uninstall` must put back.
 const SETTINGS: &str = "
-cat /etc/docker/daemon.json /etc/resolv.conf /etc/systemd/resolved.conf.d/* 2>/dev/null
+cat /etc/docker/daemon.json /etc/hosts /etc/resolv.conf /etc/systemd/resolved.conf.d/* 2>/dev/null
 readlink /etc/resolv.conf
 ufw status 2>/dev/null
 nft list tables | grep swarmer
@@ -44,7 +42,10 @@ fn hosts_are_added_rebooted_and_removed() -> Result<()> {
     let mut hosts = [
         site.boot("host1", &[Trait::SudoUser, Trait::Ufw])?,
         site.boot("host2", &[Trait::SudoUser, Trait::Resolved])?,
-        site.boot("host3", &[Trait::SudoUser])?,
+        site.boot(
+            "host3",
+            &[Trait::SudoUser, Trait::Resolved, Trait::GlobalDns],
+        )?,
         site.boot("host4", &[Trait::SudoUser, Trait::NoDocker])?,
     ];
     let result = run(&phases, &site, &mut hosts);
@@ -135,12 +136,8 @@ fn add_and_remove(site: &Site, servers: &[BootedMachine], spare: &mut BootedMach
         host.cut_power()
     })?;
     let add = "swarmer members add --yes spare --role worker";
-    secrets::watch(site, std::slice::from_ref(spare), add)?;
-    // The engine was started before /etc/resolv.conf was changed, and its first pull must already work.
-    wait::sleep(
-        "Debian 12's engine reads resolv.conf at most every 5 s",
-        Duration::from_secs(5),
-    );
+    let printed = secrets::watch(site, std::slice::from_ref(spare), add)?;
+    ensure!(!printed.contains("not checked"), "{printed}");
     spare.run(&format!("docker pull {}", names::shop_image(&servers[0])?))?;
     is_a_member(site, servers, spare)?;
 

@@ -2,3 +2,6 @@
 
 mod in_place;
 mod lifecycle;
+mod notes;
+mod restore;
+mod upgrade;

@@ -86,3 +86,24 @@ pub(crate) fn host_dies_half_way(
     Site::wait_for(host)?;
     Ok(printed)
 }
+
+/// As on Oracle's images, the host rejects everything but SSH. The printed commands are all that it needs.
+pub(super) fn iptables_rules_are_printed(
+    site: &Site,
+    host: &BootedMachine,
+    init: &str,
+) -> Result<()> {
+    host.run(
+        "set -e; iptables -A INPUT -m state --state RELATED,ESTABLISHED -j ACCEPT; iptables -A INPUT -i lo -j ACCEPT
+         iptables -A INPUT -p tcp --dport 22 -j ACCEPT; iptables -A INPUT -j REJECT",
+    )?;
+    let printed = site.fails(init)?;
+    ensure_contains(&printed, &["iptables rules drop", "Nothing was changed."])?;
+    for command in printed
+        .lines()
+        .filter(|line| line.trim().starts_with("iptables "))
+    {
+        host.run(command)?;
+    }
+    Ok(())
+}

@@ -8,7 +8,7 @@ use harness::systemd::{BootedMachine, Site, Trait};
 use harness::wait;
 use serde_json::{Value, json};
 
-use super::{INIT, ensure_contains, failures, names, ports, secrets};
+use super::{INIT, ensure_contains, failures, names, overlay, ports, secrets};
 
 const HOSTS: &str = "root@host1 root@host2 admin@host3";
 /// Starts a container without a restart policy, which a restart of Docker would leave stopped.
@@ -36,11 +36,13 @@ fn init_and_up_lead_from_blank_machines_to_https() -> Result<()> {
     let phases = Phases::of("three rented hosts become a cluster that serves a shop");
     let site = Site::new()?;
     let mut hosts = [
-        site.boot("host1", &[Trait::Resolved])?,
-        site.boot("host2", &[])?,
-        site.boot("host3", &[Trait::SudoUser])?,
+        site.boot("host1", &[Trait::Resolved, Trait::GlobalDns])?,
+        site.boot("host2", &[Trait::Rewriter])?,
+        site.boot("host3", &[Trait::SudoUser, Trait::Resolved])?,
     ];
-    let result = set_up(&phases, &site, &mut hosts).and_then(|()| inspect(&phases, &site, &hosts));
+    let result = set_up(&phases, &site, &mut hosts)
+        .and_then(|()| inspect(&phases, &site, &hosts))
+        .and_then(|()| disturb(&phases, &site, &mut hosts));
     phases.phase("the test has ended");
     super::with_journals(result, &hosts)
 }
@@ -63,11 +65,28 @@ fn set_up(phases: &Phases, site: &Site, hosts: &mut [BootedMachine]) -> Result<(
             failures::host_dies_half_way(site, &mut hosts[2], &init, BootedMachine::cut_power)?;
         secrets::ensure_no_token("the output", &printed)?;
         hosts[2].run(HARDENED)?;
-        phases.phase("the same command finishes the cluster");
+        phases.phase("a host with plain iptables gets all its rules, and the same command finishes the cluster");
+        failures::iptables_rules_are_printed(site, &hosts[2], &init)?;
+        overlay::lower_the_mtu(site, &hosts[2])?;
+        overlay::provider_drops(
+            site,
+            &[format!("ip daddr {} tcp dport 443", hosts[1].address())],
+        )?;
         let printed = secrets::watch(site, hosts, &init)?;
-        ensure_contains(&printed, &["is healthy", "Logged in"])?;
+        ensure_contains(
+            &printed,
+            &[
+                "is healthy",
+                "Logged in",
+                "cannot reach root@host2 on these TCP ports: 443\n",
+            ],
+        )?;
+        ensure!(printed.matches("cannot reach").count() == 1, "{printed}");
+        overlay::provider_drops(site, &[])?;
         phases.phase("swarmer up builds the shop, and all servers serve it over HTTPS");
         super::deploy_shop(site)?;
+        overlay::networks_fit(hosts)?;
+        overlay::add_an_encrypted_network(&hosts[0])?;
         super::wait_for_shop(site, hosts)
     });
     served?;
@@ -80,6 +99,9 @@ fn set_up(phases: &Phases, site: &Site, hosts: &mut [BootedMachine]) -> Result<(
 
 fn inspect(phases: &Phases, site: &Site, hosts: &[BootedMachine]) -> Result<()> {
     phases.phase("names resolve, and only members reach the members-only ports");
+    names::host_resolves_nodes(&hosts[0])?;
+    names::host_resolves_nodes(&hosts[2])?;
+    hosts[2].run("iptables -F INPUT")?;
     thread::scope(|scope| {
         let members = hosts.iter().cycle().skip(1);
         let checks: Vec<_> = (hosts.iter().zip(members))
@@ -106,6 +128,17 @@ fn inspect(phases: &Phases, site: &Site, hosts: &[BootedMachine]) -> Result<()> 
     ensure!(running.trim() == "true", "the container has stopped");
     secrets::none_is_left_behind(site, hosts)?;
     super::show(site, "swarmer status --wait-healthy --timeout 60s").map(drop)
+}
+
+fn disturb(phases: &Phases, site: &Site, hosts: &mut [BootedMachine]) -> Result<()> {
+    phases.phase("blocked VXLAN, blocked ESP and a narrow path are one finding each");
+    overlay::faults_are_named(site, hosts, &format!("{INIT} {HOSTS}"))?;
+    hosts.iter().try_for_each(names::no_lookup_has_failed)?;
+    phases.phase("a pull survives the loss of a server and a new /etc/hosts");
+    let image = names::shop_image(&hosts[0])?;
+    site.unplug(&hosts[0])?;
+    hosts[0].cut_power()?;
+    names::pull_survives_a_new_hosts_file(&hosts[1], &image)
 }
 
 fn inspect_host(

@@ -5,6 +5,7 @@ pub(crate) mod failures;
 pub(crate) mod firewall;
 mod first_cluster;
 pub(crate) mod names;
+mod overlay;
 pub(crate) mod ports;
 pub(crate) mod secrets;
 

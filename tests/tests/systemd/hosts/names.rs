@@ -13,10 +13,10 @@ pub(crate) fn shop_image(server: &BootedMachine) -> Result<String> {
     Ok(server.run(inspect)?.trim().to_owned())
 }
 
-/// The host pulls the shop's image from the cluster's registry, and runs it on Docker's default bridge.
+/// The host finds the registry at its own address, pulls the shop's image from it, and runs it on Docker's default bridge.
 pub(crate) fn resolve_on(host: &BootedMachine, servers: &[BootedMachine]) -> Result<()> {
     let image = shop_image(&servers[0])?;
-    check(host.name(), servers, |name| {
+    check(host.name(), std::slice::from_ref(host), |name| {
         host.run(&format!("getent ahostsv4 {name}"))
     })?;
     check(
@@ -60,4 +60,33 @@ fn check(
         ensure!(servers.iter().any(is_found), "{REGISTRY} is {found}");
         Ok(())
     })
+}
+
+/// The host's own programs resolve the names that only the agent knows.
+pub(crate) fn host_resolves_nodes(host: &BootedMachine) -> Result<()> {
+    let lookup = "getent hosts host1.node.dc1.swarmer";
+    host.eventually("the host resolves a node's name", lookup)
+        .map(drop)
+}
+
+/// Docker has never failed to look up the registry, and no file of systemd-resolved was edited.
+pub(super) fn no_lookup_has_failed(host: &BootedMachine) -> Result<()> {
+    let log = host
+        .run("journalctl -u docker -o cat; cat /run/systemd/resolve/*.conf 2>/dev/null || true")?;
+    let wrong = log
+        .lines()
+        .find(|line| line.contains("lookup registry.") || line.contains("Swarmer keeps"));
+    ensure!(wrong.is_none(), "on {}: {wrong:?}", host.name());
+    Ok(())
+}
+
+/// cloud-init and configuration management rewrite /etc/hosts.
+pub(super) fn pull_survives_a_new_hosts_file(host: &BootedMachine, image: &str) -> Result<()> {
+    host.run("echo 127.0.0.1 localhost >/etc/hosts")?;
+    host.eventually(
+        "the registry is back in /etc/hosts",
+        &format!("grep {REGISTRY} /etc/hosts"),
+    )?;
+    host.eventually("the host pulls", &format!("docker pull {image}"))
+        .map(drop)
 }

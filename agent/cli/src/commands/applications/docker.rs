@@ -22,6 +22,7 @@ use swarmer_runtime::http_client::{AgentClient, ClientError, Request};
 const DOCKER: &str = "docker";
 /// For one engine's answer to a ping.
 const TIMEOUT: Duration = Duration::from_secs(5);
+const DIRECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Docker's commands that change nothing, also as the second word: `service ls`.
 const READ_ONLY: [&str; 14] = [
@@ -122,6 +123,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     }
     let engines = engines(arguments, &connect, &files).await?;
     let engine = first_that_answers(&engines, &files, cluster).await?;
+    check_direct_route(engine.at).await?;
     let host = format!("tcp://{}", engine.at);
     let directory = std::path::absolute(files.directory())
         .map_err(|error| Failure::file("find", files.directory().display(), error))?;
@@ -138,6 +140,22 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     progress::hide();
     // exec: signals, terminal and exit code are docker's own.
     Err(Failure::file("run", DOCKER, command.exec()))
+}
+
+/// Docker checks the node's certificate against the address that it connects to, so it cannot use an outside address.
+async fn check_direct_route(own: SocketAddr) -> Result<(), Failure> {
+    let outside = swarmer_runtime::nat::outside(own);
+    let direct = tokio::time::timeout(DIRECT_TIMEOUT, tokio::net::TcpStream::connect(own));
+    if outside == own || matches!(direct.await, Ok(Ok(_))) {
+        return Ok(());
+    }
+    Err(Failure::not(
+        format!(
+            "the docker command cannot reach {own}, because the node is behind NAT at {}",
+            outside.ip()
+        ),
+        "Connect to the nodes' network with a VPN, or run docker on a node. `swarmer ps`, `logs` and `exec` work from here.",
+    ))
 }
 
 fn program() -> Result<PathBuf, Failure> {

@@ -63,6 +63,7 @@ impl RollingUpgrade {
             driver,
             accepted: wishes.accepted.clone(),
             package: wishes.package.clone(),
+            other_packages: BTreeMap::new(),
             in_place: wishes.in_place,
             local_node: None,
             now: String::new(),

@@ -26,7 +26,7 @@ use crate::client::engines::Engine;
 use crate::failure::Failure;
 use crate::terminal::output;
 
-const INSTALL: &str = "Install the Docker CLI and buildx: `apt install docker-cli docker-buildx` on Debian 13, `docker.io` on Debian 12, `docker.io docker-buildx` on Ubuntu, or `docker-ce-cli docker-buildx-plugin` from Docker's repository.";
+const INSTALL: &str = "Install the Docker CLI and buildx: `apt install docker-cli docker-buildx` on Debian 13, `docker.io` on Debian 12, `docker.io docker-buildx` on Ubuntu, or `docker-ce-cli docker-buildx-plugin` from Docker's repository. On macOS, install Docker Desktop, or run `brew install docker docker-buildx`.";
 /// From this version on, the Docker CLI needs the buildx plugin to use BuildKit.
 const NEEDS_BUILDX: u32 = 23;
 /// Linux limits an environment variable to 128 KiB.
@@ -49,10 +49,7 @@ impl DockerCli {
             let found = format!("cannot run the docker command, which builds need: {error}");
             Failure::not(found, INSTALL)
         })?;
-        let version = String::from_utf8_lossy(&version.stdout);
-        let mut numbers = version.split([' ', '.']).map(str::parse::<u32>);
-        let major = numbers.find_map(Result::ok);
-        let has_buildx = major.is_none_or(|major| major >= NEEDS_BUILDX);
+        let has_buildx = needs_buildx(&String::from_utf8_lossy(&version.stdout))?;
         if has_buildx && !succeeds(&["buildx", "version"]).await {
             let found =
                 "Docker's buildx plugin, which builds need, is not installed on this machine";
@@ -142,16 +139,30 @@ impl DockerCli {
             "DOCKER_TLS",
             "DOCKER_TLS_VERIFY",
             "DOCKER_CERT_PATH",
-            "BUILDX_BUILDER",
         ] {
             command.env_remove(name);
         }
+        // After `docker buildx install`, a build would otherwise use the builder that the user has selected.
+        command.env("BUILDX_BUILDER", "default");
         tokio::select! {
             status = show(command) => status.map_err(failed),
             Err(error) = forward(&listener, node) => Err(failed(error)),
             failure = Box::pin(lose_contact(node)) => Err(failure),
         }
     }
+}
+
+/// `version` is the output of `docker --version`.
+fn needs_buildx(version: &str) -> Result<bool, Failure> {
+    // Through a symbolic link, Podman calls itself `docker` in lower case.
+    if version.contains("podman version") || version.starts_with("docker version") {
+        let found = "the docker command on this machine is Podman, which cannot build on the cluster's nodes";
+        return Err(Failure::not(found, INSTALL));
+    }
+    let major = version
+        .split([' ', '.'])
+        .find_map(|word| word.parse::<u32>().ok());
+    Ok(major.is_none_or(|major| major >= NEEDS_BUILDX))
 }
 
 /// Runs a command with this machine's engine, without showing its output.
@@ -320,5 +331,19 @@ mod tests {
         let variables: Vec<_> = command.as_std().get_envs().collect();
         assert!(variables.contains(&("TOKEN".as_ref(), Some("hidden".as_ref()))));
         assert!(variables.iter().all(|(name, _)| *name != "PATH"));
+    }
+
+    #[test]
+    fn podman_is_not_taken_for_an_old_docker() {
+        assert!(!needs_buildx("Docker version 20.10.24+dfsg1, build 297e128").unwrap());
+        assert!(needs_buildx("Docker version 29.1.3, build f52814d").unwrap());
+        for podman in ["podman version 5.4.2", "docker version 5.4.2"] {
+            assert!(
+                needs_buildx(podman)
+                    .unwrap_err()
+                    .to_string()
+                    .contains("Podman")
+            );
+        }
     }
 }

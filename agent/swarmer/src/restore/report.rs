@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::json;
 use swarmer_cli::failure::Failure;
+use swarmer_cli::restore::services::{self, NotRunning};
 use swarmer_cli::terminal::output;
 use swarmer_core::model::{duration, size};
 use swarmer_node::restore::{Download, Installed, Machine};
@@ -20,8 +21,9 @@ fn warning(text: &str) -> String {
     format!("Warning: {}.", text.trim_end_matches('.'))
 }
 
-/// The lines that precede the question whether the original cluster is gone.
-pub(super) fn plan(download: &Download, machine: &Machine) -> Vec<String> {
+/// The lines that precede the question whether the original cluster is gone. `machine` is this machine, if the
+/// command has no hosts.
+pub(crate) fn plan(download: &Download, machine: Option<&Machine>) -> Vec<String> {
     let (manifest, cluster) = (download.manifest(), &download.cluster);
     let id: String = download.backup.snapshot.chars().take(8).collect();
     let mut parts = vec!["the cluster's state".to_owned()];
@@ -39,7 +41,10 @@ pub(super) fn plan(download: &Download, machine: &Machine) -> Vec<String> {
         format!("Backup {id} of {}:{} was made at {}.", cluster.stack, cluster.dc, when(download.backup.time)),
         format!("It contains: {}.", parts.join(", ")),
         "Everything written since then is lost, and tokens that were revoked since then are valid again.".to_owned(),
-        format!("This machine becomes the cluster's only server, at {}, and takes over the repository.", machine.address),
+        match machine {
+            Some(machine) => format!("This machine becomes the cluster's only server, at {}, and takes over the repository.", machine.address),
+            None => "The restored cluster takes over the repository.".to_owned(),
+        },
         format!("These former members are removed: {}.", members.join(", ")),
         "If any of them still runs, services run twice. If a server has survived, run `swarmer recover` there instead.".to_owned(),
     ];
@@ -47,9 +52,10 @@ pub(super) fn plan(download: &Download, machine: &Machine) -> Vec<String> {
     lines
 }
 
-pub(super) fn print(
+pub(crate) fn print(
     installed: &Installed,
     volumes: &[VolumeResult],
+    not_running: &[NotRunning],
     json: bool,
 ) -> Result<(), Failure> {
     if json {
@@ -60,13 +66,37 @@ pub(super) fn print(
         return output::json(&json!({
             "cluster": installed.cluster, "node": installed.node, "join": installed.rpc,
             "backup_time": installed.backup_time, "tokens": tokens, "volumes": volumes,
-            "stopped": installed.stopped, "warnings": installed.warnings,
+            "stopped": installed.stopped, "warnings": installed.warnings, "not_running": not_running,
         }));
     }
     let mut lines = vec![format!(
         "\nCluster {} is restored on {}.",
         installed.cluster, installed.node
     )];
+    lines.extend(summary(installed, volumes));
+    lines.extend(services::lines(not_running));
+    lines.push(
+        "\nNew tokens, which are not shown again. The tokens from before the backup stay valid:"
+            .to_owned(),
+    );
+    let tokens = installed.tokens.iter();
+    lines.extend(tokens.map(|(role, token)| format!("  {:<8}  {token}", role.to_string())));
+    lines.push(format!(
+        "\nOther machines join with a token and `join: [\"{}\"]`.",
+        installed.rpc
+    ));
+    let former = installed.former_manager.map(|address| address.ip());
+    if let Some(former) = former.filter(|former| *former != installed.rpc.ip()) {
+        lines.push(format!(
+            "Do not give a machine the address {former} until all servers have joined, because the Swarm knows this server under that address until then."
+        ));
+    }
+    output::line(&lines.join("\n"))
+}
+
+/// What has become of the volumes, and which services stay stopped.
+pub(crate) fn summary(installed: &Installed, volumes: &[VolumeResult]) -> Vec<String> {
+    let mut lines = Vec::new();
     lines.extend(volumes.iter().map(|volume| match volume {
         VolumeResult::Restored {
             name,
@@ -85,7 +115,8 @@ pub(super) fn print(
     }));
     lines.extend(installed.warnings.iter().map(|text| warning(text)));
     if !installed.stopped.is_empty() {
-        lines.push("\nThese services stay stopped. Provide their data, or correct their constraints, before you start or deploy them:".to_owned());
+        lines.push(String::new());
+        lines.push("These services stay stopped. Provide their data, or correct their constraints, before you start or deploy them:".to_owned());
     }
     for service in &installed.stopped {
         lines.push(format!(
@@ -95,24 +126,5 @@ pub(super) fn print(
         ));
         lines.push(format!("    {}", service.start));
     }
-    lines.push(
-        "\nNew tokens, which are not shown again. The tokens from before the backup stay valid:"
-            .to_owned(),
-    );
-    let tokens = installed.tokens.iter();
-    lines.extend(tokens.map(|(role, token)| format!("  {:<8}  {token}", role.to_string())));
-    lines.push(format!(
-        "\nOther machines join with a token and `join: [\"{}\"]`.",
-        installed.rpc
-    ));
-    let former = installed.former_manager.map(|address| address.ip());
-    if let Some(former) = former.filter(|former| *former != installed.rpc.ip()) {
-        lines.push(format!(
-            "Do not give a machine the address {former} until all servers have joined, because the Swarm knows this server under that address until then."
-        ));
-    }
-    lines.push(
-        "The services are starting: follow them with `swarmer status` and `swarmer ps`.".to_owned(),
-    );
-    output::line(&lines.join("\n"))
+    lines
 }

@@ -10,11 +10,11 @@ use swarmer_cli::client::poll::{self, Poll};
 use swarmer_cli::client::volumes::VOLUMES;
 use swarmer_cli::failure::Failure;
 use swarmer_cli::terminal::output;
-use swarmer_node::restore::{AwaitedVolume, Installed};
+use swarmer_node::restore::{AwaitedVolume, Installed, OnStep};
 use swarmer_plan::volumes::{AWAITS_RESTORE, Summary, VolumeJobKind};
 use swarmer_runtime::http_client::AgentClient;
 
-use super::{CONTINUE, show_step};
+use super::CONTINUE;
 
 /// It exists on machines that systemd has started.
 const SYSTEMD: &str = "/run/systemd/system";
@@ -23,7 +23,7 @@ const STARTED_BY_HAND_WITHIN: Duration = Duration::from_mins(15);
 
 #[derive(Serialize)]
 #[serde(tag = "state", rename_all = "snake_case")]
-pub(super) enum VolumeResult {
+pub(crate) enum VolumeResult {
     Restored {
         name: String,
         node: String,
@@ -75,7 +75,11 @@ async fn list_volumes(client: &AgentClient) -> Result<Vec<Summary>, Failure> {
 }
 
 /// Returns when the agent leads the cluster.
-pub(super) async fn start(client: &AgentClient, config: &Path) -> Result<(), Failure> {
+pub(super) async fn start(
+    client: &AgentClient,
+    config: &Path,
+    on_step: OnStep<'_>,
+) -> Result<(), Failure> {
     if list_volumes(client).await.is_ok() {
         return Ok(());
     }
@@ -83,7 +87,7 @@ pub(super) async fn start(client: &AgentClient, config: &Path) -> Result<(), Fai
     let mut systemctl = Command::new("systemctl");
     systemctl.args(["start", "--no-block", "swarmer.service"]);
     let timeout = if has_unit && systemctl.status().is_ok_and(|status| status.success()) {
-        show_step("Starting the agent");
+        on_step("Starting the agent");
         STARTS_WITHIN
     } else {
         output::note(&format!(
@@ -104,11 +108,12 @@ pub(super) async fn start(client: &AgentClient, config: &Path) -> Result<(), Fai
 pub(super) async fn wait_for_volumes(
     client: &AgentClient,
     installed: &Installed,
+    on_step: OnStep<'_>,
 ) -> Result<Vec<VolumeResult>, Failure> {
     if installed.volumes.is_empty() {
         return Ok(Vec::new());
     }
-    show_step("Restoring the volumes");
+    on_step("Restoring the volumes");
     let poll = async || {
         let (mut results, mut pending) = (Vec::new(), Vec::new());
         for volume in list_volumes(client).await? {

@@ -4,7 +4,7 @@ pub const RESOLVED_DROP_IN: &str = "/etc/systemd/resolved.conf.d/swarmer.conf";
 
 /// Whether resolved.conf has settings that the agent would share if it were added there.
 /// systemd-resolved treats all global servers as equivalent, and asks only one of them.
-pub fn has_global_servers(conf: &str) -> bool {
+pub(super) fn has_global_servers(conf: &str) -> bool {
     let last = |key: &str| {
         let settings = conf.lines().filter_map(|line| line.split_once('='));
         let mut values = settings.filter(|(name, _)| name.trim() == key);

@@ -1,14 +1,13 @@
 //! Reads the recovery key and the repository's credentials. Neither is ever an argument, which other users could see.
 
+use crate::client::volumes;
+use crate::failure::Failure;
+use crate::terminal::{consent, progress};
+use crate::text_file;
 use std::collections::BTreeMap;
-use std::io::{self, IsTerminal as _};
+use std::io;
 use std::path::Path;
 use std::process::Command;
-
-use swarmer_cli::client::volumes;
-use swarmer_cli::failure::Failure;
-use swarmer_cli::terminal::progress;
-use swarmer_cli::text_file;
 
 const KEY: &str = "SWARMER_RECOVERY_KEY";
 /// For each kind of repository, the beginnings of the variables that restic reads for it.
@@ -40,7 +39,7 @@ pub(super) fn recovery_key(file: Option<&Path>) -> Result<String, Failure> {
     let text = match (file, std::env::var(KEY)) {
         (Some(file), _) => text_file::read(file)?,
         (None, Ok(key)) => key,
-        (None, Err(_)) if io::stdin().is_terminal() => prompt()?,
+        (None, Err(_)) if consent::has_terminal() => prompt()?,
         (None, Err(_)) => String::new(),
     };
     match text.trim() {

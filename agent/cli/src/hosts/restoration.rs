@@ -1,0 +1,139 @@
+//! Which hosts `swarmer restore` accepts, and which role each of them gets.
+
+use std::net::{IpAddr, SocketAddr};
+
+use swarmer_core::config::{DEFAULT_RPC_PORT, MAX_EXPECT};
+use swarmer_core::model::Role;
+
+use super::candidate::{Candidate, error};
+use super::facts::Docker;
+use super::host_problems::Problem;
+use super::layout::{self, Layout, Options, USUAL_SERVERS};
+use super::node_config::{Cluster, DEFAULT_DATA_PORT};
+use super::protocol::Backup;
+
+/// The engine of an interrupted restore is in the backup's Swarm, which the next run replaces.
+pub(crate) fn forget_interrupted_swarm(host: &mut Candidate) {
+    let is_interrupted = host.facts.is_restoring && host.membership().is_none();
+    if let (Docker::Running(engine), true) = (&mut host.facts.docker, is_interrupted) {
+        engine.swarm = None;
+        let sockets = &mut host.facts.sockets;
+        sockets.retain(|socket| !["dockerd", ""].contains(&socket.process.as_str()));
+    }
+}
+
+/// Whether an earlier run has already made one of the hosts the cluster's server.
+#[must_use]
+pub(crate) fn is_resumed(hosts: &[Candidate]) -> bool {
+    hosts
+        .iter()
+        .any(|host| host.facts.is_restoring && host.facts.has_node_data)
+}
+
+/// Refuses hosts that are in a cluster or a Swarm, unless this restore has put them there.
+#[must_use]
+pub(crate) fn problems(hosts: &[Candidate]) -> Vec<Problem> {
+    let is_resumed = is_resumed(hosts);
+    let problem = |host: &Candidate| {
+        match (&host.facts.config, host.swarm()) {
+        (Some(_), _) if is_resumed => None,
+        (Some(_), _) => Some(host.error(
+            "the host is already a node of a cluster",
+            "Restore on blank hosts. If this server has survived the others, run `swarmer recover` there instead.",
+        )),
+        (None, Some(_)) => Some(host.error(
+            "Docker is in a Swarm",
+            "Restore on blank hosts, or give that Swarm up with `docker swarm leave --force`.",
+        )),
+        (None, None) => None,
+    }
+    };
+    hosts.iter().filter_map(problem).collect()
+}
+
+/// Returns the layout, and the index of the host that reads the backup.
+pub(crate) fn layout(
+    hosts: &[Candidate],
+    addresses: &[IpAddr],
+    options: &Options,
+    backup: &Backup,
+) -> Result<(Layout, usize), Problem> {
+    let usual = if hosts.len() < USUAL_SERVERS {
+        1
+    } else {
+        USUAL_SERVERS
+    };
+    let count = options.servers.unwrap_or(usual);
+    if count > hosts.len() {
+        let text = format!("--servers {count} does not fit {} hosts", hosts.len());
+        return Err(error(text, "Change --servers, or leave it out."));
+    }
+    // The restored Swarm knows its manager by the former address, so no other node may have it.
+    let has_former_address = || {
+        addresses
+            .iter()
+            .position(|one| Some(*one) == backup.manager)
+    };
+    let begun = hosts.iter().position(|host| host.facts.is_restoring);
+    let first = begun.or_else(has_former_address).unwrap_or(0);
+    let order = (0..hosts.len()).filter(|index| *index != first);
+    let servers: Vec<usize> = [first].into_iter().chain(order).take(count).collect();
+    let role = |index, _| {
+        if servers.contains(&index) {
+            Role::Server
+        } else {
+            Role::Worker
+        }
+    };
+    let nodes = layout::nodes(hosts, addresses, &[], role)?;
+    check(hosts, first, backup)?;
+    let servers = nodes.iter().filter(|node| node.role == Role::Server);
+    let cluster = Cluster {
+        stack: backup.stack.clone(),
+        dc: backup.dc.clone(),
+        expect: u32::try_from(count).unwrap_or(MAX_EXPECT),
+        servers: servers
+            .map(|node| SocketAddr::new(node.address, DEFAULT_RPC_PORT))
+            .collect(),
+        firewall: !options.no_firewall,
+        allow: Vec::new(),
+        data_port: DEFAULT_DATA_PORT,
+    };
+    let warnings = layout::tolerance(count)
+        .filter(|_| hosts.len() > 1)
+        .into_iter()
+        .collect();
+    Ok((
+        Layout {
+            cluster,
+            nodes,
+            warnings,
+        },
+        first,
+    ))
+}
+
+fn check(hosts: &[Candidate], first: usize, backup: &Backup) -> Result<(), Problem> {
+    for (index, host) in hosts.iter().enumerate() {
+        let config = host.membership();
+        if config.is_some_and(|own| {
+            (own.stack.as_str(), own.dc.as_str()) != (&*backup.stack, &*backup.dc)
+        }) {
+            return Err(host.error(
+                "the host belongs to another cluster than the backup",
+                "Leave the host out.",
+            ));
+        }
+        let has_containers = host
+            .facts
+            .engine()
+            .is_some_and(|engine| !engine.containers.is_empty());
+        if index == first && has_containers && !host.facts.is_restoring {
+            return Err(host.error(
+                "Docker has containers, but the first server needs an empty engine",
+                "Remove all containers that `docker ps -a` lists there, or use another host.",
+            ));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,261 @@
+//! The checks at the end of a setup, with real containers: each host pulls from the registry, resolves a name in a
+//! container, and exchanges full-size packets over an overlay network. They need no Internet access.
+
+mod ports;
+
+use std::net::Ipv4Addr;
+
+use futures_util::future::join_all;
+use swarmer_core::model::list;
+use swarmer_plan::network::encryption::{MATCH_ENGINES, OverlayDefaults, incompatible_engines};
+use swarmer_plan::network::probes::smallest_mtu;
+use swarmer_plan::node_checks::registry_names;
+use swarmer_runtime::pki::random;
+
+use super::host::{self, Host};
+use super::plan::{Part, Plan};
+use super::report;
+use super::shell::Process;
+use crate::client::check_containers::{CheckContainer, CheckEngine};
+use crate::client::engines::Engine;
+use crate::failure::Failure;
+use crate::hosts::candidate::{error, warning};
+use crate::hosts::changes::overriding_flag;
+use crate::hosts::host_problems::Problem;
+use crate::hosts::protocol::{Check, Checked, Crossing, Overlay};
+use crate::terminal::output;
+pub(super) const DEFAULT_REGISTRY_PORT: u16 = 5000;
+
+/// Where the overlay network of the check is created.
+pub(super) enum Manager<'h> {
+    Host(&'h Host),
+    /// A member that is not among the hosts. It runs a container too.
+    Member(Engine),
+    Unreachable(Failure),
+    None,
+}
+
+pub(super) struct Proof<'p> {
+    pub(super) plan: &'p Plan,
+    pub(super) is_encrypted: bool,
+    /// Whether this command has created the Swarm.
+    pub(super) is_new_swarm: bool,
+}
+
+/// A container on the overlay network.
+struct End {
+    node: String,
+    address: Ipv4Addr,
+    engine: String,
+}
+
+impl Proof<'_> {
+    pub(super) async fn run(&self, manager: Manager<'_>) -> Result<(), Failure> {
+        output::line("Checking the registry, DNS and the network with a container on each host")?;
+        let overlay = self.overlay().await?;
+        let problems = match manager {
+            Manager::Host(host) => {
+                let mut network = host.start("overlay", &overlay).await?;
+                host.read::<bool>(&mut network).await?;
+                let problems = Box::pin(self.check(Some(&overlay.name), None)).await;
+                let _ = network.finish().await;
+                problems
+            }
+            Manager::Member(engine) => Box::pin(self.check_with(engine, &overlay)).await,
+            Manager::Unreachable(cause) => Box::pin(self.check_alone(&cause)).await,
+            Manager::None => Box::pin(self.check(None, None)).await,
+        };
+        let mut problems = problems?;
+        problems.extend(Box::pin(ports::warnings(self.plan)).await?);
+        report::check(problems)?.iter().for_each(report::warn);
+        Ok(())
+    }
+
+    /// The network has the settings that a deploy would give it.
+    async fn overlay(&self) -> Result<Overlay, Failure> {
+        let mut host_mtu = None;
+        if let Some(part) = self.plan.parts().next() {
+            let status = Box::pin(part.host.status()).await?;
+            host_mtu = smallest_mtu(status.members.iter().map(|member| &member.report));
+        }
+        Ok(Overlay {
+            name: format!("swarmer-check-{:08x}", random::u64() as u32),
+            defaults: OverlayDefaults {
+                encrypted: self.is_encrypted,
+                host_mtu,
+            },
+            is_new_swarm: self.is_new_swarm,
+        })
+    }
+
+    async fn check_with(&self, engine: Engine, overlay: &Overlay) -> Result<Vec<Problem>, Failure> {
+        let (node, engine) = (engine.name.clone(), CheckEngine::new(engine));
+        if let Err(cause) = Box::pin(engine.create_network(overlay)).await {
+            return Box::pin(self.check_alone(&cause)).await;
+        }
+        let problems = match Box::pin(engine.start_without_registry(&overlay.name)).await {
+            Ok(container) => {
+                let CheckContainer {
+                    address,
+                    engine: version,
+                    ..
+                } = container.clone();
+                let partner = address.map(|address| End {
+                    node,
+                    address,
+                    engine: version,
+                });
+                let problems = Box::pin(self.check(Some(&overlay.name), partner)).await;
+                engine.remove(&container).await;
+                problems
+            }
+            Err(cause) => Box::pin(self.check_alone(&cause)).await,
+        };
+        engine.remove_network(&overlay.name).await;
+        problems
+    }
+
+    async fn check_alone(&self, cause: &Failure) -> Result<Vec<Problem>, Failure> {
+        let mut problems = self.check(None, None).await?;
+        problems.push(warning(
+            format!("the overlay network was not checked, because no container could be started on another node: {cause}"),
+            "The nodes also check it themselves. Run `swarmer status` in two minutes.",
+        ));
+        Ok(problems)
+    }
+
+    /// The containers are gone when this returns.
+    async fn check(
+        &self,
+        network: Option<&str>,
+        partner: Option<End>,
+    ) -> Result<Vec<Problem>, Failure> {
+        let starts = self
+            .plan
+            .parts()
+            .map(|part| Box::pin(self.start(part, network)));
+        let (mut started, mut errors) = (Vec::new(), Vec::new());
+        for result in join_all(starts).await {
+            match result {
+                Ok(one) => started.push(one),
+                Err(failure) => errors.push(Err::<(), _>(failure)),
+            }
+        }
+        let mut problems: Vec<Problem> = started
+            .iter()
+            .filter_map(|(part, _, checked)| dns_problem(part, checked))
+            .collect();
+        let own = started.iter().filter_map(|(part, _, checked)| {
+            Some(End {
+                node: part.node.name.clone(),
+                address: checked.address?,
+                engine: checked.engine.clone(),
+            })
+        });
+        let ends: Vec<End> = own.chain(partner).filter(|_| network.is_some()).collect();
+        let pings = started
+            .iter_mut()
+            .map(|(part, process, _)| ping(part, process, &ends));
+        let crossings = report::all(join_all(pings).await);
+        join_all(started.iter_mut().map(|(_, process, _)| process.finish())).await;
+        report::all(errors)?;
+        problems.extend(self.overlay_problem(&crossings?.concat(), &ends));
+        Ok(problems)
+    }
+
+    async fn start<'p>(
+        &self,
+        part: Part<'p>,
+        network: Option<&str>,
+    ) -> Result<(Part<'p>, Process, Checked), Failure> {
+        let cluster = &self.plan.layout.cluster;
+        let [registry, ..] = registry_names(&cluster.stack, &cluster.dc);
+        let config = part.candidate.membership();
+        let request = Check {
+            registry,
+            registry_port: config.map_or(DEFAULT_REGISTRY_PORT, |config| config.listen.registry),
+            network: network.map(str::to_owned),
+        };
+        let mut process = part.host.start("check", &request).await?;
+        let checked = part.host.read(&mut process).await?;
+        Ok((part, process, checked))
+    }
+
+    /// `crossings` has the result for each pair of nodes.
+    fn overlay_problem(
+        &self,
+        crossings: &[([String; 2], Crossing)],
+        ends: &[End],
+    ) -> Option<Problem> {
+        let worst = crossings.iter().map(|(_, crossing)| *crossing).min()?;
+        let failed = crossings.iter().filter(|(_, crossing)| *crossing == worst);
+        let mut pairs: Vec<String> = failed
+            .map(|(pair, _)| format!("between {}", pair.join(" and ")))
+            .collect();
+        pairs.sort();
+        pairs.dedup();
+        let pairs = list(&pairs.iter().map(String::as_str).collect::<Vec<_>>());
+        let engines: Vec<(&str, &str)> =
+            ends.iter().map(|end| (&*end.node, &*end.engine)).collect();
+        let incompatible = incompatible_engines(&engines).filter(|_| self.is_encrypted);
+        let esp = if self.is_encrypted {
+            " and IP protocol 50 (ESP)"
+        } else {
+            ""
+        };
+        Some(match (worst, incompatible) {
+            (Crossing::FullSize, _) => return None,
+            (Crossing::None, Some(text)) => error(text, MATCH_ENGINES),
+            (Crossing::None, None) => error(
+                format!("no packet crosses an overlay network {pairs}"),
+                format!(
+                    "Allow {}/udp, 7946/tcp, 7946/udp{esp} between all nodes, in their firewalls and at your provider. On VMware, choose another docker.data_port.",
+                    self.plan.layout.cluster.data_port
+                ),
+            ),
+            (Crossing::OnlySmall, _) => error(
+                format!(
+                    "full-size packets do not cross an overlay network {pairs}, although small ones do"
+                ),
+                "The network between these hosts has a smaller MTU than their interfaces. Lower the interfaces' MTU: in two minutes, `swarmer status` names one that works.",
+            ),
+        })
+    }
+}
+
+/// Returns the result for each other container, with the two nodes' names in order.
+async fn ping(
+    part: &Part<'_>,
+    process: &mut Process,
+    ends: &[End],
+) -> Result<Vec<([String; 2], Crossing)>, Failure> {
+    let others: Vec<&End> = ends
+        .iter()
+        .filter(|end| end.node != part.node.name)
+        .collect();
+    let addresses: Vec<Ipv4Addr> = others.iter().map(|end| end.address).collect();
+    host::send(process, &addresses).await?;
+    let crossings: Vec<Crossing> = part.host.read(process).await?;
+    let pairs = others.into_iter().map(|other| {
+        let mut pair = [part.node.name.clone(), other.node.clone()];
+        pair.sort();
+        pair
+    });
+    Ok(pairs.zip(crossings).collect())
+}
+
+fn dns_problem(part: &Part<'_>, checked: &Checked) -> Option<Problem> {
+    // The plan has already warned of an engine whose DNS setting cannot be changed.
+    let is_known = part
+        .candidate
+        .facts
+        .engine()
+        .and_then(overriding_flag)
+        .is_some();
+    (!checked.resolves && !is_known).then(|| {
+        part.candidate.error(
+            "a container cannot resolve the cluster's names",
+            "Allow port 53 from the interfaces docker0, docker_gwbridge and br-* in the host's firewall.",
+        )
+    })
+}

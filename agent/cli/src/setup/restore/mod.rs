@@ -1,0 +1,106 @@
+//! `swarmer restore`: its arguments, and its form with hosts, which runs on the operator's machine.
+
+mod over_ssh;
+mod secrets;
+pub mod services;
+
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use swarmer_plan::offsite::normal_address;
+
+use super::options::{SetupOptions, odd_number};
+use super::ssh::SshOptions;
+use crate::client::connect::NODE_CONFIG;
+use crate::failure::Failure;
+use crate::hosts::protocol::BackupSource;
+
+#[derive(Args)]
+pub struct Arguments {
+    /// The repository that was given to `swarmer backup to`
+    url: String,
+    /// Blank hosts, as for `swarmer init` (default: this machine, which needs Swarmer, Docker and restic)
+    #[arg(value_name = "HOST")]
+    hosts: Vec<String>,
+    /// Read the recovery key from this file (default: SWARMER_RECOVERY_KEY, or a prompt)
+    #[arg(long, value_name = "FILE")]
+    key_file: Option<PathBuf>,
+    /// The variables of your shell that restic needs for the repository (default: those of the storage provider, such as AWS_*)
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    env: Vec<String>,
+    /// Restore this backup instead of the newest one
+    #[arg(long, value_name = "ID")]
+    backup: Option<String>,
+    /// Do not read the volumes' backups in advance. A damaged one then only keeps its own services from starting
+    #[arg(long)]
+    skip_volume_check: bool,
+    /// Without hosts: the network, address or interface of this node, if the machine has no configuration file (default: the address that routes to the former servers)
+    #[arg(long, value_name = "NETWORK", conflicts_with = "hosts")]
+    pub admin_network: Option<String>,
+    /// Without hosts: the node's configuration file. It is used if it exists, and is written otherwise
+    #[arg(long, value_name = "FILE", default_value = NODE_CONFIG, conflicts_with = "hosts")]
+    config: PathBuf,
+    /// How many of the hosts become servers; the others become workers (default: 3, or 1 with fewer than three hosts)
+    #[arg(long, value_name = "N", value_parser = odd_number, requires = "hosts")]
+    servers: Option<usize>,
+    /// Do not restrict the Swarm's ports and DNS to the cluster's members
+    #[arg(long, requires = "hosts")]
+    no_firewall: bool,
+    #[command(flatten)]
+    setup: SetupOptions,
+    #[command(flatten)]
+    ssh: SshOptions,
+}
+
+impl Arguments {
+    #[must_use]
+    pub fn has_hosts(&self) -> bool {
+        !self.hosts.is_empty()
+    }
+
+    pub async fn over_ssh(&self, json: bool) -> Result<(), Failure> {
+        if json {
+            let next = "Leave out --json, and run `swarmer ps --json` afterwards.";
+            return Err(Failure::usage(
+                "a restore on other hosts has no JSON output",
+                next,
+            ));
+        }
+        Box::pin(over_ssh::run(self)).await
+    }
+
+    /// The options for a restore on this machine.
+    pub fn local(&self) -> Result<LocalOptions<'_>, Failure> {
+        if self.setup.needs_hosts() {
+            return Err(Failure::usage(
+                "--network, --address, --deb and --release need hosts",
+                "Name the hosts after the URL. To choose this machine's address, use --admin-network.",
+            ));
+        }
+        Ok(LocalOptions {
+            config: &self.config,
+            name: self.setup.own_name(),
+            dry_run: self.setup.dry_run,
+            yes: self.setup.yes,
+        })
+    }
+
+    /// Reads the credentials, and may ask for the recovery key.
+    pub fn source(&self) -> Result<BackupSource, Failure> {
+        let url = normal_address(&self.url);
+        Ok(BackupSource {
+            url: url.to_owned(),
+            environment: secrets::environment(url, &self.env)?,
+            key: secrets::recovery_key(self.key_file.as_deref())?,
+            backup: self.backup.clone(),
+            skips_volume_check: self.skip_volume_check,
+        })
+    }
+}
+
+pub struct LocalOptions<'a> {
+    pub config: &'a Path,
+    pub name: Option<&'a str>,
+    pub dry_run: bool,
+    pub yes: bool,
+}

@@ -1,0 +1,292 @@
+//! `swarmer restore URL HOST...`: sets up blank hosts as `init` does. One of them restores the backup, and the others
+//! join it. That host keeps a file until the end, by which a second run knows that it may continue.
+
+use swarmer_core::model::Finding;
+use swarmer_plan::codes;
+use swarmer_runtime::pki::Token;
+
+use super::{Arguments, services};
+use crate::failure::Failure;
+use crate::hosts::changes::Change;
+use crate::hosts::layout::Options;
+use crate::hosts::node_config::DEFAULT_DATA_PORT;
+use crate::hosts::protocol::{Backup, BackupSource, Restore, Setup};
+use crate::hosts::restoration;
+use crate::setup::encryption::{self, Encryption};
+use crate::setup::host::Host;
+use crate::setup::operator::{self, Operator};
+use crate::setup::plan::{Existing, Part, Plan, Survey};
+use crate::setup::proof::{DEFAULT_REGISTRY_PORT, Manager, Proof};
+use crate::setup::{report, wait};
+use crate::terminal::{consent, output, table};
+
+/// The findings that a restore waits for, besides those about its nodes. The others are about applications.
+const OF_THE_CLUSTER: [&str; 5] = [
+    codes::CLUSTER_NO_LEADER,
+    codes::LEADER_AWAITS_REPORTS,
+    codes::QUORUM_LOST,
+    codes::SWARM_NO_LEADER,
+    codes::VOTERS_MISSING,
+];
+
+struct Restoration {
+    plan: Plan,
+    /// The index of the host that restores the backup.
+    first: usize,
+    source: BackupSource,
+    encryption: Encryption,
+    /// It stands for the hosts' tokens until the cluster can create them.
+    placeholder: String,
+}
+
+pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
+    let (operator, source) = (Operator::find()?, arguments.source()?);
+    let existing = Existing {
+        is_restored: true,
+        ..Existing::default()
+    };
+    let survey = Survey::take(&arguments.hosts, &arguments.ssh, &arguments.setup, existing);
+    let survey = Box::pin(survey).await.map_err(report::unchanged)?;
+    let backup = Box::pin(read_backup(&survey, &source, arguments)).await?;
+    let checked = Box::pin(check(survey, source, &backup, arguments, &operator)).await;
+    let mut restoration = checked.map_err(|failure| {
+        Failure::Advised(Box::new(failure), "Nothing was restored.".to_owned())
+    })?;
+    let plan = &restoration.plan;
+    plan.show(&[plan.firewall_text(), restoration.encryption.text()])?;
+    let lines = match restoration::is_resumed(&plan.survey.candidates) {
+        true => vec!["This continues an interrupted restore.".to_owned()],
+        false => backup
+            .description
+            .iter()
+            .map(|line| table::clean(line))
+            .collect(),
+    };
+    if arguments.setup.dry_run {
+        return output::line(&format!(
+            "{}\nThis was a dry run. Nothing was changed.",
+            lines.join("\n")
+        ));
+    }
+    let question = "Is the original cluster gone for good";
+    consent::confirm(question, &lines, arguments.setup.yes, false)?;
+    let finished = Box::pin(restoration.finish(&operator)).await;
+    services::verdict(&finished.map_err(report::unfinished)?, false)
+}
+
+/// Only a host can read the repository, so it may need restic before anything else is known.
+async fn read_backup(
+    survey: &Survey,
+    source: &BackupSource,
+    arguments: &Arguments,
+) -> Result<Backup, Failure> {
+    let hosts = survey
+        .hosts
+        .iter()
+        .zip(&survey.candidates)
+        .zip(&survey.addresses);
+    let reader = hosts.min_by_key(|((_, candidate), _)| !candidate.facts.is_restoring);
+    let ((host, candidate), address) =
+        reader.ok_or_else(|| Failure::not("no host was given", ""))?;
+    let packages = candidate.facts.missing_packages.clone();
+    if !packages.is_empty() {
+        report::check(survey.problems.clone()).map_err(report::unchanged)?;
+        let change = Change::InstallTools { packages };
+        let act = format!("{change} on {}, to read the backup", host.label());
+        if arguments.setup.dry_run {
+            return Err(Failure::not(
+                format!(
+                    "a dry run cannot read the backup, because it would have to do this first: {act}"
+                ),
+                "Run the command without --dry-run and --yes. It asks before each change.",
+            ));
+        }
+        consent::confirm(&act, &[], arguments.setup.yes, false)?;
+        let setup = Setup {
+            config: String::new(),
+            stack: String::new(),
+            dc: String::new(),
+            address: *address,
+            version: String::new(),
+            data_port: DEFAULT_DATA_PORT,
+            member_networks: Vec::new(),
+        };
+        host.apply(setup, vec![change]).await?;
+    }
+    host.print("Reading the backup");
+    // A large repository may take longer than a check is allowed to.
+    let printed = host.start("backup", source).await?.finish().await?;
+    host.parse(&printed)
+}
+
+async fn check(
+    survey: Survey,
+    mut source: BackupSource,
+    backup: &Backup,
+    arguments: &Arguments,
+    operator: &Operator,
+) -> Result<Restoration, Failure> {
+    if let Some(port) = backup
+        .registry_port
+        .filter(|port| *port != DEFAULT_REGISTRY_PORT)
+    {
+        return Err(Failure::not(
+            format!(
+                "the cluster's registry had the port {port}, but hosts that this command sets up use {DEFAULT_REGISTRY_PORT}"
+            ),
+            "Run `swarmer restore` without hosts on the first machine, which keeps the cluster's ports.",
+        ));
+    }
+    check_login(
+        operator,
+        backup,
+        restoration::is_resumed(&survey.candidates),
+    )
+    .await?;
+    let options = Options {
+        servers: arguments.servers,
+        no_firewall: arguments.no_firewall,
+        ..Options::default()
+    };
+    let layout = restoration::layout(&survey.candidates, &survey.addresses, &options, backup);
+    let (layout, first) = layout.map_err(report::failure)?;
+    let placeholder = Token::generate_server().expose();
+    let tokens = vec![placeholder.clone(); survey.hosts.len()];
+    let mut plan = survey.plan(layout, tokens)?;
+    let is_blank = !restoration::is_resumed(&plan.survey.candidates);
+    let peers = if is_blank {
+        &plan.survey.addresses[..]
+    } else {
+        &[]
+    };
+    let encryption = match backup.is_encrypted {
+        true => Encryption::require(&plan, peers).await?,
+        false => Encryption::Declined,
+    };
+    plan.warnings.extend(match encryption.is_on() {
+        true => encryption.engine_warning(&plan, &[]),
+        false => encryption::plaintext_warning(&plan),
+    });
+    // The operator agrees to this backup, even if a newer one appears.
+    source.backup = Some(backup.id.clone());
+    Ok(Restoration {
+        plan,
+        first,
+        source,
+        encryption,
+        placeholder,
+    })
+}
+
+/// The restore replaces the operator's login to a cluster of this name.
+async fn check_login(
+    operator: &Operator,
+    backup: &Backup,
+    is_resumed: bool,
+) -> Result<(), Failure> {
+    let (files, name) = (
+        operator.files(&backup.stack, &backup.dc),
+        format!("{}:{}", backup.stack, backup.dc),
+    );
+    if files.cluster().is_err() {
+        return Ok(());
+    }
+    let directory = files.directory().display();
+    if files.ca().is_ok_and(|ca| ca.trim() != backup.ca.trim()) {
+        return Err(Failure::not(
+            format!("you are logged in to another cluster that is also named {name}"),
+            format!("Move {directory} away, and run this command again."),
+        ));
+    }
+    if !is_resumed && operator::works(&files).await {
+        return Err(Failure::not(
+            format!("a server of {name} still answers, so the original cluster is not gone"),
+            "Run `swarmer status`, and `swarmer recover` if the cluster has lost its quorum. To give it up, switch its servers off.",
+        ));
+    }
+    Ok(())
+}
+
+impl Restoration {
+    fn first(&self) -> Result<Part<'_>, Failure> {
+        self.plan
+            .parts()
+            .nth(self.first)
+            .ok_or_else(|| Failure::not("no host was given", ""))
+    }
+
+    /// Returns the services that do not run.
+    async fn finish(&mut self, operator: &Operator) -> Result<Vec<services::NotRunning>, Failure> {
+        Box::pin(self.plan.install()).await?;
+        let summary = Box::pin(self.restore()).await?;
+        self.plan.tokens = Box::pin(self.create_tokens()).await?;
+        let (plan, first) = (&self.plan, self.first()?);
+        let server = first.host;
+        Box::pin(plan.start(|part| part.node.name != first.node.name)).await?;
+        wait::joined(plan, server).await?;
+        let expect = plan.layout.cluster.expect;
+        if Box::pin(server.status()).await?.expect != Some(expect) {
+            server
+                .swarmer(&format!("members expect {expect} --yes"))
+                .await?;
+        }
+        let counts = |finding: &Finding| {
+            OF_THE_CLUSTER.contains(&finding.code.as_str())
+                || plan.parts().any(|part| part.node.name == finding.subject)
+        };
+        Box::pin(wait::healthy(plan, server, counts)).await?;
+        let login = Box::pin(operator.log_in(plan, server)).await?;
+        let proof = Proof {
+            plan,
+            is_encrypted: self.encryption.is_on(),
+            is_new_swarm: false,
+        };
+        Box::pin(proof.run(Manager::Host(server))).await?;
+        let not_running = Box::pin(wait_for_services(server)).await?;
+        server.start("restored", &()).await?.finish().await?;
+        let name = plan.cluster_name();
+        let lines = [summary, services::lines(&not_running)].concat();
+        output::line(&format!("\nThe cluster {name} is restored."))?;
+        lines.iter().try_for_each(|line| output::line(line))?;
+        if operator::report_login(login.as_deref(), server)?
+            && let Some(command) = operator.selection(&name)
+        {
+            output::line(&format!("To use this cluster, run `{command}`."))?;
+        }
+        output::line("If the hosts have new addresses, point your DNS records to them.")?;
+        Ok(not_running)
+    }
+
+    /// Returns the summary of the volumes and of the services that stay stopped.
+    async fn restore(&self) -> Result<Vec<String>, Failure> {
+        let first = self.first()?;
+        let request = Restore {
+            source: self.source.clone(),
+            setup: self.plan.setup(&first),
+            placeholder: self.placeholder.clone(),
+        };
+        let restore = first
+            .host
+            .follow("restore", &request, |text| first.host.print(&text));
+        self.plan.start_with(&first, Box::pin(restore)).await
+    }
+
+    /// Each host that has yet to join gets its own token.
+    async fn create_tokens(&self) -> Result<Vec<String>, Failure> {
+        let (first, mut tokens) = (self.first()?, Vec::new());
+        for part in self.plan.parts() {
+            let needs_one =
+                part.node.name != first.node.name && part.candidate.membership().is_none();
+            tokens.push(match needs_one {
+                true => first.host.create_token(part.node).await?,
+                false => self.placeholder.clone(),
+            });
+        }
+        Ok(tokens)
+    }
+}
+
+async fn wait_for_services(server: &Host) -> Result<Vec<services::NotRunning>, Failure> {
+    output::line("Waiting until the services run")?;
+    services::wait(async || server.parse(&Box::pin(server.swarmer("ps --json")).await?)).await
+}

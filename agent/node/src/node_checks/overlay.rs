@@ -1,0 +1,184 @@
+//! Sends and records the probes of `plan::network::probes`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use rustix::net::sockopt::{Ipv4PathMtuDiscovery, set_ip_mtu_discover};
+use socket2::{Domain, Protocol, Socket, Type};
+use swarmer_cluster::local_node::LocalNode;
+use swarmer_cluster::store::Store;
+use swarmer_cluster::store::report::Report;
+use swarmer_core::config::{Config, SwarmMode};
+use swarmer_core::model::{NodeId, facts};
+use swarmer_plan::network::encryption::{ENCRYPTION, is_encrypted};
+use swarmer_plan::network::probes::{self, INTERVAL, Probe, ProbeReport, TABLE, WINDOW};
+use swarmer_plan::spec::json::{items, string};
+use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
+
+use crate::docker::{EngineError, LocalEngine, mtu_at};
+use crate::firewall::nft::Nft;
+
+const ESP: i32 = 50;
+/// How often the engine is asked for its networks and its version.
+const ENGINE_INTERVAL: Duration = Duration::from_secs(55);
+/// An engine that does not answer must not hold up the probes, which the neighbours would miss.
+const ENGINE_TIMEOUT: Duration = Duration::from_secs(3);
+
+pub(crate) struct OverlayProbes {
+    node: Arc<LocalNode>,
+    store: Arc<Store>,
+    engine: Arc<LocalEngine>,
+    report: Arc<Report>,
+    found: ProbeReport,
+    engine_asked: Option<Instant>,
+    /// The neighbours in the loaded table, and since when they get the same probes.
+    exchange: Option<(BTreeMap<NodeId, IpAddr>, Instant)>,
+}
+
+impl OverlayProbes {
+    /// Returns `None` for a node outside the Swarm, and for one on a loopback address, which shares its host.
+    pub(crate) fn new(
+        config: &Config,
+        node: &Arc<LocalNode>,
+        store: &Arc<Store>,
+        engine: &Arc<LocalEngine>,
+        report: &Arc<Report>,
+    ) -> Option<Self> {
+        let docker = &config.docker;
+        let is_in_swarm = docker.enabled && docker.swarm != SwarmMode::Off;
+        (is_in_swarm && !node.address.is_loopback()).then(|| Self {
+            node: Arc::clone(node),
+            store: Arc::clone(store),
+            engine: Arc::clone(engine),
+            report: Arc::clone(report),
+            found: ProbeReport {
+                data_port: docker.data_port,
+                ..ProbeReport::default()
+            },
+            engine_asked: None,
+            exchange: None,
+        })
+    }
+
+    pub(crate) async fn run(self, shutdown: Shutdown) {
+        let looper = Looper::new("overlay probes", INTERVAL, &shutdown);
+        tokio::select! {
+            () = looper.run(self) => {}
+            () = shutdown.begun() => {}
+        }
+    }
+
+    async fn ask_engine(&mut self) -> Result<(), EngineError> {
+        let networks = self.engine.overlay_networks().await?;
+        let setting = ENCRYPTION.read_or_default(&self.store.state());
+        let encrypts =
+            setting.is_ok_and(|(it, _)| it.enabled) || items(&networks).any(is_encrypted);
+        self.found.networks = probes::networks_by_mtu(&networks);
+        self.found.encrypting_engine = match encrypts {
+            true => string(&self.engine.get("version", "/version").await?["Version"]).to_owned(),
+            false => String::new(),
+        };
+        Ok(())
+    }
+
+    /// Returns the probes that this node can send. A packet that the host's own firewall refuses counts as sent.
+    fn send(&self, neighbours: &BTreeMap<NodeId, IpAddr>) -> BTreeSet<Probe> {
+        let Some(mtu) = self.found.mtu else {
+            return BTreeSet::new();
+        };
+        let mut all = Probe::all(mtu, !self.found.encrypting_engine.is_empty());
+        all.retain(|probe| {
+            let Ok(socket) = socket_for(*probe, self.node.address) else {
+                return false;
+            };
+            let port = if *probe == Probe::Esp {
+                0
+            } else {
+                self.found.data_port
+            };
+            for to in neighbours.values() {
+                let _ = socket.send_to(&probe.payload(*to), &SocketAddr::new(*to, port).into());
+            }
+            true
+        });
+        all
+    }
+
+    /// Starts anew if anything has changed, or if another program has removed the table.
+    async fn exchange(&mut self) {
+        let neighbours = {
+            let state = self.store.state();
+            probes::neighbours(self.node.id, state.members().map(Arc::as_ref))
+        };
+        let (nft, sent) = (Nft::default(), self.send(&neighbours));
+        let is_same = |(known, _): &(_, Instant)| *known == neighbours && sent == self.found.sent;
+        let since = self.exchange.take().filter(is_same).map(|(_, since)| since);
+        (self.found.sent, self.found.heard) = (sent, BTreeMap::new());
+        if since.is_some() && neighbours.is_empty() {
+            self.exchange = since.map(|since| (neighbours, since));
+        } else if let Some(since) = since
+            && let Ok(listing) = nft.list(TABLE).await
+            && listing.contains("update @heard")
+        {
+            let settled = neighbours.iter().filter(|_| clock::now() - since >= WINDOW);
+            let heard = settled.map(|(id, address)| (*id, probes::heard(&listing, *address)));
+            self.found.heard = heard.collect();
+            self.exchange = Some((neighbours, since));
+        } else {
+            let table = probes::table(&neighbours.values().copied().collect());
+            match nft.load(TABLE, &table).await {
+                Ok(()) => self.exchange = Some((neighbours, clock::now())),
+                Err(error) => tracing::debug!("cannot record the overlay probes: {error}"),
+            }
+        }
+    }
+
+    fn publish(&self) {
+        let text = serde_json::to_string(&self.found).unwrap_or_default();
+        self.report.set(facts::OVERLAY_PROBES, text);
+    }
+}
+
+fn socket_for(probe: Probe, own: IpAddr) -> io::Result<Socket> {
+    let own = SocketAddr::new(own, 0);
+    let (kind, protocol) = match probe {
+        Probe::Vxlan(_) => (Type::DGRAM, None),
+        Probe::Esp => (Type::RAW, Some(Protocol::from(ESP))),
+    };
+    let socket = Socket::new(Domain::for_address(own), kind, protocol)?;
+    socket.set_nonblocking(true)?;
+    socket.bind(&own.into())?;
+    if own.is_ipv4() {
+        // Routers may fragment Docker's VXLAN packets, so they may fragment the probes too.
+        set_ip_mtu_discover(&socket, Ipv4PathMtuDiscovery::DONT)?;
+    }
+    Ok(socket)
+}
+
+impl Round for OverlayProbes {
+    type Error = Infallible;
+
+    async fn wake(&mut self) {
+        std::future::pending::<()>().await;
+    }
+
+    async fn round(&mut self) -> Result<Next, Infallible> {
+        self.found.mtu = mtu_at(self.node.address);
+        self.publish();
+        if self
+            .engine_asked
+            .is_none_or(|asked| clock::now() - asked >= ENGINE_INTERVAL)
+        {
+            self.engine_asked = Some(clock::now());
+            // An engine that does not answer has its own finding.
+            let _ = tokio::time::timeout(ENGINE_TIMEOUT, self.ask_engine()).await;
+        }
+        self.exchange().await;
+        self.publish();
+        Ok(Next::OnTick)
+    }
+}

@@ -1,0 +1,98 @@
+//! The part of `swarmer restore URL HOST...` that runs on the first host.
+
+use std::path::Path;
+
+use swarmer_cli::client::connect::{Common, Connect, NODE_CONFIG};
+use swarmer_cli::failure::Failure;
+use swarmer_cli::hosts::protocol::{Backup, BackupSource, Progress, Restore};
+use swarmer_cli::hosts::{changes, daemon_json};
+use swarmer_core::model::Role;
+use swarmer_node::restore::{Installed, Machine, WorkDirectory};
+use swarmer_plan::network::encryption::ENCRYPTION;
+use swarmer_runtime::http_client::{AgentClient, Target};
+
+use super::inspect::DATA_DIR;
+use super::record::{self, Record};
+use super::{files, report};
+use crate::restore::{self, interrupted, parse_config, read_config, unchanged};
+
+/// Works in this program's temporary directory, so that the host stays as it is.
+pub(super) async fn describe(source: BackupSource) -> Result<(), Failure> {
+    let program =
+        std::env::current_exe().map_err(|error| Failure::file("find", "this program", error))?;
+    let work = WorkDirectory::open(&program.with_file_name("backup")).map_err(unchanged)?;
+    let download = Box::pin(restore::begin(source, work, &|_| {})).await?;
+    let (state, cluster) = (download.state(), &download.cluster);
+    let server = state.members().find(|member| member.role == Role::Server);
+    report::line(&Backup {
+        id: download.backup.snapshot.clone(),
+        stack: cluster.stack.to_string(),
+        dc: cluster.dc.to_string(),
+        ca: download.ca().to_owned(),
+        is_encrypted: ENCRYPTION
+            .read_or_default(state)
+            .is_ok_and(|(setting, _)| setting.enabled),
+        registry_port: server
+            .map(|server| server.ports.registry)
+            .filter(|port| *port != 0),
+        manager: download.former_manager().map(|address| address.ip()),
+        description: restore::report::plan(&download, None),
+    })
+}
+
+fn on_step(step: &str) {
+    report::step(step);
+}
+
+pub(super) async fn run(request: Restore) -> Result<(), Failure> {
+    let _lock = record::lock(false)?;
+    let path = Path::new(NODE_CONFIG);
+    let installed = match Installed::load(Path::new(DATA_DIR)).map_err(unchanged)? {
+        Some(installed) => installed,
+        None => Box::pin(install(request)).await?,
+    };
+    installed.write_configuration(path).map_err(interrupted)?;
+    let config = read_config(path)?;
+    let socket = Connect::new(&Common::default()).socket_of(&config);
+    let client = AgentClient::new(Target::Socket(socket));
+    let volumes = Box::pin(restore::start(&installed, &client, path, &config, &on_step)).await?;
+    let summary = restore::report::summary(&installed, &volumes);
+    if let Err(failure) = restore::check_volumes(&volumes) {
+        summary.into_iter().for_each(report::step);
+        return Err(failure);
+    }
+    for line in summary {
+        report::line(&Progress::Summary(line))?;
+    }
+    report::done()
+}
+
+async fn install(request: Restore) -> Result<Installed, Failure> {
+    let work = WorkDirectory::open(Path::new(DATA_DIR)).map_err(unchanged)?;
+    let download = Box::pin(restore::begin(request.source, work, &on_step)).await?;
+    let [server_token, ..] = &download.tokens;
+    let text = changes::config_text(&request.setup, files::text(daemon_json::PATH)?.as_deref());
+    let text = text.replace(&request.placeholder, &server_token.expose());
+    let config = parse_config(Path::new(NODE_CONFIG), &text)?;
+    let has_swarm = download.manifest().swarm.is_some();
+    let machine = Machine::check(config, &download.cluster, has_swarm)
+        .await
+        .map_err(unchanged)?;
+    let record_config = || {
+        let mut record = Record::load()?;
+        record.created_config = true;
+        record.save()
+    };
+    Box::pin(restore::install(
+        download,
+        &machine,
+        Some(text),
+        record_config,
+        &on_step,
+    ))
+    .await
+}
+
+pub(super) fn finish() -> Result<(), Failure> {
+    Installed::finish(Path::new(DATA_DIR)).map_err(interrupted)
+}
