@@ -7,6 +7,7 @@ pub mod test_fuzz;
 
 pub mod disk;
 pub mod http_client;
+pub mod machine;
 pub mod metrics;
 pub mod nat;
 #[cfg(target_os = "linux")]

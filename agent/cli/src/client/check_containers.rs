@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use serde_json::{Value, json};
-use swarmer_core::model::facts::own_architecture;
 use swarmer_plan::spec::json::string;
 use swarmer_runtime::http_client::{AgentClient, Request, Target, escape};
+use swarmer_runtime::machine::own_architecture;
 use swarmer_runtime::task::clock;
 
 use super::engines::{Engine, message};

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use swarmer_core::model::facts::own_architecture;
+use swarmer_runtime::machine::own_architecture;
 
 use self::deb::Identity;
 use crate::failure::Failure;

@@ -4,7 +4,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::process::Stdio;
 
-use swarmer_core::model::facts::own_architecture;
+use swarmer_runtime::machine::own_architecture;
 use tokio::process::Command;
 
 use super::Package;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use crate::store::Store;
 use crate::store::report::Report;
 use swarmer_core::model::facts;
+use swarmer_runtime::machine::own_architecture;
 use swarmer_runtime::task::{Shutdown, clock};
 
 const INTERVAL: Duration = Duration::from_secs(20);
@@ -16,7 +17,7 @@ const LOOK: Duration = Duration::from_secs(1);
 
 pub async fn run(store: Arc<Store>, report: Arc<Report>, data_dir: PathBuf, shutdown: Shutdown) {
     report.set(facts::IPVS, has_ipvs().to_string());
-    report.set(facts::ARCHITECTURE, facts::own_architecture());
+    report.set(facts::ARCHITECTURE, own_architecture());
     let (mut leader, mut due) = (None, clock::now());
     loop {
         let leads = store.contact().leader;

@@ -105,15 +105,3 @@ pub const BACKUP_HEALTH: &str = "backup_health";
 pub const OFFSITE_BACKUP: &str = "offsite_backup";
 /// Of servers: the findings about scheduled jobs, as `plan::jobs::report` writes them.
 pub const JOB_FINDINGS: &str = "job_findings";
-
-/// The architecture of this program, as Debian names it.
-#[must_use]
-pub fn own_architecture() -> &'static str {
-    match std::env::consts::ARCH {
-        "x86_64" => "amd64",
-        "aarch64" => "arm64",
-        "arm" => "armhf",
-        "x86" => "i386",
-        other => other,
-    }
-}

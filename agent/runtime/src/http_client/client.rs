@@ -138,14 +138,21 @@ impl HttpClient {
         self
     }
 
-    /// Sends a request to its absolute URI, and reads the whole answer.
+    /// Sends a request to its absolute URI, follows redirects, and reads the whole answer.
     pub async fn send(&self, request: Request<Bytes>) -> Result<Response<Bytes>, HttpError> {
         let at = address(request.uri()).unwrap_or_default();
-        self.fetch(request)
+        let failed = |cause| HttpError {
+            at: at.clone(),
+            cause,
+        };
+        if self.max_redirects == 0 {
+            return self.fetch(request).await.map_err(failed);
+        }
+        let work = async { self.read(self.open(request).await?).await.map_err(failed) };
+        tokio::time::timeout(self.answer, work)
             .await
-            .map_err(|cause| HttpError { at, cause })
+            .map_err(|_| failed(Cause::AnswerTimeout(self.answer)))?
     }
-
     async fn fetch(&self, request: Request<Bytes>) -> Result<Response<Bytes>, Cause> {
         let (stream, request) = self.connect(request).await?;
         self.exchange(stream, request).await
@@ -272,21 +279,22 @@ impl HttpClient {
         stream: Box<dyn Io>,
         request: Request<Bytes>,
     ) -> Result<Response<Bytes>, Cause> {
-        let work = async {
-            let (head, body) = exchange(stream, request).await?.into_parts();
-            let whole = Limited::new(body, self.max_answer).collect().await;
-            let whole = whole.map_err(|error| match error.downcast::<hyper::Error>() {
-                Ok(error) => Cause::Http(*error),
-                Err(_) => Cause::TooLarge(self.max_answer),
-            })?;
-            Ok(Response::from_parts(head, whole.to_bytes()))
-        };
+        let work = async { self.read(exchange(stream, request).await?).await };
         tokio::time::timeout(self.answer, work)
             .await
             .map_err(|_| Cause::AnswerTimeout(self.answer))?
     }
-}
 
+    async fn read(&self, response: Response<Incoming>) -> Result<Response<Bytes>, Cause> {
+        let (head, body) = response.into_parts();
+        let whole = Limited::new(body, self.max_answer).collect().await;
+        let whole = whole.map_err(|error| match error.downcast::<hyper::Error>() {
+            Ok(error) => Cause::Http(*error),
+            Err(_) => Cause::TooLarge(self.max_answer),
+        })?;
+        Ok(Response::from_parts(head, whole.to_bytes()))
+    }
+}
 impl Default for HttpClient {
     fn default() -> Self {
         Self::new()

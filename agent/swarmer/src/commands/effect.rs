@@ -79,7 +79,8 @@ mod tests {
         dns snippet,dns explain,token new,token derive,token list,login,use,upgrade status,cloud-init,config check,\
         config schema,snapshot save,snapshot save-swarm,snapshot inspect,ca show,trust,log-level,swarm encryption,console,version,\
         init,join,uninstall,logs,port-forward,restore,alert ls,alert test,backup ls,backup verify,backup key,completions,engine-starting,engine-stopping,agent-whole,\
-        host inspect,host listen,host probe,host esp,host apply,host undo,host resolv-conf";
+        host inspect,host listen,host probe,host esp,host apply,host undo,host resolv-conf,host registry-hosts,\
+        host overlay,host check,host backup,host restore,host restored";
 
     fn runnable(command: &clap::Command, path: &str, found: &mut Vec<String>) {
         for below in command.get_subcommands() {

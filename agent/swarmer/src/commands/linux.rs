@@ -23,7 +23,7 @@ pub(super) enum LinuxCommand {
     },
     /// Run a demo cluster on this machine, with or without Docker
     Demo(demo::Arguments),
-    /// Restore a cluster from its off-site backup, on blank hosts or on this machine
+    /// Restore a cluster from its off-site backup
     Restore(Box<restore::Arguments>),
     /// Show the live status screen of this node
     Console(console::Arguments),

@@ -19,7 +19,7 @@ pub(super) enum LinuxCommand {
     Agent(Ignored),
     /// Run a demo cluster on this machine (needs Linux)
     Demo(Ignored),
-    /// Restore a cluster from its off-site backup, on blank hosts
+    /// Restore a cluster from its off-site backup
     Restore(Box<swarmer_cli::restore::Arguments>),
     /// Show the live status screen of a node (needs Linux)
     Console(Ignored),
