@@ -1,4 +1,4 @@
-//! Nodes that return after `timing.reap` (L5, T11).
+//! Nodes that return after `timing.reap` (L5, T14).
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
 //! While a member cannot reach the leader, it asks the servers whether it was removed, and whether it may join again
-//! (safety.md, T11). The question uses the join protocol, which proves that the node's token is still valid before
+//! (safety.md, T14). The question uses the join protocol, which proves that the node's token is still valid before
 //! the node gives up its identity, and which works with an expired certificate.
 
 use std::collections::BTreeSet;

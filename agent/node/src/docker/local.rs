@@ -422,7 +422,11 @@ impl Engine for LocalEngine {
             self.call("swarm leave", SWARM_TIMEOUT, async |docker| {
                 docker.leave_swarm(Some(options)).await
             })
-            .await
+            .await?;
+            if let Err(error) = self.remove_stopped_tasks().await {
+                tracing::warn!(%error, "cannot remove the containers of the former Swarm node");
+            }
+            Ok(())
         })
     }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use serde_json::{Value, json};
-use swarmer_plan::disks::{Build, EngineImage};
+use swarmer_plan::disks::{Build, EngineImage, stopped_tasks};
 use swarmer_plan::spec::json::{container_spec, items, string};
 use swarmer_runtime::http_client::{AgentClient, Request, Target, escape, escape_path};
 use swarmer_runtime::task::clock;
@@ -99,6 +99,16 @@ impl LocalEngine {
         let listed = self.slowly("container ls", "GET", path).await?;
         let ids = items(&listed).map(|one| string(&one["ImageID"]).to_owned());
         Ok(ids.collect())
+    }
+
+    /// Completes `docker swarm leave`. Volumes stay.
+    pub(super) async fn remove_stopped_tasks(&self) -> Result<(), EngineError> {
+        let path = "/containers/json?all=true";
+        for id in stopped_tasks(&self.slowly("container ls", "GET", path).await?) {
+            let path = format!("/containers/{}", escape_path(id));
+            self.slowly("container rm", "DELETE", &path).await?;
+        }
+        Ok(())
     }
 
     /// Removes the image's known references one by one and without force. The image therefore stays if it has got a

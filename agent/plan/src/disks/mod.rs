@@ -4,6 +4,7 @@
 mod build_cache;
 mod engine_images;
 mod image_uses;
+mod task_containers;
 
 use std::collections::BTreeMap;
 
@@ -14,6 +15,7 @@ use serde_json::Value;
 pub use build_cache::{Build, Builds, CacheRecord};
 pub use engine_images::{EngineImage, Observation, OwnImages};
 pub use image_uses::{ImageUse, ImageUses, image_uses};
+pub use task_containers::stopped_tasks;
 
 use crate::disk_limits;
 use crate::node_checks::options;

@@ -1,4 +1,4 @@
-//! Lets a node return after any time (safety.md, L5 and T11). The leader keeps the unreachable members that the
+//! Lets a node return after any time (safety.md, L5 and T14). The leader keeps the unreachable members that the
 //! cluster is waiting for, and records the others before it removes them, so that they may join again.
 
 use std::collections::{BTreeMap, BTreeSet};

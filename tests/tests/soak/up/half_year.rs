@@ -59,6 +59,8 @@ const EXPIRE: &str = "cd /var/lib/docker/swarm/certificates
 subject=$(openssl x509 -in swarm-node.crt -noout -subject -nameopt compat | sed s/^subject=//)
 openssl req -new -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout /run/key -subj $subject -out /run/request
 openssl x509 -req -in /run/request -key /run/key -days -1 -out swarm-node.crt";
+const FORMER_TASKS: &str = r#"node=$(docker info -f '{{.Swarm.NodeID}}')
+docker ps -a -f label=com.docker.swarm.node.id --format '{{.Label "com.docker.swarm.node.id"}} {{.Names}}' | sed "/^$node /d""#;
 
 #[test]
 #[ignore = "takes half an hour: make soak"]
@@ -207,7 +209,13 @@ fn reboot(cluster: &Cluster, name: &str, while_away: Option<&str>) -> Result<()>
             "5m",
         ];
         process::run(&mut node.swarmer_as_root(&wait)?).map(drop)
-    })
+    })?;
+    let former = sh(node, FORMER_TASKS)?;
+    ensure!(
+        former.trim().is_empty(),
+        "{name} keeps the containers of a former Swarm node: {former}"
+    );
+    Ok(())
 }
 
 /// The used disk space and the agent's private memory, in KiB.

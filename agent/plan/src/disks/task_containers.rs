@@ -1,0 +1,40 @@
+//! Finds the containers that an engine has kept from a Swarm that it has left (rule S2).
+//!
+//! `docker swarm leave` removes the containers of the node's tasks, except when the node could not start, as with an
+//! expired certificate. No Swarm would ever remove those, and they would keep their logs and images for good.
+
+use serde_json::Value;
+
+use crate::spec::json::{items, string};
+
+/// Returns the IDs of the stopped tasks in the answer to `GET /containers/json`.
+#[must_use]
+pub fn stopped_tasks(containers: &Value) -> Vec<&str> {
+    let is_task = |container: &Value| {
+        // `docker commit` copies the labels into an image, so a user's container can have them too.
+        let task = string(&container["Labels"]["com.docker.swarm.task.id"]);
+        let is_named = |name| string(name).rsplit('.').next() == Some(task);
+        !task.is_empty() && items(&container["Names"]).any(is_named)
+    };
+    let stopped = items(containers).filter(|one| one["State"] == "exited" && is_task(one));
+    stopped.map(|one| string(&one["Id"])).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_the_stopped_containers_that_swarm_made_are_found() {
+        let task = json!({ "com.docker.swarm.task.id": "t1" });
+        let containers = json!([
+            { "Id": "task", "Names": ["/shop_web.1.t1"], "State": "exited", "Labels": task },
+            { "Id": "running", "Names": ["/shop_web.2.t1"], "State": "running", "Labels": task },
+            { "Id": "committed", "Names": ["/rescue"], "State": "exited", "Labels": task },
+            { "Id": "plain", "Names": ["/mine."], "State": "exited", "Labels": {} },
+        ]);
+        assert_eq!(stopped_tasks(&containers), ["task"]);
+    }
+}
