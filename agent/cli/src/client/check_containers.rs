@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use serde_json::{Value, json};
-use swarmer_plan::spec::json::string;
+use swarmer_plan::spec::json::{items, string};
 use swarmer_runtime::http_client::{AgentClient, Request, Target, escape};
 use swarmer_runtime::machine::own_architecture;
 use swarmer_runtime::task::clock;
@@ -78,6 +78,15 @@ impl CheckEngine {
             None if answer.is_success() => Ok(()),
             None => Err(Failure::not(message(&text), "")),
         }
+    }
+
+    /// The IDs of the drained and paused Swarm nodes, which cannot attach a container to an overlay network.
+    pub async fn inactive_nodes(&self) -> Result<Vec<String>, Failure> {
+        let nodes = self.0.call(Request::get("/nodes")).await?;
+        let inactive = items(&nodes).filter(|node| node["Spec"]["Availability"] != "active");
+        Ok(inactive
+            .map(|node| string(&node["ID"]).to_owned())
+            .collect())
     }
 
     /// This also removes the networks that interrupted commands have left.

@@ -161,7 +161,9 @@ pub(crate) fn changes(facts: &Facts, setup: &Setup) -> Vec<Change> {
     let is_unit_changed = path.is_some();
     changes.extend(path.map(|path| Change::AllowDataRoot { path }));
 
-    changes.extend(lacks_registry(facts, setup).then_some(Change::AddRegistry));
+    // An older package, which a member keeps, would never update or remove the line.
+    let keeps_line = !has_package || facts.package.as_ref() == Some(&setup.version);
+    changes.extend((keeps_line && gets_registry(facts, setup)).then_some(Change::AddRegistry));
     changes.extend(settings);
     let restarted = restarted_engine(facts, setup);
     let containers = restarted.map(|engine| engine.containers.as_slice());
@@ -195,7 +197,11 @@ pub fn before_restore(facts: &Facts, setup: &Setup, has_firewall: bool) -> Vec<C
     changes
 }
 
-fn lacks_registry(facts: &Facts, setup: &Setup) -> bool {
+fn gets_registry(facts: &Facts, setup: &Setup) -> bool {
+    !facts.resolver.has_read_only_hosts && lacks_registry(facts, setup)
+}
+
+pub(super) fn lacks_registry(facts: &Facts, setup: &Setup) -> bool {
     let config = Config::parse(node_config::PATH, &setup.config);
     let file = facts.resolver.hosts.as_bytes();
     config.is_ok_and(|config| config.registry.enabled)

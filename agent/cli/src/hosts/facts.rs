@@ -189,6 +189,9 @@ pub struct Resolver {
     pub uses_nss_resolve: bool,
     /// Whether /etc/resolv.conf has the immutable attribute or is on a read-only mount.
     pub is_read_only: bool,
+    /// The same for /etc/hosts.
+    #[serde(default)]
+    pub has_read_only_hosts: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -3,7 +3,7 @@
 
 use super::facts::{Facts, Resolver};
 use super::protocol::Setup;
-use super::resolved::{RESOLVED_DROP_IN, has_global_servers};
+use super::resolved::{RESOLVED_DROP_IN, has_global_servers, names_servers};
 use serde::{Deserialize, Serialize};
 
 pub const RESOLV_CONF: &str = "/etc/resolv.conf";
@@ -63,6 +63,7 @@ impl HostDns {
         let is_stub = is_stub(&resolver.resolv_conf);
         match &resolver.resolved_conf {
             Some(conf) if (is_link || is_stub) && !has_global_servers(conf) => Some(Self::Resolved),
+            Some(conf) if is_link && !names_servers(conf) => None,
             Some(_) if resolver.uses_nss_resolve || is_link && !is_stub => None,
             _ => (!resolver.is_read_only).then_some(Self::ResolvConf),
         }
@@ -212,7 +213,8 @@ mod tests {
             (RESOLV_CONF, "127.0.0.53", Some(""), resolved),
             (stub, "127.0.0.53", Some("DNS=9.9.9.9\nDNS=\n"), resolved),
             (stub, "127.0.0.53", Some("DNS = 9.9.9.9\n"), file),
-            (stub, "127.0.0.53", Some("DNSSEC=yes\n"), file),
+            (stub, "127.0.0.53", Some("DNSSEC=yes\n"), None),
+            (stub, "127.0.0.53", Some("FallbackDNS=192.0.2.1\n"), None),
             (uplink, "9.9.9.9", Some("DNS=9.9.9.9\n"), None),
             (RESOLV_CONF, "10.0.0.2", Some(""), file),
             (RESOLV_CONF, "10.0.0.2", None, file),

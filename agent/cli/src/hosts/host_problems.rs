@@ -4,8 +4,9 @@ use std::net::Ipv4Addr;
 
 use serde_json::Value;
 
-use super::changes::{bridge, overriding_flag, restarted_engine};
+use super::changes::{bridge, lacks_registry, overriding_flag, restarted_engine};
 use super::daemon_json::{self, DaemonJson};
+use super::etc_hosts;
 use super::facts::{Docker, Engine, Facts, HostFirewall, Port};
 use super::host_dns::{self, HostDns};
 use super::protocol::Setup;
@@ -57,6 +58,7 @@ pub(crate) fn problems(facts: &Facts, setup: &Setup) -> Vec<Problem> {
             .unwrap_or_default(),
     );
     problems.extend(resolver(facts, setup));
+    problems.extend(hosts_file(facts, setup));
     problems.extend(firewall(facts, setup));
     problems
 }
@@ -278,6 +280,16 @@ fn resolver(facts: &Facts, setup: &Setup) -> Option<Problem> {
         format!("{cause}, so the host's own programs will not resolve the names of services"),
         "Docker and its containers are not affected. To look up a name on the host, run `dig @127.0.0.1 NAME`.",
     ))
+}
+
+fn hosts_file(facts: &Facts, setup: &Setup) -> Option<Problem> {
+    (facts.resolver.has_read_only_hosts && lacks_registry(facts, setup)).then(|| {
+        let line = etc_hosts::with_registry(b"", setup.address, &setup.stack, &setup.dc);
+        warning(
+            "/etc/hosts is read-only, so Docker finds the cluster's registry only while the host's resolver asks the agent",
+            format!("Add this line yourself: {}", String::from_utf8_lossy(&line).trim()),
+        )
+    })
 }
 
 fn firewall(facts: &Facts, setup: &Setup) -> Vec<Problem> {

@@ -168,7 +168,7 @@ fn a_new_host_gets_a_log_limit_unless_the_user_has_chosen_a_setting() {
 #[test]
 fn only_what_is_missing_is_changed() {
     let restart = "ConfigureDocker RestartDocker StartContainers";
-    let cases: [(Edit, &str); 14] = [
+    let cases: [(Edit, &str); 16] = [
         (|_| {}, ""),
         (|host| host.daemon_json = None, restart),
         (
@@ -189,6 +189,14 @@ fn only_what_is_missing_is_changed() {
         (|host| host.agent_running = false, "StartAgent"),
         (|host| host.own_files.clear(), "HostDns"),
         (|host| host.resolver.hosts.clear(), "AddRegistry"),
+        (
+            |host| (host.resolver.hosts, host.resolver.has_read_only_hosts) = (String::new(), true),
+            "",
+        ),
+        (
+            |host| (host.resolver.hosts, host.package) = (String::new(), Some("0.2.0".into())),
+            "",
+        ),
         (
             |host| host.resolver.resolv_conf = "nameserver 100.100.100.100\n".into(),
             "",

@@ -67,6 +67,11 @@ impl Survey {
                 .iter_mut()
                 .for_each(restoration::forget_interrupted_swarm);
             report::check(restoration::problems(&candidates))?;
+        } else {
+            // For other commands, what a restore has left is old data.
+            for candidate in &mut candidates {
+                candidate.facts.is_restoring = false;
+            }
         }
         let mut problems = report::check(candidate::problems(&candidates, existing.clock_offset))?;
         let server = existing.members.first().map(|member| member.address);

@@ -56,14 +56,14 @@ impl Proof<'_> {
         let problems = match manager {
             Manager::Host(host) => {
                 let mut network = host.start("overlay", &overlay).await?;
-                host.read::<bool>(&mut network).await?;
-                let problems = Box::pin(self.check(Some(&overlay.name), None)).await;
+                let inactive: Vec<String> = host.read(&mut network).await?;
+                let problems = Box::pin(self.check(Some(&overlay.name), None, &inactive)).await;
                 let _ = network.finish().await;
                 problems
             }
             Manager::Member(engine) => Box::pin(self.check_with(engine, &overlay)).await,
             Manager::Unreachable(cause) => Box::pin(self.check_alone(&cause)).await,
-            Manager::None => Box::pin(self.check(None, None)).await,
+            Manager::None => Box::pin(self.check(None, None, &[])).await,
         };
         let mut problems = problems?;
         problems.extend(Box::pin(ports::warnings(self.plan)).await?);
@@ -105,7 +105,7 @@ impl Proof<'_> {
                     address,
                     engine: version,
                 });
-                let problems = Box::pin(self.check(Some(&overlay.name), partner)).await;
+                let problems = Box::pin(self.check(Some(&overlay.name), partner, &[])).await;
                 engine.remove(&container).await;
                 problems
             }
@@ -116,7 +116,7 @@ impl Proof<'_> {
     }
 
     async fn check_alone(&self, cause: &Failure) -> Result<Vec<Problem>, Failure> {
-        let mut problems = self.check(None, None).await?;
+        let mut problems = self.check(None, None, &[]).await?;
         problems.push(warning(
             format!("the overlay network was not checked, because no container could be started on another node: {cause}"),
             "The nodes also check it themselves. Run `swarmer status` in two minutes.",
@@ -129,11 +129,18 @@ impl Proof<'_> {
         &self,
         network: Option<&str>,
         partner: Option<End>,
+        inactive: &[String],
     ) -> Result<Vec<Problem>, Failure> {
-        let starts = self
-            .plan
-            .parts()
-            .map(|part| Box::pin(self.start(part, network)));
+        let (mut starts, mut problems) = (Vec::new(), Vec::new());
+        for part in self.plan.parts() {
+            match obstacle(&part, inactive) {
+                Some(cause) => problems.push(warning(
+                    format!("{} was not checked, because {cause}", part.node.name),
+                    "The nodes also check their network themselves. Run `swarmer status` in two minutes.",
+                )),
+                None => starts.push(Box::pin(self.start(part, network))),
+            }
+        }
         let (mut started, mut errors) = (Vec::new(), Vec::new());
         for result in join_all(starts).await {
             match result {
@@ -141,10 +148,8 @@ impl Proof<'_> {
                 Err(failure) => errors.push(Err::<(), _>(failure)),
             }
         }
-        let mut problems: Vec<Problem> = started
-            .iter()
-            .filter_map(|(part, _, checked)| dns_problem(part, checked))
-            .collect();
+        let checked = started.iter();
+        problems.extend(checked.filter_map(|(part, _, checked)| dns_problem(part, checked)));
         let own = started.iter().filter_map(|(part, _, checked)| {
             Some(End {
                 node: part.node.name.clone(),
@@ -221,6 +226,17 @@ impl Proof<'_> {
             ),
         })
     }
+}
+
+/// Why a healthy node cannot run the check's container.
+fn obstacle(part: &Part<'_>, inactive: &[String]) -> Option<&'static str> {
+    let (swarm, config) = (part.candidate.swarm(), part.candidate.membership());
+    if swarm.is_some_and(|swarm| inactive.contains(&swarm.node_id)) {
+        return Some("it is drained or paused");
+    }
+    config
+        .filter(|config| !config.registry.enabled)
+        .map(|_| "its registry is off")
 }
 
 /// Returns the result for each other container, with the two nodes' names in order.

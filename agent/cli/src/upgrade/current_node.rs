@@ -120,7 +120,14 @@ impl CurrentNode {
 /// Kills a process and its descendants. They have no process group of their own, so that `ssh` can prompt on the
 /// terminal and receives Ctrl-C.
 fn kill_tree(pid: u32) {
-    let children = std::fs::read_to_string(format!("/proc/{pid}/task/{pid}/children"));
+    // macOS has no /proc, and a small Linux host may have no pgrep.
+    let children =
+        std::fs::read_to_string(format!("/proc/{pid}/task/{pid}/children")).or_else(|_| {
+            let listed = std::process::Command::new("pgrep")
+                .args(["-P", &pid.to_string()])
+                .output();
+            listed.map(|listed| String::from_utf8_lossy(&listed.stdout).into_owned())
+        });
     if let Some(pid) = Pid::from_raw(pid.cast_signed()) {
         // The process may have ended by itself.
         let _ = kill_process(pid, Signal::KILL);

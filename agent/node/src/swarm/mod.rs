@@ -48,7 +48,7 @@ use swarmer_core::model::{JsonVersion, Member, MemberStatus, NodeId, Requester, 
 use swarmer_core::state::RecordError;
 use swarmer_plan::swarm::{
     COPY, EngineInfo, EngineState, Forwarded, JoinOffer, LocalRecord, Outlook, Plan, Records,
-    SwarmCopy, SwarmInput, SwarmView, may_revive, plan,
+    SwarmCopy, SwarmInput, SwarmStep, SwarmView, may_revive, plan,
 };
 use swarmer_runtime::disk::DataDir;
 use swarmer_runtime::task::{Backoff, Looper, Next, Round, Shutdown, clock};
@@ -176,7 +176,13 @@ impl SwarmLoop {
         };
         self.report.known(&next.status);
         let changed = !next.steps.is_empty();
+        let mut forwarded = Ok(true);
         for step in next.steps {
+            // A node without nftables must still be able to join.
+            if matches!(step, SwarmStep::Forward(_)) {
+                forwarded = self.perform(step, &records).await;
+                continue;
+            }
             let (state, silence) = (self.store.state(), self.silence.so_far());
             let event = events::event(&step, &state.name_of(self.node), silence, &records, &state);
             if !self.perform(step, &records).await? {
@@ -186,6 +192,7 @@ impl SwarmLoop {
                 self.store.add_event(Requester::Agent, event).await;
             }
         }
+        forwarded?;
         self.backoff.reset();
         Ok(Next::After(if changed { AFTER_A_CHANGE } else { pause }))
     }

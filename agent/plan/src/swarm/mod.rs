@@ -64,7 +64,8 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(20);
 #[must_use]
 pub fn plan(view: &SwarmInput<'_>) -> Plan {
     let mut plan = generation::plan(view).unwrap_or_else(|| membership_plan(view));
-    plan.steps.extend(forward::step(view));
+    // An engine enters the gossip at the moment of its join, through an address that may need forwarding.
+    plan.steps.splice(..0, forward::step(view));
     plan.steps.extend(stopping::step(view));
     plan
 }

@@ -35,8 +35,9 @@ pub(super) fn hold_network(request: &Overlay, runtime: &Runtime) -> Result<(), F
         })?;
     }
     let engine = CheckEngine::local(Path::new(SOCKET));
+    let inactive = block_on(runtime, Box::pin(engine.inactive_nodes()))?;
     block_on(runtime, Box::pin(engine.create_network(request)))?;
-    let reported = report::line(&true).inspect(|()| wait_for_end_of_input());
+    let reported = report::line(&inactive).inspect(|()| wait_for_end_of_input());
     block_on(runtime, Box::pin(engine.remove_network(&request.name)));
     reported
 }

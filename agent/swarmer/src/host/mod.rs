@@ -76,7 +76,7 @@ pub(crate) fn run(command: &HostCommand) -> Result<(), Failure> {
         HostCommand::Check => check::run(&input()?, &runtime()?),
         HostCommand::Backup => task::block_on(&runtime()?, Box::pin(restore::describe(input()?))),
         HostCommand::Restore => task::block_on(&runtime()?, Box::pin(restore::run(input()?))),
-        HostCommand::Restored => restore::finish(),
+        HostCommand::Restored => task::block_on(&runtime()?, Box::pin(restore::finish())),
     }
 }
 

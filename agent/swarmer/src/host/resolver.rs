@@ -1,10 +1,10 @@
 //! Makes the host's own programs ask the agent for the cluster's names, and takes that back.
 
-use std::net::IpAddr;
-use std::path::Path;
-
 use rustix::fs::{Access, access};
 use rustix::io::Errno;
+use std::net::IpAddr;
+use std::path::Path;
+use std::time::Duration;
 use swarmer_cli::client::connect::NODE_CONFIG;
 use swarmer_cli::failure::Failure;
 use swarmer_cli::hosts::etc_hosts;
@@ -24,22 +24,25 @@ const WRITER: &str = "swarmer-resolv-conf.service";
 const HOSTS_WATCHER: &str = "swarmer-hosts.path";
 /// The times of the watcher's recent repairs of resolv.conf.
 const REPAIRS: &str = "/run/swarmer-resolv-conf.repairs";
-
+const SETTLED_AFTER: Duration = Duration::from_secs(1);
 pub(super) fn inspect() -> Resolver {
     let nsswitch = files::lossy("/etc/nsswitch.conf");
     let hosts = nsswitch.lines().find(|line| line.starts_with("hosts:"));
     let mut sources = hosts.unwrap_or_default().split_whitespace();
-    let writable = access(RESOLV_CONF, Access::WRITE_OK);
     Resolver {
         resolv_conf: files::lossy(RESOLV_CONF),
         hosts: files::lossy(etc_hosts::PATH),
         target: files::target(Path::new(RESOLV_CONF)).display().to_string(),
         resolved_conf: program::is_active(RESOLVED).then(resolved_conf),
         uses_nss_resolve: sources.any(|source| source == "resolve"),
-        is_read_only: writable.is_err_and(|error| error != Errno::NOENT),
+        is_read_only: is_read_only(RESOLV_CONF),
+        has_read_only_hosts: is_read_only(etc_hosts::PATH),
     }
 }
 
+fn is_read_only(path: &str) -> bool {
+    access(path, Access::WRITE_OK).is_err_and(|error| error != Errno::NOENT)
+}
 /// resolved.conf followed by its drop-in files, except Swarmer's own.
 fn resolved_conf() -> String {
     let directories = ["/usr/lib", "/run", "/etc"]
@@ -142,13 +145,26 @@ pub(super) fn keep_registry() -> Result<(), Failure> {
         .iter()
         .map(|one| (one.name.clone(), one.ip()))
         .collect();
-    match config.admin_network.pick(&own) {
-        _ if !config.registry.enabled => rewrite(etc_hosts::PATH, etc_hosts::without_registry),
-        Some(address) => add_registry(address, config.stack.as_str(), config.dc.as_str()),
-        None => Ok(()),
+    let (stack, dc) = (config.stack.as_str(), config.dc.as_str());
+    let change = |file: &[u8]| match config.admin_network.pick(&own) {
+        _ if !config.registry.enabled => etc_hosts::without_registry(file),
+        Some(address) => etc_hosts::with_registry(file, address, stack, dc),
+        None => file.to_vec(),
+    };
+    let read = || Ok::<_, Failure>(files::read(etc_hosts::PATH)?.unwrap_or_default());
+    // Another program may be writing the file in several steps, whose rest would be lost.
+    loop {
+        let before = read()?;
+        let after = change(&before);
+        if after == before || is_read_only(etc_hosts::PATH) {
+            return Ok(());
+        }
+        std::thread::sleep(SETTLED_AFTER);
+        if read()? == before {
+            return files::edit(etc_hosts::PATH, &after);
+        }
     }
 }
-
 pub(super) fn remove_registry() -> Result<(), Failure> {
     // A package before 0.4.0 has no such unit.
     program::run("systemctl", &["stop", HOSTS_WATCHER]);

@@ -7,21 +7,30 @@ use swarmer_cli::failure::Failure;
 use swarmer_cli::hosts::protocol::{Backup, BackupSource, Progress, Restore};
 use swarmer_cli::hosts::{changes, daemon_json};
 use swarmer_core::model::Role;
-use swarmer_node::restore::{Installed, Machine, WorkDirectory};
+use swarmer_node::docker::LocalEngine;
+use swarmer_node::restore::{Installed, Machine, OnStep, WorkDirectory};
 use swarmer_plan::network::encryption::ENCRYPTION;
 use swarmer_runtime::http_client::{AgentClient, Target};
 
 use super::inspect::DATA_DIR;
 use super::record::{self, Record};
 use super::{files, report};
-use crate::restore::{self, interrupted, parse_config, read_config, unchanged};
+use crate::restore::{self, VolumeResult, interrupted, parse_config, read_config, unchanged};
 
 /// Works in this program's temporary directory, so that the host stays as it is.
 pub(super) async fn describe(source: BackupSource) -> Result<(), Failure> {
     let program =
         std::env::current_exe().map_err(|error| Failure::file("find", "this program", error))?;
     let work = WorkDirectory::open(&program.with_file_name("backup")).map_err(unchanged)?;
+    let is_named = source.backup.is_some();
     let download = Box::pin(restore::begin(source, work, &|_| {})).await?;
+    let installed = Installed::load(Path::new(DATA_DIR)).map_err(unchanged)?;
+    if installed.is_some_and(|one| is_named && one.backup_time != download.backup.time) {
+        return Err(Failure::not(
+            "this host has already restored another backup",
+            "Run the command without --backup to finish that restore, or use blank hosts.",
+        ));
+    }
     let (state, cluster) = (download.state(), &download.cluster);
     let server = state.members().find(|member| member.role == Role::Server);
     report::line(&Backup {
@@ -52,19 +61,27 @@ pub(super) async fn run(request: Restore) -> Result<(), Failure> {
         None => Box::pin(install(request)).await?,
     };
     installed.write_configuration(path).map_err(interrupted)?;
-    let config = read_config(path)?;
-    let socket = Connect::new(&Common::default()).socket_of(&config);
-    let client = AgentClient::new(Target::Socket(socket));
-    let volumes = Box::pin(restore::start(&installed, &client, path, &config, &on_step)).await?;
-    let summary = restore::report::summary(&installed, &volumes);
-    if let Err(failure) = restore::check_volumes(&volumes) {
-        summary.into_iter().for_each(report::step);
-        return Err(failure);
+    // The other hosts join even if a volume has failed, which `finish` reports.
+    let volumes = Box::pin(start(&installed, &on_step)).await?;
+    let docker = read_config(path)?.docker;
+    let port = LocalEngine::new(&docker.socket).data_port().await;
+    if let Some(port) = port.filter(|port| *port != docker.data_port) {
+        report::line(&Progress::Warning(format!(
+            "the Swarm's overlay networks use {port}/udp. Set `docker.data_port: {port}` in {NODE_CONFIG} on each host, and allow that port between them."
+        )))?;
     }
-    for line in summary {
+    for line in restore::report::summary(&installed, &volumes) {
         report::line(&Progress::Summary(line))?;
     }
     report::done()
+}
+
+async fn start(installed: &Installed, on_step: OnStep<'_>) -> Result<Vec<VolumeResult>, Failure> {
+    let path = Path::new(NODE_CONFIG);
+    let config = read_config(path)?;
+    let socket = Connect::new(&Common::default()).socket_of(&config);
+    let client = AgentClient::new(Target::Socket(socket));
+    Box::pin(restore::start(installed, &client, path, &config, on_step)).await
 }
 
 async fn install(request: Restore) -> Result<Installed, Failure> {
@@ -93,6 +110,9 @@ async fn install(request: Restore) -> Result<Installed, Failure> {
     .await
 }
 
-pub(super) fn finish() -> Result<(), Failure> {
+pub(super) async fn finish() -> Result<(), Failure> {
+    if let Some(installed) = Installed::load(Path::new(DATA_DIR)).map_err(interrupted)? {
+        restore::check_volumes(&Box::pin(start(&installed, &|_| {})).await?)?;
+    }
     Installed::finish(Path::new(DATA_DIR)).map_err(interrupted)
 }

@@ -9,6 +9,7 @@ use swarmer_cli::hosts::changes::{DATA_ROOT_DROP_IN, restart_text};
 use swarmer_cli::hosts::facts::Container;
 use swarmer_cli::hosts::protocol::Undo;
 use swarmer_core::config::Config;
+use swarmer_node::restore::Installed;
 use swarmer_plan::network::probes;
 use swarmer_runtime::task::{self, Chain};
 use tokio::runtime::Runtime;
@@ -155,6 +156,7 @@ fn remove_agent(runtime: &Runtime, record: &Record) -> Result<(), Failure> {
             program::run("nft", &["delete", "table", "inet", table]);
         }
     }
+    Installed::finish(&data_dir).map_err(crate::restore::interrupted)?;
     files::remove(DATA_ROOT_DROP_IN)?;
     if let Some(text) = text.filter(|_| !record.created_config) {
         files::write(KEPT_CONFIG, text.as_bytes(), 0o600)?;

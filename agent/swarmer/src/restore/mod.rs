@@ -15,7 +15,7 @@ use swarmer_node::restore::{
 use swarmer_runtime::http_client::AgentClient;
 use swarmer_runtime::task::Chain;
 
-use self::agent::VolumeResult;
+pub(crate) use self::agent::VolumeResult;
 
 const CONTINUE: &str = "Run the same command again to continue the restore.";
 

@@ -113,7 +113,10 @@ fn run(phases: &Phases, site: &Site, hosts: &mut Vec<BootedMachine>) -> Result<(
     ensure_contains(&printed, &["is restored", "Volume notes_data", "Logged in"])?;
     is_served(site, hosts, "first\n")?;
     show(site, "swarmer status --check")?;
-
+    // An engine that has looked for the gossip at a lost address may stay cut off from the overlay networks.
+    for host in hosts.iter() {
+        host.run("! journalctl -u docker | grep 'Error in joining gossip cluster'")?;
+    }
     phases.phase(
         "they are lost again, come back at the same addresses, and the restore is interrupted",
     );

@@ -80,12 +80,12 @@ pub(super) fn no_lookup_has_failed(host: &BootedMachine) -> Result<()> {
     Ok(())
 }
 
-/// cloud-init and configuration management rewrite /etc/hosts.
+/// cloud-init and configuration management rewrite /etc/hosts, sometimes in several steps.
 pub(super) fn pull_survives_a_new_hosts_file(host: &BootedMachine, image: &str) -> Result<()> {
-    host.run("echo 127.0.0.1 localhost >/etc/hosts")?;
+    host.run("{ echo 127.0.0.1 localhost; sleep 0.3; echo 10.9.9.9 printer; } >/etc/hosts")?;
     host.eventually(
         "the registry is back in /etc/hosts",
-        &format!("grep {REGISTRY} /etc/hosts"),
+        &format!("grep {REGISTRY} /etc/hosts && grep printer /etc/hosts"),
     )?;
     host.eventually("the host pulls", &format!("docker pull {image}"))
         .map(drop)

@@ -225,7 +225,10 @@ impl Restoration {
         Box::pin(plan.start(|part| part.node.name != first.node.name)).await?;
         wait::joined(plan, server).await?;
         let expect = plan.layout.cluster.expect;
-        if Box::pin(server.status()).await?.expect != Some(expect) {
+        let status = Box::pin(server.status()).await?;
+        // Servers may have been added since an interrupted run.
+        let servers = status.members.iter().filter(|one| one.role == "server");
+        if status.expect != Some(expect) && servers.count() <= expect as usize {
             server
                 .swarmer(&format!("members expect {expect} --yes"))
                 .await?;
@@ -243,10 +246,15 @@ impl Restoration {
         };
         Box::pin(proof.run(Manager::Host(server))).await?;
         let not_running = Box::pin(wait_for_services(server)).await?;
-        server.start("restored", &()).await?.finish().await?;
+        let volumes = server.start("restored", &()).await?.finish().await;
         let name = plan.cluster_name();
         let lines = [summary, services::lines(&not_running)].concat();
-        output::line(&format!("\nThe cluster {name} is restored."))?;
+        let state = if volumes.is_ok() {
+            "restored"
+        } else {
+            "running"
+        };
+        output::line(&format!("\nThe cluster {name} is {state}."))?;
         lines.iter().try_for_each(|line| output::line(line))?;
         if operator::report_login(login.as_deref(), server)?
             && let Some(command) = operator.selection(&name)
@@ -254,7 +262,7 @@ impl Restoration {
             output::line(&format!("To use this cluster, run `{command}`."))?;
         }
         output::line("If the hosts have new addresses, point your DNS records to them.")?;
-        Ok(not_running)
+        volumes.map(|_| not_running)
     }
 
     /// Returns the summary of the volumes and of the services that stay stopped.

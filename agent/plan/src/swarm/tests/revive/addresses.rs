@@ -37,3 +37,15 @@ fn a_manager_is_found_at_its_new_address() {
     moved.members.get_mut(&C).unwrap().address = [10, 0, 0, 2].into();
     assert!(!moved.steps().contains(&forward(2, 7)), "c has it now");
 }
+
+/// An engine whose first attempt goes to the former address can stay outside the gossip for good.
+#[test]
+fn a_former_address_is_forwarded_before_a_new_engine_joins() {
+    let mut new = blank(W).recorded("S");
+    new.offer.as_mut().unwrap().moved = [("10.9.9.9".into(), "10.0.0.1".into())].into();
+    let steps = new.steps();
+    assert!(
+        matches!(steps[..], [SwarmStep::Forward(_), .., SwarmStep::Join(_)]),
+        "{steps:?}"
+    );
+}
