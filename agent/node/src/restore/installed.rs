@@ -14,7 +14,7 @@ use swarmer_plan::swarm::Availability;
 use swarmer_runtime::disk;
 
 use super::error::{Result, cannot};
-use crate::docker::LocalEngine;
+use crate::docker::{EngineError, LocalEngine};
 
 const FILE: &str = "restore.json";
 /// The file is encoded like a record of the state, with its format version.
@@ -86,7 +86,11 @@ impl Installed {
     pub async fn activate(&self, config: &Config) -> Result {
         if let Some(node) = &self.swarm_node {
             let engine = LocalEngine::new(&config.docker.socket);
-            engine.set_availability(node, Availability::Active).await?;
+            match engine.set_availability(node, Availability::Active).await {
+                // A server at a new address gets a new, active node once other servers have joined.
+                Ok(()) | Err(EngineError::Api { status: 404, .. }) => {}
+                Err(error) => return Err(error.into()),
+            }
         }
         Ok(())
     }
