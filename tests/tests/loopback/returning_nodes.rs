@@ -41,7 +41,7 @@ fn wait_status(cluster: &Cluster, node: &Node, wanted: &str) -> Result<String> {
 }
 
 #[test]
-fn t11_nodes_return_unless_an_operator_has_removed_them_or_revoked_their_token() -> Result<()> {
+fn t14_nodes_return_unless_an_operator_has_removed_them_or_revoked_their_token() -> Result<()> {
     let phases = Phases::of("a server and three workers are off for longer than the timeout");
     let timing = "timing: {lease: 2s, session_grace: 3s, grace: 4s, reap: 6s}\n";
     let cluster = &Cluster::of(3).workers(3).with(timing).start()?;

@@ -68,7 +68,7 @@ fn l5_a_worker_stays_while_it_owns_a_volume() {
 }
 
 #[test]
-fn t11_only_a_node_that_timed_out_and_was_neither_barred_nor_replaced_may_join_again() {
+fn t14_only_a_node_that_timed_out_and_was_neither_barred_nor_replaced_may_join_again() {
     let (mut test, mut absent) = (TestState::formed(), AbsentNodes::default());
     let (second, third) = (failed(&mut test, 2), failed(&mut test, 3));
     absent.add(&third);

@@ -8,7 +8,7 @@ use serde_json::json;
 use super::{Project, is_possible, sh, start_with, until};
 
 #[test]
-fn t11_removed_nodes_return_with_their_engines_and_restored_data_wins() -> Result<()> {
+fn t14_removed_nodes_return_with_their_engines_and_restored_data_wins() -> Result<()> {
     if !is_possible("t11_removed_nodes_return_with_their_engines", &[]) {
         return Ok(());
     }
