@@ -9,7 +9,7 @@ use super::{Project, is_possible, sh, start_with, until};
 
 #[test]
 fn t14_removed_nodes_return_with_their_engines_and_restored_data_wins() -> Result<()> {
-    if !is_possible("t11_removed_nodes_return_with_their_engines", &[]) {
+    if !is_possible("t14_removed_nodes_return_with_their_engines", &[]) {
         return Ok(());
     }
     let phases = Phases::of("two databases are on s4");
