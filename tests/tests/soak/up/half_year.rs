@@ -123,16 +123,17 @@ fn half_a_year_needs_no_repair_and_no_more_disk_or_memory() -> Result<()> {
     let oldest = DAYS - HISTORY + 1;
     project.run(&format!("stack rollback shop {oldest} --yes"))?;
     all_get(&visitors, &page(oldest, DAYS))?;
-    for (before, after) in figures[0].iter().zip(&figures[1]) {
-        let has_grown = before
-            .iter()
-            .zip(after)
-            .any(|(before, after)| after * 10 > before * 12);
-        ensure!(
-            !has_grown,
-            "KiB of disk and memory on days 60 and {DAYS}: {figures:?}"
-        );
-    }
+    // A node keeps only the releases that it has run, so Swarm's placement decides which of the disks is the fullest.
+    let compared = |day: &[[u64; 2]]| -> Vec<u64> {
+        let disks = || day.iter().map(|[disk, _]| *disk);
+        let memory = day.iter().map(|[_, memory]| *memory);
+        memory.chain(disks().max()).chain([disks().sum()]).collect()
+    };
+    let mut pairs = compared(&figures[0]).into_iter().zip(compared(&figures[1]));
+    ensure!(
+        pairs.all(|(before, after)| after * 10 <= before * 12),
+        "KiB of disk and memory on days 60 and {DAYS}: {figures:?}"
+    );
     Ok(())
 }
 
