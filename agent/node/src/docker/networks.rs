@@ -1,10 +1,11 @@
 //! The networks of the Swarm.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddrV6, UdpSocket};
 use std::time::Duration;
 
 use ipnet::Ipv4Net;
+use rustix::net::sockopt;
 use serde_json::{Value, json};
 use swarmer_plan::network::encryption::{MTU, mtu_of};
 use swarmer_plan::network::firewall::Observation;
@@ -22,15 +23,20 @@ const RECREATED_WITHIN: Duration = Duration::from_secs(30);
 const RETRY: Duration = Duration::from_millis(200);
 
 /// Returns the MTU of the interface that has this address.
+///
+/// /sys may show another network namespace, so this asks for the route to the link's multicast group. Nothing is sent.
 #[must_use]
 pub fn mtu_at(address: IpAddr) -> Option<u32> {
+    let socket = UdpSocket::bind((address, 0)).ok()?;
+    if address.is_ipv4() {
+        socket.connect((Ipv4Addr::new(224, 0, 0, 1), 9)).ok()?;
+        return sockopt::ip_mtu(&socket).ok();
+    }
     let interfaces = if_addrs::get_if_addrs().ok()?;
-    let interface = interfaces.iter().find(|one| one.ip() == address)?;
-    let mtu = std::fs::read_to_string(format!(
-        "/sys/class/net/{}/mtu",
-        interface.name.split(':').next()?
-    ));
-    mtu.ok()?.trim().parse().ok()
+    let index = interfaces.iter().find(|one| one.ip() == address)?.index?;
+    let group = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 1);
+    socket.connect(SocketAddrV6::new(group, 9, 0, index)).ok()?;
+    sockopt::ipv6_mtu(&socket).ok()
 }
 
 impl LocalEngine {
