@@ -31,7 +31,6 @@ const NO_LOGIN: &str = "e30=";
 
 pub struct CheckEngine(Engine);
 
-#[derive(Clone)]
 pub struct CheckContainer {
     id: String,
     image: String,

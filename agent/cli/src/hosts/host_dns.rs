@@ -17,9 +17,9 @@ const RESOLVED_STUB: &str = "127.0.0.53";
 /// systemd-resolved rewrites the files in this directory whenever a link changes, as at the start of each container.
 pub const RESOLVED_FILES: &str = "/run/systemd/resolve/";
 const REPLACED_LINK: &str = "# Swarmer has replaced a link to ";
-/// The watcher gives way to a program that has rewritten the file this often within [`FIGHT_SECONDS`].
-const FIGHT_ROUNDS: usize = 4;
-const FIGHT_SECONDS: u64 = 120;
+/// The watcher repairs the file at most this often within [`REPAIR_WINDOW_SECONDS`].
+const MAX_REPAIRS: usize = 4;
+const REPAIR_WINDOW_SECONDS: u64 = 120;
 
 const PATH_TEXT: &str = "[Unit]
 Description=Watch for programs that rewrite /etc/resolv.conf
@@ -140,9 +140,9 @@ pub fn next_repair(earlier: &[u64], now: u64) -> Option<Vec<u64>> {
     let recent = earlier
         .iter()
         .copied()
-        .filter(|time| now.abs_diff(*time) < FIGHT_SECONDS);
+        .filter(|time| now.abs_diff(*time) < REPAIR_WINDOW_SECONDS);
     let repairs: Vec<u64> = recent.chain([now]).collect();
-    (repairs.len() <= FIGHT_ROUNDS).then_some(repairs)
+    (repairs.len() <= MAX_REPAIRS).then_some(repairs)
 }
 
 /// Exactly the cluster's own domains. The agent forwards other names to the machine's resolvers, so

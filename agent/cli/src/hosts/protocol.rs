@@ -95,7 +95,8 @@ pub enum Reach {
     Failed(String),
 }
 
-/// The input of `overlay`, which prints `true` once the network exists, and removes it when its input is closed.
+/// The input of `overlay`, which creates the network, prints the IDs of the drained and paused nodes, and removes the
+/// network when its input is closed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Overlay {
     pub name: String,

@@ -14,7 +14,7 @@ use swarmer_runtime::http_client::{self, AgentClient, Request};
 use swarmer_runtime::pki::{CertStore, Csr, NodeKey, Token, tls};
 use swarmer_runtime::task::clock;
 
-use super::encryption::{self, Encryption};
+use super::encryption::Encryption;
 use super::options::SetupOptions;
 use super::plan::{Existing, Plan, Survey};
 use super::proof::{Manager, Proof};
@@ -232,10 +232,8 @@ async fn prepare(
         Ok((plan, encryption))
     };
     let (mut plan, encryption) = Box::pin(checks).await.map_err(report::unchanged)?;
-    plan.warnings.extend(match encryption.is_on() {
-        true => encryption.engine_warning(&plan, &status.members),
-        false => encryption::plaintext_warning(&plan),
-    });
+    plan.warnings
+        .extend(encryption.warning(&plan, &status.members));
     let mut lines = vec![plan.firewall_text(), encryption.text()];
     let voters = new_voters(&plan, &status);
     lines.extend(voters.map(|voters| format!("The number of voting servers rises to {voters}.")));

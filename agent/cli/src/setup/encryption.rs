@@ -65,6 +65,14 @@ impl Encryption {
         matches!(self, Self::AlreadyOn | Self::TurnOn)
     }
 
+    /// The warning for hosts that join a cluster whose setting is already decided.
+    pub(super) fn warning(&self, plan: &Plan, members: &[MemberSummary]) -> Option<Problem> {
+        match self.is_on() {
+            true => self.engine_warning(plan, members),
+            false => plaintext_warning(plan),
+        }
+    }
+
     /// Warns of Docker Engines that cannot encrypt to each other. A distribution may have patched its engine, so only
     /// the check at the end decides. `members` are the cluster's other nodes.
     pub(super) fn engine_warning(&self, plan: &Plan, members: &[MemberSummary]) -> Option<Problem> {
@@ -138,7 +146,7 @@ fn old_engines(plan: &Plan) -> Vec<String> {
 }
 
 /// For hosts that are added to a cluster that does not encrypt.
-pub(super) fn plaintext_warning(plan: &Plan) -> Option<Problem> {
+fn plaintext_warning(plan: &Plan) -> Option<Problem> {
     crosses_internet(plan).then(|| {
         candidate::warning(
             "traffic between containers on different hosts crosses public networks unencrypted",

@@ -16,7 +16,7 @@ use super::host::{self, Host};
 use super::plan::{Part, Plan};
 use super::report;
 use super::shell::Process;
-use crate::client::check_containers::{CheckContainer, CheckEngine};
+use crate::client::check_containers::CheckEngine;
 use crate::client::engines::Engine;
 use crate::failure::Failure;
 use crate::hosts::candidate::{error, warning};
@@ -95,15 +95,10 @@ impl Proof<'_> {
         }
         let problems = match Box::pin(engine.start_without_registry(&overlay.name)).await {
             Ok(container) => {
-                let CheckContainer {
-                    address,
-                    engine: version,
-                    ..
-                } = container.clone();
-                let partner = address.map(|address| End {
+                let partner = container.address.map(|address| End {
                     node,
                     address,
-                    engine: version,
+                    engine: container.engine.clone(),
                 });
                 let problems = Box::pin(self.check(Some(&overlay.name), partner, &[])).await;
                 engine.remove(&container).await;

@@ -88,7 +88,7 @@ impl Options {
                     "{} runs Swarmer {}, which is newer than this program ({VERSION})",
                     newer.name, newer.version
                 ),
-                "Install the newer program on this machine. To go back to an older version, run `swarmer upgrade undo --deb FILE`.",
+                "Install the newer program on this machine. To roll back to an older version, run `swarmer upgrade undo --deb FILE`.",
             ));
         }
         let mut source = Source::new(&self.deb, self.release.as_deref())?;

@@ -111,7 +111,6 @@ impl Download {
         &self.contents.manifest
     }
 
-    /// The state in the backup, with the former members.
     /// The certificate of the cluster's CA, in PEM.
     #[must_use]
     pub fn ca(&self) -> &str {
@@ -124,6 +123,7 @@ impl Download {
         self.swarm.as_ref()?.manager.parse().ok()
     }
 
+    /// The state in the backup, with the former members.
     #[must_use]
     pub fn state(&self) -> &State {
         &self.contents.state

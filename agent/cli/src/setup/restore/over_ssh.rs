@@ -12,7 +12,7 @@ use crate::hosts::layout::Options;
 use crate::hosts::node_config::DEFAULT_DATA_PORT;
 use crate::hosts::protocol::{Backup, BackupSource, Restore, Setup};
 use crate::hosts::restoration;
-use crate::setup::encryption::{self, Encryption};
+use crate::setup::encryption::Encryption;
 use crate::setup::host::Host;
 use crate::setup::operator::{self, Operator};
 use crate::setup::plan::{Existing, Part, Plan, Survey};
@@ -163,10 +163,7 @@ async fn check(
         true => Encryption::require(&plan, peers).await?,
         false => Encryption::Declined,
     };
-    plan.warnings.extend(match encryption.is_on() {
-        true => encryption.engine_warning(&plan, &[]),
-        false => encryption::plaintext_warning(&plan),
-    });
+    plan.warnings.extend(encryption.warning(&plan, &[]));
     // The operator agrees to this backup, even if a newer one appears.
     source.backup = Some(backup.id.clone());
     Ok(Restoration {
