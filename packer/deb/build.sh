@@ -33,6 +33,7 @@ done
 put 644 "$here/docker.conf" lib/systemd/system/docker.service.d/swarmer-agent.conf
 put 644 "$here/journald.conf" usr/lib/systemd/journald@swarmer-entry.conf.d/swarmer.conf
 put 755 "$here/failure-log" usr/lib/swarmer/failure-log
+put 755 "$here/drbd-handler" usr/lib/swarmer/drbd-handler
 put 755 "$here/install-package" usr/lib/swarmer/install-package
 put 644 "$here/copyright" usr/share/doc/swarmer/copyright
 [ -z "${NOTICES:-}" ] || put 644 "$NOTICES" usr/share/doc/swarmer/NOTICES
@@ -52,7 +53,7 @@ Section: admin
 Priority: optional
 Depends: libc6${libc:+ (>= $libc)}, libgcc-s1, init-system-helpers, iproute2, nftables
 Recommends: docker.io | docker-ce | docker-ce-cli | moby-engine | moby-cli, ca-certificates, restic
-Suggests: docker-cli | docker-ce-cli, docker-buildx | docker-buildx-plugin, cloud-init
+Suggests: docker-cli | docker-ce-cli, docker-buildx | docker-buildx-plugin, cloud-init, drbd-utils, wireguard-tools
 Installed-Size: $(du -sk --apparent-size "$tree" | cut -f1)
 Description: one agent a node: discovery, keys, certificates, registry and Swarm
  One program that runs on every node of a cluster. From one YAML file it finds

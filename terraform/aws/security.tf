@@ -14,6 +14,7 @@ locals {
     local.with_docker ? {
       docker        = { protocol = "tcp", port = local.ports.docker, to = ["operators", "bastion"] }
       entry         = { protocol = "tcp", port = 8303, to = ["nodes"] }
+      replication   = { protocol = "udp", port = 8304, to = ["nodes"] }
       swarm         = { protocol = "tcp", port = 2377, to = ["nodes"] }
       swarm_gossip  = { protocol = "tcp", port = 7946, to = ["nodes"] }
       swarm_gossip2 = { protocol = "udp", port = 7946, to = ["nodes"] }

@@ -7,7 +7,7 @@ from timeline import equal, expect
 WORLD = "0.0.0.0/0"
 ESP = ("50", "all")
 SWARM = [("tcp", 2377), ("tcp", 7946), ("udp", 7946), ("udp", 4789), ESP]
-AMONG = [("tcp", 8300), ("tcp", 5000), ("tcp", 8303), *SWARM]
+AMONG = [("tcp", 8300), ("tcp", 5000), ("tcp", 8303), ("udp", 8304), *SWARM]
 OPERATORS = [("tcp", 8300), ("tcp", 8501), ("tcp", 5000), ("tcp", 2376), ("tcp", 53), ("udp", 53)]
 CLIENTS = [("tcp", 5000), ("tcp", 53), ("udp", 53)]
 BALANCER = [("tcp", 8300), ("tcp", 8501), ("tcp", 5000), ("tcp", 53), ("udp", 53)]

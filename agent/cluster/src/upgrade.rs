@@ -81,10 +81,19 @@ impl Round for Readiness {
 
 /// Rules out a downgrade, at an operator's request. Returns the oldest version that the cluster now admits.
 pub async fn finish(store: &Store, requester: Requester) -> Result<Readers, UpgradeError> {
+    admit_only(store, requester, &OLDEST_READER).await
+}
+
+/// Stops admitting nodes that are older than `version`. Fails if a member is.
+pub async fn admit_only(
+    store: &Store,
+    requester: Requester,
+    version: &Version,
+) -> Result<Readers, UpgradeError> {
     store.linearize().await?;
     let state = store.state();
     let (readers, index) = READERS.read_or_default(&state)?;
-    let finished = readers.finish(&OLDEST_READER, members(&state));
+    let finished = readers.finish(version, members(&state));
     let finished = finished.map_err(UpgradeError::Older)?;
     if finished != readers {
         write(store, requester, (&readers, index), &finished).await?;

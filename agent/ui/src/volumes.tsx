@@ -12,6 +12,7 @@ interface Volume {
   every: number;
   newest: { time: number } | null;
   doing: string | null;
+  replication?: { enabled: boolean; standby: string; risk: string | null };
 }
 
 /** A backup is identified by its time. Backups of version 0.2.0 have no size. */
@@ -26,6 +27,13 @@ interface VolumeDetails {
 const volumeSize = (bytes: number) => size(Math.ceil(bytes / 1000) * 1000);
 
 const DOING: Record<string, string> = { move: "is being moved", copy: "is being backed up", restore: "is being restored" };
+
+/** Whether the volume would fail over now. The reason why not includes the progress of a resync. */
+function Protection({ replication }: Pick<Volume, "replication">) {
+  if (!replication?.enabled) return <span class="dim">No, not replicated</span>;
+  if (replication.risk) return <><Mark state="warn" /> No, {replication.risk}</>;
+  return <><Mark state="ok" /> Yes, in sync on {replication.standby}</>;
+}
 
 export function Volumes() {
   const seen = status.value;
@@ -44,17 +52,18 @@ export function Volumes() {
         <table class="folds">
           <thead>
             <tr>
-              {["Volume", "Node", "Used by"].map((title) => <th scope="col" key={title}>{title}</th>)}
+              {["Volume", "Node", "Survives its node", "Used by"].map((title) => <th scope="col" key={title}>{title}</th>)}
               {["Size", "Latest backup", "Backup interval"].map((title) => <th scope="col" class="num" key={title}>{title}</th>)}
             </tr>
           </thead>
           <Rows
             all={volumes}
-            columns={6}
-            row={({ name, home, services, bytes, every, newest, doing }) => (
+            columns={7}
+            row={({ name, home, services, bytes, every, newest, doing, replication }) => (
               <tr key={name}>
                 <td><a href={`#/volumes/${encodeURIComponent(name)}`}>{name}</a> <span class="dim">{DOING[doing ?? ""]}</span></td>
                 <td data-of="Node">{home ? <a href={`#/nodes/${encodeURIComponent(home)}`}>{home}</a> : "none yet"}</td>
+                <td data-of="Survives its node"><Protection replication={replication} /></td>
                 <td data-of="Used by">{services.map((one) => <a key={one} class="tag" href={`#/services/${encodeURIComponent(one)}`}>{one}</a>)}</td>
                 <td class="num" data-of="Size">{bytes === null ? "" : volumeSize(bytes)}</td>
                 <td class="num" data-of="Latest backup">{newest ? `${ago(Math.max(0, seen.time - newest.time))} ago` : "none"}</td>

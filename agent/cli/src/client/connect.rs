@@ -26,7 +26,7 @@ use crate::text_file;
 const HTTP_PORT: u16 = 8500;
 pub(super) const HTTPS_PORT: u16 = 8501;
 /// The agent's socket in its data folder. Root is an operator there.
-const SOCKET: &str = "swarmer.sock";
+pub const SOCKET: &str = "swarmer.sock";
 pub const NODE_CONFIG: &str = "/etc/swarmer/swarmer.yaml";
 pub const DATA_FOLDER: &str = "/var/lib/swarmer";
 /// A token for HTTPS without a certificate, and for `login`.
@@ -442,7 +442,7 @@ pub async fn read<T: DeserializeOwned>(client: &AgentClient, path: &str) -> Resu
     parse(&answer)
 }
 
-pub(crate) fn parse<T: DeserializeOwned>(answer: &Answer) -> Result<T, Failure> {
+pub fn parse<T: DeserializeOwned>(answer: &Answer) -> Result<T, Failure> {
     answer
         .json()
         .map_err(|error| Failure::garbled(answer, &error))

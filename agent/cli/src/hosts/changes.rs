@@ -84,7 +84,7 @@ impl fmt::Display for Change {
             Self::OpenUfw { rules } | Self::OpenUfwForSwarm { rules } => {
                 write!(f, "Allow in ufw: {}", ufw::summary(rules))
             }
-            Self::InstallTools { packages } => write!(f, "Install {}", packages.join(" and ")),
+            Self::InstallTools { packages } => write!(f, "Install {}", packages.join(", ")),
             Self::ConfigureDocker(Additions { server, log_limit }) => {
                 let dns = server.map(|dns| format!("{dns} as the containers' DNS server"));
                 let logs = log_limit.then(|| "a size limit for container logs".to_owned());

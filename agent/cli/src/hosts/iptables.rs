@@ -4,6 +4,7 @@
 use std::net::{IpAddr, Ipv4Addr};
 
 use swarmer_plan::node_checks::{Bridge, Packet, Port, Rules};
+use swarmer_plan::volumes::replication::{TUNNEL_INTERFACE, TUNNEL_PORT};
 
 use super::facts::{Facts, HostFirewall};
 use super::host_problems::Problem;
@@ -70,7 +71,8 @@ fn commands(members: &[String], data_port: u16) -> Vec<String> {
     let mut rules = vec![
         "-p tcp -m multiport --dports 80,443,2376,5000,8300,8501".to_owned(),
         format!("{from}-p tcp -m multiport --dports 2377,7946,8303"),
-        format!("{from}-p udp -m multiport --dports {data_port},7946"),
+        format!("{from}-p udp -m multiport --dports {data_port},7946,{TUNNEL_PORT}"),
+        format!("-i {TUNNEL_INTERFACE}"),
         format!("{from}-p 50"),
     ];
     for bridge in BRIDGES.map(Bridge::pattern) {

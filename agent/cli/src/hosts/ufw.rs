@@ -1,9 +1,9 @@
 //! The ufw rules that a node needs. A rule is written as `ufw show added` prints it, without the
 //! action and the comment.
 
-use ipnet::IpNet;
-
 use super::protocol::Setup;
+use ipnet::IpNet;
+use swarmer_plan::volumes::replication::{TUNNEL_INTERFACE, TUNNEL_PORT};
 
 /// The comment on every rule that Swarmer adds. `undo` deletes the rules that have it.
 pub const COMMENT: &str = "swarmer";
@@ -15,6 +15,11 @@ pub(super) fn agent_rules(setup: &Setup) -> Vec<String> {
     let mut rules = vec!["2376,5000,8300,8501/tcp".to_owned()];
     rules.extend(["80/tcp", "443/tcp"].map(str::to_owned));
     rules.extend(for_members(setup, &[(Some("8303".to_owned()), "tcp")]));
+    rules.extend(for_members(
+        setup,
+        &[(Some(TUNNEL_PORT.to_string()), "udp")],
+    ));
+    rules.push(format!("in on {TUNNEL_INTERFACE}"));
     for bridge in BRIDGES {
         rules.push(format!("in on {bridge} to any port 53"));
         rules.push(format!("in on {bridge} to any port 8500 proto tcp"));

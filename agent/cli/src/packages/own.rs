@@ -21,6 +21,7 @@ const PACKAGE_FILES: &[(&str, &str)] = package_files![
     "build.sh",
     "copyright",
     "docker.conf",
+    "drbd-handler",
     "failure-log",
     "install-package",
     "journald.conf",
@@ -34,6 +35,8 @@ const PACKAGE_FILES: &[(&str, &str)] = package_files![
     "swarmer-hosts.service",
     "swarmer-package.path",
     "swarmer-package.service",
+    "swarmer-replication.path",
+    "swarmer-replication.service",
     "swarmer.path",
     "swarmer.service",
 ];

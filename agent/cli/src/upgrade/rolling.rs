@@ -12,6 +12,8 @@ use swarmer_core::model::{ClusterStatus, MemberSummary, NodeId};
 use swarmer_plan::health::spare_servers;
 use swarmer_plan::membership::removal::may_have_last_copies;
 use swarmer_plan::upgrade::rolling::{Machine, RollingUpgrade, UpgradeState, UpgradeStep};
+use swarmer_plan::volumes::pinned;
+use swarmer_plan::volumes::replication::unprotected;
 use swarmer_runtime::task::clock;
 
 use super::current_node::CurrentNode;
@@ -203,7 +205,7 @@ impl<'c> Orchestrator<'c> {
             output::line("the upgrade is paused; continue with `swarmer upgrade resume`")?;
             return Ok(true);
         }
-        let obstacles = self.roll.obstacles(status);
+        let obstacles = [self.roll.obstacles(status), unprotected(pinned(status))].concat();
         if !obstacles.is_empty() {
             self.say("", &format!("waiting: {}", obstacles.join("; ")))?;
             return Ok(false);

@@ -301,7 +301,9 @@ impl LeaderClient {
             Question::Audit(_) => return Err(Miss::Nothing("only workers send entries".into())),
             Question::ImageUses(_) => return Err(Miss::Nothing("only workers ask this".into())),
             Question::Proxy(_) => Answer::Proxy(String::new()),
-            Question::Leaving(_) | Question::Directories(_) => Answer::Volumes(String::new()),
+            Question::Leaving(_) | Question::Directories(_) | Question::Replicas(_) => {
+                Answer::Volumes(String::new())
+            }
         };
         Ok(answer)
     }

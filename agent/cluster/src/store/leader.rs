@@ -57,6 +57,9 @@ pub enum Question {
     Audit(String),
     /// Which of these image references a service or a deploy history uses. Any server newer than 0.3.0 answers.
     ImageUses(Vec<String>),
+    /// A [`ReplicaRequest`](swarmer_plan::volumes::replication::ReplicaRequest) of the calling node, in JSON. Any
+    /// server newer than 0.3.0 answers.
+    Replicas(String),
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -76,6 +79,7 @@ pub enum Answer {
     Proxy(String),
     /// To [`Question::Leaving`]: each one's [`Summary`](swarmer_plan::volumes::Summary) in JSON.
     /// To [`Question::Directories`]: the [`Verdict`](swarmer_plan::volumes::Verdict)s in JSON.
+    /// To [`Question::Replicas`]: the answer in JSON.
     Volumes(String),
     /// To [`Question::Audit`]: the entries are stored.
     Audit,

@@ -26,6 +26,7 @@ pub(crate) fn table() -> Vec<Endpoint> {
         jobs::scheduled_jobs(),
         storage::pinned_volumes(),
         storage::several_volumes(),
+        storage::replicated_volumes(),
         storage::offsite_backup(),
         audit::audit_log(),
         alerts::alert_targets(),

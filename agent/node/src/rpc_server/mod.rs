@@ -360,6 +360,15 @@ impl Services {
                 let answer = Box::pin(answer).await;
                 answer.map_err(|error| CallError::Failed(error.to_string()))?
             }
+            Question::Replicas(request) => {
+                let answer = Box::pin(volumes::replication::answer(
+                    &self.store,
+                    caller.node,
+                    &request,
+                ))
+                .await;
+                Answer::Volumes(answer.map_err(|error| CallError::Failed(error.to_string()))?)
+            }
             Question::Audit(batch) => {
                 let answer = Box::pin(swarmer_cluster::audit::store_for_worker(
                     &self.store,

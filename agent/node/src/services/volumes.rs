@@ -79,6 +79,10 @@ fn made(directory: &Path) -> Option<u64> {
 
 /// A directory that the agent may not read counts as having data, because a program has changed its permissions.
 fn is_empty(directory: &Path) -> bool {
+    // A replica may be frozen.
+    if directory.is_symlink() {
+        return !directory.exists();
+    }
     match fs::read_dir(directory) {
         Ok(mut entries) => entries.next().is_none(),
         Err(error) => error.kind() != ErrorKind::PermissionDenied,

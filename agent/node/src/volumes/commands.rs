@@ -29,6 +29,9 @@ pub(super) enum VolumeCommand {
     CheckNew(NewVolume),
     /// Creates the volume from the mirror that this stream has filled. Answer: its directory.
     CreateNew(NewVolume),
+    /// Starts the replication service, and fails unless the host can store a replica. Answer: the bytes that the
+    /// replica may take. Version 0.3.0 does not know this request.
+    PrepareReplica,
 }
 
 /// A separate Docker volume for a restored backup.
@@ -68,6 +71,11 @@ pub(super) enum DirectoryCommand {
     Reinstate(u64),
     /// Like `SetAside`, but the next container gets an empty volume instead of an error.
     Discard,
+    /// Makes the mirror that this stream has filled the content of the mounted replica.
+    /// Version 0.3.0 does not know this request and the following one.
+    InstallInReplica,
+    /// Writes the volume's cached data to its disk.
+    Flush,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -112,6 +120,8 @@ pub(super) enum CopierCommand {
     Size,
     /// Answer: the usable bytes on the disk, and the bytes of the existing mirror, which a transfer reuses or deletes.
     Space,
+    /// Like `Receive`, into the mounted replica. Version 0.3.0 does not know this request.
+    ReceiveInReplica,
 }
 
 /// Only servers run restic.

@@ -11,21 +11,23 @@ use futures_util::{StreamExt as _, stream};
 use serde_json::{Value, json};
 use swarmer_cluster::store::Watch;
 use swarmer_cluster::store::report::Report;
-use swarmer_core::model::{NodeId, Topic, facts};
+use swarmer_core::model::{NodeId, Requester, Topic, facts};
 use swarmer_core::state::State;
+use swarmer_plan::spec::labels::REPLICATE_LABEL;
 use swarmer_plan::spec::pins::{ServiceVolumes, misuse};
 use swarmer_plan::swarm::{NODES, Nodes};
 use swarmer_plan::volumes as plan;
+use swarmer_plan::volumes::replication::review_pairs;
 use swarmer_plan::volumes::{
-    Holdings, IdleRound, Node, PINS, Pins, RecordIndexes, StrayTask, VolumeJobKind, Volumes,
-    VolumesInput,
+    Holdings, IdleRound, Node, PINS, Pins, RecordIndexes, StrayTask, Volume, VolumeJobKind,
+    Volumes, VolumesInput,
 };
 use swarmer_runtime::task::{AbortOnDrop, Looper, Next, Round, Shutdown, clock};
 
 use super::error::{Result, VolumeError};
 use super::jobs::{Context, SeparateRestores};
 use super::waiting::Waiting;
-use super::{pinning, record, survey};
+use super::{pinning, record, replication, survey};
 
 /// The coordinator polls, because the engine does not announce new services.
 const TICK: Duration = Duration::from_secs(2);
@@ -142,7 +144,8 @@ impl Coordinator {
     ) -> Result {
         let (recorded, pins) = (&records.volumes, &records.pins);
         let context = Arc::clone(&self.context);
-        let learn = |all: &mut Volumes| self.learn(all, services, pins);
+        let labels = self.admit_labels(recorded, services).await;
+        let learn = |all: &mut Volumes| self.learn(all, services, pins, &labels);
         let volumes = record::change(&context.store, learn).await?;
         // A volume that was recorded during this round needs the tasks of its services, which the next one reads.
         let has_tasks = |name: &String| {
@@ -153,7 +156,14 @@ impl Coordinator {
             return Ok(());
         }
         let mut idle = volumes.volumes.values().filter(|one| one.job.is_none());
-        if idle.any(|volume| volume.owner.is_none() || volume.request.is_some()) {
+        // Nodes mount and unmount replicas without a job.
+        let may_change = |volume: &Volume| {
+            (volume.replicate || !volume.obsolete_replicas.is_empty())
+                && (volume.stopped || volume.blocked.is_some())
+        };
+        if idle
+            .any(|volume| volume.owner.is_none() || volume.request.is_some() || may_change(volume))
+        {
             self.holdings.clear();
         }
         let mut nodes = self.survey(members, listed).await;
@@ -179,6 +189,13 @@ impl Coordinator {
             pinning::continue_unpin(&context, &view, listed, name).await?;
         }
         self.dispatch(&view, recorded).await?;
+        if volumes.volumes.values().any(|one| one.pair.is_some()) {
+            let review = |all: &mut Volumes| -> Result {
+                review_pairs(&view, all);
+                Ok(())
+            };
+            record::change(&context.store, review).await?;
+        }
         if is_enforced {
             self.idle = IdleRound::of(records.indexes, listed, &view);
         }
@@ -216,8 +233,25 @@ impl Coordinator {
         });
     }
 
-    /// Records new pins and the services of each volume, and takes over the jobs of other servers.
-    fn learn(&self, all: &mut Volumes, services: &[ServiceVolumes], pins: &Pins) -> Result {
+    /// Fails if a volume's label asks for replication, which the cluster cannot provide yet.
+    async fn admit_labels(&self, recorded: &Volumes, services: &[ServiceVolumes]) -> Result {
+        let is_new = |name: &&String| recorded.volumes.get(*name).is_none_or(|one| !one.replicate);
+        match replication::labelled(services).iter().any(is_new) {
+            true => replication::exclude_old_nodes(&self.context.store, Requester::Agent).await,
+            false => Ok(()),
+        }
+    }
+
+    /// Records new pins and the services of each volume, and takes over the jobs of other servers. `labels` is the
+    /// result of [`Self::admit_labels`].
+    fn learn(
+        &self,
+        all: &mut Volumes,
+        services: &[ServiceVolumes],
+        pins: &Pins,
+        labels: &Result,
+    ) -> Result {
+        let labelled = replication::labelled(services);
         for name in services
             .iter()
             .flat_map(|one| one.pins.intersection(&one.mounts))
@@ -232,6 +266,16 @@ impl Coordinator {
             let users = services.iter().filter(|service| service.uses(name));
             volume.services = users.map(|service| service.name.clone()).collect();
             volume.misuse = misuse(name, services);
+            match labels {
+                _ if !labelled.contains(name) => {}
+                Ok(()) => volume.replicate = true,
+                Err(error) => volume.misuse.push(format!(
+                    "its label {REPLICATE_LABEL} has no effect: {error}"
+                )),
+            }
+            if volume.job.is_none() && volume.active_pair().is_none() {
+                volume.retire_pair();
+            }
         }
         all.assign_stacks(services);
         all.drop_jobs(|id| !self.running.contains_key(&id), clock::unix_millis());

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use swarmer_cluster::store::Store;
-use swarmer_plan::volumes::Node;
+use swarmer_plan::volumes::{Node, VolumeRequest, Volumes};
 use swarmer_runtime::pki::random;
 use swarmer_runtime::task::clock;
 
@@ -37,6 +37,12 @@ pub(crate) async fn discard(
     {
         return Err(refused(format!("its node {} is unreachable", owner.name)));
     }
+    if pinned
+        .as_ref()
+        .is_some_and(|volume| volume.replicate || volume.pair.is_some())
+    {
+        unreplicate(store, name).await?;
+    }
     if pinned.is_some() {
         unpin(store, engine, name).await?;
     }
@@ -58,6 +64,29 @@ pub(crate) async fn discard(
             node.name
         ))),
         None => Ok(()),
+    }
+}
+
+/// Turns the replicas into a directory, which can be set aside like any other.
+async fn unreplicate(store: &Store, name: &str) -> Result {
+    let ask = |all: &mut Volumes| -> Result {
+        all.ask(name, &VolumeRequest::Unreplicate, clock::unix_millis());
+        Ok(())
+    };
+    let mut all = record::change(store, ask).await?;
+    let deadline = clock::now() + TIMEOUT;
+    while record::find(&mut all, name)?.request.is_some() && clock::now() < deadline {
+        tokio::time::sleep(POLL).await;
+        all = record::read(store).await?;
+    }
+    match all.replication(name) {
+        None => Ok(()),
+        Some(left) => {
+            Err(refused(left.failure.map_or(
+                "its replicas are still being removed".to_owned(),
+                |one| one.why,
+            )))
+        }
     }
 }
 

@@ -18,6 +18,7 @@ mod link;
 mod local_restic;
 pub(crate) mod pinning;
 pub(crate) mod record;
+pub(crate) mod replication;
 mod survey;
 mod verdicts;
 mod waiting;
@@ -27,7 +28,7 @@ mod test_format_2;
 
 pub(crate) use coordinator::Coordinator;
 pub use error::VolumeError;
-pub use host::Host;
+pub use host::{Host, replica_paths};
 pub(crate) use host::{Restic, bar_others, blocking, disk_space, host_name};
 pub(crate) use jobs::Context;
 pub(crate) use leaving::{answer_leaving, evacuate};

@@ -6,7 +6,9 @@ use serde_json::Value;
 use swarmer_cluster::store::Store;
 use swarmer_core::model::{NewEvent, Requester, Subject};
 use swarmer_plan::spec::pins::{HERE, ServiceVolumes, label};
-use swarmer_plan::volumes::{PINS, PinProgress, Pins, Review, VolumeJobKind, VolumesInput, review};
+use swarmer_plan::volumes::{
+    PINS, PinProgress, Pins, Review, Volume, VolumeJobKind, VolumeRequest, VolumesInput, review,
+};
 use swarmer_runtime::pki::DataKey;
 use swarmer_runtime::task::{Chain, clock};
 
@@ -90,7 +92,7 @@ fn acknowledge(pins: &mut Pins, name: &str) {
 
 /// Asks the leader to unpin the volume.
 pub(crate) async fn unpin(store: &Store, engine: &LocalEngine, name: &str) -> Result {
-    record::find(&mut record::read(store).await?, name)?;
+    check_not_replicated(name, record::find(&mut record::read(store).await?, name)?)?;
     let services = engine.services_with_volumes(|one| one == name).await?;
     let mut constrained = services.iter().filter(|one| one.pins.contains(name));
     if let Some(ServiceVolumes { name: job, .. }) = constrained.find(|one| would_run_again(one)) {
@@ -100,6 +102,17 @@ pub(crate) async fn unpin(store: &Store, engine: &LocalEngine, name: &str) -> Re
     }
     let unpinning = |pins: &mut Pins| pins.unpinning.extend([name.to_owned()]);
     change(store, unpinning).await.map(drop)
+}
+
+/// Without its record, a replicated volume's data would be left in disk images.
+pub(crate) fn check_not_replicated(name: &str, volume: &Volume) -> Result {
+    let is_requested = matches!(volume.request, Some(VolumeRequest::Replicate(_)));
+    match volume.pair.is_some() || is_requested {
+        true => Err(refused(format!(
+            "volume {name} is replicated: first run `swarmer volume replicate {name} --off`"
+        ))),
+        false => Ok(()),
+    }
 }
 
 fn would_run_again(service: &ServiceVolumes) -> bool {
@@ -215,6 +228,12 @@ pub(super) async fn continue_unpin(
 ) -> Result {
     let group = BTreeSet::from([name.to_owned()]);
     if let Some(volume) = view.volumes.volumes.get(name) {
+        // A conversion has ended after the request was checked.
+        if volume.active_pair().is_some() {
+            return change(&context.store, |pins| _ = pins.unpinning.remove(name))
+                .await
+                .map(drop);
+        }
         // A move that broke off still holds the directory, which the next job releases.
         if volume.job.is_some() || volume.stopped && volume.blocked.is_none() {
             return Ok(());

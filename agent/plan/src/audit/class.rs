@@ -14,9 +14,10 @@ const DRY_RUNS: [&str; 3] = [
 ];
 /// The routes on which programs renew a session or a TTL check.
 #[rustfmt::skip]
-const HEARTBEATS: [&str; 5] = [
+const HEARTBEATS: [&str; 6] = [
     "/v1/session/renew/", "/v1/agent/check/pass/", "/v1/agent/check/warn/", "/v1/agent/check/fail/",
     "/v1/agent/check/update/",
+    "/v1/swarmer/replication",
 ];
 /// The routes that programs call often: Consul's data, and the progress of long commands.
 #[rustfmt::skip]

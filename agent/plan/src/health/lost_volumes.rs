@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use swarmer_core::model::{ClusterStatus, Finding, duration, list};
 
-use super::is_unreachable;
+use super::{is_unreachable, replication};
 use crate::codes;
 use crate::stacks::stack_changes::name_in_file;
 use crate::volumes::{Summary, pinned};
@@ -53,7 +53,8 @@ pub fn explain_lost_volumes(
         return;
     }
     let (all, applications) = (pinned(status), applications());
-    for finding in status.findings.iter_mut().filter(|one| is_about_loss(one)) {
+    let mut findings = std::mem::take(&mut status.findings);
+    for finding in findings.iter_mut().filter(|one| is_about_loss(one)) {
         let is_lost = |volume: &&Summary| {
             let mut members = status.members.iter();
             let owner = members.find(|member| Some(member.id) == volume.node);
@@ -77,8 +78,15 @@ pub fn explain_lost_volumes(
                 &format!("This affects {} until the data is back.", list(&urls)),
             );
         }
-        let restorable = lost.iter().filter(|volume| volume.newest.is_some());
-        for node in BTreeSet::from_iter(restorable.map(|volume| &volume.owner)) {
+        let mut restorable = Vec::new();
+        for volume in lost {
+            match replication::promotion(status, volume) {
+                Some(_) if finding.code == codes::VOLUME_NODE_LEFT => {}
+                Some(promotion) => append(&mut finding.next, &promotion),
+                None => restorable.extend(volume.newest.as_ref().map(|_| volume)),
+            }
+        }
+        for node in BTreeSet::from_iter(restorable.iter().map(|volume| &volume.owner)) {
             append(
                 &mut finding.next,
                 &format!(
@@ -87,6 +95,7 @@ pub fn explain_lost_volumes(
             );
         }
     }
+    status.findings = findings;
 }
 
 fn append(text: &mut String, sentence: &str) {

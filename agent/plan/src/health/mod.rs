@@ -17,6 +17,7 @@ mod offsite;
 mod overlay;
 mod pinned;
 mod proxy;
+mod replication;
 mod routes;
 mod servers;
 pub mod service_health;
@@ -33,6 +34,7 @@ pub use causes::by_cause;
 pub use exits::{ExitKind, FailedService};
 pub use lost_volumes::{Applications, explain_lost_volumes};
 pub use offsite::backups_line;
+pub use replication::promotion_cost;
 pub use routes::failing_routes;
 
 /// All findings, the worst first; none if the cluster is healthy. A finding that is only a consequence of

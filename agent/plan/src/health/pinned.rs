@@ -2,7 +2,7 @@
 
 use swarmer_core::model::{ClusterStatus, Finding, list};
 
-use super::{is_unreachable, servers};
+use super::{is_unreachable, replication, servers};
 use crate::codes;
 use crate::volumes::{AWAITS_RESTORE, PIN_FINDINGS, Summary, VolumeJobKind, backup_health, pinned};
 
@@ -14,7 +14,10 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
         let subject = format!("volume {}", volume.name);
         match unusable(status, &volume, &subject) {
             Some(finding) => findings.push(finding),
-            None => findings.extend(uncopied(status, &volume, &subject)),
+            None => {
+                findings.extend(uncopied(status, &volume, &subject));
+                findings.extend(replication::findings(status, &volume, &subject));
+            }
         }
         // An operator's request is not retried, so its failure is reported for an hour.
         let failures = volume.failures.iter().filter(|(kind, failure)| {
@@ -47,6 +50,7 @@ fn failure_code(kind: VolumeJobKind) -> &'static str {
         VolumeJobKind::Backup => codes::VOLUME_BACKUP_FAILED,
         VolumeJobKind::Restore => codes::VOLUME_RESTORE_FAILED,
         VolumeJobKind::Cleanup => codes::VOLUME_CLEANUP_FAILED,
+        VolumeJobKind::Replicate => codes::VOLUME_REPLICATION_FAILED,
     }
 }
 
@@ -100,6 +104,9 @@ fn unusable(status: &ClusterStatus, volume: &Summary, subject: &str) -> Option<F
             list(&services)
         )),
     };
+    if let Some(promotion) = replication::promotion(status, volume) {
+        return Some(finding.next(promotion));
+    }
     let health = backup_health(status).remove(name).unwrap_or_default();
     let loss = match &volume.newest {
         Some(newest) if health.incomplete.contains(&newest.time) => format!(

@@ -12,7 +12,7 @@ use serde_json::Value;
 use swarmer_core::proxy::protocol::PORT;
 
 use crate::spec::json::{items, string};
-
+use crate::volumes::replication::TUNNEL_PORT;
 /// The name of the nftables table, in the family `inet`.
 pub const TABLE: &str = "swarmer-firewall";
 
@@ -131,6 +131,7 @@ impl Rules {
         );
         rules.extend(matching("daddr", listening, &dns));
         rules.push(format!("tcp dport {} counter drop", PORT));
+        rules.push(format!("udp dport {TUNNEL_PORT} counter drop"));
         let others = self.swarm.nodes.difference(&self.members);
         rules.extend(matching("saddr", hosts(others), "accept"));
         let data_port = self.swarm.data_port.unwrap_or(self.configured_data_port);
@@ -201,6 +202,7 @@ mod tests {
     ip6 saddr { 2001:db8::2/128 } accept
     ip daddr { 172.17.0.1/32, 192.0.2.2/32 } meta l4proto { tcp, udp } th dport 53 counter drop
     tcp dport 8303 counter drop
+    udp dport 8304 counter drop
     ip saddr { 198.51.100.9/32 } accept
     tcp dport { 2377, 7946 } counter drop
     udp dport { 7946, 7789 } counter drop

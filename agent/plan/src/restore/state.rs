@@ -179,6 +179,8 @@ impl NewCluster<'_> {
 fn cancel_jobs(volume: &mut Volume) {
     (volume.job, volume.request, volume.blocked) = (None, None, None);
     volume.stopped = false;
+    // The restored volume is replicated again, and a host that still has a replica sets it aside.
+    volume.pair = None;
     volume.failures.clear();
 }
 

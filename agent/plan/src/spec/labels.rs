@@ -18,3 +18,6 @@ pub const ALLOWED_NAMES: &str = "swarmer:service-names";
 
 /// Marks a one-off command or a job that has run, and that Swarm must not repeat.
 pub const FINISHED_LABEL: &str = "swarmer:finished";
+
+/// Marks a volume that is to be replicated.
+pub const REPLICATE_LABEL: &str = "swarmer.replicate";

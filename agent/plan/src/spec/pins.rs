@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 
 use crate::spec::json::{is_task_wanted, items, string};
-use crate::spec::labels::{CACHE_LABEL, SHARED_LABEL, STACK_LABEL};
+use crate::spec::labels::{CACHE_LABEL, REPLICATE_LABEL, SHARED_LABEL, STACK_LABEL};
 use crate::spec::needs::Needs;
 use crate::spec::one_off::{is_one_shot, is_run};
 use crate::spec::replicas::is_half_way;
@@ -136,6 +136,8 @@ pub struct ServiceVolumes {
     pub caches: BTreeSet<String>,
     /// The volumes in `mounts` to which the Compose file gives several writers on purpose.
     pub shared: BTreeSet<String>,
+    /// The volumes in `mounts` whose label asks for replication.
+    pub replicated: BTreeSet<String>,
     /// The host paths that the service may write to.
     pub binds: Vec<String>,
     /// `None` for a global service and for a job.
@@ -198,6 +200,9 @@ impl ServiceVolumes {
                     service.caches.insert(source.to_owned());
                 } else if mount["ReadOnly"] != true {
                     service.writes.insert(source.to_owned());
+                }
+                if labels[REPLICATE_LABEL] == "true" {
+                    service.replicated.insert(source.to_owned());
                 }
                 if labels[SHARED_LABEL] == "true" {
                     service.shared.insert(source.to_owned());

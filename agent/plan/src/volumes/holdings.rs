@@ -58,4 +58,7 @@ pub struct Holding {
     /// quarantined directory, but it counts as the node's directory until a job or an operator decides about it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub quarantine: Option<String>,
+    /// The node has mounted the volume's replica, but containers cannot use it yet.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_unlinked: bool,
 }

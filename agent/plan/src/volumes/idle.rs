@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use super::backup_schedule::is_backup_due;
 use super::records::Volume;
+use super::replication::PairState;
 use super::view::{Node, VolumesInput};
 use crate::spec::pins::ServiceVolumes;
 
@@ -40,6 +41,10 @@ impl IdleRound {
                 && one.job.is_none()
                 && one.request.is_none()
                 && one.failures.is_empty()
+                && one
+                    .pair
+                    .as_ref()
+                    .is_none_or(|pair| pair.state == PairState::InSync)
         };
         let is_idle = view.volumes.volumes.values().all(is_idle)
             && view.pins.unpinning.is_empty()

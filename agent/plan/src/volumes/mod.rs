@@ -25,6 +25,7 @@ mod passes;
 mod pin_records;
 mod placement;
 mod records;
+pub mod replication;
 mod restore_choice;
 mod restores;
 mod scheduler;

@@ -8,7 +8,7 @@ use swarmer_core::model::NodeId;
 use swarmer_core::state::Record;
 
 use super::backup_schedule::Schedule;
-use super::summary::backup_group;
+use super::replication::Pair;
 use crate::spec::one_off::is_run;
 use crate::spec::pins::ServiceVolumes;
 
@@ -65,6 +65,14 @@ pub struct Volume {
     /// The nodes that have failed the check before a move since the owner last changed, the latest last.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub unfit_nodes: Vec<NodeId>,
+    /// Whether the volume is to be replicated. No node older than 0.4.0 can join once this or a later field is set.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub replicate: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pair: Option<Pair>,
+    /// The IDs of the latest replicas that were dropped without the loss of any data.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub obsolete_replicas: Vec<u64>,
 }
 
 /// The services in whose container the pre-backup command may run: those that can write to the volume, if any. Runs
@@ -141,6 +149,10 @@ pub enum VolumeRequest {
         /// Whether the owner was lost at the time of the request. If it returns in time, nothing is restored.
         lost: bool,
     },
+    /// Replicates the volume, with this standby or any.
+    Replicate(Option<NodeId>),
+    /// Turns the replicas back into a directory.
+    Unreplicate,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -152,6 +164,7 @@ pub enum VolumeJobKind {
     Backup,
     Restore,
     Cleanup,
+    Replicate,
 }
 
 impl VolumeJobKind {
@@ -163,6 +176,7 @@ impl VolumeJobKind {
             Self::Backup => "backed up",
             Self::Restore => "restored",
             Self::Cleanup => "cleaned up on its previous node",
+            Self::Replicate => "converted",
         }
     }
 }
@@ -174,6 +188,7 @@ impl VolumeRequest {
             Self::Move(_) | Self::Evacuate(_) => VolumeJobKind::Move,
             Self::Backup => VolumeJobKind::Backup,
             Self::Restore { .. } => VolumeJobKind::Restore,
+            Self::Replicate(_) | Self::Unreplicate => VolumeJobKind::Replicate,
         }
     }
 }
@@ -293,7 +308,7 @@ impl Volumes {
     /// The other groups of a stack's backup keep their requests, so the next job backs them up.
     pub fn ask(&mut self, name: &str, request: &VolumeRequest, time: u64) {
         let running = self.volumes.get(name).and_then(Volume::job_id);
-        let group = running.map(|_| backup_group(name, &self.summaries()));
+        let group = running.map(|_| self.linked(name));
         let cancelled = self.volumes.iter().filter(|(other, volume)| {
             let is_linked = group.as_ref().is_some_and(|group| group.contains(*other));
             let is_in_job = |(kind, id): (VolumeJobKind, u64)| {

@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 
 use swarmer_core::model::{NodeId, list};
 
-use super::awaited;
 use super::backup_schedule::is_backup_due;
 use super::left_behind::{LeftBehind, left_behind};
 use super::pin_records::NOT_PINNABLE;
 use super::records::{Volume, VolumeJobKind, VolumeRequest};
 use super::restores::undone_by;
 use super::view::{Node, VolumesInput};
+use super::{awaited, replication};
 use crate::spec::one_off::is_run;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,6 +37,14 @@ pub enum Job {
     Undo(u64),
     /// Sets aside the volume's outdated directory on this node.
     SetAside(String, NodeId),
+    /// Gives each volume a standby on the first of these nodes that can store it, with the services' images.
+    Replicate {
+        candidates: Vec<NodeId>,
+        /// A standby that is on that node already starts again from a blank replica.
+        renew: bool,
+    },
+    /// Turns the replicas back into directories on the owner.
+    Unreplicate,
 }
 
 impl Job {
@@ -48,6 +56,7 @@ impl Job {
             Self::Backup { .. } => VolumeJobKind::Backup,
             Self::Restore { .. } | Self::Undo(_) => VolumeJobKind::Restore,
             Self::SetAside(..) => VolumeJobKind::Cleanup,
+            Self::Replicate { .. } | Self::Unreplicate => VolumeJobKind::Replicate,
         }
     }
 
@@ -118,6 +127,9 @@ impl Group<'_> {
         if let (None, Some(next)) = (request, awaited::next(self.view, self.names)) {
             return next;
         }
+        if let Some(next) = replication::unavailable(self.view, self.names, request) {
+            return next;
+        }
         let mut owners = Vec::new();
         for (name, volume) in &self.volumes {
             match (self.owner(name, volume, request), request) {
@@ -135,10 +147,24 @@ impl Group<'_> {
         // Labels come before requests, so that the services run while most of their data is copied.
         let mut all = self.volumes.iter().zip(&owners);
         if all.any(|((name, volume), owner)| {
-            volume.stopped || self.is_used(name, volume) && !owner.has_label(name)
+            volume.stopped
+                || owner.holding(name).is_unlinked
+                || self.is_used(name, volume) && !owner.has_label(name)
         }) {
             return self.pin(Job::Label, request);
         }
+        let is_apart = owners.iter().any(|other| other.id != owner.id);
+        self.on_owner(owner, (name, volume), is_apart, request)
+    }
+
+    /// The next job once all volumes are ready for their services. `name` is the group's first volume.
+    fn on_owner(
+        &self,
+        owner: &Node,
+        (name, volume): (&str, &Volume),
+        is_apart: bool,
+        request: Option<&VolumeRequest>,
+    ) -> Next {
         let copy = || {
             let backup_server = self.view.backup_server(name, volume);
             start(
@@ -147,7 +173,10 @@ impl Group<'_> {
             )
         };
         let away = |preferred: &[NodeId]| {
-            let is_preferred = |node: &Node| preferred.contains(&node.id);
+            let standby = volume.active_pair().map(|pair| pair.standby.node);
+            let is_preferred = |node: &Node| {
+                preferred.contains(&node.id) || preferred.is_empty() && standby == Some(node.id)
+            };
             let to = self
                 .view
                 .best_owner(self.names, Some(owner.id), is_preferred);
@@ -159,14 +188,25 @@ impl Group<'_> {
                 self.move_to(owner, self.view.checked(self.names, *to), false)
             }
             Some(VolumeRequest::Evacuate(preferred)) => away(preferred),
+            Some(VolumeRequest::Replicate(_)) if is_apart => Next::Refuse(
+                VolumeJobKind::Replicate,
+                "the volumes of its services are on several nodes".to_owned(),
+            ),
+            Some(VolumeRequest::Replicate(standby)) => {
+                replication::requested(self.view, self.names, owner, *standby)
+            }
+            Some(VolumeRequest::Unreplicate) => Next::Start(Job::Unreplicate),
             Some(_) => copy(),
-            None if owners.iter().any(|other| other.id != owner.id) => Next::Blocked(format!(
+            None if is_apart => Next::Blocked(format!(
                 "a service needs this volume together with volumes that are on other nodes: move them to one node with `swarmer volume move {name} NODE`"
             )),
             None if is_drained && self.may_try(VolumeJobKind::Move) => away(&[]),
             None => match self.outdated() {
                 Some(job) if self.may_try(VolumeJobKind::Cleanup) => Next::Start(job),
                 _ if self.is_backup_due() && self.may_try(VolumeJobKind::Backup) => copy(),
+                _ if self.may_try(VolumeJobKind::Replicate) => {
+                    replication::maintenance(self.view, self.names, owner).unwrap_or(Next::Nothing)
+                }
                 _ => Next::Nothing,
             },
         }
@@ -367,6 +407,7 @@ impl Group<'_> {
                 VolumeJobKind::Pin => 2_000,
                 // Each attempt may pause the containers.
                 VolumeJobKind::Backup => (volume.schedule.every / 3).clamp(10_000, 300_000),
+                VolumeJobKind::Replicate => 60_000,
                 _ => 10_000,
             };
             let failure = volume.failures.get(&kind);

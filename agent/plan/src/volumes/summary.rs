@@ -8,7 +8,7 @@ use swarmer_core::model::{ClusterStatus, NodeId, duration, facts};
 
 use super::backup_state::BackupHealth;
 use super::records::{Backup, Failure, Volume, VolumeJobKind, VolumeRequest, Volumes};
-
+use super::replication::Replication;
 /// The fields mean the same as in [`Volume`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -33,6 +33,9 @@ pub struct Summary {
     /// Only the API sets this. Status reports have it in a fact of its own: see [`backup_health`].
     #[serde(skip_serializing_if = "is_healthy")]
     pub backup_health: BackupHealth,
+    /// The jobs of replication appear only here, because older programs cannot read their kind.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub replication: Option<Replication>,
 }
 
 fn is_healthy(health: &BackupHealth) -> bool {
@@ -44,6 +47,9 @@ impl Summary {
     pub fn of(name: &str, volume: &Volume) -> Self {
         let owner = volume.owner.as_ref();
         let asked = volume.request.as_ref().map(VolumeRequest::kind);
+        let mut failures = volume.failures.clone();
+        failures.remove(&VolumeJobKind::Replicate);
+        let mut doing = asked.into_iter().chain(volume.job.map(|(kind, _)| kind));
         Self {
             name: name.to_owned(),
             owner: owner.map(|owner| owner.name.clone()).unwrap_or_default(),
@@ -54,11 +60,12 @@ impl Summary {
             bytes: volume.bytes,
             every: volume.schedule.every,
             newest: volume.backups.last().cloned(),
-            doing: asked.or(volume.job.map(|(kind, _)| kind)),
-            failures: volume.failures.clone(),
+            doing: doing.find(|kind| *kind != VolumeJobKind::Replicate),
+            failures,
             blocked: volume.blocked.clone(),
             misuse: volume.misuse.clone(),
             backup_health: BackupHealth::default(),
+            replication: None,
         }
     }
 
@@ -89,7 +96,11 @@ impl Volumes {
     #[must_use]
     pub fn summaries(&self) -> Vec<Summary> {
         let all = self.volumes.iter();
-        all.map(|(name, one)| Summary::of(name, one)).collect()
+        all.map(|(name, one)| Summary {
+            replication: self.replication(name),
+            ..Summary::of(name, one)
+        })
+        .collect()
     }
 
     /// The value of [`facts::VOLUMES_PINNED`] in a server's report.
@@ -103,13 +114,19 @@ impl Volumes {
 /// or through other volumes.
 #[must_use]
 pub fn backup_group(name: &str, all: &[Summary]) -> BTreeSet<String> {
+    let services = all.iter().map(|volume| (&volume.name, &volume.services));
+    linked(name, &services.collect::<Vec<_>>())
+}
+
+/// Like [`backup_group`]. `all` has each volume's name and services.
+pub(super) fn linked(name: &str, all: &[(&String, &BTreeSet<String>)]) -> BTreeSet<String> {
     let mut group = BTreeSet::from([name.to_owned()]);
     loop {
-        let members = all.iter().filter(|volume| group.contains(&volume.name));
-        let services: BTreeSet<&String> = members.flat_map(|volume| &volume.services).collect();
-        let mut others = all.iter().filter(|volume| !group.contains(&volume.name));
-        match others.find(|volume| volume.services.iter().any(|one| services.contains(one))) {
-            Some(linked) => group.insert(linked.name.clone()),
+        let members = all.iter().filter(|(name, _)| group.contains(*name));
+        let services: BTreeSet<&String> = members.flat_map(|(_, services)| *services).collect();
+        let mut others = all.iter().filter(|(name, _)| !group.contains(*name));
+        match others.find(|(_, own)| own.iter().any(|one| services.contains(one))) {
+            Some((linked, _)) => group.insert((*linked).clone()),
             None => return group,
         };
     }

@@ -1,3 +1,5 @@
+mod replication;
+
 use std::collections::BTreeSet;
 use std::time::Duration;
 

@@ -180,6 +180,12 @@ impl<'a> VolumesInput<'a> {
         if !node.takes_tasks() {
             return Some(format!("{name} does not accept new tasks"));
         }
+        self.unmet_constraint(group, node)
+    }
+
+    /// Returns a sentence about a constraint of these volumes' services that the node does not meet.
+    pub(super) fn unmet_constraint(&self, group: &BTreeSet<String>, node: &Node) -> Option<String> {
+        let name = &node.name;
         let mut services: Vec<&ServiceVolumes> = self.services_of(group).collect();
         if services.is_empty() {
             // The services of a volume that is just being pinned do not have its constraint yet.

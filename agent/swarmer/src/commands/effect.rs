@@ -7,6 +7,7 @@ use clap::ArgMatches;
 const CHANGING: &[&str] = &[
     "up", "down", "deploy", "stack rollback", "stack rm",
     "volume move", "volume backup", "volume restore", "volume forget", "volume pin", "volume unpin", "volume release", "volume adopt",
+    "volume replicate", "volume promote",
     "exec", "run", "restart", "scale", "stop", "start", "cp", "job run", "job stop", "job pause", "job resume",
     "alert add", "alert rm", "alert mute", "alert heartbeat",
     "backup to", "backup now", "backup off",
@@ -78,7 +79,7 @@ mod tests {
         registry tags,registry inspect,registry policy,proxy,proxy serve,certificate list,ui,docker,discover,dns serve,\
         dns snippet,dns explain,token new,token derive,token list,login,use,upgrade status,cloud-init,config check,\
         config schema,snapshot save,snapshot save-swarm,snapshot inspect,ca show,trust,log-level,swarm encryption,console,version,\
-        init,join,uninstall,logs,port-forward,restore,alert ls,alert test,backup ls,backup verify,backup key,completions,engine-starting,engine-stopping,agent-whole,\
+        init,join,uninstall,logs,port-forward,restore,alert ls,alert test,backup ls,backup verify,backup key,completions,engine-starting,engine-stopping,agent-whole,replication,\
         host inspect,host listen,host probe,host esp,host apply,host undo,host resolv-conf,host registry-hosts,\
         host overlay,host check,host backup,host restore,host restored";
 

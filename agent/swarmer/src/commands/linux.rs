@@ -10,7 +10,7 @@ use super::effect::Effect;
 pub(super) use super::proxy_process::serve as serve_proxy;
 use super::{agent, complete, exit, restore};
 use crate::systemd::{engine_unit, package_unit};
-use crate::{console, demo, host};
+use crate::{console, demo, host, replication};
 
 #[derive(Subcommand)]
 pub(super) enum LinuxCommand {
@@ -36,6 +36,9 @@ pub(super) enum LinuxCommand {
     /// Wait until this node's agent is healthy
     #[command(hide = true)]
     AgentWhole(package_unit::Arguments),
+    /// Run the privileged service that manages this node's replicas of volumes
+    #[command(hide = true)]
+    Replication(replication::Arguments),
     /// Inspect or change this host for `init`, `members add`, `join`, `restore` and `uninstall`
     #[command(subcommand, hide = true)]
     Host(host::HostCommand),
@@ -60,6 +63,7 @@ pub(super) fn run(command: LinuxCommand, effect: Effect, common: &Common) -> Exi
         LinuxCommand::AgentWhole(arguments) => complete(effect, common, |connect| {
             Box::pin(async move { package_unit::run(&arguments, connect).await })
         }),
+        LinuxCommand::Replication(arguments) => return replication::main(&arguments),
         LinuxCommand::Host(command) => host::run(&command),
     })
 }

@@ -30,6 +30,8 @@ pub(super) enum LinuxCommand {
     #[command(hide = true)]
     AgentWhole(Ignored),
     #[command(hide = true)]
+    Replication(Ignored),
+    #[command(hide = true)]
     Host(Ignored),
 }
 
@@ -55,6 +57,7 @@ impl LinuxCommand {
             Self::EngineStarting(_) => ("engine-starting", ON_A_NODE),
             Self::EngineStopping(_) => ("engine-stopping", ON_A_NODE),
             Self::AgentWhole(_) => ("agent-whole", ON_A_NODE),
+            Self::Replication(_) => ("replication", ON_A_NODE),
             Self::Host(_) => ("host", ON_A_NODE),
         };
         needs_linux(name, next)

@@ -53,7 +53,7 @@ pub(super) fn make(
             // A node works without them, and a host may have no access to a repository.
             if let Err(failure) = apt::install(packages) {
                 report::warning(format!(
-                    "{failure} Backups need restic, and Let's Encrypt needs ca-certificates."
+                    "{failure} Backups need restic, Let's Encrypt needs ca-certificates, and replicated volumes need drbd-utils and wireguard-tools."
                 ));
             }
             Ok(())

@@ -23,9 +23,11 @@ use super::{apt, docker, files, program, resolver, ufw};
 pub(super) const DATA_DIR: &str = "/var/lib/swarmer";
 pub(super) const AGENT_UNIT: &str = "swarmer.service";
 /// The package's other units. `swarmer.path` starts the agent when its configuration changes.
-pub(super) const OTHER_UNITS: [&str; 3] = [
+pub(super) const OTHER_UNITS: [&str; 5] = [
     "swarmer.path",
     "swarmer-package.path",
+    "swarmer-replication.path",
+    "swarmer-replication.service",
     "swarmer-entry.service",
 ];
 
@@ -92,6 +94,8 @@ fn missing_packages() -> Vec<String> {
     let packages = [
         ("ca-certificates", has_certificates),
         ("restic", program::find("restic").is_some()),
+        ("drbd-utils", program::find("drbdsetup").is_some()),
+        ("wireguard-tools", program::find("wg").is_some()),
     ];
     let missing = packages.into_iter().filter(|(_, is_present)| !is_present);
     missing.map(|(name, _)| name.to_owned()).collect()

@@ -9,7 +9,7 @@ mod files;
 mod inspect;
 mod ping;
 mod preparation;
-mod program;
+pub(crate) mod program;
 mod reachability;
 mod record;
 mod report;

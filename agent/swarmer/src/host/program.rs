@@ -17,7 +17,7 @@ pub(super) struct Outcome {
     pub(super) text: String,
 }
 
-pub(super) fn find(name: &str) -> Option<PathBuf> {
+pub(crate) fn find(name: &str) -> Option<PathBuf> {
     let mut paths = std::env::split_paths(PATH).map(|directory| directory.join(name));
     paths.find(|path| path.is_file())
 }

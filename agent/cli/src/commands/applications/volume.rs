@@ -3,12 +3,14 @@
 mod adopt;
 mod backups;
 pub(crate) mod pins;
+mod replicate;
 mod restore;
 mod several;
 
 use adopt::AdoptArguments;
 use backups::{companions, names};
 use clap::{Args, Subcommand};
+use replicate::{PromoteArguments, ReplicateArguments};
 use restore::RestoreArguments;
 use serde_json::{Value, json};
 use swarmer_api::responses::VolumeDetails;
@@ -59,6 +61,10 @@ pub enum VolumeCommand {
         #[arg(long)]
         force: bool,
     },
+    /// Keep a synchronous replica of a volume on a second node, so that its services fail over without losing a write
+    Replicate(ReplicateArguments),
+    /// Start an unavailable replicated volume from a replica that may be outdated
+    Promote(PromoteArguments),
     /// Back up a volume now. The options also apply to its scheduled backups
     #[command(alias = "copy")]
     Backup(BackupArguments),
@@ -123,12 +129,18 @@ impl VolumeCommand {
     fn known_volume(&mut self) -> Option<&mut String> {
         match self {
             Self::Ls { volume } => volume.as_mut(),
-            Self::Pin { .. } => None,
+            Self::Pin { .. } | Self::Replicate(ReplicateArguments { stack: true, .. }) => None,
             Self::Unpin { volume, .. }
             | Self::Move { volume, .. }
             | Self::Backup(BackupArguments { volume, .. })
             | Self::Restore(RestoreArguments { volume, .. })
             | Self::Adopt(AdoptArguments { volume, .. })
+            | Self::Replicate(ReplicateArguments {
+                volume,
+                stack: false,
+                ..
+            })
+            | Self::Promote(PromoteArguments { volume, .. })
             | Self::Release { volume, .. }
             | Self::Key { volume }
             | Self::Forget { volume, .. } => Some(volume),
@@ -190,6 +202,12 @@ async fn carry_out(
         }
         VolumeCommand::Forget { volume, yes } => return forget(&client, volume, *yes, json).await,
         VolumeCommand::Adopt(arguments) => return adopt::run(client, arguments, json).await,
+        VolumeCommand::Replicate(arguments) => {
+            return replicate::run(&client, arguments, json).await;
+        }
+        VolumeCommand::Promote(arguments) => {
+            return replicate::promote(&client, arguments, json).await;
+        }
         VolumeCommand::Pin { volume } => return pins::pin(&client, volume, json).await,
         VolumeCommand::Unpin { volume, yes } => {
             return pins::unpin(&client, volume, *yes, json).await;
@@ -384,7 +402,7 @@ fn volumes(all: &[Summary]) -> String {
                 "has shrunk".to_owned()
             }
             _ => "ok".to_owned(),
-        };
+        } + &replicate::state(volume);
         table.row([
             volume.name.clone(),
             volume.owner.clone(),

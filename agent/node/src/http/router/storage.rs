@@ -2,7 +2,7 @@
 
 use swarmer_http::endpoint::{Endpoint, STALE, operator};
 
-use crate::http::swarmer::volumes::{self, backups, pins, restores, several};
+use crate::http::swarmer::volumes::{self, backups, pins, replication, restores, several};
 use crate::http::swarmer::{losses, offsite};
 
 #[rustfmt::skip]
@@ -56,6 +56,25 @@ pub(super) fn pinned_volumes() -> Vec<Endpoint> {
             .on("GET", volumes::key).says("Returns the password that encrypts a volume's backups").query(STALE),
         operator("/v1/swarmer/recovery/losses")
             .on("GET", losses::list).says("Lists the volumes whose node is gone, and the images and deploys that no server has"),
+    ]
+}
+
+#[rustfmt::skip]
+pub(super) fn replicated_volumes() -> Vec<Endpoint> {
+    const STACK: (&str, &str) = ("stack", "The name is that of a stack");
+    vec![
+        operator("/v1/swarmer/volumes-replicate/{name}")
+            .on("PUT", replication::enable).says("Starts replicating a volume and those that share its services, and returns their names").query(&[
+                STACK,
+                ("to", "The standby's node (default: the present one, or any)"),
+            ])
+            .on("DELETE", replication::disable).says("Starts turning replicated volumes back into directories, and returns their names").query(&[STACK]),
+        operator("/v1/swarmer/volumes-promote/{name}")
+            .on("PUT", replication::promote).says("Starts an unavailable volume from a replica that may be outdated, and sets the other replica aside").query(&[
+                ("to", "The node whose replica is used"),
+            ]),
+        operator("/v1/swarmer/replication")
+            .on("PUT", replication::relay).says("Reports a replica on this node, and asks for permission to use it; called by the replication service through the Unix socket"),
     ]
 }
 

@@ -3,6 +3,7 @@
 
 pub(crate) mod backups;
 pub(crate) mod pins;
+pub(crate) mod replication;
 pub(crate) mod restores;
 pub(crate) mod several;
 
@@ -63,6 +64,7 @@ pub(super) fn details(state: &State, name: &str) -> Result<VolumeDetails, Volume
     Ok(VolumeDetails {
         summary: Summary {
             backup_health: own.health,
+            replication: all.replication(name),
             ..Summary::of(name, &volume)
         },
         sizes: own.sizes,
@@ -159,6 +161,9 @@ pub(crate) async fn forget(api: Api, request: Request) -> Outcome {
             "volume {name} is in use: first remove its services, or run `swarmer volume unpin {name}`"
         );
         return Err(Problem::Bad(why));
+    }
+    if volume.blocked.is_none() {
+        pinning::check_not_replicated(name, &volume)?;
     }
     record::change(api.store(), |all| {
         all.volumes.remove(name);

@@ -155,7 +155,9 @@ impl Leader for MemoryLeader {
                 Question::SwarmJoin => Answer::SwarmJoin(None),
                 Question::SwarmServices => Answer::SwarmServices(Vec::new()),
                 Question::Proxy(_) => Answer::Proxy(String::new()),
-                Question::Leaving(_) | Question::Directories(_) => Answer::Volumes(String::new()),
+                Question::Leaving(_) | Question::Directories(_) | Question::Replicas(_) => {
+                    Answer::Volumes(String::new())
+                }
                 Question::Audit(_) => Answer::Audit,
                 Question::ImageUses(_) => Answer::ImageUses(String::new()),
                 Question::WorkerToken(..) => Answer::WorkerToken(false),

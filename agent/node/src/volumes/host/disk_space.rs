@@ -9,6 +9,7 @@ use std::path::Path;
 use swarmer_plan::disk_limits::volume_reserve;
 use swarmer_runtime::disk::space;
 
+use super::replica_paths::MOUNT_POINT;
 /// The bytes that volumes and restores may still use on the disk of `path`.
 pub(crate) fn usable(path: &Path) -> io::Result<u64> {
     let disk = space(path)?;
@@ -24,12 +25,14 @@ pub(super) fn used(directory: &Path) -> u64 {
 /// Like [`used`], but stops counting when `may_continue` returns `false`.
 pub(crate) fn used_while(directory: &Path, may_continue: impl Fn() -> bool) -> u64 {
     let (mut pending, mut linked, mut bytes) = (vec![directory.to_owned()], HashSet::new(), 0_u64);
+    // A mounted replica is counted through its disk image, and may be frozen.
+    let device = fs::metadata(directory).map_or(0, |about| about.dev());
     while let Some(directory) = pending.pop().filter(|_| may_continue()) {
         for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
             let Ok(about) = entry.metadata() else {
                 continue;
             };
-            if about.is_dir() {
+            if about.is_dir() && (about.dev() == device || entry.file_name() != MOUNT_POINT) {
                 pending.push(entry.path());
             }
             if about.is_dir() || about.nlink() == 1 || linked.insert(about.ino()) {

@@ -6,6 +6,8 @@ mod health_watch;
 mod new_volume;
 mod pause;
 mod protection;
+pub mod replica_paths;
+mod replicas;
 pub(crate) mod restic;
 mod session;
 mod task_guard;
@@ -262,6 +264,7 @@ impl Round for Upkeep {
             }
         }
         if !self.has_found_containers {
+            self.host.resume_replication(&root, &directories);
             self.has_found_containers = self.host.watch_containers(&directories).await.is_ok();
         }
         Ok(next)

@@ -44,7 +44,7 @@ fn out_of_turn() -> VolumeError {
 fn source(directory: &VolumeDir, restored: bool) -> PathBuf {
     match restored {
         true => directory.path(RESTORED).join(DATA),
-        false => directory.data(),
+        false => directory.content(),
     }
 }
 
@@ -128,6 +128,9 @@ impl Session<'_> {
                 let mirror = self.mirror.take().ok_or_else(out_of_turn)?;
                 Ok(json!(self.host.create_new(&new, mirror).await?))
             }
+            VolumeCommand::PrepareReplica => {
+                Ok(json!(self.host.prepare_replica(self.directory()?).await?))
+            }
             VolumeCommand::Folder(order) => self.directory_command(order).await,
             VolumeCommand::Containers(order) => self.containers(order).await,
             VolumeCommand::Copier(order) => self.copier(order, sink).await,
@@ -187,6 +190,10 @@ impl Session<'_> {
                 DirectoryCommand::Has(mark) => return Ok(json!(directory.has(mark))),
                 Reinstate(mark) => return Ok(json!(directory.reinstate(mark)?)),
                 Discard => return Ok(json!(directory.discard()?)),
+                DirectoryCommand::InstallInReplica => {
+                    directory.install_in_replica(mirror.ok_or_else(out_of_turn)?)?
+                }
+                DirectoryCommand::Flush => directory.flush()?,
                 DropMirror => Mirror::remove(&directory.path(MIRROR))?,
             }
             Ok(Value::Null)
@@ -263,6 +270,9 @@ impl Session<'_> {
                 let opened =
                     self.on_disk(move |directory| Ok(Mirror::open(&directory.path(MIRROR), keep)?));
                 self.mirror = Some(opened.await?);
+            }
+            CopierCommand::ReceiveInReplica => {
+                self.mirror = Some(self.on_disk(VolumeDir::open_replica_mirror).await?)
             }
             CopierCommand::Pass { live } => return Ok(json!(self.pass(live, sink).await?)),
             CopierCommand::Size => {

@@ -13,10 +13,11 @@ use swarmer_plan::volumes::Holding;
 use swarmer_runtime::disk;
 use swarmer_runtime::task::clock;
 
+use super::replica_paths::{OBSOLETE, ReplicaPaths};
 use crate::volumes::error::{Result, refused};
 
 /// This directory is not below `volumes`, where Docker would take it for a volume.
-const SHELVES: &str = "swarmer-volumes";
+pub(super) const SHELVES: &str = "swarmer-volumes";
 const MARK: &str = "home";
 /// The name of `_data` while the volume's services are stopped.
 const HELD: &str = "held";
@@ -121,11 +122,23 @@ impl VolumeDir {
         names.map(|name| Self::new(root, &name)).collect()
     }
 
+    pub(super) fn replica(&self) -> ReplicaPaths {
+        ReplicaPaths {
+            volume: self.key(),
+            parent: self.directory.clone(),
+            link: self.live.clone(),
+        }
+    }
+
     pub(super) fn make(&self) -> Result {
         disk::make_directory(&self.directory)?;
+        let is_linked = self.replica().is_linked();
         let (own, dockers) = (
             fs::metadata(&self.directory)?,
-            self.live.ancestors().find_map(|one| one.metadata().ok()),
+            self.live
+                .ancestors()
+                .skip(is_linked.into())
+                .find_map(|one| one.metadata().ok()),
         );
         match dockers.is_some_and(|dockers| dockers.dev() != own.dev()) {
             true => Err(refused(format!(
@@ -141,7 +154,15 @@ impl VolumeDir {
         self.directory.join(name)
     }
 
-    /// Returns the directory that holds the data now.
+    /// Returns the directory that holds the data now, which may be in a replica.
+    pub(super) fn content(&self) -> PathBuf {
+        match self.replica_mark() {
+            Some(_) => self.replica().content(),
+            None => self.data(),
+        }
+    }
+
+    /// Returns the directory that holds the data unless a replica does.
     pub(super) fn data(&self) -> PathBuf {
         let held = self.path(HELD);
         if held.exists() {
@@ -182,6 +203,15 @@ impl VolumeDir {
 
     /// Unlike [`Self::holding`], this fails if the mark cannot be read, because no task may be stopped for that.
     pub(super) fn mounted(&self) -> io::Result<Mounted> {
+        // The replication service kills the tasks on a replica that has lost its mark.
+        if self.replica().is_linked() {
+            let mark = self.replica_mark();
+            return Ok(Mounted {
+                exists: mark.is_some(),
+                is_held: mark.is_none(),
+                mark,
+            });
+        }
         let (exists, is_held) = (fs::exists(&self.live)?, fs::exists(self.path(HELD))?);
         let mut mark = None;
         if exists && !is_held && fs::exists(self.path(MARK))? {
@@ -198,6 +228,9 @@ impl VolumeDir {
 
     /// Returns the age in milliseconds of the directory that containers mount, and whether it is empty.
     pub(super) fn age_and_emptiness(&self) -> (Option<u64>, bool) {
+        if self.replica().is_linked() {
+            return (None, false);
+        }
         let created = fs::metadata(&self.live).and_then(|about| about.created());
         let created = created
             .ok()
@@ -220,23 +253,29 @@ impl VolumeDir {
         ))
     }
 
+    /// The mark of the directory outside any replica.
+    pub(super) fn mark(&self) -> Option<u64> {
+        let text = fs::read_to_string(self.path(MARK)).ok()?;
+        text.strip_suffix(&Self::identity(&self.data()).ok()?)?
+            .parse()
+            .ok()
+    }
+
+    /// This never looks into a replica, which may be frozen.
     pub(super) fn holding(&self) -> Holding {
-        let mark = fs::read_to_string(self.path(MARK)).ok();
-        let mark = mark.and_then(|text| {
-            text.strip_suffix(&Self::identity(&self.data()).ok()?)?
-                .parse()
-                .ok()
-        });
+        let (replica, is_linked) = (self.replica_mark(), self.replica().is_linked());
         Holding {
-            has_data: has_content(&self.data()),
+            has_data: replica.is_some() || !is_linked && has_content(&self.data()),
             in_use: false,
-            mark,
+            mark: replica.or_else(|| self.mark()),
             mirror: Mirror::token(&self.path(MIRROR)).is_some(),
             quarantine: self.quarantined().map(|path| path.display().to_string()),
+            is_unlinked: replica.is_some() && !is_linked,
         }
     }
 
     pub(super) fn adopt(&self, mark: u64) -> Result {
+        self.replica().unlink()?;
         if !self.data().exists() {
             self.create_live()?;
         }
@@ -263,11 +302,17 @@ impl VolumeDir {
     }
 
     pub(super) fn hold(&self) -> Result {
-        rename(&self.data(), &self.path(HELD))
+        match self.replica_mark() {
+            Some(_) => Ok(self.replica().unlink()?),
+            None => rename(&self.data(), &self.path(HELD)),
+        }
     }
 
     pub(super) fn release(&self) -> Result {
-        rename(&self.data(), &self.live)
+        match self.replica_mark() {
+            Some(_) => self.link_replica(),
+            None => rename(&self.data(), &self.live),
+        }
     }
 
     /// Makes the mirror the volume's directory, which is held until it is released. Returns where the previous
@@ -283,7 +328,8 @@ impl VolumeDir {
     /// Returns the new path of the data, if there was any. A directory that has `moved` to another node is deleted
     /// after a week. Any other may have writes that exist nowhere else, so it stays and can be reinstated.
     pub(super) fn set_aside(&self, moved: bool) -> Result<Option<PathBuf>> {
-        let (mut place, marked, mark) = (None, self.data(), self.holding().mark);
+        self.replica().unlink()?;
+        let (mut place, marked, mark) = (None, self.data(), self.mark());
         if let Some(quarantined) = self.quarantined() {
             // The directory already has its final name, which the user has been shown.
             if let Some(mark) = mark.filter(|_| quarantined == marked) {
@@ -343,14 +389,14 @@ impl VolumeDir {
 
     /// Whether the directory with this mark exists, in use or set aside.
     pub(super) fn has(&self, mark: u64) -> bool {
-        self.holding().mark == Some(mark) || self.former(mark).is_some()
+        self.mark() == Some(mark) || self.former(mark).is_some()
     }
 
     /// Makes the directory with this mark the volume's directory again, which is held until it is released.
     /// Returns where the present data was set aside.
     pub(super) fn reinstate(&self, mark: u64) -> Result<Option<PathBuf>> {
-        if self.holding().mark == Some(mark) {
-            return self.hold().map(|()| None);
+        if self.mark() == Some(mark) {
+            return rename(&self.data(), &self.path(HELD)).map(|()| None);
         }
         let gone = || {
             refused(format!(
@@ -378,14 +424,15 @@ impl VolumeDir {
         remove_all(&self.path(RESTORED))
     }
 
-    /// Deletes the directories of moves, and a mirror, that are a week old at `now` (Unix milliseconds).
+    /// Deletes the directories of moves, a mirror and an obsolete replica that are a week old at `now` (Unix milliseconds).
     pub(super) fn expire(&self, now: u64) -> io::Result<()> {
         let is_old = |then: Duration| Duration::from_millis(now).saturating_sub(then) > KEPT;
         for entry in fs::read_dir(&self.directory)?.flatten() {
             let name = entry.file_name().into_string().unwrap_or_default();
             let moved = name.strip_prefix(MOVED).and_then(|time| time.parse().ok());
             let changed = entry.metadata()?.modified()?.duration_since(UNIX_EPOCH);
-            if moved.map(Duration::from_millis).is_some_and(is_old) {
+            let is_obsolete = name == OBSOLETE && changed.clone().is_ok_and(is_old);
+            if is_obsolete || moved.map(Duration::from_millis).is_some_and(is_old) {
                 remove_all(&entry.path())?;
             } else if name == MIRROR && changed.is_ok_and(is_old) {
                 Mirror::remove(&entry.path())?;

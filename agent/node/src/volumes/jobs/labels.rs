@@ -124,6 +124,7 @@ impl Work {
             }
         }
         in_sequence(|| self.label(true)).await?;
+        self.reject_lost_tasks().await?;
         // This skips the restart delay, and starts services whose policy would not restart them.
         for service in restarted {
             let engine = &self.context.engine;

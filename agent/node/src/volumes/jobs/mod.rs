@@ -6,8 +6,10 @@ mod images;
 mod labels;
 mod move_result;
 mod moving;
+mod replication;
 mod restore;
 mod separate_restore;
+mod switchover;
 mod transfer;
 
 pub(super) use separate_restore::SeparateRestores;
@@ -26,7 +28,7 @@ use swarmer_runtime::task::{Chain, clock};
 use super::commands::{DirectoryCommand, VolumeCommand};
 use super::error::{Result, VolumeError, refused};
 use super::link::Link;
-use super::{pinning, record};
+use super::{pinning, record, survey};
 use crate::docker::LocalEngine;
 use crate::registry::Images;
 
@@ -72,6 +74,8 @@ impl Work {
             } => self.restore(backup_server, to, time, lost).await,
             Job::Undo(time) => self.undo(time).await,
             Job::SetAside(name, node) => self.set_aside(&name, node).await,
+            Job::Replicate { candidates, renew } => self.replicate(&candidates, renew).await,
+            Job::Unreplicate => self.unreplicate(false).await,
         };
         self.end(kind, done).await;
     }
@@ -104,6 +108,10 @@ impl Work {
         }
     }
 
+    fn is_reachable(&self, node: NodeId) -> bool {
+        survey::is_reachable(&self.context.store.state(), node)
+    }
+
     fn names(&self) -> String {
         self.volumes.keys().cloned().collect::<Vec<_>>().join(", ")
     }
@@ -124,6 +132,11 @@ impl Work {
         all.retain(|name, _| self.volumes.contains_key(name));
         self.volumes = all;
         Ok(())
+    }
+
+    /// Reads the job's volumes again, because the nodes of their replicas change them too.
+    async fn refresh(&mut self) -> Result {
+        self.commit(|_, _| {}).await
     }
 
     async fn check_job_id(&self) -> Result {

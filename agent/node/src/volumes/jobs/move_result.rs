@@ -63,7 +63,14 @@ impl Work {
             sources.push(self.link_owner(name).await?);
             targets.push(self.link(to, name).await?);
         }
-        unless_old(check_space(&moving.join(", "), &mut sources, &mut targets).await)?;
+        if !self.can_switch_to(to) {
+            unless_old(check_space(&moving.join(", "), &mut sources, &mut targets).await)?;
+        }
+        self.check_services(to, volume).await
+    }
+
+    /// Fails if the node lacks an image or a host path. `volume` is any of the job's volumes.
+    pub(super) async fn check_services(&self, to: NodeId, volume: &str) -> Result {
         for service in self.services.iter().filter(|one| one.replicas != Some(0)) {
             unless_old(
                 self.check_service(service, self.link(to, volume).await?)
@@ -155,6 +162,9 @@ impl Work {
         transfers: &mut [Transfer],
         previous: &BTreeMap<String, Volume>,
     ) -> Result<bool> {
+        if previous.values().any(|volume| volume.pair.is_some()) {
+            return Ok(false);
+        }
         for transfer in &mut *transfers {
             let owner = self.nodes.iter().find(|node| node.id == transfer.from.node);
             let home = previous

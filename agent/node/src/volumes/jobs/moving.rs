@@ -27,6 +27,23 @@ impl Work {
     /// An `urgent` move evacuates a node. It never moves back.
     pub(super) async fn move_to(&mut self, to: NodeId, urgent: bool) -> Result {
         self.refuse_unfit_node(to, urgent).await?;
+        if self.can_switch_to(to) {
+            match self.prepare_switchover(to).await {
+                Ok(()) => return self.switch_over(to, urgent).await,
+                // The data of a node that is leaving must be saved, even on a node that cannot store a replica.
+                Err(error) if urgent => tracing::warn!(
+                    volumes = self.names(),
+                    "moving without replication: {}",
+                    Chain(&error)
+                ),
+                Err(error) => return Err(error),
+            }
+        }
+        self.transfer_to(to, urgent).await
+    }
+
+    /// Copies the volumes into directories on the node. A replicated volume gets new replicas afterwards.
+    async fn transfer_to(&mut self, to: NodeId, urgent: bool) -> Result {
         let mut transfers = Vec::new();
         for (name, volume) in &self.volumes {
             if !volume.is_on(to) {
@@ -163,8 +180,14 @@ impl Work {
                 volume.owner = Some(Owner { node, name, mark });
                 volume.bytes = Some(transfer.bytes);
                 volume.unfit_nodes.clear();
+                // The replicas may have newer data than a restored backup, so their nodes set them aside.
+                match volume.job {
+                    Some((VolumeJobKind::Move, _)) => volume.retire_pair(),
+                    _ => volume.pair = None,
+                }
             }
         })
-        .await
+        .await?;
+        self.wait_for_directories().await
     }
 }

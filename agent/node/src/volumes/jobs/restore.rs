@@ -30,6 +30,9 @@ impl Work {
         let sources = self.sources(time)?;
         // A volume that the service got after this backup stays as it is.
         self.volumes.retain(|name, _| sources.contains_key(name));
+        if !lost {
+            self.unreplicate_for_restore().await;
+        }
         let mut transfers = Vec::new();
         for (name, (environment, snapshot)) in sources {
             let name = &name;
@@ -193,6 +196,7 @@ impl Work {
     /// Undoes the restore that was made at `time`. The data that is in use now is set aside (V4).
     pub(super) async fn undo(&mut self, time: u64) -> Result {
         let previous = self.previous_owners(time).await?;
+        self.unreplicate_for_restore().await;
         let mut links = Vec::new();
         for (name, owner) in &previous {
             let mut link = self.link(owner.node, name).await?;
@@ -223,10 +227,11 @@ impl Work {
                 .request
                 .take_if(|request| request.kind() == VolumeJobKind::Restore);
             if let Some(owner) = previous.get(name) {
-                volume.owner = Some(owner.clone());
+                (volume.owner, volume.pair) = (Some(owner.clone()), None);
             }
         })
         .await?;
+        self.wait_for_directories().await?;
         let started = self.start_services().await;
         for (name, mut link) in present {
             if previous

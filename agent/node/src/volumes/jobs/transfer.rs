@@ -30,15 +30,26 @@ impl Transfer {
         let token = to.copier(CopierCommand::Token).await?;
         let keep = from.copier(CopierCommand::Send(token)).await?;
         to.copier::<()>(CopierCommand::Receive { keep }).await?;
-        Ok(Self {
+        Ok(Self::new(volume, from, to, keep))
+    }
+
+    /// Begins a transfer into the replica that the node of `to` has mounted.
+    pub(super) async fn into_replica(volume: &str, mut from: Link, mut to: Link) -> Result<Self> {
+        from.copier::<bool>(CopierCommand::Send(None)).await?;
+        to.copier::<()>(CopierCommand::ReceiveInReplica).await?;
+        Ok(Self::new(volume, from, to, false))
+    }
+
+    fn new(volume: &str, from: Link, to: Link, reuses_mirror: bool) -> Self {
+        Self {
             volume: volume.to_owned(),
             from,
             to,
             bytes: 0,
             latest: Pass::default(),
-            reuses_mirror: keep,
+            reuses_mirror,
             pause_ends: None,
-        })
+        }
     }
 
     pub(super) async fn pass(&mut self, live: bool) -> Result<Duration> {

@@ -13,7 +13,7 @@ use super::restore::{
     RestoreArguments, explain_unknown_route, print_set_aside, print_undone_jobs, undo_effects,
     undo_state, when,
 };
-use super::{BackupArguments, VolumeCommand, move_query, report};
+use super::{BackupArguments, ReplicateArguments, VolumeCommand, move_query, report};
 use crate::client::connect;
 use crate::client::volumes::{VOLUMES, path, wait_for_job};
 use crate::failure::Failure;
@@ -74,6 +74,7 @@ pub(super) async fn suggest_flag(
         (
             VolumeCommand::Move { volume, .. }
             | VolumeCommand::Backup(BackupArguments { volume, .. })
+            | VolumeCommand::Replicate(ReplicateArguments { volume, .. })
             | VolumeCommand::Restore(RestoreArguments { volume, .. }),
             Failure::Refused { status: 404, .. },
         ) => volume,

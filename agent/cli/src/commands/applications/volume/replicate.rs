@@ -1,0 +1,255 @@
+//! `swarmer volume replicate` and `promote`.
+
+use std::time::Duration;
+
+use clap::Args;
+use swarmer_core::model::size;
+use swarmer_plan::health::promotion_cost;
+use swarmer_plan::volumes::replication::{FIRST_VERSION, initial_size};
+use swarmer_plan::volumes::{Summary, backup_group};
+use swarmer_runtime::http_client::{AgentClient, Request, escape};
+use swarmer_runtime::task::clock;
+
+use super::backups::names;
+use super::restore::explain_unknown_route;
+use crate::client::connect;
+use crate::client::poll::{self, Poll};
+use crate::client::volumes::{VOLUMES, path};
+use crate::failure::Failure;
+use crate::terminal::{consent, output};
+
+const OLD_SERVERS: &str = "Replication needs version 0.4.0 on all nodes.";
+/// The limit for a volume to start, or for its resync to begin.
+const TIMEOUT: Duration = Duration::from_mins(2);
+
+#[derive(Args)]
+pub struct ReplicateArguments {
+    /// The name of the volume, or of the stack with --stack
+    pub(super) volume: String,
+    /// Replicate all volumes of a stack
+    #[arg(long)]
+    pub(super) stack: bool,
+    /// The node of the second replica. If omitted, the cluster chooses one
+    #[arg(long, value_name = "NODE")]
+    standby: Option<String>,
+    /// Turn the volume back into a directory on its node
+    #[arg(long, conflicts_with = "standby")]
+    off: bool,
+    /// Do not ask for confirmation. Required when there is no terminal
+    #[arg(long)]
+    yes: bool,
+}
+
+#[derive(Args)]
+pub struct PromoteArguments {
+    /// The name of the volume
+    pub(super) volume: String,
+    /// The node whose replica is used
+    node: String,
+    /// Do not ask for confirmation. Required when there is no terminal
+    #[arg(long)]
+    yes: bool,
+}
+
+/// What replication adds to a volume's state.
+pub(super) fn state(volume: &Summary) -> String {
+    let Some(replication) = &volume.replication else {
+        return String::new();
+    };
+    match (&replication.risk, &replication.failure) {
+        (None, _) => format!(", in sync on {}", replication.standby),
+        (Some(risk), _) if has_replicas(volume) => format!(", cannot fail over: {risk}"),
+        (_, Some(failure)) if !replication.changing => format!(", not replicated: {}", failure.why),
+        _ => ", being replicated".to_owned(),
+    }
+}
+
+fn has_replicas(volume: &Summary) -> bool {
+    volume
+        .replication
+        .as_ref()
+        .is_some_and(|one| !one.standby.is_empty())
+}
+
+fn costs(arguments: &ReplicateArguments, volumes: &[Summary]) -> Vec<String> {
+    let (replicated, plain): (Vec<&Summary>, Vec<&Summary>) =
+        volumes.iter().partition(|one| has_replicas(one));
+    let named = |volumes: &[&Summary]| names(volumes.iter().map(|one| &one.name));
+    let mut costs = Vec::new();
+    if arguments.off {
+        costs.extend((!replicated.is_empty()).then(|| format!(
+            "The services of {} restart once. If their node dies afterwards, they stay down, and the writes since the last backup are lost.",
+            named(&replicated)
+        )));
+        return costs;
+    }
+    let moves = |volume: &&&Summary| {
+        let standby = volume.replication.as_ref().zip(arguments.standby.as_ref());
+        standby.is_some_and(|(present, wanted)| !present.standby.eq_ignore_ascii_case(wanted))
+    };
+    costs.extend(replicated.iter().filter(moves).map(|one| {
+        format!(
+            "{} cannot fail over until its new standby is in sync.",
+            one.name
+        )
+    }));
+    if !plain.is_empty() {
+        let space = plain
+            .iter()
+            .map(|one| initial_size(one.bytes.unwrap_or(0)))
+            .sum();
+        costs.extend([
+            format!("The services of {} restart once.", named(&plain)),
+            format!("About {} is reserved on each of two nodes, and more as the data grows.", size(space)),
+            "Each commit is slower, because it waits for the second node.".to_owned(),
+            "If the second node and the cluster's quorum are both lost, the volume freezes until either returns.".to_owned(),
+            format!("Nodes older than version {FIRST_VERSION} can no longer join the cluster."),
+        ]);
+    }
+    costs
+}
+
+pub(super) async fn run(
+    client: &AgentClient,
+    arguments: &ReplicateArguments,
+    json: bool,
+) -> Result<(), Failure> {
+    let name = &arguments.volume;
+    let mut volumes: Vec<Summary> = connect::read(client, VOLUMES).await?;
+    let is_named = |one: &&Summary| match arguments.stack {
+        true => one.stack.as_ref() == Some(name),
+        false => one.name == *name,
+    };
+    let selected = volumes
+        .iter()
+        .filter(is_named)
+        .flat_map(|one| backup_group(&one.name, &volumes));
+    let selected: Vec<String> = selected.collect();
+    volumes.retain(|one| selected.contains(&one.name));
+    let (costs, stack) = (
+        costs(arguments, &volumes),
+        if arguments.stack { "&stack" } else { "" },
+    );
+    let standby = escape(arguments.standby.as_deref().unwrap_or_default());
+    let route = format!("{}?to={standby}{stack}", path("-replicate", name));
+    let (action, request) = match arguments.off {
+        true => ("Stop replicating", Request::delete(&route)),
+        false => ("Replicate", Request::put(&route, String::new())),
+    };
+    if !costs.is_empty() {
+        consent::confirm(&format!("{action} {name}"), &costs, arguments.yes, json)?;
+    }
+    let answer = connect::ask(client, request).await;
+    let changed: Vec<String> =
+        connect::parse(&answer.map_err(|failure| explain_unknown_route(failure, OLD_SERVERS))?)?;
+    let mut done = Vec::new();
+    for volume in &changed {
+        let found = wait(client, volume, arguments.off).await?;
+        if !json {
+            output::line(&match &found.replication {
+                Some(replication) => format!(
+                    "{volume} is on {}, and in sync on {}",
+                    found.owner, replication.standby
+                ),
+                None => format!("{volume} is no longer replicated"),
+            })?;
+        }
+        done.push(found);
+    }
+    match json {
+        true => output::json(&done),
+        false if changed.is_empty() => output::line(&format!("{name} is not replicated")),
+        false => Ok(()),
+    }
+}
+
+/// Waits until the volume could fail over, or until its replicas are gone if `off`.
+async fn wait(client: &AgentClient, volume: &str, off: bool) -> Result<Summary, Failure> {
+    let mut progressed = clock::now();
+    let poll = async || {
+        let found: Summary = connect::read(client, &path("", volume)).await?;
+        let replication = found.replication.clone().unwrap_or_default();
+        if replication.changing || replication.resync_percent.is_some() {
+            progressed = clock::now();
+        }
+        let failed = |why: &str| {
+            let what = if off {
+                "is still replicated"
+            } else {
+                "is not protected"
+            };
+            Err(Failure::not(
+                format!("{volume} {what}: {why}"),
+                "Run `swarmer volume ls` to see its state.",
+            ))
+        };
+        match (&replication.failure, &replication.risk) {
+            _ if replication.changing => Ok(Poll::Waiting(format!("{volume} is being converted"))),
+            (Some(failure), _) => failed(&failure.why),
+            _ if replication.enabled == off => failed("a newer request has overridden this one"),
+            (_, None) => Ok(Poll::Done(found)),
+            (_, Some(risk)) if progressed.elapsed() > TIMEOUT => failed(
+                &[std::slice::from_ref(risk), &replication.problems]
+                    .concat()
+                    .join("; "),
+            ),
+            (_, Some(risk)) => Ok(Poll::Waiting(risk.clone())),
+        }
+    };
+    let lost = |why| {
+        Failure::not(
+            format!("lost contact with the cluster: {why}"),
+            "The cluster continues in the background. Run `swarmer volume ls` to see the result.",
+        )
+    };
+    poll::until(None, poll, lost).await
+}
+
+pub(super) async fn promote(
+    client: &AgentClient,
+    arguments: &PromoteArguments,
+    json: bool,
+) -> Result<(), Failure> {
+    let PromoteArguments { volume, node, yes } = arguments;
+    let found: Summary = connect::read(client, &path("", volume)).await?;
+    let Some(replication) = found.replication.as_ref().filter(|_| has_replicas(&found)) else {
+        return Err(Failure::not(
+            format!("{volume} is not replicated"),
+            found.loss(clock::unix_millis()),
+        ));
+    };
+    let costs = [
+        promotion_cost(&found, replication, node, clock::unix_millis()),
+        "If the other node is only cut off, it may keep accepting writes until it returns. Its replica is then set aside.".to_owned(),
+    ];
+    consent::confirm(
+        &format!("Start {volume} from the replica on {node}"),
+        &costs,
+        *yes,
+        json,
+    )?;
+    let route = format!("{}?to={}", path("-promote", volume), escape(node));
+    connect::ask(client, Request::put(&route, String::new())).await?;
+    let poll = async || {
+        let found: Summary = connect::read(client, &path("", volume)).await?;
+        let is_mounted = found.replication.as_ref().is_some_and(|one| one.mounted);
+        Ok(match &found.blocked {
+            None if is_mounted && found.doing.is_none() => Poll::Done(found),
+            why => Poll::Waiting(
+                why.clone()
+                    .unwrap_or_else(|| format!("{volume} is being mounted")),
+            ),
+        })
+    };
+    let late = |why| {
+        Failure::not(
+            format!("{volume} has not started: {why}"),
+            "Run `swarmer status` for the next step.",
+        )
+    };
+    let done = poll::until(Some(TIMEOUT), poll, late).await?;
+    match json {
+        true => output::json(&done),
+        false => output::line(&format!("{volume} is on {}", done.owner)),
+    }
+}

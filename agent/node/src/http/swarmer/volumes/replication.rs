@@ -1,0 +1,106 @@
+//! The routes of `swarmer volume replicate` and `promote`, and that of a node's replication service.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use swarmer_core::model::Requester;
+use swarmer_http::base::{Outcome, Problem, Reply, Request, Via};
+use swarmer_plan::spec::labels::REPLICATE_LABEL;
+use swarmer_plan::volumes::{VolumeRequest, Volumes};
+use swarmer_runtime::task::clock;
+
+use super::several::stack_volumes;
+use super::{named, record_event, target};
+use crate::http::Api;
+use crate::volumes::{record, replication};
+
+/// The volume or the stack that ends the path, with the volumes that share its services.
+async fn selected(api: &Api, request: &Request) -> Result<(Volumes, BTreeSet<String>), Problem> {
+    let (all, names) = match request.query.has("stack") {
+        true => stack_volumes(api, request).await?,
+        false => {
+            let (name, _) = named(api, request).await?;
+            (
+                record::read(api.store()).await?,
+                BTreeSet::from([name.to_owned()]),
+            )
+        }
+    };
+    let linked = names.iter().flat_map(|name| all.linked(name)).collect();
+    Ok((all, linked))
+}
+
+/// Records the request, and answers with the names of the volumes.
+async fn ask(
+    api: &Api,
+    request: &Request,
+    names: &BTreeSet<String>,
+    wanted: &VolumeRequest,
+) -> Outcome {
+    let requests: BTreeMap<_, _> = names
+        .iter()
+        .map(|name| (name.clone(), wanted.clone()))
+        .collect();
+    record::change(api.store(), |all| {
+        for name in names {
+            all.check_not_moving(name)
+                .map_err(crate::volumes::error::refused)?;
+        }
+        all.ask_all(&requests, false, clock::unix_millis());
+        Ok(())
+    })
+    .await?;
+    Ok(Reply::json(request.pretty(), names))
+}
+
+pub(crate) async fn enable(api: Api, request: Request) -> Outcome {
+    let ((_, names), standby) = (selected(&api, &request).await?, target(&api, &request)?);
+    replication::exclude_old_nodes(api.store(), Requester::Operator(request.caller.operator()))
+        .await?;
+    ask(&api, &request, &names, &VolumeRequest::Replicate(standby)).await
+}
+
+pub(crate) async fn disable(api: Api, request: Request) -> Outcome {
+    let (all, mut names) = selected(&api, &request).await?;
+    let services = api
+        .parts()
+        .manager()?
+        .services_with_volumes(|_| false)
+        .await?;
+    if let Some(name) = replication::labelled(&services)
+        .into_iter()
+        .find(|one| names.contains(*one))
+    {
+        return Err(Problem::Bad(format!(
+            "volume {name} has the label {REPLICATE_LABEL}: first remove the label from the Compose file, and deploy"
+        )));
+    }
+    names.retain(|name| all.replication(name).is_some());
+    ask(&api, &request, &names, &VolumeRequest::Unreplicate).await
+}
+
+pub(crate) async fn promote(api: Api, request: Request) -> Outcome {
+    let (name, _) = named(&api, &request).await?;
+    let node = target(&api, &request)?
+        .ok_or_else(|| Problem::bad("the parameter `to` must name a node"))?;
+    replication::promote(api.store(), name, node).await?;
+    let node = api.store().state().name_of(node);
+    record_event(
+        &api,
+        &request,
+        format!("the replica of volume {name} on {node} was promoted"),
+    )
+    .await;
+    Ok(Reply::empty())
+}
+
+pub(crate) async fn relay(api: Api, request: Request) -> Outcome {
+    if request.caller.via != Via::Socket {
+        return Err(Problem::Denied(
+            "Permission denied: only this node's replication service may use this route".to_owned(),
+        ));
+    }
+    let text = String::from_utf8_lossy(&request.body).into_owned();
+    let answer = replication::relay(api.store(), api.node().id, text).await?;
+    let answer: serde_json::Value = serde_json::from_str(&answer).map_err(Problem::failed)?;
+    Ok(Reply::json(false, &answer))
+}

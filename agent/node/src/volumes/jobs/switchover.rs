@@ -1,0 +1,104 @@
+//! Moves replicated volumes by letting their standby take over, and frees their services from a lost owner.
+
+use std::time::Duration;
+
+use swarmer_core::model::{NodeId, duration};
+use swarmer_plan::swarm::{Availability, PAUSED};
+use swarmer_plan::volumes::Volume;
+use swarmer_plan::volumes::replication::{Pair, PairState};
+use swarmer_runtime::task::clock;
+
+use super::Work;
+use crate::volumes::commands::DirectoryCommand;
+use crate::volumes::error::{Result, refused};
+
+/// Swarm's constraint enforcer reacts to a change of a node within this time.
+const ENFORCED_WITHIN: Duration = Duration::from_millis(300);
+
+impl Work {
+    /// Whether all volumes are replicated, and none is on this node yet.
+    pub(super) fn can_switch_to(&self, to: NodeId) -> bool {
+        self.volumes
+            .values()
+            .all(|one| one.active_pair().is_some() && !one.is_on(to))
+    }
+
+    /// Makes the node the standby, and waits until it is in sync.
+    pub(super) async fn prepare_switchover(&mut self, to: NodeId) -> Result {
+        self.check_standby(to, &self.replica_sizes().await?, false)
+            .await?;
+        self.replace_standby(to, false).await?;
+        self.wait_for_pairs("sync", |pair| {
+            pair.state == PairState::InSync && pair.obstacle.is_none()
+        })
+        .await
+    }
+
+    /// The old owner keeps its device until the standby has taken over, so it can continue if the standby fails.
+    pub(super) async fn switch_over(&mut self, to: NodeId, urgent: bool) -> Result {
+        let mut owners = Vec::new();
+        for name in self.volumes.keys() {
+            let mut owner = self.link_owner(name).await?;
+            self.check_users(&mut owner).await?;
+            owners.push(owner);
+        }
+        let old = owners
+            .first()
+            .map(|one| one.name.clone())
+            .unwrap_or_default();
+        let running = self.running_services().await?;
+        let stopped = clock::now();
+        self.stop_services(owners.iter_mut().collect()).await?;
+        for owner in &mut owners {
+            owner.directory::<()>(DirectoryCommand::Flush).await?;
+        }
+        drop(owners);
+        let now = clock::unix_millis();
+        self.commit(|_, volume| volume.pair.iter_mut().for_each(|pair| pair.hand_over(now)))
+            .await?;
+        let has_ended = |pair: &Pair| !pair.is_handed_over(clock::unix_millis());
+        self.wait_for_pairs("change roles", has_ended).await?;
+        let new = self.context.store.state().name_of(to);
+        if !self.volumes.values().all(|one| one.is_on(to)) {
+            return Err(refused(format!("the standby {new} did not take over")));
+        }
+        self.commit(|_, volume| volume.unfit_nodes.clear()).await?;
+        self.wait_for_directories().await?;
+        self.start_services().await?;
+        let away = duration::age(duration::millis(stopped.elapsed()));
+        let what = format!("volume {} moved from {old} to {new}", self.names());
+        self.record_event(what, format!("its services were stopped for {away}"))
+            .await;
+        self.end_forced_move().await;
+        let Some(node) = self.nodes.iter().find(|node| node.id == to && !urgent) else {
+            return Ok(());
+        };
+        self.start_failure(&running, node).await.map_or(Ok(()), |why| {
+            Err(refused(format!("{why}. The volume stays there: fix the service, or move the volume back to {old}")))
+        })
+    }
+
+    /// Makes Swarm give up the services' tasks on a former owner that is unreachable, and has lost its labels.
+    /// Swarm would wait for those tasks until it lists the node as down, because it enforces no constraint on a node
+    /// that the agents have paused (S5).
+    pub(super) async fn reject_lost_tasks(&self) -> Result {
+        let (paused, _) = PAUSED.read_or_default(&self.context.store.state())?;
+        let pairs = || self.volumes.values().filter_map(Volume::active_pair);
+        for node in self
+            .nodes
+            .iter()
+            .filter(|node| pairs().any(|pair| pair.standby.node == node.id))
+        {
+            let (engine, id) = (&self.context.engine, node.swarm_id());
+            let has_task = self.services.iter().any(|one| one.tasks.nodes.contains(id));
+            if has_task && paused.nodes.contains(id) && !self.is_reachable(node.id) {
+                engine.set_availability(id, Availability::Active).await?;
+                tokio::time::sleep(ENFORCED_WITHIN).await;
+                if !self.is_reachable(node.id) {
+                    engine.set_availability(id, Availability::Pause).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,34 @@
+//! Decisions for replicated volumes. The kernel's DRBD keeps two synchronous replicas, and freezes the owner's when
+//! it loses the standby. The owner and the standby then compete for one compare-and-set (safety.md, F1 to F7).
+//!
+//! Each node decides its [`next_step`] from its [`Device`], and asks the [`Arbiter`] on a server for permission.
+
+mod arbiter;
+mod device;
+mod messages;
+mod pair;
+mod protection;
+mod scheduler;
+mod steps;
+
+#[cfg(test)]
+mod test_model;
+#[cfg(test)]
+mod tests;
+
+pub use arbiter::Arbiter;
+pub use device::{Connection, Device, Disk};
+pub use messages::{
+    Assignment, Exchange, ExchangeReply, HostCheck, PairRequest, ReplicaRequest, SavedReplica,
+};
+pub use pair::{LARGEST, Pair, PairState, Replica, ReplicaReport, grown_size, initial_size};
+pub use protection::{Replication, unprotected};
+pub use scheduler::review_pairs;
+pub(super) use scheduler::{maintenance, requested, unavailable};
+pub use steps::{ReplicaStep, next_step};
+
+/// The first version that keeps a [`Pair`] when it rewrites the record of volumes.
+pub const FIRST_VERSION: semver::Version = semver::Version::new(0, 4, 0);
+/// The UDP port of the WireGuard tunnel between nodes.
+pub const TUNNEL_PORT: u16 = 8304;
+pub const TUNNEL_INTERFACE: &str = "swarmer-wg";

@@ -1,0 +1,202 @@
+//! What the cluster records about the two replicas of a volume.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+use swarmer_core::model::NodeId;
+
+use crate::volumes::records::{Volume, Volumes};
+
+const MIB: u64 = 1 << 20;
+const SMALLEST: u64 = 1024 * MIB;
+/// DRBD's metadata file has room for this size.
+pub const LARGEST: u64 = 1 << 40;
+/// The TCP ports of DRBD, inside the tunnel.
+const PORTS: std::ops::Range<u16> = 17_800..18_000;
+/// For this many milliseconds after a handover has begun, the owner may not continue alone.
+const HANDOVER: u64 = 15_000;
+const MOST_OBSOLETE: usize = 8;
+
+/// Times are Unix milliseconds.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Pair {
+    pub owner: Replica,
+    pub standby: Replica,
+    pub port: u16,
+    /// The owner's mark while the volume's data is in these replicas.
+    pub mark: u64,
+    /// The size that both replicas are to have, in bytes.
+    pub size: u64,
+    /// Whether the volume's data is in the replicas. Until then they are being filled.
+    pub is_active: bool,
+    /// Every granted request raises this number, so that a request based on an older one fails (F2).
+    pub epoch: u64,
+    pub state: PairState,
+    /// The standby's [`super::Device::attachment`], or 0 until the standby has joined.
+    pub attachment: u64,
+    /// The standby was the owner until a takeover, and may discard what it has written since (F7).
+    pub is_deposed: bool,
+    /// Until this time, the standby is asked to take over.
+    pub handover: Option<u64>,
+    /// The blank replica that replaces the standby when the owner has disconnected.
+    pub replacement: Option<Replica>,
+    /// Why the services cannot run on the standby's node.
+    pub obstacle: Option<String>,
+    /// When the pair last fell out of sync, or came closer to being in sync.
+    pub progressed: u64,
+    /// The images that the standby's node has pulled.
+    pub images: BTreeSet<String>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum PairState {
+    /// The owner accepts no connection, so no other replica can have newer data.
+    Alone,
+    /// The standby may be behind. It may also be ahead, if the owner's disk has failed.
+    #[default]
+    Linked,
+    /// The owner acknowledges a write only when the standby has it.
+    InSync,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Replica {
+    pub node: NodeId,
+    pub name: String,
+    /// A random number that is also on the node's disk. The two IDs are the secret of the pair's connection.
+    pub id: u64,
+    /// When a standby was last in sync. It is 0 if that time is unknown, and `None` if the standby never was.
+    pub complete_until: Option<u64>,
+    pub report: ReplicaReport,
+}
+
+/// What a node reports about its replica. The numbers are coarse, because each change is a write to the record.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ReplicaReport {
+    /// The node's public WireGuard key.
+    pub key: String,
+    pub is_mounted: bool,
+    /// The replica is neither blank nor in the middle of a resync.
+    pub is_consistent: bool,
+    /// The size of the replica's file, in bytes.
+    pub allocated: u64,
+    /// The size of the device that the file system fills, in bytes.
+    pub size: u64,
+    /// How full the mounted file system is, in percent.
+    pub used: u8,
+    /// The progress of a running resync, in percent.
+    pub resync: Option<u8>,
+    pub problem: Option<String>,
+}
+
+/// The size of new replicas for this much data.
+#[must_use]
+pub fn initial_size(data: u64) -> u64 {
+    let doubled = data.saturating_mul(2).clamp(SMALLEST, LARGEST);
+    doubled.next_multiple_of(256 * MIB)
+}
+
+/// The size that replicas of `size` bytes need when they are `used` percent full.
+#[must_use]
+pub fn grown_size(size: u64, used: u8) -> u64 {
+    match used {
+        ..70 => size,
+        _ => initial_size(size / 100 * u64::from(used)),
+    }
+}
+
+impl Replica {
+    #[must_use]
+    pub fn blank(node: NodeId, name: &str, id: u64) -> Self {
+        Self {
+            node,
+            name: name.to_owned(),
+            id,
+            ..Self::default()
+        }
+    }
+}
+
+impl Pair {
+    #[must_use]
+    pub fn is_handed_over(&self, now: u64) -> bool {
+        self.handover
+            .is_some_and(|end| end > now && end - now <= 2 * HANDOVER)
+    }
+
+    /// Asks the standby to take over, if it is in sync.
+    pub fn hand_over(&mut self, now: u64) {
+        if self.state == PairState::InSync && !self.is_handed_over(now) {
+            self.handover = Some(now + HANDOVER);
+        }
+    }
+
+    pub(super) fn set_state(&mut self, state: PairState, now: u64) {
+        if self.state == PairState::InSync {
+            (self.standby.complete_until, self.progressed) = (Some(now), now);
+        }
+        (self.state, self.handover) = (state, None);
+    }
+
+    /// Makes the standby the owner.
+    pub(super) fn swap(&mut self, now: u64) {
+        self.set_state(PairState::Alone, now);
+        std::mem::swap(&mut self.owner, &mut self.standby);
+        (self.attachment, self.replacement, self.obstacle) = (0, None, None);
+        (self.standby.complete_until, self.progressed) = (Some(now), now);
+        self.standby.report.is_mounted = false;
+        self.images.clear();
+    }
+
+    /// Returns the ID of the previous standby, which its node then sets aside.
+    pub(super) fn replace_standby(&mut self, blank: Replica, now: u64) -> u64 {
+        self.set_state(PairState::Alone, now);
+        (self.attachment, self.is_deposed, self.progressed) = (0, false, now);
+        (self.replacement, self.obstacle) = (None, None);
+        std::mem::replace(&mut self.standby, blank).id
+    }
+
+    /// Gives the standby's node a blank replica, because its present one may have writes that exist nowhere else (F7).
+    pub(super) fn set_standby_aside(&mut self, id: u64, now: u64) {
+        let blank = Replica::blank(self.standby.node, &self.standby.name, id);
+        self.replace_standby(blank, now);
+    }
+}
+
+impl Volume {
+    /// The replicas, if the volume's data is in them.
+    #[must_use]
+    pub fn active_pair(&self) -> Option<&Pair> {
+        self.pair.as_ref().filter(|pair| pair.is_active)
+    }
+
+    /// Drops the replicas because another directory has all their data. Their nodes delete them after a week.
+    pub fn retire_pair(&mut self) {
+        for replica in self
+            .pair
+            .take()
+            .into_iter()
+            .flat_map(|pair| [pair.owner, pair.standby])
+        {
+            self.add_obsolete(replica.id);
+        }
+    }
+
+    pub(super) fn add_obsolete(&mut self, replica: u64) {
+        self.obsolete_replicas.insert(0, replica);
+        self.obsolete_replicas.truncate(MOST_OBSOLETE);
+    }
+}
+
+impl Volumes {
+    /// A port that no pair uses. `None`: the cluster has the largest possible number of replicated volumes.
+    #[must_use]
+    pub fn free_port(&self) -> Option<u16> {
+        let pairs = || self.volumes.values().flat_map(|volume| &volume.pair);
+        { PORTS }.find(|port| pairs().all(|pair| pair.port != *port))
+    }
+}

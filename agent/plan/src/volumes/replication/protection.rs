@@ -1,0 +1,169 @@
+//! Whether a replicated volume would survive the loss of its node now.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+use super::pair::{Pair, PairState};
+use crate::volumes::records::{Failure, Volume, VolumeJobKind, VolumeRequest, Volumes};
+use crate::volumes::summary::Summary;
+
+/// The public description of a volume's replication. Times are Unix milliseconds.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Replication {
+    /// Whether the volume is meant to be replicated.
+    pub enabled: bool,
+    /// The name of the standby's node. It is empty while the volume has no replicas.
+    pub standby: String,
+    /// The size of each replica, in bytes.
+    pub size: u64,
+    pub used_percent: u8,
+    /// Whether the owner has mounted its replica and its services may run.
+    pub mounted: bool,
+    /// Why the volume would not survive the loss of its node. `None`: it would.
+    pub risk: Option<String>,
+    pub resync_percent: Option<u8>,
+    /// When the standby was last in sync, unless it is in sync now or the time is unknown.
+    pub complete_until: Option<u64>,
+    /// The nodes whose replicas `swarmer volume promote` can use.
+    pub usable: BTreeSet<String>,
+    /// What the two nodes report, such as a full disk.
+    pub problems: Vec<String>,
+    /// A job is creating or removing replicas.
+    pub changing: bool,
+    /// The failure of the last such job.
+    pub failure: Option<Failure>,
+}
+
+impl Pair {
+    fn risk(&self) -> Option<String> {
+        let standby = &self.standby.name;
+        let resync = self
+            .owner
+            .report
+            .resync
+            .filter(|_| self.state == PairState::Linked);
+        match (self.state, resync) {
+            (PairState::InSync, _) => self.obstacle.clone(),
+            (_, Some(percent)) => Some(format!("the replica on {standby} is {percent}% synced")),
+            _ => Some(format!("the replica on {standby} is not in sync")),
+        }
+    }
+
+    #[must_use]
+    pub fn problems(&self) -> Vec<String> {
+        let replicas = [&self.owner, &self.standby].into_iter();
+        let problems = replicas
+            .filter_map(|one| Some(format!("{}: {}", one.name, one.report.problem.as_ref()?)));
+        problems.collect()
+    }
+}
+
+impl Volumes {
+    /// `name` and the volumes that must be on the same node, because they share services, directly or through others.
+    #[must_use]
+    pub fn linked(&self, name: &str) -> BTreeSet<String> {
+        let services = self.volumes.iter().map(|(name, one)| (name, &one.services));
+        crate::volumes::summary::linked(name, &services.collect::<Vec<_>>())
+    }
+
+    /// Why the volume's services could not fail over to its standby now.
+    #[must_use]
+    pub fn risk(&self, name: &str) -> Option<String> {
+        let Some(pair) = self.volumes.get(name).and_then(Volume::active_pair) else {
+            return Some("it has no replicas yet".to_owned());
+        };
+        let standby = &pair.standby;
+        let can_follow = |other: &Pair| {
+            other.owner.node == standby.node
+                || other.standby.node == standby.node && other.risk().is_none()
+        };
+        pair.risk().or_else(|| {
+            let mut linked = self.linked(name).into_iter();
+            let other = linked.find(|one| {
+                !self
+                    .volumes
+                    .get(one)
+                    .and_then(Volume::active_pair)
+                    .is_some_and(can_follow)
+            })?;
+            Some(format!(
+                "its services also need volume {other}, which is not in sync on {}",
+                standby.name
+            ))
+        })
+    }
+
+    /// Asks the standby to take over this volume and the linked ones.
+    pub fn hand_over(&mut self, name: &str, now: u64) {
+        let owner = self
+            .volumes
+            .get(name)
+            .and_then(Volume::active_pair)
+            .map(|pair| pair.owner.node);
+        for name in self.linked(name) {
+            let pair = self
+                .volumes
+                .get_mut(&name)
+                .and_then(|one| one.pair.as_mut());
+            if let Some(pair) = pair.filter(|pair| Some(pair.owner.node) == owner) {
+                pair.hand_over(now);
+            }
+        }
+    }
+
+    /// `None`: the volume is not replicated, and nobody has asked for that.
+    #[must_use]
+    pub fn replication(&self, name: &str) -> Option<Replication> {
+        let volume = self.volumes.get(name)?;
+        let kinds = [
+            volume.request.as_ref().map(VolumeRequest::kind),
+            volume.job.map(|(kind, _)| kind),
+        ];
+        let changing = kinds.contains(&Some(VolumeJobKind::Replicate));
+        let failure = volume.failures.get(&VolumeJobKind::Replicate).cloned();
+        if !(volume.replicate || changing || failure.is_some()) {
+            return None;
+        }
+        let mut found = Replication {
+            enabled: volume.replicate,
+            risk: self.risk(name),
+            changing,
+            failure,
+            ..Replication::default()
+        };
+        if let Some(pair) = volume.active_pair() {
+            let usable = [&pair.owner, &pair.standby]
+                .into_iter()
+                .filter(|one| pair.is_usable(one));
+            found.usable = usable.map(|one| one.name.clone()).collect();
+            found.standby.clone_from(&pair.standby.name);
+            (found.size, found.used_percent) = (pair.owner.report.size, pair.owner.report.used);
+            (found.resync_percent, found.problems) = (pair.owner.report.resync, pair.problems());
+            found.complete_until = pair
+                .standby
+                .complete_until
+                .filter(|time| *time > 0 && pair.state != PairState::InSync);
+            found.mounted = pair.owner.report.is_mounted && !volume.stopped;
+            found.changing |= pair.replacement.is_some();
+        }
+        Some(found)
+    }
+}
+
+/// Describes the volumes that have replicas, but could not fail over. An upgrade takes no further node down meanwhile.
+#[must_use]
+pub fn unprotected(volumes: Vec<Summary>) -> Vec<String> {
+    let describe = |volume: Summary| {
+        let risk = volume
+            .replication
+            .filter(|one| !one.standby.is_empty())?
+            .risk?;
+        Some(format!(
+            "volume {} cannot fail over, because {risk}",
+            volume.name
+        ))
+    };
+    volumes.into_iter().filter_map(describe).collect()
+}

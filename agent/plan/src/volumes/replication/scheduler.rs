@@ -1,0 +1,228 @@
+//! Decides when a group of volumes gets replicas or another standby, and on which node.
+
+use std::collections::BTreeSet;
+
+use swarmer_core::model::NodeId;
+
+use super::pair::{Pair, PairState};
+use crate::spec::json::unix_millis;
+use crate::spec::one_off::is_run;
+use crate::volumes::records::{Volume, VolumeJobKind, VolumeRequest, Volumes};
+use crate::volumes::scheduler::{Job, Next};
+use crate::volumes::view::{Node, VolumesInput};
+
+/// A standby that is away, drained or stuck for this many milliseconds is replaced.
+const STANDBY_REPLACED_AFTER: u64 = 600_000;
+/// For this many milliseconds after a takeover, requests wait for the new owner instead of failing.
+const TAKEOVER_TAKES: u64 = 60_000;
+/// The loss of one node must leave a quorum.
+const FEWEST_SERVERS: usize = 3;
+
+type Group = BTreeSet<String>;
+
+fn volumes<'a>(view: &VolumesInput<'a>, group: &Group) -> Vec<(&'a String, &'a Volume)> {
+    let all = view.volumes.volumes.iter();
+    all.filter(|(name, _)| group.contains(*name)).collect()
+}
+
+fn pairs<'a>(view: &VolumesInput<'a>, group: &Group) -> Vec<&'a Pair> {
+    let all = volumes(view, group).into_iter();
+    all.filter_map(|(_, one)| one.active_pair()).collect()
+}
+
+/// The decision while a replicated volume of the group is not mounted on its owner. No job may give it a directory.
+pub(in crate::volumes) fn unavailable(
+    view: &VolumesInput<'_>,
+    group: &Group,
+    request: Option<&VolumeRequest>,
+) -> Option<Next> {
+    volumes(view, group).into_iter().find_map(|(name, volume)| {
+        let pair = volume.active_pair()?;
+        let reachable = |node| view.node(node).filter(|node| node.holdings.is_some());
+        let (owner, standby) = (&pair.owner.name, &pair.standby.name);
+        let fails_over =
+            view.volumes.risk(name).is_none() && reachable(pair.standby.node).is_some();
+        let why = match (reachable(pair.owner.node), &pair.owner.report.problem) {
+            (Some(node), _) if node.has(name, volume) => return None,
+            (None, _) => format!("the volume's node {owner} is unreachable"),
+            (_, Some(problem)) => format!("the replica on {owner} cannot be used: {problem}"),
+            _ if pair.state == PairState::Alone => {
+                format!("the replica on {owner} is not mounted yet")
+            }
+            _ => {
+                format!("the replica on {owner} waits for the one on {standby}, which may be newer")
+            }
+        };
+        let is_brief = fails_over || view.now.abs_diff(pair.progressed) < TAKEOVER_TAKES;
+        Some(match request.filter(|_| !is_brief) {
+            Some(request) => Next::Refuse(request.kind(), why),
+            None => Next::Blocked(why),
+        })
+    })
+}
+
+/// The job for an operator's request to replicate the group, with this standby or any.
+pub(in crate::volumes) fn requested(
+    view: &VolumesInput<'_>,
+    group: &Group,
+    owner: &Node,
+    standby: Option<NodeId>,
+) -> Next {
+    let present = pairs(view, group).first().map(|pair| pair.standby.node);
+    let candidates = match standby.or(present) {
+        Some(node) if node == owner.id => Err(format!(
+            "{} has the volume itself: choose another node as its standby",
+            owner.name
+        )),
+        Some(node) => view.checked(group, node).map(|node| vec![node]),
+        None => candidates(view, group, owner),
+    };
+    job(view, group, candidates, false)
+}
+
+/// The job that brings a replicated group back to two replicas, on a standby that has the services' images.
+pub(in crate::volumes) fn maintenance(
+    view: &VolumesInput<'_>,
+    group: &Group,
+    owner: &Node,
+) -> Option<Next> {
+    let (all, pairs) = (volumes(view, group), pairs(view, group));
+    if !all.iter().any(|(_, one)| one.replicate)
+        || pairs.iter().any(|pair| pair.replacement.is_some())
+    {
+        return None;
+    }
+    let Some(first) = pairs.first() else {
+        return Some(requested(view, group, owner, None));
+    };
+    if pairs.iter().any(|pair| needs_standby(view, pair)) {
+        return Some(job(view, group, candidates(view, group, owner), true));
+    }
+    let images = view.images_of(group);
+    let is_done = |pair: &&Pair| pair.standby.node == first.standby.node && pair.images == images;
+    let is_due = pairs.len() < all.len() || !pairs.iter().all(is_done);
+    let standby = view
+        .checked(group, first.standby.node)
+        .ok()
+        .filter(|_| is_due)?;
+    Some(job(view, group, Ok(vec![standby]), false))
+}
+
+fn needs_standby(view: &VolumesInput<'_>, pair: &Pair) -> bool {
+    let Some(node) = view.node(pair.standby.node) else {
+        return true;
+    };
+    let has_lasted = |since: u64| view.now.abs_diff(since) >= STANDBY_REPLACED_AFTER;
+    let is_stuck = pair.state != PairState::InSync && pair.owner.report.resync.is_none();
+    node.holdings.as_ref().is_some_and(|all| all.leaving)
+        || is_stuck && has_lasted(pair.progressed)
+        || pair.obstacle.is_some() && has_lasted(unix_millis(&node.swarm["UpdatedAt"]))
+}
+
+fn job(
+    view: &VolumesInput<'_>,
+    group: &Group,
+    candidates: Result<Vec<NodeId>, String>,
+    renew: bool,
+) -> Next {
+    let servers = view.nodes.iter().filter(|node| node.server).count();
+    let refuse = |why| Next::Refuse(VolumeJobKind::Replicate, why);
+    if servers < FEWEST_SERVERS && pairs(view, group).is_empty() {
+        return refuse(format!(
+            "replication needs {FEWEST_SERVERS} servers, but the cluster has {servers}: add servers with `swarmer members add`"
+        ));
+    }
+    candidates.map_or_else(refuse, |candidates| {
+        Next::Start(Job::Replicate { candidates, renew })
+    })
+}
+
+/// The nodes that may become the standby, the best first. A stack's volumes fail over to one node if they can.
+fn candidates(view: &VolumesInput<'_>, group: &Group, owner: &Node) -> Result<Vec<NodeId>, String> {
+    let best = view.best_owner(group, Some(owner.id), |_| false)?;
+    let own = volumes(view, group);
+    let is_sibling = |other: &Volume| {
+        own.iter()
+            .any(|(_, one)| one.stack.is_some() && one.stack == other.stack)
+    };
+    let is_standby = |volume: &Volume, node| {
+        volume
+            .pair
+            .as_ref()
+            .is_some_and(|pair| pair.standby.node == node)
+    };
+    let fit = view
+        .nodes
+        .iter()
+        .filter(|node| node.id != owner.id && view.checked(group, node.id).is_ok());
+    let mut fit: Vec<NodeId> = fit.map(|node| node.id).collect();
+    fit.sort_by_key(|&node| {
+        let has_failed = own.iter().any(|(_, one)| is_standby(one, node));
+        let has_sibling =
+            (view.volumes.volumes.values()).any(|one| is_sibling(one) && is_standby(one, node));
+        (has_failed, !has_sibling, node != best)
+    });
+    Ok(fit)
+}
+
+/// Records what only the Swarm's leader knows: whether the services can run on the standby, and whether the owner's
+/// engine is down. DRBD stays connected to an owner that has lost only the cluster or its engine.
+pub fn review_pairs(view: &VolumesInput<'_>, all: &mut Volumes) {
+    for (name, _) in view
+        .volumes
+        .volumes
+        .iter()
+        .filter(|(_, one)| one.pair.is_some())
+    {
+        let group = all.linked(name);
+        let meeting_place = meeting_place(all, &group);
+        let Some(pair) = all.volumes.get_mut(name).and_then(|one| one.pair.as_mut()) else {
+            continue;
+        };
+        let Some(standby) = view.node(pair.standby.node) else {
+            pair.obstacle = Some(format!("{} is not in the Swarm", pair.standby.name));
+            continue;
+        };
+        pair.obstacle = match standby.swarm["Spec"]["Availability"] == "drain" {
+            true => Some(format!("{} is drained", standby.name)),
+            false => view.unmet_constraint(&group, standby),
+        };
+        let is_down =
+            |node: &Node| node.swarm["Status"]["State"] == "down" && node.holdings.is_none();
+        let is_needed = (view.node(pair.owner.node).is_some_and(is_down)
+            || meeting_place == Some(standby.id))
+            && standby.takes_tasks();
+        if is_needed && all.risk(name).is_none() {
+            all.hand_over(name, view.now);
+        }
+    }
+}
+
+/// An interrupted handover can leave a group on two nodes. Its volumes then follow the first one.
+fn meeting_place(all: &Volumes, group: &Group) -> Option<NodeId> {
+    let mut volumes = group.iter().filter_map(|name| all.volumes.get(name));
+    let first = volumes.clone().next()?.owner.as_ref()?.node;
+    let is_settled = |one: &Volume| {
+        one.job.is_none()
+            && one
+                .active_pair()
+                .is_some_and(|pair| pair.state == PairState::InSync)
+    };
+    (all.are_apart(group) && volumes.all(is_settled)).then_some(first)
+}
+
+impl VolumesInput<'_> {
+    /// The images that the standby of these volumes needs.
+    fn images_of(&self, group: &Group) -> BTreeSet<String> {
+        Pair::images_of(self.services_of(group))
+    }
+}
+
+impl Pair {
+    pub fn images_of<'s>(
+        services: impl Iterator<Item = &'s crate::spec::pins::ServiceVolumes>,
+    ) -> BTreeSet<String> {
+        let services = services.filter(|one| !is_run(&one.name));
+        services.map(|one| one.image.clone()).collect()
+    }
+}

@@ -1,0 +1,88 @@
+//! The jobs of a replicated volume.
+
+use super::super::replication::{Pair, PairState, Replica};
+use super::*;
+
+impl World {
+    /// Creates a volume on w1 whose standby w2 is in sync. Every node is a server, and can run the service.
+    fn replicated() -> Self {
+        let mut world = Self::settled();
+        world.service.constraints.clear();
+        world.nodes.iter_mut().for_each(|node| node.server = true);
+        world.volume.schedule.every = 0;
+        world.volume.replicate = true;
+        world.volume.pair = Some(Pair {
+            owner: Replica::blank(W1, "w1", 1),
+            standby: Replica::blank(W2, "w2", 2),
+            mark: 7,
+            is_active: true,
+            state: PairState::InSync,
+            images: [world.service.image.clone()].into(),
+            ..Pair::default()
+        });
+        world
+    }
+
+    fn pair(&mut self) -> &mut Pair {
+        self.volume.pair.as_mut().unwrap()
+    }
+
+    #[track_caller]
+    fn replicates_to(&self, candidates: &[NodeId], renew: bool) {
+        let candidates = candidates.to_vec();
+        self.starts(Job::Replicate { candidates, renew });
+    }
+}
+
+#[test]
+fn replication_needs_three_servers_and_a_second_node_for_the_service() {
+    let mut world = World::settled();
+    world.volume.request = Some(VolumeRequest::Replicate(None));
+    world.says("needs 3 servers, but the cluster has 1");
+    world.nodes.iter_mut().for_each(|node| node.server = true);
+    world.replicates_to(&[W2], false);
+    world.volume.request = Some(VolumeRequest::Replicate(Some(S1)));
+    world.says("s1 does not meet the constraint");
+}
+
+#[test]
+fn a_standby_that_stays_away_or_leaves_is_replaced() {
+    let mut world = World::replicated();
+    assert_eq!(world.next(), Next::Nothing);
+    world.nodes[2].holdings.as_mut().unwrap().leaving = true;
+    world.replicates_to(&[S1], true);
+    (world.nodes[2].holdings, world.pair().state) = (None, PairState::Alone);
+    world.now = 9 * MINUTE;
+    assert_eq!(world.next(), Next::Nothing);
+    world.now = 10 * MINUTE;
+    world.replicates_to(&[S1], true);
+    world.nodes[2].holdings = Some(Holdings::default());
+    world.replicates_to(&[S1, W2], true);
+    world.pair().owner.report.resync = Some(5);
+    assert_eq!(world.next(), Next::Nothing, "a long resync is left alone");
+}
+
+#[test]
+fn the_standby_pulls_a_new_image_and_takes_an_evacuated_volume() {
+    let mut world = World::replicated();
+    world.service.image = "postgres:16".to_owned();
+    world.replicates_to(&[W2], false);
+    world.nodes[0].holdings.as_mut().unwrap().free = 1 << 40;
+    world.volume.request = Some(VolumeRequest::Evacuate(Vec::new()));
+    world.starts(Job::Move {
+        to: W2,
+        urgent: true,
+    });
+}
+
+#[test]
+fn v1_a_replica_that_is_not_mounted_is_never_replaced_by_a_directory() {
+    let mut world = World::replicated();
+    (world.data(1, "db").mark, world.data(2, "db").mark) = (None, Some(7));
+    (world.now, world.pair().state) = (10 * MINUTE, PairState::Linked);
+    world.says("the replica on w1 waits for the one on w2");
+    world.volume.request = Some(VolumeRequest::Move(W1));
+    assert!(matches!(world.next(), Next::Refuse(..)));
+    (world.volume.request, world.nodes[1].holdings) = (None, None);
+    world.says("the volume's node w1 is unreachable");
+}

@@ -1,0 +1,176 @@
+//! Observes and changes one DRBD device.
+
+use std::fs;
+use std::net::Ipv4Addr;
+use std::path::{Path, PathBuf};
+
+use swarmer_node::volumes::replica_paths::RUN_DIRECTORY;
+use swarmer_plan::volumes::replication::{Assignment, Connection, Device, Disk};
+use swarmer_runtime::pki::random;
+
+use super::mount;
+use super::program::{Result, remove, run};
+
+/// The kernel freezes a primary that loses its peer, and detaches a disk that fails.
+const DISK_OPTIONS: &str = "--fencing=resource-and-stonith --on-io-error=detach --c-fill-target=2048 --c-max-rate=100M --c-min-rate=10M";
+/// A write is complete when both disks have it. A peer counts as lost after 3 s.
+const NET_OPTIONS: &str = "--protocol=C --timeout=30 --ping-int=1 --ping-timeout=20 --connect-int=2 --ko-count=7 --max-buffers=8000 --cram-hmac-alg=sha256 --verify-alg=sha256";
+/// The major number of DRBD's block devices.
+const MAJOR: u32 = 147;
+
+/// The device with this minor number.
+#[derive(Clone, Copy)]
+pub(super) struct Drbd(pub(super) u32);
+
+/// The text of `/proc/drbd`, which is empty without the module.
+pub(super) fn status() -> String {
+    fs::read_to_string("/proc/drbd").unwrap_or_default()
+}
+
+/// The arguments of a connection. Only the two replicas that the record names have its secret.
+pub(super) fn connection(assignment: &Assignment, own: Ipv4Addr, peer: Ipv4Addr) -> String {
+    let pair = &assignment.pair;
+    let (first, second) = (
+        pair.owner.id.min(pair.standby.id),
+        pair.owner.id.max(pair.standby.id),
+    );
+    let discard = if assignment.discards_data() {
+        "--discard-my-data"
+    } else {
+        ""
+    };
+    format!(
+        "{own}:{0} {peer}:{0} --shared-secret={first:016x}{second:016x} {discard}",
+        pair.port
+    )
+}
+
+impl Drbd {
+    pub(super) fn path(self) -> String {
+        format!("/dev/drbd{}", self.0)
+    }
+
+    /// As in `/proc/PID/mountinfo`.
+    pub(super) fn number(self) -> String {
+        format!("{MAJOR}:{}", self.0)
+    }
+
+    /// The handler finds these files by the resource's name, which ends with the minor number.
+    fn file(self, kind: &str) -> PathBuf {
+        Path::new(RUN_DIRECTORY).join(format!("{}.{kind}", self.0))
+    }
+
+    /// `None`: the device does not exist.
+    pub(super) fn listed(self) -> Option<Device> {
+        let mut all = Device::parse_all(&status()).into_iter();
+        all.find(|(minor, _)| *minor == self.0)
+            .map(|(_, device)| device)
+    }
+
+    pub(super) fn observe(self) -> Result<Device> {
+        // A permission that an interrupted promotion has left must not outlive the next "in sync" (F1).
+        remove(&self.file("permit"))?;
+        let device = self.listed().unwrap_or_default();
+        let known = fs::read_to_string(self.file("attachment"))
+            .ok()
+            .and_then(|text| text.parse().ok());
+        let attachment = known.unwrap_or_else(|| random::u64() | 1);
+        if known.is_none() {
+            fs::write(self.file("attachment"), attachment.to_string())?;
+        }
+        let is_mounted = mount::is_mounted(self)?;
+        Ok(Device {
+            is_mounted,
+            attachment,
+            ..device
+        })
+    }
+
+    /// The device's size in bytes.
+    pub(super) fn size(self) -> u64 {
+        let sectors =
+            fs::read_to_string(format!("/sys/block/drbd{}/size", self.0)).unwrap_or_default();
+        sectors.trim().parse::<u64>().unwrap_or(0) * 512
+    }
+
+    /// Runs `drbdsetup VERB MINOR OPTIONS`.
+    pub(super) async fn set(self, verb: &str, options: &str) -> Result {
+        run(&format!("drbdsetup {verb} {} {options}", self.0), &[])
+            .await
+            .map(drop)
+    }
+
+    pub(super) async fn attach(self, disk: &str, metadata: &str) -> Result {
+        let minor = self.0;
+        remove(&self.file("attachment"))?;
+        run(&format!("drbdsetup new-resource swarmer-{minor}"), &[]).await?;
+        run(
+            &format!("drbdsetup new-minor swarmer-{minor} {minor} 0"),
+            &[],
+        )
+        .await?;
+        run(
+            &format!("drbdmeta {minor} v08 {metadata} flex-external apply-al"),
+            &[],
+        )
+        .await?;
+        self.set(
+            "attach",
+            &format!("{disk} {metadata} flexible {DISK_OPTIONS}"),
+        )
+        .await
+    }
+
+    /// The arguments of the last [`Self::connect`].
+    pub(super) fn connected_with(self) -> String {
+        fs::read_to_string(self.file("connection")).unwrap_or_default()
+    }
+
+    pub(super) async fn connect(self, arguments: &str) -> Result {
+        // A device that has given up connecting keeps its addresses.
+        self.disconnect().await?;
+        fs::write(self.file("connection"), arguments)?;
+        run(
+            &format!(
+                "drbdsetup connect swarmer-{} {arguments} {NET_OPTIONS}",
+                self.0
+            ),
+            &[],
+        )
+        .await
+        .map(drop)
+    }
+
+    pub(super) async fn disconnect(self) -> Result {
+        let arguments = self.connected_with();
+        let [own, peer, ..] = arguments.split(' ').collect::<Vec<_>>()[..] else {
+            return Ok(());
+        };
+        let done = run(&format!("drbdsetup disconnect {own} {peer} --force"), &[]).await;
+        match self.listed().unwrap_or_default().connection {
+            Connection::Off => Ok(()),
+            _ => done.map(drop),
+        }
+    }
+
+    /// The caller has the cluster's permission to write alone. The kernel asks the handler for it if there is no peer.
+    pub(super) async fn promote(self, device: &Device) -> Result {
+        // Only an operator's `swarmer volume promote` makes an outdated replica the owner.
+        let force = if device.disk == Disk::Outdated {
+            "--force"
+        } else {
+            ""
+        };
+        fs::write(self.file("permit"), "")?;
+        let promoted = self.set("primary", force).await;
+        remove(&self.file("permit")).and(promoted)
+    }
+
+    /// The device must be a secondary.
+    pub(super) async fn remove(self) -> Result {
+        if self.listed().is_some() {
+            run(&format!("drbdsetup down swarmer-{}", self.0), &[]).await?;
+        }
+        remove(&self.file("attachment")).and(remove(&self.file("connection")))
+    }
+}

@@ -1,0 +1,193 @@
+//! The files of a replica: its disk image, which is an ordinary ext4 file system, and DRBD's metadata.
+
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+
+use swarmer_core::state::Record;
+use swarmer_node::volumes::replica_paths::ReplicaPaths;
+use swarmer_plan::disk_limits::volume_reserve;
+use swarmer_plan::volumes::replication::{Device, SavedReplica};
+use swarmer_runtime::disk;
+use swarmer_runtime::task::clock;
+
+use super::drbd;
+use super::program::{Result, run};
+
+/// This file exists until a new replica is complete.
+const UNFINISHED: &str = "unfinished";
+const SAVED: Record<SavedReplica> = Record::new("replica.json");
+/// Enough for a disk image of 1 TiB.
+const METADATA_SIZE: u64 = 40 << 20;
+
+pub(super) struct Image<'a>(pub(super) &'a ReplicaPaths);
+
+/// Reserves the whole file, so that a full disk cannot fail its writes.
+async fn allocate(file: &Path, size: u64) -> Result {
+    let (space, present) = (
+        disk::space(file.parent().unwrap_or(file))?,
+        fs::metadata(file).map_or(0, |about| about.len()),
+    );
+    let usable = space.free.saturating_sub(volume_reserve(space.total));
+    if size.saturating_sub(present) > usable {
+        let size = swarmer_core::model::size(size);
+        return Err(format!("the disk is too full for a replica of {size}").into());
+    }
+    run(&format!("fallocate --length {size}"), &[file]).await?;
+    Ok(File::open(file)?.sync_all()?)
+}
+
+async fn loop_devices(file: &Path) -> Result<Vec<String>> {
+    let listed = run("losetup --noheadings --output NAME --associated", &[file]).await?;
+    Ok(listed.split_whitespace().map(str::to_owned).collect())
+}
+
+async fn open_loop(file: &Path) -> Result<String> {
+    let device = run(
+        "losetup --find --show --direct-io=on --sector-size 512",
+        &[file],
+    )
+    .await?;
+    let settings = Path::new("/sys/block").join(device.trim_start_matches("/dev/"));
+    // With a second page cache, the kernel runs out of memory under load.
+    if fs::read_to_string(settings.join("loop/dio"))?.trim() != "1" {
+        return Err("the disk of Docker's data directory does not support direct I/O with sectors of 512 bytes".into());
+    }
+    // `fstrim` would give the reserved space back.
+    fs::write(settings.join("queue/discard_max_bytes"), "0")?;
+    Ok(device)
+}
+
+impl Image<'_> {
+    fn disk(&self) -> PathBuf {
+        self.0.files().join("disk.img")
+    }
+
+    fn metadata(&self) -> PathBuf {
+        self.0.files().join("metadata.img")
+    }
+
+    /// `None`: the node has no replica.
+    pub(super) fn saved(&self) -> Result<Option<SavedReplica>> {
+        let bytes = disk::read(&self.0.files().join(SAVED.key()))?;
+        Ok(bytes.map(|bytes| SAVED.decode(&bytes)).transpose()?)
+    }
+
+    pub(super) fn save(&self, saved: &SavedReplica) -> Result {
+        Ok(disk::replace(
+            &self.0.files().join(SAVED.key()),
+            &SAVED.encode(saved)?,
+            0o600,
+        )?)
+    }
+
+    pub(super) fn size(&self) -> u64 {
+        fs::metadata(self.disk()).map_or(0, |about| about.len())
+    }
+
+    /// Creates a blank replica. An obsolete one makes room for it.
+    pub(super) async fn create(&self, saved: SavedReplica, size: u64) -> Result<SavedReplica> {
+        self.remove_unknown().await?;
+        if self.0.obsolete().exists() {
+            fs::remove_dir_all(self.0.obsolete())?;
+        }
+        disk::make_directory(&self.0.files())?;
+        disk::replace(&self.0.files().join(UNFINISHED), b"", 0o600)?;
+        allocate(&self.disk(), size).await?;
+        allocate(&self.metadata(), METADATA_SIZE).await?;
+        let metadata = open_loop(&self.metadata()).await?;
+        run(
+            &format!("drbdmeta --force - v08 {metadata} flex-external create-md"),
+            &[],
+        )
+        .await?;
+        self.close().await?;
+        // Nothing is awaited from here on, so no other replica can get the same number.
+        let saved = SavedReplica {
+            minor: self.free_minor()?,
+            ..saved
+        };
+        self.save(&saved)?;
+        disk::remove(&self.0.files().join(UNFINISHED))?;
+        Ok(saved)
+    }
+
+    fn free_minor(&self) -> Result<u32> {
+        let mut used: Vec<u32> = Device::parse_all(&drbd::status())
+            .into_iter()
+            .map(|(minor, _)| minor)
+            .collect();
+        let root = self.0.parent.ancestors().nth(2).unwrap_or(&self.0.parent);
+        for other in ReplicaPaths::all(root) {
+            used.extend(Image(&other).saved()?.map(|saved| saved.minor));
+        }
+        Ok((0..u32::MAX)
+            .find(|minor| !used.contains(minor))
+            .unwrap_or_default())
+    }
+
+    /// Returns the loop devices of the disk image and of the metadata.
+    pub(super) async fn open(&self) -> Result<(String, String)> {
+        Ok((
+            open_loop(&self.disk()).await?,
+            open_loop(&self.metadata()).await?,
+        ))
+    }
+
+    pub(super) async fn close(&self) -> Result {
+        for file in [self.disk(), self.metadata()]
+            .iter()
+            .filter(|file| file.exists())
+        {
+            for device in loop_devices(file).await? {
+                run(&format!("losetup --detach {device}"), &[]).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Also reserves again what the file system's growth has given back.
+    pub(super) async fn grow(&self, size: u64) -> Result {
+        allocate(&self.disk(), size.max(self.size())).await?;
+        for device in loop_devices(&self.disk()).await? {
+            run(&format!("losetup --set-capacity {device}"), &[]).await?;
+        }
+        Ok(())
+    }
+
+    /// Keeps the files until an operator deletes them, because they may have writes that exist nowhere else (V4).
+    pub(super) fn set_aside(&self) -> Result {
+        let place = self
+            .0
+            .parent
+            .join(format!("aside-replica-{}", clock::unix_millis()));
+        fs::rename(self.0.files(), &place)?;
+        tracing::warn!(
+            volume = self.0.volume,
+            "the replica is no longer in use, and stays in {} until you delete it",
+            place.display()
+        );
+        Ok(File::open(&self.0.parent)?.sync_all()?)
+    }
+
+    /// Keeps the files for a week, like the directory of a volume that has moved, unless they never had its data.
+    pub(super) fn retire(&self, was_active: bool) -> Result {
+        if !was_active {
+            return Ok(fs::remove_dir_all(self.0.files())?);
+        }
+        if self.0.obsolete().exists() {
+            fs::remove_dir_all(self.0.obsolete())?;
+        }
+        fs::rename(self.0.files(), self.0.obsolete())?;
+        Ok(File::open(self.0.obsolete())?.set_modified(clock::wall())?)
+    }
+
+    /// Removes a directory without a record.
+    pub(super) async fn remove_unknown(&self) -> Result {
+        self.close().await?;
+        match self.0.files() {
+            files if files.join(UNFINISHED).exists() => Ok(fs::remove_dir_all(files)?),
+            files if files.exists() => self.set_aside(),
+            _ => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,148 @@
+//! `swarmer replication`: the privileged service that manages this node's replicas of volumes. It runs only on nodes
+//! that have one, and reaches the cluster through the agent. Neither process is in the path of the data, so both can
+//! restart while the volumes are in use.
+
+mod cluster;
+mod drbd;
+mod host;
+mod image;
+mod mount;
+mod program;
+mod replica;
+mod upkeep;
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::time::Duration;
+
+use clap::Args;
+use cluster::Cluster;
+use host::Host;
+use program::Result;
+use replica::LocalReplica;
+use swarmer_cli::client::connect::DATA_FOLDER;
+use swarmer_core::config::{Log, LogFormat, LogLevel};
+use swarmer_node::machine::log;
+use swarmer_node::volumes::replica_paths::{HOST_CHECK, ReplicaPaths, WANTED};
+use swarmer_plan::spec::pins::is_name;
+use swarmer_plan::volumes::replication::HostCheck;
+use swarmer_runtime::disk;
+use swarmer_runtime::task::{self, AbortOnDrop, clock};
+
+const TICK: Duration = Duration::from_secs(1);
+/// How often a host with a problem is checked.
+const CHECK_AGAIN: Duration = Duration::from_secs(10);
+/// The service ends when the node has had no replica and no request from the agent for this long.
+const IDLE: Duration = Duration::from_mins(5);
+
+#[derive(Args)]
+pub(crate) struct Arguments {
+    /// The agent's data directory
+    #[arg(long, value_name = "DIRECTORY", default_value = DATA_FOLDER)]
+    data_dir: PathBuf,
+    /// Unmount and detach all replicas, and exit. This kills the containers that use them
+    #[arg(long)]
+    stop: bool,
+}
+
+pub(crate) fn main(arguments: &Arguments) -> ExitCode {
+    log::set_up(&Log {
+        level: LogLevel::Info,
+        format: LogFormat::Auto,
+    });
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build();
+    let ended = runtime
+        .map_err(Into::into)
+        .and_then(|runtime| match arguments.stop {
+            true => task::block_on(&runtime, stop(&arguments.data_dir)),
+            false => task::block_on(&runtime, serve(&arguments.data_dir)),
+        });
+    match ended {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            tracing::error!("{error}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+/// Docker's data directory. `None`: the agent has not asked for this service.
+fn docker_root(data_dir: &Path) -> Result<Option<PathBuf>> {
+    let text = disk::read(&data_dir.join(WANTED))?;
+    Ok(text.map(|text| String::from_utf8_lossy(&text).into_owned().into()))
+}
+
+async fn stop(data_dir: &Path) -> Result {
+    let mut result = Ok(());
+    for paths in docker_root(data_dir)?
+        .iter()
+        .flat_map(|root| ReplicaPaths::all(root))
+    {
+        result = result.and(replica::take_down(&paths).await);
+    }
+    result
+}
+
+/// Checks the host, and tells the agent the result.
+async fn check_host(data_dir: &Path, root: &Path) -> Result<Arc<Host>> {
+    let host = Host::prepare(data_dir, root).await;
+    let check = serde_json::to_vec(&HostCheck {
+        problem: host.problem.clone(),
+    })?;
+    // A full disk must not keep the existing replicas from working.
+    if let Err(error) = disk::replace(&data_dir.join(HOST_CHECK), &check, 0o600) {
+        tracing::warn!(%error, "cannot tell the agent whether this host can store replicas");
+    }
+    Ok(Arc::new(host))
+}
+
+async fn serve(data_dir: &Path) -> Result {
+    let Some(root) = docker_root(data_dir)? else {
+        return Ok(());
+    };
+    let (cluster, mut host) = (Cluster::new(data_dir), check_host(data_dir, &root).await?);
+    let (mut running, mut needed) = (BTreeMap::<String, AbortOnDrop>::new(), clock::now());
+    let mut checked = clock::now();
+    loop {
+        let is_asked = !data_dir.join(HOST_CHECK).exists();
+        if is_asked || host.problem.is_some() && checked.elapsed() > CHECK_AGAIN {
+            let new = check_host(data_dir, &root).await?;
+            // The replicas keep a host that works, because a later check may fail for a passing reason.
+            if host.problem.is_some() && new.problem != host.problem {
+                running.clear();
+                host = new;
+            }
+            checked = clock::now();
+        }
+        let stored = ReplicaPaths::all(&root).into_iter().map(|one| one.volume);
+        let listed = cluster.list().await;
+        running.retain(|_, task| !task.is_finished());
+        for name in stored.chain(
+            listed
+                .iter()
+                .flatten()
+                .filter(|name| is_name(name))
+                .cloned(),
+        ) {
+            running.entry(name).or_insert_with_key(|name| {
+                let replica = LocalReplica::new(
+                    ReplicaPaths::new(&root, name),
+                    Arc::clone(&host),
+                    cluster.clone(),
+                );
+                task::spawn(format!("replica of {name}"), replica.run()).abort_on_drop()
+            });
+        }
+        if is_asked || !running.is_empty() {
+            needed = clock::now();
+        } else if needed.elapsed() > IDLE && listed.is_ok() {
+            host::remove_tunnel().await;
+            return Ok(fs::remove_file(data_dir.join(WANTED))?);
+        }
+        tokio::time::sleep(TICK).await;
+    }
+}

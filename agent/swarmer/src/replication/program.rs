@@ -1,0 +1,53 @@
+//! Runs the programs that manage devices, each with a time limit.
+
+use std::process::Stdio;
+use std::time::Duration;
+
+use tokio::process::Command;
+
+/// The errors of this service are only shown, so they need no type of their own.
+pub(super) type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
+
+const TIMEOUT: Duration = Duration::from_secs(20);
+/// For the programs whose time depends on the size of a volume.
+const LONG_TIMEOUT: Duration = Duration::from_mins(10);
+const LONG_RUNNING: [&str; 5] = ["e2fsck", "fallocate", "mkfs.ext4", "mount", "resize2fs"];
+
+/// Runs a command that has `paths` after the words of `line`, and returns its output. The program keeps running if
+/// the caller stops waiting, because a frozen device holds it until the caller has thawed the device.
+pub(super) async fn run(line: &str, paths: &[&std::path::Path]) -> Result<String> {
+    let mut words = line.split_whitespace();
+    let program = words.next().unwrap_or_default();
+    let mut command = Command::new(program);
+    command
+        .args(words.clone())
+        .args(paths)
+        .env("LC_ALL", "C")
+        .stdin(Stdio::null());
+    // The other words may contain the pair's secret.
+    let name = format!("{program} {}", words.next().unwrap_or_default());
+    let limit = if LONG_RUNNING.contains(&program) {
+        LONG_TIMEOUT
+    } else {
+        TIMEOUT
+    };
+    let output = tokio::time::timeout(limit, command.output()).await;
+    let output =
+        output.map_err(|_| format!("`{name}` did not end within {} s", limit.as_secs()))?;
+    let output = output.map_err(|error| format!("cannot run {program}: {error}"))?;
+    // This exit code of e2fsck means that it has repaired the file system.
+    if !output.status.success() && (program, output.status.code()) != ("e2fsck", Some(1)) {
+        let message = String::from_utf8_lossy(&output.stderr);
+        let message: Vec<&str> = message.split_whitespace().collect();
+        return Err(format!("`{name}` failed: {}", message.join(" ")).into());
+    }
+    Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
+}
+
+/// Removes a file. A missing one is no error.
+pub(super) fn remove(path: &std::path::Path) -> Result {
+    match std::fs::remove_file(path) {
+        Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(error.into()),
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,157 @@
+//! Looks after a replica between the changes of its role: its connection, its size and its file system.
+
+use std::net::IpAddr;
+use std::time::{Duration, Instant};
+
+use swarmer_node::volumes::replica_paths::ReplicaPaths;
+use swarmer_plan::volumes::replication::{Assignment, Connection, Device, Disk, PairState};
+use swarmer_runtime::task::clock;
+
+use super::drbd::{self, Drbd};
+use super::host::{self, tunnel_address};
+use super::image::Image;
+use super::mount;
+use super::program::{Result, run};
+use super::replica::unless_frozen;
+
+/// A restart of the host's network may have removed the route to a peer that is not connected.
+const ROUTE_AGAIN: Duration = Duration::from_secs(10);
+/// A resync that makes no progress for this long starts again with a new connection.
+const STALLED_AFTER: Duration = Duration::from_mins(5);
+
+#[derive(Default)]
+pub(super) struct Upkeep {
+    /// The key and the address to which the tunnel was last led, and when.
+    route: Option<((String, IpAddr), Instant)>,
+    /// The least that the running resync had left to copy, and since when.
+    resync: Option<(u64, Instant)>,
+    /// The file system needs a repair before it is mounted again.
+    is_damaged: bool,
+    /// The device's size when the files and the file system were last adjusted to it.
+    pub(super) filled: u64,
+}
+
+impl Upkeep {
+    /// Leads the tunnel to the other node, and returns the arguments of the connection.
+    async fn route(&mut self, assignment: &Assignment) -> Result<String> {
+        let (own, other) = assignment.replicas();
+        let address = assignment
+            .peer_address
+            .ok_or_else(|| format!("{} has left the cluster", other.name))?;
+        let peer = (other.report.key.clone(), address);
+        if self
+            .route
+            .as_ref()
+            .is_none_or(|(known, then)| *known != peer || then.elapsed() > ROUTE_AGAIN)
+        {
+            host::add_peer(&peer.0, address).await?;
+            self.route = Some((peer, clock::now()));
+        }
+        Ok(drbd::connection(
+            assignment,
+            tunnel_address(&own.report.key),
+            tunnel_address(&other.report.key),
+        ))
+    }
+
+    pub(super) async fn connect(
+        &mut self,
+        drbd: Drbd,
+        paths: &ReplicaPaths,
+        assignment: &Assignment,
+    ) -> Result {
+        let arguments = self.route(assignment).await?;
+        // The owner refuses a peer that is smaller than its device.
+        if Image(paths).size() < assignment.pair.owner.report.size {
+            Image(paths).grow(assignment.pair.owner.report.size).await?;
+        }
+        drbd.connect(&arguments).await
+    }
+
+    pub(super) async fn mount(&mut self, drbd: Drbd, paths: &ReplicaPaths) -> Result {
+        if self.is_damaged {
+            mount::repair(drbd).await?;
+        }
+        (self.is_damaged, self.filled) = (false, 0);
+        mount::mount(drbd, paths).await
+    }
+
+    fn has_stalled(&mut self, drbd: Drbd, device: &Device) -> bool {
+        let left = Device::out_of_sync(&drbd::status(), drbd.0)
+            .filter(|_| device.connection == Connection::Resyncing);
+        self.resync = left.map(|left| {
+            self.resync
+                .filter(|(least, _)| *least <= left)
+                .unwrap_or((left, clock::now()))
+        });
+        self.resync
+            .is_some_and(|(_, since)| since.elapsed() > STALLED_AFTER)
+    }
+
+    pub(super) async fn maintain(
+        &mut self,
+        drbd: Drbd,
+        paths: &ReplicaPaths,
+        assignment: &Assignment,
+        device: &Device,
+    ) -> Result {
+        if device.disk == Disk::Missing {
+            return Ok(());
+        }
+        if device.is_mounted && mount::has_errors(drbd) {
+            tracing::warn!(
+                volume = paths.volume,
+                "the file system has errors, so its containers are killed for a repair"
+            );
+            self.is_damaged = true;
+            return mount::evict(drbd, paths).await;
+        }
+        let is_outdated = device.connection == Connection::Waiting
+            && self.route(assignment).await? != drbd.connected_with();
+        if is_outdated || !device.is_primary && self.has_stalled(drbd, device) {
+            self.resync = None;
+            return drbd.disconnect().await;
+        }
+        unless_frozen(drbd, self.grow(drbd, Image(paths), assignment, device)).await
+    }
+
+    /// A disk without room for the wanted size does not keep the volume from using what both nodes have.
+    async fn grow(
+        &mut self,
+        drbd: Drbd,
+        image: Image<'_>,
+        assignment: &Assignment,
+        device: &Device,
+    ) -> Result {
+        let pair = &assignment.pair;
+        let allocated = match image.size() < pair.size {
+            true => image.grow(pair.size).await,
+            false => Ok(()),
+        };
+        let resize = match device.connection {
+            // Both new parts are zeros, so they need no resync.
+            Connection::Connected
+                if image.size().min(pair.standby.report.allocated) > drbd.size() =>
+            {
+                Some("--assume-clean")
+            }
+            Connection::Off if pair.state == PairState::Alone && image.size() > drbd.size() => {
+                Some("--assume-peer-has-space")
+            }
+            _ => None,
+        };
+        if let Some(option) = resize.filter(|_| device.is_mounted) {
+            drbd.set("resize", option).await?;
+        }
+        let size = drbd.size();
+        if self.filled != size {
+            if device.is_mounted {
+                run(&format!("resize2fs {}", drbd.path()), &[]).await?;
+            }
+            // This also completes a growth during which the service was killed.
+            image.grow(0).await?;
+            self.filled = size;
+        }
+        allocated
+    }
+}
