@@ -326,6 +326,14 @@ all | packages)
     # Swarmer takes over what it has stored.
     have docker-registry docker-registry
     engine_packages
+    # Machines with their own kernel (tests/src/uml) replicate a database.
+    have linux.uml user-mode-linux
+    have modprobe kmod
+    have mkfs.ext4 e2fsprogs
+    have drbdsetup drbd-utils
+    have wg wireguard-tools
+    have psql postgresql-client
+    [ -d /usr/lib/postgresql ] || want postgresql
     have dnsmasq dnsmasq-base
     have update-ca-certificates ca-certificates
     have ssh-keygen openssh-client
@@ -391,14 +399,10 @@ terraform)
     command -v terraform >/dev/null 2>&1 || missing="$missing terraform(1.9-or-later,from-HashiCorp)"
     ;;
 soak)
-    have psql postgresql-client
     have redis-cli redis-tools
-    [ -d /usr/lib/postgresql ] || want postgresql
     have patroni patroni
     [ -d /usr/lib/python3/dist-packages/consul ] || want python3-consul
-    # Machines with their own kernel (tests/src/uml), and the applications that `swarmer up` deploys.
-    have linux.uml user-mode-linux
-    have modprobe kmod
+    # The applications that `swarmer up` deploys.
     have nginx nginx
     for module in django gunicorn psycopg2 pkg_resources; do
         [ -d /usr/lib/python3/dist-packages/$module ] || want "python3-$(echo $module | tr _ -)"

@@ -7,7 +7,7 @@
 set -u
 cd "$(dirname "$0")/.." || exit
 parts='keys images partitions volumes deploys applications recovery replacement hosts upgrades upgrades-0.2.0 upgrades-0.3.0'
-parts="$parts half-year others engine-host engine-28 arm64 macos"
+parts="$parts replication half-year others engine-host engine-28 arm64 macos"
 
 # Several parts repeat short tests of `make test-all`, with the release binary and more rounds of faults.
 keys='test(/::(kv_faults|histories)::/)'
@@ -21,12 +21,13 @@ recovery='test(/^(soak|docker)::recovery::/)'
 replacement='test(/^(soak|docker)::(replacement|swarm_recovery)::/)'
 hosts='test(/^soak::(hosts|demo_docker|node_checks|proxy)::/) - test(::two_versions::)'
 upgrades='test(/::(upgrade|two_versions)::/)'
+replication='test(/^soak::replication::/)'
 arm64='test(/^soak::arm64::/)'
 # These tests do not start the release that SWARMER_OLD_RELEASE names.
 fixed_release='test(/upgrade::(package|volumes|undo|an_image_whose)|pinned_data_moves/)'
 # A new soak test belongs to the part "others" unless one of the other parts matches it.
 assigned="$keys | $images | $partitions | ($volumes) | ($deploys) | $applications | $recovery | $replacement"
-assigned="$assigned | ($hosts) | $upgrades | $half_year | $arm64"
+assigned="$assigned | ($hosts) | $upgrades | $half_year | $replication | $arm64"
 engines='test(/^docker::(proxy::from_outside|proxy::labels|silent_nodes|volumes)::/)'
 
 # Sets the filter and the environment of a part, and builds the old release that the part needs.
@@ -39,6 +40,7 @@ prepare() {
     deploys) filter=$deploys ;;
     applications) filter=$applications ;;
     half-year) filter=$half_year ;;
+    replication) filter=$replication ;;
     recovery) filter=$recovery ;;
     replacement) filter=$replacement ;;
     hosts)

@@ -1,10 +1,10 @@
-//! Machines with a kernel of their own, for what the host's kernel may lack: IPVS, ESP and a real power cut.
+//! Machines with a kernel of their own, for what the host's kernel may lack: IPVS, ESP, DRBD and a real power cut.
 //!
 //! Debian's User-mode Linux needs no KVM. It runs on a machine of a [`Lab`], and takes over that machine's address,
 //! programs and port on the switch. Its system calls are slow, so keep clients on ordinary machines.
 
 mod nodes;
-
+mod operator;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -18,7 +18,8 @@ use crate::needs::Need;
 use crate::process::{self, Process};
 use crate::wait;
 
-pub use nodes::start_cluster;
+pub use nodes::{start_cluster, wait_for_swarm};
+pub use operator::Operator;
 
 /// In addition to [`crate::lab::ENGINE_NEEDS`].
 pub const NEEDS: &[Need] = &[

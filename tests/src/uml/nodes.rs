@@ -15,16 +15,50 @@ use crate::{binary, wait};
 
 const FORMS_WITHIN: Duration = Duration::from_secs(400);
 
-/// Starts the server `s1` and the workers `w1`, `w2`, …, and waits until their engines form a Swarm.
-pub fn start_cluster(lab: &Arc<Lab>, workers: usize, token: &str) -> Result<Vec<Guest>> {
-    let plan = Cluster::of(1).in_lab(lab).docker().registry();
+/// The package's handler for DRBD.
+const HANDLER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../packer/deb/drbd-handler");
+/// This kernel has no WireGuard, so the tunnel is a second interface on the switch, and `wg` only knows keys.
+const WITHOUT_WIREGUARD: &str = r#"
+cat >/usr/sbin/wg <<'END'
+#!/bin/sh
+case $1 in genkey | show) printf %-32s "$(hostname)" | base64 ;; esac
+END
+chmod +x /usr/sbin/wg
+"#;
+/// What systemd does with the units `swarmer-replication.path` and `swarmer-replication.service`.
+const REPLICATION: &str = "
+while sleep 1; do
+    [ -e /var/lib/swarmer/replication/wanted ] || continue
+    [ -e /sys/class/net/swarmer-wg ] || ip link add swarmer-wg link eth0 type macvlan
+    swarmer replication
+done";
+
+/// Starts the servers `s1`, `s2`, … and the workers `w1`, `w2`, …, and waits until their engines form a Swarm.
+pub fn start_cluster(
+    lab: &Arc<Lab>,
+    servers: usize,
+    workers: usize,
+    token: &str,
+) -> Result<Vec<Guest>> {
+    let plan = Cluster::of(servers).in_lab(lab).docker().registry();
+    let servers = (1..=servers).map(|number| (format!("s{number}"), Role::Server));
     let workers = (1..=workers).map(|number| (format!("w{number}"), Role::Worker));
     let mut guests: Vec<Guest> = Vec::new();
-    for (name, role) in [("s1".to_owned(), Role::Server)].into_iter().chain(workers) {
-        let guest = Guest::start(lab, &name)?;
+    let members: Vec<(String, Role)> = servers.chain(workers).collect();
+    for (name, _) in &members {
+        guests.push(Guest::start(lab, name)?);
+    }
+    let addresses = guests
+        .iter()
+        .zip(&members)
+        .filter(|(_, (_, role))| *role == Role::Server);
+    let addresses: Vec<String> = addresses
+        .map(|(guest, _)| guest.address().to_string())
+        .collect();
+    for (guest, (name, role)) in guests.iter().zip(members) {
         let (address, data) = (guest.address().into(), Path::new("/var/lib"));
         let mut settings = plan.settings(&name, role, address, Ports::DEFAULT, data);
-        settings.join = vec![guests.first().unwrap_or(&guest).address().to_string()];
+        settings.join.clone_from(&addresses);
         settings.token = match role {
             Role::Server => token.to_owned(),
             Role::Worker => derive_token(token, role)?,
@@ -33,30 +67,49 @@ pub fn start_cluster(lab: &Arc<Lab>, workers: usize, token: &str) -> Result<Vec<
             "umask 077; cat >/etc/swarmer/swarmer.yaml <<'END'\n{settings}END"
         ))?;
         guest.start_services()?;
-        guests.push(guest);
     }
-    let server = guests.first().context("no server")?;
-    let formed = wait::until("all engines are in the Swarm", FORMS_WITHIN, || {
-        wait::briefly(Duration::from_secs(2));
-        let nodes = server.sh("curl -sS --unix-socket /run/docker.sock http://docker/nodes")?;
-        let ready = nodes.matches(r#""State":"ready""#).count();
-        ensure!(ready == guests.len(), "{nodes}");
-        Ok(())
-    });
-    formed.with_context(|| guests.iter().map(Guest::logs).collect::<String>())?;
+    wait_for_swarm(&guests)?;
     Ok(guests)
 }
 
+/// Waits until all engines are in the Swarm and take tasks, and no manager is unreachable.
+pub fn wait_for_swarm(guests: &[Guest]) -> Result<()> {
+    let server = guests.first().context("no server")?;
+    let formed = wait::until("all engines are in the Swarm", FORMS_WITHIN, || {
+        wait::briefly(Duration::from_secs(2));
+        let nodes =
+            server.sh("curl -sS -m 20 --unix-socket /run/docker.sock http://docker/nodes")?;
+        let count = |text: &str| nodes.matches(text).count();
+        let servers = guests
+            .iter()
+            .filter(|one| one.name().starts_with('s'))
+            .count();
+        let counts = [
+            r#""State":"ready""#,
+            r#""Availability":"active""#,
+            r#""Reachability":"reachable""#,
+        ]
+        .map(count);
+        ensure!(counts == [guests.len(), guests.len(), servers], "{nodes}");
+        Ok(())
+    });
+    formed.with_context(|| guests.iter().map(Guest::logs).collect::<String>())
+}
+
 impl Guest {
-    /// Starts the agent, the proxy and the Docker Engine of a node that has booted.
+    /// Starts the services of a node that has booted. The agent and the replication service restart when they end.
     pub fn start_services(&self) -> Result<()> {
         let swarmer = binary::swarmer()?.display().to_string();
         // The proxy dies with its parent, so a shell waits for it. On a busy host, the engine may give up waiting
         // for containerd, so it is restarted.
         self.sh(&format!(
             "mkdir -p -m 700 /run/swarmer
+            ln -sf {swarmer} /usr/bin/swarmer
+            install -D {HANDLER} /usr/lib/swarmer/drbd-handler
+            {WITHOUT_WIREGUARD}
             exec >/dev/null 2>&1
-            {swarmer} agent >/run/agent.log 2>&1 &
+            sh -c 'while :; do swarmer agent; sleep 1; done' >/run/agent.log 2>&1 &
+            sh -c '{REPLICATION}' >/run/replication.log 2>&1 &
             (sh -c '{PROXY}' {swarmer} & wait) >/run/proxy.log 2>&1 &
             sh -c 'while :; do dockerd; sleep 2; done' >/run/docker.log 2>&1 &"
         ))
@@ -66,7 +119,7 @@ impl Guest {
     /// The ends of the services' logs, for the message of a failure.
     #[must_use]
     pub fn logs(&self) -> String {
-        let logs = self.sh("tail -n 20 /run/*.log");
+        let logs = self.sh("tail -n 20 /run/*.log | cut -c 1-400");
         let logs = logs.unwrap_or_else(|error| format!("{error:#}"));
         format!("--- {}\n{logs}\n", self.name())
     }

@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 use super::Project;
 use crate::{lab, process, wait};
 
-const HOST: &str = "shop.example.com";
+pub(super) const HOST: &str = "shop.example.com";
 const SERVES_WITHIN: Duration = Duration::from_secs(300);
 /// The service appends its page to a file on the volume at each start, and serves that file.
 const FILES: &str = r#"
@@ -30,8 +30,9 @@ END
 echo "$2" >page
 "#;
 
-/// Deploys two versions of a project, and removes it. `image` is busybox in the cluster's registry, and `addresses` are the nodes'.
-pub fn check_up(project: &Project, addresses: [&str; 3], image: &str) -> Result<()> {
+/// Deploys two versions of a project, replicates its volume, and removes it. `image` is busybox in the cluster's
+/// registry, and `machines` are the nodes' names and addresses.
+pub fn check_up(project: &Project, machines: [(&str, &str); 3], image: &str) -> Result<()> {
     lab::link_docker_plugins(&project.home())?;
     for (page, served) in [("first", "first\n"), ("second", "first\nsecond\n")] {
         let up = format!("\"$SWARMER\" up --host web={HOST} --ca cluster 2>&1");
@@ -39,10 +40,11 @@ pub fn check_up(project: &Project, addresses: [&str; 3], image: &str) -> Result<
         shell.args(["-ec", &format!("{FILES}{up}"), "sh", image, page]);
         let (took, printed) = wait::timed(|| process::run(&mut shell));
         eprintln!("{}    swarmer up: {took:.0?}", printed?);
-        for address in addresses {
+        for (_, address) in machines {
             serves(project, address, served)?;
         }
     }
+    super::replication::check(project, machines)?;
     let down = ["down", "--name", "shop", "--volumes", "--yes"];
     project.swarmer(&down).map(drop)
 }

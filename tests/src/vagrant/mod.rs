@@ -9,6 +9,7 @@ mod compose;
 mod encryption;
 mod libvirt;
 mod project;
+mod replication;
 mod timeline;
 
 pub use compose::check_up;

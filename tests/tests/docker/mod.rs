@@ -16,6 +16,7 @@ pub(crate) mod recovery;
 mod registrator;
 mod releases;
 pub(crate) mod replacement;
+pub(crate) mod replication;
 mod restricted_tokens;
 mod servers_leave;
 mod silent_nodes;

@@ -15,6 +15,7 @@ mod node_checks;
 mod proxy;
 mod recovery;
 mod replacement;
+mod replication;
 mod restricted_tokens;
 mod stacks;
 mod swarm_recovery;

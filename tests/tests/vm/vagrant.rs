@@ -276,8 +276,10 @@ fn after_up(
     wait_ingress(project)?;
     phases.phase("one label gives it a name outside, with HTTPS");
     over_https(project)?;
-    phases.phase("swarmer up builds and serves a project, and its volume outlives an update");
-    vagrant::check_up(project, MACHINES.map(|(_, address)| address), IMAGE)?;
+    phases.phase(
+        "swarmer up builds and serves a project, and its volume outlives an update and its node",
+    );
+    vagrant::check_up(project, MACHINES, IMAGE)?;
     phases.phase("one node is destroyed and made anew: what was written stays, a new member votes");
     replace(project, settings)?;
     phases.phase("the service is reached through the new node too");

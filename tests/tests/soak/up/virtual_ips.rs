@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use harness::cluster::new_token;
-use harness::lab::{self, Lab, Machine};
+use harness::lab::{self, Lab};
 use harness::needs::{self, Need};
 use harness::phases::Phases;
 use harness::uml::{self, Guest};
-use harness::{binary, process, wait};
+use harness::{process, wait};
 use swarmer_launcher::services::BUSYBOX;
 
 use super::visitor::{HOST, Visitor, all_get, browse_during, no_request_fails};
@@ -71,8 +71,8 @@ fn ten_releases_behind_nginx_fail_no_request() -> Result<()> {
     }
     let phases = Phases::of("two machines with IPVS and ESP form a cluster");
     let (lab, token) = (Arc::new(Lab::new()?), new_token()?);
-    let mut guests = uml::start_cluster(&lab, 1, &token)?;
-    let operator = Operator::log_in(&lab, &guests[0], &token)?;
+    let mut guests = uml::start_cluster(&lab, 1, 1, &token)?;
+    let operator = Operator(uml::Operator::log_in(&lab, &guests[0], &token)?);
     let released = release(&phases, &lab, &operator, &guests);
     released.inspect_err(|_| guests.iter().for_each(|one| eprintln!("{}", one.logs())))?;
 
@@ -139,29 +139,29 @@ fn release(phases: &Phases, lab: &Lab, operator: &Operator, guests: &[Guest]) ->
     wait::until("the site works", WITHIN, || all_get(visitors, "10"))
 }
 
-/// Works on a machine outside the cluster.
-struct Operator(Arc<Machine>);
+/// Deploys the project.
+struct Operator(uml::Operator);
 
 impl Operator {
-    fn log_in(lab: &Lab, server: &Guest, token: &str) -> Result<Self> {
-        let machine = lab.machine("operator")?;
-        fs::create_dir(machine.folder().join("shop"))?;
-        let mut login = machine.command(binary::swarmer()?);
-        login.args(["login", &server.address().to_string()]);
-        process::run(login.env("SWARMER_TOKEN", token))?;
-        Ok(Self(machine))
-    }
-
     fn push_image(&self, server: &Guest) -> Result<()> {
-        let (script, tar) = (format!("{BUSYBOX}{ADD_NGINX}"), self.0.folder().join("tar"));
-        process::run(self.0.command("sh").args(["-ec", &script]).arg(&tar))?;
+        let (script, tar) = (
+            format!("{BUSYBOX}{ADD_NGINX}"),
+            self.0.machine().folder().join("tar"),
+        );
+        process::run(
+            self.0
+                .machine()
+                .command("sh")
+                .args(["-ec", &script])
+                .arg(&tar),
+        )?;
         server.sh(&format!("docker import {} {IMAGE}", tar.display()))?;
         let push = || server.sh(&format!("docker push -q {IMAGE}"));
         wait::until("the image is pushed", WITHIN, push).map(drop)
     }
 
     fn write(&self, file: &str, text: &str) -> Result<()> {
-        Ok(fs::write(self.0.folder().join("shop").join(file), text)?)
+        Ok(fs::write(self.0.project().join(file), text)?)
     }
 
     fn deploy(&self, release: usize, node: &str, options: &str) -> Result<String> {
@@ -171,15 +171,6 @@ impl Operator {
     }
 
     fn run(&self, line: &str) -> Result<String> {
-        let mut command = self.0.command("env");
-        command.arg("-C").arg(self.0.folder().join("shop"));
-        command
-            .arg(binary::swarmer()?)
-            .args(line.split_whitespace());
-        let output = process::output(command.env("SWARMER_CLUSTER", "test:dev"))?;
-        let text = process::printed(&output);
-        eprintln!("$ swarmer {line}\n{text}");
-        ensure!(output.status.success(), "swarmer {line} failed");
-        Ok(text)
+        self.0.run(line)
     }
 }

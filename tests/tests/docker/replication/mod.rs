@@ -1,0 +1,51 @@
+//! A replicated volume with the kernel's DRBD. The soak tests add all other faults.
+
+pub(crate) mod site;
+
+use anyhow::{Result, ensure};
+use harness::phases::Phases;
+use site::Site;
+
+#[test]
+fn f1_f5_a_database_survives_its_node_and_loses_no_write() -> Result<()> {
+    let phases = Phases::of("three machines run PostgreSQL");
+    let Some(site) = Site::start("f1_f5_a_database_survives_its_node_and_loses_no_write")? else {
+        return Ok(());
+    };
+    site.run(|site| {
+        phases.phase("a host without a package is refused");
+        let first = site.owner()?;
+        site.guest(&first)
+            .sh("mv /usr/sbin/wg /run/wg; rm -f /usr/bin/wg")?;
+        let refusal = site
+            .operator
+            .run("volume replicate shop_db --yes")
+            .unwrap_err()
+            .to_string();
+        ensure!(
+            refusal.contains("apt-get install --no-install-recommends wireguard-tools"),
+            "{refusal}"
+        );
+        ensure!(site.volume()?["replication"]["enabled"] == false);
+        site.guest(&first).sh("mv /run/wg /usr/sbin/wg")?;
+
+        phases.phase("the volume is converted while the database writes");
+        site.operator.run("volume replicate shop_db --yes")?;
+        site.has_all_rows()?;
+        phases.phase("the owner is cut off, and its clients still reach it");
+        let (owner, standby) = site.in_sync()?;
+        site.cut_off(&owner)?;
+        site.fails_over_from(&owner)?;
+
+        phases.phase("the former owner returns as the standby");
+        site.lab.heal_all()?;
+        ensure!(site.heals()? == (standby.clone(), owner));
+
+        phases.phase("the new owner loses its power");
+        site.power_off(&standby)?;
+        site.fails_over_from(&standby)?;
+        let status = site.operator.run("status")?;
+        ensure!(status.contains("shop_db would not survive the loss of"));
+        Ok(())
+    })
+}

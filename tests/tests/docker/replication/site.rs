@@ -1,0 +1,296 @@
+//! Three servers with their own kernels, PostgreSQL on the volume `shop_db`, and clients that write to every node.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use harness::cluster::new_token;
+use harness::lab::{self, Lab};
+use harness::needs::{self, Need};
+use harness::process::{self, Process};
+use harness::uml::{self, Guest, Operator};
+use harness::wait;
+use rustix::process::Signal;
+use serde_json::{Value, json};
+use swarmer_launcher::services::BUSYBOX;
+
+use crate::docker::volumes::postgres::{self, DATABASE};
+
+pub(crate) const WITHIN: Duration = Duration::from_secs(300);
+/// Writes 20 rows a second to the host `$1`, and logs the acknowledged ones. A frozen database keeps its client.
+const WRITER: &str = r#"
+while :; do
+    echo 'insert into rows default values returning id \watch 0.05' |
+        stdbuf -oL psql -d "$1" -U postgres -qAt -v ON_ERROR_STOP=1 >> $0
+    sleep 0.5
+done
+"#;
+
+pub(crate) struct Site {
+    writers: Vec<Process>,
+    pub(crate) guests: Vec<Guest>,
+    pub(crate) operator: Operator,
+    pub(crate) lab: Arc<Lab>,
+}
+
+/// A service of PostgreSQL from this host's files, with its data in `volume`.
+pub(crate) fn database(volume: &str, port: u16) -> Value {
+    let mut mounts = [
+        "/usr:/usr",
+        "/usr/lib:/lib",
+        "/usr/lib64:/lib64",
+        "/etc/passwd:/etc/passwd",
+    ]
+    .map(|one| format!("{one}:ro"))
+    .to_vec();
+    mounts.push(format!("{volume}:/data"));
+    // Without this setting, PostgreSQL syncs each file on its own after a crash.
+    let script = format!(
+        "{} -p {port} -c recovery_init_sync_method=syncfs",
+        DATABASE.trim_end()
+    );
+    json!({
+        "image": "busybox:test", "command": ["sh", "-c", script.replace('$', "$$")], "volumes": mounts,
+        "networks": ["host"], "stop_signal": "SIGINT", "stop_grace_period": "60s",
+    })
+}
+
+impl Site {
+    /// `None`: this machine cannot run the test.
+    pub(crate) fn start(test: &str) -> Result<Option<Self>> {
+        Self::with_workers(test, 0)
+    }
+
+    pub(crate) fn with_workers(test: &str, workers: usize) -> Result<Option<Self>> {
+        let own = ["drbdsetup", "curl"].map(Need::Program);
+        if !needs::met(
+            test,
+            &[lab::ENGINE_NEEDS, uml::NEEDS, postgres::NEEDS, &own].concat(),
+        ) {
+            return Ok(None);
+        }
+        let (lab, token) = (Arc::new(Lab::new()?), new_token()?);
+        let guests = uml::start_cluster(&lab, 3, workers, &token)?;
+        let operator = Operator::log_in(&lab, &guests[0], &token)?;
+        let tar = operator.machine().folder().join("tar");
+        let script = format!("{BUSYBOX}\ntar -C $root -cf \"$0\" .");
+        process::run(
+            operator
+                .machine()
+                .command("sh")
+                .args(["-ec", &script])
+                .arg(&tar),
+        )?;
+        let mut writers = Vec::new();
+        for guest in &guests {
+            let query = "fromSrc=-&repo=busybox&tag=test";
+            guest.sh(&format!("curl -fsS --unix-socket /run/docker.sock --data-binary @{} -H content-type:application/x-tar 'http://docker/images/create?{query}'", tar.display()))?;
+            let mut shell = lab.command("sh");
+            shell
+                .args(["-c", WRITER])
+                .arg(operator.project().join("acknowledged"));
+            shell.arg(format!("host={} connect_timeout=5 tcp_user_timeout=5000 keepalives_idle=2 keepalives_interval=1", guest.address()));
+            writers.push(Process::spawn(
+                "writer",
+                shell,
+                &operator.project().join("writers.log"),
+            )?);
+        }
+        Ok(Some(Self {
+            writers,
+            guests,
+            operator,
+            lab,
+        }))
+    }
+
+    /// Runs the test, and prints the nodes' state if it fails.
+    pub(crate) fn run(mut self, test: impl FnOnce(&mut Self) -> Result<()>) -> Result<()> {
+        let result = self
+            .deploy(|_| {})
+            .and_then(|()| self.create_table())
+            .and_then(|()| test(&mut self));
+        if result.is_err() {
+            let _ = self.operator.run("status");
+            for guest in &self.guests {
+                let state = guest
+                    .sh("cat /proc/drbd || :; dmesg | tail -n 30")
+                    .unwrap_or_default();
+                eprintln!("{}{state}", guest.logs());
+            }
+        }
+        result
+    }
+
+    /// Deploys the stack `shop`, after `edit` has changed its file.
+    pub(crate) fn deploy(&self, edit: impl FnOnce(&mut Value)) -> Result<()> {
+        let mut service = database("db", 5432);
+        service["deploy"] =
+            json!({ "placement": { "constraints": ["node.labels.volume.shop_db == here"] } });
+        let mut file = json!({
+            "version": "3.8", "services": { "db": service }, "volumes": { "db": {} },
+            "networks": { "host": { "external": true } },
+        });
+        edit(&mut file);
+        fs::write(self.operator.project().join("shop.yml"), file.to_string())?;
+        self.operator.run("deploy shop.yml").map(drop)
+    }
+
+    fn create_table(&self) -> Result<()> {
+        self.sql("create extension if not exists amcheck; create table if not exists rows (id uuid primary key default gen_random_uuid())")?;
+        self.has_all_rows()
+    }
+
+    /// Runs a statement on whichever node answers, and repeats it until one does.
+    pub(crate) fn sql(&self, text: &str) -> Result<String> {
+        wait::until("the database answers", WITHIN, || {
+            let ask = |guest: &Guest| {
+                let mut psql = self.lab.command("timeout");
+                psql.args([
+                    "120",
+                    "psql",
+                    "-h",
+                    &guest.address().to_string(),
+                    "-U",
+                    "postgres",
+                    "-Atc",
+                    text,
+                ]);
+                process::run(psql.env("PGCONNECT_TIMEOUT", "3"))
+            };
+            ask(self.guest(&self.owner()?))
+        })
+    }
+
+    pub(crate) fn acknowledged(&self) -> BTreeSet<String> {
+        let text =
+            fs::read_to_string(self.operator.project().join("acknowledged")).unwrap_or_default();
+        text.lines()
+            .filter(|line| line.len() == 36)
+            .map(str::to_owned)
+            .collect()
+    }
+
+    pub(crate) fn pause_writers(&self, paused: bool) -> Result<()> {
+        let signal = if paused { Signal::STOP } else { Signal::CONT };
+        self.writers
+            .iter()
+            .try_for_each(|writer| writer.signal_group(signal))
+    }
+
+    /// Waits until the database acknowledges new rows.
+    pub(crate) fn writes(&self) -> Result<()> {
+        let before = self.acknowledged().len();
+        wait::until("the database acknowledges writes", WITHIN, || {
+            wait::briefly(Duration::from_millis(500));
+            ensure!(self.acknowledged().len() > before + 20);
+            Ok(())
+        })
+    }
+
+    /// Fails if a row is missing that any node has ever acknowledged. Two writing nodes would cause that too.
+    pub(crate) fn has_all_rows(&self) -> Result<()> {
+        self.writes()?;
+        let acknowledged = self.acknowledged();
+        let rows = self.sql("select bt_index_check('rows_pkey', true); select id from rows")?;
+        let present: BTreeSet<&str> = rows.lines().collect();
+        let lost = acknowledged
+            .iter()
+            .filter(|row| !present.contains(row.as_str()))
+            .count();
+        eprintln!(
+            "{lost} of {} acknowledged rows are lost",
+            acknowledged.len()
+        );
+        ensure!(lost == 0, "{lost} acknowledged rows are lost");
+        Ok(())
+    }
+
+    /// The JSON of `swarmer volume ls shop_db`.
+    pub(crate) fn volume(&self) -> Result<Value> {
+        let text = process::run(&mut self.operator.command("volume ls shop_db --json")?)?;
+        Ok(serde_json::from_str(&text)?)
+    }
+
+    pub(crate) fn owner(&self) -> Result<String> {
+        Ok(self.volume()?["home"]
+            .as_str()
+            .context("no owner")?
+            .to_owned())
+    }
+
+    /// Waits until the volume's JSON is as expected, and returns it.
+    pub(crate) fn until(&self, fact: &str, holds: impl Fn(&Value) -> bool) -> Result<Value> {
+        wait::until(fact, WITHIN, || {
+            let volume = self.volume()?;
+            if !holds(&volume) {
+                wait::briefly(Duration::from_millis(500));
+            }
+            ensure!(holds(&volume), "{volume}");
+            Ok(volume)
+        })
+    }
+
+    /// Waits until the replicas are in sync, and returns the names of the owner and the standby.
+    pub(crate) fn in_sync(&self) -> Result<(String, String)> {
+        let volume = self.until("the replicas are in sync", |volume| {
+            let replication = &volume["replication"];
+            replication["mounted"] == true
+                && replication["risk"].is_null()
+                && replication["changing"] == false
+                && volume["doing"].is_null()
+        })?;
+        let name = |name: &Value| name.as_str().unwrap_or_default().to_owned();
+        Ok((
+            name(&volume["home"]),
+            name(&volume["replication"]["standby"]),
+        ))
+    }
+
+    pub(crate) fn guest(&self, name: &str) -> &Guest {
+        self.guests
+            .iter()
+            .find(|guest| guest.name() == name)
+            .unwrap()
+    }
+
+    fn guest_mut(&mut self, name: &str) -> &mut Guest {
+        self.guests
+            .iter_mut()
+            .find(|guest| guest.name() == name)
+            .unwrap()
+    }
+
+    pub(crate) fn power_off(&mut self, name: &str) -> Result<()> {
+        self.guest_mut(name).power_off()
+    }
+
+    pub(crate) fn power_on(&mut self, name: &str) -> Result<()> {
+        self.guest_mut(name).power_on()?;
+        self.guest(name).start_services()
+    }
+
+    /// Cuts the node off from all machines but the clients. The operator must not ask it, because it still believes
+    /// that it has the volume, and its frozen database answers reads from its cache.
+    pub(crate) fn cut_off(&self, name: &str) -> Result<()> {
+        self.lab.isolate(name)
+    }
+
+    /// Waits until another node than `old` has the volume, and acknowledges writes.
+    pub(crate) fn fails_over_from(&self, old: &str) -> Result<()> {
+        self.until("another node has the volume", |volume| {
+            volume["home"] != old
+        })?;
+        self.has_all_rows()
+    }
+
+    /// Waits until all nodes work and the replicas are in sync, and checks the rows.
+    pub(crate) fn heals(&self) -> Result<(String, String)> {
+        uml::wait_for_swarm(&self.guests)?;
+        self.in_sync()?;
+        self.has_all_rows()?;
+        self.in_sync()
+    }
+}

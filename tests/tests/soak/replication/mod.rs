@@ -1,0 +1,6 @@
+//! Replicated volumes under faults and operations, on machines with their own kernels.
+
+mod faults;
+mod numbers;
+mod operations;
+mod workers;

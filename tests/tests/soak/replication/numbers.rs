@@ -1,0 +1,89 @@
+//! Measures what replication costs, and how long a failover takes. Each figure has its comparison in the same run.
+
+use std::time::{Duration, SystemTime};
+
+use anyhow::{Context, Result};
+use harness::{process, wait};
+use serde_json::json;
+
+use crate::docker::replication::site::{Site, WITHIN, database};
+
+fn pgbench(site: &Site, node: &str, port: u16, options: &str) -> Result<String> {
+    let line = format!(
+        "-h {} -p {port} -U postgres {options} postgres",
+        site.guest(node).address()
+    );
+    process::run(site.lab.command("pgbench").args(line.split(' ')))
+}
+
+fn transactions(site: &Site, node: &str, port: u16) -> Result<f64> {
+    let output = pgbench(site, node, port, "-n -N -M prepared -c 8 -T 8")?;
+    let rate = output
+        .split("tps = ")
+        .nth(1)
+        .and_then(|rest| rest.split(' ').next());
+    Ok(rate.context("no rate")?.parse()?)
+}
+
+/// The seconds from `cut` until the service's newest container on one of these nodes was started.
+fn started_after(site: &Site, nodes: &[&str], service: &str, cut: f64) -> Result<f64> {
+    let script = format!(
+        "date +%s.%N -d \"$(docker inspect -f '{{{{.State.StartedAt}}}}' $(docker ps -lq -f status=running -f name={service}))\""
+    );
+    wait::until(&format!("{service} has started"), WITHIN, || {
+        let times = nodes.iter().filter_map(|node| {
+            site.guest(node)
+                .sh(&format!(
+                    "docker ps -q -f name={service} | grep -q .; {script}"
+                ))
+                .ok()
+        });
+        let mut delays = times.filter_map(|time| Some(time.trim().parse::<f64>().ok()? - cut));
+        delays.find(|delay| *delay > 0.0).context("no container")
+    })
+}
+
+#[test]
+#[ignore = "takes minutes: make soak"]
+fn the_cost_of_replication_and_the_time_of_a_failover() -> Result<()> {
+    let Some(site) = Site::start("the_cost_of_replication_and_the_time_of_a_failover")? else {
+        return Ok(());
+    };
+    site.run(|site| {
+        site.operator.run("volume replicate shop_db --yes")?;
+        let (owner, _) = site.in_sync()?;
+        let mut plain = database("plain", 5433);
+        plain["deploy"] = json!({ "placement": { "constraints": [format!("node.hostname == {owner}")] } });
+        let file = json!({ "version": "3.8", "services": { "db": plain }, "volumes": { "plain": {} }, "networks": { "host": { "external": true } } });
+        std::fs::write(site.operator.project().join("plain.yml"), file.to_string())?;
+        site.operator.run("deploy plain.yml")?;
+        for port in [5432, 5433] {
+            wait::until("the tables are filled", WITHIN, || pgbench(site, &owner, port, "-i -q -s 2"))?;
+        }
+        for _ in 0..5 {
+            let (replicated, plain) = (transactions(site, &owner, 5432)?, transactions(site, &owner, 5433)?);
+            eprintln!("pgbench: {replicated:.0} against {plain:.0} transactions a second, ratio {:.2}", replicated / plain);
+        }
+        site.operator.run("stack rm plain --yes")?;
+
+        for round in 0..3 {
+            let (owner, _) = site.heals()?;
+            let web = format!("web{round}");
+            site.guest(&owner).sh(&format!(
+                "docker service create -q --no-resolve-image --name {web} --network host --constraint node.hostname=={owner} busybox:test sleep 1000000
+                docker service update -q --no-resolve-image --constraint-rm node.hostname=={owner} {web}"
+            ))?;
+            wait::sleep("the cluster learns that the service has no volume", Duration::from_secs(8));
+            let leads = site.guest(&owner).sh("docker node inspect -f '{{.ManagerStatus.Leader}}' self")?;
+            let cut = SystemTime::UNIX_EPOCH.elapsed()?.as_secs_f64();
+            site.power_off(&owner)?;
+            site.fails_over_from(&owner)?;
+            let others: Vec<&str> = site.guests.iter().map(|one| one.name()).filter(|name| *name != owner).collect();
+            let (stateless, database) = (started_after(site, &others, &web, cut)?, started_after(site, &others, "shop_db", cut)?);
+            eprintln!("started after {database:.1} s, the stateless service after {stateless:.1} s; the node led the Swarm: {}", leads.trim());
+            site.guest(others[0]).sh(&format!("docker service rm {web}"))?;
+            site.power_on(&owner)?;
+        }
+        Ok(())
+    })
+}
