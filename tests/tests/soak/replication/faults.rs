@@ -50,6 +50,12 @@ const FAULTS: [Fault; 13] = [
     Fault::PartitionDuring("move"),
 ];
 
+fn survives(site: &Site) -> Result<()> {
+    // The rows that were on their way must not count as a sign of life.
+    wait::briefly(Duration::from_secs(1));
+    site.has_all_rows()
+}
+
 /// Applies the fault to `victim`, and repairs it. After a single fault, the database must work before the repair.
 fn strike(
     site: &mut Site,
@@ -58,11 +64,6 @@ fn strike(
     dice: &mut Faults,
 ) -> Result<()> {
     let mut a_moment = |most: u64| wait::briefly(Duration::from_millis(dice.below(most)));
-    let survives = |site: &Site| {
-        // The rows that were on their way must not count as a sign of life.
-        wait::briefly(Duration::from_secs(1));
-        site.has_all_rows()
-    };
     match fault {
         Fault::PowerCut => {
             site.power_off(victim)?;
