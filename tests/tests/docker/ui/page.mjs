@@ -542,7 +542,7 @@ const acts = {
     await page.goto(`${url}/ui/${argument}`);
     await page.goto(`${url}/ui/#/volumes`);
     await page.getByRole("heading", { name: "volume shop_db is unavailable: node w1 is unreachable" }).waitFor();
-    await page.getByRole("row", { name: /^shop_db w1 shop_db \d+ kB .* ago off$/ }).waitFor();
+    await page.getByRole("row", { name: /^shop_db w1 No, not replicated shop_db \d+ kB .* ago off$/ }).waitFor();
   },
   // A page of another origin asks this agent to write.
   async foreign() {
