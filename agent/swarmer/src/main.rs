@@ -15,6 +15,8 @@ mod replication;
 #[cfg(target_os = "linux")]
 mod restore;
 #[cfg(target_os = "linux")]
+mod service;
+#[cfg(target_os = "linux")]
 mod systemd;
 
 fn main() -> std::process::ExitCode {

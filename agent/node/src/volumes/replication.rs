@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use swarmer_cluster::store::{Answer, Question, Store};
 use swarmer_cluster::upgrade::{self, UpgradeError};
-use swarmer_core::model::{MemberStatus, NewEvent, NodeId, Requester, Subject};
+use swarmer_core::model::{NewEvent, NodeId, Requester, Subject};
 use swarmer_core::state::epoch::epoch_of;
 use swarmer_plan::spec::pins::ServiceVolumes;
 use swarmer_plan::volumes::Volumes;
@@ -13,7 +13,7 @@ use swarmer_runtime::pki::random;
 use swarmer_runtime::task::clock;
 
 use super::error::{Result, refused};
-use super::record;
+use super::{record, survey};
 
 /// Passes a request of this node's replication service to a server, and returns the answer. Both are JSON.
 pub(crate) async fn relay(store: &Store, node: NodeId, request: String) -> Result<String> {
@@ -36,9 +36,10 @@ async fn arbitrate<T: Default>(
     let edit = |all: &mut Volumes| {
         let state = store.state();
         let member = |node| {
-            let member = state.member(node)?;
-            let is_alive = matches!(member.status, MemberStatus::Alive | MemberStatus::Leaving);
-            Some((member.address, is_alive))
+            Some((
+                state.member(node)?.address,
+                survey::is_reachable(&state, node),
+            ))
         };
         let arbiter = Arbiter {
             node,

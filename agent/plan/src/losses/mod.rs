@@ -39,6 +39,9 @@ pub struct LostVolume {
     pub backup: Option<Backup>,
     /// False until the backups have been checked. `backup` may still turn out to be incomplete.
     pub is_checked: bool,
+    /// The member that has a complete replica, which may be outdated.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replica: Option<String>,
 }
 
 pub struct LossesInput<'a> {
@@ -64,6 +67,11 @@ pub fn losses(input: LossesInput<'_>) -> Losses {
             backup: backups
                 .rfind(|one| !incomplete.contains(&one.time))
                 .cloned(),
+            replica: volume.active_pair().and_then(|pair| {
+                let is_usable =
+                    input.members.contains(&pair.standby.node) && pair.is_usable(&pair.standby);
+                is_usable.then(|| pair.standby.name.clone())
+            }),
             is_checked: input
                 .progress
                 .is_none_or(|progress| progress.has_checked(name, input.volumes)),

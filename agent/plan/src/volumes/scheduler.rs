@@ -96,7 +96,12 @@ pub fn next(view: &VolumesInput<'_>, names: &BTreeSet<String>) -> Next {
         names,
         volumes,
     };
-    group.next()
+    // A new leader of the Swarm lists all nodes as unknown until they report to it.
+    let is_expected = |node: &Node| node.stays() && node.swarm["Status"]["State"] == "unknown";
+    match group.next() {
+        Next::Refuse(..) if view.nodes.iter().any(is_expected) => Next::Nothing,
+        next => next,
+    }
 }
 
 /// The ID of the backup job that has all volumes of the group, if their services only wait for the owner's label.

@@ -1,16 +1,15 @@
 //! The commands that need the agent's code or a Linux host. The module `macos` has their counterparts.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::Subcommand;
 use swarmer_cli::client::connect::{Common, NODE_CONFIG};
 
 use super::effect::Effect;
-pub(super) use super::proxy_process::serve as serve_proxy;
 use super::{agent, complete, exit, restore};
 use crate::systemd::{engine_unit, package_unit};
-use crate::{console, demo, host, replication};
+use crate::{console, demo, host, replication, service};
 
 #[derive(Subcommand)]
 pub(super) enum LinuxCommand {
@@ -102,4 +101,9 @@ mod tests {
             assert!(Arguments::try_parse_from(line).is_err(), "{words:?}");
         }
     }
+}
+
+/// `swarmer proxy serve`. The proxy starts its own worker threads.
+pub(super) fn serve_proxy(socket: &Path) -> ExitCode {
+    service::run(async { Ok(swarmer_proxy::run(socket).await?) })
 }

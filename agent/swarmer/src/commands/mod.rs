@@ -23,8 +23,6 @@ mod linux;
 #[cfg_attr(target_os = "linux", allow(dead_code))]
 mod macos;
 #[cfg(target_os = "linux")]
-mod proxy_process;
-#[cfg(target_os = "linux")]
 mod restore;
 
 use std::process::ExitCode;

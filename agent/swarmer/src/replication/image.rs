@@ -41,6 +41,18 @@ async fn loop_devices(file: &Path) -> Result<Vec<String>> {
     Ok(listed.split_whitespace().map(str::to_owned).collect())
 }
 
+/// The loop devices that keep deleted files of this volume's replica open.
+fn orphaned_loop_devices(volume: &str) -> Vec<String> {
+    let devices = fs::read_dir("/sys/block").into_iter().flatten().flatten();
+    let orphaned = devices.filter(|device| {
+        let file = fs::read_to_string(device.path().join("loop/backing_file")).unwrap_or_default();
+        file.contains(&format!("/{volume}/replica/")) && file.ends_with(" (deleted)\n")
+    });
+    orphaned
+        .map(|device| format!("/dev/{}", device.file_name().display()))
+        .collect()
+}
+
 async fn open_loop(file: &Path) -> Result<String> {
     let device = run(
         "losetup --find --show --direct-io=on --sector-size 512",
@@ -78,6 +90,18 @@ impl Image<'_> {
             &SAVED.encode(saved)?,
             0o600,
         )?)
+    }
+
+    /// Whether a file is missing. An attached replica keeps working without its files, until the next reboot.
+    pub(super) fn is_deleted(&self) -> bool {
+        let files = [
+            self.disk(),
+            self.metadata(),
+            self.0.files().join(SAVED.key()),
+        ];
+        files
+            .iter()
+            .any(|file| matches!(file.try_exists(), Ok(false)))
     }
 
     pub(super) fn size(&self) -> u64 {
@@ -134,19 +158,25 @@ impl Image<'_> {
     }
 
     pub(super) async fn close(&self) -> Result {
+        let mut devices = orphaned_loop_devices(&self.0.volume);
         for file in [self.disk(), self.metadata()]
             .iter()
             .filter(|file| file.exists())
         {
-            for device in loop_devices(file).await? {
-                run(&format!("losetup --detach {device}"), &[]).await?;
-            }
+            devices.extend(loop_devices(file).await?);
+        }
+        for device in devices {
+            run(&format!("losetup --detach {device}"), &[]).await?;
         }
         Ok(())
     }
 
     /// Also reserves again what the file system's growth has given back.
     pub(super) async fn grow(&self, size: u64) -> Result {
+        // The metadata would describe a new file of zeros as up to date.
+        if self.is_deleted() {
+            return Err(format!("files in {} were deleted", self.0.files().display()).into());
+        }
         allocate(&self.disk(), size.max(self.size())).await?;
         for device in loop_devices(&self.disk()).await? {
             run(&format!("losetup --set-capacity {device}"), &[]).await?;

@@ -10,6 +10,7 @@ mod mount;
 mod program;
 mod replica;
 mod upkeep;
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -19,17 +20,19 @@ use std::time::Duration;
 
 use clap::Args;
 use cluster::Cluster;
+use drbd::Drbd;
 use host::Host;
+use image::Image;
 use program::Result;
 use replica::LocalReplica;
 use swarmer_cli::client::connect::DATA_FOLDER;
-use swarmer_core::config::{Log, LogFormat, LogLevel};
-use swarmer_node::machine::log;
 use swarmer_node::volumes::replica_paths::{HOST_CHECK, ReplicaPaths, WANTED};
 use swarmer_plan::spec::pins::is_name;
 use swarmer_plan::volumes::replication::HostCheck;
 use swarmer_runtime::disk;
 use swarmer_runtime::task::{self, AbortOnDrop, clock};
+
+use crate::service;
 
 const TICK: Duration = Duration::from_secs(1);
 /// How often a host with a problem is checked.
@@ -48,26 +51,12 @@ pub(crate) struct Arguments {
 }
 
 pub(crate) fn main(arguments: &Arguments) -> ExitCode {
-    log::set_up(&Log {
-        level: LogLevel::Info,
-        format: LogFormat::Auto,
-    });
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build();
-    let ended = runtime
-        .map_err(Into::into)
-        .and_then(|runtime| match arguments.stop {
-            true => task::block_on(&runtime, stop(&arguments.data_dir)),
-            false => task::block_on(&runtime, serve(&arguments.data_dir)),
-        });
-    match ended {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            tracing::error!("{error}");
-            ExitCode::FAILURE
+    service::run(async {
+        match arguments.stop {
+            true => stop(&arguments.data_dir).await,
+            false => serve(&arguments.data_dir).await,
         }
-    }
+    })
 }
 
 /// Docker's data directory. `None`: the agent has not asked for this service.
@@ -82,35 +71,43 @@ async fn stop(data_dir: &Path) -> Result {
         .iter()
         .flat_map(|root| ReplicaPaths::all(root))
     {
-        result = result.and(replica::take_down(&paths).await);
+        let stopped = match Image(&paths).saved() {
+            Ok(Some(saved)) => replica::take_down(Drbd(saved.minor), &paths).await,
+            other => other.map(drop),
+        };
+        result = result.and(stopped);
     }
     result
 }
 
-/// Checks the host, and tells the agent the result.
-async fn check_host(data_dir: &Path, root: &Path) -> Result<Arc<Host>> {
+/// Checks the host, and tells the agent the result. Also returns whether the agent could be told.
+async fn check_host(data_dir: &Path, root: &Path) -> Result<(Arc<Host>, bool)> {
     let host = Host::prepare(data_dir, root).await;
     let check = serde_json::to_vec(&HostCheck {
         problem: host.problem.clone(),
     })?;
     // A full disk must not keep the existing replicas from working.
-    if let Err(error) = disk::replace(&data_dir.join(HOST_CHECK), &check, 0o600) {
+    let written = disk::replace(&data_dir.join(HOST_CHECK), &check, 0o600);
+    if let Err(error) = &written {
         tracing::warn!(%error, "cannot tell the agent whether this host can store replicas");
     }
-    Ok(Arc::new(host))
+    Ok((Arc::new(host), written.is_ok()))
 }
 
 async fn serve(data_dir: &Path) -> Result {
     let Some(root) = docker_root(data_dir)? else {
         return Ok(());
     };
-    let (cluster, mut host) = (Cluster::new(data_dir), check_host(data_dir, &root).await?);
+    let cluster = Cluster::new(data_dir);
+    let (mut host, mut is_reported) = check_host(data_dir, &root).await?;
     let (mut running, mut needed) = (BTreeMap::<String, AbortOnDrop>::new(), clock::now());
     let mut checked = clock::now();
     loop {
-        let is_asked = !data_dir.join(HOST_CHECK).exists();
-        if is_asked || host.problem.is_some() && checked.elapsed() > CHECK_AGAIN {
-            let new = check_host(data_dir, &root).await?;
+        let is_asked = is_reported && !data_dir.join(HOST_CHECK).exists();
+        let has_failed = !is_reported || host.problem.is_some();
+        if is_asked || has_failed && checked.elapsed() > CHECK_AGAIN {
+            let new;
+            (new, is_reported) = check_host(data_dir, &root).await?;
             // The replicas keep a host that works, because a later check may fail for a passing reason.
             if host.problem.is_some() && new.problem != host.problem {
                 running.clear();

@@ -44,7 +44,7 @@ pub(super) async fn run(line: &str, paths: &[&std::path::Path]) -> Result<String
     Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
 
-/// Removes a file. A missing one is no error.
+/// Removes a file without waiting for a disk. A missing one is no error.
 pub(super) fn remove(path: &std::path::Path) -> Result {
     match std::fs::remove_file(path) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(error.into()),

@@ -56,11 +56,9 @@ async fn demote(device: Drbd, paths: &ReplicaPaths) -> Result {
 }
 
 /// Removes the replica's devices, and keeps its files.
-pub(super) async fn take_down(paths: &ReplicaPaths) -> Result {
-    if let Some(saved) = Image(paths).saved()? {
-        demote(Drbd(saved.minor), paths).await?;
-        Drbd(saved.minor).remove().await?;
-    }
+pub(super) async fn take_down(device: Drbd, paths: &ReplicaPaths) -> Result {
+    demote(device, paths).await?;
+    device.remove().await?;
     Image(paths).close().await
 }
 
@@ -161,6 +159,7 @@ impl LocalReplica {
             key: self.host.key.clone(),
             is_mounted: device.is_mounted,
             is_consistent: device.disk.is_consistent(),
+            is_deleted: self.saved.is_some() && Image(&self.paths).is_deleted(),
             allocated: Image(&self.paths).size(),
             used: if device.is_mounted {
                 mount::used_percent(&self.paths)
@@ -186,10 +185,10 @@ impl LocalReplica {
     async fn round(&mut self, reply: ExchangeReply) -> Result<bool> {
         let wanted = reply.assignment.as_ref().map(|one| one.replicas().0.id);
         if let Some(saved) = self.saved.filter(|saved| Some(saved.id) != wanted) {
-            demote(Drbd(saved.minor), &self.paths).await?;
-            take_down(&self.paths).await?;
+            take_down(Drbd(saved.minor), &self.paths).await?;
             self.paths.unlink()?;
             match reply.is_obsolete {
+                _ if !self.paths.files().exists() => {}
                 true => Image(&self.paths).retire(saved.was_active)?,
                 false => Image(&self.paths).set_aside()?,
             }
@@ -309,6 +308,7 @@ impl LocalReplica {
     }
 
     async fn attach(&mut self, drbd: Drbd) -> Result {
+        // The users of a failed disk must not wait for the next attempt.
         demote(drbd, &self.paths).await?;
         if self
             .attached
@@ -318,7 +318,7 @@ impl LocalReplica {
             return Err(self.problem.clone().unwrap_or(failed).into());
         }
         self.attached = Some(clock::now());
-        take_down(&self.paths).await?;
+        take_down(drbd, &self.paths).await?;
         let (disk, metadata) = Image(&self.paths).open().await?;
         drbd.attach(&disk, &metadata).await
     }

@@ -62,7 +62,7 @@ impl Upkeep {
     ) -> Result {
         let arguments = self.route(assignment).await?;
         // The owner refuses a peer that is smaller than its device.
-        if Image(paths).size() < assignment.pair.owner.report.size {
+        if !Image(paths).is_deleted() && Image(paths).size() < assignment.pair.owner.report.size {
             Image(paths).grow(assignment.pair.owner.report.size).await?;
         }
         drbd.connect(&arguments).await
@@ -73,7 +73,9 @@ impl Upkeep {
             mount::repair(drbd).await?;
         }
         (self.is_damaged, self.filled) = (false, 0);
-        mount::mount(drbd, paths).await
+        let mounted = mount::mount(drbd, paths).await;
+        self.is_damaged = mounted.is_err();
+        mounted
     }
 
     fn has_stalled(&mut self, drbd: Drbd, device: &Device) -> bool {

@@ -45,6 +45,12 @@ pub(crate) async fn print(client: &AgentClient, json: bool) -> Result<Losses, Fa
 
 fn volume(lost: &LostVolume, now: u64) -> String {
     let LostVolume { name, node, .. } = lost;
+    if let Some(replica) = &lost.replica {
+        return format!(
+            "Volume {name} was on {node}. Its replica on {replica} may lack the last writes.\n  \
+             To start from that replica: swarmer volume promote {name} {replica}"
+        );
+    }
     let Some(backup) = &lost.backup else {
         return format!(
             "Volume {name} was on {node}, and has no complete backup in the cluster.\n  \
@@ -121,12 +127,15 @@ mod tests {
                 before_deploy: false,
             }),
             is_checked: true,
+            replica: None,
         };
         assert!(volume(&lost, 0).ends_with("swarmer volume restore shop_db --backup 270d9145"));
         lost.is_checked = false;
         assert!(volume(&lost, 0).ends_with("swarmer volume restore shop_db"));
         lost.backup = None;
         assert!(volume(&lost, 0).contains("no complete backup"));
+        lost.replica = Some("s1".to_owned());
+        assert!(volume(&lost, 0).ends_with("swarmer volume promote shop_db s1"));
         assert!(text(&Losses::default(), 0).contains("may be incomplete"));
     }
 }

@@ -57,7 +57,7 @@ impl Work {
         };
         let (old, new) = (&first.from.name, &first.to.name);
         let what = format!("volume {} moved from {old} to {new}", self.names());
-        self.pull_images(first).await?;
+        self.pull_images(&mut first.to).await?;
         catch_up_for_move(&mut transfers, urgent).await?;
         self.before_change(None).await?;
         let previous = self.volumes.clone();
@@ -67,16 +67,7 @@ impl Work {
         };
 
         let stopped = clock::now();
-        self.stop_services(transfers.iter_mut().map(|one| &mut one.from).collect())
-            .await?;
-        for transfer in &mut transfers {
-            transfer.pass(false).await?;
-            // Fails if a container was just starting when the directory was taken away.
-            transfer
-                .from
-                .directory::<()>(DirectoryCommand::Hold)
-                .await?;
-        }
+        self.final_pass(&mut transfers).await?;
         self.install(&mut transfers).await?;
         let started = self.start_services().await;
         let away = duration::age(duration::millis(stopped.elapsed()));
@@ -114,6 +105,21 @@ impl Work {
         })
     }
 
+    /// Stops the services, copies what is left, and takes the old directories away from them.
+    pub(super) async fn final_pass(&mut self, transfers: &mut [Transfer]) -> Result {
+        self.stop_services(transfers.iter_mut().map(|one| &mut one.from).collect())
+            .await?;
+        for transfer in transfers {
+            transfer.pass(false).await?;
+            // Fails if a container was just starting when the directory was taken away.
+            transfer
+                .from
+                .directory::<()>(DirectoryCommand::Hold)
+                .await?;
+        }
+        Ok(())
+    }
+
     /// An urgent move takes any node, unless the volumes can stay where they are.
     async fn refuse_unfit_node(&mut self, to: NodeId, urgent: bool) -> Result {
         if (!urgent || self.owners_can_stay().await)
@@ -136,7 +142,7 @@ impl Work {
     }
 
     /// Records an event for the data that a forced move or an evacuation has left on the previous owner.
-    async fn report_left_behind(&self, previous: &BTreeMap<String, Volume>) {
+    pub(super) async fn report_left_behind(&self, previous: &BTreeMap<String, Volume>) {
         let was_owner = |node: &&Node| previous.values().any(|volume| volume.is_on(node.id));
         let is_owner = |node: &&Node| self.volumes.values().any(|volume| volume.is_on(node.id));
         let moves = |volume: &str| previous.contains_key(volume);
@@ -151,10 +157,10 @@ impl Work {
         }
     }
 
-    pub(super) async fn pull_images(&self, transfer: &mut Transfer) -> Result {
+    pub(super) async fn pull_images(&self, to: &mut Link) -> Result {
         for service in &self.services {
-            let order = ContainerCommand::Pull(self.next_image(service, transfer.to.node).await);
-            transfer.to.containers::<()>(order).await?;
+            let order = ContainerCommand::Pull(self.next_image(service, to.node).await);
+            to.containers::<()>(order).await?;
         }
         Ok(())
     }

@@ -13,7 +13,7 @@ use swarmer_runtime::task::{Chain, clock};
 
 use super::Work;
 use super::transfer::{Transfer, catch_up_for_move, check_space};
-use crate::volumes::commands::{ContainerCommand, CopierCommand, DirectoryCommand, VolumeCommand};
+use crate::volumes::commands::{CopierCommand, DirectoryCommand, VolumeCommand};
 use crate::volumes::error::{Result, VolumeError, refused};
 use crate::volumes::record;
 
@@ -22,6 +22,7 @@ const POLL: Duration = Duration::from_millis(200);
 const REACTS_WITHIN: Duration = Duration::from_secs(90);
 /// The limit for each 5 percent of a resync.
 const RESYNC_STEP_WITHIN: Duration = Duration::from_hours(2);
+
 impl Work {
     pub(super) async fn replicate(&mut self, candidates: &[NodeId], renew: bool) -> Result {
         let sizes = self.replica_sizes().await?;
@@ -113,8 +114,8 @@ impl Work {
         let blank = self.blank_replica(node);
         self.commit(|_, volume| {
             if let Some(pair) = volume.pair.as_mut().filter(|pair| pair.is_active) {
-                let is_needed =
-                    pair.standby.node != node || renew && pair.state != PairState::InSync;
+                let is_needed = pair.standby.node != node
+                    || renew && (pair.state != PairState::InSync || pair.has_lost_standby());
                 pair.replacement = is_needed.then(|| blank.clone());
             }
         })
@@ -262,16 +263,7 @@ impl Work {
     async fn copy_and_stop(&mut self, transfers: &mut [Transfer]) -> Result {
         catch_up_for_move(transfers, false).await?;
         self.before_change(None).await?;
-        self.stop_services(transfers.iter_mut().map(|one| &mut one.from).collect())
-            .await?;
-        for transfer in transfers {
-            transfer.pass(false).await?;
-            transfer
-                .from
-                .directory::<()>(DirectoryCommand::Hold)
-                .await?;
-        }
-        Ok(())
+        self.final_pass(transfers).await
     }
 
     /// Turns the replicas back into directories. With `is_temporary`, the volumes are replicated again later.
@@ -338,13 +330,8 @@ impl Work {
 
     async fn pull_on_standby(&mut self, standby: NodeId) -> Result {
         if let Some(name) = self.volumes.keys().next() {
-            let mut link = self.link(standby, name).await?;
-            for service in &self.services {
-                link.containers::<()>(ContainerCommand::Pull(
-                    self.next_image(service, standby).await,
-                ))
+            self.pull_images(&mut self.link(standby, name).await?)
                 .await?;
-            }
         }
         let images = Pair::images_of(self.services.iter());
         self.commit(|_, volume| {

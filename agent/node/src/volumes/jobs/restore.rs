@@ -42,7 +42,7 @@ impl Work {
                 .await?;
             let mut transfer = Transfer::begin(name, from, self.link(to, name).await?).await?;
             transfer.pass(false).await?;
-            self.pull_images(&mut transfer).await?;
+            self.pull_images(&mut transfer.to).await?;
             transfers.push(transfer);
         }
         let mut owners = self.reachable_owners().await?;

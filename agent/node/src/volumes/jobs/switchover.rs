@@ -46,7 +46,7 @@ impl Work {
             .first()
             .map(|one| one.name.clone())
             .unwrap_or_default();
-        let running = self.running_services().await?;
+        let (running, previous) = (self.running_services().await?, self.volumes.clone());
         let stopped = clock::now();
         self.stop_services(owners.iter_mut().collect()).await?;
         for owner in &mut owners {
@@ -69,6 +69,7 @@ impl Work {
         let what = format!("volume {} moved from {old} to {new}", self.names());
         self.record_event(what, format!("its services were stopped for {away}"))
             .await;
+        self.report_left_behind(&previous).await;
         self.end_forced_move().await;
         let Some(node) = self.nodes.iter().find(|node| node.id == to && !urgent) else {
             return Ok(());

@@ -2,6 +2,7 @@
 
 use swarmer_core::model::{ClusterStatus, Impact, MemberSummary, facts, is_alive, list};
 
+use crate::health::promotion_cost;
 use crate::spec::swarm::EngineRole;
 use crate::volumes::{local, pinned};
 
@@ -83,17 +84,21 @@ fn without_images(status: &ClusterStatus, server: &MemberSummary) -> Option<Cost
     })
 }
 
-/// What becomes of the volumes that are pinned to the node.
+/// What becomes of the volumes that are pinned to the node, or have their standby there.
 fn without_owner(status: &ClusterStatus, node: &MemberSummary, how: Removal) -> Vec<Cost> {
-    let here = pinned(status)
-        .into_iter()
-        .filter(|volume| volume.node == Some(node.id));
-    let texts = here.map(|volume| {
-        let (name, node, loss) = (&volume.name, &node.name, volume.loss(status.time));
-        match how {
+    let texts = pinned(status).into_iter().filter_map(|volume| {
+        let (name, loss) = (&volume.name, volume.loss(status.time));
+        let (is_owner, node) = (volume.node == Some(node.id), &node.name);
+        let replication = volume.replication.clone().unwrap_or_default();
+        let standby = &replication.standby;
+        Some(match how {
+            _ if standby == node => format!("Volume {name} has its standby on {node}, and cannot fail over until another node is in sync."),
+            _ if !is_owner => return None,
+            _ if replication.enabled && replication.risk.is_none() => format!("Volume {name} continues on its standby {standby}, and cannot fail over until another node is in sync."),
             Removal::Leaves => format!("Volume {name} moves to another node first. Keep {node} running until it has left the cluster; otherwise only the volume's backups remain. {loss}"),
+            Removal::IsRemoved if replication.usable.contains(standby) => format!("Volume {name} stays down until you run `swarmer volume promote {name} {standby}`. {}", promotion_cost(&volume, &replication, standby, status.time)),
             Removal::IsRemoved => format!("Volume {name} is lost with {node}. {loss}"),
-        }
+        })
     });
     texts.map(Cost::small).collect()
 }

@@ -187,3 +187,52 @@ fn volumes_whose_data_is_only_there_are_named() {
         "{found:?}"
     );
 }
+
+#[test]
+fn a_replicated_volume_is_lost_only_if_its_standby_is_incomplete() {
+    use crate::volumes::replication::{Pair, PairState, Replica};
+    use crate::volumes::{Owner, Volume, Volumes};
+    let mut status = cluster("s1+ s2+ s3+ w1 w2");
+    let [owner, standby] = [3, 4].map(|at| {
+        let member = &mut status.members[at];
+        member.id = swarmer_core::model::NodeId::from(at as u64);
+        Replica::blank(member.id, &member.name, at as u64)
+    });
+    let mut pair = Pair {
+        owner,
+        standby,
+        is_active: true,
+        state: PairState::InSync,
+        ..Pair::default()
+    };
+    let mut cost = |pair: &Pair, node: &str| {
+        let volume = Volume {
+            owner: Some(Owner {
+                node: pair.owner.node,
+                name: "w1".to_owned(),
+                mark: 1,
+            }),
+            replicate: true,
+            pair: Some(pair.clone()),
+            ..Volume::default()
+        };
+        let volumes = Volumes {
+            volumes: [("db".to_owned(), volume)].into(),
+        };
+        status.members[0]
+            .report
+            .insert(facts::VOLUMES_PINNED.to_owned(), volumes.to_fact());
+        impact(&status, node, &[], Removal::IsRemoved)
+            .costs
+            .join(" ")
+    };
+    assert!(cost(&pair, "w1").contains("continues on its standby w2"));
+    assert!(cost(&pair, "w2").contains("has its standby on w2"));
+    pair.state = PairState::Alone;
+    assert!(cost(&pair, "w1").contains("is lost with w1"));
+    (
+        pair.standby.complete_until,
+        pair.standby.report.is_consistent,
+    ) = (Some(0), true);
+    assert!(cost(&pair, "w1").contains("swarmer volume promote db w2"));
+}

@@ -119,6 +119,7 @@ impl Arbiter<'_> {
                 own.report.is_consistent,
                 own.report.allocated,
             ) = (false, false, 0);
+            own.report.is_deleted = false;
         }
         let ReplicaReport { size, used, .. } = pair.owner.report;
         pair.size = pair.size.max(grown_size(size.min(pair.size), used));
@@ -282,7 +283,7 @@ fn is_allowed(request: PairRequest, assignment: &Assignment) -> bool {
 
 impl Pair {
     /// Whether one of the two replicas has a complete file system, which may be outdated.
-    pub(super) fn is_usable(&self, replica: &Replica) -> bool {
+    pub(crate) fn is_usable(&self, replica: &Replica) -> bool {
         let was_complete = replica.id == self.owner.id
             || self.state == PairState::InSync
             || replica.complete_until.is_some();

@@ -82,6 +82,8 @@ pub struct ReplicaReport {
     pub is_mounted: bool,
     /// The replica is neither blank nor in the middle of a resync.
     pub is_consistent: bool,
+    /// Somebody has deleted the replica's files, so it works only until the node reboots.
+    pub is_deleted: bool,
     /// The size of the replica's file, in bytes.
     pub allocated: u64,
     /// The size of the device that the file system fills, in bytes.
@@ -126,6 +128,12 @@ impl Pair {
     pub fn is_handed_over(&self, now: u64) -> bool {
         self.handover
             .is_some_and(|end| end > now && end - now <= 2 * HANDOVER)
+    }
+
+    /// Whether the standby has to start again from a blank replica, although it may be in sync.
+    #[must_use]
+    pub fn has_lost_standby(&self) -> bool {
+        self.standby.report.is_deleted && !self.owner.report.is_deleted
     }
 
     /// Asks the standby to take over, if it is in sync.

@@ -51,6 +51,19 @@ impl Pair {
         }
     }
 
+    /// A replica without its files still allows a failover, but does not survive a reboot.
+    fn deletion(&self, volume: &str) -> Option<String> {
+        match [&self.owner, &self.standby].map(|one| one.report.is_deleted.then_some(&one.name)) {
+            [Some(_), Some(_)] => Some(format!(
+                "the files of both replicas were deleted: run `swarmer volume replicate {volume} --off` before either node reboots"
+            )),
+            [Some(node), None] | [None, Some(node)] => {
+                Some(format!("the files of the replica on {node} were deleted"))
+            }
+            [None, None] => None,
+        }
+    }
+
     #[must_use]
     pub fn problems(&self) -> Vec<String> {
         let replicas = [&self.owner, &self.standby].into_iter();
@@ -138,6 +151,7 @@ impl Volumes {
                 .into_iter()
                 .filter(|one| pair.is_usable(one));
             found.usable = usable.map(|one| one.name.clone()).collect();
+            found.risk = pair.deletion(name).or(found.risk);
             found.standby.clone_from(&pair.standby.name);
             (found.size, found.used_percent) = (pair.owner.report.size, pair.owner.report.used);
             (found.resync_percent, found.problems) = (pair.owner.report.resync, pair.problems());

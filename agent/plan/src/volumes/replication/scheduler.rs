@@ -115,6 +115,7 @@ fn needs_standby(view: &VolumesInput<'_>, pair: &Pair) -> bool {
     let has_lasted = |since: u64| view.now.abs_diff(since) >= STANDBY_REPLACED_AFTER;
     let is_stuck = pair.state != PairState::InSync && pair.owner.report.resync.is_none();
     node.holdings.as_ref().is_some_and(|all| all.leaving)
+        || pair.has_lost_standby() && pair.owner.report.is_mounted
         || is_stuck && has_lasted(pair.progressed)
         || pair.obstacle.is_some() && has_lasted(unix_millis(&node.swarm["UpdatedAt"]))
 }
@@ -166,7 +167,7 @@ fn candidates(view: &VolumesInput<'_>, group: &Group, owner: &Node) -> Result<Ve
 }
 
 /// Records what only the Swarm's leader knows: whether the services can run on the standby, and whether the owner's
-/// engine is down. DRBD stays connected to an owner that has lost only the cluster or its engine.
+/// engine is down. DRBD stays connected to an owner that has lost only the cluster, its engine or its files.
 pub fn review_pairs(view: &VolumesInput<'_>, all: &mut Volumes) {
     for (name, _) in view
         .volumes
@@ -190,6 +191,7 @@ pub fn review_pairs(view: &VolumesInput<'_>, all: &mut Volumes) {
         let is_down =
             |node: &Node| node.swarm["Status"]["State"] == "down" && node.holdings.is_none();
         let is_needed = (view.node(pair.owner.node).is_some_and(is_down)
+            || pair.owner.report.is_deleted && !pair.standby.report.is_deleted
             || meeting_place == Some(standby.id))
             && standby.takes_tasks();
         if is_needed && all.risk(name).is_none() {

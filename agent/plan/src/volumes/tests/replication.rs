@@ -86,3 +86,23 @@ fn v1_a_replica_that_is_not_mounted_is_never_replaced_by_a_directory() {
     (world.volume.request, world.nodes[1].holdings) = (None, None);
     world.says("the volume's node w1 is unreachable");
 }
+
+#[test]
+fn a_standby_whose_files_were_deleted_is_replaced_while_the_owner_has_its_own() {
+    let mut world = World::replicated();
+    world.pair().owner.report.is_mounted = true;
+    world.pair().standby.report.is_deleted = true;
+    world.replicates_to(&[S1, W2], true);
+    world.pair().owner.report.is_deleted = true;
+    assert_eq!(world.next(), Next::Nothing);
+}
+
+#[test]
+fn a_request_waits_while_a_new_swarm_leader_has_not_heard_from_a_node() {
+    let mut world = World::replicated();
+    world.volume.request = Some(VolumeRequest::Move(W2));
+    world.nodes[2].swarm["Status"]["State"] = "unknown".into();
+    assert_eq!(world.next(), Next::Nothing);
+    world.nodes[2].swarm["Status"]["State"] = "down".into();
+    world.says("w2 does not accept new tasks");
+}
