@@ -98,6 +98,7 @@ pub fn wait_for_swarm(guests: &[Guest]) -> Result<()> {
 
 impl Guest {
     /// Starts the services of a node that has booted. The agent and the replication service restart when they end.
+    /// The agent does not start while the file `/run/agent-waits` exists.
     pub fn start_services(&self) -> Result<()> {
         let swarmer = binary::swarmer()?.display().to_string();
         // The proxy dies with its parent, so a shell waits for it. On a busy host, the engine may give up waiting
@@ -108,7 +109,7 @@ impl Guest {
             install -D {HANDLER} /usr/lib/swarmer/drbd-handler
             {WITHOUT_WIREGUARD}
             exec >/dev/null 2>&1
-            sh -c 'while :; do swarmer agent; sleep 1; done' >/run/agent.log 2>&1 &
+            sh -c 'while :; do [ -e /run/agent-waits ] || swarmer agent; sleep 1; done' >/run/agent.log 2>&1 &
             sh -c '{REPLICATION}' >/run/replication.log 2>&1 &
             (sh -c '{PROXY}' {swarmer} & wait) >/run/proxy.log 2>&1 &
             sh -c 'while :; do dockerd; sleep 2; done' >/run/docker.log 2>&1 &"

@@ -19,6 +19,7 @@ use swarmer_launcher::services::BUSYBOX;
 use crate::docker::volumes::postgres::{self, DATABASE};
 
 pub(crate) const WITHIN: Duration = Duration::from_secs(300);
+pub(crate) const FILES: &str = "/var/lib/docker/swarmer-volumes/shop_db";
 /// Writes 20 rows a second to the host `$1`, and logs the acknowledged ones. A frozen database keeps its client.
 const WRITER: &str = r#"
 while :; do
@@ -74,19 +75,8 @@ impl Site {
         let (lab, token) = (Arc::new(Lab::new()?), new_token()?);
         let guests = uml::start_cluster(&lab, 3, workers, &token)?;
         let operator = Operator::log_in(&lab, &guests[0], &token)?;
-        let tar = operator.machine().folder().join("tar");
-        let script = format!("{BUSYBOX}\ntar -C $root -cf \"$0\" .");
-        process::run(
-            operator
-                .machine()
-                .command("sh")
-                .args(["-ec", &script])
-                .arg(&tar),
-        )?;
         let mut writers = Vec::new();
         for guest in &guests {
-            let query = "fromSrc=-&repo=busybox&tag=test";
-            guest.sh(&format!("curl -fsS --unix-socket /run/docker.sock --data-binary @{} -H content-type:application/x-tar 'http://docker/images/create?{query}'", tar.display()))?;
             let mut shell = lab.command("sh");
             shell
                 .args(["-c", WRITER])
@@ -98,14 +88,32 @@ impl Site {
                 &operator.project().join("writers.log"),
             )?);
         }
-        Ok(Some(Self {
+        let site = Self {
             writers,
             guests,
             operator,
             lab,
-        }))
+        };
+        site.import_image()?;
+        Ok(Some(site))
     }
 
+    /// Gives every engine the image `busybox:test`.
+    pub(crate) fn import_image(&self) -> Result<()> {
+        let machine = self.operator.machine();
+        let tar = machine.folder().join("tar");
+        let script = format!("{BUSYBOX}\ntar -C $root -cf \"$0\" .");
+        process::run(machine.command("sh").args(["-ec", &script]).arg(&tar))?;
+        let query = "fromSrc=-&repo=busybox&tag=test";
+        for guest in &self.guests {
+            let import = format!(
+                "curl -fsS --unix-socket /run/docker.sock --data-binary @{} -H content-type:application/x-tar 'http://docker/images/create?{query}'",
+                tar.display()
+            );
+            wait::until("the engine has the image", WITHIN, || guest.sh(&import))?;
+        }
+        Ok(())
+    }
     /// Runs the test, and prints the nodes' state if it fails.
     pub(crate) fn run(mut self, test: impl FnOnce(&mut Self) -> Result<()>) -> Result<()> {
         let result = self
@@ -138,7 +146,7 @@ impl Site {
         self.operator.run("deploy shop.yml").map(drop)
     }
 
-    fn create_table(&self) -> Result<()> {
+    pub(crate) fn create_table(&self) -> Result<()> {
         self.sql("create extension if not exists amcheck; create table if not exists rows (id uuid primary key default gen_random_uuid())")?;
         self.has_all_rows()
     }
@@ -247,6 +255,32 @@ impl Site {
             name(&volume["home"]),
             name(&volume["replication"]["standby"]),
         ))
+    }
+
+    /// Waits until the replicas are in sync, and returns the name of a node that has none.
+    pub(crate) fn third(&self) -> Result<String> {
+        let (owner, standby) = self.in_sync()?;
+        let mut names = self.guests.iter().map(Guest::name);
+        Ok(names
+            .find(|name| *name != owner && *name != standby)
+            .unwrap()
+            .to_owned())
+    }
+
+    /// Waits until `swarmer status` prints this text.
+    pub(crate) fn reports(&self, text: &str) -> Result<()> {
+        wait::until(&format!("status reports {text:?}"), WITHIN, || {
+            wait::briefly(Duration::from_secs(2));
+            let status = process::printed(&process::output(&mut self.operator.command("status")?)?);
+            ensure!(
+                Vec::from_iter(status.split_whitespace())
+                    .join(" ")
+                    .contains(text),
+                "{status}"
+            );
+            eprintln!("{status}");
+            Ok(())
+        })
     }
 
     pub(crate) fn guest(&self, name: &str) -> &Guest {

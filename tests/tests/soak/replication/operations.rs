@@ -9,9 +9,7 @@ use harness::process::{self, Process};
 use harness::wait;
 use serde_json::json;
 
-use crate::docker::replication::site::{Site, WITHIN};
-
-const FILES: &str = "/var/lib/docker/swarmer-volumes/shop_db";
+use crate::docker::replication::site::{FILES, Site, WITHIN};
 
 fn refused(site: &Site, line: &str, reason: &str) -> Result<()> {
     let result = site.operator.run(line);
@@ -22,14 +20,6 @@ fn refused(site: &Site, line: &str, reason: &str) -> Result<()> {
         "{line}: {result:?}"
     );
     Ok(())
-}
-
-fn third(site: &Site) -> Result<String> {
-    let (owner, standby) = site.in_sync()?;
-    let mut names = site.guests.iter().map(|guest| guest.name().to_owned());
-    Ok(names
-        .find(|name| *name != owner && *name != standby)
-        .unwrap())
 }
 
 /// Kills all agents and replication services while the command's job has stopped the database.
@@ -118,7 +108,7 @@ fn use_and_move(site: &Site, phases: &Phases) -> Result<()> {
     site.operator
         .run(&format!("volume move shop_db {standby}"))?;
     ensure!(site.heals()? == (standby.clone(), owner));
-    let third = third(site)?;
+    let third = site.third()?;
     site.operator.run(&format!("volume move shop_db {third}"))?;
     ensure!(site.heals()? == (third.clone(), standby));
 
@@ -216,7 +206,7 @@ fn promote(site: &mut Site, phases: &Phases) -> Result<()> {
 
 fn recover(site: &mut Site, phases: &Phases) -> Result<()> {
     phases.phase("the standby and the quorum are lost, and the cluster is recovered");
-    let ((owner, standby), third) = (site.in_sync()?, third(site)?);
+    let ((owner, standby), third) = (site.in_sync()?, site.third()?);
     site.power_off(&third)?;
     site.power_off(&standby)?;
     wait::until("the volume freezes", WITHIN, || {
