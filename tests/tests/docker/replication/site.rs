@@ -20,6 +20,9 @@ use crate::docker::volumes::postgres::{self, DATABASE};
 
 pub(crate) const WITHIN: Duration = Duration::from_secs(300);
 pub(crate) const FILES: &str = "/var/lib/docker/swarmer-volumes/shop_db";
+/// Runs a script in the background. A shell's `&` would keep the harness's connection open.
+pub(crate) const DETACHED: &str =
+    "start-stop-daemon --start --background --pidfile /run/none --startas /bin/sh -- -c";
 /// Writes 20 rows a second to the host `$1`, and logs the acknowledged ones. A frozen database keeps its client.
 const WRITER: &str = r#"
 while :; do
@@ -94,26 +97,26 @@ impl Site {
             operator,
             lab,
         };
-        site.import_image()?;
+        site.guests
+            .iter()
+            .try_for_each(|guest| site.import_image(guest))?;
         Ok(Some(site))
     }
 
-    /// Gives every engine the image `busybox:test`.
-    pub(crate) fn import_image(&self) -> Result<()> {
+    /// Gives the engine the image `busybox:test`.
+    pub(crate) fn import_image(&self, guest: &Guest) -> Result<()> {
         let machine = self.operator.machine();
         let tar = machine.folder().join("tar");
         let script = format!("{BUSYBOX}\ntar -C $root -cf \"$0\" .");
         process::run(machine.command("sh").args(["-ec", &script]).arg(&tar))?;
         let query = "fromSrc=-&repo=busybox&tag=test";
-        for guest in &self.guests {
-            let import = format!(
-                "curl -fsS --unix-socket /run/docker.sock --data-binary @{} -H content-type:application/x-tar 'http://docker/images/create?{query}'",
-                tar.display()
-            );
-            wait::until("the engine has the image", WITHIN, || guest.sh(&import))?;
-        }
-        Ok(())
+        let import = format!(
+            "curl -fsS --unix-socket /run/docker.sock --data-binary @{} -H content-type:application/x-tar 'http://docker/images/create?{query}'",
+            tar.display()
+        );
+        wait::until("the engine has the image", WITHIN, || guest.sh(&import)).map(drop)
     }
+
     /// Runs the test, and prints the nodes' state if it fails.
     pub(crate) fn run(mut self, test: impl FnOnce(&mut Self) -> Result<()>) -> Result<()> {
         let result = self

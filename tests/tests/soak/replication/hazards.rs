@@ -4,10 +4,9 @@ use anyhow::{Result, ensure};
 use harness::phases::Phases;
 use harness::wait;
 
-use crate::docker::replication::site::{FILES, Site, WITHIN};
+use crate::docker::replication::site::{DETACHED, FILES, Site, WITHIN};
 
 const DATA: &str = "/var/lib/docker/volumes/shop_db/_data/";
-const BACKGROUND: &str = ">/dev/null 2>&1 3>&- 4>&- 8>&- &";
 
 fn on_owner(site: &Site, script: &str) -> Result<String> {
     site.guest(&site.owner()?).sh(script)
@@ -55,7 +54,7 @@ fn other_users(site: &Site, phases: &Phases) -> Result<()> {
     phases.phase("node_exporter#602 and deckhouse#1174: a monitor mounts /, and a program has the device open");
     site.guest(&owner).sh(&format!(
         "docker run -d --name monitor --network host -v /:/host:ro busybox:test sleep 9999
-        sleep 9998 </dev/drbd0 {BACKGROUND}"
+        {DETACHED} 'exec sleep 9998 </dev/drbd0'"
     ))?;
     switch_over(site)?;
     ensure!(root()? == before);

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use harness::phases::Phases;
-use harness::process::{self, Process};
+use harness::process::Process;
 use harness::{binary, wait};
 
 use crate::docker::recovery::all_lost::site::S3;
@@ -89,9 +89,9 @@ fn restore(site: &mut Site, phases: &Phases) -> Result<()> {
     let first = &site.guests[0];
     first.sh("touch /run/agent-waits")?;
     first.start_services()?;
+    site.import_image(first)?;
     let report = first.sh(&format!(
-        "until docker info >/dev/null 2>&1; do sleep 1; done
-        {CREDENTIALS} SWARMER_RECOVERY_KEY={}
+        "{CREDENTIALS} SWARMER_RECOVERY_KEY={}
         swarmer restore {REPOSITORY} --yes 2>&1 | while read -r line; do
             echo \"$line\"
             case $line in *'Start the agent now'*) rm /run/agent-waits ;; esac
@@ -99,22 +99,15 @@ fn restore(site: &mut Site, phases: &Phases) -> Result<()> {
         key.lines().next().unwrap_or_default()
     ))?;
     eprintln!("{report}");
-    let token = report
-        .split_whitespace()
-        .find(|word| word.starts_with("swarmer-server-"))
-        .context("no token")?;
-    for guest in &site.guests[1..] {
-        guest.sh(&format!(
-            "sed -i 's/^token:.*/token: {token}/' /etc/swarmer/swarmer.yaml"
-        ))?;
+    // The restored Swarm knows the first server under the address of the one that made the backup.
+    let mut others = Vec::from_iter(&site.guests[1..]);
+    others.sort_by_key(|guest| report.contains(&format!("the address {} until", guest.address())));
+    for guest in others {
         guest.start_services()?;
+        site.import_image(guest)?;
+        let is_ready = format!("sleep 2; docker node ls | grep '{} .*Ready'", guest.name());
+        wait::until("the server is in the Swarm", WITHIN, || first.sh(&is_ready))?;
     }
-    let mut login = site
-        .operator
-        .command(&format!("login {}", first.address()))?;
-    process::run(login.env("SWARMER_TOKEN", token))?;
-    site.import_image()?;
-    site.deploy(|_| {})?;
     site.pause_writers(false)?;
     site.heals()?;
     let aside = format!("sleep 1; ls {FILES}/aside-replica-*/disk.img");

@@ -67,7 +67,13 @@ fn the_cost_of_replication_and_the_time_of_a_failover() -> Result<()> {
         site.operator.run("stack rm plain --yes")?;
 
         for round in 0..3 {
-            let (owner, _) = site.heals()?;
+            let (mut owner, _) = site.heals()?;
+            // The loss of the Swarm's leader delays every failover, so one round measures that.
+            let nodes = site.guest(&owner).sh("docker node ls --format '{{.Hostname}} {{.ManagerStatus}}'")?;
+            if let Some(leader) = nodes.lines().find_map(|line| line.strip_suffix(" Leader")).filter(|leader| round == 2 && *leader != owner) {
+                site.operator.run(&format!("volume move shop_db {leader}"))?;
+                (owner, _) = site.heals()?;
+            }
             let web = format!("web{round}");
             site.guest(&owner).sh(&format!(
                 "docker service create -q --no-resolve-image --name {web} --network host --constraint node.hostname=={owner} busybox:test sleep 1000000

@@ -9,7 +9,7 @@ use harness::process::{self, Process};
 use harness::wait;
 use serde_json::json;
 
-use crate::docker::replication::site::{FILES, Site, WITHIN};
+use crate::docker::replication::site::{DETACHED, FILES, Site, WITHIN};
 
 fn refused(site: &Site, line: &str, reason: &str) -> Result<()> {
     let result = site.operator.run(line);
@@ -138,7 +138,7 @@ fn repair(site: &Site, phases: &Phases) -> Result<()> {
 
     phases.phase("f5: a writer on the host is killed when its node loses the volume");
     site.guest(&owner).sh(&format!(
-        "sleep 9999 >{FILES}/mounted/data/log 2>&1 3>&- 4>&- 8>&- &"
+        "{DETACHED} 'exec sleep 9999 >{FILES}/mounted/data/log'; sleep 2; pgrep -xf 'sleep 9999'"
     ))?;
     site.operator
         .run(&format!("volume move shop_db {standby}"))?;
