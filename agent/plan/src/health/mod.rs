@@ -34,7 +34,6 @@ pub use causes::by_cause;
 pub use exits::{ExitKind, FailedService};
 pub use lost_volumes::{Applications, explain_lost_volumes};
 pub use offsite::backups_line;
-pub use replication::promotion_cost;
 pub use routes::failing_routes;
 
 /// All findings, the worst first; none if the cluster is healthy. A finding that is only a consequence of

@@ -1,11 +1,11 @@
 //! Findings about replicated volumes that would not survive their node, or that cannot grow.
 
-use swarmer_core::model::{ClusterStatus, Finding, duration, is_alive};
+use swarmer_core::model::{ClusterStatus, Finding, is_alive};
 
 use super::{is_unreachable, servers};
 use crate::codes;
 use crate::volumes::Summary;
-use crate::volumes::replication::Replication;
+use crate::volumes::replication::promotion_cost;
 
 /// A replica grows when it is 70% full, so one that is this full has failed to.
 const FILLING: u8 = 85;
@@ -82,22 +82,4 @@ pub(super) fn promotion(status: &ClusterStatus, volume: &Summary) -> Option<Stri
         "To start from the replica on {node} instead of waiting, run `swarmer volume promote {} {node}`. {cost}",
         volume.name
     ))
-}
-
-/// A sentence that says what is lost if the replica on `node` becomes the owner.
-#[must_use]
-pub fn promotion_cost(volume: &Summary, replication: &Replication, node: &str, now: u64) -> String {
-    let (owner, standby) = (&volume.owner, &replication.standby);
-    match replication.complete_until {
-        _ if node.eq_ignore_ascii_case(owner) => {
-            format!(
-                "If the disk of {owner} had failed, the writes that reached only {standby} are lost."
-            )
-        }
-        Some(time) => format!(
-            "The writes that reached only {owner} are lost: the replicas were last known to be in sync {}.",
-            duration::ago(now.saturating_sub(time))
-        ),
-        None => format!("Any writes that reached only {owner} are lost."),
-    }
 }

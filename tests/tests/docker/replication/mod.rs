@@ -4,7 +4,7 @@ pub(crate) mod site;
 
 use anyhow::{Result, ensure};
 use harness::phases::Phases;
-use site::Site;
+use site::{DETACHED, FILES, Site};
 
 #[test]
 fn f1_f5_a_database_survives_its_node_and_loses_no_write() -> Result<()> {
@@ -34,12 +34,17 @@ fn f1_f5_a_database_survives_its_node_and_loses_no_write() -> Result<()> {
         site.has_all_rows()?;
         phases.phase("the owner is cut off, and its clients still reach it");
         let (owner, standby) = site.in_sync()?;
+        let host_writer = "pgrep -xf 'sleep 9999'";
+        site.guest(&owner).sh(&format!(
+            "{DETACHED} 'exec sleep 9999 >{FILES}/mounted/data/log'; until {host_writer}; do sleep 1; done"
+        ))?;
         site.cut_off(&owner)?;
         site.fails_over_from(&owner)?;
 
         phases.phase("the former owner returns as the standby");
         site.lab.heal_all()?;
-        ensure!(site.heals()? == (standby.clone(), owner));
+        ensure!(site.heals()? == (standby.clone(), owner.clone()));
+        site.guest(&owner).sh(&format!("! {host_writer}"))?;
 
         phases.phase("the new owner loses its power");
         site.power_off(&standby)?;

@@ -9,7 +9,7 @@ use harness::process::{self, Process};
 use harness::wait;
 use serde_json::json;
 
-use crate::docker::replication::site::{DETACHED, FILES, Site, WITHIN};
+use crate::docker::replication::site::{FILES, Site, WITHIN};
 
 fn refused(site: &Site, line: &str, reason: &str) -> Result<()> {
     let result = site.operator.run(line);
@@ -136,14 +136,9 @@ fn repair(site: &Site, phases: &Phases) -> Result<()> {
     })?;
     site.heals()?;
 
-    phases.phase("f5: a writer on the host is killed when its node loses the volume");
-    site.guest(&owner).sh(&format!(
-        "{DETACHED} 'exec sleep 9999 >{FILES}/mounted/data/log'; sleep 2; pgrep -xf 'sleep 9999'"
-    ))?;
     site.operator
         .run(&format!("volume move shop_db {standby}"))?;
     site.heals()?;
-    site.guest(&owner).sh("! pgrep -xf 'sleep 9999'")?;
 
     phases.phase("an owner whose packages are gone gives way, and status names the fix");
     site.guest(&standby).sh("mv /usr/sbin/wg /run/wg; rm -f /usr/bin/wg; mv /var/lib/swarmer/replication/wanted /run/wanted

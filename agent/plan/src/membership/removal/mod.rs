@@ -2,8 +2,8 @@
 
 use swarmer_core::model::{ClusterStatus, Impact, MemberSummary, facts, is_alive, list};
 
-use crate::health::promotion_cost;
 use crate::spec::swarm::EngineRole;
+use crate::volumes::replication::promotion_cost;
 use crate::volumes::{local, pinned};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

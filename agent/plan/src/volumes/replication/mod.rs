@@ -22,7 +22,7 @@ pub use messages::{
     Assignment, Exchange, ExchangeReply, HostCheck, PairRequest, ReplicaRequest, SavedReplica,
 };
 pub use pair::{LARGEST, Pair, PairState, Replica, ReplicaReport, grown_size, initial_size};
-pub use protection::{Replication, unprotected};
+pub use protection::{Replication, promotion_cost, unprotected};
 pub use scheduler::review_pairs;
 pub(super) use scheduler::{maintenance, requested, unavailable};
 pub use steps::{ReplicaStep, next_step};

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
+use swarmer_core::model::duration;
 
 use super::pair::{Pair, PairState};
 use crate::volumes::records::{Failure, Volume, VolumeJobKind, VolumeRequest, Volumes};
@@ -180,4 +181,22 @@ pub fn unprotected(volumes: Vec<Summary>) -> Vec<String> {
         ))
     };
     volumes.into_iter().filter_map(describe).collect()
+}
+
+/// A sentence that says what is lost if the replica on `node` becomes the owner.
+#[must_use]
+pub fn promotion_cost(volume: &Summary, replication: &Replication, node: &str, now: u64) -> String {
+    let (owner, standby) = (&volume.owner, &replication.standby);
+    match replication.complete_until {
+        _ if node.eq_ignore_ascii_case(owner) => {
+            format!(
+                "If the disk of {owner} had failed, the writes that reached only {standby} are lost."
+            )
+        }
+        Some(time) => format!(
+            "The writes that reached only {owner} are lost: the replicas were last known to be in sync {}.",
+            duration::ago(now.saturating_sub(time))
+        ),
+        None => format!("Any writes that reached only {owner} are lost."),
+    }
 }

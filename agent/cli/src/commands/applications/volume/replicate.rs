@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use swarmer_core::model::size;
-use swarmer_plan::health::promotion_cost;
+use swarmer_plan::volumes::replication::promotion_cost;
 use swarmer_plan::volumes::replication::{FIRST_VERSION, initial_size};
 use swarmer_plan::volumes::{Summary, backup_group};
 use swarmer_runtime::http_client::{AgentClient, Request, escape};
