@@ -30,7 +30,7 @@ END
 echo "$2" >page
 "#;
 
-/// Deploys two versions of a project. `image` is busybox in the cluster's
+/// Deploys two versions of a project, replicates its volume, and removes it. `image` is busybox in the cluster's
 /// registry, and `machines` are the nodes' names and addresses.
 pub fn check_up(project: &Project, machines: [(&str, &str); 3], image: &str) -> Result<()> {
     lab::link_docker_plugins(&project.home())?;
@@ -44,7 +44,9 @@ pub fn check_up(project: &Project, machines: [(&str, &str); 3], image: &str) -> 
             serves(project, address, served)?;
         }
     }
-    Ok(())
+    super::replication::check(project, machines)?;
+    let down = ["down", "--name", "shop", "--volumes", "--yes"];
+    project.swarmer(&down).map(drop)
 }
 
 fn serves(project: &Project, address: &str, page: &str) -> Result<()> {

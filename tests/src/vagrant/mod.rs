@@ -16,7 +16,6 @@ pub use compose::check_up;
 pub use encryption::check_encryption;
 pub use libvirt::Libvirt;
 pub use project::{Project, Ran};
-pub use replication::{check_failover, check_replacement};
 pub use timeline::{Moments, Timeline};
 
 use std::path::PathBuf;

@@ -34,7 +34,7 @@ fn owner_in_sync(project: &Project) -> Result<String> {
 }
 
 /// Restarts the volume's node in both ways. The other nodes must serve what was written just before.
-pub fn check_failover(project: &Project, machines: [(&str, &str); 3]) -> Result<()> {
+pub(super) fn check(project: &Project, machines: [(&str, &str); 3]) -> Result<()> {
     eprint!(
         "{}",
         project.swarmer(&["volume", "replicate", "shop_data", "--yes"])?
@@ -81,28 +81,4 @@ pub fn check_failover(project: &Project, machines: [(&str, &str); 3]) -> Result<
         }
     }
     Ok(())
-}
-
-/// Gives the volume to the machine that `replace` destroys. Afterwards the volume must have its data and two replicas.
-pub fn check_replacement(
-    project: &Project,
-    (name, address): (&str, &str),
-    replace: impl FnOnce() -> Result<()>,
-) -> Result<()> {
-    if owner_in_sync(project)? != name {
-        project.swarmer(&["volume", "move", "shop_data", name])?;
-    }
-    owner_in_sync(project)?;
-    project.run(
-        address,
-        &format!("echo a replacement >>{PAGE} && sync {PAGE}"),
-    )?;
-    replace()?;
-    ensure!(owner_in_sync(project)? != name);
-    let page = wait::until("the new machine serves the shop", WITHIN, || {
-        project.https(HOST, address)
-    })?;
-    ensure!(page.contains("a replacement"), "{page}");
-    let down = ["down", "--name", "shop", "--volumes", "--yes"];
-    project.swarmer(&down).map(drop)
 }

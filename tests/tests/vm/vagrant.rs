@@ -276,12 +276,12 @@ fn after_up(
     wait_ingress(project)?;
     phases.phase("one label gives it a name outside, with HTTPS");
     over_https(project)?;
-    phases.phase("swarmer up builds and serves a project, and its volume outlives an update");
+    phases.phase(
+        "swarmer up builds and serves a project, and its volume outlives an update and its node",
+    );
     vagrant::check_up(project, MACHINES, IMAGE)?;
-    phases.phase("the volume is replicated, and survives a power cut and a reboot of its node");
-    vagrant::check_failover(project, MACHINES)?;
     phases.phase("one node is destroyed and made anew: what was written stays, a new member votes");
-    vagrant::check_replacement(project, MACHINES[0], || replace(project, settings))?;
+    replace(project, settings)?;
     phases.phase("the service is reached through the new node too");
     wait_ingress(project)
 }

@@ -1,4 +1,4 @@
-//! A replicated volume through a rolling upgrade, the long absence of its standby, and a restore of the cluster.
+//! A replicated volume through a rolling upgrade, the loss of either node for good, and a restore of the cluster.
 
 use std::fs;
 use std::time::Duration;
@@ -58,6 +58,24 @@ fn lose_standby(site: &mut Site, phases: &Phases) -> Result<()> {
         volume["replication"]["standby"] == third
     })?;
     site.power_on(&standby)?;
+    site.heals().map(drop)
+}
+
+fn replace_owner(site: &mut Site, phases: &Phases) -> Result<()> {
+    phases.phase("the owner's machine is replaced by a blank one with the same name and address");
+    let (owner, _) = site.in_sync()?;
+    let guest = site
+        .guests
+        .iter_mut()
+        .find(|one| one.name() == owner)
+        .unwrap();
+    guest.sh("sync")?;
+    guest.power_off()?;
+    guest.power_on()?;
+    guest.sh("rm -r /var/lib/swarmer /var/lib/docker")?;
+    site.fails_over_from(&owner)?;
+    site.guest(&owner).start_services()?;
+    site.import_image(site.guest(&owner))?;
     site.heals().map(drop)
 }
 
@@ -140,6 +158,7 @@ fn a_restored_cluster_replicates_its_volume_again() -> Result<()> {
     };
     site.run(|site| {
         site.operator.run("volume replicate shop_db --yes")?;
+        replace_owner(site, &phases)?;
         restore(site, &phases)
     })
 }

@@ -20,6 +20,8 @@ use crate::volumes::record;
 const POLL: Duration = Duration::from_millis(200);
 /// The limit of each wait for the replication services.
 const REACTS_WITHIN: Duration = Duration::from_secs(90);
+/// A resync can keep a small node so busy that its lease lapses for a moment.
+const STANDBY_AWAY: Duration = Duration::from_secs(30);
 /// The limit for each 5 percent of a resync.
 const RESYNC_STEP_WITHIN: Duration = Duration::from_hours(2);
 
@@ -131,7 +133,7 @@ impl Work {
         action: &str,
         is_done: impl Fn(&Pair) -> bool,
     ) -> Result {
-        let (mut begun, mut progress) = (clock::now(), None);
+        let (mut begun, mut progress, mut standby_seen) = (clock::now(), None, clock::now());
         loop {
             self.refresh().await?;
             let mut pairs = self.volumes.values().flat_map(|volume| &volume.pair);
@@ -142,12 +144,15 @@ impl Work {
             if std::mem::replace(&mut progress, owner.report.resync) != progress {
                 begun = clock::now();
             }
+            if self.is_reachable(standby.node) || pair.replacement.is_some() {
+                standby_seen = clock::now();
+            }
             let limit = progress.map_or(REACTS_WITHIN, |_| RESYNC_STEP_WITHIN);
             let cause = if !self.is_reachable(owner.node)
                 || pair.is_active && !owner.report.is_mounted
             {
                 format!("{} is unreachable or has restarted", owner.name)
-            } else if !self.is_reachable(standby.node) && pair.replacement.is_none() {
+            } else if standby_seen.elapsed() > STANDBY_AWAY {
                 format!("{} is unreachable", standby.name)
             } else if begun.elapsed() < limit {
                 tokio::time::sleep(POLL).await;
