@@ -78,7 +78,7 @@ ui: setup-lint
 
 pictures: setup build
 	$(RELEASE_TESTS) cargo test $(WORKSPACE) --test integration ui::pictures -- --ignored
-	cp $(TARGET)/pictures/overview-*.png $(TARGET)/pictures/service-*.png $(TARGET)/pictures/deploy-*.png docs/pictures/
+	cp $(addprefix $(TARGET)/pictures/,stack-*.png deploy-*.png) docs/pictures/
 
 test:
 	$(TEST_BUILD) cargo test $(WORKSPACE) --no-fail-fast -- --quiet $(addprefix --skip ,$(NEED_PROGRAMS))

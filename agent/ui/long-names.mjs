@@ -37,10 +37,12 @@ function longNames(status) {
     [`swarmer/swarm/services/${NAME}`]: { compose: "services:" },
     "swarmer/images/": [null, "2026.12.21-4f2c9e1b"].map((tag) => ({ repository: `platform/${NAME}`, tag, digest: "sha256:4f2c9e1b4f2c9e1b4f2c9e1b4f2c9e1b", bytes: 61e6, pushed: status.time / 1000 - 9e5 })),
     "swarmer/stacks/": { [swarm.stack]: { services: 12, newest: deployed } },
-    [`swarmer/stacks/${NAME}`]: [deployed, { ...deployed, number: 127 }],
+    [`swarmer/stacks/${NAME}`]: [{ ...deployed, commit: { id: "4f2c9e1b", message: line.text, author: HOST, is_modified: true } }, { ...deployed, number: 127 }],
     [`swarmer/stacks/${NAME}?dry_run`]: { services: [{ name: NAME, act: "update", changes: [change], how: `${NAME} is replaced`, line: 2 }], made: [KEY], problems: [{ fails: false, what: `${IMAGE} is on no node` }] },
     "swarmer/swarm/nodes/": { availability: "pause", state: "ready", engine: "27.5.1", memory: 16e9, tasks },
     "swarmer/agent-log/": { lines: [line] },
+    "swarmer/graphs": { start: 0, step: 10, end: 20, graphs: [{ kind: "cpu", lines: [{ name: NAME, values: [1, null], summary: 1 }], omitted: 3 }], marks: [{ time: 5, what: `${NAME} crashed on ${HOST}` }], missing: [`${HOST} is unreachable`] },
+    "swarmer/swarm/stack-log/": { lines: [{ ...line, service: NAME }] },
     "swarmer/swarm/log/": { lines: [line], unread: [`${HOST} is down: its part is missing`] },
     "swarmer/events": [event, { ...event, index: 123_455, cause: undefined }],
     "health/node/": [check, { ...check, CheckID: "b", Status: "passing" }],
@@ -51,7 +53,7 @@ function longNames(status) {
 }
 
 /** Every page, with names that are as long as they get. */
-const PAGES = ["", "nodes", `nodes/${HOST}`, "services", `services/${NAME}`, "jobs", `services/${NAME}-cron`, "stacks", `stacks/${NAME}`, "images", "keys", `keys/${encodeURIComponent(KEY)}`, "events", "run", "deploy", "upgrade"];
+const PAGES = ["", "nodes", `nodes/${HOST}`, "services", `services/${NAME}`, "jobs", `services/${NAME}-cron`, "stacks", `stacks/${NAME}`, "volumes", "images", "keys", `keys/${encodeURIComponent(KEY)}`, "events", "run", "deploy", "upgrade"];
 
 /** What is wider than its place, or beyond the window's edge. */
 function cut() {

@@ -7,7 +7,7 @@ export default defineConfig({
   build: {
     modulePreload: false,
     rollupOptions: {
-      output: { entryFileNames: "app.js", assetFileNames: "app.[ext]" },
+      output: { entryFileNames: "app.js", chunkFileNames: "[name].js", assetFileNames: "app.[ext]" },
     },
   },
 });

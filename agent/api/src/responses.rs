@@ -13,7 +13,7 @@ use swarmer_plan::alerts::targets::Format;
 use swarmer_plan::deploys::DeploySummary;
 use swarmer_plan::jobs::{Run, Settings as JobSettings};
 use swarmer_plan::upgrade::rolling::RollingUpgrade;
-use swarmer_plan::volumes::{Backup, BackupSize, Summary};
+use swarmer_plan::volumes::{Backup, BackupSize, RestoreChoice, Summary};
 
 /// The body of the response while no server leads. Consul has the same text.
 pub const NO_LEADER: &str = "No cluster leader";
@@ -127,6 +127,38 @@ pub struct VolumeDetails {
 }
 
 impl VolumeDetails {
+    /// Describes which volumes and services a restore of the group's backups from `time` affects.
+    #[must_use]
+    pub fn restore_effects(group: &[Self], time: u64) -> Vec<String> {
+        let (mut restored, mut services, mut notes) = (Vec::new(), BTreeSet::new(), Vec::new());
+        for Self {
+            summary, backups, ..
+        } in group
+        {
+            let name = summary.name.as_str();
+            if summary.backup_health.incomplete.contains(&time) {
+                notes.push(format!("This backup of {name} is incomplete, so the restore will fail. Choose another one."));
+            }
+            services.extend(summary.services.iter().map(String::as_str));
+            match backups.iter().any(|backup| backup.time == time) {
+                true => restored.push(name),
+                false => notes.push(RestoreChoice::stays(name)),
+            }
+        }
+        let mut lines = vec![format!(
+            "Everything written since then is set aside, and is no longer in: {}.",
+            restored.join(", ")
+        )];
+        if !services.is_empty() {
+            lines.push(format!(
+                "These services are restarted: {}.",
+                Vec::from_iter(services).join(", ")
+            ));
+        }
+        lines.extend(notes);
+        lines
+    }
+
     /// The backup that a restore uses unless another one is named, or the reason why there is none.
     pub fn default_backup(&self) -> Result<&Backup, String> {
         let name = &self.summary.name;

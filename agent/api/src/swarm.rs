@@ -17,6 +17,8 @@ pub struct SwarmNode {
 
 /// The most lines of a log in one response.
 pub const MAX_LOG_LINES: u64 = 1000;
+/// The same for a period with an end.
+pub const MAX_PERIOD_LINES: u64 = 5000;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServiceLog {
@@ -37,13 +39,17 @@ pub struct LogLine {
     /// The replica's number, or 0 for a global service.
     pub slot: u64,
     pub stderr: bool,
+    /// Only the log of a stack names the service.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub service: String,
 }
 
 impl ServiceLog {
     /// Keeps the last `lines` of all.
     pub fn add(&mut self, more: Vec<LogLine>, lines: u64) {
         self.lines.extend(more);
-        self.lines.sort();
+        // The parts of a long line have the same time, and must stay in their order.
+        self.lines.sort_by(|one, other| one.time.cmp(&other.time));
         let lines = usize::try_from(lines).unwrap_or(0);
         self.lines.drain(..self.lines.len().saturating_sub(lines));
     }

@@ -21,6 +21,7 @@ pub mod restore;
 pub mod rpc_server;
 mod service_health;
 pub mod services;
+mod stats;
 pub mod swarm;
 pub mod volumes;
 

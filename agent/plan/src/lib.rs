@@ -30,6 +30,7 @@ pub mod restore;
 pub mod services;
 pub mod spec;
 pub mod stacks;
+pub mod stats;
 pub mod swarm;
 pub mod upgrade;
 pub mod volumes;

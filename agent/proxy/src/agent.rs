@@ -49,7 +49,12 @@ async fn listen(shared: &Shared, stream: UnixStream) -> std::io::Result<()> {
                 }
             }
             Ok(()) = report.changed() => {
-                let mut line = serde_json::to_vec(&*report.borrow_and_update()).unwrap_or_default();
+                let mut line = Vec::new();
+                shared.said.send_if_modified(|report| {
+                    line = serde_json::to_vec(report).unwrap_or_default();
+                    report.requests.clear();
+                    false
+                });
                 line.push(b'\n');
                 writer.write_all(&line).await?;
             }

@@ -1,16 +1,18 @@
-//! Request counters. A successful request costs one increment; the details are only recorded for failures.
+//! Request counters. A successful request costs a few increments; the details are only recorded for failures.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher as _};
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use hyper::StatusCode;
 use parking_lot::Mutex;
 use swarmer_core::proxy::names::Place;
+use swarmer_core::proxy::requests::Requests;
 use swarmer_core::proxy::site::Site;
 use swarmer_core::proxy::traffic::ClientErrors;
+use swarmer_runtime::task::clock;
 
 use crate::access_log::LogEntry;
 
@@ -33,6 +35,8 @@ pub(crate) struct Sample {
     pub(crate) late: u64,
     /// The route of a request that has failed.
     pub(crate) place: Option<Place>,
+    /// The visitors' requests that have ended, by route.
+    pub(crate) routes: Vec<(Place, Requests)>,
 }
 
 /// By site ID.
@@ -67,6 +71,7 @@ impl Counters {
             place,
             entry,
             is_counted: AtomicBool::new(false),
+            begun: Some(clock::now()),
         }
     }
 }
@@ -78,6 +83,8 @@ pub(crate) struct CountedRequest<'r> {
     place: &'r Place,
     entry: &'r LogEntry,
     is_counted: AtomicBool,
+    /// `None` once the request has been answered.
+    begun: Option<Instant>,
 }
 
 impl CountedRequest<'_> {
@@ -93,16 +100,26 @@ impl CountedRequest<'_> {
         });
     }
 
+    /// How long a visitor has waited. `None` for the request of a deploy, and when it is called again.
+    fn finish(&mut self) -> Option<Duration> {
+        let begun = self.begun.take().filter(|_| !self.entry.is_check())?;
+        Some(clock::now() - begun)
+    }
+
     pub(crate) fn answered(mut self, status: StatusCode, client: IpAddr) {
         let is_late = std::mem::replace(self.is_counted.get_mut(), true);
         let class = usize::from(status.as_u16() / 100).saturating_sub(1);
-        let is_error = status.is_server_error() && !self.entry.is_check();
+        let took = self.finish();
+        let is_error = status.is_server_error() && took.is_some();
         let error = is_error.then(|| (short_hash(client), short_hash(self.entry.request())));
         self.counters.update(self.site, |sample| {
             if let Some(count) = sample.responses.get_mut(class) {
                 *count += 1;
             }
             sample.late += u64::from(is_late);
+            if let Some(took) = took {
+                sample.record(self.place, took, is_error);
+            }
             if let Some((client, request)) = error {
                 sample.add_error(client, request);
                 sample.place.get_or_insert_with(|| self.place.clone());
@@ -114,10 +131,25 @@ impl CountedRequest<'_> {
 impl Drop for CountedRequest<'_> {
     fn drop(&mut self) {
         self.stalled();
+        if let Some(took) = self.finish() {
+            self.counters
+                .update(self.site, |sample| sample.record(self.place, took, false));
+        }
     }
 }
 
 impl Sample {
+    fn record(&mut self, place: &Place, took: Duration, is_error: bool) {
+        match self.routes.iter_mut().find(|(known, _)| known == place) {
+            Some((_, requests)) => requests.record(took, is_error),
+            None => {
+                let mut requests = Requests::default();
+                requests.record(took, is_error);
+                self.routes.push((place.clone(), requests));
+            }
+        }
+    }
+
     fn add_error(&mut self, client: u16, request: u16) {
         self.errors += 1;
         if self.clients.len() < MAX_CLIENTS || self.clients.contains_key(&client) {

@@ -14,6 +14,7 @@ use hyper::header::{ACCEPT, HOST, LOCATION, USER_AGENT};
 use hyper::http::request::Parts;
 use swarmer_core::proxy::names::Place;
 use swarmer_core::proxy::protocol::Answers;
+use swarmer_core::proxy::requests::RequestsByRoute;
 use swarmer_core::proxy::routes::Route;
 use swarmer_core::proxy::site::Site;
 use swarmer_core::proxy::traffic::{Check, TrafficBySite};
@@ -29,6 +30,8 @@ use crate::{headers, path};
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
 const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_REDIRECTS: usize = 3;
+/// So many samples of the requests wait for an agent that is away.
+const MAX_UNSENT: usize = 60;
 
 #[derive(Default)]
 pub(crate) struct Monitor {
@@ -63,7 +66,12 @@ impl Monitor {
     /// Takes and reports a sample. Returns the routes to check.
     pub(crate) fn sample(&mut self, shared: &Shared) -> Vec<(Site, Place)> {
         let (mut samples, view) = (shared.counters.take(), shared.now());
-        for sample in samples.values() {
+        let mut requests = RequestsByRoute::new();
+        for sample in samples.values_mut() {
+            for (place, counted) in sample.routes.drain(..) {
+                let routes = requests.entry(sample.service.clone()).or_default();
+                routes.insert(place.to_string(), counted);
+            }
             let totals = self.totals.entry(sample.service.clone()).or_default();
             for (total, count) in totals.iter_mut().zip(sample.responses) {
                 *total += count;
@@ -90,7 +98,14 @@ impl Monitor {
         self.samples = self.samples.saturating_add(1);
         let traffic = (self.samples > LENGTH).then_some(traffic);
         shared.said.send_if_modified(|report| {
-            let is_new = report.answers != self.totals || report.traffic != traffic;
+            let is_new =
+                report.answers != self.totals || report.traffic != traffic || !requests.is_empty();
+            if !requests.is_empty() {
+                report
+                    .requests
+                    .drain(..report.requests.len().saturating_sub(MAX_UNSENT - 1));
+                report.requests.push((clock::unix_millis(), requests));
+            }
             (report.answers, report.traffic) = (self.totals.clone(), traffic);
             is_new
         });

@@ -15,7 +15,6 @@ pub struct Metric {
 
 #[derive(Debug)]
 pub struct Sample {
-    /// The values are not escaped, so they must have no quotation marks, backslashes or line breaks.
     pub labels: Vec<(&'static str, String)>,
     pub value: f64,
 }
@@ -70,7 +69,13 @@ impl fmt::Display for Metric {
         let kind = if self.is_counter { "counter" } else { "gauge" };
         writeln!(out, "# TYPE {name} {kind}")?;
         for Sample { labels, value } in &self.samples {
-            let labels = labels.iter().map(|(key, text)| format!("{key}=\"{text}\""));
+            let labels = labels.iter().map(|(key, text)| {
+                let text = text
+                    .replace('\\', r"\\")
+                    .replace('"', r#"\""#)
+                    .replace('\n', r"\n");
+                format!("{key}=\"{text}\"")
+            });
             match labels.collect::<Vec<_>>().join(",").as_str() {
                 "" => writeln!(out, "{name} {value}")?,
                 labels => writeln!(out, "{name}{{{labels}}} {value}")?,
@@ -83,6 +88,15 @@ impl fmt::Display for Metric {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_label_stays_text() {
+        let gauge = Metric::gauge("a", "").with(&[("route", "x\"} 1\n\\")], 2.0);
+        assert_eq!(
+            gauge.to_string().lines().nth(1),
+            Some(r#"a{route="x\"} 1\n\\"} 2"#)
+        );
+    }
 
     #[test]
     fn a_metric_is_declared_before_its_samples() {

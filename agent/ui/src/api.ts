@@ -182,10 +182,10 @@ async function follow() {
   }
 }
 
-const sleep = (time: number) => new Promise((done) => setTimeout(done, time));
+export const sleep = (time: number) => new Promise((done) => setTimeout(done, time));
 
 /** A hidden tab asks for nothing: a browser has six connections for a host. */
-async function visible() {
+export async function visible() {
   while (document.hidden) await sleep(500);
 }
 
@@ -205,7 +205,7 @@ export function start() {
 }
 
 /** Asks again every few seconds while it is shown; without a path it asks nothing. */
-export function useAnswer<T>(path: string) {
+export function useAnswer<T>(path: string, every = 3000) {
   const answer = useSignal<T | null>(null);
   const refused = useSignal("");
   /** The HTTP status of the last failed poll, or 0 if there was no response. */
@@ -239,7 +239,7 @@ export function useAnswer<T>(path: string) {
       asked = false;
     };
     void look();
-    const timer = setInterval(() => void look(), 3000);
+    const timer = setInterval(() => void look(), every);
     return () => {
       clearInterval(timer);
       unmounted.abort();
@@ -261,7 +261,7 @@ export function ago(time: number): string {
   return `${count} ${unit === "days" && count === 1 ? "day" : unit}`;
 }
 
-const isSilent = ({ status }: Member) => status === "lapsed" || status === "failed";
+export const isSilent = ({ status }: Member) => status === "lapsed" || status === "failed";
 
 /** Why a node is not alive, in the words of `swarmer status`; empty if it is. */
 export const away = (member: Member) => (isSilent(member) ? `unreachable for ${ago(member.since)}` : member.status === "leaving" ? "leaving" : "");

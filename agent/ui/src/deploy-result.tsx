@@ -25,6 +25,7 @@ export interface DeployEntry {
   rollback?: string | null;
   /** The number of the deploy that rolls this one back. */
   rollback_deploy?: number | null;
+  commit?: { id: string; message: string; author: string; is_modified: boolean };
 }
 
 interface Label {

@@ -21,7 +21,7 @@ interface Run {
   skipped?: number;
 }
 
-interface Job {
+export interface Job {
   name: string;
   cron: string;
   time_zone?: string | null;
@@ -52,6 +52,11 @@ function Result({ run: { state, skipped = 0 } }: { run: Run }): JSX.Element {
   return <><Mark state={RUN_MARKS[state]} word={word} /> {word}{skipped > 1 && ` ${skipped} times`}</>;
 }
 
+export function LastResult({ run }: { run: Run | null }): JSX.Element {
+  if (!run) return <span class="dim">none yet</span>;
+  return <><Result run={run} />{!!run.exit_code && ` with exit code ${run.exit_code}`}, {wholeSeconds(now.value - (run.ended ?? run.due))} ago</>;
+}
+
 function NextRun({ job: { error, next_due, next_due_local } }: { job: Job }): JSX.Element {
   if (next_due === null) return <span class={error ? "bad" : "dim"}>{error ?? "never"}</span>;
   return <>{next_due_local} <span class="dim">(in {wholeSeconds(next_due - now.value)})</span></>;
@@ -72,19 +77,14 @@ export function Jobs(): JSX.Element {
         <table class="folds">
           <thead><tr>{["Job", "Schedule", "Next run", "Last result"].map((title) => <th scope="col" key={title}>{title}</th>)}</tr></thead>
           <tbody>
-            {jobs.map((job) => {
-              const last = job.last_result;
-              return (
-                <tr key={job.name}>
-                  <td><ServiceLink name={job.name} /> {job.runs.filter(isActive).map(({ id, state }) => <span class="tag" key={id}>{state}</span>)}</td>
-                  <td class="mono" data-of="Schedule">{job.cron}</td>
-                  <td data-of="Next run"><NextRun job={job} /></td>
-                  <td data-of="Last result">
-                    {last ? <><Result run={last} />{!!last.exit_code && ` with exit code ${last.exit_code}`}, {wholeSeconds(now.value - (last.ended ?? last.due))} ago</> : <span class="dim">none yet</span>}
-                  </td>
-                </tr>
-              );
-            })}
+            {jobs.map((job) => (
+              <tr key={job.name}>
+                <td><ServiceLink name={job.name} /> {job.runs.filter(isActive).map(({ id, state }) => <span class="tag" key={id}>{state}</span>)}</td>
+                <td class="mono" data-of="Schedule">{job.cron}</td>
+                <td data-of="Next run"><NextRun job={job} /></td>
+                <td data-of="Last result"><LastResult run={job.last_result} /></td>
+              </tr>
+            ))}
           </tbody>
         </table>
       </section>

@@ -1,53 +1,161 @@
-// The last lines of a service or an agent, the oldest first.
-import { useSignal } from "@preact/signals";
+// The log of a stack, a service or an agent, oldest line first. It follows new lines, or shows a period.
+import { type Signal, useSignal } from "@preact/signals";
 import type { JSX } from "preact";
-import { useLayoutEffect, useRef } from "preact/hooks";
-import { useAnswer } from "./api";
+import { useEffect, useLayoutEffect, useMemo, useRef } from "preact/hooks";
+import { ask, sleep, visible } from "./api";
 import { Text } from "./parts";
 
 interface Line {
   /** In UTC, as in `2026-12-21T03:00:00Z`. */
   time: string;
   node?: string;
+  service?: string;
+  task?: string;
   level?: string;
   text: string;
 }
 
-/** Only trouble has a colour. */
-const COLOURS: Record<string, string> = { ERROR: "bad", WARN: "warn" };
-
-/** Without the date, if that is today. */
-function when(time: string): string {
-  const [day, clock] = [time.slice(0, 10), time.slice(11, 19)];
-  return day === new Date().toISOString().slice(0, 10) ? clock : `${day} ${clock}`;
+interface Lines {
+  lines: Line[];
+  unread?: string[];
 }
 
-export function Log({ title, path }: { title: string; path: string }): JSX.Element {
-  const { answer, refused } = useAnswer<{ lines: Line[]; unread?: string[] }>(path);
+/** In Unix seconds. */
+export interface Period {
+  since: number;
+  until: number;
+}
+
+/** Only trouble has a colour. */
+const COLOURS: Record<string, string> = { ERROR: "bad", WARN: "warn" };
+/** The server's limits for the last lines and for a period. The second is also the most that the page keeps. */
+const [LAST_LINES, MOST_LINES] = [1000, 5000];
+const POLL_INTERVAL = 3000;
+/** Each poll repeats this many seconds, because the lines of another node may arrive later. */
+const OVERLAP = 10;
+
+const secondsOf = ({ time }: Line): number => Math.floor(Date.parse(time) / 1000);
+const keyOf = ({ time, task, text }: Line): string => `${time} ${task} ${text}`;
+/** As in `2026-12-21T04:00:00`, in the browser's time zone. */
+const localStamp = (millis: number): string => new Date(millis - new Date(millis).getTimezoneOffset() * 60_000).toJSON()?.slice(0, 19) ?? "";
+
+/** What a terminal would leave of a line: no colour codes, and the last state of a progress bar. */
+const plain = (text: string): string => text.slice(text.lastIndexOf("\r") + 1).replace(/\p{Cc}\[[\d;?]*[A-Za-z]/gu, "");
+
+/** Without the date, if that is today. */
+export function localTime(millis: number): string {
+  return localStamp(millis).replace(localStamp(Date.now()).slice(0, 11), "").replace("T", " ");
+}
+
+/** The known lines stay, even if Docker has deleted their container since. */
+function merge(known: Line[], more: Line[]): Line[] {
+  const keys = new Set(known.map(keyOf));
+  const added = more.filter((line) => !keys.has(keyOf(line)));
+  return added.length ? [...known, ...added].sort((one, other) => Number(one.time > other.time) - Number(one.time < other.time)).slice(-MOST_LINES) : known;
+}
+
+function useLines(path: string, period: Period | null): { log: Lines | null; refused: string } {
+  const [log, refused] = [useSignal<Lines | null>(null), useSignal("")];
+  useEffect(() => {
+    const outdated = new AbortController();
+    let since = 0;
+    const read = async (): Promise<void> => {
+      const known = log.peek()?.lines ?? [];
+      const newest = known.at(-1);
+      // The lines of a node that could not be read are still to come.
+      if (newest && !log.peek()?.unread?.length) since = Math.min(secondsOf(newest), Math.floor(Date.now() / 1000)) - OVERLAP;
+      const query = period ? `lines=${MOST_LINES}&since=${period.since}&until=${period.until}` : `lines=${LAST_LINES}&since=${since}`;
+      const { lines, unread = [] }: Lines = await (await ask(`${path}?${query}`, { signal: AbortSignal.any([outdated.signal, AbortSignal.timeout(60_000)]) })).json();
+      const [first] = lines;
+      const hasGap = newest && first && lines.length >= LAST_LINES && first.time > newest.time;
+      const gap = hasGap ? [{ time: first.time, level: "WARN", text: "The log grows too fast to follow, so lines are missing here. Choose a period to see them." }] : [];
+      if (!outdated.signal.aborted) [log.value, refused.value] = [{ lines: merge(known, [...gap, ...lines]), unread }, ""];
+    };
+    [log.value, refused.value] = [null, ""];
+    void (async () => {
+      // A period is read until that has succeeded after its end.
+      for (let isComplete = false; !isComplete && !outdated.signal.aborted; await sleep(POLL_INTERVAL), await visible()) {
+        const hasEnded = !!period && period.until < Date.now() / 1000;
+        await read().then(() => (isComplete = hasEnded), (error: Error) => outdated.signal.aborted || (refused.value = error.message));
+      }
+    })();
+    return () => outdated.abort();
+  }, [path, period]);
+  return { log: log.value, refused: refused.value };
+}
+
+function download(name: string, lines: Line[]): void {
+  const text = lines.map(({ time, service, node, level, text }) => `${[time, service, node, level, text].filter((part) => part !== undefined).join(" ")}\n`);
+  const link = Object.assign(document.createElement("a"), { download: `${name}.log`, href: URL.createObjectURL(new Blob(text, { type: "text/plain" })) });
+  link.click();
+  setTimeout(() => URL.revokeObjectURL(link.href), 60_000);
+}
+
+function PeriodFields({ period }: { period: Signal<Period | null> }): JSX.Element {
+  const field = (end: keyof Period, label: string): JSX.Element => {
+    const set = (text: string): void => {
+      const time = Math.floor(Date.parse(text) / 1000);
+      if (!(time > 0)) return;
+      const { since, until } = period.value ?? { since: time, until: Math.floor(Date.now() / 1000) };
+      // The other end gives way, so that the period is never empty.
+      period.value = end === "since" ? { since: time, until: until > time ? until : time + 600 } : { since: since < time ? since : time - 600, until: time };
+    };
+    return <label class="option">{label}<input type="datetime-local" step={1} defaultValue={period.value ? localStamp(period.value[end] * 1000) : ""} ref={(input) => void (input && input !== document.activeElement && (input.value = input.defaultValue))} onChange={(event) => set(event.currentTarget.value)} /></label>;
+  };
+  return <>{field("since", "From")}{field("until", "To")}<button aria-pressed={!period.value} onClick={() => (period.value = null)}>Follow</button></>;
+}
+
+/** Without `period`, the log can only be followed. `name` is the download's file name, and is left out of service names. */
+export function Log({ title, name, path, period }: { title: string; name: string; path: string; period?: Signal<Period | null> }): JSX.Element {
+  const chosen = period?.value ?? null;
+  const { log, refused } = useLines(path, chosen);
   const wanted = useSignal("");
-  const log = answer.value;
-  const fits = ({ node = "", level = "", text }: Line) => `${node} ${level} ${text}`.toLowerCase().includes(wanted.value.toLowerCase());
-  const found = log?.lines.filter(fits) ?? [];
+  const fits = ({ service = "", node = "", level = "", text }: Line): boolean => `${service} ${node} ${level} ${plain(text)}`.toLowerCase().includes(wanted.value.toLowerCase());
+  const found = useMemo(() => log?.lines.filter(fits) ?? [], [log?.lines, wanted.value]);
+  const rows = useMemo(() => found.map((line) => (
+    <div key={keyOf(line)} class={COLOURS[line.level ?? ""]}>
+      <span class="dim">{[localTime(Date.parse(line.time)), line.service?.replace(`${name}_`, ""), line.node].filter(Boolean).join(" ")}</span> {plain(line.text)}
+    </div>
+  )), [found]);
   // The view follows new lines, unless the reader has scrolled up.
   const box = useRef<HTMLPreElement>(null);
-  const follows = useRef(true);
+  const [follows, top] = [useRef(true), useRef(0)];
+  const scrolled = ({ scrollHeight, scrollTop, clientHeight }: HTMLElement): void => {
+    follows.current = scrollHeight - scrollTop - clientHeight < 8 || (follows.current && scrollTop >= top.current);
+    top.current = scrollTop;
+  };
   useLayoutEffect(() => {
     if (!box.current) follows.current = true;
-    else if (follows.current) box.current.scrollTop = box.current.scrollHeight;
+    else if (follows.current && !chosen) box.current.scrollTop = box.current.scrollHeight;
   });
+  const last = log?.lines.at(MOST_LINES - 1);
+  const empty = chosen ? "There are no lines of this period. Docker deletes a container's log together with the container." : "The log is empty.";
   return (
-    <section>
-      <div class="head"><h2>{title}</h2>{!!log?.lines.length && <input type="search" class="narrow" aria-label="Search the log" placeholder={`Search the last ${log.lines.length} lines`} onInput={(event) => (wanted.value = event.currentTarget.value)} />}</div>
-      {refused.value && <p class="dim"><Text>{`Cannot read the log: ${refused.value}`}</Text></p>}
+    <section id="log" aria-label={title}>
+      <div class="head"><h2>{title}</h2></div>
+      <div class="tools">
+        <input type="search" class="narrow" aria-label="Search the log" placeholder={`Search ${log?.lines.length ?? 0} lines`} onInput={(event) => (wanted.value = event.currentTarget.value)} />
+        {period && <PeriodFields period={period} />}
+        <button disabled={!found.length} onClick={() => download(name, found)}>Download</button>
+      </div>
+      {refused && <p class="dim"><Text>{`Cannot read the log: ${refused}`}</Text></p>}
       {log?.unread?.map((why) => <p class="dim" key={why}>{why}</p>)}
-      {log && !found.length && <p class="dim">{log.lines.length ? "No lines match your search." : "The log is empty."}</p>}
-      {found.length > 0 && (
-        <pre class="log lines" ref={box} onScroll={({ currentTarget: { scrollHeight, scrollTop, clientHeight } }) => (follows.current = scrollHeight - scrollTop - clientHeight < 8)}>
-          {found.map(({ time, node, level = "", text }, index) => (
-            <div key={index} class={COLOURS[level]}><span class="dim">{when(time)}{node && ` ${node}`}</span> {text}</div>
-          ))}
-        </pre>
+      {period && chosen && last && (
+        <p>These are the first {MOST_LINES} lines of the period. <button onClick={() => (period.value = { ...chosen, since: Math.max(chosen.since + 1, secondsOf(last)) })}>Show later lines</button></p>
       )}
+      <div class={chosen ? "room" : ""}>
+        {log && !found.length && <p class="dim">{log.lines.length ? "No lines match your search." : empty}</p>}
+        {found.length > 0 && <pre class="log lines" tabIndex={0} ref={box} onScroll={(event) => scrolled(event.currentTarget)}>{rows}</pre>}
+      </div>
     </section>
   );
+}
+
+/** The period of a page's log, and a function that shows another one. */
+export function usePeriod(): [Signal<Period | null>, (period: Period) => void] {
+  const period = useSignal<Period | null>(null);
+  return [period, (chosen) => {
+    period.value = chosen;
+    requestAnimationFrame(() => document.getElementById("log")?.scrollIntoView());
+  }];
 }

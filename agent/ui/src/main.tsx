@@ -1,6 +1,6 @@
 import { effect, signal } from "@preact/signals";
 import { render } from "preact";
-import { type Role, age, ago, denied, hasToken, heard, restricted, role, stale, start, status, switchToken } from "./api";
+import { type Role, age, ago, denied, hasToken, heard, restricted, role, seesSwarm, stale, start, status, switchToken } from "./api";
 import { Deploy } from "./deploy";
 import { Events } from "./events";
 import { Images } from "./images";
@@ -15,7 +15,8 @@ import { ProxyPage } from "./proxy";
 import { RunService } from "./run";
 import { Search, searching } from "./search";
 import { ServicePage, Services } from "./services";
-import { StackPage, Stacks } from "./stacks";
+import { StackPage } from "./stack";
+import { Stacks } from "./stacks";
 import { Upgrade } from "./upgrade";
 import { VolumePage, Volumes } from "./volumes";
 import "./tokens.css";
@@ -28,29 +29,32 @@ const CLOSED: Partial<Record<Role, string[]>> = {
 };
 const isOpen = (page: string): boolean => !CLOSED[role]?.includes(page);
 
+/** The address, the title and the keyboard shortcut. */
 const PAGES = ([
   ["", "Overview", "o"],
-  ["nodes", "Nodes", "n"],
+  ["stacks", "Stacks", "a"],
   ["services", "Services", "s"],
+  ["volumes", "Volumes", "v"],
+  ["jobs", "Jobs", "j"],
+  ["nodes", "Nodes", "n"],
   ["images", "Images", "i"],
   ["keys", "Keys", "k"],
   ["events", "Events", "e"],
 ] as const).filter(([path]) => isOpen(path));
+/** Applications come first. Without credentials, the key-value store is one of the few things to see. */
+const TABS = PAGES.filter(([path]) => (seesSwarm ? path !== "keys" : path !== "stacks" && path !== "jobs"));
 
 /** What the search finds, too. */
 const ALL = [
   ...PAGES.map(([path, name]) => ({ kind: "page", name, to: `#/${path}` })),
   { kind: "page", name: "Deploy a Compose file", to: "#/deploy" },
   { kind: "page", name: "Run a service", to: "#/run" },
-  { kind: "page", name: "Stacks", to: "#/stacks" },
-  { kind: "page", name: "Scheduled jobs", to: "#/jobs" },
-  { kind: "page", name: "Volumes", to: "#/volumes" },
   { kind: "page", name: "HTTPS proxy", to: "#/entry" },
   { kind: "page", name: "Upgrade", to: "#/upgrade" },
 ].filter(({ to }) => isOpen(to.slice(2)));
 
 /** Pages that belong to another one. */
-const PARTS: Record<string, string> = { run: "services", stacks: "services", jobs: "services", volumes: "services", entry: "services", upgrade: "nodes" };
+const PARTS: Record<string, string> = { run: "services", entry: "services", upgrade: "nodes", ...(seesSwarm && { keys: "services" }) };
 
 const place = signal(location.hash);
 addEventListener("hashchange", () => (place.value = location.hash));
@@ -95,7 +99,7 @@ function Page() {
       <header class="bar">
         <a class="cluster" href="#/">{seen.stack}:{seen.dc}</a>
         <nav aria-label="Pages">
-          {PAGES.map(([path, title]) => (
+          {TABS.map(([path, title]) => (
             <a key={path} href={`#/${path}`} aria-current={path === (PARTS[page] ?? page) ? "page" : undefined}>{title}</a>
           ))}
           {!restricted && <a class="only-narrow" href="#/deploy">Deploy</a>}

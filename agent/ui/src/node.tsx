@@ -1,5 +1,6 @@
 // One node: what fails on it, what runs on it, and what can be done to it.
 import { type State, OF_CHECK, ago, ask, away, operator, restricted, seesCluster, stale, stateOf, status, useAnswer } from "./api";
+import { Graphs } from "./graphs";
 import { Log } from "./log";
 import { remove } from "./nodes";
 import { Copy, Empty, Found, Mark, Share, confirm, say } from "./parts";
@@ -66,6 +67,7 @@ export function NodePage({ name }: { name: string }) {
       {findings.length > 0 && <ul class="findings">{findings.map((finding) => <Found key={finding.problem} finding={finding} />)}</ul>}
       <div class="split">
         <div class="stack">
+          {seesCluster && <Graphs query={`node=${encodeURIComponent(name)}`} />}
           {seesCluster && <Tasks name={name} />}
           <section class={stale.value ? "stale" : ""}>
             <div class="head"><h2>Checks</h2></div>
@@ -80,7 +82,7 @@ export function NodePage({ name }: { name: string }) {
               </tbody>
             </table>
           </section>
-          {operator && <Log title="Agent log" path={`swarmer/agent-log/${encodeURIComponent(name)}`} />}
+          {operator && <Log title="Agent log" name={name} path={`swarmer/agent-log/${encodeURIComponent(name)}`} />}
         </div>
         <aside>
           <dl class="kv">{facts.filter(([, value]) => value).map(([title, value]) => <><dt>{title}</dt><dd>{value}</dd></>)}</dl>

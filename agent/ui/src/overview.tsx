@@ -1,4 +1,4 @@
-import { type Finding, type Member, leaderless, operator, role, stale, stateOf, status, useAnswer } from "./api";
+import { type Finding, type Member, isSilent, leaderless, operator, role, stale, stateOf, status, useAnswer } from "./api";
 import { type Event, Happened } from "./events";
 import { Empty, Found } from "./parts";
 import { ServiceLink } from "./service-cells";
@@ -56,7 +56,8 @@ function Facts() {
   const managers = engines.filter((engine) => engine === "manager").length;
   const lacking = of("images_missing").filter((missing) => missing && missing !== "0").length;
   // Only the leader knows who votes.
-  const voters = seen.leader ? `${seen.voters.length} of ${seen.expect ?? "?"}` : `${seen.expect ?? "?"} expected`;
+  const lost = seen.members.filter((member) => seen.voters.includes(member.name) && isSilent(member)).length;
+  const voters = seen.leader ? `${seen.voters.length - lost} of ${Math.max(seen.voters.length, seen.expect ?? 0)}${lost ? `, ${lost} unreachable` : ""}` : `${seen.expect ?? "?"} expected`;
   const versions = [...new Set(seen.members.map((member) => member.version))];
   return (
     <section>

@@ -153,3 +153,10 @@ export function summarize({ rows, coverage }: ServiceList): string {
   if (rows.length === 0) return "No services yet";
   return rows.length === 1 ? "1 service is healthy" : `All ${rows.length} services are healthy`;
 }
+
+/** The mark for what `summarize` says. */
+export function markOf({ rows, coverage }: ServiceList): State {
+  if (coverage !== "complete") return "gone";
+  const worst = (["failing", "starting", "stopped"] as const).find((health) => rows.some((row) => row.health === health));
+  return HEALTH_MARKS[worst ?? "healthy"];
+}

@@ -1,8 +1,10 @@
 import { useSignal } from "@preact/signals";
 import { useEffect } from "preact/hooks";
-import { ask, operator, restricted, seesCluster, seesSwarm, services, stale, stateOn, status } from "./api";
+import { ask, operator, restricted, seesCluster, seesSwarm, services, stale, stateOn, status, useAnswer } from "./api";
+import type { DeployEntry } from "./deploy-result";
+import { Graphs } from "./graphs";
 import { JobRuns } from "./jobs";
-import { Log } from "./log";
+import { Log, usePeriod } from "./log";
 import { Copy, Empty, Mark, Rows } from "./parts";
 import { HealthyCount, ReplicaMarks, ServiceLink, Urls } from "./service-cells";
 import { type ServiceRow, summarize, useServiceList } from "./service-rows";
@@ -39,9 +41,7 @@ export function Services() {
         {seesSwarm && (
           <div class="acts">
             {seesCluster && <a class="btn" href="#/entry">HTTPS proxy</a>}
-            <a class="btn" href="#/stacks">Stacks</a>
-            <a class="btn" href="#/jobs">Scheduled jobs</a>
-            {seesCluster && <a class="btn" href="#/volumes">Volumes</a>}
+            {operator && <a class="btn" href="#/keys">Keys</a>}
             {operator && <a class="btn main" href="#/run">Run a service</a>}
           </div>
         )}
@@ -102,7 +102,19 @@ export function ServicePage({ name }: { name: string }) {
       </header>
       {runs && (runs.schedule ? <JobRuns key={runs.name} name={runs.name} /> : <Tasks key={runs.name} service={runs} />)}
       {row.catalogNames.map((name) => <Registered key={name} name={name} titled={!!runs} />)}
-      {runs && !runs.schedule && <Log title="Log" path={`swarmer/swarm/log/${encodeURIComponent(runs.name)}?lines=500`} />}
+      {runs && <History key={runs.name} name={runs.name} stack={stack} hasLog={!runs.schedule} />}
+    </>
+  );
+}
+
+/** The graphs and the log of a Swarm service. */
+function History({ name, stack, hasLog }: { name: string; stack: string | null; hasLog: boolean }) {
+  const [period, showLogs] = usePeriod();
+  const { answer: deploys } = useAnswer<DeployEntry[]>(stack ? `swarmer/stacks/${encodeURIComponent(stack)}` : "", 10_000);
+  return (
+    <>
+      <Graphs query={`service=${encodeURIComponent(name)}`} deploys={deploys.value ?? []} showLogs={hasLog ? showLogs : undefined} />
+      {hasLog && <Log title="Log" name={name} path={`swarmer/swarm/log/${encodeURIComponent(name)}`} period={period} />}
     </>
   );
 }

@@ -27,7 +27,7 @@ interface Task {
 const TASK_MARKS: Record<string, State> = { running: "ok", complete: "ok", failed: "bad", rejected: "bad", orphaned: "gone", shutdown: "todo", remove: "todo" };
 
 /** Binary units, as in `docker stats` and in Compose memory limits. */
-function formatMemory(bytes: number): string {
+export function formatMemory(bytes: number): string {
   const mebibytes = bytes / 2 ** 20;
   if (mebibytes >= 1024) return `${(mebibytes / 1024).toFixed(1)} GiB`;
   return `${mebibytes.toFixed(mebibytes < 10 ? 1 : 0)} MiB`;

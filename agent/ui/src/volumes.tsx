@@ -1,19 +1,8 @@
-import { type State, ago, now, seesCluster, stale, status, useAnswer } from "./api";
+import { type State, ago, now, operator, seesCluster, stale, status, useAnswer } from "./api";
+import { BackUpButton, JobState, RestoreButtons, type Volume, useVolumeJob } from "./backups";
 import { PollFailure } from "./deploy-result";
 import { size } from "./images";
 import { Copy, Empty, ForOperators, Found, Mark, Rows } from "./parts";
-
-/** Times are in milliseconds. */
-interface Volume {
-  name: string;
-  home: string;
-  services: string[];
-  bytes: number | null;
-  every: number;
-  newest: { time: number } | null;
-  doing: string | null;
-  replication?: { enabled: boolean; standby: string; risk: string | null };
-}
 
 /** A backup is identified by its time. Backups of version 0.2.0 have no size. */
 interface VolumeDetails {
@@ -87,12 +76,11 @@ function stateOf({ backup_health: health }: VolumeDetails, time: number): [State
 /** The backups of one volume, newest first. */
 export function VolumePage({ name }: { name: string }) {
   const { answer, refused } = useAnswer<VolumeDetails>(seesCluster ? `swarmer/volumes/${encodeURIComponent(name)}` : "");
-  const details = answer.value;
+  const [details, job] = [answer.value, useVolumeJob()];
   if (!seesCluster) return <ForOperators what="Backups" />;
   if (refused.value && !details) return <Empty title={`Cannot load the backups of ${name}`}>{refused.value}</Empty>;
   if (!details) return <p class="dim">Loading {name}…</p>;
   const backups = [...details.copies].reverse();
-  if (!backups.length) return <Empty title={`${name} has no backups`}>Run <Copy text={`swarmer volume backup ${name}`} /> to back it up now.</Empty>;
   const findings = status.value?.findings.filter(({ subject }) => subject.endsWith(`volume ${name}`)) ?? [];
   return (
     <>
@@ -102,8 +90,9 @@ export function VolumePage({ name }: { name: string }) {
           <p class="dim">Repository: {details.repository || "cluster"}</p>
           <PollFailure error={refused.value} />
         </div>
-        <div class="acts"><Copy dim text={`swarmer volume ls ${name}`} /></div>
+        <div class="acts"><Copy dim text={`swarmer volume ls ${name}`} />{operator && <BackUpButton job={job} name={name} />}</div>
       </header>
+      <JobState job={job} />
       {findings.length > 0 && <ul class="findings">{findings.map((finding) => <Found key={finding.subject + finding.problem} finding={finding} />)}</ul>}
       <section class={stale.value || refused.value ? "stale" : ""}>
         <table class="folds">
@@ -111,6 +100,7 @@ export function VolumePage({ name }: { name: string }) {
             <tr>
               {["Backup", "State"].map((title) => <th scope="col" key={title}>{title}</th>)}
               {["Created", "Size", "Files", "Pause"].map((title) => <th scope="col" class="num" key={title}>{title}</th>)}
+              {operator && <th />}
             </tr>
           </thead>
           <tbody>
@@ -125,6 +115,7 @@ export function VolumePage({ name }: { name: string }) {
                   <td class="num" data-of="Size">{known ? volumeSize(known.bytes) : "unknown"}</td>
                   <td class="num" data-of="Files">{known?.files?.toLocaleString("en") ?? "unknown"}</td>
                   <td class="num dim" data-of="Pause">{paused} ms</td>
+                  {operator && <td class="num"><RestoreButtons job={job} name={name} time={time} /></td>}
                 </tr>
               );
             })}

@@ -10,7 +10,7 @@ use futures_util::future::LocalBoxFuture;
 
 use self::applications::operations::{self, cp, exec, logs, port_forward, restart, stop};
 use self::applications::{
-    certificate, deploy, docker, down, job, proxy, ps, registry, stack, up, volume,
+    certificate, deploy, docker, down, job, proxy, ps, registry, stack, stats, up, volume,
 };
 use self::cluster::{
     alert, audit, backup, ca, cloud_init, leave, limits, login, members, recover, snapshot, status,
@@ -65,6 +65,8 @@ pub enum Command {
     Deploy(deploy::Arguments),
     /// List the services that run, with their health and URLs
     Ps(ps::Arguments),
+    /// Show the current CPU and memory usage, and the requests
+    Stats(stats::Arguments),
     /// Show the output of services, from all nodes
     Logs(Box<logs::Arguments>),
     /// Run a command in a running container of a service
@@ -176,6 +178,7 @@ async fn run(command: Command, connect: &Connect<'_>) -> Result<(), Failure> {
         Command::Down(arguments) => down::run(&arguments, connect).await,
         Command::Deploy(arguments) => deploy::run(&arguments, connect).await,
         Command::Ps(arguments) => ps::run(&arguments, connect).await,
+        Command::Stats(arguments) => stats::run(&arguments, connect).await,
         Command::Logs(arguments) => Box::pin(logs::run(&arguments, connect)).await,
         Command::Exec(arguments) => Box::pin(exec::run(&arguments, connect)).await,
         Command::Run(arguments) => Box::pin(operations::run::run(&arguments, connect)).await,

@@ -2,6 +2,7 @@
 
 pub mod names;
 pub mod protocol;
+pub mod requests;
 pub mod routes;
 pub mod site;
 pub mod traffic;

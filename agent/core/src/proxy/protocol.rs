@@ -10,6 +10,7 @@ use std::time::Duration;
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
+use super::requests::RequestsByRoute;
 use super::site::Site;
 use super::traffic::TrafficBySite;
 use crate::model::NodeId;
@@ -106,6 +107,9 @@ pub struct ProxyMessage {
     /// restart of the proxy does not resolve an alert.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub traffic: Option<TrafficBySite>,
+    /// The samples that the agent has not been sent yet, each with its end in Unix milliseconds.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub requests: Vec<(u64, RequestsByRoute)>,
 }
 
 /// The number of responses since the proxy started, by service and by the first digit of the status.

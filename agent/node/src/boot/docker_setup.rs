@@ -342,8 +342,9 @@ fn join_info(joined: &Joined<'_>) -> Arc<dyn JoinInfo> {
     }
 }
 
-/// Runs this node's checks, some of them in containers, and registers its containers as services.
-pub(super) fn checks_and_registrator(joined: &Joined<'_>) {
+/// Runs this node's checks, some of them in containers, and registers its containers as services. Returns
+/// the Swarm's tasks on this node.
+pub(super) fn checks_and_registrator(joined: &Joined<'_>) -> watch::Receiver<Option<Vec<Task>>> {
     let (agent, tasks) = (joined.agent, &joined.agent.tasks);
     let docker = &agent.config.docker;
     let engine = Arc::clone(&agent.engine) as Arc<dyn Containers>;
@@ -366,6 +367,7 @@ pub(super) fn checks_and_registrator(joined: &Joined<'_>) {
         tasks.critical("registrator", registrator.run(tasks.shutdown()));
     }
     proxy(joined, found.subscribe());
+    found.subscribe()
 }
 
 /// Configures this node's proxy. A Swarm manager also finds the tasks that all proxies must drain.

@@ -24,7 +24,9 @@ use super::listeners::MemberListeners;
 use super::raft_setup::{self, RaftServer};
 use super::run::{self, End};
 use super::termination::{self, TerminationWatcher};
-use super::{alert_setup, disk_setup, docker_setup, offsite_setup, recovery_setup, volume_setup};
+use super::{
+    alert_setup, disk_setup, docker_setup, offsite_setup, recovery_setup, stats_setup, volume_setup,
+};
 use crate::node_checks::{NodeChecks, OverlayProbes};
 use crate::proxy::ProxyLeave;
 use crate::services::{cloud_machine, sync};
@@ -123,7 +125,7 @@ fn start_parts(
         shutdown.clone(),
     );
     tasks.critical("services", sync);
-    docker_setup::checks_and_registrator(joined);
+    stats_setup::start(agent, docker_setup::checks_and_registrator(joined))?;
     joined.volumes = volume_setup::start(joined)?;
     volume_setup::check_losses(joined);
     offsite_setup::start(joined);

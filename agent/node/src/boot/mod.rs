@@ -22,6 +22,7 @@ mod offsite_setup;
 mod raft_setup;
 mod recovery_setup;
 pub mod run;
+mod stats_setup;
 mod termination;
 mod volume_setup;
 

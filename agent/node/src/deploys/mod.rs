@@ -154,14 +154,16 @@ impl Deploys {
         let (earlier, _) = self.history(&content.stack.name)?;
         let previous = earlier.deploys.last().filter(|_| earlier.removed.is_none());
         let previous = previous.and_then(|deploy| verdict_of(&self.store.state(), deploy));
+        let source = match plan.back_to.and_then(|number| earlier.find(number)) {
+            Some(target) => verdict_of(&self.store.state(), target).unwrap_or_default(),
+            None => verdict.clone(),
+        };
         let verdict = Verdict {
             command: content.options.command,
             follows_removal: earlier.removed.is_some(),
             answered: previous.map(|one| one.answered).unwrap_or_default(),
-            inputs: match plan.back_to.and_then(|number| earlier.find(number)) {
-                Some(target) => verdict_of(&self.store.state(), target).and_then(|one| one.inputs),
-                None => verdict.inputs.clone(),
-            },
+            inputs: source.inputs,
+            commit: source.commit,
             ..self.with_data_plan(verdict, content, plan, &earlier)?
         };
         let record = VERDICTS.named(&deploy.content);

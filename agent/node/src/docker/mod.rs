@@ -49,6 +49,7 @@ pub use networks::mtu_at;
 pub use pinned::VolumeUser;
 pub use proxy::{Admit, EngineProxy};
 pub use sequence::{Outdated, in_sequence};
+pub use service_log::LogQuery;
 pub use services::NewService;
 pub use stacks::{MayContinue, RollbackOptions, StackOptions};
 pub use storage::Additions;

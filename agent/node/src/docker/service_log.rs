@@ -1,33 +1,71 @@
-//! The log of a Swarm's service, over all nodes. Only a manager's engine can read it.
-
-use std::collections::HashMap;
+//! The log of a Swarm's services, over all nodes. Only a manager's engine can read it.
 
 use bollard::container::LogOutput;
 use bollard::models::{Node, NodeState, Task, TaskState};
 use bollard::query_parameters::{ListTasksOptionsBuilder, LogsOptionsBuilder};
-use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use swarmer_api::swarm::{LogLine, MAX_LOG_LINES, ServiceLog};
+use futures_util::{StreamExt as _, stream};
+use std::collections::{BTreeMap, HashMap};
+use swarmer_api::swarm::{LogLine, MAX_LOG_LINES, MAX_PERIOD_LINES, ServiceLog};
+use swarmer_runtime::task::clock;
 
 use super::error::EngineError;
 use super::local::LocalEngine;
-use super::services::names;
+use super::services::{ClusterNodes, names};
 
 /// Longer lines are truncated to this many bytes, so that no container can fill this agent's memory.
 const MAX_LINE: usize = 2000;
 /// The number of tasks whose logs are read at the same time.
 const AT_ONCE: usize = 8;
 
+/// Times are Unix seconds.
+#[derive(Clone, Copy)]
+pub struct LogQuery {
+    pub lines: u64,
+    pub since: u64,
+    /// With an end, the first lines are wanted instead of the last.
+    pub until: Option<u64>,
+}
+
+impl LogQuery {
+    fn last(lines: u64) -> Self {
+        Self {
+            lines,
+            since: 0,
+            until: None,
+        }
+    }
+
+    fn limit(self) -> usize {
+        let most = self.until.map_or(MAX_LOG_LINES, |_| MAX_PERIOD_LINES);
+        usize::try_from(self.lines.clamp(1, most)).unwrap_or(1)
+    }
+
+    fn add(self, log: &mut ServiceLog, more: Vec<LogLine>) {
+        log.add(more, self.until.map_or(self.limit() as u64, |_| u64::MAX));
+        log.lines.truncate(self.limit());
+    }
+}
+
 impl LocalEngine {
-    /// The last lines of all of a service's tasks, oldest first. `since` is in Unix seconds.
-    pub async fn service_log(
+    /// The last lines of all of a service's tasks, oldest first.
+    pub async fn service_log(&self, name: &str, lines: u64) -> Result<ServiceLog, EngineError> {
+        self.log_of(
+            &[(name, name)].into(),
+            LogQuery::last(lines),
+            &ClusterNodes::new(),
+        )
+        .await
+    }
+
+    /// `services` has the services' names by their IDs, which label the lines, or by their names.
+    pub async fn log_of(
         &self,
-        name: &str,
-        lines: u64,
-        since: u64,
+        services: &BTreeMap<&str, &str>,
+        query: LogQuery,
+        members: &ClusterNodes,
     ) -> Result<ServiceLog, EngineError> {
-        let lines = lines.clamp(1, MAX_LOG_LINES);
         let nodes = self.nodes().await?;
-        let filters = HashMap::from([("service", vec![name])]);
+        let filters = HashMap::from([("service", services.keys().copied().collect())]);
         let options = ListTasksOptionsBuilder::new().filters(&filters).build();
         let tasks = self.call("service ps", self.timeout, async |docker| {
             docker.list_tasks(Some(options)).await
@@ -38,7 +76,7 @@ impl LocalEngine {
         let (lost, tasks): (Vec<Task>, Vec<Task>) = tasks
             .await?
             .into_iter()
-            .partition(|task| is_down(task, &nodes));
+            .partition(|task| is_down(task, &nodes, members));
         for node in lost.iter().filter_map(|task| task.node_id.as_deref()) {
             let node = names.get(node).copied().unwrap_or(node);
             log.unread
@@ -55,17 +93,22 @@ impl LocalEngine {
             let node = node.copied().unwrap_or_default();
             let id = task.id.unwrap_or_default();
             let slot = task.slot.and_then(|slot| u64::try_from(slot).ok());
+            let service = task.service_id.and_then(|id| services.get(&*id).copied());
             async move {
-                let read = self.task_log_since(&id, node, lines, since).await;
-                (node, slot.unwrap_or(0), read)
+                let read = self.read_task_log(&id, node, query).await;
+                (node, slot.unwrap_or(0), service.unwrap_or_default(), read)
             }
         });
         let mut read = stream::iter(read).buffer_unordered(AT_ONCE);
-        while let Some((node, slot, read)) = read.next().await {
+        while let Some((node, slot, service, read)) = read.next().await {
             match read {
                 Ok(more) => {
-                    let more = more.into_iter().map(|line| LogLine { slot, ..line });
-                    log.add(more.collect(), lines);
+                    let more = more.into_iter().map(|line| LogLine {
+                        slot,
+                        service: service.to_owned(),
+                        ..line
+                    });
+                    query.add(&mut log, more.collect());
                 }
                 // A task that never ran has none.
                 Err(EngineError::Api { .. }) => {}
@@ -82,27 +125,42 @@ impl LocalEngine {
         node: &str,
         lines: u64,
     ) -> Result<Vec<LogLine>, EngineError> {
-        self.task_log_since(id, node, lines, 0).await
+        self.read_task_log(id, node, LogQuery::last(lines)).await
     }
 
-    async fn task_log_since(
+    /// Docker has no end for the log of a task, so the reading stops at the first later line.
+    async fn read_task_log(
         &self,
         id: &str,
         node: &str,
-        lines: u64,
-        since: u64,
+        query: LogQuery,
     ) -> Result<Vec<LogLine>, EngineError> {
+        let end = query
+            .until
+            .map(|until| clock::utc(until.min(u32::MAX.into()) * 1000).replace(' ', "T"));
+        let tail = query
+            .until
+            .map_or_else(|| query.limit().to_string(), |_| "all".to_owned());
         let options = LogsOptionsBuilder::new()
             .stdout(true)
             .stderr(true)
             .timestamps(true)
-            .since(i32::try_from(since).unwrap_or(i32::MAX))
-            .tail(&lines.to_string())
+            .since(i32::try_from(query.since).unwrap_or(i32::MAX))
+            .tail(&tail)
             .build();
         let read = self.call("service logs", self.timeout, async |docker| {
-            let log = docker.task_logs(id, Some(options));
-            let lines = log.try_filter_map(async |output| Ok(line(id, node, &output)));
-            lines.try_collect().await
+            let (mut log, mut lines) = (docker.task_logs(id, Some(options)), Vec::new());
+            while let Some(output) = log.next().await {
+                let Some(line) = line(id, node, &output?) else {
+                    continue;
+                };
+                if lines.len() == query.limit() || end.as_ref().is_some_and(|end| line.time >= *end)
+                {
+                    break;
+                }
+                lines.push(line);
+            }
+            Ok(lines)
         });
         read.await
     }
@@ -121,10 +179,13 @@ fn why_unplaced(task: &Task) -> Option<String> {
     ))
 }
 
-fn is_down(task: &Task, nodes: &[Node]) -> bool {
+/// The cluster knows of a dead node long before the Swarm does.
+fn is_down(task: &Task, nodes: &[Node], members: &ClusterNodes) -> bool {
+    let member = task.node_id.as_ref().and_then(|id| members.get(id));
     let mut nodes = nodes.iter().filter(|node| node.id == task.node_id);
     let state = |node: &Node| node.status.as_ref().and_then(|status| status.state);
-    nodes.any(|node| state(node) == Some(NodeState::DOWN))
+    member.is_some_and(|member| member.unreachable)
+        || nodes.any(|node| state(node) == Some(NodeState::DOWN))
 }
 
 /// Docker's timestamp ends at the first space.
@@ -138,6 +199,7 @@ fn line(task: &str, node: &str, output: &LogOutput) -> Option<LogLine> {
         text: text[..text.floor_char_boundary(MAX_LINE)].to_owned(),
         task: task.to_owned(),
         slot: 0,
+        service: String::new(),
         stderr: matches!(output, LogOutput::StdErr { .. }),
     })
 }
@@ -157,6 +219,15 @@ mod tests {
         log.add(vec![read("b", "3 third\n"), read("b", "2 second\n")], 2);
         let texts: Vec<&str> = log.lines.iter().map(|line| &*line.text).collect();
         assert_eq!(texts, ["third", "fourth"]);
+        let period = LogQuery {
+            until: Some(9),
+            ..LogQuery::last(2)
+        };
+        period.add(&mut log, vec![read("b", "2 second\n")]);
+        assert_eq!(
+            Vec::from_iter(log.lines.iter().map(|line| &line.text)),
+            ["second", "third"]
+        );
         let long = read("a", &format!("1 {}", "ü".repeat(MAX_LINE)));
         assert_eq!(long.text.len(), MAX_LINE);
     }

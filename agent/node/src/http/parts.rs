@@ -23,6 +23,7 @@ use crate::docker::services::UsageReader;
 use crate::machine::package::Package;
 use crate::machine::stop::MachineStop;
 use crate::registry::Images;
+use crate::stats::Collector;
 use crate::swarm::EngineUnit;
 use crate::swarm::copies::StoredCopies;
 
@@ -53,6 +54,8 @@ pub struct Parts {
     pub(crate) usage: OnceLock<UsageReader>,
     /// Set when this node has become a member.
     pub(crate) recoveries: OnceLock<Arc<Recoveries>>,
+    /// Set when this node has become a member.
+    pub(crate) stats: OnceLock<Collector>,
     /// Set if this node's members-only firewall is enabled.
     pub(crate) firewall: OnceLock<Firewall>,
     /// Docker's last list of the Swarm's services, and when the engine last answered or failed.
@@ -79,6 +82,7 @@ impl Parts {
             package: OnceLock::new(),
             usage: OnceLock::new(),
             recoveries: OnceLock::new(),
+            stats: OnceLock::new(),
             firewall: OnceLock::new(),
             known_services: Mutex::default(),
         }

@@ -23,6 +23,7 @@ pub(crate) fn table() -> Vec<Endpoint> {
         applications::reverse_proxy(),
         applications::compose_projects(),
         applications::tasks(),
+        applications::samples(),
         jobs::scheduled_jobs(),
         storage::pinned_volumes(),
         storage::several_volumes(),

@@ -159,7 +159,7 @@ impl Link {
                     if let Ok(report) = serde_json::from_str::<ProxyMessage>(&line) {
                         problems = report.troubles;
                         draining.send_replace(report.draining);
-                        self.metrics.set(report.answers);
+                        self.metrics.set(report.answers, report.requests);
                         if let Some(traffic) = report.traffic {
                             self.report_traffic(&traffic);
                         }

@@ -34,6 +34,29 @@ pub struct Checkout {
     pub commit: String,
 }
 
+/// The commit from which a deploy was made, as the client reports it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Commit {
+    pub id: String,
+    /// The first line of the message.
+    pub message: String,
+    pub author: String,
+    /// The project's directory had changes to tracked files that were not committed.
+    pub is_modified: bool,
+}
+
+impl Commit {
+    /// Limits what a client can add to the cluster's state.
+    #[must_use]
+    pub fn shortened(mut self) -> Self {
+        for text in [&mut self.id, &mut self.message, &mut self.author] {
+            text.truncate(text.floor_char_boundary(200));
+        }
+        self
+    }
+}
+
 /// Reduces the URL of a Git remote to `HOST/PATH`, without credentials. Returns `None` for a local path.
 #[must_use]
 pub fn repository(url: &str) -> Option<String> {

@@ -8,7 +8,7 @@ use serde_json::Value;
 use swarmer_core::model::REGISTRY_SERVICE;
 use swarmer_core::state::Record;
 
-use super::inputs::ProjectInputs;
+use super::inputs::{Commit, ProjectInputs};
 use crate::spec::choices::{Choices, ImageFacts};
 use crate::spec::image::ImageRef;
 use crate::spec::json::{container_spec, items, string};
@@ -144,6 +144,7 @@ pub struct UpRequest {
     /// The command has named services, and `stack` has only those.
     pub is_partial: bool,
     pub inputs: Option<ProjectInputs>,
+    pub commit: Option<Commit>,
     /// [`ProjectState::now`] when the command began.
     pub started: Option<u64>,
     /// In a dry run: the services whose images have not been built yet.

@@ -12,7 +12,7 @@ use swarmer_core::model::duration;
 use swarmer_core::state::{Record, State};
 
 use super::backups::{BackupLink, DeployBackup};
-use super::inputs::ProjectInputs;
+use super::inputs::{Commit, ProjectInputs};
 use super::project::Command;
 use super::{Deploy, DeploySummary, History, Progress};
 use crate::volumes::PlannedService;
@@ -56,6 +56,9 @@ pub struct Verdict {
     pub failing_urls: Vec<String>,
     /// What `swarmer up` has read. A rollback has the inputs of its target.
     pub inputs: Option<ProjectInputs>,
+    /// A rollback has the commit of its target.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub commit: Option<Commit>,
     /// The backup that precedes the deploy, if it needs one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backup: Option<DeployBackup>,
@@ -111,6 +114,8 @@ pub struct Report {
     /// The backup from just before the deploy.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backup: Option<BackupLink>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub commit: Option<Commit>,
 }
 
 /// The timeout of the automatic rollback of a deploy with this timeout.
@@ -205,9 +210,10 @@ impl Verdicts {
     #[must_use]
     pub fn summary(&self, history: &History, deploy: &Deploy) -> DeploySummary {
         let mut deploy = deploy.clone();
-        let report = self.report(history, &deploy);
+        let mut report = self.report(history, &deploy);
         if let Some(verdict) = self.0.get(&deploy.number) {
             verdict.copy_to(&mut deploy);
+            report.commit.clone_from(&verdict.commit);
         }
         DeploySummary {
             report,

@@ -17,6 +17,7 @@ pub struct Task {
     pub service: String,
     /// The task has no health check, or passes it.
     pub ready: bool,
+    pub service_name: String,
     /// The TCP ports that its image exposes.
     pub ports: Vec<u16>,
     /// Its address on Docker's default bridge, which it has only if its service has no network.
@@ -32,13 +33,14 @@ impl Task {
     /// Returns `None` if the container does not belong to a Swarm service.
     #[must_use]
     pub fn of(container: &Container) -> Option<Self> {
-        let (service, _) = container.task_of()?;
+        let (service, name) = container.task_of()?;
         let health = container.health.as_ref();
         let exposed = container.exposed.iter();
         let tcp = exposed.filter(|port| port.protocol == Protocol::Tcp);
         Some(Self {
             id: container.id.clone(),
             service: service.to_owned(),
+            service_name: name.to_owned(),
             ready: health.is_none_or(|health| health.status == HealthStatus::Healthy),
             ports: tcp.map(|port| port.number).collect(),
             address: container.networks.get("bridge").copied(),

@@ -39,6 +39,13 @@ pub fn is_run(service: &str) -> bool {
     })
 }
 
+/// The service of which this is a run, or else the service itself.
+#[must_use]
+pub fn without_run(service: &str) -> &str {
+    let parts = service.rsplit_once(INFIX).filter(|_| is_run(service));
+    parts.map_or(service, |(name, _)| name)
+}
+
 #[must_use]
 pub fn is_run_of(run: &str, service: &str) -> bool {
     let prefix = |name: &str| name.rsplit_once(INFIX).map(|(prefix, _)| prefix.to_owned());

@@ -35,6 +35,12 @@ async fn errors_are_counted_once_by_the_proxy_that_the_client_uses() {
     near.get("a.test", "/other", &[]).await;
     assert_eq!(repeats(&sample(monitor, &near)), [(3, false)]);
     assert_eq!(near.shared.said.borrow().answers["a.test"], [0, 0, 0, 0, 4]);
+    let graphed = near.shared.said.borrow().requests.clone();
+    let graphed = graphed.iter().map(|(_, all)| &all["a.test"]["a.test"]);
+    assert_eq!(
+        Vec::from_iter(graphed.map(|one| (one.count(), one.errors))),
+        [(2, 2), (1, 1)]
+    );
     assert_eq!(sample(&mut Monitor::default(), &far), Traffic::default());
 }
 

@@ -8,7 +8,7 @@ use clap::Command;
 const GROUPS: [(&str, &str); 4] = [
     (
         "Applications",
-        "up down deploy ps logs exec run cp restart stop start scale port-forward job stack volume registry proxy certificate docker",
+        "up down deploy ps stats logs exec run cp restart stop start scale port-forward job stack volume registry proxy certificate docker",
     ),
     (
         "Cluster",
@@ -50,6 +50,10 @@ const EXAMPLES: &[(&str, &[(&str, &str)])] = &[
         ("Show what would change", "deploy compose.yml --dry-run"),
         ("Deploy, and keep each service on the node that has its volumes", "deploy compose.yml --name shop --pin"),
         ("Deploy from CI", "deploy compose.yml --prune --yes --rollback-on-failure"),
+    ]),
+    ("stats", &[
+        ("Show the usage of all nodes and services, and the requests for each route", "stats"),
+        ("Show only the stack shop", "stats shop"),
     ]),
     ("ps", &[
         ("List all services", "ps"),

@@ -67,6 +67,11 @@ pub(super) fn run(command: LinuxCommand, effect: Effect, common: &Common) -> Exi
     })
 }
 
+/// `swarmer proxy serve`. The proxy starts its own worker threads.
+pub(super) fn serve_proxy(socket: &Path) -> ExitCode {
+    service::run(async { Ok(swarmer_proxy::run(socket).await?) })
+}
+
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;
@@ -101,9 +106,4 @@ mod tests {
             assert!(Arguments::try_parse_from(line).is_err(), "{words:?}");
         }
     }
-}
-
-/// `swarmer proxy serve`. The proxy starts its own worker threads.
-pub(super) fn serve_proxy(socket: &Path) -> ExitCode {
-    service::run(async { Ok(swarmer_proxy::run(socket).await?) })
 }

@@ -124,10 +124,11 @@ async function marksOnlyTheDeadNode(ui) {
   ];
   // Swarm has replaced the replica of shop_web, but still counts that of shop_worker as running.
   await ui.open("", {
-    "swarmer/status": cluster({ members: [member("s1"), member("s2", { status: "lapsed" })], findings }),
+    "swarmer/status": cluster({ members: [member("s1"), member("s2", { status: "lapsed" })], voters: ["s1", "s2"], findings }),
     "swarmer/services": [{ name: "shop_web", instances: [["s1", "passing"], ["s1", "passing"], ["s2", "critical"]] }],
     [SERVICES]: [service("shop_web", { running: 2, desired: 2 }), service("shop_worker", { nodes: ["s2"] })],
   });
+  await ui.text("1 of 2, 1 unreachable");
   await ui.heading("1 problem");
   await ui.text("As a result: s1 cannot reach the proxy on s2.");
   assert.equal(await ui.page.locator(".finding:visible").count(), 1);
@@ -220,8 +221,8 @@ async function showsTheServersResult(ui) {
   await ui.lacks(/retrying/);
 
   await ui.page.getByRole("link", { name: "History and rollback" }).click();
-  await ui.heading("shop: deploy 6 succeeded");
-  for (const text of [MARKUP, "Deploy 4 was superseded", "Deploy 3 failed", "no network"]) await ui.text(text);
+  await ui.heading("shop: all 3 services are healthy");
+  for (const text of ["Deploy 6 succeeded", MARKUP, "Deploy 4 was superseded", "Deploy 3 failed", "no network"]) await ui.text(text);
 }
 
 const REPORT = service("shop_report", { replicas: 0, running: 0, desired: 0, nodes: [], health: "scheduled", schedule: "0 3 * * *" });

@@ -2,14 +2,15 @@
 import { createRequire } from "node:module";
 import { tooWide } from "../../../../agent/ui/long-names.mjs";
 import { checkApplications } from "./applications.mjs";
+import { backUp, findBadRelease, restore } from "./stack.mjs";
 
 const [, , playwright, act, url, argument, folder] = process.argv;
 const { chromium } = createRequire(`${playwright}/`)("playwright-core");
 // Pictures have the fonts that the design was made with.
-const env = folder ? { ...process.env, FONTCONFIG_FILE: `${folder}/fonts.conf` } : process.env;
+const env = act === "pictures" ? { ...process.env, FONTCONFIG_FILE: `${folder}/fonts.conf` } : process.env;
 const browser = await chromium.launch({ executablePath: "/usr/bin/chromium", args: ["--no-sandbox"], env });
 // A phone does not know the cluster's CA.
-const page = await browser.newPage({ ignoreHTTPSErrors: act === "phone" || act === "token" });
+const page = await browser.newPage({ ignoreHTTPSErrors: act === "phone" || act === "token", timezoneId: act === "release" ? "Asia/Kolkata" : undefined });
 page.setDefaultTimeout(60_000);
 const failed = [];
 page.on("pageerror", (error) => failed.push(`an error in the page: ${error.message}`));
@@ -28,6 +29,9 @@ const acts = {
   widths: async () => void failed.push(...(await tooWide(chromium, url, folder))),
   // Stacks, tasks and deploy results, with mocked API responses.
   applications: () => checkApplications(page, url),
+  release: () => page.goto(`${url}/ui/${argument}`).then(() => findBadRelease(page, folder)),
+  backUp: () => page.goto(`${url}/ui/${argument}`).then(() => backUp(page)),
+  restore: () => page.goto(`${url}/ui/${argument}`).then(() => restore(page)),
   // A service fails on one node; another one has a hostile name.
   async overview() {
     await page.goto(`${url}/ui/`);
@@ -512,6 +516,11 @@ const acts = {
     await take("overview");
     await page.setViewportSize({ width: 390, height: 780 });
     await take("phone");
+    await page.setViewportSize({ width: 1280, height: 720 });
+    await page.getByRole("link", { name: "shop", exact: true }).click();
+    await page.setViewportSize({ width: 1280, height: 1000 });
+    await page.locator("canvas").nth(4).waitFor();
+    await take("stack");
     await page.setViewportSize({ width: 1280, height: 720 });
     await page.getByTitle("shop_web").click();
     await page.getByText("MiB").first().waitFor();

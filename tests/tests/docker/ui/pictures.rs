@@ -2,20 +2,24 @@
 
 use std::fs;
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::Result;
 use harness::lab::Lab;
-use harness::{Cluster, binary, process, swarm};
+use harness::process::Process;
+use harness::{Cluster, binary, process, swarm, wait};
 
 use super::{ACTS_WITHIN, Root};
+use crate::docker::proxy::entry;
 
 const REGISTRY: &str = "registry.service.prod.shop:5000";
 const SHOP: &str = "services:
   web:
     image: REGISTRY/web:2.8.3
-    command: httpd -f -vv
-    ports: [\"8080:80\"]
+    command: [sh, -c, 'echo ok >index.html; exec httpd -f -vv']
+    stop_signal: SIGKILL
     deploy:
+      labels: { swarmer.host: shop.example.com, swarmer.port: '80' }
       replicas: 3
       update_config: { order: start-first }
 
@@ -27,7 +31,20 @@ const SHOP: &str = "services:
       DB_PASSWORD: example-1h
     deploy:
       replicas: 2
+
+  db:
+    image: REGISTRY/postgres:17
+    command: sleep 9999
+    volumes: [\"db:/data\"]
 ";
+const VOLUMES: &str = "volumes:\n  db:\n";
+/// Requests the shop at a rate that rises and falls.
+const VISITORS: &str = "while :; do
+    for visit in $(seq $((4 + $(date +%s) / 5 % 7 + $(shuf -i 0-3 -n 1)))); do
+        curl -sk -o /dev/null --resolve shop.example.com:443:127.0.0.1 https://shop.example.com/
+    done
+    sleep 1
+done";
 const REVIEWS: &str = "
   reviews:
     image: REGISTRY/reviews:0.3.1
@@ -52,7 +69,9 @@ const BILLING: &str = "services:
     image: REGISTRY/billing:4.2.0
     command: [sh, -c, 'echo \"cannot connect to the queue\"; exit 1']
 ";
-const IMAGES: [&str; 5] = [
+const IMAGES: [&str; 7] = [
+    "postgres:17",
+    "web:2.8.2",
     "web:2.8.3",
     "web:2.9.0",
     "cart:1.31.2",
@@ -107,9 +126,25 @@ fn the_documentation_has_pictures() -> Result<()> {
         let mut deploy = server.swarmer(&["deploy", "--socket", &socket.to_string_lossy()])?;
         process::run(deploy.args(flags).arg(&file))
     };
-    deploy("shop.yml", SHOP, &[])?;
+    let _proxies = cluster
+        .nodes()
+        .iter()
+        .map(entry)
+        .collect::<Result<Vec<_>>>()?;
+    process::run(&mut server.swarmer_as_root(&["proxy", "on", "--ca", "cluster"])?)?;
+    let mut visitors = server.command("sh");
+    visitors.args(["-c", VISITORS]);
+    let _visitors = Process::spawn("visitors", visitors, &folder.join("visitors.log"))?;
+    for version in ["2.8.2", "2.8.3"] {
+        deploy(
+            "shop.yml",
+            &(SHOP.replace("2.8.3", version) + VOLUMES),
+            &["--pin"],
+        )?;
+        wait::sleep("the graphs fill", Duration::from_secs(130));
+    }
     deploy("billing.yml", BILLING, &["--detach", "--timeout=20s"])?;
-    let changed = SHOP.replace("2.8.3", "2.9.0").replace("1h", "2h") + REVIEWS;
+    let changed = SHOP.replace("2.8.3", "2.9.0").replace("1h", "2h") + REVIEWS + VOLUMES;
     let changed = changed.replace("REGISTRY", REGISTRY);
     fs::write(folder.join("shop.yml"), changed)?;
     // A service that runs outside the Swarm.

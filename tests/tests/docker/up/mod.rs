@@ -9,6 +9,7 @@ mod data;
 pub(crate) mod disks;
 mod everyday;
 mod findings;
+mod graphs;
 mod lifecycle;
 mod returning_nodes;
 mod slips;

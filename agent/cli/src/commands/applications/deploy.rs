@@ -207,6 +207,7 @@ fn read(file: &Path, text: &str, name: &str) -> Result<(Value, Stack), Failure> 
         "name": label,
         "variables": variables,
         "files": files,
+        "commit": up::git::commit(&directory),
         "folder": directory,
     });
     Ok((body, stack))

@@ -13,5 +13,6 @@ pub(crate) mod proxy;
 pub(crate) mod ps;
 pub(crate) mod registry;
 pub(crate) mod stack;
+pub(crate) mod stats;
 pub(crate) mod up;
 pub(crate) mod volume;

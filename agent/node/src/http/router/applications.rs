@@ -5,7 +5,7 @@ use swarmer_http::endpoint::{Endpoint, api, operator, servers};
 
 use crate::http::swarmer::stacks::{self, projects};
 use crate::http::swarmer::{
-    images, members, network, proxy, snapshots, swarm_services, swarm_tasks,
+    images, logs, members, network, proxy, snapshots, stats, swarm_services, swarm_tasks,
 };
 
 #[rustfmt::skip]
@@ -16,6 +16,13 @@ const SERVICE_CHANGES: &[(&str, &str)] = &[
     ("rollback", "Roll the service back to its definition before the last update"),
     ("stop", "Stop all replicas, or pause the schedule of a job, until `start` or the next deploy"),
     ("start", "Start a stopped service with its earlier number of replicas"),
+];
+
+#[rustfmt::skip]
+const LOG: &[(&str, &str)] = &[
+    ("lines", "Number of lines (default: 200)"),
+    ("since", "Only lines since this time, in Unix seconds"),
+    ("until", "Only lines before this time, in Unix seconds; the first lines are then returned instead of the last"),
 ];
 
 #[rustfmt::skip]
@@ -53,7 +60,9 @@ pub(super) fn swarm_and_images() -> Vec<Endpoint> {
         operator("/v1/swarmer/swarm/runs/{name}")
             .on("POST", swarm_services::create_run).says("Creates the temporary service of `swarmer run`, with the registry login of its stack").body(r#"{"stack": {"name": "shop", "services": {}}, "login": null}"#),
         operator("/v1/swarmer/swarm/log/{name}")
-            .on("GET", swarm_services::log).restricted().says("Returns a service's most recent log lines from all nodes").query(&[("lines", "Number of lines (default: 200)"), ("since", "Only lines since this time, in Unix seconds")]),
+            .on("GET", logs::of_service).restricted().says("Returns a service's most recent log lines from all nodes").query(LOG),
+        operator("/v1/swarmer/swarm/stack-log/{name}")
+            .on("GET", logs::of_stack).restricted().says("Returns the most recent log lines of all services of a stack").query(LOG),
         operator("/v1/swarmer/swarm/crashes/{name}")
             .on("GET", swarm_services::crashes).restricted().says("Returns a service's last three series of crashes, oldest first, each with the last log lines of its first crash"),
         operator("/v1/swarmer/swarm/nodes/{node}")
@@ -146,5 +155,22 @@ pub(super) fn tasks() -> Vec<Endpoint> {
             .on("GET", stacks::history).says("Lists the deploys of a stack, like GET /v1/swarmer/stacks/{name}; `swarmer deploy` on a server calls it on other servers while its own agent is down"),
         servers("/v1/swarmer/task-usage/{id}")
             .on("GET", swarm_tasks::local_usage).says("Measures the CPU and memory usage of the tasks that the service with this ID has on this node; called by servers"),
+    ]
+}
+
+#[rustfmt::skip]
+pub(super) fn samples() -> Vec<Endpoint> {
+    const STACK: (&str, &str) = ("stack", "Only the services and routes of this stack");
+    const SERVICE: (&str, &str) = ("service", "Only this service and its routes");
+    const NODE: (&str, &str) = ("node", "Only this node's own usage");
+    vec![
+        operator("/v1/swarmer/stats")
+            .on("GET", stats::current).restricted().says("Returns the current usage of nodes and services, and the last minute's requests for each route").query(&[STACK, SERVICE, NODE]),
+        operator("/v1/swarmer/stats-metrics")
+            .on("GET", stats::prometheus).restricted().says("Returns the values of /v1/swarmer/stats in Prometheus' text format").query(&[STACK, SERVICE, NODE]),
+        operator("/v1/swarmer/graphs")
+            .on("GET", stats::graphs).restricted().says("Returns the graphs of a stack, a service or a node, with their events").query(&[STACK, SERVICE, NODE, ("range", "One of hour (default), day or week")]),
+        servers("/v1/swarmer/node-samples")
+            .on("GET", stats::local).says("Returns the samples that this node has stored; called by servers"),
     ]
 }

@@ -29,6 +29,9 @@ pub(super) fn pinned_volumes() -> Vec<Endpoint> {
             .on("PUT", backups::back_up).says("Starts a backup of a volume, and updates its backup schedule and destination")
             .body(r#"{"every": 900000, "before": "", "to": "cluster", "env": {}}"#),
         operator("/v1/swarmer/volumes-restore/{name}")
+            .on("GET", restores::effects).says("Returns sentences about the volumes and services that a restore would affect").query(&[
+                ("time", "Time of the backup, in Unix milliseconds (default: the newest complete backup)"),
+            ])
             .on("PUT", restores::in_place).says("Starts restoring a volume from a backup, which replaces its current data").query(&[
                 ("to", "Node to restore to (default: the volume's node, or any node if that one is unavailable)"),
                 ("time", "Time of the backup to restore, in Unix milliseconds (default: the newest complete backup)"),

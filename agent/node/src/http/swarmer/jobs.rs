@@ -151,7 +151,7 @@ pub(crate) async fn stop(api: Api, request: Request) -> Outcome {
     let log = api
         .parts()
         .manager()?
-        .service_log(&run.service, Output::LINES, 0)
+        .service_log(&run.service, Output::LINES)
         .await;
     let lines = log.into_iter().flat_map(|log| log.lines);
     let lines: Vec<String> = lines.map(|line| line.text).collect();
@@ -259,7 +259,7 @@ fn choose_run<'j>(name: &str, job: &'j Job, id: Option<&str>) -> Result<&'j Run,
 
 async fn read_live_output(api: &Api, found: &mut RunOutput) -> Result<(), Problem> {
     let engine = api.parts().manager()?;
-    match engine.service_log(&found.run.service, LIVE_LINES, 0).await {
+    match engine.service_log(&found.run.service, LIVE_LINES).await {
         Ok(log) => {
             found.is_cut = log.lines.len() as u64 >= LIVE_LINES;
             found.text = log.lines.into_iter().map(|line| line.text + "\n").collect();

@@ -13,11 +13,15 @@ use crate::proxy;
 
 /// `GET /metrics`.
 pub(crate) async fn serve(api: Api) -> Outcome {
-    let text: String = all(&api).await.iter().map(Metric::to_string).collect();
-    Ok(Reply {
+    Ok(text(&all(&api).await))
+}
+
+pub(super) fn text(metrics: &[Metric]) -> Reply {
+    let text: String = metrics.iter().map(Metric::to_string).collect();
+    Reply {
         body: text.into(),
         ..Reply::empty().with("content-type", "text/plain; version=0.0.4; charset=utf-8")
-    })
+    }
 }
 
 pub(super) async fn all(api: &Api) -> Vec<Metric> {

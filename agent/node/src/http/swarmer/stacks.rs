@@ -17,6 +17,7 @@ use swarmer_compose::ComposeFile;
 use swarmer_core::config::{self, ConfigErrors};
 use swarmer_core::model::{Subject, duration};
 use swarmer_http::base::{Outcome, Problem, Reply, Request, parse_uint};
+use swarmer_plan::deploys::inputs::Commit;
 use swarmer_plan::deploys::project::orphan_problems;
 use swarmer_plan::deploys::verdict::{DEFAULT_TIMEOUT, Verdict};
 use swarmer_plan::deploys::{DeploySummary, Progress};
@@ -72,6 +73,8 @@ struct Input {
     /// The logins for registries, by host, as Docker's API takes them.
     #[serde(default)]
     logins: BTreeMap<String, String>,
+    #[serde(default)]
+    commit: Option<Commit>,
 }
 
 fn name(request: &Request) -> Result<&str, Problem> {
@@ -157,7 +160,8 @@ pub(crate) async fn deploy(api: Api, request: Request) -> Outcome {
         Err(errors) => return Err(Problem::Bad(errors.to_string())),
     };
     content.options.logins.clone_from(&input.logins);
-    let mut answer = json!(submit(&api, &request, content, Source::File).await?);
+    let mut answer =
+        json!(submit(&api, &request, content, Source::File(input.commit.as_ref())).await?);
     input.with_file(name, |file| add_lines(file, &mut answer));
     Ok(Reply::json(request.pretty(), &answer))
 }
@@ -170,7 +174,7 @@ fn parsed<T: DeserializeOwned>(request: &Request) -> Result<T, Problem> {
 /// Where the stack of a deploy comes from.
 #[derive(Clone, Copy)]
 enum Source<'p> {
-    File,
+    File(Option<&'p Commit>),
     /// The earlier deploy with this number.
     Rollback(u64),
     Project(&'p projects::Project),
@@ -186,10 +190,12 @@ async fn submit(
     api.parts().manager()?;
     let (deploys, query) = (api.parts().deploys()?, &request.query);
     let mut verdict = verdict(request)?;
-    let project = match source {
-        Source::Project(project) => Some(project),
-        _ => None,
+    let (project, commit) = match source {
+        Source::Project(project) => (Some(project), project.commit.as_ref()),
+        Source::File(commit) => (None, commit),
+        Source::Rollback(_) => (None, None),
     };
+    verdict.commit = commit.cloned().map(Commit::shortened);
     verdict.inputs = project.and_then(|project| project.inputs.clone());
     content.options.prune = query.has("prune") && project.is_none();
     content.options.by_deployer = request.caller.deployer_stack().is_some();

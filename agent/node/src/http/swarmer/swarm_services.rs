@@ -18,8 +18,6 @@ use crate::docker::{EngineError, NewService};
 use crate::http::Api;
 use crate::swarm::{EngineUnit, HandOverError, Seat, forget_pause, swarm_node_named};
 
-/// Unless `?lines=` says more.
-const LINES: u64 = 200;
 const CHANGES: &str =
     "specify exactly one change: ?replicas=N, ?image=NAME, ?restart, ?rollback, ?stop or ?start";
 const AVAILABILITY: &str =
@@ -62,7 +60,7 @@ pub(super) async fn record_event(
     api.store().add_event(by, event).await;
 }
 
-fn name(request: &Request) -> Result<&str, Problem> {
+pub(super) fn name(request: &Request) -> Result<&str, Problem> {
     request.argument("Missing service name")
 }
 
@@ -191,18 +189,6 @@ pub(crate) async fn remove(api: Api, request: Request) -> Outcome {
     api.parts().manager()?.remove_service(name).await?;
     let subject = Subject::Service(name.to_owned());
     done(&api, &request, subject, format!("{name} was removed")).await
-}
-
-pub(crate) async fn log(api: Api, request: Request) -> Outcome {
-    let name = name(&request)?;
-    api.check_service(&request, name).await?;
-    let lines = request.query.some("lines").map(parse_uint).transpose()?;
-    let since = request.query.some("since").map(parse_uint).transpose()?;
-    let log = api
-        .parts()
-        .manager()?
-        .service_log(name, lines.unwrap_or(LINES), since.unwrap_or(0));
-    Ok(Reply::json(request.pretty(), &log.await?))
 }
 
 pub(crate) async fn crashes(api: Api, request: Request) -> Outcome {

@@ -6,7 +6,7 @@ use flate2::read::GzDecoder;
 use swarmer_http::base::{Outcome, Problem, Reply, Request};
 
 /// Path, media type, gzipped content.
-static FILES: [(&str, &str, &[u8]); 3] = [
+static FILES: [(&str, &str, &[u8]); 4] = [
     (
         "",
         "text/html; charset=utf-8",
@@ -16,6 +16,11 @@ static FILES: [(&str, &str, &[u8]); 3] = [
         "app.js",
         "text/javascript; charset=utf-8",
         include_bytes!("../../../../ui/dist/app.js.gz"),
+    ),
+    (
+        "chart.js",
+        "text/javascript; charset=utf-8",
+        include_bytes!("../../../../ui/dist/chart.js.gz"),
     ),
     (
         "app.css",

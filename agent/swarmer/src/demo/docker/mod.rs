@@ -1,6 +1,6 @@
 //! `swarmer demo --docker`: a cluster whose nodes have real Docker Engines, in namespaces on this machine.
 //!
-//! The switch, the uplink and each node are one process tree with a PID namespace of its own, so killing the root of
+//! The switch, the uplink, the visitors and each node are one process tree with a PID namespace of its own, so killing the root of
 //! a tree ends all its processes and mounts. On the host, the demo has only its directory, one network interface and
 //! its containers' control groups. The record names them before they exist, and is removed last. `demo stop` therefore
 //! works after a crash at any point.
@@ -97,7 +97,8 @@ pub(super) async fn stop(directory: &Path) -> Result<usize, DemoError> {
 async fn remove(demo: &Demo) -> Result<usize, DemoError> {
     let is_running = |node: &&Node| tree::root(demo, &node.name).is_some();
     let running = demo.nodes.iter().filter(is_running).count();
-    let names: Vec<&str> = demo.nodes.iter().map(|node| node.name.as_str()).collect();
+    let nodes = demo.nodes.iter().map(|node| node.name.as_str());
+    let names: Vec<&str> = nodes.chain([shop::VISITORS]).collect();
     tree::kill(demo, &names).await?;
     network::stop(demo).await?;
     let begun = clock::now();

@@ -22,6 +22,8 @@ pub(super) const PROJECT: &str = "shop";
 pub(super) const LOGIN: &str = "operator";
 pub(super) const HOST: &str = "shop.example.com";
 pub(super) const VOLUME: &str = "shop_data";
+/// The process tree that requests the shop, so that its graphs are not empty.
+pub(super) const VISITORS: &str = "visitors";
 const IMAGE: &str = "registry.service.dev.demo:5000/busybox:1";
 const COMPOSE: &str = include_str!("shop/compose.yaml");
 const SCRIPTS: [(&str, &str); 2] = [
@@ -76,12 +78,25 @@ pub(super) async fn deploy(demo: &Demo) -> Result<String, DemoError> {
         })
         .await?;
     }
+    start_visitors(demo).await?;
     let owner = volume_node(demo).await?;
     for directory in [project, demo.dir.join(LOGIN)] {
         give_to_sudo_user(&directory)
             .map_err(|error| DemoError::io("change the owner of", directory.display(), error))?;
     }
     Ok(owner)
+}
+
+/// Requests the shop from each server every few seconds, until the demo stops.
+async fn start_visitors(demo: &Demo) -> Result<(), DemoError> {
+    let visit = |server| {
+        let quote = |word: &String| format!("'{}'", word.replace('\'', r"'\''"));
+        let arguments = Vec::from_iter(curl_arguments(demo, server).iter().map(quote)).join(" ");
+        format!("curl -s -o /dev/null --max-time 5 {arguments}; sleep $(shuf -i 1-3 -n 1)\n")
+    };
+    let visits: String = demo.servers().map(visit).collect();
+    tree::write(demo, VISITORS, "", &format!("while :; do\n{visits}done"))?;
+    tree::start(demo, VISITORS, &[]).await?.release().await
 }
 
 /// The arguments with which `curl` requests the shop from a server's proxy, and verifies its certificate.

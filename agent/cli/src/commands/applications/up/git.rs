@@ -2,7 +2,7 @@
 
 use std::process::{Command, Stdio};
 
-use swarmer_plan::deploys::inputs::{Checkout, repository};
+use swarmer_plan::deploys::inputs::{Checkout, Commit, repository};
 
 fn git(directory: &str, arguments: &[&str]) -> Option<String> {
     let mut command = Command::new("git");
@@ -31,6 +31,28 @@ pub(super) fn checkout(directory: &str) -> Option<Checkout> {
             .lines()
             .filter_map(|line| repository(line.split_once(' ')?.1))
             .collect(),
+    })
+}
+
+pub(crate) fn commit(directory: &str) -> Option<Commit> {
+    // A project that Git does not track may be below another repository, such as a home directory.
+    git(directory, &["ls-files", "--error-unmatch", "."])?;
+    let text = git(
+        directory,
+        &[
+            "log",
+            "-1",
+            "--no-show-signature",
+            "--encoding=UTF-8",
+            "--format=%H%n%an%n%s",
+        ],
+    )?;
+    let mut lines = text.lines().map(str::to_owned);
+    Some(Commit {
+        id: lines.next()?,
+        author: lines.next().unwrap_or_default(),
+        message: lines.next().unwrap_or_default(),
+        is_modified: git(directory, &["diff", "--quiet", "HEAD", "--", "."]).is_none(),
     })
 }
 

@@ -5,7 +5,7 @@
 //! the server has accepted the plan.
 
 mod build;
-mod git;
+pub(super) mod git;
 mod images;
 mod local_data;
 mod local_files;
@@ -113,6 +113,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     let translation = images.translate(&session)?;
     let mut request = UpRequest {
         inputs: Some(slips::inputs(&session)),
+        commit: git::commit(&session.project.directory),
         pull: &images.pull | &translation.pulled,
         unbuilt: images.unbuilt.clone(),
         remove_orphans: arguments.remove_orphans,

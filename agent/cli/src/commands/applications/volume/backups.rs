@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use serde_json::json;
 use swarmer_api::responses::VolumeDetails;
 use swarmer_core::model::size;
-use swarmer_plan::volumes::{Backup, RestoreChoice, Summary, backup_group};
+use swarmer_plan::volumes::{Backup, Summary, backup_group};
 use swarmer_runtime::http_client::{AgentClient, Request};
 use swarmer_runtime::task::clock;
 
@@ -51,30 +51,11 @@ pub(super) async fn restore_effects(
     volumes: &[&String],
     time: u64,
 ) -> Result<Vec<String>, Failure> {
-    let (mut restored, mut services, mut notes) = (Vec::new(), BTreeSet::new(), Vec::new());
+    let mut group = Vec::new();
     for Summary { name, .. } in with_companions(client, volumes).await? {
-        let details: VolumeDetails = connect::read(client, &path("", &name)).await?;
-        if details.summary.backup_health.incomplete.contains(&time) {
-            notes.push(format!("This backup of {name} is incomplete, so the restore will fail. Choose another one with --backup."));
-        }
-        services.extend(details.summary.services);
-        match details.backups.iter().any(|backup| backup.time == time) {
-            true => restored.push(name),
-            false => notes.push(RestoreChoice::stays(&name)),
-        }
+        group.push(connect::read(client, &path("", &name)).await?);
     }
-    let mut lines = vec![format!(
-        "Everything written since then is set aside, and is no longer in: {}.",
-        names(&restored)
-    )];
-    if !services.is_empty() {
-        lines.push(format!(
-            "These services are restarted: {}.",
-            names(&services)
-        ));
-    }
-    lines.extend(notes);
-    Ok(lines)
+    Ok(VolumeDetails::restore_effects(&group, time))
 }
 
 /// Describes what becomes of the key and the backups of a volume that is forgotten.

@@ -11,7 +11,7 @@ use swarmer_core::model::{Requester, Subject};
 use swarmer_core::state::State;
 use swarmer_http::base::{Outcome, Problem, Reply, Request, parse_uint};
 use swarmer_plan::deploys::executors::old_servers;
-use swarmer_plan::deploys::inputs::ProjectInputs;
+use swarmer_plan::deploys::inputs::{Commit, ProjectInputs};
 use swarmer_plan::deploys::project::{
     Command, DiscardedVolume, ImageAnswer, ImageRequest, PROJECTS, ProjectState, UpRequest,
     own_volumes, validate,
@@ -47,6 +47,7 @@ pub(super) struct Project {
     previous: Choices,
     started: Option<u64>,
     pub(super) inputs: Option<ProjectInputs>,
+    pub(super) commit: Option<Commit>,
     pub(super) orphans: BTreeSet<String>,
     /// The proxy gets this setting if it is disabled.
     pub(super) proxy: Option<Setting>,
@@ -148,6 +149,7 @@ pub(crate) async fn up(api: Api, request: Request) -> Outcome {
         previous: input.previous,
         started: input.started,
         inputs: input.inputs,
+        commit: input.commit,
         orphans: input.orphans,
         proxy,
     };

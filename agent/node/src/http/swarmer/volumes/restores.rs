@@ -1,10 +1,11 @@
 //! The routes of `swarmer volume restore`: in place, into a separate volume, and the undo. They are separate
 //! routes, so that a server of version 0.2.0 refuses the newer two instead of restoring in place.
 
+use swarmer_api::responses::VolumeDetails;
 use swarmer_core::model::MemberStatus;
 use swarmer_http::base::{Outcome, Problem, Reply, Request, parse_uint};
 use swarmer_plan::volumes::{
-    RestoreProgress, SeparateRestore, Volume, VolumeRequest, check_separate_name,
+    RestoreProgress, SeparateRestore, Volume, VolumeRequest, backup_group, check_separate_name,
 };
 use swarmer_runtime::task::clock;
 
@@ -40,6 +41,25 @@ pub(super) fn is_lost(api: &Api, volume: &Volume) -> bool {
         .as_ref()
         .and_then(|owner| state.member(owner.node));
     owner.is_none_or(|owner| owner.status != MemberStatus::Alive)
+}
+
+pub(crate) async fn effects(api: Api, request: Request) -> Outcome {
+    let (name, volume) = named(&api, &request).await?;
+    let time = backup_time(&api, &request, name, &volume)?;
+    let mut names = Vec::from_iter(backup_group(
+        name,
+        &record::read(api.store()).await?.summaries(),
+    ));
+    names.sort_by_key(|other| other != name);
+    let state = api.store().state();
+    let group: Vec<_> = names
+        .iter()
+        .map(|name| details(&state, name))
+        .collect::<Result<_, _>>()?;
+    Ok(Reply::json(
+        request.pretty(),
+        &VolumeDetails::restore_effects(&group, time),
+    ))
 }
 
 pub(crate) async fn in_place(api: Api, request: Request) -> Outcome {

@@ -1,0 +1,38 @@
+//! Starts sampling this node's usage, and lets the API read the samples.
+
+use std::sync::Arc;
+
+use swarmer_plan::proxy::Task;
+use swarmer_runtime::pki::tls;
+use tokio::sync::watch;
+
+use super::agent::Agent;
+use super::error::AgentError;
+use crate::stats::{Collector, Rings, Sampler};
+
+pub(super) fn start(
+    agent: &Agent,
+    tasks: watch::Receiver<Option<Vec<Task>>>,
+) -> Result<(), AgentError> {
+    let rings = Arc::new(Rings::new(agent.disk.path("stats")));
+    let _ = agent.api.parts().stats.set(Collector {
+        node: agent.node.id,
+        rings: Arc::clone(&rings),
+        tls: tls::https_node_client_config(Arc::clone(&agent.certificates))?,
+    });
+    let sampler = Sampler {
+        rings,
+        tasks,
+        proxy: Arc::clone(&agent.proxy_metrics),
+        directories: vec![agent.disk.root().to_owned()],
+        engine: agent
+            .config
+            .docker
+            .enabled
+            .then(|| Arc::clone(&agent.engine)),
+    };
+    agent
+        .tasks
+        .spawn("samples", sampler.run(agent.tasks.shutdown().clone()));
+    Ok(())
+}

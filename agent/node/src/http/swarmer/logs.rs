@@ -1,0 +1,49 @@
+//! The logs of a service and of a whole stack. There is no search, because it would reveal masked secrets (T11).
+
+use std::collections::BTreeMap;
+
+use swarmer_http::base::api::Features as _;
+use swarmer_http::base::{Outcome, Problem, Reply, Request, parse_uint};
+use swarmer_plan::access::visibility::stack_of;
+use swarmer_plan::spec::json::{items, string};
+
+use crate::docker::LogQuery;
+use crate::docker::services::cluster_nodes;
+use crate::http::Api;
+
+const LINES: u64 = 200;
+
+async fn read(api: &Api, request: &Request, services: &BTreeMap<&str, &str>) -> Outcome {
+    let number = |name| request.query.some(name).map(parse_uint).transpose();
+    let query = LogQuery {
+        lines: number("lines")?.unwrap_or(LINES),
+        since: number("since")?.unwrap_or(0),
+        until: number("until")?,
+    };
+    let members = cluster_nodes(&api.store().state());
+    let log = api.parts().manager()?.log_of(services, query, &members);
+    Ok(Reply::json(request.pretty(), &Box::pin(log).await?))
+}
+
+pub(crate) async fn of_service(api: Api, request: Request) -> Outcome {
+    let name = super::swarm_services::name(&request)?;
+    api.check_service(&request, name).await?;
+    read(&api, &request, &[(name, name)].into()).await
+}
+
+pub(crate) async fn of_stack(api: Api, request: Request) -> Outcome {
+    let stack = request.argument("Missing stack name")?;
+    request.caller.check_stack(stack)?;
+    api.parts().manager()?;
+    let all = api.parts().swarm_services().await;
+    let own = items(&all).filter(|service| stack_of(&service["Spec"]) == Some(stack));
+    let services: BTreeMap<_, _> = own
+        .map(|service| (string(&service["ID"]), string(&service["Spec"]["Name"])))
+        .collect();
+    match services.is_empty() {
+        true => Err(Problem::Missing(format!(
+            "the Swarm lists no service of the stack {stack:?}"
+        ))),
+        false => read(&api, &request, &services).await,
+    }
+}

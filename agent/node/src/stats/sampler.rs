@@ -1,0 +1,311 @@
+//! Measures this node and its tasks. The figures come from the kernel, and the list of tasks from the registrator.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::fs;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use swarmer_plan::proxy::Task;
+use swarmer_plan::spec::one_off::without_run;
+use swarmer_plan::stats::kernel::{cpu_ticks, field};
+use swarmer_plan::stats::{Frame, NodeUsage, SAMPLE_INTERVAL, Usage};
+use swarmer_runtime::disk;
+use swarmer_runtime::task::{Looper, Next, RepeatedLog, Round, Shutdown, clock};
+use tokio::sync::watch;
+
+use super::Rings;
+use super::cgroups::{self, Group};
+use crate::docker::LocalEngine;
+use crate::proxy::ProxyMetrics;
+
+const INTERVAL_MILLIS: u64 = SAMPLE_INTERVAL * 1000;
+
+pub(crate) struct Sampler {
+    pub(crate) rings: Arc<Rings>,
+    pub(crate) tasks: watch::Receiver<Option<Vec<Task>>>,
+    pub(crate) proxy: Arc<ProxyMetrics>,
+    /// The fullest of their disks is sampled.
+    pub(crate) directories: Vec<PathBuf>,
+    /// `None` once Docker's data directory is among the `directories`, and on a node without an engine.
+    pub(crate) engine: Option<Arc<LocalEngine>>,
+}
+
+struct Running {
+    sampler: Sampler,
+    counters: Counters,
+    errors: RepeatedLog,
+}
+
+/// The kernel's counters at the last sample.
+#[derive(Default)]
+struct Counters {
+    time: Option<Instant>,
+    ticks: (u64, u64),
+    /// By container ID: its group, and its CPU time in microseconds.
+    containers: BTreeMap<String, (Group, u64)>,
+}
+
+/// What the proxy has reported since the last call.
+fn requests(proxy: &ProxyMetrics) -> Vec<Frame> {
+    let frame = |(end, routes)| Frame {
+        start: end / 1000,
+        routes,
+        ..Frame::default()
+    };
+    proxy.take_requests().into_iter().map(frame).collect()
+}
+
+fn millionths(part: u64, whole: u128) -> u64 {
+    u64::try_from(u128::from(part) * 1_000_000 / whole.max(1)).unwrap_or(0)
+}
+
+impl Counters {
+    /// The usage since the last call, which the first call cannot know.
+    fn measure(&mut self, tasks: &[Task], directories: &[PathBuf]) -> Option<Frame> {
+        let now = clock::now();
+        let elapsed = self.time.replace(now).map(|before| now - before);
+        let services = self.services(tasks, elapsed.unwrap_or_default());
+        let node = self.node(directories)?;
+        elapsed.map(|_| Frame {
+            samples: 1,
+            node,
+            services,
+            ..Frame::default()
+        })
+    }
+
+    fn services(&mut self, tasks: &[Task], elapsed: Duration) -> BTreeMap<String, Usage> {
+        let (mut before, mut services) = (
+            std::mem::take(&mut self.containers),
+            BTreeMap::<String, Usage>::new(),
+        );
+        let mut groups = None;
+        let containers = tasks.iter().filter_map(|task| {
+            let (group, earlier) = match before.remove(&task.id) {
+                Some((group, time)) => (group, Some(time)),
+                // A container that is seen for the first time may have run for long.
+                None => (
+                    groups
+                        .get_or_insert_with(cgroups::find_all)
+                        .remove(&task.id)?,
+                    None,
+                ),
+            };
+            let time = group.cpu_time()?;
+            let usage = Usage {
+                cpu: millionths(
+                    time.saturating_sub(earlier.unwrap_or(time)),
+                    elapsed.as_micros(),
+                ),
+                memory: group.memory(),
+            };
+            services
+                .entry(without_run(&task.service_name).to_owned())
+                .or_default()
+                .add(usage);
+            Some((task.id.clone(), (group, time)))
+        });
+        self.containers = containers.collect();
+        services
+    }
+
+    fn node(&mut self, directories: &[PathBuf]) -> Option<NodeUsage> {
+        let (busy, total) = cpu_ticks(&fs::read_to_string("/proc/stat").ok()?)?;
+        let before = std::mem::replace(&mut self.ticks, (busy, total));
+        let memory = fs::read_to_string("/proc/meminfo").ok()?;
+        let memory_size = field(&memory, "MemTotal")? * 1024;
+        let disks = directories
+            .iter()
+            .filter_map(|directory| disk::space(directory).ok());
+        let disks = disks.map(|space| (space.used, space.used + space.free));
+        let (disk, disk_size) = disks.max_by_key(|&(used, size)| millionths(used, size.into()))?;
+        let usage = Usage {
+            cpu: millionths(
+                busy.saturating_sub(before.0),
+                total.saturating_sub(before.1).into(),
+            ),
+            memory: Some(memory_size.saturating_sub(field(&memory, "MemAvailable")? * 1024)),
+        };
+        Some(NodeUsage {
+            usage,
+            memory_size,
+            disk,
+            disk_size,
+        })
+    }
+}
+
+impl Sampler {
+    pub(crate) async fn run(self, shutdown: Shutdown) {
+        let (rings, proxy) = (Arc::clone(&self.rings), Arc::clone(&self.proxy));
+        let running = Running {
+            sampler: self,
+            counters: Counters::default(),
+            errors: RepeatedLog::default(),
+        };
+        let longest_pause = Duration::from_secs(3 * SAMPLE_INTERVAL);
+        Looper::new("samples", longest_pause, &shutdown)
+            .run(running)
+            .await;
+        // The proxy does not send these requests again.
+        let _ = requests(&proxy)
+            .iter()
+            .try_for_each(|frame| rings.add(frame));
+    }
+
+    /// A task shows that the engine has been running.
+    async fn find_docker_root(&mut self) {
+        let has_tasks = self
+            .tasks
+            .borrow()
+            .as_ref()
+            .is_some_and(|all| !all.is_empty());
+        if let Some(engine) = self.engine.as_ref().filter(|_| has_tasks)
+            && let Some(root) = engine.data_root().await
+        {
+            self.directories.push(root);
+            self.engine = None;
+        }
+    }
+}
+
+impl Round for Running {
+    type Error = Infallible;
+
+    async fn wake(&mut self) {
+        std::future::pending().await
+    }
+
+    /// Runs at the end of each interval.
+    async fn round(&mut self) -> Result<Next, Infallible> {
+        let Sampler {
+            rings,
+            tasks,
+            proxy,
+            directories,
+            ..
+        } = &self.sampler;
+        let (rings, tasks, directories) = (
+            Arc::clone(rings),
+            tasks.borrow().clone(),
+            directories.clone(),
+        );
+        let (mut counters, requests) = (std::mem::take(&mut self.counters), requests(proxy));
+        let start = clock::unix_millis().saturating_sub(INTERVAL_MILLIS / 2) / 1000;
+        let sample = move || {
+            let usage = counters
+                .measure(&tasks.unwrap_or_default(), &directories)
+                .map(|frame| Frame { start, ..frame });
+
+            let stored = usage
+                .into_iter()
+                .chain(requests)
+                .try_for_each(|frame| rings.add(&frame));
+            (counters, stored)
+        };
+        if let Ok((counters, stored)) = tokio::task::spawn_blocking(sample).await {
+            self.counters = counters;
+            if let Err(error) = stored
+                && self.errors.is_due(&error.to_string())
+            {
+                tracing::warn!(%error, "cannot store this node's samples, so its graphs have a gap");
+            }
+        }
+        self.sampler.find_docker_root().await;
+        // The extra millisecond keeps the next round from running just before the end of its interval.
+        Ok(Next::After(Duration::from_millis(
+            INTERVAL_MILLIS + 1 - clock::unix_millis() % INTERVAL_MILLIS,
+        )))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::process::Command;
+
+    use swarmer_core::proxy::requests::Requests;
+
+    use super::*;
+
+    fn for_each_group(command: &str) {
+        let line = format!(
+            "cd /sys/fs/cgroup; [ -e cpuacct ] && roots='cpuacct memory' || roots=.
+            for root in $roots; do {command} $(seq -f $root/%064g 200); done"
+        );
+        assert!(
+            Command::new("sh")
+                .args(["-ec", &line])
+                .status()
+                .unwrap()
+                .success()
+        );
+    }
+
+    /// Prints the CPU time of a round with 200 services, each with a real control group and a busy route.
+    #[test]
+    #[ignore = "a benchmark that needs root"]
+    fn cost_of_200_services() {
+        let task = |number| Task {
+            id: format!("{number:064}"),
+            service_name: format!("warehouse_service-{number}"),
+            ..Task::default()
+        };
+        let (tasks, directory) = (
+            Vec::from_iter((1..=200).map(task)),
+            tempfile::tempdir().unwrap(),
+        );
+        let (rings, mut counters) = (Rings::new(directory.path().to_owned()), Counters::default());
+        let mut busy = Requests::default();
+        (1..500).for_each(|millis| busy.record(Duration::from_millis(millis), false));
+        let route = |task: &Task| {
+            (
+                task.service_name.clone(),
+                [(format!("{}.example.com", task.service_name), busy.clone())].into(),
+            )
+        };
+        let report = serde_json::json!(BTreeMap::<_, BTreeMap<_, _>>::from_iter(
+            tasks.iter().map(route)
+        ))
+        .to_string();
+        let own = |file| fs::read_to_string(format!("/proc/thread-self/{file}")).unwrap();
+        let nanos = || {
+            own("schedstat")
+                .split(' ')
+                .next()
+                .unwrap()
+                .parse::<u64>()
+                .unwrap()
+        };
+        for_each_group("mkdir");
+        let (begun, memory) = (nanos(), field(&own("status"), "VmHWM").unwrap());
+        let mut measured = 0;
+        for start in (0..100).map(|round| round * SAMPLE_INTERVAL) {
+            let frame = counters
+                .measure(&tasks, &[directory.path().to_owned()])
+                .unwrap_or_default();
+            measured = frame.services.len();
+            rings.add(&Frame { start, ..frame }).unwrap();
+            // The proxy reports twice in each round.
+            for _ in 0..2 {
+                let routes = serde_json::from_str(&report).unwrap();
+                rings
+                    .add(&Frame {
+                        start,
+                        routes,
+                        ..Frame::default()
+                    })
+                    .unwrap();
+            }
+        }
+        let share = (nanos() - begun) as f64 / 1e12;
+        for_each_group("rmdir");
+        assert_eq!(measured, 200);
+        let memory = field(&own("status"), "VmHWM").unwrap() - memory;
+        eprintln!(
+            "{:.2}% of a core, and {memory} KiB of memory",
+            share * 100.0
+        );
+    }
+}

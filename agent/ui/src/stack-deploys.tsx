@@ -1,0 +1,58 @@
+// The deploys that the cluster remembers of a stack, and the rollback to one of them.
+import { useSignal } from "@preact/signals";
+import { Fragment, type JSX } from "preact";
+import { ago, ask, now, operator, stale, status } from "./api";
+import type { Plan } from "./deploy";
+import { type DeployEntry, ResultDetails, ResultMark, labelOf } from "./deploy-result";
+import { Copy, confirm, say } from "./parts";
+
+const LISTED = 5;
+
+async function rollBack(stack: string, number: number): Promise<void> {
+  const put = (query: string) => ask(`swarmer/stacks/${encodeURIComponent(stack)}?${query}`, { method: "PUT", body: "{}" });
+  const plan: Plan = await (await put(`dry_run&back=${number}`)).json();
+  const changed = plan.services.filter(({ act }) => act !== "keep" && act !== "leave");
+  const changes = changed.map(({ name, changes, how }) => `${name}: ${changes.map(({ key, from, to }) => `${key.join(".")} ${from ?? ""} → ${to ?? ""}; `).join("")}${how}`);
+  confirm({
+    title: `Roll back ${stack} to deploy ${number} on ${status.value?.stack}:${status.value?.dc}?`,
+    costs: [...changes, ...plan.problems.map(({ what }) => what)],
+    button: `Roll back to deploy ${number}`,
+    act: () => put(`detach&back=${number}`),
+  });
+}
+
+function Commit({ commit }: Pick<DeployEntry, "commit">): JSX.Element | null {
+  if (!commit) return null;
+  return <><div>{commit.message}</div><div class="dim"><Copy dim text={commit.id} as={commit.id.slice(0, 7)} /> by {commit.author}{commit.is_modified && ", with uncommitted changes"}</div></>;
+}
+
+export function StackDeploys({ stack, deploys }: { stack: string; deploys: DeployEntry[] }): JSX.Element {
+  const showsAll = useSignal(false);
+  return (
+    <section aria-label="Deploys" class={stale.value ? "stale" : ""}>
+      <div class="head"><h2>Deploys</h2><Copy dim text={`swarmer stack history ${stack}`} /></div>
+      <table class="folds deploys">
+        <thead><tr>{["Deploy", "Commit", "Changes"].map((title) => <th scope="col" key={title}>{title}</th>)}<th /></tr></thead>
+        <tbody>
+          {deploys.slice(0, showsAll.value ? undefined : LISTED).map((deploy, index) => {
+            const { number, time, by, back_to, changes, commit } = deploy;
+            return (
+              <Fragment key={number}>
+                <tr>
+                  <td><div><ResultMark deploy={deploy} /> Deploy {number} {labelOf(deploy).text}</div><div class="dim">{ago(Math.max(1000, now.value - time))} ago, by {by}</div></td>
+                  <td><Commit commit={commit} /></td>
+                  <td>{back_to !== null && `rollback to deploy ${back_to}`} {changes.map((change) => <div key={change}>{change}</div>)}</td>
+                  <td class="num">
+                    {operator && index > 0 && <button class="btn small" disabled={!!stale.value} title={stale.value} aria-label={`Roll back to deploy ${number}`} onClick={() => void rollBack(stack, number).catch((error: Error) => say(error.message))}>Roll back…</button>}
+                  </td>
+                </tr>
+                <tr class="why"><td colSpan={4}><ResultDetails deploy={deploy} history={deploys} /></td></tr>
+              </Fragment>
+            );
+          })}
+        </tbody>
+      </table>
+      {deploys.length > LISTED && !showsAll.value && <button class="btn bare" onClick={() => (showsAll.value = true)}>Show all {deploys.length} deploys</button>}
+    </section>
+  );
+}

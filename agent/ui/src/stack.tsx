@@ -1,0 +1,131 @@
+// One application: its URLs, services, volumes and jobs, its graphs and deploys, and its logs.
+import type { JSX } from "preact";
+import { type Finding, ago, now, operator, seesCluster, seesSwarm, stale, status, useAnswer } from "./api";
+import { BackUpButton, JobState, type Volume, useVolumeJob } from "./backups";
+import { type DeployEntry, LastDeploy, PollFailure } from "./deploy-result";
+import { Graphs } from "./graphs";
+import { type Job, LastResult } from "./jobs";
+import { Log, usePeriod } from "./log";
+import { Empty, ForOperators, Found, Mark } from "./parts";
+import { HealthyCount, ReplicaMarks, ServiceLink, Urls } from "./service-cells";
+import { HEALTH_MARKS, type ServiceRow, summarize, useServiceList } from "./service-rows";
+import { StackDeploys } from "./stack-deploys";
+import { withoutDigest } from "./swarm";
+
+const hostOf = (url: string): string => url.split("/")[2] ?? url;
+const isAbout = ({ subject }: Finding, names: string[]): boolean => subject.split(" ").some((word) => names.includes(word));
+const shortName = (stack: string, name: string): string => (name.startsWith(`${stack}_`) ? name.slice(stack.length + 1) : name);
+
+/** A URL has the state of its service, which includes failing requests, unless its host name has a finding. */
+function Url({ url, row, findings }: { url: string; row: ServiceRow; findings: Finding[] }): JSX.Element {
+  const finding = row.health === "healthy" ? findings.find((one) => isAbout(one, [hostOf(url)])) : undefined;
+  const mark = finding ? (finding.severity === "fails" ? "bad" : "warn") : HEALTH_MARKS[row.health];
+  return <li><Mark state={mark} /> <Urls urls={[url]} /> <span class="dim">{finding?.problem ?? row.health}</span></li>;
+}
+
+function ServiceTable({ stack, rows }: { stack: string; rows: ServiceRow[] }): JSX.Element {
+  return (
+    <section aria-label="Services">
+      <div class="head"><h2>Services</h2></div>
+      <table class="folds">
+        <tbody>
+          {rows.map((row) => (
+            <tr key={row.key}>
+              <td><ServiceLink name={row.name} label={shortName(stack, row.name)} /></td>
+              <td><span class="marks"><ReplicaMarks replicas={row.replicas} /></span></td>
+              <td class={row.health === "failing" ? "bad" : "dim"}><div>{row.reason || withoutDigest(row.swarm?.image ?? "").split("/").at(-1)}</div></td>
+              <td class="num sum"><HealthyCount row={row} /></td>
+            </tr>
+          ))}
+        </tbody>
+      </table>
+    </section>
+  );
+}
+
+function VolumeTable({ stack, volumes }: { stack: string; volumes: Volume[] }): JSX.Element {
+  const job = useVolumeJob();
+  return (
+    <section aria-label="Volumes">
+      <div class="head"><h2>Volumes</h2>{operator && volumes.some((one) => one.stack === stack) && <BackUpButton job={job} name={stack} isStack />}</div>
+      <JobState job={job} />
+      <table class="folds">
+        <tbody>
+          {volumes.map(({ name, home, newest, replication }) => (
+            <tr key={name}>
+              <td><a href={`#/volumes/${encodeURIComponent(name)}`} title={name}>{shortName(stack, name)}</a></td>
+              <td class="dim"><div>{home && `on ${home}`}{replication?.enabled && (replication.risk ? ", not in sync" : `, in sync on ${replication.standby}`)}</div></td>
+              <td class="num dim">{newest ? `backed up ${ago(Math.max(1000, now.value - newest.time))} ago` : "no backup"}</td>
+            </tr>
+          ))}
+        </tbody>
+      </table>
+    </section>
+  );
+}
+
+function JobTable({ stack, rows }: { stack: string; rows: ServiceRow[] }): JSX.Element {
+  const { answer } = useAnswer<Job[]>("swarmer/jobs/");
+  return (
+    <section aria-label="Scheduled jobs">
+      <div class="head"><h2>Scheduled jobs</h2></div>
+      <table class="folds">
+        <tbody>
+          {rows.map(({ name, swarm }) => (
+            <tr key={name}>
+              <td><ServiceLink name={name} label={shortName(stack, name)} /></td>
+              <td class="mono dim"><div>{swarm?.schedule}</div></td>
+              <td>{answer.value && <LastResult run={answer.value.find((job) => job.name === name)?.last_result ?? null} />}</td>
+            </tr>
+          ))}
+        </tbody>
+      </table>
+    </section>
+  );
+}
+
+export function StackPage({ name }: { name: string }): JSX.Element {
+  const encoded = encodeURIComponent(name);
+  const { answer, refused } = useAnswer<DeployEntry[]>(seesSwarm ? `swarmer/stacks/${encoded}` : "");
+  const { answer: allVolumes } = useAnswer<Volume[]>(seesCluster ? "swarmer/volumes/" : "");
+  const list = useServiceList();
+  const [period, showLogs] = usePeriod();
+  if (!seesSwarm) return <ForOperators what="Stacks" />;
+  const [deploys, rows] = [answer.value ?? [], list.rows.filter(({ stack }) => stack === name)];
+  const [newest] = deploys;
+  if (!newest && !rows.length) {
+    if (refused.value) return <Empty title={`Cannot load the stack ${name}`}>{refused.value}</Empty>;
+    if (!answer.value || list.coverage === "loading") return <p class="dim">Loading {name}…</p>;
+    return <Empty title={`Stack ${name} not found`}>{list.note || "No stack has this name."} <a href="#/stacks">All stacks</a></Empty>;
+  }
+  const volumes = allVolumes.value?.filter(({ stack, services }) => stack === name || rows.some((row) => services.includes(row.name))) ?? [];
+  const urls = rows.flatMap((row) => row.swarm?.urls?.map((url) => ({ url, row })) ?? []);
+  const names = [...rows, ...volumes].map((one) => one.name).concat(urls.map(({ url }) => hostOf(url)));
+  const findings = status.value?.findings.filter((one) => one.subject === `stack ${name}` || isAbout(one, names)) ?? [];
+  const [jobs, services] = [true, false].map((isJob) => rows.filter(({ swarm }) => !!swarm?.schedule === isJob));
+  const summary = rows.length || list.coverage !== "complete" ? summarize({ ...list, rows }) : "no services";
+  return (
+    <>
+      <header>
+        <div>
+          <h1 aria-live="polite">{name}: {summary.charAt(0).toLowerCase()}{summary.slice(1)}</h1>
+          <p>{newest ? <LastDeploy deploy={newest} /> : answer.value && "Deployed with another tool"}</p>
+          {list.note && <p class="warn">{list.note}</p>}
+          <PollFailure error={refused.value} />
+        </div>
+        {urls.length > 0 && <ul class="urls" aria-label="URLs">{urls.map(({ url, row }) => <Url key={url} url={url} row={row} findings={findings} />)}</ul>}
+      </header>
+      {findings.length > 0 && <ul class="findings">{findings.map((finding) => <Found key={finding.subject + finding.problem} finding={finding} />)}</ul>}
+      <div class={`halves${stale.value || list.coverage === "failed" ? " stale" : ""}`}>
+        {!!services?.length && <ServiceTable stack={name} rows={services} />}
+        <div class="stack">
+          {volumes.length > 0 && <VolumeTable stack={name} volumes={volumes} />}
+          {!!jobs?.length && <JobTable stack={name} rows={jobs} />}
+        </div>
+      </div>
+      <Graphs query={`stack=${encoded}`} deploys={deploys} showLogs={showLogs} />
+      {newest && <StackDeploys stack={name} deploys={deploys} />}
+      {rows.length > 0 && <Log title="Logs" name={name} path={`swarmer/swarm/stack-log/${encoded}`} period={period} />}
+    </>
+  );
+}
