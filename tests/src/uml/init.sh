@@ -31,6 +31,7 @@ ip link set eth0 up
 ip route add default via "$GATEWAY"
 
 # The harness sends its scripts to this port, which exists only in the lab's network.
-socat -t 600 TCP-LISTEN:23,fork,reuseaddr EXEC:/bin/sh,stderr &
+# After some scripts socat misses the end of their output, and closes the connection only when -t has passed.
+socat -t 1 TCP-LISTEN:23,fork,reuseaddr EXEC:/bin/sh,stderr &
 # The shell reaps orphans while it waits.
 wait

@@ -100,9 +100,9 @@ impl Guest {
     /// files at their usual paths, and fails at its first error.
     pub fn sh(&self, script: &str) -> Result<String> {
         let mut socat = self.lab.command("socat");
-        let port = format!("TCP:{}:23,connect-timeout=5", self.address());
+        let port = format!("TCP:{}:23,connect-timeout=5,shut-none", self.address());
         socat.args(["-t", "600", "-", &port]);
-        let input = format!("set -e; (\n{script}\n) </dev/null; echo {SUCCESS}");
+        let input = format!("set -e; (\n{script}\n) </dev/null; echo {SUCCESS}exit\n");
         let output = process::printed(&process::with_input(&mut socat, input.as_bytes())?);
         ensure!(
             output.ends_with(SUCCESS),

@@ -4,7 +4,7 @@ pub(crate) mod site;
 
 use anyhow::{Result, ensure};
 use harness::phases::Phases;
-use site::{DETACHED, FILES, Site};
+use site::{FILES, Site};
 
 #[test]
 fn f1_f5_a_database_survives_its_node_and_loses_no_write() -> Result<()> {
@@ -36,7 +36,7 @@ fn f1_f5_a_database_survives_its_node_and_loses_no_write() -> Result<()> {
         let (owner, standby) = site.in_sync()?;
         let host_writer = "pgrep -xf 'sleep 9999'";
         site.guest(&owner).sh(&format!(
-            "{DETACHED} 'exec sleep 9999 >{FILES}/mounted/data/log'; until {host_writer}; do sleep 1; done"
+            "sleep 9999 >{FILES}/mounted/data/log 2>&1 & until {host_writer}; do sleep 1; done"
         ))?;
         site.cut_off(&owner)?;
         site.fails_over_from(&owner)?;

@@ -20,9 +20,6 @@ use crate::docker::volumes::postgres::{self, DATABASE};
 
 pub(crate) const WITHIN: Duration = Duration::from_secs(300);
 pub(crate) const FILES: &str = "/var/lib/docker/swarmer-volumes/shop_db";
-/// Runs a script in the background. A shell's `&` would keep the harness's connection open.
-pub(crate) const DETACHED: &str =
-    "start-stop-daemon --start --background --pidfile /run/none --startas /bin/sh -- -c";
 /// Writes 20 rows a second to the host `$1`, and logs the acknowledged ones. A frozen database keeps its client.
 const WRITER: &str = r#"
 while :; do

@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 use harness::phases::Phases;
 use harness::wait;
 
-use crate::docker::replication::site::{DETACHED, FILES, Site, WITHIN};
+use crate::docker::replication::site::{FILES, Site, WITHIN};
 
 const DATA: &str = "/var/lib/docker/volumes/shop_db/_data/";
 
@@ -54,7 +54,7 @@ fn other_users(site: &Site, phases: &Phases) -> Result<()> {
     phases.phase("node_exporter#602 and deckhouse#1174: a monitor mounts /, and a program has the device open");
     site.guest(&owner).sh(&format!(
         "docker run -d --name monitor --network host -v /:/host:ro busybox:test sleep 9999
-        {DETACHED} 'exec sleep 9998 </dev/drbd0'"
+        sleep 9998 </dev/drbd0 >/dev/null 2>&1 &"
     ))?;
     switch_over(site)?;
     ensure!(root()? == before);
