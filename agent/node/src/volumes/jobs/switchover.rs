@@ -92,12 +92,17 @@ impl Work {
         {
             let (engine, id) = (&self.context.engine, node.swarm_id());
             let has_task = self.services.iter().any(|one| one.tasks.nodes.contains(id));
-            if has_task && paused.nodes.contains(id) && !self.is_reachable(node.id) {
+            if !has_task || self.is_reachable(node.id) {
+                continue;
+            }
+            let is_paused = paused.nodes.contains(id);
+            if is_paused {
                 engine.set_availability(id, Availability::Active).await?;
-                tokio::time::sleep(ENFORCED_WITHIN).await;
-                if !self.is_reachable(node.id) {
-                    engine.set_availability(id, Availability::Pause).await?;
-                }
+            }
+            // The enforcer skips a task that an update has already told to stop.
+            tokio::time::sleep(ENFORCED_WITHIN).await;
+            if is_paused && !self.is_reachable(node.id) {
+                engine.set_availability(id, Availability::Pause).await?;
             }
         }
         Ok(())
