@@ -279,7 +279,7 @@ mod tests {
                 .unwrap()
         };
         for_each_group("mkdir");
-        let (begun, memory) = (nanos(), field(&own("status"), "VmHWM").unwrap());
+        let (begun, memory) = (nanos(), field(&own("status"), "RssAnon").unwrap());
         let mut measured = 0;
         for start in (0..100).map(|round| round * SAMPLE_INTERVAL) {
             let frame = counters
@@ -302,7 +302,7 @@ mod tests {
         let share = (nanos() - begun) as f64 / 1e12;
         for_each_group("rmdir");
         assert_eq!(measured, 200);
-        let memory = field(&own("status"), "VmHWM").unwrap() - memory;
+        let memory = field(&own("status"), "RssAnon").unwrap() - memory;
         eprintln!(
             "{:.2}% of a core, and {memory} KiB of memory",
             share * 100.0
