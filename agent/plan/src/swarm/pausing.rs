@@ -35,6 +35,8 @@ pub(super) fn steps(view: &SwarmInput<'_>, swarm: &SwarmView, nodes: &Nodes) -> 
                     changes.push(SwarmStep::Activate(node.id.clone()));
                 }
             }
+            // A leader that was cut off may not know yet that its successor has paused it.
+            Availability::Active if ours && node.id == view.engine.node => {}
             _ => continue,
         }
         after.nodes.insert(node.id.clone());

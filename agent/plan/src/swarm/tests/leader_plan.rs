@@ -384,6 +384,17 @@ fn s5_an_engine_that_only_its_managers_miss_is_paused_too() {
 }
 
 #[test]
+fn s5_a_replaced_leader_does_not_turn_its_own_pause_into_a_persons() {
+    let mut scenario = leader_plan(vec![manager("sb", 2), manager("sc", 3)]);
+    let value = Paused {
+        nodes: ["sa".to_owned()].into(),
+    };
+    scenario.records.paused = Some(Indexed { value, index: 4 });
+    assert_eq!(scenario.node("sa").availability, Availability::Active);
+    assert_eq!(pause(&mut scenario), []);
+}
+
+#[test]
 fn s5_what_a_person_has_set_stays() {
     for set in [Availability::Pause, Availability::Drain] {
         let mut scenario = leader_plan(vec![manager("sb", 2), manager("sc", 3), worker("sw", 9)]);
