@@ -55,12 +55,12 @@ function longNames(status) {
 /** Every page, with names that are as long as they get. */
 const PAGES = ["", "nodes", `nodes/${HOST}`, "services", `services/${NAME}`, "jobs", `services/${NAME}-cron`, "stacks", `stacks/${NAME}`, "volumes", "images", "keys", `keys/${encodeURIComponent(KEY)}`, "events", "run", "deploy", "upgrade"];
 
-/** What is wider than its place, or beyond the window's edge. */
+/** What is wider than its place, or beyond the window's edge. A plot is clipped, and follows its place a frame later. */
 function cut() {
   const wide = (one) => one.scrollWidth > one.clientWidth + 1 && getComputedStyle(one).display !== "inline" && !one.matches("input, textarea, .unseen");
   const out = (one) => one.getBoundingClientRect().width > 0 && one.getBoundingClientRect().right > innerWidth + 1;
   const said = (one) => `${one.tagName}.${one.className} ${one.textContent.slice(0, 60)}`;
-  return [...document.querySelectorAll("body, body *")].filter((one) => one.checkVisibility() && (wide(one) || out(one))).map(said);
+  return [...document.querySelectorAll("body, body *")].filter((one) => one.checkVisibility() && !one.closest(".plot") && (wide(one) || out(one))).map(said);
 }
 
 /** A browser on a machine whose texts and code have these fonts. */

@@ -54,7 +54,8 @@ function merge(known: Line[], more: Line[]): Line[] {
   return added.length ? [...known, ...added].sort((one, other) => Number(one.time > other.time) - Number(one.time < other.time)).slice(-MOST_LINES) : known;
 }
 
-function useLines(path: string, period: Period | null): { log: Lines | null; refused: string } {
+/** `period` is null to follow the log, and undefined for an agent's log, whose route has no parameters. */
+function useLines(path: string, period?: Period | null): { log: Lines | null; refused: string } {
   const [log, refused] = [useSignal<Lines | null>(null), useSignal("")];
   useEffect(() => {
     const outdated = new AbortController();
@@ -65,7 +66,7 @@ function useLines(path: string, period: Period | null): { log: Lines | null; ref
       // The lines of a node that could not be read are still to come.
       if (newest && !log.peek()?.unread?.length) since = Math.min(secondsOf(newest), Math.floor(Date.now() / 1000)) - OVERLAP;
       const query = period ? `lines=${MOST_LINES}&since=${period.since}&until=${period.until}` : `lines=${LAST_LINES}&since=${since}`;
-      const { lines, unread = [] }: Lines = await (await ask(`${path}?${query}`, { signal: AbortSignal.any([outdated.signal, AbortSignal.timeout(60_000)]) })).json();
+      const { lines, unread = [] }: Lines = await (await ask(period === undefined ? path : `${path}?${query}`, { signal: AbortSignal.any([outdated.signal, AbortSignal.timeout(60_000)]) })).json();
       const [first] = lines;
       const hasGap = newest && first && lines.length >= LAST_LINES && first.time > newest.time;
       const gap = hasGap ? [{ time: first.time, level: "WARN", text: "The log grows too fast to follow, so lines are missing here. Choose a period to see them." }] : [];
@@ -107,7 +108,7 @@ function PeriodFields({ period }: { period: Signal<Period | null> }): JSX.Elemen
 
 /** Without `period`, the log can only be followed. `name` is the download's file name, and is left out of service names. */
 export function Log({ title, name, path, period }: { title: string; name: string; path: string; period?: Signal<Period | null> }): JSX.Element {
-  const chosen = period?.value ?? null;
+  const chosen = period?.value;
   const { log, refused } = useLines(path, chosen);
   const wanted = useSignal("");
   const fits = ({ service = "", node = "", level = "", text }: Line): boolean => `${service} ${node} ${level} ${plain(text)}`.toLowerCase().includes(wanted.value.toLowerCase());

@@ -291,7 +291,7 @@ async function asksBeforeARiskyChange(ui) {
 }
 
 async function isReadOnlyWithARestrictedToken(ui) {
-  for (const [role, pages] of [["viewer", ["Overview", "Nodes", "Services", "Images", "Events"]], ["deployer", ["Overview", "Services"]]]) {
+  for (const [role, pages] of [["viewer", ["Overview", "Stacks", "Services", "Volumes", "Jobs", "Nodes", "Images", "Events"]], ["deployer", ["Overview", "Stacks", "Services", "Jobs"]]]) {
     await ui.open("services/shop_report", { ...WITH_JOB, [HISTORY]: [deploy(2), deploy(1)] }, `?${role}`);
     await ui.text(`${MARKUP} of 202601020300`);
     assert.deepEqual(await ui.page.getByRole("navigation", { name: "Pages" }).getByRole("link").allInnerTexts(), pages);
