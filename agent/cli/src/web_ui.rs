@@ -11,7 +11,7 @@ use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::Incoming;
-use hyper::header::{CONNECTION, CONTENT_LENGTH, HOST, TRANSFER_ENCODING};
+use hyper::header::{ACCEPT_ENCODING, CONNECTION, CONTENT_LENGTH, HOST, TRANSFER_ENCODING};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Request, Response, StatusCode};
@@ -155,7 +155,14 @@ impl Page<'_> {
         };
         let path = head.uri.path_and_query();
         let path = path.map_or("/", |path| path.as_str());
-        let asked = http_client::Request::new(head.method.as_str(), path, body.to_bytes());
+        let encodings = head
+            .headers
+            .get(ACCEPT_ENCODING)
+            .and_then(|value| value.to_str().ok());
+        let asked = http_client::Request {
+            accepts_gzip: encodings.is_some_and(|all| all.contains("gzip")),
+            ..http_client::Request::new(head.method.as_str(), path, body.to_bytes())
+        };
         let node = path.strip_prefix(OF_NODE);
         let answer = match node.filter(|_| self.connect.is_from_outside()) {
             Some(node) => self.ask_node(node, asked).await,

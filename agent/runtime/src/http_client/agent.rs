@@ -33,6 +33,8 @@ pub struct Request<'a> {
     pub is_json: bool,
     /// For an image's registry: Docker's `X-Registry-Auth`, a secret.
     pub login: Option<&'a str>,
+    /// The response may be compressed, and is returned as it is.
+    pub accepts_gzip: bool,
 }
 
 impl<'a> Request<'a> {
@@ -59,6 +61,7 @@ impl<'a> Request<'a> {
             body,
             is_json: false,
             login: None,
+            accepts_gzip: false,
         }
     }
 
@@ -247,6 +250,9 @@ impl AgentClient {
         };
         if let (Target::Tls { .. }, Some(token)) = (&self.target, &self.token) {
             head = head.header("X-Consul-Token", token.expose());
+        }
+        if request.accepts_gzip {
+            head = head.header("Accept-Encoding", "gzip");
         }
         if request.is_json {
             head = head.header(CONTENT_TYPE, "application/json");

@@ -31,6 +31,8 @@ export async function findBadRelease(page, folder) {
   await page.getByRole("link", { name: "Stacks", exact: true }).click();
   await page.getByRole("heading", { name: "1 stack", exact: true }).waitFor();
   assert.deepEqual(loaded.filter((url) => url.endsWith("chart.js")), []);
+  const transferred = await page.evaluate(() => performance.getEntriesByType("resource").filter(({ name }) => name.includes("/ui/")).reduce((sum, one) => sum + one.encodedBodySize, 0));
+  assert.ok(transferred < 70_000, `the page's files have ${transferred} bytes`);
   await page.getByRole("link", { name: "shop", exact: true }).click();
   await page.getByRole("list", { name: "URLs" }).getByRole("link", { name: "https://shop.example.com" }).waitFor();
   for (const [section, link] of [["Services", "worker"], ["Volumes", "data"], ["Scheduled jobs", "report"]]) {

@@ -52,10 +52,10 @@ fn other_users(site: &Site, phases: &Phases) -> Result<()> {
     ensure!(root()? == before);
 
     phases.phase("node_exporter#602 and deckhouse#1174: a monitor mounts /, and a program has the device open");
-    site.guest(&owner).sh(&format!(
+    site.guest(&owner).sh(
         "docker run -d --name monitor --network host -v /:/host:ro busybox:test sleep 9999
-        sleep 9998 </dev/drbd0 >/dev/null 2>&1 &"
-    ))?;
+        sleep 9998 </dev/drbd0 >/dev/null 2>&1 &",
+    )?;
     switch_over(site)?;
     ensure!(root()? == before);
     site.reports("a program on the host still uses the replica")?;
