@@ -44,6 +44,56 @@ fn s4_a_failed_recovery_starts_again_from_the_survivors_state() -> Result<()> {
 
 #[test]
 #[ignore = "takes minutes: make soak"]
+fn s4_a_manager_that_was_promoted_just_before_the_loss_recovers_the_swarm() -> Result<()> {
+    let name = "s4_a_manager_that_was_promoted_just_before_the_loss_recovers_the_swarm";
+    if !needs::met(name, lab::ENGINE_NEEDS) {
+        return Ok(());
+    }
+    let phases = Phases::of("the only survivor is a manager that no agent has seen as one");
+    let lab = Arc::new(Lab::new()?);
+    let cluster = cluster(&lab)?;
+    let container = containers(&cluster, "w1")?;
+    let inspect = |through: &str, node: &str, format: &str| {
+        let engine = cluster.engine(through);
+        engine.docker(&["node", "inspect", node, "--format", format])
+    };
+    let mut servers = ["s1", "s2", "s3"];
+    servers.sort_by_key(|node| inspect("s1", node, "{{.ManagerStatus.Leader}}").ok());
+    let [survivor, other, leader] = servers;
+    phases.phase(&format!(
+        "{survivor} is promoted again, and then the agent on {leader} is paused"
+    ));
+    cluster
+        .engine(leader)
+        .docker(&["node", "demote", survivor])?;
+    cluster.wait("the promotion has begun", JOINS_WITHIN, || {
+        ensure!(inspect(leader, survivor, "{{.Spec.Role}}")?.contains("manager"));
+        Ok(())
+    })?;
+    cluster.node(leader).pause()?;
+    let create = "service create -d --no-resolve-image --name newer --replicas 0 busybox:test";
+    cluster.wait(
+        "the new manager has accepted a service",
+        JOINS_WITHIN,
+        || {
+            has_nodes(&cluster, survivor, 3, 4)?;
+            cluster
+                .engine(survivor)
+                .docker(&Vec::from_iter(create.split(' ')))
+        },
+    )?;
+    wait::sleep("the new manager stores the service", Duration::from_secs(3));
+    let lost = Instant::now();
+    wipe(&cluster, &[leader, other])?;
+    cluster.node(leader).resume()?;
+    wait_revived(&cluster, &phases, lost, &container)?;
+    let services = cluster.engine(survivor).docker(&["service", "ls"])?;
+    ensure!(services.contains("newer"), "{services}");
+    Ok(())
+}
+
+#[test]
+#[ignore = "takes minutes: make soak"]
 fn s4_a_swarm_without_any_manager_is_revived_from_a_copy() -> Result<()> {
     let name = "s4_a_swarm_without_any_manager_is_revived_from_a_copy";
     if !needs::met(name, lab::ENGINE_NEEDS) {

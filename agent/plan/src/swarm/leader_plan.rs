@@ -49,20 +49,22 @@ pub(super) fn steps(view: &SwarmInput<'_>, swarm: &SwarmView) -> Vec<SwarmStep> 
     if before.unwrap_or(&SwarmServices::default()) != &services {
         steps.push(SwarmStep::RecordServices(services));
     }
-    let managers = plan.managers();
+    let nodes = plan.nodes();
+    let are_nodes_recorded = view.records.nodes.as_ref().map(|at| &at.value) == Some(&nodes);
+    // Removals and promotions depend on the recorded nodes.
+    let change = plan.change(&nodes).filter(|_| are_nodes_recorded);
+    let managers = plan.managers(change.as_ref());
     if view.records.managers.as_ref().map(|at| &at.value) != Some(&managers) {
         steps.push(SwarmStep::RecordManagers(managers));
     }
-    let nodes = plan.nodes();
-    if view.records.nodes.as_ref().map(|at| &at.value) != Some(&nodes) {
-        // Removals and promotions depend on the recorded nodes.
+    if !are_nodes_recorded {
         steps.push(SwarmStep::RecordNodes(nodes));
         return steps;
     }
     steps.extend(pausing::steps(view, swarm, &nodes));
     steps.extend(failover::steps(view, swarm, &nodes));
     steps.extend(plan.drains(&nodes));
-    steps.extend(plan.change(&nodes));
+    steps.extend(change);
     steps
 }
 
@@ -99,12 +101,24 @@ impl<'a> SwarmLeaderPlan<'a> {
         }
     }
 
-    fn managers(&self) -> Managers {
+    /// A promotion is recorded before it begins, because the Swarm may lose its quorum before the next round (S4).
+    fn managers(&self, change: Option<&SwarmStep>) -> Managers {
+        let is_under_way = |id: &String| {
+            let node = self.node(id);
+            node.is_some_and(|node| node.manager && node.manages_at.is_none())
+        };
+        let promoted = match change {
+            Some(SwarmStep::Promote(id)) => Some(id.clone()),
+            _ => (self.view.records.managers.as_ref())
+                .and_then(|at| at.value.promoted.clone())
+                .filter(is_under_way),
+        };
         let nodes = self.swarm.nodes.iter();
         let managers = nodes.filter_map(|node| Some((node.id.clone(), node.manages_at.clone()?)));
         Managers {
             managers: managers.collect(),
             locked: self.swarm.locked,
+            promoted,
         }
     }
 

@@ -133,7 +133,9 @@ pub fn may_revive(view: &SwarmInput<'_>) -> Result<Source, Refusal> {
         }
     }
     if source == Source::Copy {
-        let newer = others.with_role(&[EngineRole::Silent, EngineRole::NoQuorum]);
+        let roles = [EngineRole::Silent, EngineRole::NoQuorum];
+        let mut newer = others.with_role(&roles);
+        newer.extend(others.promoted_with_role(&roles));
         if !newer.is_empty() {
             return Err(Refusal::Newer(newer));
         }
@@ -161,7 +163,9 @@ fn source(view: &SwarmInput<'_>, managers: &Managers) -> Result<Source, Refusal>
             adoptable(view, swarm).map(|()| Source::Adopted)
         };
     }
-    if engine.local != EngineState::Inactive && managers.managers.contains_key(&engine.node) {
+    let is_manager = managers.managers.contains_key(&engine.node)
+        || engine.manager && managers.promoted.as_ref() == Some(&engine.node);
+    if engine.local != EngineState::Inactive && is_manager {
         return Ok(Source::Engine);
     }
     let joined = |record: &LocalRecord| {
@@ -284,13 +288,22 @@ impl<'a> Others<'a> {
 
     /// The recorded managers whose agents report one of these roles, by name.
     fn with_role(&self, roles: &[EngineRole]) -> Vec<String> {
-        let has = |id: &Option<NodeId>, node: &str| {
-            let id = id.filter(|id| !self.is_gone(id, node));
-            let engine = id.and_then(|id| self.outlook.engines.get(&id));
-            engine.is_some_and(|engine| roles.contains(&engine.role))
-        };
         let recorded = self.recorded().into_iter();
-        let found = recorded.filter(|(id, node, _)| has(id, node));
+        let found = recorded.filter(|(id, node, _)| id.is_some_and(|id| self.has(id, node, roles)));
         found.map(|(_, _, name)| name).collect()
+    }
+
+    /// The name of the server that was being promoted, if its agent reports one of these roles.
+    fn promoted_with_role(&self, roles: &[EngineRole]) -> Option<String> {
+        let records = self.view.records;
+        let node = records.managers.as_ref()?.value.promoted.as_ref()?;
+        let mut nodes = records.nodes.as_ref()?.value.nodes.iter();
+        let (id, entry) = nodes.find(|(id, entry)| entry.swarm == *node && **id != self.view.me)?;
+        self.has(*id, node, roles).then(|| entry.name.clone())
+    }
+
+    fn has(&self, id: NodeId, node: &str, roles: &[EngineRole]) -> bool {
+        let engine = self.outlook.engines.get(&id);
+        !self.is_gone(&id, node) && engine.is_some_and(|engine| roles.contains(&engine.role))
     }
 }

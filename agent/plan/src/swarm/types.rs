@@ -244,6 +244,9 @@ pub struct Managers {
     pub managers: BTreeMap<String, String>,
     /// They ask for a key after a restart, so nobody can revive their Swarm.
     pub locked: bool,
+    /// The node that is being promoted. Its engine may have the Swarm's state before `managers` lists it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub promoted: Option<String>,
 }
 
 /// This node's own record, on its disk, of how its engine came into a Swarm.

@@ -64,6 +64,22 @@ fn s3_servers_are_promoted_one_at_a_time_while_all_managers_are_alive() {
 }
 
 #[test]
+fn s4_a_promotion_is_recorded_before_it_begins_and_until_it_has_ended() {
+    let mut scenario = leader_plan(vec![worker("sb", 2)]);
+    let recorded = scenario.records.managers.take().unwrap().value;
+    assert_eq!(recorded.promoted.as_deref(), Some("sb"));
+    let promote = SwarmStep::Promote("sb".into());
+    let steps = [SwarmStep::RecordManagers(recorded), promote];
+    assert_eq!(scenario.steps(), steps);
+    let mut scenario = scenario.settled();
+    scenario.node("sb").manager = true;
+    assert_eq!(scenario.steps(), []);
+    *scenario.node("sb") = manager("sb", 2);
+    let recorded = scenario.settled().records.managers.unwrap().value;
+    assert_eq!((recorded.managers.len(), recorded.promoted), (2, None));
+}
+
+#[test]
 fn s3_a_replacement_is_promoted_only_after_the_old_node_is_removed() {
     let mut scenario = leader_plan(vec![manager("sb", 2), manager("sc", 3)]);
     scenario.kill("sc");

@@ -321,6 +321,21 @@ fn copied() -> Scenario {
 }
 
 #[test]
+fn s4_a_manager_that_was_just_promoted_has_newer_state_than_the_snapshot() {
+    let promoted = leader_plan(vec![manager("sb", 2), worker("sc", 3)]).records;
+    let mut wiped = copied().reported(C, EngineRole::NoQuorum, Some("sc"));
+    wiped.records.managers = promoted.managers.clone();
+    assert_eq!(wiped.refusal(), Some(Refusal::Newer(vec!["c".into()])));
+    let still_worker = wiped.reported(C, EngineRole::Starting, Some("sc"));
+    assert_eq!(still_worker.see(may_revive), Ok(Source::Copy));
+
+    let mut survivor = lost().replaced(A).replaced(B);
+    (survivor.me, survivor.engine.node) = (C, "sc".into());
+    survivor.records.managers = promoted.managers;
+    assert_eq!(survivor.see(may_revive), Ok(Source::Engine));
+}
+
+#[test]
 fn s4_a_swarm_without_any_manager_is_revived_from_a_copy() {
     let may = |scenario: &Scenario| scenario.see(may_revive);
     assert_eq!(may(&copied()), Ok(Source::Copy));

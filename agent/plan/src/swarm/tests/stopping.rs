@@ -58,7 +58,7 @@ fn s3_one_engine_at_a_time_is_demoted_for_its_stop() {
 fn a_server_is_promoted_only_when_its_engine_is_back() {
     let scenario = leader_plan(vec![worker("sb", 2), manager("sc", 3)]);
     assert_eq!(scenario.steps(), [SwarmStep::Promote("sb".into())]);
-    let stops = scenario.stops(B, Duration::ZERO);
+    let stops = scenario.stops(B, Duration::ZERO).settled();
     assert_eq!(stops.steps(), [], "it would stop as the leader again");
 }
 
