@@ -53,7 +53,7 @@ pub enum DirectoryRequest {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Verdict {
-    /// The directory is the pinned one and a service needs it, so the node protects it from pruning.
+    /// The directory is the pinned one, so the node protects it from pruning.
     Pinned,
     /// Tasks may use the directory.
     Allowed,
@@ -129,10 +129,7 @@ impl DirectoryCheck<'_> {
             return Verdict::Allowed;
         }
         if directory.mark == Some(owner.mark) {
-            return match volume.services.is_empty() {
-                true => Verdict::Allowed,
-                false => Verdict::Pinned,
-            };
+            return Verdict::Pinned;
         }
         // The first review finds the services that already used another directory.
         let Some(state) = self.pins.state(name, volume) else {

@@ -139,7 +139,7 @@ fn v1_a_task_is_stopped_only_on_a_directory_that_is_known_to_be_wrong() {
         (|_| {}, 0, Some(7), Pinned),
         // A machine has joined again as a new node, with its disk.
         (|_| {}, 1, Some(7), Pinned),
-        (|world| world.volume().services.clear(), 0, Some(7), Allowed),
+        (|world| world.volume().services.clear(), 0, Some(7), Pinned),
         (|_| {}, 0, None, Wrong),
         (|_| {}, 1, None, Wrong),
         (|_| {}, 1, Some(6), Wrong),

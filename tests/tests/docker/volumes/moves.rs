@@ -107,7 +107,7 @@ fn nothing_starts_after_a_prune(cluster: &Cluster, shop: &Shop<'_>) -> Result<()
         sh(
             cluster,
             "w1",
-            "docker volume rm shop_db; docker volume create shop_db",
+            "docker container prune -f; docker volume rm shop_db && docker volume create shop_db",
         )
     })?;
     swarmer(cluster, &format!("deploy --detach {}", shop.file))?;

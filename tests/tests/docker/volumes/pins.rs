@@ -1,12 +1,13 @@
 //! A pin belongs to the cluster, whatever a Compose file or a plain Docker command says.
 
 use std::fs;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use harness::Cluster;
 use harness::phases::Phases;
 use harness::process::{output, printed};
+use harness::wait;
 
 use super::{docker, is_possible, is_refused, sh, start, status_says, swarmer, until};
 
@@ -67,6 +68,27 @@ fn wait_for_placeholder(cluster: &Cluster, exists: bool) -> Result<()> {
         ensure!(names.contains("placeholder-app_db") == exists, "{names}");
         Ok(())
     })
+}
+
+fn survives_a_prune_without_services(cluster: &Cluster) -> Result<()> {
+    docker(cluster, "service rm app_db")?;
+    until(cluster, "the volume has no service", || {
+        let listed: serde_json::Value =
+            serde_json::from_str(&swarmer(cluster, "volume ls --json")?)?;
+        ensure!(listed[0]["services"] == serde_json::json!([]), "{listed}");
+        Ok(())
+    })?;
+    // The node asks for the volume's verdict every 3 s.
+    wait::holds_for("the volume exists", Duration::from_secs(8), || {
+        sh(
+            cluster,
+            "w1",
+            "docker volume prune -af; docker volume inspect app_db",
+        )
+        .map(drop)
+    })?;
+    swarmer(cluster, "volume forget app_db --yes")?;
+    wait_for_placeholder(cluster, false)
 }
 
 fn stops_a_renamed_stack(cluster: &Cluster) -> Result<()> {
@@ -150,6 +172,9 @@ fn v1_a_pin_survives_files_and_commands_that_lack_it() -> Result<()> {
     swarmer(&cluster, &format!("{deploy} --pin"))?;
     ensure!(has_pin(&cluster)? && swarmer(&cluster, "volume key app_db")? == key);
     has_started(&cluster, 2)?;
+
+    phases.phase("its stack is removed, and somebody prunes the node's volumes");
+    survives_a_prune_without_services(&cluster)?;
 
     phases.phase("the first deploy and status name data in an image's VOLUME");
     names_anonymous_volumes(&cluster)
