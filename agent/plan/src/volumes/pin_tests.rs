@@ -357,19 +357,41 @@ fn an_unpinned_volume_blocks_a_move_unless_it_is_forced_or_evacuates_the_node() 
         assert_eq!(left, ["shop has data in logs, a volume that is not pinned"]);
         world.next()
     };
-    let moves = Next::Start(Job::Move {
-        to: W2,
-        urgent: true,
-    });
+    let moves = |waits| {
+        Next::Start(Job::Move {
+            to: W2,
+            urgent: true,
+            waits,
+        })
+    };
     assert!(matches!(with(|_| {}), Next::Refuse(_, why) if why.contains("volume pin logs")));
-    assert_eq!(with(|world| world.holdings(0).leaving = true), moves);
+    assert_eq!(with(|world| world.holdings(0).leaving = true), moves(false));
     let forced = with(|world| world.pins.forced_moves = ["db".to_owned()].into());
-    assert_eq!(forced, moves);
+    assert_eq!(forced, moves(true));
     let drained = with(|world| {
         world.volume().request = None;
         world.nodes[0].swarm["Spec"]["Availability"] = json!("drain");
     });
-    assert_eq!(drained, moves);
+    assert_eq!(drained, moves(false));
+}
+
+#[test]
+fn an_operator_s_move_to_any_node_waits_for_the_tasks_unless_the_owner_is_leaving() {
+    let mut world = World::reviewed();
+    world.service.pins.insert("db".into());
+    world.volume().request = Some(VolumeRequest::Evacuate(Vec::new()));
+    let moves = |waits| {
+        Next::Start(Job::Move {
+            to: W2,
+            urgent: true,
+            waits,
+        })
+    };
+    assert_eq!(world.next(), moves(false), "a rolling upgrade's request");
+    world.pins.checked_moves.insert("db".into());
+    assert_eq!(world.next(), moves(true));
+    world.holdings(0).leaving = true;
+    assert_eq!(world.next(), moves(false));
 }
 
 #[test]

@@ -23,6 +23,8 @@ pub enum Job {
         to: NodeId,
         /// The move goes ahead however long it stops the services.
         urgent: bool,
+        /// The move waits for the tasks on the new node, and is undone if they cannot start.
+        waits: bool,
     },
     Backup {
         backup_server: NodeId,
@@ -322,17 +324,25 @@ impl Group<'_> {
 
     fn move_to(&self, owner: &Node, to: Result<NodeId, String>, urgent: bool) -> Next {
         let to = self.data_loss(owner).map_or(to, Err);
-        start(VolumeJobKind::Move, to.map(|to| Job::Move { to, urgent }))
+        let pins = self.view.pins;
+        let is_by_operator =
+            self.is_among(&pins.checked_moves) || self.is_among(&pins.forced_moves);
+        let waits = !urgent || is_by_operator && !owner.is_evacuated();
+        start(
+            VolumeJobKind::Move,
+            to.map(|to| Job::Move { to, urgent, waits }),
+        )
+    }
+
+    /// Whether a volume with a pending request is among these.
+    fn is_among(&self, moves: &BTreeSet<String>) -> bool {
+        let mut all = self.volumes.iter();
+        all.any(|(name, volume)| volume.request.is_some() && moves.contains(*name))
     }
 
     /// Why a move would leave data behind or interrupt a `swarmer run`. This never stops the evacuation of a drained or leaving node.
     fn data_loss(&self, owner: &Node) -> Option<String> {
-        let is_requested = |moves: &BTreeSet<String>| {
-            let mut all = self.volumes.iter();
-            all.any(|(name, volume)| volume.request.is_some() && moves.contains(*name))
-        };
-        let is_evacuated = !owner.stays() || owner.swarm["Spec"]["Availability"] == "drain";
-        if is_evacuated || is_requested(&self.view.pins.forced_moves) {
+        if owner.is_evacuated() || self.is_among(&self.view.pins.forced_moves) {
             return None;
         }
         let mut services = self.view.services_of(self.names);
@@ -348,7 +358,7 @@ impl Group<'_> {
             LeftBehind::Unpinned { service, volume } => Some(format!(
                 "{service} would start without its volume {volume}: run `swarmer volume pin {volume}` first, or add --force to move the service without that data"
             )),
-            LeftBehind::Immovable(mount) => is_requested(&self.view.pins.checked_moves)
+            LeftBehind::Immovable(mount) => self.is_among(&self.view.pins.checked_moves)
                 .then(|| format!("{mount}: add --force to move the service without that data")),
         })
     }

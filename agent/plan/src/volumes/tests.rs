@@ -201,6 +201,7 @@ fn a_volume_moves_only_where_its_service_starts_with_all_its_data() {
     world.starts(Job::Move {
         to: W2,
         urgent: true,
+        waits: false,
     });
     world.nodes[2].holdings.as_mut().unwrap().leaving = true;
     world.says("no node can take the volume");
@@ -365,7 +366,11 @@ fn a_run_holds_off_a_move_but_not_a_drain() {
     let mut world = World::settled();
     world.service.name = "shop-run-0123456789ab".into();
     world.volume.request = Some(VolumeRequest::Move(W2));
-    let to = |urgent| Job::Move { to: W2, urgent };
+    let to = |urgent| Job::Move {
+        to: W2,
+        urgent,
+        waits: !urgent,
+    };
     world.starts(to(false));
     world.service.tasks.nodes.insert("w1".into());
     world.says("`swarmer run` is using the volume");
@@ -382,7 +387,11 @@ fn a_refused_evacuation_tries_each_node_in_turn() {
     world.service.constraints.clear();
     world.nodes[1].swarm["Spec"]["Availability"] = json!("drain");
     for to in [W2, S1, W2, S1] {
-        world.starts(Job::Move { to, urgent: true });
+        world.starts(Job::Move {
+            to,
+            urgent: true,
+            waits: false,
+        });
         world.volume.note_unfit(to);
     }
 }

@@ -90,6 +90,11 @@ impl Node {
         self.holdings.as_ref().is_some_and(|all| !all.leaving)
     }
 
+    /// Whether the node is leaving or drained.
+    pub(super) fn is_evacuated(&self) -> bool {
+        !self.stays() || self.swarm["Spec"]["Availability"] == "drain"
+    }
+
     pub(super) fn free(&self) -> u64 {
         self.holdings.as_ref().map_or(0, |all| all.free)
     }

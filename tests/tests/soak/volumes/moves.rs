@@ -109,6 +109,8 @@ fn v2_a_move_succeeds_only_if_the_task_runs_on_the_new_node() -> Result<()> {
     is_refused(&cluster, "volume move data s1", "the volume was moved back")?;
     runs_on("w1", "first")?;
     sh(&cluster, "s1", &format!("test ! -e {DATA}"))?;
+    is_refused(&cluster, "volume move data", "the volume was moved back")?;
+    runs_on("w1", "first")?;
 
     phases.phase("the task writes before it fails, and the volume stays");
     sh(

@@ -61,7 +61,7 @@ impl Work {
         let done = match job {
             Job::Adopt(name, node) => self.adopt(&name, node).await,
             Job::Label => self.start_services().await,
-            Job::Move { to, urgent } => self.move_to(to, urgent).await,
+            Job::Move { to, urgent, waits } => self.move_to(to, urgent, waits).await,
             Job::Backup { backup_server } => {
                 companions.insert(0, (self, backup_server));
                 return Box::pin(backup::run(companions)).await;

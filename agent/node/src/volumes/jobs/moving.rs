@@ -24,12 +24,12 @@ async fn retire(owners: Vec<&mut Link>) {
 }
 
 impl Work {
-    /// An `urgent` move evacuates a node. It never moves back.
-    pub(super) async fn move_to(&mut self, to: NodeId, urgent: bool) -> Result {
+    /// Carries out [`swarmer_plan::volumes::Job::Move`].
+    pub(super) async fn move_to(&mut self, to: NodeId, urgent: bool, waits: bool) -> Result {
         self.refuse_unfit_node(to, urgent).await?;
         if self.can_switch_to(to) {
             match self.prepare_switchover(to).await {
-                Ok(()) => return self.switch_over(to, urgent).await,
+                Ok(()) => return self.switch_over(to, waits).await,
                 // The data of a node that is leaving must be saved, even on a node that cannot store a replica.
                 Err(error) if urgent => tracing::warn!(
                     volumes = self.names(),
@@ -39,11 +39,11 @@ impl Work {
                 Err(error) => return Err(error),
             }
         }
-        self.transfer_to(to, urgent).await
+        self.transfer_to(to, urgent, waits).await
     }
 
     /// Copies the volumes into directories on the node. A replicated volume gets new replicas afterwards.
-    async fn transfer_to(&mut self, to: NodeId, urgent: bool) -> Result {
+    async fn transfer_to(&mut self, to: NodeId, urgent: bool, waits: bool) -> Result {
         let mut transfers = Vec::new();
         for (name, volume) in &self.volumes {
             if !volume.is_on(to) {
@@ -61,9 +61,9 @@ impl Work {
         catch_up_for_move(&mut transfers, urgent).await?;
         self.before_change(None).await?;
         let previous = self.volumes.clone();
-        let running = match urgent {
-            true => RunningServices::new(),
-            false => self.running_services().await?,
+        let running = match waits {
+            true => self.running_services().await?,
+            false => RunningServices::new(),
         };
 
         let stopped = clock::now();
@@ -87,6 +87,7 @@ impl Work {
             };
             if moved_back.map_err(failed)? {
                 retire(transfers.iter_mut().map(|one| &mut one.to).collect()).await;
+                self.commit(|_, volume| volume.note_unfit(to)).await?;
                 self.record_event(format!("{what}, and back again"), why.clone())
                     .await;
                 return Err(refused(format!(

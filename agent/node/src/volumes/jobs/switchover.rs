@@ -35,7 +35,7 @@ impl Work {
     }
 
     /// The old owner keeps its device until the standby has taken over, so it can continue if the standby fails.
-    pub(super) async fn switch_over(&mut self, to: NodeId, urgent: bool) -> Result {
+    pub(super) async fn switch_over(&mut self, to: NodeId, waits: bool) -> Result {
         let mut owners = Vec::new();
         for name in self.volumes.keys() {
             let mut owner = self.link_owner(name).await?;
@@ -71,7 +71,7 @@ impl Work {
             .await;
         self.report_left_behind(&previous).await;
         self.end_forced_move().await;
-        let Some(node) = self.nodes.iter().find(|node| node.id == to && !urgent) else {
+        let Some(node) = self.nodes.iter().find(|node| node.id == to && waits) else {
             return Ok(());
         };
         self.start_failure(&running, node).await.map_or(Ok(()), |why| {

@@ -72,6 +72,7 @@ fn the_standby_pulls_a_new_image_and_takes_an_evacuated_volume() {
     world.starts(Job::Move {
         to: W2,
         urgent: true,
+        waits: false,
     });
 }
 
