@@ -60,6 +60,8 @@ pub const IMAGES_BUCKET: &str = "images_bucket";
 pub const SERVICES_FAIL: &str = "services_fail";
 /// When the cluster's CA begins to be valid (Unix seconds), if that is in the future by the node's clock.
 pub const CA_BEGINS: &str = "ca_begins";
+/// Whether the node's engine leads the Swarm: `true` or `false`. Versions before 0.4.0 do not report it.
+pub const SWARM_LEADS: &str = "swarm_leads";
 /// Of the Swarm's leader: services with fewer running tasks than wanted, as `web=2/3,api=0/1`.
 pub const SWARM_LACKS: &str = "swarm_lacks";
 /// Of the Swarm's leader: services whose containers have failed, as a JSON list of `plan::health::FailedService`.

@@ -89,6 +89,8 @@ impl Report {
 
     /// `swarm`: what this node's engine says, if it leads the Swarm.
     pub(super) fn services(&self, swarm: Option<&SwarmView>) {
+        self.node
+            .set(facts::SWARM_LEADS, swarm.is_some().to_string());
         let lacking = swarm.map(|swarm| &swarm.lacking[..]).unwrap_or_default();
         let lacking: Vec<String> = lacking
             .iter()

@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use semver::Version;
-use swarmer_core::model::{ClusterStatus, Finding, Member, MemberStatus, NodeId, Role};
+use swarmer_core::model::{
+    ClusterStatus, Finding, Member, MemberStatus, NodeId, Role, facts, is_alive,
+};
 use swarmer_core::state::State;
 
 use super::maintenance::Maintenance;
@@ -58,7 +60,7 @@ pub struct Observation {
     pub(super) unreachable: BTreeSet<String>,
     /// Whether a new leader still waits for the report of a node.
     lacks_reports: bool,
-    /// Only the Swarm's leader reports missing tasks, and the managers may be electing one.
+    /// Only the Swarm's leader reports missing tasks. Its agent may be down, or the managers may be electing one.
     lacks_swarm_leader: bool,
 }
 
@@ -104,9 +106,13 @@ impl Observation {
             unreachable.insert(member.name.clone());
             unreachable.extend((member.role != "server").then(|| WORKERS.to_owned()));
         }
-        let has_lost_manager = members().any(|one| {
-            one.status == "lapsed" && EngineRole::reported(&one.report) == Some(EngineRole::Manager)
-        });
+        let managers = || {
+            members().filter(|one| EngineRole::reported(&one.report) == Some(EngineRole::Manager))
+        };
+        let has_lost_manager = managers().any(|one| one.status == "lapsed");
+        let mut live = managers().filter(|one| is_alive(one)).peekable();
+        let only_followers_report =
+            live.peek().is_some() && live.all(|one| one.reported(facts::SWARM_LEADS) == "false");
         let mut findings = status.findings.iter();
         Self {
             cluster: format!("{}:{}", status.stack, status.dc),
@@ -121,6 +127,7 @@ impl Observation {
             unreachable,
             lacks_reports: members().any(|one| one.status == "alive" && one.report.is_empty()),
             lacks_swarm_leader: has_lost_manager
+                || only_followers_report
                 || findings.any(|one| codes::code_of(one) == codes::SWARM_NO_LEADER),
         }
     }

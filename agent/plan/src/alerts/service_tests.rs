@@ -60,3 +60,17 @@ fn a_container_that_is_not_restarted_is_alerted_but_a_failed_job_only_warns() {
     assert_eq!(cluster.run(60), [""; 0]);
     assert_eq!(cluster.status.findings.len(), 1);
 }
+
+#[test]
+fn an_outage_is_not_resolved_while_the_agent_of_the_swarm_s_leader_is_down() {
+    let mut cluster = TestCluster::new();
+    for (node, leads) in [("s1", "false"), ("s2", "true"), ("s3", "false")] {
+        cluster.report(node, facts::SWARM_LEADS, leads);
+    }
+    cluster.report("s2", facts::SWARM_LACKS, "web=0/2");
+    assert_eq!(cluster.run(40), ["web has 0 of 2 tasks running"]);
+    cluster.set_status("s2", "failed");
+    assert_eq!(cluster.run(600), ["s2 is unreachable"]);
+    cluster.report("s3", facts::SWARM_LEADS, "true");
+    assert_eq!(cluster.run(20), ["Resolved: web has 0 of 2 tasks running"]);
+}
