@@ -21,6 +21,8 @@ pub(super) struct CurrentNode {
     pub(super) misses: u32,
     /// When the node was asked to leave.
     pub(super) asked: Option<Instant>,
+    /// When the upgrade began to wait for the node's jobs.
+    pub(super) waits_for_runs: Option<Instant>,
     /// The volume that was last asked to move.
     pub(super) moving: Option<String>,
     /// When this process resumed an upgrade that was replacing the machine.

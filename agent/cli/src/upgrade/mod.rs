@@ -71,6 +71,9 @@ struct Wanted {
     /// How long to wait for a node's tasks to move to other nodes. Tasks that have not moved by then stop when the node stops
     #[arg(long, value_name = "TIME", default_value = "5m")]
     drain_timeout: String,
+    /// How long to wait for a node's running jobs before it is drained. Jobs that have not ended by then fail
+    #[arg(long, value_name = "TIME", default_value = "1h")]
+    job_timeout: String,
     /// How long to wait for an upgraded node to become healthy
     #[arg(long, value_name = "TIME", default_value = "30m")]
     timeout: String,
@@ -99,6 +102,7 @@ impl Wanted {
             check: self.check.as_deref(),
             bake: duration(&self.bake)?,
             drain: duration(&self.drain_timeout)?,
+            jobs: duration(&self.job_timeout)?,
             joins: duration(&self.timeout)?,
             same_versions: self.same_versions || self.in_place.is_some(),
             together: usize::from(self.max_unavailable),

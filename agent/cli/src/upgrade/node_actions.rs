@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use swarmer_api::swarm::{SwarmNode, SwarmServiceStatus};
 use swarmer_core::model::{ClusterStatus, Impact, MemberSummary, NodeId, facts};
+use swarmer_plan::spec::one_off::is_run;
 use swarmer_plan::spec::swarm::EngineRole;
 use swarmer_plan::swarm::EngineVersion;
 use swarmer_plan::upgrade::drain::{self, Moving, Next};
@@ -256,11 +257,19 @@ pub(super) fn client_of(
     connect.client_at(address.ok_or_else(none)?)
 }
 
-/// How many tasks of each service run here that can move.
+/// The name of a run that is starting or running on the node.
+pub(super) fn unfinished_run(node: &SwarmNode) -> Option<&str> {
+    let has_ended = |state| matches!(state, "complete" | "failed" | "rejected" | "shutdown");
+    let mut tasks = node.tasks.iter();
+    let run = tasks.find(|task| is_run(&task.service) && !has_ended(task.state.as_str()))?;
+    Some(&run.service)
+}
+
+/// How many tasks of each service run here that can move. A second replica of a run would repeat its command.
 fn running(node: &SwarmNode) -> BTreeMap<String, u64> {
     let mut running = BTreeMap::new();
     for task in &node.tasks {
-        if !task.global && task.state == "running" {
+        if !task.global && !is_run(&task.service) && task.state == "running" {
             *running.entry(task.service.clone()).or_default() += 1;
         }
     }

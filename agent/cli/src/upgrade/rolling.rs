@@ -2,6 +2,7 @@
 
 mod ending;
 mod in_place;
+mod runs;
 mod successor;
 mod volumes;
 
@@ -41,6 +42,7 @@ pub(super) struct Options<'o> {
     pub(super) check: Option<&'o str>,
     pub(super) bake: Duration,
     pub(super) drain: Duration,
+    pub(super) jobs: Duration,
     pub(super) joins: Duration,
     pub(super) same_versions: bool,
     /// How many workers are upgraded in parallel.
@@ -285,12 +287,17 @@ impl<'c> Orchestrator<'c> {
 
     async fn advance(&mut self, machine: &Machine, status: &ClusterStatus) -> Result<Led, Failure> {
         let took = Duration::from_millis(clock::unix_millis().saturating_sub(machine.since));
+        let member = status.members.iter().find(|one| one.id == machine.id);
+        if let (UpgradeStep::Empties, Some(member)) = (&machine.step, member)
+            && let Some(led) = self.wait_for_runs(member, status).await
+        {
+            return Ok(led);
+        }
         if self.roll.in_place
             && let Some(led) = self.advance_in_place(machine, status, took).await?
         {
             return Ok(led);
         }
-        let member = status.members.iter().find(|one| one.id == machine.id);
         if machine.step == UpgradeStep::Empties && member.is_some() {
             let moving = self.move_volumes(machine.id, status).await;
             if let Some(led) = moving.unwrap_or_else(|why| Some(Led::Waits(why.to_string()))) {

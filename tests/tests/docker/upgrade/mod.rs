@@ -27,6 +27,8 @@ const MAKER: &str = "make-machine";
 pub(crate) const WRITERS: u64 = 2;
 /// Nobody may wait longer for a write. On an idle machine it is far less.
 const PAUSE: Duration = Duration::from_secs(5);
+/// The name marks the service as a run of a scheduled job.
+const RUN: &str = "report-run-0123456789ab";
 const TOGETHER: &[&str] = &["--max-unavailable", "2"];
 
 /// The exit code of `swarmer upgrade`, and what it printed.
@@ -333,9 +335,44 @@ pub(crate) fn old_swarm(lab: &Arc<Lab>, program: Option<&Path>) -> Result<Cluste
 pub(crate) fn running(cluster: &Cluster) -> Result<u64> {
     let mut servers = cluster.servers();
     let services = servers.find_map(|server| swarm::services(server).ok());
-    let services = services.context("no manager answers")?;
+    let mut services = services.context("no manager answers")?;
+    services.retain(|service| service.name != RUN);
     ensure!(services.len() == 1, "{services:?}");
     Ok(services[0].running)
+}
+
+/// Starts a run on the worker, which lasts until [`finish_run`] ends it.
+fn start_run(cluster: &Cluster) -> Result<()> {
+    let create = format!(
+        "service create -d --no-resolve-image --name {RUN} --restart-condition none --constraint node.role==worker busybox:test sh -c"
+    );
+    let script = "until [ -e /done ]; do sleep 0.2; done";
+    let create: Vec<&str> = create.split(' ').chain([script]).collect();
+    cluster.engine("s1").docker(&create)?;
+    cluster.wait("the run has started", SETTLES_WITHIN, || {
+        in_run(cluster, &["true"])
+    })
+}
+
+fn in_run(cluster: &Cluster, command: &[&str]) -> Result<()> {
+    let engine = cluster.engine("w1");
+    let container = engine.docker(&["ps", "-q", "--filter", &format!("name={RUN}")])?;
+    engine
+        .docker(&[&["exec", container.trim()], command].concat())
+        .map(drop)
+}
+
+fn finish_run(cluster: &Cluster, output: &dyn Fn() -> String) -> Result<()> {
+    wait::until("the upgrade waits for the run", SETTLES_WITHIN, || {
+        ensure!(output().contains(RUN), "{}", output());
+        Ok(())
+    })?;
+    wait::holds_for("the run continues", Duration::from_secs(3), || {
+        in_run(cluster, &["true"])
+    })?;
+    // The container may end before `docker exec` has its result.
+    let _ = in_run(cluster, &["touch", "/done"]);
+    Ok(())
 }
 
 #[test]
@@ -348,6 +385,7 @@ fn a_swarm_is_rolled_and_its_service_stays() -> Result<()> {
     let lab = Arc::new(Lab::new()?);
     let cluster = old_swarm(&lab, Some(&binary::old_release()?))?;
     let cloud = Cloud::of(&cluster, Some(&lab))?;
+    start_run(&cluster)?;
     let (over, begun) = (AtomicBool::new(false), Instant::now());
     let (rolled, without) = thread::scope(|scope| {
         let watcher = scope.spawn(|| {
@@ -361,7 +399,7 @@ fn a_swarm_is_rolled_and_its_service_stays() -> Result<()> {
             }
             without
         });
-        let rolled = cloud.upgrade(None, &[], None);
+        let rolled = cloud.roll(None, &[], |_, output| finish_run(&cluster, output));
         over.store(true, Ordering::Relaxed);
         (rolled, watcher.join().expect("no panic"))
     });
@@ -369,6 +407,7 @@ fn a_swarm_is_rolled_and_its_service_stays() -> Result<()> {
     eprintln!("{output}");
     ensure!(code == Some(0), "{code:?}: {output}");
     ensure!(without.is_empty(), "the service did not run at {without:?}");
+    cluster.engine("s1").docker(&["service", "rm", RUN])?;
     cluster.wait("the service runs once", SETTLES_WITHIN, || {
         let services = swarm::services(cluster.node("s1"))?;
         let web = &services[0];
