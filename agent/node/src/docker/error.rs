@@ -20,6 +20,8 @@ const ELECTION: [&str; 8] = [
     "code = Canceled",
     "context deadline exceeded",
 ];
+/// The start of the errors that an engine returns for a manager's call if it is no manager.
+const NOT_MANAGER: &str = "This node is not a swarm manager";
 
 #[derive(Debug, thiserror::Error)]
 pub enum EngineError {
@@ -38,7 +40,7 @@ pub enum EngineError {
         after.as_secs()
     )]
     Timeout { act: &'static str, after: Duration },
-    #[error("Docker refused `{act}` ({status}): {message}")]
+    #[error("{}", describe_refusal(act, *status, message))]
     Api {
         act: &'static str,
         status: u16,
@@ -113,9 +115,14 @@ impl EngineError {
     /// Docker's own words, if it has answered.
     pub(crate) fn reason(self) -> String {
         match self {
-            Self::Api { message, .. } => message,
+            Self::Api { message, .. } if !message.starts_with(NOT_MANAGER) => message,
             error => error.to_string(),
         }
+    }
+
+    #[must_use]
+    pub fn is_not_manager(&self) -> bool {
+        matches!(self, Self::Api { message, .. } if message.starts_with(NOT_MANAGER))
     }
 
     /// Whether the engine does not run, as far as the socket tells.
@@ -140,6 +147,14 @@ impl EngineError {
     #[must_use]
     pub fn is_unreachable(&self) -> bool {
         !matches!(self, Self::Api { .. } | Self::NoManager(_) | Self::Stopped)
+    }
+}
+
+/// Docker advises `docker swarm init` or a promotion by hand, both of which would get in the agents' way.
+fn describe_refusal(act: &str, status: u16, message: &str) -> String {
+    match message.starts_with(NOT_MANAGER) {
+        true => "this node's Docker Engine is not a Swarm manager yet. A new server becomes one by itself: try again later, or use another server. `swarmer status` shows what the server is waiting for".to_owned(),
+        false => format!("Docker refused `{act}` ({status}): {message}"),
     }
 }
 
@@ -174,6 +189,19 @@ pub(super) fn without_tokens(message: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_server_that_is_no_manager_yet_does_not_pass_on_dockers_advice() {
+        let cause = Bollard::DockerResponseServerError {
+            status_code: 503,
+            message: r#"This node is not a swarm manager. Use "docker swarm init" or "docker swarm join" to connect this node to swarm and try again."#.into(),
+        };
+        let error = EngineError::of("service ls", Path::new("/s"), cause);
+        assert!(error.is_not_manager() && error.may_pass());
+        for text in [error.to_string(), error.reason()] {
+            assert!(text.contains("not a Swarm manager yet") && !text.contains("swarm init"));
+        }
+    }
 
     #[test]
     fn dockers_message_is_kept_without_its_tokens() {

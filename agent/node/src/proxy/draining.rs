@@ -92,7 +92,7 @@ impl DrainLoop {
             // An engine that is no manager refuses for good, but an election among the managers ends.
             self.is_outdated = updating
                 .as_ref()
-                .is_err_and(|error| !error.to_string().contains("not a swarm manager"));
+                .is_err_and(|error| !error.is_not_manager());
             let updating = updating.unwrap_or_default().into_iter();
             self.received.extend(updating.map(Updated::Service));
         }
