@@ -6,6 +6,9 @@ use swarmer_plan::spec::stack::Stack;
 use super::context::{Context, Service, items, texts_at};
 use super::ports::PortQuestion;
 
+/// Follows the service's name in the key of the operator's answer.
+pub(super) const HOST_NETWORK: &str = "host network";
+
 /// Returns a question for each service that asks for the node's network.
 pub(super) fn translate(context: &Context<'_>, services: &mut [Service<'_>]) -> Vec<PortQuestion> {
     let (mut links, mut questions) = (Vec::new(), Vec::new());
@@ -63,7 +66,7 @@ fn network_mode(context: &Context<'_>, service: &mut Service<'_>) -> Option<Port
 /// The node's network opens all of a container's ports, so it needs the same consent as a published port.
 fn host_network(context: &Context<'_>, service: &mut Service<'_>) -> PortQuestion {
     let name = service.name;
-    let key = format!("{name} host network");
+    let key = format!("{name} {HOST_NETWORK}");
     let answer = context.inputs.choices.ports.get(&key).copied();
     let text = if answer == Some(true) {
         service.spec["TaskTemplate"]["Networks"] = json!([{ "Target": "host" }]);
@@ -82,6 +85,30 @@ fn host_network(context: &Context<'_>, service: &mut Service<'_>) -> PortQuestio
         target: (1, u16::MAX),
         answer,
     }
+}
+
+/// Takes a service of an earlier version of the stack off the host's network, and gives it the networks that it has in
+/// the `newest` version.
+pub(super) fn withhold_host_network(service: &str, stack: &mut Stack, newest: Option<&Stack>) {
+    let name = format!("{}_{service}", stack.name);
+    let is_host = |network: &Value| network["Target"] == "host";
+    let spec = stack.services.get_mut(&name);
+    let Some(spec) = spec.filter(|spec| items(&spec["TaskTemplate"]["Networks"]).any(is_host))
+    else {
+        return;
+    };
+    let mut networks = Vec::new();
+    if let Some((newest, today)) = newest.and_then(|one| Some((one, one.services.get(&name)?))) {
+        networks.extend(items(&today["TaskTemplate"]["Networks"]).filter(|one| !is_host(one)));
+        let is_used = |name: &str| networks.iter().any(|one| one["Target"] == name);
+        for (name, network) in newest.networks.iter().filter(|(name, _)| is_used(name)) {
+            (stack.networks.entry(name.clone())).or_insert_with(|| network.clone());
+        }
+    }
+    spec["TaskTemplate"]["Networks"] = json!(networks);
+    stack.notes.push(format!(
+        "{service} stays off the host's network, as you chose: `swarmer up --publish {service}` changes that"
+    ));
 }
 
 fn add_alias(context: &Context<'_>, service: &mut Service<'_>, alias: &str, origin: &str) {

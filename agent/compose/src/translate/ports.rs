@@ -12,6 +12,7 @@ use swarmer_plan::spec::stack::Stack;
 use super::super::keys::Keys;
 use super::super::ports::{PROTOCOLS, bounds};
 use super::context::{Context, Service, push};
+use super::networks::{HOST_NETWORK, withhold_host_network};
 
 const SYNTAX: &str = "[[ADDRESS:]PUBLISHED:]PORT[/PROTOCOL], where a range of ports needs a published range of the same length";
 const PROXY_PORTS: [u16; 2] = [80, 443];
@@ -109,14 +110,18 @@ impl Port {
     }
 }
 
-/// Removes the ports that the operator has declined from an earlier version of the stack, so that a rollback
-/// does not publish them again.
-pub fn withhold_declined_ports(choices: &Choices, stack: &mut Stack) {
+/// Removes the ports and the host networking that the operator has declined from an earlier version of the stack,
+/// so that a rollback does not open them again.
+pub fn withhold_declined_ports(choices: &Choices, stack: &mut Stack, newest: Option<&Stack>) {
     let declined = choices
         .ports
         .iter()
         .filter(|(_, is_published)| !**is_published);
     for (service, text) in declined.filter_map(|(key, _)| key.split_once(' ')) {
+        if text == HOST_NETWORK {
+            withhold_host_network(service, stack, newest);
+            continue;
+        }
         let spec = stack.services.get_mut(&format!("{}_{service}", stack.name));
         let ports = spec.and_then(|spec| spec.pointer_mut("/EndpointSpec/Ports")?.as_array_mut());
         let (Some(ports), Some(entry)) = (ports, Port::short(text)) else {

@@ -134,15 +134,20 @@ impl Deploys {
         }
         let verdicts = Verdicts::read(&self.store.state(), &history);
         content.stack.notes = jobs_since(&history, &verdicts, found);
-        if content.options.command == Command::Up {
+        let is_up = content.options.command == Command::Up;
+        let newest = match history.deploys.last() {
+            Some(newest) if newest.number != found.number && (is_up || !secrets) => {
+                Some(self.content(newest).await?.into_whole().stack)
+            }
+            _ => None,
+        };
+        if is_up {
             let (project, _) = PROJECTS.named(stack).read_or_default(&self.store.state())?;
             let choices = project.settings.choices;
-            swarmer_compose::withhold_declined_ports(&choices, &mut content.stack);
+            swarmer_compose::withhold_declined_ports(&choices, &mut content.stack, newest.as_ref());
         }
-        let newest = history.deploys.last();
-        let newest = newest.filter(|newest| newest.number != found.number);
         if let (false, Some(newest)) = (secrets, newest) {
-            let today = self.content(newest).await?.into_whole().stack.secrets;
+            let today = newest.secrets;
             for (name, secret) in &mut content.stack.secrets {
                 let Some(today) = today.get(name) else {
                     continue;

@@ -351,6 +351,22 @@ fn the_host_network_needs_consent() {
 }
 
 #[test]
+fn a_rollback_does_not_restore_the_host_network_after_it_was_declined() {
+    let mut case = Case::web("network_mode: host");
+    let key = case.done().ports[0].key.clone();
+    case.choices.ports.insert(key.clone(), true);
+    let (mut earlier, mut alone) = (case.done(), case.done());
+    case.choices.ports.insert(key, false);
+    let newest = case.done();
+    withhold_declined_ports(&case.choices, &mut earlier.stack, Some(&newest.stack));
+    let networks = |translation: &Translation| translation.at("web", "/TaskTemplate/Networks");
+    assert_eq!(networks(&earlier), networks(&newest));
+    assert_eq!(earlier.stack.networks, newest.stack.networks);
+    withhold_declined_ports(&case.choices, &mut alone.stack, None);
+    assert_eq!(networks(&alone), json!([]));
+}
+
+#[test]
 fn a_rollback_does_not_publish_a_port_that_was_declined_since() {
     let mut case = Case::web("ports: ['8080-8081:80-81', '8443:443', '8080:80/udp']");
     let keys = case.done().ports.into_iter().map(|port| (port.key, true));
@@ -359,7 +375,7 @@ fn a_rollback_does_not_publish_a_port_that_was_declined_since() {
     case.choices
         .ports
         .insert("web 8080-8081:80-81/tcp".into(), false);
-    withhold_declined_ports(&case.choices, &mut earlier.stack);
+    withhold_declined_ports(&case.choices, &mut earlier.stack, None);
     let ports = earlier.at("web", "/EndpointSpec/Ports");
     let ports = ports.as_array().unwrap().iter();
     let ports = ports.map(|port| format!("{} {}", port["PublishedPort"], port["Protocol"]));
