@@ -16,6 +16,7 @@ fn volume(node: NodeId, service: &str) -> Volume {
         paused: 0,
         asked: false,
         before_deploy: false,
+        skipped_command: false,
     };
     let name = "s".to_owned();
     Volume {

@@ -11,6 +11,7 @@ fn kept_ids<'a>(backups: impl Iterator<Item = &'a OffsiteBackup>, short: bool) -
         paused: 0,
         asked: backup.requested,
         before_deploy: false,
+        skipped_command: false,
     });
     let staying = kept(&plain.collect::<Vec<_>>(), short).into_iter();
     staying.map(|backup| backup.snapshot).collect()

@@ -158,6 +158,7 @@ mod tests {
             paused: 0,
             asked: false,
             before_deploy: false,
+            skipped_command: false,
         };
         let mut all = Volumes::default();
         for (name, service, times) in rows {

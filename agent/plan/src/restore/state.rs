@@ -195,6 +195,7 @@ pub(super) fn record_backups(volume: &mut Volume, listing: &BTreeMap<u64, String
             paused: 0,
             asked: false,
             before_deploy: false,
+            skipped_command: false,
         })
     });
     volume.backups = backups.collect();

@@ -160,6 +160,7 @@ fn all_snapshots_in_the_repository_of_a_volume_are_recorded() {
             paused: 0,
             asked: false,
             before_deploy: false,
+            skipped_command: false,
         });
     }
     let listing = [(2, "b2"), (3, "c3"), (4, "d4")].map(|(time, id)| (time, id.to_owned()));
@@ -196,6 +197,7 @@ fn busy_cluster() -> State {
             paused: 0,
             asked: false,
             before_deploy: false,
+            skipped_command: false,
         }],
         ..Volume::default()
     };

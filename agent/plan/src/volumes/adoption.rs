@@ -103,6 +103,7 @@ mod tests {
             paused: 0,
             asked: false,
             before_deploy: false,
+            skipped_command: false,
         };
         let mut all = volumes(Some((VolumeJobKind::Backup, 7)));
         adopt(

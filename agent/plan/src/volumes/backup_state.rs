@@ -237,6 +237,7 @@ mod tests {
             paused: 0,
             asked: false,
             before_deploy: false,
+            skipped_command: false,
         };
         let files = Some(1);
         let size = BackupSize { time, bytes, files };

@@ -131,6 +131,9 @@ pub struct Backup {
     /// Whether a deploy links to the backup. Version 0.3.0 drops this field, and keeps the backup as a requested one.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub before_deploy: bool,
+    /// The volume's pre-backup command was skipped, because no container was running. Version 0.3.0 drops this field.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub skipped_command: bool,
 }
 
 /// A request from an operator, or from a node that is leaving.

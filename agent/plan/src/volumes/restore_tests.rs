@@ -39,6 +39,7 @@ fn db(owner: Owner) -> BTreeMap<String, Volume> {
         paused: 0,
         asked: false,
         before_deploy: false,
+        skipped_command: false,
     };
     let volume = Volume {
         owner: Some(owner),

@@ -36,6 +36,7 @@ fn backup(time: u64) -> Backup {
         paused: 0,
         asked: false,
         before_deploy: false,
+        skipped_command: false,
     }
 }
 
@@ -400,6 +401,7 @@ fn the_backups_of_deploys_stay_for_a_week_and_displace_no_requested_backup() {
         backups.push(Backup {
             asked: minute <= 5,
             before_deploy: (1..=5).contains(&minute),
+            skipped_command: false,
             ..backup(minute * MINUTE)
         });
         backups = kept(&backups, false);

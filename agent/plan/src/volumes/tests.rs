@@ -29,6 +29,7 @@ fn copy(time: u64) -> Backup {
         paused: 0,
         asked: false,
         before_deploy: false,
+        skipped_command: false,
     }
 }
 

@@ -143,8 +143,18 @@ fn name_one_volume(shop: &Project<'_>) -> Result<()> {
         "continued without a backup of shop_files (w2: the pre-backup command",
     )?;
     ensure!(volume(shop, "shop_db")?["newest"]["before_deploy"] == true);
-    shop.in_volume("shop_files", "echo >dump; chmod +x dump")
-        .map(drop)
+    shop.in_volume("shop_files", "echo >dump; chmod +x dump")?;
+    skip_the_command_of_a_stopped_service(shop)
+}
+
+fn skip_the_command_of_a_stopped_service(shop: &Project<'_>) -> Result<()> {
+    shop.run("stop web")?;
+    shop.prints("volume backup shop_files", "pre-backup command was skipped")?;
+    shop.prints("volume ls shop_files", "pre-backup command skipped")?;
+    shop.run("start web")?;
+    shop.run("volume backup shop_files")?;
+    ensure!(volume(shop, "shop_files")?["newest"]["skipped_command"].is_null());
+    Ok(())
 }
 
 fn move_and_drain(shop: &Project<'_>) -> Result<()> {

@@ -325,6 +325,12 @@ fn report(command: &VolumeCommand, done: &Summary, json: bool) -> Result<(), Fai
         (VolumeCommand::Backup(backup), _) if backup.every == Some(0) => {
             output::line(&format!("Scheduled backups of {volume} are disabled."))
         }
+        (VolumeCommand::Backup(_), Some(backup)) if backup.skipped_command => {
+            output::line(&format!(
+                "{volume} is backed up: {}; its pre-backup command was skipped, because no container was running",
+                size(done.bytes.unwrap_or(0))
+            ))
+        }
         (VolumeCommand::Backup(_), Some(backup)) if backup.paused == 0 => output::line(&format!(
             "{volume} is backed up: {}; no container had to be paused",
             size(done.bytes.unwrap_or(0))

@@ -125,6 +125,7 @@ mod tests {
                 paused: 0,
                 asked: false,
                 before_deploy: false,
+                skipped_command: false,
             }),
             is_checked: true,
             replica: None,

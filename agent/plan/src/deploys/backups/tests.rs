@@ -125,6 +125,7 @@ fn finish(all: &mut Volumes, name: &str, failure: Option<&str>) {
         paused: 0,
         asked: true,
         before_deploy: false,
+        skipped_command: false,
     }));
     let failure = failure.map(|why| Failure {
         time: 5,

@@ -130,6 +130,7 @@ fn state(details: &VolumeDetails, backup: &Backup) -> &'static str {
         _ if details.is_unchecked => "not checked yet",
         true => "held",
         false if health.damage.is_some() => "may be damaged",
+        false if backup.skipped_command => "pre-backup command skipped",
         false => "ok",
     }
 }

@@ -28,6 +28,7 @@ fn backups(snapshots: Vec<Snapshot>) -> Vec<Backup> {
             paused: 0,
             asked: false,
             before_deploy: false,
+            skipped_command: false,
         })
     });
     let mut backups: Vec<Backup> = backups.collect();

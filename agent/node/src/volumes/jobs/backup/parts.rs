@@ -2,7 +2,7 @@
 //! resumes until all are paused. Each resumes as soon as its own volumes are copied, so a large volume does not prolong
 //! the pause of a database. A part that fails drops out, and the others continue.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
 use futures_util::future::join_all;
@@ -42,6 +42,8 @@ struct Part {
     /// The volumes as they were when the job began.
     before: BTreeMap<String, Volume>,
     transfers: Vec<Transfer>,
+    /// The volumes whose pre-backup command had no container to run in.
+    skipped_commands: BTreeSet<String>,
     /// The repository's disk is nearly full.
     short: bool,
     /// The backup server's host name in restic's locks.
@@ -111,6 +113,7 @@ impl Part {
             work,
             server,
             transfers: Vec::new(),
+            skipped_commands: BTreeSet::new(),
             short: false,
             host: None,
             paused_at: None,
@@ -158,8 +161,13 @@ impl Part {
             (self.short, self.host) = (self.short || short, host);
             if !volume.schedule.before.is_empty() {
                 let services = pre_backup_services(name, volume, &self.work.services);
-                let order = ContainerCommand::Run(services, volume.schedule.before.clone());
-                owner.containers::<()>(order).await?;
+                let users: Vec<(String, String)> = owner.containers(ContainerCommand::List).await?;
+                if users.iter().any(|(_, service)| services.contains(service)) {
+                    let order = ContainerCommand::Run(services, volume.schedule.before.clone());
+                    owner.containers::<()>(order).await?;
+                } else {
+                    self.skipped_commands.insert(name.clone());
+                }
             }
             let transfer = Transfer::begin(name, owner, mirror).await?;
             self.transfers.push(transfer);
@@ -227,13 +235,28 @@ impl Part {
                 paused: self.paused,
                 asked: attempt.requested,
                 before_deploy: false,
+                skipped_command: self.skipped_commands.contains(&transfer.volume),
             };
             new.insert(
                 transfer.volume.clone(),
                 (backup, BackupSize { time, bytes, files }),
             );
         }
-        self.work.record_backups(&new, self.short).await
+        self.work.record_backups(&new, self.short).await?;
+        self.report_skipped_commands().await;
+        Ok(())
+    }
+
+    /// Records an event for the first of a series of backups without the pre-backup command.
+    async fn report_skipped_commands(&self) {
+        for (name, volume) in &self.before {
+            let is_known = volume.backups.last().is_some_and(|one| one.skipped_command);
+            if self.skipped_commands.contains(name) && !is_known {
+                let what = format!("volume {name} was backed up without its pre-backup command");
+                let seen = "no container that could run the command was running".to_owned();
+                self.work.record_event(what, seen).await;
+            }
+        }
     }
 
     async fn finish(mut self, time: u64) {
