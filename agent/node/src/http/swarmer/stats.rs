@@ -203,10 +203,10 @@ async fn read_current(api: &Api, request: &Request) -> Result<Current, Problem> 
     if matches!(scope, Scope::Services(_)) {
         current.nodes.clear();
     } else {
-        let silent = frames
+        let without_sample = frames
             .keys()
             .filter(|node| !current.nodes.contains_key(*node));
-        current.missing.extend(silent.map(|node| format!("{node} has no current sample. It has just started, its clock is wrong, or its disk is full.")));
+        current.missing.extend(without_sample.map(|node| format!("{node} has no current sample. It has just started, its clock is wrong, or its disk is full.")));
     }
     Ok(current)
 }
