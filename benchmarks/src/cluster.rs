@@ -39,6 +39,10 @@ pub(crate) enum Product {
     Traefik,
     /// Swarmer's proxy, with the backend behind a second node's proxy. The figure is the sum of both.
     TwoNodes,
+    /// The same with the other build.
+    TwoNodesBefore,
+    /// Two nginx in a row, with TLS between them. The figure is the sum of both.
+    TwoNginx,
 }
 
 impl Product {
@@ -55,6 +59,8 @@ impl Product {
             Self::Nginx => "nginx",
             Self::Traefik => "traefik",
             Self::TwoNodes => "two-nodes",
+            Self::TwoNodesBefore => "two-nodes-before",
+            Self::TwoNginx => "two-nginx",
         }
     }
 }

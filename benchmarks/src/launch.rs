@@ -84,7 +84,12 @@ pub(crate) fn start(product: Product, programs: &Programs, shape: Shape) -> Resu
         Product::Dnsmasq | Product::Knot | Product::Limit => {
             addresses.iter().map(plain).collect::<Result<_>>()?
         }
-        Product::Haproxy | Product::Nginx | Product::Traefik | Product::TwoNodes => {
+        Product::Haproxy
+        | Product::Nginx
+        | Product::Traefik
+        | Product::TwoNodes
+        | Product::TwoNodesBefore
+        | Product::TwoNginx => {
             anyhow::bail!("{} is a proxy, not a cluster", product.name())
         }
     };

@@ -39,7 +39,7 @@ bench: measures Swarmer beside its peers, where those are installed
                     proxy,proxy-posts,proxy-websockets,applications (these four need root)
   --counts LIST     only these numbers of clients, workers or services
   --clients LIST    for puts and gets, of: go,own (default: both)
-  --peers LIST      of: etcd,consul,dnsmasq,knotd,limit,haproxy,nginx,traefik,two-nodes,
+  --peers LIST      of: etcd,consul,dnsmasq,knotd,limit,haproxy,nginx,traefik,two-nodes,two-nginx,
                     or none (default: those that are installed)
   --before FILE     another build of Swarmer, as a peer
   --swarmer FILE    the program (default: beside this one)
@@ -220,6 +220,10 @@ fn options(mut arguments: impl Iterator<Item = String>) -> Result<Options> {
     }
     let mut programs = installed_peers(peers.as_deref(), &swarmer)?;
     programs.insert(Product::Swarmer, swarmer);
+    let before_in_pairs = before
+        .clone()
+        .filter(|_| programs.contains_key(&Product::TwoNodes));
+    programs.extend(before_in_pairs.map(|file| (Product::TwoNodesBefore, file)));
     programs.extend(before.map(|file| (Product::Before, file)));
     Ok(Options {
         bench: Bench {
@@ -248,11 +252,13 @@ fn installed_peers(wanted: Option<&str>, swarmer: &Path) -> Result<Programs> {
         Product::Nginx,
         Product::Traefik,
         Product::TwoNodes,
+        Product::TwoNginx,
     ] {
         let named = match peer {
             Product::Limit => Some(std::env::current_exe()?),
             Product::Consul => std::env::var_os("CONSUL").map(PathBuf::from),
             Product::TwoNodes => Some(swarmer.to_owned()),
+            Product::TwoNginx => harness::binary::on_path(Product::Nginx.name()),
             _ => None,
         };
         match named.or_else(|| harness::binary::on_path(peer.name())) {

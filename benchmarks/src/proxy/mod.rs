@@ -18,13 +18,15 @@ use setup::{Files, Setup};
 
 const HOST: &str = "app.test";
 const SECTION: &str = "Proxy: CPU time per request, over TLS with access logs";
-const PRODUCTS: [Product; 6] = [
+const PRODUCTS: [Product; 8] = [
     Product::Swarmer,
     Product::Before,
     Product::Haproxy,
     Product::Nginx,
     Product::Traefik,
     Product::TwoNodes,
+    Product::TwoNodesBefore,
+    Product::TwoNginx,
 ];
 /// Each load with its target, as a multiple of the better of HAProxy and nginx.
 const LOADS: [(Load, f64); 3] = [(Load::Get, 1.2), (Load::Post, 1.3), (Load::Download, 1.0)];

@@ -46,9 +46,11 @@ leaf site "DNS:$host"
 cat site.crt site.key >site.pem
 for node; do leaf "$node" "DNS:$node.entry.swarmer,URI:swarmer://$cluster/entry/$node"; done
 "#;
-const CONFIGURATIONS: [(&str, &str); 3] = [
+const NGINX: &str = include_str!("nginx.conf");
+const CONFIGURATIONS: [(&str, &str); 4] = [
     ("haproxy.cfg", include_str!("haproxy.cfg")),
-    ("nginx.conf", include_str!("nginx.conf")),
+    ("nginx.conf", NGINX),
+    ("nginx-second.conf", include_str!("nginx-second.conf")),
     ("traefik.yaml", include_str!("traefik.yaml")),
 ];
 
@@ -66,6 +68,12 @@ impl Files {
         for (name, text) in CONFIGURATIONS {
             fs::write(files.path(name), text)?;
         }
+        let first = NGINX.replace(backend::ADDRESS, "127.0.0.2:8303");
+        let first = first.replace("http://app", "https://app");
+        fs::write(
+            files.path("nginx-first.conf"),
+            first.replace("nginx.pid", "nginx-first.pid"),
+        )?;
         Ok(files)
     }
 
@@ -86,7 +94,7 @@ pub(super) struct Setup<'f> {
     pub(super) product: Product,
     pub(super) namespace: Holder,
     pub(super) files: &'f Files,
-    /// One process, or two for [`Product::TwoNodes`].
+    /// One process, or two in a row.
     proxies: Vec<Process>,
     /// The connections over which Swarmer's proxies were configured.
     agents: Vec<UnixStream>,
@@ -116,7 +124,11 @@ impl<'f> Setup<'f> {
             Product::Haproxy => setup.spawn(program, "-db -f haproxy.cfg")?,
             Product::Nginx => setup.spawn(program, "-p . -e stderr -c nginx.conf")?,
             Product::Traefik => setup.spawn(program, "--configFile=traefik.yaml")?,
-            Product::TwoNodes => {
+            Product::TwoNginx => {
+                setup.spawn(program, "-p . -e stderr -c nginx-first.conf")?;
+                setup.spawn(program, "-p . -e stderr -c nginx-second.conf")?;
+            }
+            Product::TwoNodes | Product::TwoNodesBefore => {
                 setup.start_swarmer(program, &cluster_messages(files, 0)?, true, false)?;
                 setup.start_swarmer(program, &cluster_messages(files, 1)?, false, true)?;
             }
