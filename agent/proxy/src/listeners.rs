@@ -7,6 +7,7 @@
 use std::future::ready;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use rustls::ServerConfig;
@@ -42,8 +43,9 @@ const WEB: AcceptLoop = AcceptLoop {
 const PEERS: AcceptLoop = AcceptLoop {
     service: "the proxy's node-to-node port",
     task: "peer",
-    authenticated: 1,
-    unauthenticated: (1000, 20),
+    // Each node opens one connection for each of its cores, and may open them all at once.
+    authenticated: 20_000,
+    unauthenticated: (1000, 256),
 };
 
 pub(crate) struct Listeners {
@@ -180,18 +182,30 @@ impl Listeners {
     }
 
     async fn accept_peers(&self, listener: TcpListener) {
-        let serve = |stream, _, place| {
+        // These connections are few and last long, so those of each node take turns among the workers.
+        let turns: Vec<AtomicUsize> = (0..=u8::MAX)
+            .map(|first| usize::from(first).into())
+            .collect();
+        let serve = |stream, peer: SocketAddr, place| {
+            let turn = turns[usize::from(last_byte(peer.ip()))].fetch_add(1, Ordering::Relaxed);
             let shared = Arc::clone(&self.shared);
-            self.workers.serve(stream, |stream| async move {
-                // Each connection reads the current certificate, which is renewed every day or two.
-                if let Some(own) = shared.now().own.clone() {
-                    peer_server::serve(shared, own, stream).await;
-                }
-                drop(place);
-            });
+            self.workers
+                .serve_in_turn(turn, stream, |stream| async move {
+                    // Each connection reads the current certificate, which is renewed every day or two.
+                    if let Some(own) = shared.now().own.clone() {
+                        peer_server::serve(shared, own, stream, place).await;
+                    }
+                });
             ready(())
         };
         PEERS.run(listener, &Shutdown::new(), serve).await;
+    }
+}
+
+fn last_byte(address: IpAddr) -> u8 {
+    match address {
+        IpAddr::V4(address) => address.octets()[3],
+        IpAddr::V6(address) => address.octets()[15],
     }
 }
 

@@ -12,24 +12,28 @@ use bytes::Bytes;
 use futures_util::stream;
 use http_body_util::{BodyExt as _, Empty, Full, StreamBody, combinators::BoxBody};
 use hyper::body::{Frame, Incoming};
+use hyper::header::HeaderValue;
 use hyper::server::conn::http2;
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use tokio::io::BufReader;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 
 use crate::idle_timeout::DEFAULT_TIMEOUT;
 use crate::peers::{
-    CHALLENGES, ERROR_HEADER, STREAM_WINDOW, TASK_COUNTS, TASK_HEADER, TASK_IDS, WINDOW,
+    CHALLENGES, ERROR_HEADER, MAX_FRAME, PER_THREAD_HEADER, READ_BUFFER, SEND_BUFFER,
+    STREAM_WINDOW, TASK_COUNTS, TASK_HEADER, TASK_IDS, WINDOW,
 };
 use crate::relay::relay;
 use crate::routing_table::{Own, RoutingTable, Shared, Target, TaskId};
 use crate::stream::{Resets, connect_to_task};
+use crate::workers::spawn_connection;
 use swarmer_core::model::NodeId;
 use swarmer_runtime::pki::proxy::PeerTls;
-use swarmer_runtime::task::spawn;
+use swarmer_runtime::task::Place;
 
 const HANDSHAKE: Duration = Duration::from_secs(5);
 /// A caller without access has this long to read the reason.
@@ -43,18 +47,28 @@ const PING_TIMEOUT: Duration = Duration::from_secs(10);
 type Reply = Response<BoxBody<Bytes, Infallible>>;
 
 /// Serves one connection. Dropping the future closes the connection and all of its tunnels.
-pub(crate) async fn serve(shared: Arc<Shared>, own: Own, stream: TcpStream) {
+pub(crate) async fn serve(shared: Arc<Shared>, own: Own, stream: TcpStream, place: Place) {
     let _ = stream.set_nodelay(true);
+    let stream = BufReader::with_capacity(READ_BUFFER, stream);
     let tls = TlsAcceptor::from(Arc::clone(&own.tls.server)).accept(stream);
-    let Ok(Ok(tls)) = timeout(HANDSHAKE, tls).await else {
+    let Ok(Ok(mut tls)) = timeout(HANDSHAKE, tls).await else {
         return;
     };
+    tls.get_mut().1.set_buffer_limit(Some(SEND_BUFFER));
     let certificates = tls.get_ref().1.peer_certificates();
     let caller = certificates.and_then(|chain| PeerTls::node_of(chain.first()?));
     let Some(caller) = caller else {
         tracing::warn!(
             "refused a connection: the client's certificate does not belong to a node's proxy"
         );
+        return;
+    };
+    let is_allowed = may_call(&shared.now(), caller);
+    let Some(_place) = (if is_allowed {
+        place.authenticated()
+    } else {
+        Some(place)
+    }) else {
         return;
     };
     let for_requests = Arc::clone(&shared);
@@ -67,6 +81,7 @@ pub(crate) async fn serve(shared: Arc<Shared>, own: Own, stream: TcpStream) {
         .keep_alive_interval(PING_INTERVAL)
         .keep_alive_timeout(PING_TIMEOUT)
         .max_concurrent_streams(STREAMS)
+        .max_frame_size(MAX_FRAME)
         // The caller is authenticated, and a burst of cancelled requests must not end its other tunnels.
         .max_pending_accept_reset_streams(STREAMS as usize)
         .max_local_error_reset_streams(None)
@@ -74,7 +89,6 @@ pub(crate) async fn serve(shared: Arc<Shared>, own: Own, stream: TcpStream) {
         .initial_connection_window_size(WINDOW)
         .serve_connection(TokioIo::new(tls), service);
     let mut updates = shared.view.subscribe();
-    let is_allowed = may_call(&shared.now(), caller);
     // The caller loses access when its proxy is disabled, or when it is removed from the cluster.
     let refused = async {
         match is_allowed {
@@ -104,7 +118,11 @@ async fn answer(shared: &Arc<Shared>, caller: NodeId, request: Request<Incoming>
     }
     let path = request.uri().path();
     match (request.method(), path) {
-        (&Method::GET, TASK_IDS) => updates(shared, task_ids),
+        (&Method::GET, TASK_IDS) => {
+            let mut reply = updates(shared, task_ids);
+            (reply.headers_mut()).insert(PER_THREAD_HEADER, HeaderValue::from_static("yes"));
+            reply
+        }
         (&Method::GET, TASK_COUNTS) => updates(shared, task_counts),
         (&Method::GET, _) => {
             let token = path.strip_prefix(CHALLENGES);
@@ -184,7 +202,7 @@ async fn tunnel(shared: &Shared, request: Request<Incoming>) -> Reply {
                 // The caller cannot cancel a tunnel that is blocked, so it must end soon after the caller's timeout.
                 let timeout = site.timeout.unwrap_or_default().max(DEFAULT_TIMEOUT) + PING_TIMEOUT;
                 let running = Arc::clone(&shared.tunnels);
-                let _ = spawn("tunnel", async move {
+                spawn_connection(async move {
                     if let Ok(stream) = hyper::upgrade::on(request).await {
                         relay(TokioIo::new(stream), task, timeout).await;
                     }

@@ -1,12 +1,14 @@
-//! The client side of proxy-to-proxy connections: one HTTP/2 connection over mutual TLS to each other node.
+//! The client side of proxy-to-proxy connections, which use HTTP/2 over mutual TLS.
 //!
-//! Each connection to a remote task is one CONNECT stream that carries plain bytes, so any backend protocol passes
-//! through it. The remote proxy lists its tasks on another stream, again whenever they change.
+//! On the control connection to a node, the remote proxy lists its tasks, again whenever they change. Each connection
+//! to a remote task is one CONNECT stream that carries plain bytes, so any backend protocol passes through it. Each
+//! worker thread opens its own connection for those streams, so that a request never has to wake another thread.
 
 use std::collections::{BTreeMap, HashMap};
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::thread::ThreadId;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -21,10 +23,12 @@ use swarmer_core::model::NodeId;
 use swarmer_core::proxy::protocol::{PORT, Peer, Trouble};
 use swarmer_runtime::pki::proxy::PeerTls;
 use swarmer_runtime::task::{AbortOnDrop, Backoff, clock, spawn};
+use tokio::io::BufReader;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
+use crate::relay;
 use crate::routing_table::{Own, RemoteTasks, RoutingTable, Shared, TaskId};
 use crate::stream::{Resets, Stream, TaskStream};
 
@@ -36,7 +40,13 @@ const PING_TIMEOUT: Duration = Duration::from_secs(2);
 /// A node that refuses connections for less than this time may be restarting its proxy.
 const RESTART: Duration = Duration::from_secs(4);
 /// How many bytes of one tunnel may be in flight.
-pub(crate) const STREAM_WINDOW: u32 = 256 * 1024;
+pub(crate) const STREAM_WINDOW: u32 = 512 * 1024;
+/// A frame holds all that a relay reads at once. The receiver passes each frame on with one system call.
+pub(crate) const MAX_FRAME: u32 = relay::BUFFER_SIZE as u32;
+/// A whole frame fits into the TLS buffer, and is sent with one system call.
+pub(crate) const SEND_BUFFER: usize = 2 * relay::BUFFER_SIZE;
+/// rustls reads only 4 kB at a time.
+pub(crate) const READ_BUFFER: usize = 64 * 1024;
 /// The connection has no limit, because a few slow clients would otherwise block all traffic between two nodes.
 pub(crate) const WINDOW: u32 = (1 << 31) - 1;
 /// The longest list of tasks, in bytes.
@@ -53,12 +63,24 @@ pub(crate) const CHALLENGES: &str = "/challenges/";
 pub(crate) const TASK_HEADER: HeaderName = HeaderName::from_static("swarmer-task");
 /// The response header with the reason why the remote proxy could not connect.
 pub(crate) const ERROR_HEADER: HeaderName = HeaderName::from_static("swarmer-error");
+/// The list of tasks has this header if the proxy accepts a connection from each thread. Proxies before version
+/// 0.4.0 accept only 20 connections from one address.
+pub(crate) const PER_THREAD_HEADER: HeaderName = HeaderName::from_static("swarmer-per-thread");
 
 type Sender = SendRequest<Empty<Bytes>>;
+type ThreadConnection = Arc<tokio::sync::Mutex<Option<(Sender, AbortOnDrop)>>>;
 
 #[derive(Default)]
 pub(crate) struct Peers {
-    open: Mutex<HashMap<NodeId, Sender>>,
+    open: Mutex<HashMap<NodeId, Connections>>,
+}
+
+/// The connections to one node. They end with the control connection, once their tunnels have ended.
+struct Connections {
+    address: SocketAddr,
+    control: Sender,
+    /// `None`: the tunnels use the control connection.
+    of_threads: Option<HashMap<ThreadId, ThreadConnection>>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -85,16 +107,19 @@ impl Peers {
     /// Opens a tunnel to a task of the site on that node. `task` is `None` for a proxy of version 0.2.0.
     pub(crate) async fn open(
         &self,
+        own: Option<&Own>,
         node: NodeId,
         site: &str,
         task: Option<TaskId>,
     ) -> Result<Stream, PeerError> {
-        let sender = self.open.lock().get(&node).cloned();
+        let mut sender = self
+            .for_tunnels(own.ok_or(PeerError::Closed)?, node)
+            .await?;
         let mut request = Request::connect(site);
         if let Some(task) = task {
             request = request.header(TASK_HEADER, task.to_string());
         }
-        let response = send(&mut sender.ok_or(PeerError::Closed)?, request).await?;
+        let response = send(&mut sender, request).await?;
         if response.status() != StatusCode::OK {
             let error = response.headers().get(ERROR_HEADER);
             return Err(match error.and_then(|error| error.to_str().ok()) {
@@ -107,9 +132,30 @@ impl Peers {
         Ok(Box::new(TaskStream::new(stream, resets)))
     }
 
+    /// Returns this thread's connection to the node, and opens it if necessary.
+    async fn for_tunnels(&self, own: &Own, node: NodeId) -> Result<Sender, PeerError> {
+        let (address, connection) = {
+            let mut open = self.open.lock();
+            let peer = open.get_mut(&node).ok_or(PeerError::Closed)?;
+            let Some(of_threads) = &mut peer.of_threads else {
+                return Ok(peer.control.clone());
+            };
+            let connection = of_threads.entry(std::thread::current().id()).or_default();
+            (peer.address, Arc::clone(connection))
+        };
+        let mut connection = within_timeout(connection.lock()).await?;
+        if let Some((sender, _)) = connection.as_ref().filter(|(one, _)| !one.is_closed()) {
+            return Ok(sender.clone());
+        }
+        let opened = Box::pin(connect(node, address, own, false)).await?;
+        Ok(connection.insert(opened).0.clone())
+    }
+
     /// Asks all other proxies for the response to an ACME challenge.
     pub(crate) async fn challenge(&self, token: &str) -> Option<String> {
-        let all: Vec<Sender> = self.open.lock().values().cloned().collect();
+        let all: Vec<Sender> = (self.open.lock().values())
+            .map(|peer| peer.control.clone())
+            .collect();
         let requests = all.into_iter().map(|mut peer| async move {
             let request = Request::get(format!("{CHALLENGES}{token}"));
             let response = send(&mut peer, request).await.ok()?;
@@ -227,19 +273,23 @@ async fn connect(
     id: NodeId,
     address: SocketAddr,
     own: &Own,
+    is_control: bool,
 ) -> Result<(Sender, AbortOnDrop), PeerError> {
     let stream = within_timeout(TcpStream::connect(address)).await?;
     let stream = stream.map_err(|error| PeerError::Connect(error.kind()))?;
     let _ = stream.set_nodelay(true);
     let name = PeerTls::name_of(id).ok_or(PeerError::Invalid)?;
+    let stream = BufReader::with_capacity(READ_BUFFER, stream);
     let tls = TlsConnector::from(Arc::clone(&own.tls.client)).connect(name, stream);
-    let tls = within_timeout(tls).await?.map_err(PeerError::Tls)?;
+    let mut tls = within_timeout(tls).await?.map_err(PeerError::Tls)?;
+    tls.get_mut().1.set_buffer_limit(Some(SEND_BUFFER));
     let mut builder = http2::Builder::new(TokioExecutor::new());
     builder
         .timer(TokioTimer::new())
         .keep_alive_interval(PING_INTERVAL)
         .keep_alive_timeout(PING_TIMEOUT)
-        .keep_alive_while_idle(true)
+        .keep_alive_while_idle(is_control)
+        .max_frame_size(MAX_FRAME)
         .max_local_error_reset_streams(None)
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(WINDOW);
@@ -255,7 +305,7 @@ async fn receive_tasks(
     address: SocketAddr,
     own: &Own,
 ) -> Result<std::convert::Infallible, PeerError> {
-    let (mut sender, _connection) = connect(id, address, own).await?;
+    let (mut sender, _connection) = connect(id, address, own, true).await?;
     let mut response = send(&mut sender, Request::get(TASK_IDS)).await?;
     let is_old = response.status() == StatusCode::NOT_FOUND;
     if is_old {
@@ -264,7 +314,13 @@ async fn receive_tasks(
     if response.status() != StatusCode::OK {
         return Err(PeerError::Refused(response.status()));
     }
-    peers.open.lock().insert(id, sender);
+    let is_per_thread = response.headers().contains_key(PER_THREAD_HEADER);
+    let connections = Connections {
+        address,
+        control: sender,
+        of_threads: is_per_thread.then(HashMap::new),
+    };
+    peers.open.lock().insert(id, connections);
     shared.trouble(&id.to_string(), None);
     let mut body = response.into_body();
     let mut line = Vec::new();

@@ -18,9 +18,11 @@ use tokio::time::Sleep;
 const HALF_CLOSED_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a side may refuse to read. It is long because a tunnel also carries requests with a long timeout.
 pub(crate) const BLOCKED_TIMEOUT: Duration = Duration::from_secs(3600);
+/// The most bytes that are read at once.
+pub(crate) const BUFFER_SIZE: usize = 128 * 1024;
 
 thread_local! {
-    static BUFFER: RefCell<Box<[u8]>> = RefCell::new(vec![0; 64 * 1024].into());
+    static BUFFER: RefCell<Box<[u8]>> = RefCell::new(vec![0; BUFFER_SIZE].into());
 }
 
 /// Returns when both sides have closed the connection, or when the client has failed.

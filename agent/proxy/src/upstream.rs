@@ -155,7 +155,7 @@ impl Upstreams {
                 Ok(Box::new(stream.await?))
             }
             Target::There(node, task) => {
-                let opened = self.peers.open(node, site, task).await;
+                let opened = self.peers.open(view.own.as_ref(), node, site, task).await;
                 opened.map_err(|error| match view.peers.get(&node) {
                     Some(peer) => format!("on node {}: {error}", peer.name),
                     None => error.to_string(),

@@ -41,14 +41,34 @@ impl Workers {
         F: Future<Output = ()> + Send + 'static,
     {
         let load = |worker: &&Worker| Arc::strong_count(&worker.connections);
-        let Some(worker) = self.0.iter().min_by_key(load) else {
-            return;
-        };
+        if let Some(worker) = self.0.iter().min_by_key(load) {
+            worker.serve(stream, serve);
+        }
+    }
+
+    /// Like [`Self::serve`], but successive turns go to different workers.
+    pub(crate) fn serve_in_turn<F>(
+        &self,
+        turn: usize,
+        stream: TcpStream,
+        serve: impl FnOnce(TcpStream) -> F,
+    ) where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        self.0[turn % self.0.len()].serve(stream, serve);
+    }
+}
+
+impl Worker {
+    fn serve<F>(&self, stream: TcpStream, serve: impl FnOnce(TcpStream) -> F)
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
         // While the guard lives, sockets and tasks are registered with the worker's runtime.
-        let _guard = worker.runtime.enter();
+        let _guard = self.runtime.enter();
         match stream.into_std().and_then(TcpStream::from_std) {
             Ok(stream) => {
-                let connection = Arc::clone(&worker.connections);
+                let connection = Arc::clone(&self.connections);
                 // Without the box, the task would contain the large future twice.
                 let serving = Box::pin(serve(stream));
                 spawn_connection(async move {
@@ -61,9 +81,7 @@ impl Workers {
             }
         }
     }
-}
 
-impl Worker {
     fn start(number: usize) -> io::Result<Self> {
         let runtime = Builder::new_current_thread().enable_all().build()?;
         let (stop, stopped) = oneshot::channel();

@@ -6,8 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use swarmer_core::proxy::protocol::{AgentMessage, HEALTH_PATH, LEAVE_NOTICE};
-use swarmer_runtime::task::{clock, spawn};
+use swarmer_runtime::task::{block_on, clock, spawn};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::runtime::Builder;
 use tokio::time::{Instant, timeout};
 
 use super::harness::{Backend, Proxy, listen, promptly, site};
@@ -208,4 +209,59 @@ async fn a_node_that_was_removed_from_the_cluster_closes_its_ports() {
     wait_for(&far.shared, RoutingTable::refuses).await;
     near.shared.take(AgentMessage::Peers(members));
     wait_for(&far.shared, RoutingTable::accepts).await;
+}
+
+#[tokio::test]
+async fn a_tunnel_runs_on_the_thread_that_opened_it() {
+    let backend = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let near = Proxy::start(vec![(site("a.test"), vec![backend.local_addr().unwrap()])]).await;
+    let far = near.behind_another_node().await;
+    let (opened, is_open) = tokio::sync::oneshot::channel();
+    let worker = std::thread::spawn(move || {
+        let runtime = Builder::new_current_thread().enable_all().build().unwrap();
+        block_on(&runtime, async {
+            let until = Instant::from_std(clock::now() + Duration::from_secs(20));
+            let upstreams = far.web.forwarder.upstreams();
+            let (_, mut tunnel) = upstreams
+                .connect("a.test", None, until, || ())
+                .await
+                .unwrap();
+            opened.send(()).unwrap();
+            promptly(tunnel.read_u8()).await.unwrap()
+        })
+    });
+    is_open.await.unwrap();
+    // The control connection belongs to this thread, which does not return to its runtime any more.
+    let (mut task, _) = backend.accept().unwrap();
+    std::io::Write::write_all(&mut task, &[7]).unwrap();
+    assert_eq!(worker.join().unwrap(), 7);
+}
+
+#[tokio::test]
+async fn a_download_that_is_not_read_delays_no_other_request_through_the_same_node() {
+    let (blocked, mut is_blocked) = tokio::sync::mpsc::unbounded_channel();
+    let endless = listen(move |mut stream, _| {
+        let blocked = blocked.clone();
+        async move {
+            let _ = stream.read(&mut [0; 4096]).await;
+            stream.write_all(b"HTTP/1.0 200 OK\r\n\r\n").await.unwrap();
+            let (part, patience) = (vec![0; 1 << 20], Duration::from_millis(500));
+            while let Ok(written) = timeout(patience, stream.write(&part)).await {
+                written.unwrap();
+            }
+            blocked.send(stream).unwrap();
+        }
+    });
+    let tasks = [
+        ("a.test", Backend::ok().await.address),
+        ("big.test", endless.await),
+    ];
+    let near = Proxy::start(tasks.map(|(host, task)| (site(host), vec![task])).into()).await;
+    let far = near.behind_another_node().await;
+    let mut stalled = far.connect().await;
+    stalled
+        .send("GET / HTTP/1.1\r\nHost: big.test\r\n\r\n")
+        .await;
+    let _open = promptly(is_blocked.recv()).await.unwrap();
+    assert_eq!(far.get("a.test", "/", &[]).await.1, "ok");
 }

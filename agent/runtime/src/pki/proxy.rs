@@ -15,7 +15,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::server::{NoServerSessionStorage, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use rustls::version::{TLS12, TLS13};
-use rustls::{ClientConfig, ServerConfig};
+use rustls::{CipherSuite, ClientConfig, ServerConfig, SupportedCipherSuite};
 use swarmer_core::model::NodeId;
 use swarmer_core::proxy::names::DOMAIN;
 
@@ -144,7 +144,14 @@ impl PeerTls {
         server.alpn_protocols = vec![ALPN.to_vec()];
         server.session_storage = Arc::new(NoServerSessionStorage {});
         server.send_tls13_tickets = 0;
-        let mut client = ClientConfig::builder_with_details(provider(), clock())
+        // Forwarded responses are encrypted twice, so the proxies prefer the cheapest cipher, as browsers do.
+        let mut ciphers = Arc::unwrap_or_clone(provider());
+        let is_cheapest =
+            |suite: &SupportedCipherSuite| suite.suite() == CipherSuite::TLS13_AES_128_GCM_SHA256;
+        ciphers
+            .cipher_suites
+            .sort_by_key(|suite| !is_cheapest(suite));
+        let mut client = ClientConfig::builder_with_details(Arc::new(ciphers), clock())
             .with_protocol_versions(&[&TLS13])
             .map_err(TlsError::Config)?
             .with_root_certificates(trust.roots)
