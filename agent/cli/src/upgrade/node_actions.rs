@@ -114,7 +114,9 @@ impl<'a> NodeActions<'a> {
     /// The services with a single replica.
     pub(super) async fn single(&self) -> Vec<String> {
         let services = self.services().await.unwrap_or_default();
-        let single = services.into_iter().filter(|one| one.replicas == Some(1));
+        let single = services
+            .into_iter()
+            .filter(|one| one.replicas == Some(1) && !is_run(&one.name));
         single.map(|one| one.name).collect()
     }
 

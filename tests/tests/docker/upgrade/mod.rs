@@ -341,38 +341,38 @@ pub(crate) fn running(cluster: &Cluster) -> Result<u64> {
     Ok(services[0].running)
 }
 
-/// Starts a run on the worker, which lasts until [`finish_run`] ends it.
 fn start_run(cluster: &Cluster) -> Result<()> {
     let create = format!(
-        "service create -d --no-resolve-image --name {RUN} --restart-condition none --constraint node.role==worker busybox:test sh -c"
+        "service create -d --no-resolve-image --name {RUN} --restart-condition none --constraint node.role==worker busybox:test sleep 3600"
     );
-    let script = "until [ -e /done ]; do sleep 0.2; done";
-    let create: Vec<&str> = create.split(' ').chain([script]).collect();
-    cluster.engine("s1").docker(&create)?;
-    cluster.wait("the run has started", SETTLES_WITHIN, || {
-        in_run(cluster, &["true"])
-    })
+    cluster
+        .engine("s1")
+        .docker(&Vec::from_iter(create.split(' ')))?;
+    cluster.wait("the run has started", SETTLES_WITHIN, || has_run(cluster))
 }
 
-fn in_run(cluster: &Cluster, command: &[&str]) -> Result<()> {
-    let engine = cluster.engine("w1");
-    let container = engine.docker(&["ps", "-q", "--filter", &format!("name={RUN}")])?;
-    engine
-        .docker(&[&["exec", container.trim()], command].concat())
-        .map(drop)
-}
-
-fn finish_run(cluster: &Cluster, output: &dyn Fn() -> String) -> Result<()> {
-    wait::until("the upgrade waits for the run", SETTLES_WITHIN, || {
-        ensure!(output().contains(RUN), "{}", output());
-        Ok(())
-    })?;
-    wait::holds_for("the run continues", Duration::from_secs(3), || {
-        in_run(cluster, &["true"])
-    })?;
-    // The container may end before `docker exec` has its result.
-    let _ = in_run(cluster, &["touch", "/done"]);
+fn has_run(cluster: &Cluster) -> Result<()> {
+    let containers = cluster.engine("w1").docker(&["ps"])?;
+    ensure!(containers.contains(RUN), "{containers}");
     Ok(())
+}
+
+/// Removes the run's service, as the cluster does after a run, once the upgrade has waited for it.
+fn finish_run(cluster: &Cluster, output: &dyn Fn() -> String) -> Result<()> {
+    let is_waiting = || {
+        ensure!(
+            output().trim_end().ends_with(&format!("{RUN} to finish")),
+            "{}",
+            output()
+        );
+        has_run(cluster)
+    };
+    wait::until("the upgrade waits for the run", SETTLES_WITHIN, is_waiting)?;
+    wait::holds_for("the upgrade waits", Duration::from_secs(3), is_waiting)?;
+    cluster
+        .engine("s1")
+        .docker(&["service", "rm", RUN])
+        .map(drop)
 }
 
 #[test]
@@ -407,7 +407,6 @@ fn a_swarm_is_rolled_and_its_service_stays() -> Result<()> {
     eprintln!("{output}");
     ensure!(code == Some(0), "{code:?}: {output}");
     ensure!(without.is_empty(), "the service did not run at {without:?}");
-    cluster.engine("s1").docker(&["service", "rm", RUN])?;
     cluster.wait("the service runs once", SETTLES_WITHIN, || {
         let services = swarm::services(cluster.node("s1"))?;
         let web = &services[0];
