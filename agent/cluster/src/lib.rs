@@ -3,6 +3,7 @@
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
 
 pub mod audit;
+mod encoding;
 pub mod leases;
 pub mod local_node;
 pub mod local_services;

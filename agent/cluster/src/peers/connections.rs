@@ -92,7 +92,7 @@ impl Peers {
         call: &Call,
         deadline: Duration,
     ) -> Result<CallReply, PeersError> {
-        let request = postcard::to_stdvec(call)?;
+        let request = crate::encoding::encode(&[], call)?;
         let calls = match self.present(node, address) {
             Some(calls) => calls,
             None => self.connect(node, address, deadline).await?,

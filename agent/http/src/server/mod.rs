@@ -121,7 +121,7 @@ impl Server {
         let (head, body) = request.into_parts();
         if caller.via.is_plain()
             && let Some(host) = host_of(&head.uri, &head.headers)
-            && !self.hosts.allows(&host)
+            && !self.hosts.allows(host)
         {
             return Err(Problem::Denied(format!(
                 "this API does not accept requests for the host name {host:?}: use an IP address, localhost or the node's name"
@@ -141,10 +141,9 @@ impl Server {
 }
 
 /// Clients of a proxy send the host in the request line instead.
-fn host_of(uri: &Uri, headers: &HeaderMap) -> Option<String> {
+fn host_of<'r>(uri: &'r Uri, headers: &'r HeaderMap) -> Option<&'r str> {
     if let Some(host) = uri.authority() {
-        return Some(host.to_string());
+        return Some(host.as_str());
     }
-    let host = headers.get(HOST)?;
-    Some(host.to_str().ok()?.to_owned())
+    headers.get(HOST)?.to_str().ok()
 }

@@ -197,7 +197,7 @@ pub fn deploy_author(state: &State, node: NodeId, operator: Operator) -> String 
 pub fn without_secrets(target: &str) -> String {
     let (path, query) = target.split_once('?').unwrap_or((target, ""));
     // A client's address may end in a slash.
-    let mut text = format!("/{}", path.trim_start_matches('/'));
+    let mut text = ["/", path.trim_start_matches('/')].concat();
     // Consul's clients put secret IDs into these paths.
     if text.starts_with("/v1/acl/") {
         return "/v1/acl/*".to_owned();

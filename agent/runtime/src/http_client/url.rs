@@ -1,5 +1,7 @@
 //! Texts in URLs (RFC 3986).
 
+use std::borrow::Cow;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use hyper::header::HeaderValue;
@@ -28,7 +30,7 @@ pub fn escape(text: &str) -> String {
 /// Decodes the escapes. Returns `None` if a `%` is not followed by two hexadecimal digits.
 #[must_use]
 pub fn unescape(text: &str) -> Option<Vec<u8>> {
-    let plain: Vec<u8> = percent_decode_str(text).collect();
+    let plain = Cow::from(percent_decode_str(text)).into_owned();
     // Each valid escape shortens the text by two bytes.
     (plain.len() + 2 * text.matches('%').count() == text.len()).then_some(plain)
 }

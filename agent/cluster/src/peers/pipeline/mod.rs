@@ -57,7 +57,7 @@ impl Line {
     }
 
     async fn send(&mut self, request: &AppendEntriesRequest<TypeConfig>) -> Result<(), Failure> {
-        let bytes = postcard::to_stdvec(&Append::from(request)).map_err(broken)?;
+        let bytes = crate::encoding::encode(&[], &Append::from(request)).map_err(broken)?;
         self.partly_sent = true;
         let sent = tokio::time::timeout(DEADLINE, self.stream.sink.send(bytes)).await;
         sent.map_err(broken)?.map_err(broken)?;

@@ -239,7 +239,8 @@ impl Raft {
         let metrics = self.inner.server_metrics();
         let metrics = metrics.borrow_watched();
         let membership = metrics.membership_config.membership();
-        membership.voter_ids().next().is_some()
+        let mut sets = membership.get_joint_config().iter();
+        sets.any(|voters| !voters.is_empty())
     }
 
     #[must_use]

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::encoding;
 use crate::raft::format;
 use crate::raft::types::{Entry, LogId, Vote};
 
@@ -129,5 +130,5 @@ pub(super) fn encode_entry(entry: &Entry) -> Result<Vec<u8>, postcard::Error> {
 }
 
 fn encode<T: Serialize>(kind: u8, content: &T) -> Result<Vec<u8>, postcard::Error> {
-    postcard::to_extend(content, vec![kind, VERSION])
+    encoding::encode(&[kind, VERSION], content)
 }
