@@ -43,6 +43,17 @@ fn started_after(site: &Site, nodes: &[&str], service: &str, cut: f64) -> Result
     })
 }
 
+/// Prints when the database's tasks were created and last changed, and the cluster's events, to explain a slow failover.
+fn print_timeline(site: &Site, node: &str, cut: f64) -> Result<()> {
+    let format =
+        "{{.CreatedAt}} {{.Status.Timestamp}} {{.DesiredState}} {{.Status.State}} {{.Status.Err}}";
+    let script = format!(
+        "date -u -d @{cut} '+the power was cut at %T'; docker inspect -f '{format}' $(docker service ps -q shop_db)"
+    );
+    eprintln!("{}", site.guest(node).sh(&script)?);
+    site.operator.run("why").map(drop)
+}
+
 #[test]
 #[ignore = "takes minutes: make soak"]
 fn the_cost_of_replication_and_the_time_of_a_failover() -> Result<()> {
@@ -87,6 +98,7 @@ fn the_cost_of_replication_and_the_time_of_a_failover() -> Result<()> {
             let others: Vec<&str> = site.guests.iter().map(|one| one.name()).filter(|name| *name != owner).collect();
             let (stateless, database) = (started_after(site, &others, &web, cut)?, started_after(site, &others, "shop_db", cut)?);
             eprintln!("started after {database:.1} s, the stateless service after {stateless:.1} s; the node led the Swarm: {}", leads.trim());
+            print_timeline(site, others[0], cut)?;
             site.guest(others[0]).sh(&format!("docker service rm {web}"))?;
             site.power_on(&owner)?;
         }
