@@ -43,9 +43,9 @@ const WEB: AcceptLoop = AcceptLoop {
 const PEERS: AcceptLoop = AcceptLoop {
     service: "the proxy's node-to-node port",
     task: "peer",
-    // Each node opens one connection for each of its cores, and may open them all at once.
+    // Each node opens one connection for each of its cores.
     authenticated: 20_000,
-    unauthenticated: (1000, 256),
+    unauthenticated: (1000, 20),
 };
 
 pub(crate) struct Listeners {

@@ -25,6 +25,7 @@ use swarmer_runtime::pki::proxy::PeerTls;
 use swarmer_runtime::task::{AbortOnDrop, Backoff, clock, spawn};
 use tokio::io::BufReader;
 use tokio::net::TcpStream;
+use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
@@ -39,6 +40,8 @@ const PING_INTERVAL: Duration = Duration::from_secs(1);
 const PING_TIMEOUT: Duration = Duration::from_secs(2);
 /// A node that refuses connections for less than this time may be restarting its proxy.
 const RESTART: Duration = Duration::from_secs(4);
+/// A proxy accepts only 20 unauthenticated connections from one address, however many threads the other node has.
+const HANDSHAKES_AT_ONCE: usize = 4;
 /// How many bytes of one tunnel may be in flight.
 pub(crate) const STREAM_WINDOW: u32 = 512 * 1024;
 /// A frame holds all that a relay reads at once. The receiver passes each frame on with one system call.
@@ -81,6 +84,7 @@ struct Connections {
     control: Sender,
     /// `None`: the tunnels use the control connection.
     of_threads: Option<HashMap<ThreadId, ThreadConnection>>,
+    handshakes: Arc<Semaphore>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -134,19 +138,24 @@ impl Peers {
 
     /// Returns this thread's connection to the node, and opens it if necessary.
     async fn for_tunnels(&self, own: &Own, node: NodeId) -> Result<Sender, PeerError> {
-        let (address, connection) = {
+        let (address, connection, handshakes) = {
             let mut open = self.open.lock();
             let peer = open.get_mut(&node).ok_or(PeerError::Closed)?;
             let Some(of_threads) = &mut peer.of_threads else {
                 return Ok(peer.control.clone());
             };
             let connection = of_threads.entry(std::thread::current().id()).or_default();
-            (peer.address, Arc::clone(connection))
+            (
+                peer.address,
+                Arc::clone(connection),
+                Arc::clone(&peer.handshakes),
+            )
         };
         let mut connection = within_timeout(connection.lock()).await?;
         if let Some((sender, _)) = connection.as_ref().filter(|(one, _)| !one.is_closed()) {
             return Ok(sender.clone());
         }
+        let _permit = within_timeout(handshakes.acquire()).await?;
         let opened = Box::pin(connect(node, address, own, false)).await?;
         Ok(connection.insert(opened).0.clone())
     }
@@ -319,6 +328,7 @@ async fn receive_tasks(
         address,
         control: sender,
         of_threads: is_per_thread.then(HashMap::new),
+        handshakes: Arc::new(Semaphore::new(HANDSHAKES_AT_ONCE)),
     };
     peers.open.lock().insert(id, connections);
     shared.trouble(&id.to_string(), None);
