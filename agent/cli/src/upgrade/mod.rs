@@ -71,7 +71,7 @@ struct Wanted {
     /// How long to wait for a node's tasks to move to other nodes. Tasks that have not moved by then stop when the node stops
     #[arg(long, value_name = "TIME", default_value = "5m")]
     drain_timeout: String,
-    /// How long to wait for a node's running jobs before it is drained. Jobs that have not ended by then fail
+    /// How long to wait for a node's running jobs before it is drained. Jobs that have not ended by then fail, but one that uses a pinned volume stops the upgrade instead
     #[arg(long, value_name = "TIME", default_value = "1h")]
     job_timeout: String,
     /// How long to wait for an upgraded node to become healthy

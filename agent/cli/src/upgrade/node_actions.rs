@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use swarmer_api::swarm::{SwarmNode, SwarmServiceStatus};
 use swarmer_core::model::{ClusterStatus, Impact, MemberSummary, NodeId, facts};
+use swarmer_plan::spec::json::is_final_state;
 use swarmer_plan::spec::one_off::is_run;
 use swarmer_plan::spec::swarm::EngineRole;
 use swarmer_plan::swarm::EngineVersion;
@@ -261,9 +262,8 @@ pub(super) fn client_of(
 
 /// The name of a run that is starting or running on the node.
 pub(super) fn unfinished_run(node: &SwarmNode) -> Option<&str> {
-    let has_ended = |state| matches!(state, "complete" | "failed" | "rejected" | "shutdown");
     let mut tasks = node.tasks.iter();
-    let run = tasks.find(|task| is_run(&task.service) && !has_ended(task.state.as_str()))?;
+    let run = tasks.find(|task| is_run(&task.service) && !is_final_state(&task.state))?;
     Some(&run.service)
 }
 

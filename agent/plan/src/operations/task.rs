@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::Obstacle;
-use crate::spec::json::{container_spec, items, string, unix_millis};
+use crate::spec::json::{container_spec, is_final_state, items, string, unix_millis};
 use crate::spec::labels::CACHE_LABEL;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -61,7 +61,7 @@ impl Task {
 
     #[must_use]
     pub fn has_ended(&self) -> bool {
-        ["complete", "failed", "rejected", "shutdown", "orphaned"].contains(&&*self.state)
+        is_final_state(&self.state)
     }
 }
 

@@ -55,10 +55,22 @@ pub fn task_state(task: &Value) -> &str {
     }
 }
 
+/// Whether a task in this state will never run again.
+#[must_use]
+pub fn is_final_state(state: &str) -> bool {
+    ["complete", "failed", "rejected", "shutdown", "orphaned"].contains(&state)
+}
+
 /// Whether Swarm has not asked this task to stop.
 #[must_use]
 pub fn is_task_wanted(task: &Value) -> bool {
     !["shutdown", "remove"].contains(&string(&task["DesiredState"]))
+}
+
+/// Whether Swarm wants this task, and it has not ended.
+#[must_use]
+pub fn is_task_active(task: &Value) -> bool {
+    is_task_wanted(task) && !is_final_state(string(&task["Status"]["State"]))
 }
 
 /// Whether Swarm may schedule tasks on this node.

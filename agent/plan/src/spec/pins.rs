@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
-use crate::spec::json::{is_task_wanted, items, string};
+use crate::spec::json::{is_task_active, items, string};
 use crate::spec::labels::{CACHE_LABEL, REPLICATE_LABEL, SHARED_LABEL, STACK_LABEL};
 use crate::spec::needs::Needs;
 use crate::spec::one_off::{is_one_shot, is_run};
@@ -89,13 +89,7 @@ impl Tasks {
         let own = || own.iter().copied();
         let has_state =
             |task: &Value, states: &[&str]| states.contains(&string(&task["Status"]["State"]));
-        let wanted = own().filter(|task| {
-            is_task_wanted(task)
-                && !has_state(
-                    task,
-                    &["complete", "failed", "rejected", "shutdown", "orphaned"],
-                )
-        });
+        let wanted = own().filter(|task| is_task_active(task));
         let wanted: Vec<&Value> = wanted.collect();
         let nodes = wanted.iter().filter_map(|task| task["NodeID"].as_str());
         let started = wanted

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use crate::spec::json::{is_task_wanted, items, string, task_state, unix_millis};
+use crate::spec::json::{is_final_state, is_task_wanted, items, string, task_state, unix_millis};
 use crate::spec::placement::meets;
 
 /// A change of one of these parts of a task's specification always replaces the task.
@@ -87,8 +87,7 @@ impl<'o> Task<'o> {
     }
 
     pub(crate) fn has_ended(self) -> bool {
-        let ended = ["complete", "failed", "rejected", "shutdown", "orphaned"];
-        ended.contains(&self.state())
+        is_final_state(self.state())
     }
 
     /// Whether Swarm wants this task to run. It creates a replacement in the same transaction in which it
