@@ -17,7 +17,7 @@ use swarmer_plan::spec::labels::REPLICATE_LABEL;
 use swarmer_plan::spec::pins::{ServiceVolumes, misuse};
 use swarmer_plan::swarm::{NODES, Nodes};
 use swarmer_plan::volumes as plan;
-use swarmer_plan::volumes::replication::review_pairs;
+use swarmer_plan::volumes::replication::{is_failing_over, review_pairs};
 use swarmer_plan::volumes::{
     Holdings, IdleRound, Node, PINS, Pins, RecordIndexes, StrayTask, Volume, VolumeJobKind,
     Volumes, VolumesInput,
@@ -31,6 +31,8 @@ use super::{pinning, record, replication, survey};
 
 /// The coordinator polls, because the engine does not announce new services.
 const TICK: Duration = Duration::from_secs(2);
+/// During a failover it polls more often, because the Swarm may be electing a leader.
+const FAILOVER_TICK: Duration = Duration::from_millis(500);
 /// How long a node's holdings are cached while nothing is about to change.
 const BELIEVED: Duration = Duration::from_mins(1);
 
@@ -317,6 +319,27 @@ impl Round for Coordinator {
         self.context.engine.latency().rest()
     }
 
+    /// A database must not stay down longer because the engine is slow.
+    async fn urgent_work(&mut self) {
+        let (store, changes) = (
+            &self.context.store,
+            self.context.store.watch(vec![Topic::Internal]),
+        );
+        let mut seen = None;
+        loop {
+            let state = store.state();
+            let index = Some(plan::VOLUMES.index(&state));
+            if std::mem::replace(&mut seen, index) != index
+                && let Ok((all, _)) = plan::VOLUMES.read_or_default(&state)
+                && is_failing_over(&all, clock::unix_millis())
+            {
+                return;
+            }
+            drop(state);
+            changes.changed().await;
+        }
+    }
+
     async fn wake(&mut self) {
         while plan::VOLUMES.index(&self.context.store.state()) == self.seen {
             self.watch.changed().await;
@@ -345,6 +368,11 @@ impl Round for Coordinator {
         if leads {
             Box::pin(self.lead(&members, &records)).await?;
         }
-        Ok(Next::OnTick)
+        Ok(
+            match is_failing_over(&records.volumes, clock::unix_millis()) {
+                true => Next::After(FAILOVER_TICK),
+                false => Next::OnTick,
+            },
+        )
     }
 }

@@ -17,6 +17,14 @@ const POLL: Duration = Duration::from_millis(40);
 /// The wait in addition to a service's grace period. An engine syncs its disk when a container ends.
 const ENDS_WITHIN: Duration = Duration::from_secs(60);
 
+/// What happens to a volume's label on its owner.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum OwnerLabel {
+    Remove,
+    Keep,
+    Set,
+}
+
 impl Work {
     async fn node_now(&self, link: &Link) -> Result<Node> {
         let mut listed = self.context.engine.listed_nodes().await?.into_iter();
@@ -65,7 +73,7 @@ impl Work {
             }
         }
         self.commit(|_, volume| volume.stopped = true).await?;
-        in_sequence(|| self.label(false)).await?;
+        in_sequence(|| self.label(OwnerLabel::Remove)).await?;
         for owner in owners {
             // Swarm does not enforce constraints on a paused node.
             if self.node_now(owner).await?.swarm["Spec"]["Availability"] == "pause" {
@@ -112,31 +120,34 @@ impl Work {
             owner.directory::<()>(DirectoryCommand::Release).await?;
             locks.push(owner);
         }
-        let were_stopped = self.volumes.values().any(|volume| volume.stopped);
-        let mut restarted = Vec::new();
+        self.reject_lost_tasks().await?;
+        if self.volumes.values().any(|volume| volume.stopped) {
+            self.replace_tasks().await?;
+        }
+        in_sequence(|| self.label(OwnerLabel::Set)).await?;
+        self.commit(|_, volume| volume.stopped = false).await
+    }
+
+    /// A new task skips the restart delay, and starts a service whose policy would not restart it. This comes before
+    /// the owner's label, or Swarm would start the waiting task only to stop it again.
+    async fn replace_tasks(&self) -> Result {
         for service in &self.services {
             let runs = service.replicas > Some(0)
                 && !service.tasks.have_completed
                 && !is_run(&service.name);
             // The change to a copy replaces the tasks, like a restart.
-            if were_stopped && runs && !self.change_to_copy(service).await {
-                restarted.push(&service.name);
+            if runs && !self.change_to_copy(service).await {
+                let engine = &self.context.engine;
+                engine
+                    .change_service(&service.name, ServiceChange::Restart)
+                    .await?;
             }
         }
-        in_sequence(|| self.label(true)).await?;
-        self.reject_lost_tasks().await?;
-        // This skips the restart delay, and starts services whose policy would not restart them.
-        for service in restarted {
-            let engine = &self.context.engine;
-            engine
-                .change_service(service, ServiceChange::Restart)
-                .await?;
-        }
-        self.commit(|_, volume| volume.stopped = false).await
+        Ok(())
     }
 
-    /// Removes the volumes' labels from all nodes, except from their owners if `owners` is set.
-    async fn label(&self, owners: bool) -> Result {
+    /// Removes the volumes' labels from all nodes other than their owners.
+    pub(super) async fn label(&self, on_owner: OwnerLabel) -> Result {
         let engine = &self.context.engine;
         // The nodes are read first, so that this update fails if a later job has changed them.
         let listed = engine.listed_nodes().await?;
@@ -144,11 +155,10 @@ impl Work {
         let mut changes = Vec::new();
         for node in &listed {
             let member = self.nodes.iter().find(|one| one.swarm["ID"] == node["ID"]);
-            let labels = self.volumes.iter().map(|(name, volume)| {
-                (
-                    name.clone(),
-                    owners && member.is_some_and(|member| volume.is_on(member.id)),
-                )
+            let labels = self.volumes.iter().filter_map(|(name, volume)| {
+                let is_owner = member.is_some_and(|member| volume.is_on(member.id));
+                let is_here = is_owner && on_owner == OwnerLabel::Set;
+                (!is_owner || on_owner != OwnerLabel::Keep).then(|| (name.clone(), is_here))
             });
             changes.push((node, labels.collect::<Vec<_>>()));
         }

@@ -2,18 +2,23 @@
 
 use std::time::Duration;
 
+use serde_json::Value;
 use swarmer_core::model::{NodeId, duration};
+use swarmer_plan::spec::json::is_task_active;
 use swarmer_plan::swarm::{Availability, PAUSED};
-use swarmer_plan::volumes::Volume;
 use swarmer_plan::volumes::replication::{Pair, PairState};
+use swarmer_plan::volumes::{Node, Volume};
 use swarmer_runtime::task::clock;
 
 use super::Work;
+use super::labels::OwnerLabel;
+use crate::docker::in_sequence;
 use crate::volumes::commands::DirectoryCommand;
 use crate::volumes::error::{Result, refused};
 
-/// Swarm's constraint enforcer reacts to a change of a node within this time.
-const ENFORCED_WITHIN: Duration = Duration::from_millis(300);
+/// Swarm's constraint enforcer reacts to a change of a node within this time, unless a person has paused it.
+const ENFORCED_WITHIN: Duration = Duration::from_secs(5);
+const POLL: Duration = Duration::from_millis(100);
 
 impl Work {
     /// Whether all volumes are replicated, and none is on this node yet.
@@ -79,30 +84,40 @@ impl Work {
         })
     }
 
-    /// Makes Swarm give up the services' tasks on a former owner that is unreachable, and has lost its labels.
+    /// Makes Swarm give up the services' tasks on a former owner that is unreachable, by removing its labels.
     /// Swarm would wait for those tasks until it lists the node as down, because it enforces no constraint on a node
     /// that the agents have paused (S5).
     pub(super) async fn reject_lost_tasks(&self) -> Result {
-        let (paused, _) = PAUSED.read_or_default(&self.context.store.state())?;
         let pairs = || self.volumes.values().filter_map(Volume::active_pair);
-        for node in self
-            .nodes
-            .iter()
-            .filter(|node| pairs().any(|pair| pair.standby.node == node.id))
-        {
+        let former = |node: &&Node| pairs().any(|pair| pair.standby.node == node.id);
+        for node in self.nodes.iter().filter(former) {
             let (engine, id) = (&self.context.engine, node.swarm_id());
             let has_task = self.services.iter().any(|one| one.tasks.nodes.contains(id));
             if !has_task || self.is_reachable(node.id) {
                 continue;
             }
-            let is_paused = paused.nodes.contains(id);
-            if is_paused {
+            in_sequence(|| self.label(OwnerLabel::Keep)).await?;
+            let (paused, _) = PAUSED.read_or_default(&self.context.store.state())?;
+            if paused.nodes.contains(id) {
+                // The enforcer judges the node as it was at this update, so it can be paused again at once.
                 engine.set_availability(id, Availability::Active).await?;
+                if !self.is_reachable(node.id) {
+                    engine.set_availability(id, Availability::Pause).await?;
+                }
             }
-            // The enforcer skips a task that an update has already told to stop.
-            tokio::time::sleep(ENFORCED_WITHIN).await;
-            if is_paused && !self.is_reachable(node.id) {
-                engine.set_availability(id, Availability::Pause).await?;
+            self.wait_for_rejection(id).await?;
+        }
+        Ok(())
+    }
+
+    /// The enforcer skips a task that an update of its service has already told to stop.
+    async fn wait_for_rejection(&self, node: &str) -> Result {
+        let deadline = clock::now() + ENFORCED_WITHIN;
+        let is_left = |task: &Value| task["NodeID"] == node && is_task_active(task);
+        for service in &self.services {
+            let tasks = || self.context.engine.inspect_tasks(&service.name);
+            while tasks().await?.iter().any(is_left) && clock::now() < deadline {
+                tokio::time::sleep(POLL).await;
             }
         }
         Ok(())

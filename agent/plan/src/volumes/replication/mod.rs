@@ -23,7 +23,7 @@ pub use messages::{
 };
 pub use pair::{LARGEST, Pair, PairState, Replica, ReplicaReport, grown_size, initial_size};
 pub use protection::{Replication, promotion_cost, unprotected};
-pub use scheduler::review_pairs;
+pub use scheduler::{is_failing_over, review_pairs};
 pub(super) use scheduler::{maintenance, requested, unavailable};
 pub use steps::{ReplicaStep, next_step};
 

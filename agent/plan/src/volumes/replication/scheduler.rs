@@ -61,6 +61,13 @@ pub(in crate::volumes) fn unavailable(
     })
 }
 
+/// Whether a standby has just taken over, and its services wait for a job that starts them.
+#[must_use]
+pub fn is_failing_over(all: &Volumes, now: u64) -> bool {
+    let is_recent = |pair: &Pair| now.abs_diff(pair.progressed) < TAKEOVER_TAKES;
+    (all.volumes.values()).any(|one| one.stopped && one.active_pair().is_some_and(is_recent))
+}
+
 /// The job for an operator's request to replicate the group, with this standby or any.
 pub(in crate::volumes) fn requested(
     view: &VolumesInput<'_>,

@@ -1,6 +1,6 @@
 //! The jobs of a replicated volume.
 
-use super::super::replication::{Pair, PairState, Replica};
+use super::super::replication::{Pair, PairState, Replica, is_failing_over};
 use super::*;
 
 impl World {
@@ -106,4 +106,19 @@ fn a_request_waits_while_a_new_swarm_leader_has_not_heard_from_a_node() {
     assert_eq!(world.next(), Next::Nothing);
     world.nodes[2].swarm["Status"]["State"] = "down".into();
     world.says("w2 does not accept new tasks");
+}
+
+#[test]
+fn a_failover_is_urgent_until_the_services_start_or_a_minute_has_passed() {
+    let is_urgent = |stopped, now| {
+        let mut volume = World::replicated().volume;
+        volume.stopped = stopped;
+        let all = Volumes {
+            volumes: [("db".to_owned(), volume)].into(),
+        };
+        is_failing_over(&all, now)
+    };
+    assert!(is_urgent(true, MINUTE - 1));
+    assert!(!is_urgent(false, 0));
+    assert!(!is_urgent(true, MINUTE));
 }
