@@ -2,8 +2,8 @@
 
 use std::time::{Duration, SystemTime};
 
-use anyhow::{Context, Result};
-use harness::{process, wait};
+use anyhow::{Context, Result, ensure};
+use harness::{process, speed, wait};
 use serde_json::json;
 
 use crate::docker::replication::site::{Site, WITHIN, database};
@@ -63,6 +63,8 @@ fn the_cost_of_replication_and_the_time_of_a_failover() -> Result<()> {
     site.run(|site| {
         site.operator.run("volume replicate shop_db --yes")?;
         let (owner, _) = site.in_sync()?;
+        let events = site.operator.run("why shop_db")?;
+        ensure!(!events.contains("crashed"), "the conversion interrupted a starting task: {events}");
         let mut plain = database("plain", 5433);
         plain["deploy"] = json!({ "placement": { "constraints": [format!("node.hostname == {owner}")] } });
         let file = json!({ "version": "3.8", "services": { "db": plain }, "volumes": { "plain": {} }, "networks": { "host": { "external": true } } });
@@ -99,6 +101,8 @@ fn the_cost_of_replication_and_the_time_of_a_failover() -> Result<()> {
             let (stateless, database) = (started_after(site, &others, &web, cut)?, started_after(site, &others, "shop_db", cut)?);
             eprintln!("started after {database:.1} s, the stateless service after {stateless:.1} s; the node led the Swarm: {}", leads.trim());
             print_timeline(site, others[0], cut)?;
+            let delay = Duration::from_secs_f64((database - stateless).max(0.0));
+            speed::limit("the database's additional failover time", delay, Duration::from_secs(10))?;
             site.guest(others[0]).sh(&format!("docker service rm {web}"))?;
             site.power_on(&owner)?;
         }
