@@ -22,7 +22,8 @@ fn transactions(site: &Site, node: &str, port: u16) -> Result<f64> {
         .split("tps = ")
         .nth(1)
         .and_then(|rest| rest.split(' ').next());
-    Ok(rate.context("no rate")?.parse()?)
+    let rate = rate.with_context(|| format!("pgbench printed no rate: {output}"))?;
+    Ok(rate.parse()?)
 }
 
 /// The seconds from `cut` until the service's newest container on one of these nodes was started.
@@ -79,11 +80,11 @@ fn the_cost_of_replication_and_the_time_of_a_failover() -> Result<()> {
         }
         site.operator.run("stack rm plain --yes")?;
 
-        for round in 0..3 {
+        for round in 0..5 {
             let (mut owner, _) = site.heals()?;
-            // The loss of the Swarm's leader delays every failover, so one round measures that.
+            // The loss of the Swarm's leader delays every failover, so all rounds but the first measure that.
             let nodes = site.guest(&owner).sh("docker node ls --format '{{.Hostname}} {{.ManagerStatus}}'")?;
-            if let Some(leader) = nodes.lines().find_map(|line| line.strip_suffix(" Leader")).filter(|leader| round == 2 && *leader != owner) {
+            if let Some(leader) = nodes.lines().find_map(|line| line.strip_suffix(" Leader")).filter(|leader| round > 0 && *leader != owner) {
                 site.operator.run(&format!("volume move shop_db {leader}"))?;
                 (owner, _) = site.heals()?;
             }
