@@ -20,14 +20,14 @@ deploys="test(/^soak::(stacks|up)::|::deploy_faults::/) - $applications - $half_
 recovery='test(/^(soak|docker)::recovery::/)'
 replacement='test(/^(soak|docker)::(replacement|swarm_recovery)::/)'
 hosts='test(/^soak::(hosts|demo_docker|node_checks|proxy)::/) - test(::two_versions::)'
-upgrades='test(/::(upgrade|two_versions)::/)'
+upgrades='test(/::(upgrade|two_versions)::/) - test(/^soak::hosts::/)'
 replication='test(/^soak::replication::/)'
 arm64='test(/^soak::arm64::/)'
 # These tests do not start the release that SWARMER_OLD_RELEASE names.
 fixed_release='test(/upgrade::(package|volumes|undo|an_image_whose)|pinned_data_moves/)'
 # A new soak test belongs to the part "others" unless one of the other parts matches it.
 assigned="$keys | $images | $partitions | ($volumes) | ($deploys) | $applications | $recovery | $replacement"
-assigned="$assigned | ($hosts) | $upgrades | $half_year | $replication | $arm64"
+assigned="$assigned | ($hosts) | ($upgrades) | $half_year | $replication | $arm64"
 engines='test(/^docker::(proxy::from_outside|proxy::labels|silent_nodes|volumes)::/)'
 
 # Sets the filter and the environment of a part, and builds the old release that the part needs.
