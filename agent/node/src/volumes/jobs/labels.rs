@@ -121,10 +121,13 @@ impl Work {
             locks.push(owner);
         }
         self.reject_lost_tasks().await?;
-        if self.volumes.values().any(|volume| volume.stopped) {
-            self.replace_tasks().await?;
-        }
+        let replaced = match self.volumes.values().any(|volume| volume.stopped) {
+            true => self.replace_tasks().await,
+            false => Ok(()),
+        };
+        // If Docker refuses to update one service, the others must still start.
         in_sequence(|| self.label(OwnerLabel::Set)).await?;
+        replaced?;
         self.commit(|_, volume| volume.stopped = false).await
     }
 
