@@ -109,6 +109,13 @@ impl Coordinator {
         Ok(Arc::clone(&self.records))
     }
 
+    /// Waits until the record of volumes has another index.
+    async fn change_since(&self, index: u64) {
+        while plan::VOLUMES.index(&self.context.store.state()) == index {
+            self.watch.changed().await;
+        }
+    }
+
     async fn lead(&mut self, members: &Nodes, records: &Records) -> Result {
         let (recorded, pins) = (&records.volumes, &records.pins);
         let context = Arc::clone(&self.context);
@@ -321,29 +328,20 @@ impl Round for Coordinator {
 
     /// A database must not stay down longer because the engine is slow.
     async fn urgent_work(&mut self) {
-        let (store, changes) = (
-            &self.context.store,
-            self.context.store.watch(vec![Topic::Internal]),
-        );
-        let mut seen = None;
-        loop {
-            let state = store.state();
-            let index = Some(plan::VOLUMES.index(&state));
-            if std::mem::replace(&mut seen, index) != index
-                && let Ok((all, _)) = plan::VOLUMES.read_or_default(&state)
-                && is_failing_over(&all, clock::unix_millis())
-            {
-                return;
-            }
-            drop(state);
-            changes.changed().await;
+        let is_urgent = |all: &Volumes| is_failing_over(all, clock::unix_millis());
+        // `self.seen` must stay, so that the change still wakes the loop.
+        let (mut seen, mut has_begun) = (self.seen, is_urgent(&self.records.volumes));
+        while !has_begun {
+            self.change_since(seen).await;
+            let state = self.context.store.state();
+            seen = plan::VOLUMES.index(&state);
+            has_begun =
+                (plan::VOLUMES.read_or_default(&state)).is_ok_and(|(all, _)| is_urgent(&all));
         }
     }
 
     async fn wake(&mut self) {
-        while plan::VOLUMES.index(&self.context.store.state()) == self.seen {
-            self.watch.changed().await;
-        }
+        self.change_since(self.seen).await;
     }
 
     async fn round(&mut self) -> Result<Next> {

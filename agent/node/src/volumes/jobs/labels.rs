@@ -134,6 +134,7 @@ impl Work {
     /// A new task skips the restart delay, and starts a service whose policy would not restart it. This comes before
     /// the owner's label, or Swarm would start the waiting task only to stop it again.
     async fn replace_tasks(&self) -> Result {
+        let mut outcome = Ok(());
         for service in &self.services {
             let runs = service.replicas > Some(0)
                 && !service.tasks.have_completed
@@ -141,15 +142,14 @@ impl Work {
             // The change to a copy replaces the tasks, like a restart.
             if runs && !self.change_to_copy(service).await {
                 let engine = &self.context.engine;
-                engine
-                    .change_service(&service.name, ServiceChange::Restart)
-                    .await?;
+                let changed = engine.change_service(&service.name, ServiceChange::Restart);
+                outcome = outcome.and(changed.await);
             }
         }
-        Ok(())
+        Ok(outcome?)
     }
 
-    /// Removes the volumes' labels from all nodes other than their owners.
+    /// Removes the volumes' labels from all nodes other than their owners, on which `on_owner` decides.
     pub(super) async fn label(&self, on_owner: OwnerLabel) -> Result {
         let engine = &self.context.engine;
         // The nodes are read first, so that this update fails if a later job has changed them.

@@ -16,7 +16,7 @@ use crate::docker::in_sequence;
 use crate::volumes::commands::DirectoryCommand;
 use crate::volumes::error::{Result, refused};
 
-/// Swarm's constraint enforcer reacts to a change of a node within this time, unless a person has paused it.
+/// Swarm's constraint enforcer reacts to a change of a node within this time, unless a person has paused the node.
 const ENFORCED_WITHIN: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(100);
 
