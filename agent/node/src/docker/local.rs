@@ -56,15 +56,10 @@ const SUBNET: u32 = 24;
 /// `info` and `volume ls` on a manager.
 const MEASURED: &str = "container ls";
 
-/// The client asks for the engine's API version with the first call, and again after a failed connection. bollard 0.21
-/// does not send that version, so every engine answers in its newest API version, and its minimum does not matter.
 pub struct LocalEngine {
     pub(super) socket: PathBuf,
     /// The timeout of most calls while the engine is fast.
     pub(super) timeout: Duration,
-    client: Mutex<Option<Docker>>,
-    /// Held during a negotiation, for which the engine starts several programs.
-    negotiating: tokio::sync::Mutex<()>,
     last_info: Mutex<Option<EngineInfo>>,
     latency: Mutex<Latency>,
     created: Instant,
@@ -79,8 +74,6 @@ impl LocalEngine {
         Self {
             socket: socket.to_owned(),
             timeout: TIMEOUT,
-            client: Mutex::new(None),
-            negotiating: tokio::sync::Mutex::new(()),
             last_info: Mutex::new(None),
             latency: Mutex::default(),
             created: clock::now(),
@@ -124,25 +117,12 @@ impl LocalEngine {
         }
     }
 
-    pub(super) async fn client(&self) -> Result<Docker, EngineError> {
-        let act = "version";
-        let negotiated = async {
-            let _turn = self.negotiating.lock().await;
-            let present = self.client.lock().clone();
-            if let Some(client) = present {
-                return Ok(client);
-            }
-            let fresh = Docker::connect_with_unix(
-                &self.socket.to_string_lossy(),
-                (REVIVE_TIMEOUT + MAX_EXTRA_TIME).as_secs(),
-                API_DEFAULT_VERSION,
-            );
-            let client = fresh?.negotiate_version().await?;
-            *self.client.lock() = Some(client.clone());
-            Ok(client)
-        };
-        let client = self.within(act, self.timeout, negotiated).await?;
-        client.map_err(|cause| EngineError::of(act, &self.socket, cause))
+    /// The client does not negotiate an API version. bollard 0.21 sends none, so every engine answers in its newest one.
+    /// A starting engine would also collect the abandoned requests for its version, and start programs for each.
+    pub(super) fn client(&self) -> Result<Docker, EngineError> {
+        let timeout = (REVIVE_TIMEOUT + MAX_EXTRA_TIME).as_secs();
+        Docker::connect_with_unix(&self.socket.to_string_lossy(), timeout, API_DEFAULT_VERSION)
+            .map_err(|cause| EngineError::of("connect", &self.socket, cause))
     }
 
     pub(super) async fn call<T, F>(
@@ -154,16 +134,12 @@ impl LocalEngine {
     where
         F: Future<Output = Result<T, bollard::errors::Error>>,
     {
-        let client = self.client().await?;
+        let client = self.client()?;
         let asked = clock::now();
         let answer = self.within(act, limit, ask(client)).await?;
-        let answer = answer.map_err(|cause| EngineError::of(act, &self.socket, cause));
-        match &answer {
-            Ok(_) => self.answered(act, asked),
-            Err(error) if error.is_unreachable() => *self.client.lock() = None,
-            Err(_) => {}
-        }
-        answer
+        let answer = answer.map_err(|cause| EngineError::of(act, &self.socket, cause))?;
+        self.answered(act, asked);
+        Ok(answer)
     }
 
     /// How long a read of the Swarm's state waits before it is sent again.
@@ -179,7 +155,7 @@ impl LocalEngine {
         loop {
             let interval = self.repeat_after();
             tokio::time::sleep(interval).await;
-            let docker = self.client().await.ok()?;
+            let docker = self.client().ok()?;
             if let Ok(swarm) = repeated(interval, || docker.inspect_swarm()).await {
                 return (swarm.id == last.cluster).then_some(last);
             }

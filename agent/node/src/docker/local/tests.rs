@@ -1,12 +1,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use axum::http::StatusCode;
-use futures_util::future::join_all;
-use serde_json::json;
-
 use super::*;
-use crate::docker::test_engine;
 
 #[tokio::test]
 async fn errors_for_a_missing_and_a_dead_socket_say_what_to_do() {
@@ -76,23 +71,4 @@ async fn repeated_reads_do_not_pile_up() {
     let start = clock::now();
     repeated(REPEAT_AFTER, slow).await;
     assert_eq!(clock::now() - start, 3 * REPEAT_AFTER);
-}
-
-#[tokio::test]
-async fn concurrent_calls_and_timeouts_do_not_repeat_the_version_request() {
-    let directory = tempfile::tempdir().unwrap();
-    let socket = directory.path().join("docker.sock");
-    let negotiations = Arc::new(AtomicUsize::new(0));
-    let counter = Arc::clone(&negotiations);
-    test_engine::serve(&socket, move |_| {
-        counter.fetch_add(1, Ordering::Relaxed);
-        (StatusCode::OK, json!({ "ApiVersion": "1.41" }))
-    });
-    let engine = LocalEngine::new(&socket);
-    let clients = join_all((0..5).map(|_| engine.client())).await;
-    assert!(clients.iter().all(Result::is_ok));
-    let never = |_| std::future::pending::<Result<(), bollard::errors::Error>>();
-    assert!(engine.call("info", Duration::ZERO, never).await.is_err());
-    engine.client().await.unwrap();
-    assert_eq!(negotiations.load(Ordering::Relaxed), 1);
 }
