@@ -9,7 +9,7 @@ use anyhow::{Context as _, Result, ensure};
 use harness::lab::Lab;
 use harness::needs::Need;
 use harness::phases::Phases;
-use harness::{Cluster, Node, process, wait};
+use harness::{Cluster, Node, process, swarm, wait};
 use swarmer_launcher::Settings;
 
 use super::visitor::{HOST, Visitor, all_get};
@@ -109,8 +109,7 @@ fn half_a_year_needs_no_repair_and_no_more_disk_or_memory() -> Result<()> {
             60 | DAYS => {
                 phases.phase(&format!("day {day}: disks and memory"));
                 wait::sleep("the cleanup runs", PAUSE);
-                let measured = cluster.nodes().iter().map(measure);
-                figures.push(measured.collect::<Result<Vec<_>>>()?);
+                figures.push(measure_all(cluster)?);
             }
             _ => continue,
         }
@@ -123,11 +122,13 @@ fn half_a_year_needs_no_repair_and_no_more_disk_or_memory() -> Result<()> {
     let oldest = DAYS - HISTORY + 1;
     project.run(&format!("stack rollback shop {oldest} --yes"))?;
     all_get(&visitors, &page(oldest, DAYS))?;
-    // A node keeps only the releases that it has run, so Swarm's placement decides which of the disks is the fullest.
+    // Swarm's placement decides which disk is the fullest, and the elections decide which agent needs the most memory.
     let compared = |day: &[[u64; 2]]| -> Vec<u64> {
-        let disks = || day.iter().map(|[disk, _]| *disk);
-        let memory = day.iter().map(|[_, memory]| *memory);
-        memory.chain(disks().max()).chain([disks().sum()]).collect()
+        let largest_and_total = |column: usize| {
+            let values = || day.iter().map(|node| node[column]);
+            [values().max().unwrap_or(0), values().sum()]
+        };
+        [0, 1].map(largest_and_total).concat()
     };
     let mut pairs = compared(&figures[0]).into_iter().zip(compared(&figures[1]));
     ensure!(
@@ -217,6 +218,12 @@ fn reboot(cluster: &Cluster, name: &str, while_away: Option<&str>) -> Result<()>
         "{name} keeps the containers of a former Swarm node: {former}"
     );
     Ok(())
+}
+
+fn measure_all(cluster: &Cluster) -> Result<Vec<[u64; 2]>> {
+    let (leader, swarm) = (cluster.leader()?.name(), swarm::leader(cluster.node("s1"))?);
+    eprintln!("    {leader} leads the cluster, and {swarm} the Swarm");
+    cluster.nodes().iter().map(measure).collect()
 }
 
 /// The used disk space and the agent's private memory, in KiB.
