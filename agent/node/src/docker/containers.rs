@@ -94,7 +94,7 @@ impl Containers for LocalEngine {
     fn events(&self) -> BoxFuture<'_, Result<Events, EngineError>> {
         Box::pin(async {
             let act = "events";
-            let docker = self.client()?;
+            let docker = self.client().await?;
             let start = clock::wall().checked_sub(OVERLAP);
             let since = start.and_then(|start| start.duration_since(SystemTime::UNIX_EPOCH).ok());
             let since = since.unwrap_or_default().as_secs().to_string();

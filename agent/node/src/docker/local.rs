@@ -56,10 +56,12 @@ const SUBNET: u32 = 24;
 /// `info` and `volume ls` on a manager.
 const MEASURED: &str = "container ls";
 
+/// bollard 0.21 sends no API version, so every engine answers in its newest one, and its minimum does not matter.
 pub struct LocalEngine {
     pub(super) socket: PathBuf,
     /// The timeout of most calls while the engine is fast.
     pub(super) timeout: Duration,
+    client: Mutex<Option<Docker>>,
     last_info: Mutex<Option<EngineInfo>>,
     latency: Mutex<Latency>,
     created: Instant,
@@ -74,6 +76,7 @@ impl LocalEngine {
         Self {
             socket: socket.to_owned(),
             timeout: TIMEOUT,
+            client: Mutex::new(None),
             last_info: Mutex::new(None),
             latency: Mutex::default(),
             created: clock::now(),
@@ -117,12 +120,26 @@ impl LocalEngine {
         }
     }
 
-    /// The client does not negotiate an API version. bollard 0.21 sends none, so every engine answers in its newest one.
-    /// A starting engine would also collect the abandoned requests for its version, and start programs for each.
-    pub(super) fn client(&self) -> Result<Docker, EngineError> {
-        let timeout = (REVIVE_TIMEOUT + MAX_EXTRA_TIME).as_secs();
-        Docker::connect_with_unix(&self.socket.to_string_lossy(), timeout, API_DEFAULT_VERSION)
-            .map_err(|cause| EngineError::of("connect", &self.socket, cause))
+    /// The first call, and the first after a failed connection, waits for a ping. A starting engine collects abandoned
+    /// requests in its socket, and would start several programs for each `info` or `version`.
+    pub(super) async fn client(&self) -> Result<Docker, EngineError> {
+        let present = self.client.lock().clone();
+        if let Some(client) = present {
+            return Ok(client);
+        }
+        let act = "ping";
+        let pinged = async {
+            let client = Docker::connect_with_unix(
+                &self.socket.to_string_lossy(),
+                (REVIVE_TIMEOUT + MAX_EXTRA_TIME).as_secs(),
+                API_DEFAULT_VERSION,
+            )?;
+            client.ping().await?;
+            *self.client.lock() = Some(client.clone());
+            Ok(client)
+        };
+        let client = self.within(act, self.timeout, pinged).await?;
+        client.map_err(|cause| EngineError::of(act, &self.socket, cause))
     }
 
     pub(super) async fn call<T, F>(
@@ -134,12 +151,16 @@ impl LocalEngine {
     where
         F: Future<Output = Result<T, bollard::errors::Error>>,
     {
-        let client = self.client()?;
+        let client = self.client().await?;
         let asked = clock::now();
         let answer = self.within(act, limit, ask(client)).await?;
-        let answer = answer.map_err(|cause| EngineError::of(act, &self.socket, cause))?;
-        self.answered(act, asked);
-        Ok(answer)
+        let answer = answer.map_err(|cause| EngineError::of(act, &self.socket, cause));
+        match &answer {
+            Ok(_) => self.answered(act, asked),
+            Err(error) if error.is_unreachable() => *self.client.lock() = None,
+            Err(_) => {}
+        }
+        answer
     }
 
     /// How long a read of the Swarm's state waits before it is sent again.
@@ -155,7 +176,7 @@ impl LocalEngine {
         loop {
             let interval = self.repeat_after();
             tokio::time::sleep(interval).await;
-            let docker = self.client().ok()?;
+            let docker = self.client().await.ok()?;
             if let Ok(swarm) = repeated(interval, || docker.inspect_swarm()).await {
                 return (swarm.id == last.cluster).then_some(last);
             }

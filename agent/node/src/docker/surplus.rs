@@ -80,7 +80,7 @@ mod tests {
         let socket = directory.path().join("docker.sock");
         test_engine::serve(&socket, move |request| match request.uri().path() {
             path if path.ends_with("/tasks") => (StatusCode::OK, tasks.clone()),
-            _ => (StatusCode::NOT_FOUND, json!({})),
+            _ => (StatusCode::OK, json!("OK")),
         });
         let changed = OffsetDateTime::from(clock::wall() - Duration::from_secs(changed_ago));
         let service = json!({

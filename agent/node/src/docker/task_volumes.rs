@@ -39,7 +39,7 @@ fn volume_event(event: EventMessage) -> Option<VolumeEvent> {
 
 impl LocalEngine {
     /// The stream ends when the connection to the engine fails.
-    pub fn volume_events(&self) -> Result<BoxStream<'static, VolumeEvent>, EngineError> {
+    pub async fn volume_events(&self) -> Result<BoxStream<'static, VolumeEvent>, EngineError> {
         let now = clock::wall().duration_since(UNIX_EPOCH).unwrap_or_default();
         let since = now.saturating_sub(OVERLAP).as_secs().to_string();
         let filters = HashMap::from([
@@ -47,7 +47,7 @@ impl LocalEngine {
             ("event", vec!["start", "destroy"]),
         ]);
         let options = EventsOptionsBuilder::new().since(&since).filters(&filters);
-        let events = self.client()?.events(Some(options.build()));
+        let events = self.client().await?.events(Some(options.build()));
         let events = events.take_while(|event| std::future::ready(event.is_ok()));
         let events =
             events.filter_map(|event| std::future::ready(event.ok().and_then(volume_event)));

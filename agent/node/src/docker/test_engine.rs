@@ -34,12 +34,13 @@ pub(crate) fn serve(
 
 /// Docker 29.0 refuses API versions below 1.44, and answers a path without a version in its newest one.
 #[tokio::test]
-async fn the_client_neither_asks_for_an_api_version_nor_sends_one() {
+async fn requests_have_no_api_version_that_an_engine_could_refuse() {
     use super::{Engine as _, LocalEngine};
 
     let directory = tempfile::tempdir().unwrap();
     let socket = directory.path().join("docker.sock");
     serve(&socket, |request| match request.uri().path() {
+        "/_ping" => (StatusCode::OK, Value::Null),
         "/info" => (StatusCode::OK, serde_json::json!({ "Name": "host1" })),
         _ => (StatusCode::BAD_REQUEST, Value::Null),
     });

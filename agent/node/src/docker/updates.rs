@@ -37,12 +37,12 @@ fn updated(event: EventMessage) -> Option<Updated> {
 
 impl LocalEngine {
     /// Only managers get these events. The stream ends when the connection to the engine fails.
-    pub fn update_events(&self) -> Result<BoxStream<'static, Updated>, EngineError> {
+    pub async fn update_events(&self) -> Result<BoxStream<'static, Updated>, EngineError> {
         let now = clock::wall().duration_since(UNIX_EPOCH).unwrap_or_default();
         let since = now.saturating_sub(OVERLAP).as_secs().to_string();
         let filters = HashMap::from([("type", vec!["service", "node"]), ("event", vec!["update"])]);
         let options = EventsOptionsBuilder::new().since(&since).filters(&filters);
-        let events = self.client()?.events(Some(options.build()));
+        let events = self.client().await?.events(Some(options.build()));
         let events = events.take_while(|event| std::future::ready(event.is_ok()));
         let events = events.filter_map(|event| std::future::ready(event.ok().and_then(updated)));
         Ok(events.boxed())

@@ -182,7 +182,7 @@ impl Round for DrainLoop {
     /// Other loops report an engine that is down or a cluster without a leader, so errors are only debug messages.
     async fn round(&mut self) -> Result<Next, Infallible> {
         if self.events.is_none() {
-            self.events = self.engine.update_events().ok();
+            self.events = self.engine.update_events().await.ok();
             self.is_outdated = true;
         }
         while let Some(events) = &mut self.events

@@ -1,7 +1,11 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use axum::http::StatusCode;
+use serde_json::json;
+
 use super::*;
+use crate::docker::test_engine;
 
 #[tokio::test]
 async fn errors_for_a_missing_and_a_dead_socket_say_what_to_do() {
@@ -71,4 +75,25 @@ async fn repeated_reads_do_not_pile_up() {
     let start = clock::now();
     repeated(REPEAT_AFTER, slow).await;
     assert_eq!(clock::now() - start, 3 * REPEAT_AFTER);
+}
+
+#[tokio::test]
+async fn an_engine_gets_only_pings_until_it_has_answered_one() {
+    let directory = tempfile::tempdir().unwrap();
+    let socket = directory.path().join("docker.sock");
+    let paths = Arc::new(Mutex::new(Vec::new()));
+    let seen = Arc::clone(&paths);
+    test_engine::serve(&socket, move |request| {
+        let mut seen = seen.lock();
+        seen.push(request.uri().path().to_owned());
+        match seen.len() {
+            1 => (StatusCode::SERVICE_UNAVAILABLE, json!({})),
+            _ => (StatusCode::OK, json!({})),
+        }
+    });
+    let engine = LocalEngine::new(&socket);
+    assert!(engine.info().await.is_err());
+    engine.info().await.unwrap();
+    engine.info().await.unwrap();
+    assert_eq!(*paths.lock(), ["/_ping", "/_ping", "/info", "/info"]);
 }

@@ -61,7 +61,7 @@ impl<'a> TaskGuard<'a> {
     async fn observe(&mut self) -> Result {
         let engine = &self.host.engine;
         if self.events.is_none() {
-            let events = engine.volume_events()?;
+            let events = engine.volume_events().await?;
             self.started.extend(engine.running().await?);
             self.events = Some(events);
             self.host.directories_changed.notify_one();
