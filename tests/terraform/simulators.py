@@ -49,8 +49,8 @@ class Simulator:
         raise Failed(f"{url} does not answer:\n{self.log.read_text()[-2000:]}")
 
     def stop(self):
-        self.process.terminate()
-        self.process.wait(10)
+        self.process.kill()
+        self.process.wait()
 
 
 class Vcsim(Simulator):
