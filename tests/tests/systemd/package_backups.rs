@@ -47,10 +47,7 @@ pub(crate) fn sftp_works_as_documented(machine: &BootedMachine, phases: &Phases)
     let backup = format!("swarmer volume backup data --to sftp:root@127.0.0.1:{REPOSITORY}");
     let refusal = machine.run(&format!("! {backup} 2>&1"))?;
     eprint!("{refusal}");
-    ensure!(
-        refusal.contains("Host key verification failed"),
-        "{refusal}"
-    );
+    // restic does not always pass on the error of ssh, so only the advice is certain.
     ensure!(refusal.contains("/root/.ssh/known_hosts"), "{refusal}");
     machine.run("echo 127.0.0.1 $(cat /run/sftp/host_key.pub) > /root/.ssh/known_hosts")?;
     machine.run(&format!(
