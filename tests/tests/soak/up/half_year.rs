@@ -122,13 +122,11 @@ fn half_a_year_needs_no_repair_and_no_more_disk_or_memory() -> Result<()> {
     let oldest = DAYS - HISTORY + 1;
     project.run(&format!("stack rollback shop {oldest} --yes"))?;
     all_get(&visitors, &page(oldest, DAYS))?;
-    // Swarm's placement decides which disk is the fullest, and the elections decide which agent needs the most memory.
+    // A node keeps only the releases that it has run, so Swarm's placement decides which of the disks is the fullest.
     let compared = |day: &[[u64; 2]]| -> Vec<u64> {
-        let largest_and_total = |column: usize| {
-            let values = || day.iter().map(|node| node[column]);
-            [values().max().unwrap_or(0), values().sum()]
-        };
-        [0, 1].map(largest_and_total).concat()
+        let disks = || day.iter().map(|[disk, _]| *disk);
+        let memory = day.iter().map(|[_, memory]| *memory);
+        memory.chain(disks().max()).chain([disks().sum()]).collect()
     };
     let mut pairs = compared(&figures[0]).into_iter().zip(compared(&figures[1]));
     ensure!(

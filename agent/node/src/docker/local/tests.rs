@@ -94,6 +94,9 @@ async fn an_engine_gets_only_pings_until_it_has_answered_one() {
     let engine = LocalEngine::new(&socket);
     assert!(engine.info().await.is_err());
     engine.info().await.unwrap();
+    // A call that times out must not cause another ping.
+    let never = |_| std::future::pending::<Result<(), bollard::errors::Error>>();
+    assert!(engine.call("info", Duration::ZERO, never).await.is_err());
     engine.info().await.unwrap();
     assert_eq!(*paths.lock(), ["/_ping", "/_ping", "/info", "/info"]);
 }
