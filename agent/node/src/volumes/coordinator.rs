@@ -329,7 +329,7 @@ impl Round for Coordinator {
     /// A database must not stay down longer because the engine is slow.
     async fn urgent_work(&mut self) {
         let is_urgent = |all: &Volumes| is_failing_over(all, clock::unix_millis());
-        // `self.seen` must stay, so that the change still wakes the loop.
+        // This does not update `self.seen`, because `wake` must notice the same change afterwards.
         let (mut seen, mut has_begun) = (self.seen, is_urgent(&self.records.volumes));
         while !has_begun {
             self.change_since(seen).await;

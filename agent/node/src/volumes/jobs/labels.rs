@@ -149,7 +149,7 @@ impl Work {
         Ok(outcome?)
     }
 
-    /// Removes the volumes' labels from all nodes other than their owners, on which `on_owner` decides.
+    /// Removes the volumes' labels from all nodes other than their owners. `on_owner` applies to the owners.
     pub(super) async fn label(&self, on_owner: OwnerLabel) -> Result {
         let engine = &self.context.engine;
         // The nodes are read first, so that this update fails if a later job has changed them.
