@@ -15,6 +15,7 @@ use bollard::query_parameters::{
     UpdateNodeOptionsBuilder, UpdateSwarmOptionsBuilder,
 };
 use bollard::{API_DEFAULT_VERSION, Docker};
+use futures_util::TryFutureExt as _;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use serde_json::Value;
@@ -92,7 +93,7 @@ impl LocalEngine {
     }
 
     /// Records that the engine has just answered a call that was sent at `asked`.
-    pub(super) fn answered(&self, act: &str, asked: Instant) {
+    fn answered(&self, act: &str, asked: Instant) {
         if act == MEASURED {
             let age = |at: Instant| at.saturating_duration_since(self.created);
             self.latency.lock().record(age(asked), age(clock::now()));
@@ -151,10 +152,23 @@ impl LocalEngine {
     where
         F: Future<Output = Result<T, bollard::errors::Error>>,
     {
+        let failed = |cause| EngineError::of(act, &self.socket, cause);
+        (self.after_ping(act, limit, |client| ask(client).map_err(failed))).await
+    }
+
+    /// The steps that all calls share, whether they use bollard or raw JSON.
+    pub(super) async fn after_ping<T, F>(
+        &self,
+        act: &'static str,
+        limit: Duration,
+        ask: impl FnOnce(Docker) -> F,
+    ) -> Result<T, EngineError>
+    where
+        F: Future<Output = Result<T, EngineError>>,
+    {
         let client = self.client().await?;
         let asked = clock::now();
         let answer = self.within(act, limit, ask(client)).await?;
-        let answer = answer.map_err(|cause| EngineError::of(act, &self.socket, cause));
         match &answer {
             Ok(_) => self.answered(act, asked),
             Err(error) if error.is_unreachable() => *self.client.lock() = None,

@@ -2,13 +2,13 @@
 //! not know, a service's health check for one.
 
 use bytes::Bytes;
+use futures_util::TryFutureExt as _;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use swarmer_plan::spec::image::ImageRef;
 use swarmer_plan::spec::json::{items, string};
 use swarmer_plan::spec::latency::MAX_EXTRA_TIME;
 use swarmer_runtime::http_client::{AgentClient, Request, Target, escape, escape_path};
-use swarmer_runtime::task::clock;
 
 use super::error::{EngineError, without_tokens};
 use super::local::LocalEngine;
@@ -56,10 +56,9 @@ impl LocalEngine {
     ) -> Result<Bytes, EngineError> {
         let client = AgentClient::new(Target::Socket(self.socket.clone()));
         let client = client.with_timeout(self.timeout + MAX_EXTRA_TIME);
-        let asked = clock::now();
-        let answer = self.within(act, self.timeout, client.send(request)).await?;
-        let answer = answer.map_err(|cause| EngineError::of_client(act, &self.socket, cause))?;
-        self.answered(act, asked);
+        let failed = |cause| EngineError::of_client(act, &self.socket, cause);
+        let sent = |_| client.send(request).map_err(failed);
+        let answer = Box::pin(self.after_ping(act, self.timeout, sent)).await?;
         if answer.is_success() {
             return Ok(answer.body);
         }

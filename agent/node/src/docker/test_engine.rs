@@ -13,8 +13,19 @@ use tokio::net::UnixListener;
 
 use swarmer_runtime::task;
 
-/// Serves at `socket`, for as long as the test runs.
+/// Serves at `socket`, for as long as the test runs. It answers pings by itself.
 pub(crate) fn serve(
+    socket: &Path,
+    answer: impl Fn(&Request) -> (StatusCode, Value) + Clone + Send + Sync + 'static,
+) {
+    serve_all(socket, move |request| match request.uri().path() {
+        "/_ping" => (StatusCode::OK, Value::Null),
+        _ => answer(request),
+    });
+}
+
+/// Like [`serve`], but `answer` also gets the pings.
+pub(super) fn serve_all(
     socket: &Path,
     answer: impl Fn(&Request) -> (StatusCode, Value) + Clone + Send + Sync + 'static,
 ) {
@@ -40,7 +51,6 @@ async fn requests_have_no_api_version_that_an_engine_could_refuse() {
     let directory = tempfile::tempdir().unwrap();
     let socket = directory.path().join("docker.sock");
     serve(&socket, |request| match request.uri().path() {
-        "/_ping" => (StatusCode::OK, Value::Null),
         "/info" => (StatusCode::OK, serde_json::json!({ "Name": "host1" })),
         _ => (StatusCode::BAD_REQUEST, Value::Null),
     });

@@ -83,20 +83,23 @@ async fn an_engine_gets_only_pings_until_it_has_answered_one() {
     let socket = directory.path().join("docker.sock");
     let paths = Arc::new(Mutex::new(Vec::new()));
     let seen = Arc::clone(&paths);
-    test_engine::serve(&socket, move |request| {
+    test_engine::serve_all(&socket, move |request| {
         let mut seen = seen.lock();
         seen.push(request.uri().path().to_owned());
         match seen.len() {
-            1 => (StatusCode::SERVICE_UNAVAILABLE, json!({})),
+            1 | 2 => (StatusCode::SERVICE_UNAVAILABLE, json!({})),
             _ => (StatusCode::OK, json!({})),
         }
     });
     let engine = LocalEngine::new(&socket);
     assert!(engine.info().await.is_err());
+    assert!(engine.get("version", "/version").await.is_err());
     engine.info().await.unwrap();
     // A call that times out must not cause another ping.
     let never = |_| std::future::pending::<Result<(), bollard::errors::Error>>();
     assert!(engine.call("info", Duration::ZERO, never).await.is_err());
     engine.info().await.unwrap();
-    assert_eq!(*paths.lock(), ["/_ping", "/_ping", "/info", "/info"]);
+    engine.get("version", "/version").await.unwrap();
+    let expected = ["/_ping", "/_ping", "/_ping", "/info", "/info", "/version"];
+    assert_eq!(*paths.lock(), expected);
 }

@@ -16,7 +16,6 @@ pub(super) fn answer(request: &Request) -> (StatusCode, Value) {
     });
     let path = request.uri().path();
     let answer = match (request.method().as_str(), path.rsplit('/').next()) {
-        ("GET", Some("_ping")) => json!("OK"),
         ("GET", Some("services")) => json!([web]),
         ("GET", Some("web")) => web,
         ("GET", Some("tasks" | "nodes" | "networks")) => json!([]),

@@ -144,7 +144,6 @@ fn swarm(request: &HttpRequest) -> (StatusCode, Value) {
         })
     };
     let answer = match request.uri().path().rsplit('/').next() {
-        Some("_ping") => json!("OK"),
         Some("services") => json!([service("shop"), service("shop_eu")]),
         Some("shop_web") => service("shop"),
         Some("shop_eu_web") => service("shop_eu"),
