@@ -64,7 +64,7 @@ fn check_round(cluster: &Cluster, ledger: &Ledger, phases: &Phases, round: u64) 
     cluster.wait("writes are acknowledged again", RECOVERS_WITHIN, || {
         cluster.leader()?.kv_put("harness/again", "yes")
     })?;
-    ledger.check(cluster.leader()?, "consistent")?;
+    ledger.check(cluster.wait_leader(RECOVERS_WITHIN)?, "consistent")?;
     let known = ledger.acknowledged();
     phases.phase(&format!("round {round}: {known} acknowledged, none lost"));
     Ok(())
