@@ -159,6 +159,9 @@ fn i5_i6_filling_disks_are_reported_and_cleaned_and_a_full_one_stops_no_agent() 
 fn check_cleanup(project: &Project<'_>, users_cache: &BTreeSet<String>) -> Result<()> {
     let cluster = project.cluster;
     let (server, worker) = (cluster.node("s1"), cluster.node("w1"));
+    // The containerd image store keeps a layer that the engine has built twice.
+    let store = sh(server, "docker info -f '{{.DriverStatus}}'")?;
+    let copies = 1 + usize::from(store.contains("io.containerd.snapshotter"));
     // Each engine keeps the service's image, and that of `docker service rollback`.
     until(cluster, "only what is needed is left", || {
         let left = (
@@ -166,7 +169,10 @@ fn check_cleanup(project: &Project<'_>, users_cache: &BTreeSet<String>) -> Resul
             layers(server)?,
             layers(worker)?,
         );
-        ensure!(left == (SHORT_HISTORY + 1, 2, 2), "{left:?} are left");
+        ensure!(
+            left == (SHORT_HISTORY + 1, 2 * copies, 2),
+            "{left:?} are left"
+        );
         Ok(())
     })?;
     let tag = PUSHED.rsplit(':').next().unwrap_or_default();

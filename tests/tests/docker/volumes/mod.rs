@@ -22,6 +22,8 @@ use serde_json::Value;
 
 /// For engines to start, join and run tasks, on two busy cores.
 pub(crate) const SETTLES_WITHIN: Duration = Duration::from_secs(180);
+/// Engines before version 23 have no `--all`, and prune named volumes without it.
+pub(crate) const PRUNE_VOLUMES: &str = "docker volume prune -af || docker volume prune -f";
 
 pub(crate) fn is_possible(test: &str, more: &[Need]) -> bool {
     let own = ["restic", "mkfs.xfs", "mkfs.ext4"].map(Need::Program);

@@ -7,8 +7,8 @@ use harness::{Cluster, wait};
 
 use super::shop::Shop;
 use super::{
-    SETTLES_WITHIN, docker, home, is_possible, is_refused, leave, sh, start, status_says, swarmer,
-    until,
+    PRUNE_VOLUMES, SETTLES_WITHIN, docker, home, is_possible, is_refused, leave, sh, start,
+    status_says, swarmer, until,
 };
 
 pub(crate) fn labelled(cluster: &Cluster) -> Result<String> {
@@ -99,8 +99,8 @@ fn nothing_starts_after_a_prune(cluster: &Cluster, shop: &Shop<'_>) -> Result<()
         let names = "swarmer-placeholder-shop_db swarmer-placeholder-shop_log";
         sh(cluster, "w1", &format!("docker container inspect {names}"))
     })?;
-    let prune = "docker volume prune -af; test -s /var/lib/docker/volumes/shop_db/_data/rows";
-    sh(cluster, "w1", prune)?;
+    let prune = format!("{PRUNE_VOLUMES}; test -s /var/lib/docker/volumes/shop_db/_data/rows");
+    sh(cluster, "w1", &prune)?;
     docker(cluster, "service rm shop_db")?;
     until(cluster, "the volume is removed", || {
         ensure!(labelled(cluster)?.is_empty());

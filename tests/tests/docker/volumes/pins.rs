@@ -9,7 +9,9 @@ use harness::phases::Phases;
 use harness::process::{output, printed};
 use harness::wait;
 
-use super::{docker, is_possible, is_refused, sh, start, status_says, swarmer, until};
+use super::{
+    PRUNE_VOLUMES, docker, is_possible, is_refused, sh, start, status_says, swarmer, until,
+};
 
 const PIN: &str = "node.labels.volume.app_db == here";
 const COMPOSE: &str = r#"
@@ -83,7 +85,7 @@ fn survives_a_prune_without_services(cluster: &Cluster) -> Result<()> {
         sh(
             cluster,
             "w1",
-            "docker volume prune -af; docker volume inspect app_db",
+            &format!("{PRUNE_VOLUMES}; docker volume inspect app_db"),
         )
         .map(drop)
     })?;

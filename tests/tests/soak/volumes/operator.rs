@@ -15,15 +15,11 @@ use harness::process::{output, printed};
 use super::rows::Rows;
 use crate::docker::volumes::postgres::{DATABASE, NEEDS};
 use crate::docker::volumes::{
-    docker, home, is_possible, sh, start, status_says, swarmer, until, words,
+    PRUNE_VOLUMES, docker, home, is_possible, sh, start, status_says, swarmer, until, words,
 };
 
 const VOLUME: &str = "shop_data";
 const PIN: &str = "node.labels.volume.shop_data == here";
-/// Engines before version 23 have no `--all`, and prune named volumes without it.
-const PRUNE_VOLUMES: &str = "docker volume prune -af || docker volume prune -f";
-const PRUNE_ALL: &str =
-    "docker container prune -f; docker volume prune -af || docker volume prune -f";
 const COMPOSE: &str = r#"
 version: "3.8"
 services:
@@ -141,6 +137,10 @@ impl Operator<'_> {
         nodes.try_for_each(|node| sh(self.cluster, node.name(), script).map(drop))
     }
 
+    fn prune_all(&self) -> Result<()> {
+        self.prune(&format!("docker container prune -f; {PRUNE_VOLUMES}"))
+    }
+
     /// Returns the volume's node.
     fn scale_to_zero(&self) -> Result<String> {
         let (cluster, owner) = (self.cluster, home(self.cluster, VOLUME)?);
@@ -168,7 +168,7 @@ impl Operator<'_> {
     fn prune_and_restore(&self) -> Result<()> {
         let (cluster, owner) = (self.cluster, self.scale_to_zero()?);
         swarmer(cluster, &format!("volume backup {VOLUME}"))?;
-        self.prune(PRUNE_ALL)?;
+        self.prune_all()?;
         let exists = format!("test -e /var/lib/docker/volumes/{VOLUME}/_data/PG_VERSION");
         let is_deleted = sh(cluster, &owner, &exists).is_err();
         docker(cluster, "service scale -d shop_db=1")?;
@@ -255,7 +255,7 @@ impl Operator<'_> {
             Action::SwarmerRollback => self.roll_back(),
             Action::DockerRollback => self.roll_back_with_docker(),
             Action::ScaleToZero { prune } => self.scale_to_zero_and_back(prune),
-            Action::Prune => self.prune(PRUNE_ALL),
+            Action::Prune => self.prune_all(),
             Action::PruneAndRestore => self.prune_and_restore(),
             Action::Drain => self.drain(),
             Action::Move => self.move_elsewhere(),
