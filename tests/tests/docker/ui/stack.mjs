@@ -54,9 +54,12 @@ export async function findBadRelease(page, folder) {
   const logs = page.getByRole("region", { name: "Logs" });
   for (const line of [/worker w1 working$/, /w1 100%$/, /w1 bytes \uFFFD$/, /db s1 ready for connections$/]) await logs.getByText(line).waitFor();
   assert.match(await logs.locator("pre").innerText(), /0000\n.* end of a long line/);
+  // A refresh would redraw the graph during the search for its peak, and a hidden page is not refreshed.
+  await page.evaluate(() => Object.defineProperty(document, "hidden", { value: true, configurable: true }));
   await takePictures(page, folder);
 
   await errors.locator(".u-over").click({ position: { x: await peak(errors), y: 50 } });
+  await page.evaluate(() => delete document.hidden);
   await logs.getByRole("button", { name: "Follow", pressed: false }).waitFor();
   await logs.getByLabel("Search the log").fill("<B>500");
   await logs.getByText(/web s1 checkout <b>500<\/b>$/).first().waitFor();
