@@ -206,6 +206,11 @@ impl Node {
         self.with_agent(|agent| agent.resident_memory())
     }
 
+    /// The agent's resident memory without mapped files, in bytes.
+    pub fn private_memory(&self) -> Result<u64> {
+        self.with_agent(|agent| agent.memory("RssAnon"))
+    }
+
     /// All that the agent printed, over all its starts.
     #[must_use]
     pub fn log(&self) -> String {

@@ -1,6 +1,5 @@
 //! Half a year of daily deploys on three small servers that get no other care.
 
-use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,6 +18,8 @@ use crate::docker::up::{BASE, Project, is_possible, set_up, sh, until};
 
 const DAYS: usize = 180;
 const HISTORY: usize = 20;
+/// One reading of an agent's memory varies by a fifth, so the test compares the medians of this many days.
+const MEMORY_DAYS: usize = 9;
 const TIMING: &str = "timing: { reap: 40s, cleanup: 30s }";
 /// Longer than `timing.reap`, and than the cleanup takes.
 const PAUSE: Duration = Duration::from_secs(90);
@@ -90,14 +91,18 @@ fn half_a_year_needs_no_repair_and_no_more_disk_or_memory() -> Result<()> {
         (1..=day).fold(format!("{release}:"), |page, row| format!("{page}{row},"))
     };
 
-    let mut figures = Vec::new();
+    let (mut figures, mut memory) = (Vec::new(), Vec::new());
     for day in 1..=DAYS {
         release(project, day).with_context(|| format!("day {day}"))?;
         visitors[0].request("POST", &format!("/{day}"))?;
         all_get(&visitors, &page(day, day))?;
+        let readings = cluster.nodes().iter().map(Node::private_memory);
+        memory.push(readings.collect::<Result<Vec<_>>>()?);
         match day {
             10 => outside.process.kill()?,
-            20 | 30 | 120 => reboot(cluster, ["s1", "s2", "s3"][day / 10 % 3], None)?,
+            20 => reboot(cluster, "s3", None)?,
+            30 => reboot(cluster, "s1", None)?,
+            120 => reboot(cluster, leads_nothing(cluster)?, None)?,
             40 | 90 => {
                 phases.phase(&format!("day {day}: the database's server is away"));
                 reboot(
@@ -109,7 +114,7 @@ fn half_a_year_needs_no_repair_and_no_more_disk_or_memory() -> Result<()> {
             60 | DAYS => {
                 phases.phase(&format!("day {day}: disks and memory"));
                 wait::sleep("the cleanup runs", PAUSE);
-                figures.push(measure_all(cluster)?);
+                figures.push(measure_all(cluster, &memory[day - MEMORY_DAYS..])?);
             }
             _ => continue,
         }
@@ -218,23 +223,36 @@ fn reboot(cluster: &Cluster, name: &str, while_away: Option<&str>) -> Result<()>
     Ok(())
 }
 
-fn measure_all(cluster: &Cluster) -> Result<Vec<[u64; 2]>> {
-    let (leader, swarm) = (cluster.leader()?.name(), swarm::leader(cluster.node("s1"))?);
-    eprintln!("    {leader} leads the cluster, and {swarm} the Swarm");
-    cluster.nodes().iter().map(measure).collect()
+/// The leaders of the cluster and of the Swarm.
+fn leaders(cluster: &Cluster) -> Result<[String; 2]> {
+    let of_cluster = cluster.leader()?.name().to_owned();
+    Ok([of_cluster, swarm::leader(cluster.node("s1"))?])
 }
 
-/// The used disk space and the agent's private memory, in KiB.
-fn measure(node: &Node) -> Result<[u64; 2]> {
+/// A leader needs 3 to 6 MB more, so the leaders must stay the same between the two measurements.
+fn leads_nothing(cluster: &Cluster) -> Result<&str> {
+    let leaders = leaders(cluster)?;
+    let mut names = cluster.nodes().iter().map(Node::name);
+    (names.find(|name| !leaders.iter().any(|leader| leader == name))).context("all servers lead")
+}
+
+/// `days` has each agent's memory on each of the last days.
+fn measure_all(cluster: &Cluster, days: &[Vec<u64>]) -> Result<Vec<[u64; 2]>> {
+    let [leader, swarm] = leaders(cluster)?;
+    eprintln!("    {leader} leads the cluster, and {swarm} the Swarm");
+    let nodes = cluster.nodes().iter().enumerate();
+    nodes
+        .map(|(index, node)| measure(node, days.iter().map(|day| day[index]).collect()))
+        .collect()
+}
+
+/// The used disk space and the median of the agent's private memory, in KiB.
+fn measure(node: &Node, mut readings: Vec<u64>) -> Result<[u64; 2]> {
     let disk = sh(node, "sync; df --output=used /var/lib | tail -1")?
         .trim()
         .parse()?;
-    let status = fs::read_to_string(format!("/proc/{}/status", node.pid()?))?;
-    let memory = status
-        .lines()
-        .find_map(|line| line.strip_prefix("RssAnon:"))
-        .context("no RssAnon")?;
-    let memory = memory.trim().trim_end_matches(" kB").parse()?;
+    readings.sort_unstable();
+    let memory = readings[readings.len() / 2] / 1024;
     let parts = sh(
         node,
         "cd /var/lib; du -xsm swarmer/* docker/* | sort -rn | head -6 | xargs",
