@@ -329,6 +329,8 @@ const acts = {
     const { Roll } = await kept();
     const found = [Roll.state.is, Roll.machines[1].step.is, ...acts.filter((act) => act.includes("?"))].join(" ");
     if (found !== `ended waits nodes/${members[1].name}?availability=active services/web?replicas=1`) failed.push(found);
+    // The operator's page must stop polling first.
+    await page.goto("about:blank");
     await page.route(path, () => failed.push("it asks for somebody who is no operator"));
     await page.goto(`${url}/ui/?view#/upgrade`);
     await says("Upgrades: operator access required");
