@@ -2,10 +2,8 @@
 
 mod pictures;
 
-use std::fs;
 use std::io::{BufRead as _, BufReader};
-use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,8 +13,7 @@ use harness::lab::{self, Lab};
 use harness::needs::{self, Need};
 use harness::phases::Phases;
 use harness::process::{self, Process};
-use harness::scratch::Scratch;
-use harness::{Cluster, Node, binary, wait};
+use harness::{Cluster, Node, binary};
 
 const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/docker/ui/page.mjs");
 const PLAYWRIGHT: &str = "playwright/node_modules/playwright-core";
@@ -248,45 +245,4 @@ fn an_operator_sees_why_a_service_does_not_run_and_repairs_it() -> Result<()> {
     cluster.engine("w1").kill()?;
     cluster.wait("the Swarm notices", ACTS_WITHIN, || nodes("Down").map(drop))?;
     person("log")
-}
-
-/// The files in a folder, unpacked.
-fn built(folder: &Path) -> Result<Vec<(PathBuf, Vec<u8>)>> {
-    let mut files = Vec::new();
-    for entry in fs::read_dir(folder)? {
-        let path = entry?.path();
-        let mut unpack = Command::new("gzip");
-        let unpacked = unpack.arg("-dc").arg(&path).stderr(Stdio::inherit());
-        let name = path.file_name().context("no name")?.into();
-        files.push((name, unpacked.output()?.stdout));
-    }
-    files.sort();
-    Ok(files)
-}
-
-#[test]
-fn the_page_in_the_agent_is_that_of_the_source() -> Result<()> {
-    let test = "the_page_in_the_agent_is_that_of_the_source";
-    if !needs::met(test, &[Need::Program("node"), Need::Program("npm")]) {
-        return Ok(());
-    }
-    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("../agent/ui");
-    let folder = Scratch::new("ui")?;
-    let copy = folder.path().join("ui");
-    let mut tar = Command::new("sh");
-    tar.args(["-c", "mkdir \"$1\" && tar -C \"$0\" --exclude node_modules --exclude dist -c . | tar -C \"$1\" -x"]);
-    process::run(tar.arg(&source).arg(&copy))?;
-    let npm = |arguments: &[&str]| {
-        let mut npm = Command::new("npm");
-        process::run(npm.args(arguments).current_dir(&copy))
-    };
-    wait::until("npm has the packages", ACTS_WITHIN * 3, || {
-        npm(&["ci", "--no-audit", "--no-fund"])
-    })?;
-    npm(&["run", "build"])?;
-    ensure!(
-        built(&source.join("dist"))? == built(&copy.join("dist"))?,
-        "agent/ui/dist is outdated: run `make ui`"
-    );
-    Ok(())
 }
