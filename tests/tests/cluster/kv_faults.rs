@@ -12,7 +12,7 @@ use harness::faults::{Faults, rounds};
 use harness::lab::{self, Lab};
 use harness::ledger::{self, Ledger};
 use harness::phases::Phases;
-use harness::{Cluster, disk, needs, wait};
+use harness::{Cluster, disk, needs, process, wait};
 
 /// Rounds of faults in `make test-all`.
 const ROUNDS: u64 = 20;
@@ -56,12 +56,23 @@ fn recovers_with_every_key(cluster: &Cluster, ledger: &Ledger) -> Result<()> {
     Ok(())
 }
 
+/// A thousand rounds write more keys than the default limit allows.
+fn raise_key_limit(cluster: &Cluster) -> Result<()> {
+    let set = [
+        "limits", "set", "keys", "--number", "2000000", "--mib", "1024",
+    ];
+    let mut command = cluster.node("s1").swarmer(&set)?;
+    process::run(command.arg("--cluster").arg(cluster.log_in()?)).map(drop)
+}
+
 /// Every ten rounds: what was acknowledged so far must be there now, not only at the end.
 fn check_round(cluster: &Cluster, ledger: &Ledger, phases: &Phases, round: u64) -> Result<()> {
     if !round.is_multiple_of(10) {
         return Ok(());
     }
+    let before = ledger.acknowledged();
     cluster.wait("writes are acknowledged again", RECOVERS_WITHIN, || {
+        ensure!(ledger.acknowledged() > before, "none after {before}");
         cluster.leader()?.kv_put("harness/again", "yes")
     })?;
     ledger.check(cluster.wait_leader(RECOVERS_WITHIN)?, "consistent")?;
@@ -75,6 +86,7 @@ fn kill_rounds_lose_no_acknowledged_key() -> Result<()> {
     let phases = Phases::of("kill -9 and restart of random servers lose no acknowledged key");
     let mut faults = Faults::from_environment();
     let cluster = Cluster::of(3).workers(1).start()?;
+    raise_key_limit(&cluster)?;
     let rounds = rounds(ROUNDS);
     let ledger = ledger::while_writing(&cluster, WRITERS, |ledger| {
         for round in 1..=rounds {
@@ -106,6 +118,7 @@ fn power_failures_lose_no_acknowledged_key() -> Result<()> {
         Phases::of("power failures, on disks that lose unsynced writes, lose no acknowledged key");
     let mut faults = Faults::from_environment();
     let cluster = Cluster::of(3).on_lossy_disks().start()?;
+    raise_key_limit(&cluster)?;
     let rounds = rounds(ROUNDS);
     let ledger = ledger::while_writing(&cluster, WRITERS, |ledger| {
         for round in 1..=rounds {
