@@ -156,7 +156,7 @@ impl LocalEngine {
         (self.after_ping(act, limit, |client| ask(client).map_err(failed))).await
     }
 
-    /// The steps that all calls share, whether they use bollard or raw JSON.
+    /// Runs a bollard or raw JSON call once the engine has answered a ping, with a timeout, and records its latency.
     pub(super) async fn after_ping<T, F>(
         &self,
         act: &'static str,

@@ -159,7 +159,7 @@ fn i5_i6_filling_disks_are_reported_and_cleaned_and_a_full_one_stops_no_agent() 
 fn check_cleanup(project: &Project<'_>, users_cache: &BTreeSet<String>) -> Result<()> {
     let cluster = project.cluster;
     let (server, worker) = (cluster.node("s1"), cluster.node("w1"));
-    // The containerd image store keeps a layer that the engine has built twice.
+    // The containerd image store keeps two copies of each layer that the engine has built.
     let store = sh(server, "docker info -f '{{.DriverStatus}}'")?;
     let copies = 1 + usize::from(store.contains("io.containerd.snapshotter"));
     // Each engine keeps the service's image, and that of `docker service rollback`.
