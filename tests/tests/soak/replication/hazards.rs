@@ -138,6 +138,17 @@ fn deleted_files(site: &mut Site, phases: &Phases) -> Result<()> {
     site.heals().map(drop)
 }
 
+fn busy_owner(site: &Site, phases: &Phases) -> Result<()> {
+    phases.phase("the owner's lease lapses while its new replica attaches");
+    on_owner(
+        site,
+        "(until grep -s cs: /proc/drbd; do sleep 1; done
+        pkill -STOP -xf 'swarmer agent'; sleep 8; pkill -CONT -xf 'swarmer agent') >/dev/null 2>&1 &",
+    )?;
+    site.operator.run("volume replicate shop_db --yes")?;
+    site.has_all_rows()
+}
+
 fn growth(site: &mut Site, phases: &Phases) -> Result<()> {
     phases.phase("longhorn#8513: the standby has no room for the growth");
     let ((owner, standby), before) = (site.in_sync()?, size(site)?);
@@ -213,7 +224,7 @@ fn a_volume_survives_faults_of_its_growth_and_its_file_system() -> Result<()> {
         return Ok(());
     };
     site.run(|site| {
-        site.operator.run("volume replicate shop_db --yes")?;
+        busy_owner(site, &phases)?;
         growth(site, &phases)?;
         damaged_superblock(site, &phases)
     })

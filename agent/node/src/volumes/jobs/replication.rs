@@ -4,9 +4,7 @@
 use std::time::Duration;
 
 use swarmer_core::model::{NodeId, size};
-use swarmer_plan::volumes::replication::{
-    LARGEST, Pair, PairState, Replica, TUNNEL_INTERFACE, TUNNEL_PORT, initial_size,
-};
+use swarmer_plan::volumes::replication::{LARGEST, Pair, PairState, Replica, initial_size};
 use swarmer_plan::volumes::{Owner, Volume};
 use swarmer_runtime::pki::random;
 use swarmer_runtime::task::{Chain, clock};
@@ -20,8 +18,6 @@ use crate::volumes::record;
 const POLL: Duration = Duration::from_millis(200);
 /// The limit of each wait for the replication services.
 const REACTS_WITHIN: Duration = Duration::from_secs(90);
-/// A resync can keep a small node so busy that its lease lapses for a moment.
-const STANDBY_AWAY: Duration = Duration::from_secs(30);
 /// The limit for each 5 percent of a resync.
 const RESYNC_STEP_WITHIN: Duration = Duration::from_hours(2);
 
@@ -126,48 +122,31 @@ impl Work {
             .await
     }
 
-    /// Waits until `is_done` holds for all pairs. The wait ends when an owner is lost, because its services cannot
-    /// start again while this job has their volumes.
+    /// Waits until `is_done` holds for all pairs. A failover does not wait for this, because it cancels the job.
     pub(super) async fn wait_for_pairs(
         &mut self,
         action: &str,
         is_done: impl Fn(&Pair) -> bool,
     ) -> Result {
-        let (mut begun, mut progress, mut standby_seen) = (clock::now(), None, clock::now());
+        let (mut begun, mut progress) = (clock::now(), None);
         loop {
             self.refresh().await?;
             let mut pairs = self.volumes.values().flat_map(|volume| &volume.pair);
             let Some(pair) = pairs.find(|pair| !is_done(pair)) else {
                 return Ok(());
             };
-            let (owner, standby) = (&pair.owner, &pair.standby);
-            if std::mem::replace(&mut progress, owner.report.resync) != progress {
+            if std::mem::replace(&mut progress, pair.owner.report.resync) != progress {
                 begun = clock::now();
             }
-            if self.is_reachable(standby.node) || pair.replacement.is_some() {
-                standby_seen = clock::now();
+            let is_late = begun.elapsed() > progress.map_or(REACTS_WITHIN, |_| RESYNC_STEP_WITHIN);
+            let status = |node| Some(self.context.store.state().member(node)?.status);
+            if let Some(cause) = pair.reason_to_give_up(status, is_late) {
+                return Err(refused(format!(
+                    "the replicas on {} and {} did not {action}: {cause}",
+                    pair.owner.name, pair.standby.name
+                )));
             }
-            let limit = progress.map_or(REACTS_WITHIN, |_| RESYNC_STEP_WITHIN);
-            let cause = if !self.is_reachable(owner.node)
-                || pair.is_active && !owner.report.is_mounted
-            {
-                format!("{} is unreachable or has restarted", owner.name)
-            } else if standby_seen.elapsed() > STANDBY_AWAY {
-                format!("{} is unreachable", standby.name)
-            } else if begun.elapsed() < limit {
-                tokio::time::sleep(POLL).await;
-                continue;
-            } else if pair.problems().is_empty() {
-                format!(
-                    "allow port {TUNNEL_PORT}/udp between the two nodes, and all traffic on their interface {TUNNEL_INTERFACE}. `journalctl -u swarmer-replication` there has details"
-                )
-            } else {
-                pair.problems().join("; ")
-            };
-            return Err(refused(format!(
-                "the replicas on {} and {} did not {action}: {cause}",
-                owner.name, standby.name
-            )));
+            tokio::time::sleep(POLL).await;
         }
     }
 

@@ -10,6 +10,7 @@ mod pair;
 mod protection;
 mod scheduler;
 mod steps;
+mod waiting;
 
 #[cfg(test)]
 mod test_model;
