@@ -71,6 +71,8 @@ impl Guest {
         kernel.args(OWN_PROCESSES).args(["--", "linux.uml"]);
         kernel.args(["mem=1536M", "rootfstype=hostfs", "rootflags=/", "ro"]);
         kernel.args(["con=null", "con0=null,fd:1", "uml_dir=/run"]);
+        // With its one-shot timer, this kernel sometimes stops all its timers for good, which stalls a resync.
+        kernel.args(["highres=off", "nohz=off"]);
         kernel.args([
             format!("init={INIT}"),
             format!("ubda={}", self.file("disk").display()),
