@@ -236,9 +236,11 @@ fn a_full_disk_stops_one_server_and_no_acknowledged_write_is_lost() -> Result<()
         "the others acknowledge two hundred writes",
         Duration::from_secs(30),
         || {
-            others[0].kv_put(&format!("full/{known}"), vec![b'x'; 1000])?;
-            known += 1;
-            ensure!(known >= 200, "{known} so far");
+            // Only a failed write ends an attempt, because the pause between attempts grows with their duration.
+            while known < 200 {
+                others[0].kv_put(&format!("full/{known}"), vec![b'x'; 1000])?;
+                known += 1;
+            }
             Ok(())
         },
     )?;
@@ -254,7 +256,7 @@ fn a_full_disk_stops_one_server_and_no_acknowledged_write_is_lost() -> Result<()
         full.start()?;
     }
     cluster.wait_serving()?;
-    for number in [0, known / 2, known - 1] {
+    for number in 0..known {
         let found = full.kv_get(&format!("full/{number}"))?;
         ensure!(found.is_some(), "full/{number} is lost");
     }
