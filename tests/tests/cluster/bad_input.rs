@@ -3,7 +3,7 @@
 
 use std::fs;
 use std::net::TcpListener;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use harness::cluster::{derive_token, new_token};
@@ -232,18 +232,16 @@ fn a_full_disk_stops_one_server_and_no_acknowledged_write_is_lost() -> Result<()
         .filter(|node| node.name() != full.name())
         .collect();
     let mut known = 0;
-    cluster.wait(
-        "the others acknowledge two hundred writes",
-        Duration::from_secs(30),
-        || {
-            // Only a failed write ends an attempt, because the pause between attempts grows with their duration.
-            while known < 200 {
-                others[0].kv_put(&format!("full/{known}"), vec![b'x'; 1000])?;
-                known += 1;
-            }
-            Ok(())
-        },
-    )?;
+    let (start, within) = (Instant::now(), Duration::from_secs(30));
+    cluster.wait("the others acknowledge two hundred writes", within, || {
+        // `wait` pauses after each attempt, so an attempt makes as many writes as it can.
+        while known < 200 && start.elapsed() < within {
+            others[0].kv_put(&format!("full/{known}"), vec![b'x'; 1000])?;
+            known += 1;
+        }
+        ensure!(known >= 200, "{known} so far");
+        Ok(())
+    })?;
     let log = full.log().to_lowercase();
     ensure!(
         log.contains("space"),
