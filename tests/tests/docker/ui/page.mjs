@@ -259,8 +259,10 @@ const acts = {
     await page.getByRole("heading", { name: "All 500 services are healthy" }).waitFor();
     const elements = await page.locator("*").count();
     if (elements > 5000) failed.push(`the page has ${elements} elements`);
-    // The last by name.
+    // Chromium ignores a key that scrolls further than what it has drawn. A screenshot waits until the list is drawn.
+    await page.screenshot();
     await page.keyboard.press("End");
+    // The last by name.
     await page.getByRole("link", { name: "service-99", exact: true }).click();
     await page.getByRole("heading", { name: "service-99: 20 of 20 instances healthy" }).waitFor();
   },
