@@ -11,6 +11,8 @@ mod esp_probe;
 #[cfg(target_os = "linux")]
 mod host;
 #[cfg(target_os = "linux")]
+mod memory;
+#[cfg(target_os = "linux")]
 mod replication;
 #[cfg(target_os = "linux")]
 mod restore;

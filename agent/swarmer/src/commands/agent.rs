@@ -50,6 +50,7 @@ pub(crate) fn main(path: &Path) -> ExitCode {
         }
     };
     log::set_up(&config.log);
+    crate::memory::release_regularly();
     // Also on one core: then a request that takes long does not keep raft waiting.
     let threads = std::thread::available_parallelism().map_or(2, |cores| cores.get().max(2));
     let runtime = tokio::runtime::Builder::new_multi_thread()
