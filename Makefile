@@ -100,8 +100,10 @@ compile:
 		$(TEST_BUILD) cargo test $(WORKSPACE) --no-run --lib --bins --benches --test '*'; code=$$?; wait; exit $$code
 
 # The tests of `make test`, with none left out. Some of them check more if they have root, or find Compose, curl or dig.
+# CI names the crates that need no second run in EXCLUDE_CRATES.
 unit:
-	$(TEST_BUILD) SWARMER_SKIPPED=$(abspath $(SKIPPED)) tests/with-disk.sh cargo test $(WORKSPACE) --no-fail-fast -- --quiet
+	$(TEST_BUILD) SWARMER_SKIPPED=$(abspath $(SKIPPED)) tests/with-disk.sh \
+		cargo test $(WORKSPACE) $(addprefix --exclude ,$(EXCLUDE_CRATES)) --no-fail-fast -- --quiet
 
 # .config/nextest.toml explains the number of threads.
 integration: setup
