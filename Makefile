@@ -100,7 +100,7 @@ compile:
 		$(TEST_BUILD) cargo test $(WORKSPACE) --no-run --lib --bins --benches --test '*'; code=$$?; wait; exit $$code
 
 # The tests of `make test`, with none left out. Some of them check more if they have root, or find Compose, curl or dig.
-# CI names the crates that need no second run in EXCLUDE_CRATES.
+# EXCLUDE_CRATES lists crates to skip. CI sets it to avoid running their tests twice.
 unit:
 	$(TEST_BUILD) SWARMER_SKIPPED=$(abspath $(SKIPPED)) tests/with-disk.sh \
 		cargo test $(WORKSPACE) $(addprefix --exclude ,$(EXCLUDE_CRATES)) --no-fail-fast -- --quiet

@@ -10,7 +10,7 @@ unsafe extern "C" {
     safe fn malloc_trim(pad: usize) -> std::ffi::c_int;
 }
 
-/// Locks each heap in turn while it searches it. Does nothing with another C library than glibc.
+/// Returns all free pages to the system, locking one heap at a time. Does nothing unless the C library is glibc.
 pub fn release_free_memory() {
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
     malloc_trim(0);

@@ -6,7 +6,8 @@ use std::time::Duration;
 use swarmer_runtime::task::clock;
 
 const INTERVAL: Duration = Duration::from_secs(10);
-/// A large heap with many gaps takes long to search, so the pause is at least this many times as long as the search.
+/// Trimming a large, fragmented heap is slow and blocks allocations. The pause after a trim is therefore at least this
+/// many times as long as the trim took.
 const PAUSE_FACTOR: u32 = 1000;
 
 /// Starts a thread that regularly returns free memory to the system, until the process ends.

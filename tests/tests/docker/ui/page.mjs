@@ -259,7 +259,7 @@ const acts = {
     await page.getByRole("heading", { name: "All 500 services are healthy" }).waitFor();
     const elements = await page.locator("*").count();
     if (elements > 5000) failed.push(`the page has ${elements} elements`);
-    // Chromium ignores a key that scrolls further than what it has drawn. A screenshot waits until the list is drawn.
+    // Chromium ignores the End key until it has drawn the long list. Taking a screenshot waits for that.
     await page.screenshot();
     await page.keyboard.press("End");
     // The last by name.
