@@ -5,6 +5,7 @@
 //! is stored in a [`verdict`].
 
 pub mod backups;
+pub mod confirmation;
 pub mod executors;
 pub mod exit_causes;
 pub mod finished;

@@ -1,5 +1,5 @@
 //! Asks members which images or volumes their Docker Engines have, before a deploy changes anything, and to pull
-//! or push an image.
+//! or push an image. It also asks them whether containers run.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,6 +20,8 @@ use crate::store::Store;
 /// A member that has not answered within this time is left out.
 const TIMEOUT: Duration = Duration::from_secs(4);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a member waits for its engine to report on a container.
+pub const CONFIRM_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// A member's answer to [`Open::Inventory`], in JSON.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -102,6 +104,22 @@ async fn ask(
             None
         }
     }
+}
+
+/// Returns those of the containers that the member's engine does not report as running. The result is empty if the
+/// member does not answer, as before version 0.4.0.
+pub async fn unconfirmed(store: &Store, member: &Member, containers: Vec<String>) -> Vec<String> {
+    let Some(tls) = store.member_tls() else {
+        return Vec::new();
+    };
+    let tls = super::epoch::stating(tls, store);
+    let request = Box::pin(request(member, tls, Open::Confirm(containers)));
+    let answer = tokio::time::timeout(TIMEOUT + CONFIRM_TIMEOUT, request).await;
+    let answer = answer.unwrap_or_else(|elapsed| Err(elapsed.into()));
+    answer.unwrap_or_else(|error| {
+        tracing::debug!(node = %member.name, %error, "cannot ask a node about its containers");
+        Vec::new()
+    })
 }
 
 /// Waits until the member's engine has the image. The member continues to pull after the `timeout`.

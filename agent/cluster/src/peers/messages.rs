@@ -195,6 +195,9 @@ pub enum Open {
         architecture: String,
         target: String,
     },
+    /// Asks any member whether these containers run. Servers only. One item back, in JSON: the IDs of those that its
+    /// engine does not report as running. Versions before 0.4.0 close the stream.
+    Confirm(Vec<String>),
 }
 
 pub type AppendAnswer = Result<AppendReply, String>;

@@ -4,6 +4,7 @@
 //! before each service is written or removed, this server is still the executor of the newest deploy (D1).
 
 mod backups;
+mod confirmation;
 mod content;
 mod executor;
 mod image_copies;

@@ -259,8 +259,15 @@ impl Deploys {
             return Ok(step);
         }
         let since = *execution.stable_since.get_or_insert_with(clock::now);
-        self.judge_sites(deploy, &execution.content, observation, since)
-            .await
+        let content = &execution.content;
+        let step = self
+            .judge_sites(deploy, content, observation, since)
+            .await?;
+        if step != RolloutStep::Succeed {
+            return Ok(step);
+        }
+        let is_late = time.unix >= execution.deadline;
+        Box::pin(self.confirm_containers(content, observation, is_late)).await
     }
 
     /// Rule D3: the services are stable, but only their URLs show whether visitors are served.

@@ -48,6 +48,7 @@ pub fn stream(role: Role, open: &Open) -> Result<(), CallError> {
         (Role::Worker, Open::Inventory(_)) => Err(denied(role, "ask for a node's images")),
         (Role::Worker, Open::Pull { .. }) => Err(denied(role, "make a node pull an image")),
         (Role::Worker, Open::Push { .. }) => Err(denied(role, "make a node push an image")),
+        (Role::Worker, Open::Confirm(_)) => Err(denied(role, "ask about a node's containers")),
         (Role::Operator, _) => Err(denied(role, "connect to the RPC port: use the HTTPS API")),
     }
 }
@@ -81,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn t6_only_servers_may_ask_for_a_nodes_images() {
+    fn t6_only_servers_may_ask_for_a_nodes_images_and_containers() {
         let (image, login) = (String::new(), String::new());
         let push = Open::Push {
             image: String::new(),
@@ -92,6 +93,7 @@ mod tests {
             Open::Inventory(Vec::new()),
             Open::Pull { image, login },
             push,
+            Open::Confirm(Vec::new()),
         ] {
             assert!(stream(Role::Server, &open).is_ok());
             assert!(stream(Role::Worker, &open).is_err());

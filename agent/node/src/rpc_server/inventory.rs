@@ -1,10 +1,10 @@
-//! Tells a server which images or volumes this node's Docker Engine has, and pulls or pushes an image for it.
+//! Tells a server which images, volumes or running containers this node's Docker Engine has, and pulls or pushes an image for it.
 
 use std::sync::Arc;
 
 use futures_util::future::join_all;
 use swarmer_cluster::membership::certificate::Certificates;
-use swarmer_cluster::peers::inventory::Inventory;
+use swarmer_cluster::peers::inventory::{CONFIRM_TIMEOUT, Inventory};
 use swarmer_cluster::peers::messages::Open;
 use swarmer_plan::spec::image_copy::repository_of_copy;
 use swarmer_runtime::rpc::{Incoming, Peer};
@@ -12,7 +12,7 @@ use swarmer_runtime::rpc::{Incoming, Peer};
 use super::{authorization, identify};
 use crate::docker::LocalEngine;
 
-/// Serves [`Open::Inventory`], [`Open::Pull`] and [`Open::Push`], on servers and on workers.
+/// Serves [`Open::Inventory`], [`Open::Pull`], [`Open::Push`] and [`Open::Confirm`], on servers and on workers.
 pub struct InventoryServer {
     pub certificates: Certificates,
     pub engine: Arc<LocalEngine>,
@@ -43,12 +43,23 @@ impl InventoryServer {
                 let pushed = self.engine.push_as(&image, &architecture, &target).await;
                 serde_json::to_vec(&pushed.err())
             }
+            Open::Confirm(containers) => serde_json::to_vec(&self.unconfirmed(containers).await),
             _ => return Ok(()),
         };
         let answer = answer.map_err(|error| error.to_string())?;
         let sent = stream.sink.send(answer).await;
         stream.sink.close().await;
         sent.map_err(|error| error.to_string())
+    }
+
+    /// Docker's lists show a container as running while Docker cleans it up, but `inspect` waits until that is done.
+    async fn unconfirmed(&self, containers: Vec<String>) -> Vec<String> {
+        let checks = containers.into_iter().map(|id| async move {
+            let answer = tokio::time::timeout(CONFIRM_TIMEOUT, self.engine.inspect_container(&id));
+            let runs = matches!(answer.await, Ok(Ok(one)) if one["State"]["Running"] == true);
+            (!runs).then_some(id)
+        });
+        join_all(checks).await.into_iter().flatten().collect()
     }
 
     async fn inventory(&self, images: Vec<String>) -> Inventory {

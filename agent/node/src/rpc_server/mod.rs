@@ -159,8 +159,9 @@ impl Handler for RpcServer {
 
 impl RpcServer {
     async fn serve_member(&self, peer: Peer, incoming: Incoming) {
-        if let Some(Ok(open @ (Open::Inventory(_) | Open::Pull { .. } | Open::Push { .. }))) =
-            incoming.opening().map(postcard::from_bytes)
+        if let Some(Ok(
+            open @ (Open::Inventory(_) | Open::Pull { .. } | Open::Push { .. } | Open::Confirm(_)),
+        )) = incoming.opening().map(postcard::from_bytes)
         {
             self.serve_inventory(&peer, open, incoming).await;
             return;
@@ -258,7 +259,8 @@ impl Services {
             | Open::Recovery
             | Open::Inventory(_)
             | Open::Pull { .. }
-            | Open::Push { .. } => return,
+            | Open::Push { .. }
+            | Open::Confirm(_) => return,
             Open::Follow => follow::serve(&self.store, stream).await,
             Open::SwarmCopy(digest) => transfer::serve(&self.sealed, &digest, stream).await,
         };

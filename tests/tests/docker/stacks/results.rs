@@ -1,6 +1,7 @@
 //! A deploy succeeds only if the application runs. Each case has its own stack, and all share one cluster.
 
 use std::fs;
+use std::os::unix::net::UnixDatagram;
 use std::process::Output;
 use std::thread;
 
@@ -90,7 +91,7 @@ impl Stack<'_> {
 /// Runs all cases side by side, because each spends most of its time waiting.
 pub(super) fn are_true(cluster: &Cluster) -> Result<()> {
     type Case = fn(&Stack<'_>) -> Result<()>;
-    let cases: [(&str, Case); 8] = [
+    let cases: [(&str, Case); 9] = [
         ("order", a_failed_migration_leaves_the_old_version),
         ("again", an_unchanged_file_runs_a_failed_job_again),
         ("retry", the_retry_of_a_crash_loop_fails_too),
@@ -99,6 +100,7 @@ pub(super) fn are_true(cluster: &Cluster) -> Result<()> {
         ("hotfix", a_colleagues_change_is_not_rolled_back),
         ("newer", a_superseded_deploy_does_not_roll_back),
         ("policy", a_rollback_by_docker_is_a_failure),
+        ("late", a_crash_that_docker_reports_late_is_a_failure),
     ];
     thread::scope(|scope| {
         let running = cases
@@ -284,9 +286,22 @@ fn a_colleagues_change_is_not_rolled_back(stack: &Stack<'_>) -> Result<()> {
     stack.has_services(&["web=sleep 1003"])
 }
 
+fn a_crash_that_docker_reports_late_is_a_failure(stack: &Stack<'_>) -> Result<()> {
+    // Nobody reads this socket, so Docker waits 10 s for the log before it reports the exit.
+    let socket = stack.cluster.folder().join("syslog");
+    let _stalled = UnixDatagram::bind(&socket)?;
+    let keys = format!(
+        "logging: {{driver: syslog, options: {{syslog-address: 'unixgram://{}'}}}}, deploy: {{restart_policy: {{condition: none}}}}",
+        socket.display()
+    );
+    let failed = stack.deploy(&[("web", "sleep 2; seq 2000; exit 5", &keys)], "")?;
+    says(&failed, false, &["late_web has failed", "exit (5)"])
+}
+
 fn a_rollback_by_docker_is_a_failure(stack: &Stack<'_>) -> Result<()> {
+    // Docker rolls back only if it notices the crash while it monitors the update, and a busy engine is late.
     let keys =
-        "deploy: {update_config: {failure_action: rollback, order: start-first, monitor: 5s}}";
+        "deploy: {update_config: {failure_action: rollback, order: start-first, monitor: 60s}}";
     says(
         &stack.deploy(&[("web", "sleep 1001", keys)], "")?,
         true,

@@ -1,0 +1,103 @@
+//! Decides whether the containers that Swarm lists as running really run.
+//!
+//! A Docker Engine reports an exit only after it has cleaned up the container. On a busy node, or with a stalled log
+//! driver, that takes longer than a replica needs to count as stable. A deploy therefore asks the engines last.
+
+use std::collections::BTreeSet;
+
+use super::rollout::{Failure, RolloutStep};
+use crate::spec::json::string;
+use crate::stacks::observation::{Observation, Task};
+
+/// The container of a task that Swarm wants to run, and lists as running.
+pub struct Container<'o> {
+    service: &'o str,
+    task: Task<'o>,
+}
+
+impl<'o> Container<'o> {
+    /// Those of the services with the chosen names.
+    pub fn all(observation: &'o Observation, is_chosen: impl Fn(&str) -> bool) -> Vec<Self> {
+        let containers = observation.services.iter().flat_map(|json| {
+            let service = string(&json["Spec"]["Name"]);
+            let tasks = observation.tasks_of(json);
+            tasks.map(move |task| Self { service, task })
+        });
+        let runs = |task: Task<'_>| task.is_wanted() && task.state() == "running";
+        let chosen = containers.filter(|one| is_chosen(one.service) && runs(one.task));
+        chosen.collect()
+    }
+
+    #[must_use]
+    pub fn id(&self) -> &'o str {
+        string(&self.task.json["Status"]["ContainerStatus"]["ContainerID"])
+    }
+
+    /// The ID of its node in the Swarm.
+    #[must_use]
+    pub fn node(&self) -> &'o str {
+        string(&self.task.json["NodeID"])
+    }
+}
+
+/// The last step of a deploy. `unconfirmed` has the IDs of the containers that their engines do not report as running.
+#[must_use]
+pub fn decide(
+    containers: &[Container<'_>],
+    unconfirmed: &BTreeSet<String>,
+    is_late: bool,
+) -> RolloutStep {
+    let Some(first) = containers.iter().find(|one| unconfirmed.contains(one.id())) else {
+        return RolloutStep::Succeed;
+    };
+    let cause = "Docker does not confirm that the container is still running";
+    let reason = format!("{}: {}", first.service, first.task.on_node(cause));
+    match is_late {
+        false => RolloutStep::Wait(vec![reason]),
+        true => RolloutStep::Fail(Failure {
+            service: Some(first.service.to_owned()),
+            task: Some(first.task.id().to_owned()),
+            ..Failure::timeout(&reason)
+        }),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_deploy_waits_for_the_wanted_containers_of_its_own_services_until_its_deadline() {
+        let service = |name| json!({ "ID": name, "Spec": { "Name": name } });
+        let task = |service, id, wanted, state| {
+            let status = json!({ "State": state, "ContainerStatus": { "ContainerID": id } });
+            json!({ "ID": "t", "ServiceID": service, "NodeID": "n", "DesiredState": wanted, "Status": status })
+        };
+        let observation = Observation {
+            services: vec![service("web"), service("orphan")],
+            tasks: vec![
+                task("orphan", "other", "running", "running"),
+                task("web", "replaced", "shutdown", "running"),
+                task("web", "done", "running", "complete"),
+                task("web", "new", "running", "running"),
+            ],
+            nodes: vec![json!({ "ID": "n", "Description": { "Hostname": "s1" } })],
+            ..Observation::default()
+        };
+        let containers = Container::all(&observation, |name| name == "web");
+        let found: Vec<_> = containers.iter().map(|c| (c.node(), c.id())).collect();
+        assert_eq!(found, [("n", "new")]);
+        let none = BTreeSet::new();
+        assert_eq!(decide(&containers, &none, true), RolloutStep::Succeed);
+        let new = BTreeSet::from(["new".to_owned()]);
+        let reason = "web: Docker does not confirm that the container is still running on s1";
+        let waits = RolloutStep::Wait(vec![reason.to_owned()]);
+        assert_eq!(decide(&containers, &new, false), waits);
+        let RolloutStep::Fail(failure) = decide(&containers, &new, true) else {
+            panic!("the deploy continues after its deadline");
+        };
+        assert!(failure.timed_out && failure.reason.ends_with(reason));
+    }
+}
