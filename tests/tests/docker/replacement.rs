@@ -14,6 +14,8 @@ use harness::phases::Phases;
 use harness::users::{Users, Web, Work, while_used};
 use harness::{Cluster, Role, needs, process, swarm, wait};
 
+use super::swarm_recovery::REVIVED_WITHIN;
+
 const IMAGE: &str = "busybox:test";
 pub(crate) const WEB: Web<'static> = Web {
     name: "web",
@@ -332,7 +334,8 @@ fn the_first_manager_dies_seconds_after_it_created_the_swarm() -> Result<()> {
     cluster.power_off(&first)?;
     wait::sleep("the new machine boots", BOOT);
     cluster.replace(&first)?;
-    cluster.wait("three engines manage one Swarm", SETTLES_WITHIN, || {
+    // If its join token was already recorded, the Swarm needs a recovery, which begins only after a minute.
+    cluster.wait("three engines manage one Swarm", REVIVED_WITHIN, || {
         wait::briefly(POLL_INTERVAL);
         cluster
             .servers()

@@ -37,10 +37,6 @@ pub(super) fn steps(view: &SwarmInput<'_>, swarm: &SwarmView) -> Vec<SwarmStep> 
     }
     let plan = SwarmLeaderPlan { view, swarm };
     let mut steps = Vec::new();
-    let tokens = plan.tokens();
-    if view.records.tokens.as_ref().map(|at| &at.value) != Some(&tokens) {
-        steps.push(SwarmStep::RecordTokens(tokens));
-    }
     let services = SwarmServices {
         services: swarm.services.clone(),
         names: swarm.service_names.clone(),
@@ -58,7 +54,14 @@ pub(super) fn steps(view: &SwarmInput<'_>, swarm: &SwarmView) -> Vec<SwarmStep> 
         steps.push(SwarmStep::RecordManagers(managers));
     }
     if !are_nodes_recorded {
-        steps.push(SwarmStep::RecordNodes(nodes));
+        steps.push(SwarmStep::RecordNodes(nodes.clone()));
+    }
+    // Once a token is recorded, only a recovery can replace the Swarm, and that needs to know whose manager this is.
+    let (tokens, before) = (plan.tokens(), view.records.tokens.as_ref());
+    if before.map_or(nodes.nodes.contains_key(&view.me), |at| at.value != tokens) {
+        steps.push(SwarmStep::RecordTokens(tokens));
+    }
+    if !are_nodes_recorded {
         return steps;
     }
     steps.extend(pausing::steps(view, swarm, &nodes));

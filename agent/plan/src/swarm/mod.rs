@@ -372,10 +372,20 @@ fn pending(view: &SwarmInput<'_>) -> Plan {
     let joining = view
         .record
         .is_some_and(|record| record.origin == Origin::Joined && record.node.is_empty());
-    if joining && view.unchanged >= JOIN_TIMEOUT {
+    if joining && (view.unchanged >= JOIN_TIMEOUT || joins_in_vain(view)) {
         return leave(false);
     }
     Plan::waiting(Waiting::Engine(view.engine.error.clone()))
+}
+
+/// Whether the manager or the Swarm that the engine began to join is gone. The engine never tries another one.
+fn joins_in_vain(view: &SwarmInput<'_>) -> bool {
+    let (Some(offer), Some(record)) = (view.offer, view.record) else {
+        return false;
+    };
+    let tried = &view.engine.managers;
+    let is_gone = |manager| !offer.remotes.contains(manager);
+    offer.cluster != record.cluster || !tried.is_empty() && tried.iter().all(is_gone)
 }
 
 /// The engine does not work in its Swarm. If the managers have removed it, it leaves and joins

@@ -47,6 +47,26 @@ impl Scenario {
 }
 
 #[test]
+fn s4_no_engine_may_join_before_the_swarm_could_be_recovered() {
+    let mut new = leader_plan(Vec::new());
+    (new.records.tokens, new.records.managers, new.records.nodes) = (None, None, None);
+    let steps = new.steps();
+    let is_token_last = matches!(
+        steps[..],
+        [
+            ..,
+            SwarmStep::RecordManagers(_),
+            SwarmStep::RecordNodes(_),
+            SwarmStep::RecordTokens(_)
+        ]
+    );
+    assert!(is_token_last, "{steps:?}");
+    // Until its node is ready, the manager belongs to no member.
+    new.node("sa").ready = false;
+    assert!(new.settled().records.tokens.is_none());
+}
+
+#[test]
 fn s3_servers_are_promoted_one_at_a_time_while_all_managers_are_alive() {
     let mut scenario = leader_plan(vec![worker("sb", 2), worker("sc", 3), worker("sw", 9)]);
     assert_eq!(scenario.steps(), [SwarmStep::Promote("sb".into())]);

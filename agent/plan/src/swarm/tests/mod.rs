@@ -9,6 +9,8 @@ use super::*;
 mod dropped;
 /// Temporary replicas.
 mod failover;
+/// Joins that do not end.
+mod joining;
 /// The plan of the agent on the Swarm leader's node.
 mod leader_plan;
 /// Which engine leads while they have different versions.
@@ -421,42 +423,6 @@ fn engines_join_as_workers_and_recognise_their_swarm_later() {
     );
     let own_only = blank(A).recorded("S").plan().status;
     assert_eq!(own_only, Status::Blocked(Blocked::NoManagers("S".into())));
-}
-
-#[test]
-fn a_failed_join_is_aborted_but_a_failing_manager_stays() {
-    let mut stuck = blank(W).recorded("S").with_record(Origin::Joined, "S", "");
-    stuck.engine.local = EngineState::Pending;
-    assert_eq!(stuck.steps(), [], "it gets its time");
-    stuck.unchanged = LONG;
-    assert_eq!(
-        stuck.steps(),
-        [SwarmStep::Leave { force: false }, SwarmStep::DeleteRecord]
-    );
-    stuck.record = Some(local_record(Origin::Joined, "S", "sw"));
-    assert_eq!(
-        stuck.steps(),
-        [],
-        "once it had joined it waits for its managers"
-    );
-    let mut broken = blank(B)
-        .recorded("S")
-        .with_record(Origin::Joined, "S", "sb");
-    (broken.engine.local, broken.engine.node, broken.unchanged) =
-        (EngineState::Error, "sb".into(), LONG);
-    broken.offer.as_mut().unwrap().node = Some("sb".into());
-    assert_eq!(broken.steps(), [], "the managers still count on its data");
-    broken.offer.as_mut().unwrap().node = None;
-    assert_eq!(
-        broken.steps(),
-        [],
-        "it was never on their list: no evidence"
-    );
-    broken.record.as_mut().unwrap().listed = true;
-    assert_eq!(
-        broken.steps(),
-        [SwarmStep::Leave { force: false }, SwarmStep::DeleteRecord]
-    );
 }
 
 #[test]
