@@ -94,6 +94,39 @@ fn s4_a_manager_that_was_promoted_just_before_the_loss_recovers_the_swarm() -> R
 
 #[test]
 #[ignore = "takes minutes: make soak"]
+fn s4_a_manager_that_has_not_received_the_state_does_not_recover_the_swarm() -> Result<()> {
+    let name = "s4_a_manager_that_has_not_received_the_state_does_not_recover_the_swarm";
+    if !needs::met(name, lab::ENGINE_NEEDS) {
+        return Ok(());
+    }
+    let lab = Arc::new(Lab::new()?);
+    let cluster = Cluster::of(3).in_lab(&lab).docker().prepare()?;
+    cluster.engine("s2").kill()?;
+    cluster.engine("s3").kill()?;
+    cluster.start_all()?;
+    cluster.wait("s1 manages the Swarm", JOINS_WITHIN, || {
+        has_nodes(&cluster, "s1", 1, 1)
+    })?;
+    create_sleeper(&cluster, "s1")?;
+    wait_copied(&cluster)?;
+    cluster.engine("s2").power_on()?;
+    // A new manager creates its log when the leader has accepted it. In most runs, the power cut precedes the state.
+    let promoted = "until [ -d /var/lib/docker/swarm/raft/wal-v3-encrypted ]; do sleep 0.01; done";
+    let mut waiting = cluster.node("s2").command("timeout");
+    process::run(waiting.args(["180", "sh", "-c", promoted]))?;
+    cluster.power_off("s1")?;
+    cluster.engine("s3").power_on()?;
+    cluster.replace("s1")?;
+    cluster.wait("three engines manage the Swarm", REVIVED_WITHIN, || {
+        has_nodes(&cluster, "s3", 3, 3)
+    })?;
+    let services = swarm::services(cluster.node("s3"))?;
+    ensure!(services.len() == 1, "{services:?}");
+    Ok(())
+}
+
+#[test]
+#[ignore = "takes minutes: make soak"]
 fn s4_a_swarm_without_any_manager_is_revived_from_a_copy() -> Result<()> {
     let name = "s4_a_swarm_without_any_manager_is_revived_from_a_copy";
     if !needs::met(name, lab::ENGINE_NEEDS) {

@@ -37,6 +37,7 @@ pub(super) fn info(answer: SystemInfo) -> EngineInfo {
     let manages = cluster.is_some() && error.is_empty();
     EngineInfo {
         certificate: None,
+        has_empty_log: false,
         id: answer.id.unwrap_or_default(),
         name: answer.name.unwrap_or_default(),
         local: match swarm.local_node_state {

@@ -176,16 +176,16 @@ impl SwarmLoop {
         };
         self.report.known(&next.status);
         let changed = !next.steps.is_empty();
-        let mut forwarded = Ok(true);
+        let (mut forwarded, root) = (Ok(true), &observed.engine.root);
         for step in next.steps {
             // A node without nftables must still be able to join.
             if matches!(step, SwarmStep::Forward(_)) {
-                forwarded = self.perform(step, &records).await;
+                forwarded = self.perform(step, &records, root).await;
                 continue;
             }
             let (state, silence) = (self.store.state(), self.silence.so_far());
             let event = events::event(&step, &state.name_of(self.node), silence, &records, &state);
-            if !self.perform(step, &records).await? {
+            if !self.perform(step, &records, root).await? {
                 return Ok(Next::After(Duration::from_millis(50)));
             }
             if let Some(event) = event {
@@ -284,6 +284,9 @@ impl SwarmLoop {
         let mut engine = self.engine.info().await?;
         if engine.local != EngineState::Inactive && engine.node.is_empty() {
             engine.certificate = engine_start::stored_certificate(engine.root.as_ref());
+        }
+        if engine.local != EngineState::Inactive && engine.cluster.is_none() {
+            engine.has_empty_log = copies::has_empty_log(&engine.root);
         }
         let was_inactive =
             (self.engine_since).is_some_and(|((state, _), _)| state == EngineState::Inactive);

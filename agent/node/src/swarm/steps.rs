@@ -16,11 +16,13 @@ use crate::docker::{EngineError, NodeChange};
 const NOT_IN_RAFT: &str = "can't find manager in raft memberlist";
 
 impl SwarmLoop {
-    /// Does one step; `false`: something has changed since the plan was made, so make a new one.
+    /// Does one step; `false`: something has changed since the plan was made, so make a new one. `root` is the
+    /// engine's data directory.
     pub(super) async fn perform(
         &self,
         step: SwarmStep,
         records: &Records,
+        root: &str,
     ) -> Result<bool, WorkError> {
         let engine = &self.engine;
         tracing::debug!(?step, "swarm");
@@ -62,8 +64,8 @@ impl SwarmLoop {
             SwarmStep::EndStop(index) => return self.put(STOPPING.put(None, Some(index))?).await,
             SwarmStep::Shut => self.firewall.shut().await?,
             SwarmStep::Open => self.open_ports().await?,
-            SwarmStep::Snapshot(cluster) => self.snapshot(cluster).await?,
-            SwarmStep::Restore(digest) => return self.restore(digest).await,
+            SwarmStep::Snapshot(cluster) => self.snapshot(cluster, root).await?,
+            SwarmStep::Restore(digest) => return self.restore(digest, root).await,
             SwarmStep::Revive(source, generation) => {
                 let force = source != Source::New;
                 self.init(generation, force).await?;
@@ -91,13 +93,12 @@ impl SwarmLoop {
     }
 
     /// A full disk does not prevent the recovery, which usually needs no snapshot.
-    async fn snapshot(&self, cluster: String) -> Result<(), WorkError> {
+    async fn snapshot(&self, cluster: String, root: &str) -> Result<(), WorkError> {
         let Some(server) = &self.server else {
             return Ok(());
         };
-        let root = self.engine.info().await?.root;
         let origin = (cluster, self.node, self.advertise.to_string());
-        match snapshot(&server.copies, &root, origin).await {
+        match snapshot(&server.copies, root, origin).await {
             Ok(Some(record)) => _ = self.put(COPY.put(Some(&record), None)?).await?,
             Ok(None) => {}
             Err(error) => tracing::warn!(
@@ -109,14 +110,14 @@ impl SwarmLoop {
     }
 
     /// `false`: this node is not a server.
-    async fn restore(&self, digest: String) -> Result<bool, WorkError> {
+    async fn restore(&self, digest: String, root: &str) -> Result<bool, WorkError> {
         let Some(server) = &self.server else {
             return Ok(false);
         };
         (server.before_restore)()
             .await
             .map_err(WorkError::Volumes)?;
-        restore(&server.copies, digest, &self.engine.info().await?.root).await?;
+        restore(&server.copies, digest, root).await?;
         Ok(true)
     }
 

@@ -36,6 +36,10 @@ pub(super) fn plan(view: &SwarmInput<'_>) -> Option<Plan> {
 /// Takes the lock, if this node may revive the Swarm.
 fn begin(view: &SwarmInput<'_>) -> Option<Plan> {
     let source = may_revive(view).ok().filter(|_| view.leaving.is_none())?;
+    // Docker would recover an empty Swarm. Once this engine has left, a server may recover from the snapshot.
+    if source == Source::Engine && view.engine.has_empty_log {
+        return Some(super::leave(true));
+    }
     let (me, outlook) = (view.members.get(&view.me)?, view.outlook?);
     let next = view.records.next_revival(me, source, outlook.now);
     let steps = vec![SwarmStep::RecordRevival(next)];

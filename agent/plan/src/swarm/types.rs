@@ -47,6 +47,8 @@ pub struct EngineInfo {
     pub managers: Vec<String>,
     /// Only read while the engine is in a Swarm and reports no node ID.
     pub certificate: Option<StoredCertificate>,
+    /// The engine has become a manager, but has not received the Swarm's state. Only read while `cluster` is unknown.
+    pub has_empty_log: bool,
 }
 
 /// The Swarm certificate on an engine's disk.
@@ -187,7 +189,7 @@ pub struct SwarmCopy {
     /// SHA-256 of the encrypted copy, in hexadecimal digits.
     pub digest: String,
     pub size: u64,
-    /// When it was made, in Unix milliseconds.
+    /// When the server began to make it, in Unix milliseconds.
     pub time: u64,
     /// The server that made it.
     pub node: NodeId,

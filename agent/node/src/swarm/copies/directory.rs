@@ -34,6 +34,16 @@ fn newest_in(directory: &Path) -> io::Result<Option<SystemTime>> {
     Ok(newest)
 }
 
+/// Whether a new manager has received neither a snapshot nor log entries. Its first log file then has a header of
+/// less than 200 bytes, followed by zeros. The entries that create a Swarm are encrypted, and longer than 1 KB.
+pub(super) fn has_empty_log(swarm: &Path) -> io::Result<bool> {
+    let first = "raft/wal-v3-encrypted/0000000000000000-0000000000000000.wal";
+    let mut start = [0; 1024];
+    fs::File::open(swarm.join(first))?.read_exact(&mut start)?;
+    let mut snapshots = fs::read_dir(swarm.join("raft/snap-v3-encrypted"))?;
+    Ok(start[512..].iter().all(|byte| *byte == 0) && snapshots.next().is_none())
+}
+
 /// A gzipped tar. Files may change while they are read: the Swarm's log tolerates a cut.
 pub(super) fn pack(swarm: &Path) -> io::Result<Vec<u8>> {
     let gzip = GzEncoder::new(Vec::new(), Compression::fast());
@@ -84,6 +94,24 @@ fn add(tar: &mut tar::Builder<GzEncoder<Vec<u8>>>, swarm: &Path, part: &Path) ->
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_log_is_empty_only_without_entries_and_snapshots() {
+        let swarm = tempfile::tempdir().unwrap();
+        assert!(has_empty_log(swarm.path()).is_err());
+        let raft = swarm.path().join("raft");
+        fs::create_dir_all(raft.join("wal-v3-encrypted")).unwrap();
+        fs::create_dir_all(raft.join("snap-v3-encrypted")).unwrap();
+        let is_empty_with = |used: usize| {
+            let first = raft.join("wal-v3-encrypted/0000000000000000-0000000000000000.wal");
+            fs::write(first, [vec![7; used], vec![0; 4096]].concat()).unwrap();
+            has_empty_log(swarm.path()).unwrap()
+        };
+        assert!(is_empty_with(144));
+        assert!(!is_empty_with(2000));
+        fs::write(raft.join("snap-v3-encrypted/2-2710.snap"), "state").unwrap();
+        assert!(!is_empty_with(144));
+    }
 
     #[test]
     fn a_copy_has_the_same_files_without_unfinished_ones_and_without_the_node_s_own_state() {

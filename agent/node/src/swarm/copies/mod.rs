@@ -85,6 +85,8 @@ pub(super) async fn snapshot(
     (cluster, node, manager): (String, NodeId, String),
 ) -> Result<Option<SwarmCopy>, CopyError> {
     let (stored, swarm) = (stored.clone(), Path::new(root).join("swarm"));
+    // The snapshot may lack the changes that are made while it is packed.
+    let time = clock::unix_millis();
     let made = tokio::task::spawn_blocking(move || -> Result<_, CopyError> {
         let packed = directory::pack(&swarm).map_err(CopyError::Folder)?;
         let sealed = stored.seal(&packed)?;
@@ -96,7 +98,7 @@ pub(super) async fn snapshot(
         cluster,
         digest,
         size,
-        time: clock::unix_millis(),
+        time,
         node,
         manager,
     }))
@@ -105,6 +107,11 @@ pub(super) async fn snapshot(
 /// When the Swarm's state last changed on the engine whose data directory is `root`, if that engine is a manager.
 pub(crate) fn last_change(root: &str) -> Option<SystemTime> {
     directory::changed(&Path::new(root).join("swarm")).ok()?
+}
+
+/// Whether the engine whose data directory is `root` has a manager's log without any of the Swarm's state.
+pub(super) fn has_empty_log(root: &str) -> bool {
+    directory::has_empty_log(&Path::new(root).join("swarm")).unwrap_or(false)
 }
 
 pub struct CopyLoop {

@@ -336,6 +336,15 @@ fn s4_a_manager_that_was_just_promoted_has_newer_state_than_the_snapshot() {
 }
 
 #[test]
+fn s4_a_manager_with_an_empty_log_leaves_instead_of_recovering_the_swarm() {
+    let mut waits = lost();
+    waits.engine.has_empty_log = true;
+    assert_eq!(waits.steps(), [], "the other managers may return");
+    let leave = [SwarmStep::Leave { force: true }, SwarmStep::DeleteRecord];
+    assert_eq!(waits.replaced(B).replaced(C).steps(), leave);
+}
+
+#[test]
 fn s4_a_swarm_without_any_manager_is_revived_from_a_copy() {
     let may = |scenario: &Scenario| scenario.see(may_revive);
     assert_eq!(may(&copied()), Ok(Source::Copy));
