@@ -14,7 +14,7 @@ use swarmer_cluster::store::report::Report;
 use swarmer_core::model::{NodeId, Requester, Topic, facts};
 use swarmer_core::state::State;
 use swarmer_plan::spec::labels::REPLICATE_LABEL;
-use swarmer_plan::spec::pins::{ServiceVolumes, misuse};
+use swarmer_plan::spec::pins::{ServiceVolumes, label, misuse};
 use swarmer_plan::swarm::{NODES, Nodes};
 use swarmer_plan::volumes as plan;
 use swarmer_plan::volumes::replication::{is_failing_over, review_pairs};
@@ -187,12 +187,7 @@ impl Coordinator {
             nodes: &nodes,
             now: clock::unix_millis(),
         };
-        let is_at_rest = |name: &String| volumes.is_at_rest(name, recorded);
-        for node in listed {
-            let stray = view.stray_labels(node, is_at_rest).into_iter();
-            let stray: Vec<_> = stray.map(|name| (name, false)).collect();
-            context.engine.label_volumes(node, &stray).await?;
-        }
+        self.remove_stray_labels(&view, recorded, listed).await?;
         let is_enforced = pinning::enforce(&context, &view).await?;
         for name in &pins.unpinning {
             pinning::continue_unpin(&context, &view, listed, name).await?;
@@ -209,6 +204,29 @@ impl Coordinator {
             self.idle = IdleRound::of(records.indexes, listed, &view);
         }
         self.watch_restores_and_tasks(&view).await
+    }
+
+    /// Swarm stops a task when its node loses a label that it needs. A service may have started to use the volume
+    /// while this round asked the nodes, so the services are listed again before a label is removed.
+    async fn remove_stray_labels(
+        &self,
+        view: &VolumesInput<'_>,
+        recorded: &Volumes,
+        listed: &[Value],
+    ) -> Result {
+        let engine = &self.context.engine;
+        let is_at_rest = |name: &String| view.volumes.is_at_rest(name, recorded);
+        let is_recorded = |name: &str| recorded.volumes.contains_key(name);
+        for node in listed {
+            let is_set = |name: &String| !node["Spec"]["Labels"][label(name)].is_null();
+            if view.stray_labels(node, is_at_rest).iter().any(is_set) {
+                let services = &engine.services_with_volumes(is_recorded).await?;
+                let stray = VolumesInput { services, ..*view }.stray_labels(node, is_at_rest);
+                let stray: Vec<_> = stray.into_iter().map(|name| (name, false)).collect();
+                engine.label_volumes(node, &stray).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Starts restores into separate volumes, and restarts pending tasks. An idle round needs this too, because it

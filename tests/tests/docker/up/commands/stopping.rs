@@ -56,7 +56,8 @@ pub(super) fn check(cluster: &Cluster) -> Result<()> {
     let mut findings = status.lines().filter(|line| !line.contains("backup"));
     ensure!(!findings.any(|line| line.contains("halt_")), "{status}");
 
-    let run = project.script("swarmer run -d db 2>/dev/null", "halt_db-run-")?;
+    let detached = "swarmer run -d db 2>errors || { cat errors; false; }";
+    let run = project.script(detached, "halt_db-run-")?;
     project.fails("start web", "would write to halt_data while halt_db-run-")?;
     project.fails("up", "would write to halt_data while halt_db-run-")?;
     project.docker(&format!("service rm {}", run.trim()))?;
