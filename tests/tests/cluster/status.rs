@@ -62,6 +62,30 @@ fn wait_renewed(cluster: &Cluster, node: &Node) -> Result<()> {
     })
 }
 
+/// Sets the node's clock ahead by creating the file `ahead`, and runs `check`.
+///
+/// With that clock, the node cannot open new connections. If the test machine stalls for so long that even w1 loses
+/// its leader, the node's failure therefore says nothing, and the check starts once more.
+fn with_wrong_clock<T>(
+    cluster: &Cluster,
+    node: &Node,
+    ahead: &Path,
+    check: impl Fn() -> Result<T>,
+) -> Result<T> {
+    let stalls = || cluster.node("w1").log().matches("no leader for").count();
+    let before = stalls();
+    fs::write(ahead, "")?;
+    let result = check();
+    if result.is_ok() || stalls() == before {
+        return result;
+    }
+    fs::remove_file(ahead)?;
+    cluster.wait_serving()?;
+    wait_renewed(cluster, node)?;
+    fs::write(ahead, "")?;
+    check()
+}
+
 #[test]
 fn status_names_what_is_wrong() -> Result<()> {
     let needs = [lab::NEEDS, &[Need::Program("cc")]].concat();
@@ -124,13 +148,20 @@ fn status_names_what_is_wrong() -> Result<()> {
     wait_renewed(&cluster, wrong_clock)?;
 
     phases.phase("the clock of w2 jumps ahead");
-    fs::write(ahead(wrong_clock), "")?;
     let clock = "w2 has a clock that is 30 d ahead";
-    status_says(&[dead, engine, clock])?;
-    thread::sleep(NOTICED);
-    status_says(&[dead, engine, clock])?;
-    let renewed = wrong_clock.log().matches("renewed this node's").count();
+    let renewals = || wrong_clock.log().matches("renewed this node's").count();
+    let renewed = with_wrong_clock(&cluster, wrong_clock, &ahead(wrong_clock), || {
+        let before = renewals();
+        status_says(&[dead, engine, clock])?;
+        thread::sleep(NOTICED);
+        status_says(&[dead, engine, clock])?;
+        Ok(renewals() - before)
+    })?;
     ensure!(renewed < 5, "the certificate was renewed {renewed} times");
+    waiting_times_out(&cluster)
+}
+
+fn waiting_times_out(cluster: &Cluster) -> Result<()> {
     let wait = ["status", "--wait-healthy", "--timeout", "1s"];
     let waited = output(&mut cluster.swarmer("s1", &wait)?)?;
     let code = waited.status.code();
