@@ -91,13 +91,8 @@ async fn ask(
     images: &[String],
     timeout: Duration,
 ) -> Option<(NodeId, Inventory)> {
-    let request = Box::pin(request(
-        member,
-        Arc::clone(tls),
-        Open::Inventory(images.to_vec()),
-    ));
-    let answer = tokio::time::timeout(timeout, request).await;
-    match answer.unwrap_or_else(|elapsed| Err(elapsed.into())) {
+    let open = Open::Inventory(images.to_vec());
+    match request_within(member, Arc::clone(tls), open, timeout).await {
         Ok(inventory) => Some((member.id, inventory)),
         Err(error) => {
             tracing::debug!(node = %member.name, %error, "cannot ask a node for its images");
@@ -107,15 +102,14 @@ async fn ask(
 }
 
 /// Returns those of the containers that the member's engine does not report as running. The result is empty if the
-/// member does not answer, as before version 0.4.0.
+/// member does not answer, or is older than version 0.4.0.
 pub async fn unconfirmed(store: &Store, member: &Member, containers: Vec<String>) -> Vec<String> {
     let Some(tls) = store.member_tls() else {
         return Vec::new();
     };
     let tls = super::epoch::stating(tls, store);
-    let request = Box::pin(request(member, tls, Open::Confirm(containers)));
-    let answer = tokio::time::timeout(TIMEOUT + CONFIRM_TIMEOUT, request).await;
-    let answer = answer.unwrap_or_else(|elapsed| Err(elapsed.into()));
+    let open = Open::Confirm(containers);
+    let answer = request_within(member, tls, open, TIMEOUT + CONFIRM_TIMEOUT).await;
     answer.unwrap_or_else(|error| {
         tracing::debug!(node = %member.name, %error, "cannot ask a node about its containers");
         Vec::new()
@@ -167,6 +161,15 @@ async fn transfer(
         )),
         Err(_) => Err("it is still transferring the image".to_owned()),
     }
+}
+
+async fn request_within<T: DeserializeOwned>(
+    member: &Member,
+    tls: Arc<ClientConfig>,
+    open: Open,
+    timeout: Duration,
+) -> Result<T, Box<dyn std::error::Error + Send + Sync>> {
+    tokio::time::timeout(timeout, Box::pin(request(member, tls, open))).await?
 }
 
 async fn request<T: DeserializeOwned>(

@@ -6,7 +6,7 @@ use swarmer_core::model::MemberStatus;
 use swarmer_plan::deploys::confirmation::{Container, decide};
 use swarmer_plan::deploys::rollout::RolloutStep;
 use swarmer_plan::stacks::observation::Observation;
-use swarmer_plan::swarm::Records;
+use swarmer_plan::swarm::NODES;
 
 use super::{Content, DeployError, Deploys};
 
@@ -20,8 +20,7 @@ impl Deploys {
     ) -> Result<RolloutStep, DeployError> {
         let containers = Container::all(observation, |name| content.has_service(name));
         let state = self.store.state();
-        let nodes = Records::read(&state)?.nodes.into_iter();
-        let nodes = nodes.flat_map(|record| record.value.nodes);
+        let nodes = NODES.read(&state)?.0.into_iter().flat_map(|all| all.nodes);
         let requests = nodes.filter_map(|(id, entry)| {
             let member = state.member(id)?;
             let there = containers.iter().filter(|one| one.node() == entry.swarm);

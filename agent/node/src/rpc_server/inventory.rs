@@ -1,4 +1,5 @@
-//! Tells a server which images, volumes or running containers this node's Docker Engine has, and pulls or pushes an image for it.
+//! Tells a server which images, volumes or running containers this node's Docker Engine has, and pulls or pushes an
+//! image for it.
 
 use std::sync::Arc;
 

@@ -16,7 +16,7 @@ pub struct Container<'o> {
 }
 
 impl<'o> Container<'o> {
-    /// Those of the services with the chosen names.
+    /// Returns the containers of the services whose names `is_chosen` accepts.
     pub fn all(observation: &'o Observation, is_chosen: impl Fn(&str) -> bool) -> Vec<Self> {
         let containers = observation.services.iter().flat_map(|json| {
             let service = string(&json["Spec"]["Name"]);

@@ -56,7 +56,8 @@ pub(super) fn steps(view: &SwarmInput<'_>, swarm: &SwarmView) -> Vec<SwarmStep> 
     if !are_nodes_recorded {
         steps.push(SwarmStep::RecordNodes(nodes.clone()));
     }
-    // Once a token is recorded, only a recovery can replace the Swarm, and that needs to know whose manager this is.
+    // Once the join token is recorded, only a recovery can replace the Swarm. A recovery needs the records of the
+    // managers and their nodes, so the first token waits for them.
     let (tokens, before) = (plan.tokens(), view.records.tokens.as_ref());
     if before.map_or(nodes.nodes.contains_key(&view.me), |at| at.value != tokens) {
         steps.push(SwarmStep::RecordTokens(tokens));
