@@ -11,6 +11,8 @@ use flate2::write::GzEncoder;
 
 /// What the Swarm consists of. The rest names old addresses and tasks.
 const PARTS: [&str; 2] = ["certificates", "raft"];
+/// The directory with the files of the Raft log.
+pub(super) const LOG: &str = "raft/wal-v3-encrypted";
 
 /// When anything in it changed last. An idle Swarm writes nothing.
 pub(super) fn changed(swarm: &Path) -> io::Result<Option<SystemTime>> {
@@ -37,9 +39,9 @@ fn newest_in(directory: &Path) -> io::Result<Option<SystemTime>> {
 /// Whether a new manager has received neither a snapshot nor log entries. Its first log file then has a header of
 /// less than 200 bytes, followed by zeros. The entries that create a Swarm are encrypted, and longer than 1 KB.
 pub(super) fn has_empty_log(swarm: &Path) -> io::Result<bool> {
-    let first = "raft/wal-v3-encrypted/0000000000000000-0000000000000000.wal";
+    let first = "0000000000000000-0000000000000000.wal";
     let mut start = [0; 1024];
-    fs::File::open(swarm.join(first))?.read_exact(&mut start)?;
+    fs::File::open(swarm.join(LOG).join(first))?.read_exact(&mut start)?;
     let mut snapshots = fs::read_dir(swarm.join("raft/snap-v3-encrypted"))?;
     Ok(start[512..].iter().all(|byte| *byte == 0) && snapshots.next().is_none())
 }

@@ -5,6 +5,7 @@
 //! the copy's digest. The others fetch it.
 
 mod directory;
+mod raft_log;
 mod stored;
 pub mod transfer;
 
@@ -71,7 +72,8 @@ pub(crate) async fn restore(
     let restored = tokio::task::spawn_blocking(move || {
         let packed = stored.read(&digest)?;
         let packed = packed.ok_or(CopyError::Missing(digest))?;
-        directory::unpack(&packed, &swarm).map_err(CopyError::Folder)
+        directory::unpack(&packed, &swarm).map_err(CopyError::Folder)?;
+        raft_log::commit_last_entries(&swarm.join(directory::LOG)).map_err(CopyError::Folder)
     });
     // The task is never aborted, and a panic ends the process.
     restored.await.unwrap_or(Ok(()))
