@@ -197,6 +197,12 @@ entry_app() {
         made target/entry-app env CGO_ENABLED=0 GOFLAGS=-mod=mod go build -o "$program" "$source"
 }
 
+# User-mode Linux needs this library on a CPU with AMX.
+uml_library() {
+    mkdir -p "$here/target/uml" &&
+        cc -O2 -Wall -Wextra -Werror -shared -fPIC -Wl,-z,now -o "$here/target/uml/xstate.so" "$here/tests/src/uml/xstate.c"
+}
+
 history_checker() {
     mkdir -p "$here/target/porcupine" &&
         (cd "$here/target/porcupine" && rm -f go.mod && cp "$here/tests/tests/cluster/histories/check.go" . &&
@@ -436,6 +442,7 @@ all | programs)
     image_engine
     [ "$(id -u)" != 0 ] || pinned target/host-packages "$(dpkg-query -W systemd 2>&1)" host_packages
     entry_app
+    pinned target/uml "$(sha256sum <"$here/tests/src/uml/xstate.c")" uml_library
     from_pip py-consul consul py-consul
     from_pip grpc grpc grpcio
     cloud_simulators

@@ -13,6 +13,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use swarmer_launcher::namespaces::OWN_PROCESSES;
 
+use crate::binary;
 use crate::lab::{Lab, Machine, SUBNET};
 use crate::needs::Need;
 use crate::process::{self, Process};
@@ -28,8 +29,11 @@ pub const NEEDS: &[Need] = &[
     Need::Program("mkfs.ext4"),
     Need::Program("socat"),
     Need::File("/dev/net/tun"),
+    Need::Target(LIBRARY),
 ];
 
+/// `xstate.c` explains this library.
+const LIBRARY: &str = "uml/xstate.so";
 const INIT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/uml/init.sh");
 const BOOTS_WITHIN: Duration = Duration::from_secs(120);
 /// Connects `tap0` to the switch, and makes the disk `$0`.
@@ -85,6 +89,7 @@ impl Guest {
         ]);
         // The machine's memory is a file in this directory.
         kernel.env("TMPDIR", "/run");
+        kernel.env("LD_PRELOAD", binary::target_directory()?.join(LIBRARY));
         let (name, log) = (self.name().to_owned(), self.file("console.log"));
         self.kernel = Some(Process::spawn(&name, kernel, &log)?);
         let booted = wait::until(&format!("{name} has booted"), BOOTS_WITHIN, || self.sh(":"));
