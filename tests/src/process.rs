@@ -194,6 +194,18 @@ pub fn run(command: &mut Command) -> Result<String> {
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
+/// Like [`run`], for `docker`. Its updates are refused if an agent or Swarm changes the same node or service between
+/// the read and the write. Such an update has no effect, and is repeated up to four times.
+pub fn run_docker(command: &mut Command) -> Result<String> {
+    for _ in 0..4 {
+        match run(command) {
+            Err(error) if error.to_string().contains("update out of sequence") => {}
+            result => return result,
+        }
+    }
+    run(command)
+}
+
 /// Runs a command to its end, whether it succeeds or not.
 pub fn output(command: &mut Command) -> Result<Output> {
     command

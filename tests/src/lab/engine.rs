@@ -139,7 +139,7 @@ impl Engine {
 
     /// Runs `docker` with these arguments on the machine.
     pub fn docker(&self, arguments: &[&str]) -> Result<String> {
-        process::run(self.machine.command("docker").args(arguments))
+        process::run_docker(self.machine.command("docker").args(arguments))
     }
 
     /// Makes an image from this machine's static busybox; no network is needed.

@@ -286,12 +286,8 @@ impl<'c> Project<'c> {
 
     /// Runs `docker` on the server.
     pub(crate) fn docker(&self, line: &str) -> Result<String> {
-        process::run(
-            self.cluster
-                .node("s1")
-                .command("docker")
-                .args(line.split_whitespace()),
-        )
+        let mut docker = self.cluster.node("s1").command("docker");
+        process::run_docker(docker.args(line.split_whitespace()))
     }
 
     /// The node of a pinned volume.
