@@ -1,4 +1,4 @@
-// Lets User-mode Linux older than 6.13 run on a CPU with AMX. The harness loads this library with LD_PRELOAD.
+// Lets User-mode Linux 6.1 run on a CPU with AMX. The harness loads this library with LD_PRELOAD.
 //
 // That kernel restores a process's vector registers from a buffer that ends after the AVX-512 state. The host accepts
 // only its own, larger size, so the guest's first process is killed. This ptrace() pads the buffer with zeros. No

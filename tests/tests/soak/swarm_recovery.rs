@@ -136,8 +136,8 @@ fn s4_a_swarm_without_any_manager_is_revived_from_a_copy() -> Result<()> {
     let lab = Arc::new(Lab::new()?);
     let cluster = cluster(&lab)?;
     wait_copied(&cluster)?;
-    // No other change follows this one, so the managers have not written that it is committed.
     let docker = |arguments: &[&str]| cluster.engine("s3").docker(arguments).map(drop);
+    // No other change follows this one, so the managers have not written that it is committed.
     docker(&["config", "create", "last", "/etc/passwd"])?;
     wait_copied(&cluster)?;
     let container = containers(&cluster, "w1")?;

@@ -24,7 +24,7 @@ const CHECKSUM: u64 = 4;
 /// The type of an entry that changes the Swarm's objects, and not the members of its Raft group.
 const NORMAL_ENTRY: u64 = 0;
 
-/// Commits the last entries of the log in `directory`. A log that is cut or has an unknown format stays unchanged.
+/// Commits the last entries of the log in `directory`. A truncated, damaged or unknown log stays unchanged.
 pub(super) fn commit_last_entries(directory: &Path) -> io::Result<()> {
     let mut newest = None;
     for entry in fs::read_dir(directory)? {
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn a_committed_cut_or_damaged_log_is_unchanged() {
+    fn a_committed_truncated_or_damaged_log_is_unchanged() {
         let mut damaged = LOG[..LAST_FRAME].to_vec();
         damaged[LAST_FRAME - 20] ^= 1;
         let torn = [&LOG[..LAST_FRAME - 64], &[0; 4096]].concat();
