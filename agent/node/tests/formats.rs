@@ -18,6 +18,8 @@ mod fields;
 mod records;
 #[path = "formats/records_0_3_0.rs"]
 mod records_0_3_0;
+#[path = "formats/records_0_4_0.rs"]
+mod records_0_4_0;
 #[path = "formats/samples.rs"]
 mod samples;
 

@@ -16,7 +16,7 @@ use swarmer_plan::{
 use super::samples::{is_unchanged, round_trips};
 
 /// Checks the key of a record, and the format of its value.
-fn record_is_unchanged<T: Serialize + DeserializeOwned>(name: &str, record: &Record<T>) {
+pub(super) fn record_is_unchanged<T: Serialize + DeserializeOwned>(name: &str, record: &Record<T>) {
     is_unchanged(&format!("key of {name}"), record.key());
     round_trips::<T>(name);
 }
