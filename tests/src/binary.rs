@@ -79,16 +79,19 @@ fn built_release(version: &str) -> Result<PathBuf> {
 pub fn old_release() -> Result<PathBuf> {
     match std::env::var("SWARMER_OLD_RELEASE").as_deref() {
         Err(_) | Ok("0.1.0") => swarmer_0_1_0(),
-        Ok(version @ ("0.2.0" | "0.3.0")) => built_release(version),
-        Ok(other) => bail!("SWARMER_OLD_RELEASE is {other:?}, but must be 0.1.0, 0.2.0 or 0.3.0"),
+        Ok(version) if fixtures_of(version).is_dir() => built_release(version),
+        Ok(other) => {
+            bail!("SWARMER_OLD_RELEASE is {other:?}, but tests/fixtures has no such release")
+        }
     }
 }
 
-/// Like [`old_release`], for a test that needs a program without the features of 0.3.0. It gets 0.1.0 instead of 0.3.0.
+/// Like [`old_release`], for a test that needs a program without the features of 0.3.0. It gets 0.1.0 instead of a
+/// release that has them.
 pub fn release_before_0_3_0() -> Result<PathBuf> {
     match std::env::var("SWARMER_OLD_RELEASE").as_deref() {
-        Ok("0.3.0") => swarmer_0_1_0(),
-        _ => old_release(),
+        Ok("0.2.0") => swarmer_0_2_0(),
+        _ => swarmer_0_1_0(),
     }
 }
 

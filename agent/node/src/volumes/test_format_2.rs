@@ -1,4 +1,4 @@
-//! The messages that nodes of versions 0.2.0 and 0.3.0 exchange while they move, back up or restore a volume.
+//! The messages that nodes of released versions exchange while they move, back up or restore a volume.
 
 use samples::{is_unchanged, round_trips, samples};
 use swarmer_copier::{Change, Pass};

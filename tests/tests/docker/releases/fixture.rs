@@ -66,14 +66,19 @@ impl Fixture {
         })
     }
 
-    /// Starts a new cluster of one server with the release's program, which `SWARMER_BIN` must name.
-    pub(super) fn start_release(&self, workers: usize) -> Result<Server> {
+    pub(super) fn check_program(&self) -> Result<()> {
         let found = run(Command::new(binary::swarmer()?).arg("--version"))?;
         ensure!(
             found.trim() == format!("swarmer {}", self.version),
             "SWARMER_BIN must be the program of release {}, not {found}",
             self.version
         );
+        Ok(())
+    }
+
+    /// Starts a new cluster of one server with the release's program, which `SWARMER_BIN` must name.
+    pub(super) fn start_release(&self, workers: usize) -> Result<Server> {
+        self.check_program()?;
         let lab = Arc::new(Lab::new()?);
         // Newer engines read the Swarm state of older ones.
         lab.engine("s1", Docker::Host)?;
@@ -119,12 +124,15 @@ impl Fixture {
 
     /// The stored cluster with a running engine, before its agent starts.
     pub(super) fn unpack(&self) -> Result<Cluster> {
+        let cluster = self.unpack_without_engine()?;
+        cluster.engine("s1").power_on()?;
+        Ok(cluster)
+    }
+
+    pub(super) fn unpack_without_engine(&self) -> Result<Cluster> {
         let cluster = self.blank_machine()?;
-        let mut engine = cluster.engine("s1");
-        engine.terminate()?;
+        cluster.engine("s1").terminate()?;
         self.extract(&cluster, &["lib"], &[&["s1/registry"], self.files].concat())?;
-        engine.power_on()?;
-        drop(engine);
         Ok(cluster)
     }
 

@@ -6,6 +6,7 @@ mod fixture;
 mod package;
 mod release_0_2_0;
 mod release_0_3_0;
+mod release_0_4_0;
 mod server;
 
 // The release records are shared with the CLI's tests, which use the other readers.
