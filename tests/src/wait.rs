@@ -39,13 +39,14 @@ pub fn until<T>(fact: &str, within: Duration, mut look: impl FnMut() -> Result<T
 pub fn holds_for(fact: &str, during: Duration, mut look: impl FnMut() -> Result<()>) -> Result<()> {
     let start = Instant::now();
     while start.elapsed() < during {
-        if let Err(seen) = look() {
+        let (took, seen) = timed(&mut look);
+        if let Err(seen) = seen {
             return Err(anyhow!(
                 "after {:.1} s it is no longer true that {fact}; seen: {seen:#}",
                 start.elapsed().as_secs_f64()
             ));
         }
-        thread::sleep(POLL_INTERVAL);
+        thread::sleep(pause(took, start.elapsed()));
     }
     Ok(())
 }

@@ -75,6 +75,8 @@ impl Engine {
     /// `command` ends with the program `unshare`.
     fn spawn(&mut self, mut command: Command) -> Result<()> {
         command.args(OWN_PROCESSES).args(["--mount-proc", "--"]);
+        // Fewer garbage collections save CPU time in dockerd, containerd and runc, for some more memory.
+        command.env("GOGC", "400");
         let script = services::engine(&unit::commands("ExecStartPre")?, self.machine.slice());
         command.args(["sh", "-c", &script]).arg(binary::swarmer()?);
         self.process = Some(Process::spawn(&self.name(), command, &self.log())?);

@@ -2,7 +2,7 @@
 //! for it, and a node without a leader says so, whoever died first.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use harness::lab::{self, Lab};
@@ -32,7 +32,9 @@ fn renew_through(cluster: &Cluster, relay: &str, workers: &[&Node]) -> Result<()
 /// The DNS answers of all nodes but `dead` during [`WATCHED`]: how many there were, and those that lack a worker.
 fn watch_dns(cluster: &Cluster, dead: &str, workers: usize) -> (usize, Vec<String>) {
     let (mut answers, mut wrong) = (0, Vec::new());
-    let _ = wait::holds_for("DNS is watched", WATCHED, || {
+    // A node may be missing only briefly, so the pauses stay shorter than those of `wait::holds_for`.
+    let start = Instant::now();
+    while start.elapsed() < WATCHED {
         for node in cluster.nodes().iter().filter(|node| node.name() != dead) {
             answers += 1;
             match node.resolve(NAME) {
@@ -40,8 +42,8 @@ fn watch_dns(cluster: &Cluster, dead: &str, workers: usize) -> (usize, Vec<Strin
                 found => wrong.push(format!("{} names {found:?}", node.name())),
             }
         }
-        Ok(())
-    });
+        wait::briefly(Duration::from_millis(5));
+    }
     (answers, wrong)
 }
 

@@ -21,7 +21,9 @@ use crate::docker::volumes::postgres::{self, DATABASE};
 pub(crate) const WITHIN: Duration = Duration::from_secs(300);
 pub(crate) const FILES: &str = "/var/lib/docker/swarmer-volumes/shop_db";
 /// Writes 20 rows a second to the host `$1`, and logs the acknowledged ones. A frozen database keeps its client.
+/// The `psql` in /usr/bin is a Perl script, whose starts would keep a quarter of a core busy.
 const WRITER: &str = r#"
+PATH=/usr/lib/postgresql/15/bin:$PATH
 while :; do
     echo 'insert into rows default values returning id \watch 0.05' |
         stdbuf -oL psql -d "$1" -U postgres -qAt -v ON_ERROR_STOP=1 >> $0
