@@ -4,11 +4,18 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 const SEED: &str = "SWARMER_SEED";
 
-/// How many rounds of faults a test has: `SWARMER_ROUNDS`, or as many as usual.
+/// How many rounds of faults a test has. `SWARMER_ROUNDS` is the share of the `full` count in thousandths: 1000 in
+/// `make soak`, 100 in `make release-check`, and unset in CI.
+///
+/// # Panics
+/// If the variable is not a number.
 #[must_use]
-pub fn rounds(usual: u64) -> u64 {
-    let given = std::env::var("SWARMER_ROUNDS").ok();
-    given.and_then(|text| text.parse().ok()).unwrap_or(usual)
+pub fn rounds(least: usize, full: usize) -> usize {
+    let given = std::env::var("SWARMER_ROUNDS");
+    let share = given.map_or(0, |text| {
+        text.parse().expect("SWARMER_ROUNDS must be a number")
+    });
+    least.max(full * share / 1000)
 }
 
 /// A reproducible random generator (SplitMix64). Not for secrets.

@@ -1,5 +1,7 @@
-//! What a test needs from its machine. Under `make`, a missing requirement fails the test.
+//! What a test needs from its machine. Under `make`, a test with a missing requirement never counts as passed.
 
+use std::fs::File;
+use std::io::Write as _;
 use std::path::Path;
 
 use crate::binary;
@@ -17,7 +19,8 @@ pub enum Need {
     Target(&'static str),
 }
 
-/// Returns whether all `needs` are met. Otherwise it prints what is missing, and the caller skips the test.
+/// Returns whether all `needs` are met. Otherwise it prints what is missing, and the caller skips the test. The
+/// skip is also appended to the file that `SWARMER_SKIPPED` names.
 ///
 /// # Panics
 /// If a need is not met and `SWARMER_NO_SKIP` is set, as it is in the Makefile.
@@ -30,7 +33,13 @@ pub fn met(test: &str, needs: &[Need]) -> bool {
     let missing = missing.join(", ");
     let may_skip = std::env::var_os("SWARMER_NO_SKIP").is_none();
     assert!(may_skip, "{test} needs {missing}");
-    eprintln!("{test}: skipped, because it needs {missing}");
+    let line = format!("{test}: skipped, because it needs {missing}");
+    eprintln!("{line}");
+    if let Some(path) = std::env::var_os("SWARMER_SKIPPED") {
+        let file = File::options().append(true).create(true).open(path);
+        file.and_then(|mut file| writeln!(file, "{line}"))
+            .expect("the skip is recorded");
+    }
     false
 }
 

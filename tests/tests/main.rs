@@ -3,7 +3,7 @@
 //! | Directory | Run by |
 //! | --- | --- |
 //! | `cluster`, `docker`, `systemd` | `make test-all`, or `make integration ONLY=NAME` |
-//! | `soak` | `make soak` |
+//! | `soak` | `make release-check` and `make soak` |
 //! | `vm` | `make test-image` |
 //!
 //! The tests of the last two are marked `#[ignore]`. `loopback` is a separate program.

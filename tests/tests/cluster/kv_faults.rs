@@ -15,7 +15,7 @@ use harness::phases::Phases;
 use harness::{Cluster, disk, needs, process, wait};
 
 /// Rounds of faults in `make test-all`.
-const ROUNDS: u64 = 20;
+const ROUNDS: usize = 20;
 /// Clients that write without pause.
 const WRITERS: u64 = 6;
 /// One side of each partition: a server, a server with the worker, a majority.
@@ -66,7 +66,7 @@ fn raise_key_limit(cluster: &Cluster) -> Result<()> {
 }
 
 /// Every ten rounds: what was acknowledged so far must be there now, not only at the end.
-fn check_round(cluster: &Cluster, ledger: &Ledger, phases: &Phases, round: u64) -> Result<()> {
+fn check_round(cluster: &Cluster, ledger: &Ledger, phases: &Phases, round: usize) -> Result<()> {
     if !round.is_multiple_of(10) {
         return Ok(());
     }
@@ -87,7 +87,7 @@ fn kill_rounds_lose_no_acknowledged_key() -> Result<()> {
     let mut faults = Faults::from_environment();
     let cluster = Cluster::of(3).workers(1).start()?;
     raise_key_limit(&cluster)?;
-    let rounds = rounds(ROUNDS);
+    let rounds = rounds(ROUNDS, 1000);
     let ledger = ledger::while_writing(&cluster, WRITERS, |ledger| {
         for round in 1..=rounds {
             let servers: Vec<_> = cluster.servers().collect();
@@ -119,7 +119,7 @@ fn power_failures_lose_no_acknowledged_key() -> Result<()> {
     let mut faults = Faults::from_environment();
     let cluster = Cluster::of(3).on_lossy_disks().start()?;
     raise_key_limit(&cluster)?;
-    let rounds = rounds(ROUNDS);
+    let rounds = rounds(ROUNDS, 1000);
     let ledger = ledger::while_writing(&cluster, WRITERS, |ledger| {
         for round in 1..=rounds {
             let servers: Vec<_> = cluster.servers().collect();
@@ -154,7 +154,7 @@ fn pauses_lose_no_acknowledged_key() -> Result<()> {
     let mut faults = Faults::from_environment();
     let cluster = Cluster::of(3).start()?;
     let ledger = ledger::while_writing(&cluster, WRITERS, |_| {
-        for _ in 0..rounds(ROUNDS).min(60) / 4 {
+        for _ in 0..rounds(5, 15) {
             let victim = *faults.one_of(&cluster.servers().collect::<Vec<_>>());
             victim.pause()?;
             // From shorter than an election to longer than a lease.
@@ -203,7 +203,7 @@ fn partitions_lose_no_acknowledged_key() -> Result<()> {
             },
         )?;
         lab.heal_all()?;
-        for round in 0..rounds(ROUNDS).min(100) / 4 {
+        for round in 0..rounds(5, 25) {
             let side = faults.one_of(SIDES);
             phases.phase(&format!("partition {round}: {side:?} from the rest"));
             lab.split(side)?;
@@ -259,7 +259,7 @@ fn r8_writes_through_a_worker_take_effect_once_while_servers_die() -> Result<()>
             })
             .collect();
         let faulty = (|| {
-            for _ in 0..rounds(ROUNDS) {
+            for _ in 0..rounds(ROUNDS, 1000) {
                 wait::briefly(Duration::from_millis(100 + faults.below(400)));
                 let victim = *faults.one_of(&cluster.servers().collect::<Vec<_>>());
                 victim.kill()?;

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use harness::alert_receivers::{Kind, Receiver};
-use harness::faults::Faults;
+use harness::faults::{Faults, rounds};
 use harness::node::Node;
 use harness::phases::Phases;
 use harness::{Cluster, wait};
@@ -17,13 +17,13 @@ use crate::cluster::alerts::{
 #[ignore = "takes minutes: make soak"]
 fn a1_no_seeded_incident_is_unreported_while_leaders_are_killed() -> Result<()> {
     let phases =
-        Phases::of("20 services go down one after another, and the leader is killed at random");
+        Phases::of("services go down one after another, and the leader is killed at random");
     let mut faults = Faults::from_environment();
     let cluster = Cluster::of(3).workers(1).start()?;
     let ops = Receiver::start(Kind::Webhook)?;
     alert(&cluster, &["add", "ops", &ops.url()])?;
     let mut incidents = Vec::new();
-    for number in 0..20 {
+    for number in 0..rounds(8, 20) {
         let service = format!("app{number}");
         phases.phase(&format!("{service} goes down"));
         incidents.push((format!("{service} is down"), Instant::now()));

@@ -17,7 +17,7 @@ fn r6_histories_are_linearizable() -> Result<()> {
     }
     let phases = Phases::of("eight clients read and write while servers are killed and paused");
     let cluster = Cluster::of(3).workers(1).start()?;
-    let found = checked(&cluster, "", rounds(20).min(100))?;
+    let found = checked(&cluster, "", rounds(20, 100) as u64)?;
     ensure!(found.status.success(), "{}", printed(&found));
     phases.phase("the checker notices stale reads");
     let found = printed(&checked(&cluster, "stale", 3)?);

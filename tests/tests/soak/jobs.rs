@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Result, ensure};
-use harness::faults::Faults;
+use harness::faults::{Faults, rounds};
 use harness::lab::{self, Lab};
 use harness::phases::Phases;
 use harness::{needs, wait};
@@ -16,7 +16,7 @@ use crate::docker::jobs::{
 #[test]
 #[ignore = "takes minutes: make soak"]
 fn a_job_runs_once_per_minute_while_leaders_die() -> Result<()> {
-    const KILLS: usize = 5;
+    let kills = rounds(2, 5);
     if !needs::met(
         "a_job_runs_once_per_minute_while_leaders_die",
         lab::ENGINE_NEEDS,
@@ -27,7 +27,7 @@ fn a_job_runs_once_per_minute_while_leaders_die() -> Result<()> {
     let cluster = start(3, &Arc::new(Lab::new()?))?;
     let mut faults = Faults::from_environment();
     deploy(&cluster, &[service("tick", EVERY_MINUTE, RECORD_RUN)])?;
-    for _ in 0..KILLS {
+    for _ in 0..kills {
         // The leader dies before it claims the due time, while it starts the run, or while it collects the result.
         let offset = 59_500 + faults.below(4000);
         let now = SystemTime::UNIX_EPOCH.elapsed()?.as_millis();
@@ -48,7 +48,7 @@ fn a_job_runs_once_per_minute_while_leaders_die() -> Result<()> {
         let is_complete = due.windows(2).all(|pair| pair[1] - pair[0] == 60_000);
         let has_succeeded = runs.iter().all(|run| run["state"] == "succeeded");
         ensure!(
-            is_complete && has_succeeded && due.len() >= KILLS,
+            is_complete && has_succeeded && due.len() >= kills,
             "{runs:#?}"
         );
         let names: Vec<_> = runs

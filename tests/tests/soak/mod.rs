@@ -1,4 +1,4 @@
-//! The long tests, which `make soak` runs. They use the helpers of the other tiers.
+//! The long tests, which `make release-check` and `make soak` run. They use the helpers of the other tiers.
 
 mod alert_targets;
 mod alerts;
@@ -6,11 +6,14 @@ mod arm64;
 mod consul_clients;
 mod daily_deploys;
 mod demo_docker;
+mod examples;
 mod go_client;
 mod histories;
 mod hosts;
 mod images;
 mod jobs;
+mod moving_in;
+mod new_address;
 mod node_checks;
 mod proxy;
 mod recovery;
@@ -20,6 +23,7 @@ mod restricted_tokens;
 mod stacks;
 mod swarm_recovery;
 mod two_versions;
+mod ui;
 mod up;
 mod upgrade;
 mod volumes;

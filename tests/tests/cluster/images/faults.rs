@@ -11,8 +11,6 @@ use harness::{Cluster, needs, process, wait};
 
 use harness::images::{self, Acknowledged, Client, check_disk};
 
-/// In `make test-all`; `make soak` sets SWARMER_ROUNDS.
-const ROUNDS: u64 = 8;
 const CLIENTS: usize = 4;
 /// From the last fault until all is well.
 const RECOVERS_WITHIN: Duration = Duration::from_secs(60);
@@ -56,7 +54,7 @@ fn i1_no_acknowledged_image_is_lost_when_servers_lose_power() -> Result<()> {
         client.push(&name, cluster.servers(), &images)
     });
     let pushers = pushers.collect::<Result<Vec<_>>>()?;
-    for round in 1..=rounds(ROUNDS) {
+    for round in 1..=rounds(8, 1000) {
         wait::briefly(Duration::from_millis(500 + faults.below(2500)));
         let servers = faults.shuffled(cluster.servers().collect());
         let victims = if faults.chance(40) { 3 } else { 1 };

@@ -17,9 +17,6 @@ use super::TAKES;
 use super::changes::says;
 use super::result_faults::Operator;
 
-/// In `make test-all`; `make soak` sets SWARMER_ROUNDS.
-const ROUNDS: u64 = 3;
-const MOST_ROUNDS: u64 = 50;
 const PASSWORD: &str = "kq7-marked-vx3";
 pub(crate) const IMAGE: &str = "registry.service.dev.test:5000/shop:1";
 
@@ -219,7 +216,7 @@ fn d1_a_deploy_survives_who_asked_and_who_carries_it_out() -> Result<()> {
     phases.phase("kills while a deploy is carried out");
     let first = process::output(&mut shop.deploy(shop.0.node("s2"), 99)?)?;
     says(&first, true, &["-> 99"])?;
-    for round in 0..rounds(ROUNDS).min(MOST_ROUNDS) {
+    for round in 0..rounds(3, 50) as u64 {
         shop.survives(round)?;
     }
     shop.0.wait_serving()?;

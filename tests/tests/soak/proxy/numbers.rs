@@ -1,13 +1,12 @@
 //! What updates and a power cut cost, under load.
 
 use anyhow::{Result, ensure};
+use harness::faults::rounds;
 use harness::{needs, phases::Phases};
 use serde_json::Value;
 
 use crate::docker::proxy::{Web, briefly, needed};
 
-/// Four kinds of service make 60 updates.
-const UPDATES: usize = 15;
 const RATE: u32 = 200;
 const OVERLAY: &str = "--network shop --endpoint-mode dnsrr";
 const ON_WORKER: &str = "--constraint node.role==worker";
@@ -49,6 +48,7 @@ fn rolling_updates_under_load() -> Result<()> {
     let web = Web::start(1, 1)?;
     web.swarmer(&["proxy", "on", "--ca", "cluster"])?;
     web.docker("network create --driver overlay shop")?;
+    let updates = rounds(3, 15);
     let mut results = Vec::new();
     for (name, options) in [
         ("plain-two", "--replicas 2".to_owned()),
@@ -62,8 +62,8 @@ fn rolling_updates_under_load() -> Result<()> {
             format!("{OVERLAY} --replicas 2 --update-order start-first"),
         ),
     ] {
-        phases.phase(&format!("{UPDATES} updates with {options}"));
-        results.push(update_under_load(&web, name, &options, UPDATES)?);
+        phases.phase(&format!("{updates} updates with {options}"));
+        results.push(update_under_load(&web, name, &options, updates)?);
     }
     phases.phase("a backend that resets connections gets no POST twice");
     let resets = update_under_load(&web, "resets", "--replicas 2 --env RESET=1", 2)?;

@@ -17,7 +17,7 @@ fn e3_recoveries_with_seeded_kills_and_returning_servers() -> Result<()> {
         Cluster::of(3).workers(1).start()?,
         Faults::from_environment(),
     );
-    for round in 0..rounds(20).min(20) {
+    for round in 0..rounds(5, 20) {
         let servers = faults.shuffled(cluster.servers().collect::<Vec<_>>());
         let (survivor, lost) = (servers[0], &servers[1..]);
         cluster.wait("a write", WITHIN, || {
@@ -54,10 +54,7 @@ fn e3_recoveries_with_seeded_kills_and_returning_servers() -> Result<()> {
             for node in cluster.nodes() {
                 ensure!(node.kv_get("newest")? == Some(round.to_string().into_bytes()));
                 let keys = json(node, "/v1/kv/round/?keys")?;
-                ensure!(
-                    keys.as_array().map(Vec::len) == Some(round as usize + 1),
-                    "{keys}"
-                );
+                ensure!(keys.as_array().map(Vec::len) == Some(round + 1), "{keys}");
             }
             Ok(())
         })?;

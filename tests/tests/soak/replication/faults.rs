@@ -17,7 +17,7 @@ const REPAIR_DISK: &str = "echo 0 >/sys/module/drbd/parameters/fault_rate";
 /// Only DRBD's packets have these addresses.
 const TUNNEL: &str = "INPUT -s 240.0.0.0/5 -j DROP";
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 enum Fault {
     PowerCut,
     Partition,
@@ -167,8 +167,9 @@ fn strike_after_command(site: &mut Site, fault: Fault, victim: &str) -> Result<(
     }
 }
 
-/// Each fault strikes the owner or the standby. The two tests together have each combination, most of them twice.
-fn run(test: &str) -> Result<()> {
+/// Each fault strikes the owner or the standby. The series begins with the kinds in `first`, so with few rounds the
+/// two tests together have each kind once. With all rounds, they have most combinations twice.
+fn run(test: &str, first: &[Fault]) -> Result<()> {
     let (phases, mut dice) = (
         Phases::of("three machines run PostgreSQL"),
         Faults::from_environment(),
@@ -178,17 +179,17 @@ fn run(test: &str) -> Result<()> {
     };
     site.run(|site| {
         site.operator.run("volume replicate shop_db --yes")?;
-        let all: Vec<(Fault, bool)> = FAULTS
+        let all = FAULTS
             .iter()
-            .flat_map(|&fault| [(fault, true), (fault, false)])
-            .collect();
-        let rounds = usize::try_from(faults::rounds(25).min(25))?;
-        for (number, (fault, is_owner)) in dice
-            .shuffled(all)
-            .into_iter()
-            .cycle()
-            .take(rounds)
-            .enumerate()
+            .flat_map(|&fault| [(fault, true), (fault, false)]);
+        let mut all = dice.shuffled(all.collect());
+        let mut series = Vec::new();
+        for kind in dice.shuffled(first.to_vec()) {
+            let position = all.iter().position(|(fault, _)| *fault == kind);
+            series.extend(position.map(|position| all.remove(position)));
+        }
+        let series = series.into_iter().chain(all).cycle();
+        for (number, (fault, is_owner)) in series.take(faults::rounds(first.len(), 25)).enumerate()
         {
             let (owner, standby) = site.heals()?;
             let nodes = if is_owner {
@@ -209,12 +210,12 @@ fn run(test: &str) -> Result<()> {
 
 #[test]
 #[ignore = "takes half an hour: make soak"]
-fn no_commit_is_lost_in_25_faults() -> Result<()> {
-    run("no_commit_is_lost_in_25_faults")
+fn no_commit_is_lost_in_seeded_faults() -> Result<()> {
+    run("no_commit_is_lost_in_seeded_faults", &FAULTS[..7])
 }
 
 #[test]
 #[ignore = "takes half an hour: make soak"]
-fn no_commit_is_lost_in_25_more_faults() -> Result<()> {
-    run("no_commit_is_lost_in_25_more_faults")
+fn no_commit_is_lost_in_more_seeded_faults() -> Result<()> {
+    run("no_commit_is_lost_in_more_seeded_faults", &FAULTS[7..])
 }

@@ -3,6 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result, ensure};
+use harness::faults::rounds;
 use harness::{process, speed, wait};
 use serde_json::json;
 
@@ -74,13 +75,13 @@ fn the_cost_of_replication_and_the_time_of_a_failover() -> Result<()> {
         for port in [5432, 5433] {
             wait::until("the tables are filled", WITHIN, || pgbench(site, &owner, port, "-i -q -s 2"))?;
         }
-        for _ in 0..5 {
+        for _ in 0..rounds(1, 5) {
             let (replicated, plain) = (transactions(site, &owner, 5432)?, transactions(site, &owner, 5433)?);
             eprintln!("pgbench: {replicated:.0} against {plain:.0} transactions a second, ratio {:.2}", replicated / plain);
         }
         site.operator.run("stack rm plain --yes")?;
 
-        for round in 0..5 {
+        for round in 0..rounds(2, 5) {
             let (mut owner, _) = site.heals()?;
             // The loss of the Swarm's leader delays every failover, so all rounds but the first measure that.
             let nodes = site.guest(&owner).sh("docker node ls --format '{{.Hostname}} {{.ManagerStatus}}'")?;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use anyhow::Result;
-use harness::faults::Faults;
+use harness::faults::{Faults, rounds};
 use harness::lab::{self, Lab};
 use harness::needs;
 use harness::phases::Phases;
@@ -11,7 +11,6 @@ use harness::phases::Phases;
 use crate::docker::stacks::deploy_faults::start_cluster;
 use crate::docker::stacks::result_faults::{Kind, Operator, STACKS};
 
-const ROUNDS: usize = 10;
 const BAD: [Kind; 5] = [
     Kind::LateJobFailure,
     Kind::Crashes,
@@ -22,14 +21,14 @@ const BAD: [Kind; 5] = [
 
 #[test]
 #[ignore = "takes a quarter of an hour: make soak"]
-fn the_results_of_forty_deploys_match_reality() -> Result<()> {
+fn the_results_of_many_deploys_match_reality() -> Result<()> {
     if !needs::met(
-        "the_results_of_forty_deploys_match_reality",
+        "the_results_of_many_deploys_match_reality",
         lab::ENGINE_NEEDS,
     ) {
         return Ok(());
     }
-    let phases = Phases::of("the results of 40 deploys match reality");
+    let phases = Phases::of("the results of many deploys match reality");
     let cluster = start_cluster(&Arc::new(Lab::new()?))?;
     let operator = Operator::log_in(&cluster)?;
     phases.phase("how long after the last task is healthy a good deploy is reported");
@@ -37,7 +36,11 @@ fn the_results_of_forty_deploys_match_reality() -> Result<()> {
         eprintln!("    {:?}", operator.reporting_delay(version)?);
     }
     let mut faults = Faults::from_environment();
-    let bad = BAD.into_iter().cycle().take(ROUNDS * STACKS.len() / 2);
+    // Three rounds have each kind of bad deploy.
+    let bad = BAD
+        .into_iter()
+        .cycle()
+        .take(rounds(3, 10) * STACKS.len() / 2);
     let kinds = faults.shuffled(bad.flat_map(|bad| [bad, Kind::Good]).collect());
     for (round, kinds) in kinds.chunks(STACKS.len()).enumerate() {
         phases.phase(&format!("round {round}"));

@@ -1,8 +1,14 @@
-//! Copies of outside images on three servers, one of which has another architecture.
+//! Copies of outside images: without their registry, and on servers with different architectures.
 
 use anyhow::Result;
 
-use crate::docker::up::commands::image_sources;
+use crate::docker::up::commands::{image_sources, outside_images};
+
+#[test]
+#[ignore = "make release-check"]
+fn stacks_outlive_the_registry_of_their_images() -> Result<()> {
+    outside_images::check("stacks_outlive_the_registry_of_their_images")
+}
 
 #[test]
 #[ignore = "make soak"]

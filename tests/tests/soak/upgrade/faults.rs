@@ -16,10 +16,6 @@ use harness::{Cluster, binary, ledger, wait};
 
 use crate::docker::upgrade::{Cloud, WRITERS, versions};
 
-/// `make soak` sets `SWARMER_ROUNDS`, and this is the most.
-const ROLLS: u64 = 20;
-/// Engines take minutes for each.
-const ROLLS_WITH_ENGINES: u64 = 4;
 /// A machine that was killed starts again.
 const REBOOT: Duration = Duration::from_secs(2);
 /// Longer than most steps of a roll of three machines.
@@ -52,11 +48,11 @@ fn kill(cluster: &Cluster, which: Killed, faults: &mut Faults) -> Result<()> {
 }
 
 /// Up to today's program and back to the old one, again and again.
-fn roll_and_kill(phases: &Phases, cloud: &Cloud<'_>, old: &Path, most: u64) -> Result<()> {
+fn roll_and_kill(phases: &Phases, cloud: &Cloud<'_>, old: &Path, count: usize) -> Result<()> {
     let cluster = cloud.cluster;
     let faults = Mutex::new(Faults::from_environment());
     let ledger = ledger::while_writing(cluster, 3 * WRITERS, |_| {
-        for round in 1..=rounds(ROLLS).min(ROLLS).min(most) {
+        for round in 1..=count {
             let is_back = round % 2 == 0;
             let program = is_back.then_some(old);
             cloud.old_engine.store(is_back, Ordering::Relaxed);
@@ -135,7 +131,7 @@ fn rolls_go_on_whoever_is_killed() -> Result<()> {
     cluster.run_with(Some(&old));
     cluster.start_all()?;
     cluster.wait_serving()?;
-    roll_and_kill(&phases, &Cloud::of(&cluster, None)?, &old, ROLLS)
+    roll_and_kill(&phases, &Cloud::of(&cluster, None)?, &old, rounds(3, 20))
 }
 
 #[test]
@@ -148,11 +144,11 @@ fn rolls_of_a_swarm_go_on_whoever_is_killed() -> Result<()> {
     let phases = Phases::of("rolls of a Swarm with real engines go on whoever is killed");
     let old = binary::old_release()?;
     let lab = Arc::new(Lab::new()?);
-    let cluster = crate::docker::upgrade::old_swarm(&lab, Some(&old))?;
+    let cluster = super::swarm::old_swarm(&lab, Some(&old))?;
     roll_and_kill(
         &phases,
         &Cloud::of(&cluster, Some(&lab))?,
         &old,
-        ROLLS_WITH_ENGINES,
+        rounds(2, 4),
     )
 }

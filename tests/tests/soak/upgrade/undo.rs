@@ -12,7 +12,8 @@ use harness::process::{self};
 use harness::{swarm, wait};
 use serde_json::json;
 
-use crate::docker::upgrade::{Cloud, SETTLES_WITHIN, old_swarm};
+use super::swarm::old_swarm;
+use crate::docker::upgrade::{Cloud, SETTLES_WITHIN};
 
 #[test]
 #[ignore = "takes many minutes: make soak"]

@@ -1,6 +1,7 @@
-//! The figures of docs/reference/benchmarks.md, with PostgreSQL under 50 writes a second. Only `make soak` runs them.
+//! The figures of docs/reference/benchmarks.md, with PostgreSQL under 50 writes a second.
 
 use anyhow::{Context, Result, ensure};
+use harness::faults::rounds;
 use harness::phases::Phases;
 use harness::process::run;
 use harness::{Cluster, wait};
@@ -64,7 +65,7 @@ fn v2_a_gigabyte_is_moved_copied_and_restored() -> Result<()> {
         ));
     }
     let rows = database.has_all()?;
-    copy_and_check(&cluster, &database, 5)?;
+    copy_and_check(&cluster, &database, rounds(1, 5))?;
     drop(app);
     cluster.power_off("w1")?;
     status_says(&cluster, "is unavailable: node")?;
@@ -83,12 +84,12 @@ fn v3_all_copies_under_load_are_whole() -> Result<()> {
     if !is_possible("v3_all_copies_under_load_are_whole", NEEDS) {
         return Ok(());
     }
-    let _phases = Phases::of("a PostgreSQL is copied 200 times");
+    let _phases = Phases::of("a PostgreSQL is backed up again and again");
     let cluster = start(1, 1)?;
     let database = Postgres::start(&cluster, 1)?;
     swarmer(&cluster, "volume move data w1")?;
     let _app = database.app(cluster.net().command("sh"))?;
-    copy_and_check(&cluster, &database, 200)
+    copy_and_check(&cluster, &database, rounds(20, 200))
 }
 
 #[test]

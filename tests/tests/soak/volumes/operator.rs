@@ -1,6 +1,6 @@
 //! A PostgreSQL database goes through a seeded series of an operator's ordinary actions while rows are written.
 //!
-//! `SWARMER_SEED` repeats a series, and `SWARMER_ACTIONS` sets its length.
+//! `SWARMER_SEED` repeats a series.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -8,7 +8,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
 use harness::Cluster;
-use harness::faults::Faults;
+use harness::faults::{Faults, rounds};
 use harness::phases::Phases;
 use harness::process::{output, printed};
 
@@ -336,7 +336,7 @@ fn v1_a_database_keeps_its_rows_through_an_operator_s_actions() -> Result<()> {
     if !is_possible(name, NEEDS) {
         return Ok(());
     }
-    let count = std::env::var("SWARMER_ACTIONS").map_or(Ok(60), |text| text.parse())?;
+    let count = rounds(ROUND.len(), 60);
     let phases = Phases::of("an operator works on a PostgreSQL database while rows are written");
     let mut random = Faults::from_environment();
     let rounds = std::iter::repeat_with(|| random.shuffled(ROUND.to_vec()));

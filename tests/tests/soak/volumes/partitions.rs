@@ -1,9 +1,9 @@
-//! Machines are cut off and lose power, with a database and a service without data on them. Only `make soak`
-//! runs this.
+//! Machines are cut off and lose power, with a database and a service without data on them.
 
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use harness::faults::rounds;
 use harness::phases::Phases;
 use harness::process::Process;
 use harness::{Cluster, swarm, wait};
@@ -52,7 +52,7 @@ fn s5_a_database_loses_nothing_when_its_worker_is_cut_off() -> Result<()> {
     ) {
         return Ok(());
     }
-    let count = std::env::var("SWARMER_CUTS").map_or(Ok(50), |text| text.parse::<u64>())?;
+    let count = rounds(5, 50) as u64;
     let phases = Phases::of("a worker with PostgreSQL is cut off while an app on it writes");
     let cluster = start(1, 1)?;
     swarm::start_web(&cluster, "--replicas 2", SETTLES_WITHIN)?;
@@ -97,7 +97,7 @@ fn s6_services_run_elsewhere_when_a_machine_loses_power() -> Result<()> {
     let phases = Phases::of("a worker loses power, then the Swarm's leader");
     let cluster = start(3, 1)?;
     swarm::start_web(&cluster, "--replicas 4", SETTLES_WITHIN)?;
-    for round in 0..6 {
+    for round in 0..rounds(2, 6) {
         settle_web(&cluster)?;
         let victim = match round % 2 {
             0 => "w1".to_owned(),

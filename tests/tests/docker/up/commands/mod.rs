@@ -3,7 +3,7 @@
 pub(crate) mod image_sources;
 pub(crate) mod logins;
 mod one_off;
-mod outside_images;
+pub(crate) mod outside_images;
 mod stopping;
 
 use anyhow::{Result, ensure};

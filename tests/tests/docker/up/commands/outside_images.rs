@@ -35,14 +35,13 @@ services:
 volumes: { data: }
 "#;
 
-#[test]
-fn stacks_outlive_the_registry_of_their_images() -> Result<()> {
+pub(crate) fn check(test: &str) -> Result<()> {
     let needs = [
         Need::Program("docker-registry"),
         Need::Program("openssl"),
         Need::Target(S3),
     ];
-    if !is_possible("stacks_outlive_the_registry_of_their_images", &needs) {
+    if !is_possible(test, &needs) {
         return Ok(());
     }
     let phases = Phases::of("three stacks run images of a private registry on the worker");

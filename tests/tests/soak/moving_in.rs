@@ -104,6 +104,7 @@ fn keys_of_consul(server: &Node) -> Result<String> {
 }
 
 #[test]
+#[ignore = "make release-check"]
 fn a_swarm_and_consul_s_keys_move_in() -> Result<()> {
     let needed = [lab::ENGINE_NEEDS, &[Need::Target(CONSUL)]].concat();
     if !needs::met("a_swarm_and_consul_s_keys_move_in", &needed) {

@@ -206,6 +206,7 @@ fn the_logs(operator: &Operator<'_>, image: &str) -> Result<()> {
 }
 
 #[test]
+#[ignore = "make release-check"]
 fn the_examples_run_on_a_cluster() -> Result<()> {
     let more = [Need::Program("curl")];
     let needs = [lab::ENGINE_NEEDS, &more].concat();

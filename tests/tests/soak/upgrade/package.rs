@@ -16,7 +16,7 @@ use harness::place::Place;
 use harness::process;
 use harness::{Cluster, Node, binary, wait};
 
-use super::Cloud;
+use crate::docker::upgrade::Cloud;
 
 const BUILD: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../packer/deb/build.sh");
 /// A host of its own: `/usr` and dpkg's records can change, apt downloads nothing. `systemctl` and
@@ -171,6 +171,7 @@ fn upgrade(cloud: &Cloud<'_>, version: &str) -> Result<(bool, String)> {
 }
 
 #[test]
+#[ignore = "make release-check"]
 fn a_package_is_given_to_one_host_after_the_other() -> Result<()> {
     let name = "a_package_is_given_to_one_host_after_the_other";
     let programs = [Need::Program("dpkg-deb"), Need::Program("apt-get")];
