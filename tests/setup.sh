@@ -1,5 +1,5 @@
 #!/bin/sh
-# setup.sh [packages|programs|lint|demo|demo-docker|image|docker-plugins|terraform|soak|bench|dist]:
+# setup.sh [packages|programs|go|lint|demo|demo-docker|image|docker-plugins|terraform|soak|bench|dist]:
 # installs what the tests need and this machine lacks, and says what it installed. Meant for Debian 12 with Rust;
 # elsewhere, or without root, it names what is missing, and the tests that need it fail.
 #
@@ -80,7 +80,7 @@ from_pip() {
     modules=$2
     shift 2
     "$venv/bin/python" -c "import $modules" >/dev/null 2>&1 ||
-        made "${venv#"$here/"}" sh -c 'python3 -m venv "$0" && "$0/bin/pip" install -q --disable-pip-version-check "$@"' "$venv" "$@"
+        made "${venv#"$here/"}" sh -c 'python3 -m venv "$0" && "$0/bin/pip" install -q --no-compile --disable-pip-version-check "$@"' "$venv" "$@"
 }
 
 # from_npm FOLDER PACKAGE VERSION
@@ -124,9 +124,13 @@ docker_plugins() {
     from_conda compose docker-compose=5.5.1 docker-buildx=0.34.1
 }
 
-# moto simulates AWS, and vcsim simulates a vCenter.
-cloud_simulators() {
+# moto simulates AWS.
+moto() {
     from_pip moto 'boto3, moto.server' 'moto[server]>=5.2.5,<6' boto3
+}
+
+# vcsim simulates a vCenter.
+vcsim() {
     go_install vcsim github.com/vmware/govmomi/vcsim@v0.46.3
 }
 
@@ -194,7 +198,7 @@ entry_app() {
     source=$here/tests/tests/docker/proxy/app.go
     program=$here/target/entry-app/app
     [ "$program" -nt "$source" ] ||
-        made target/entry-app env CGO_ENABLED=0 GOFLAGS=-mod=mod go build -o "$program" "$source"
+        made target/entry-app env CGO_ENABLED=0 go build -mod=mod -o "$program" "$source"
 }
 
 # User-mode Linux needs this library on a CPU with AMX.
@@ -313,7 +317,13 @@ engine_packages() {
     have slirp4netns slirp4netns
 }
 
-if [ "$what" != programs ]; then
+case $what in
+# The Go programs need no package, so they are compiled while the rest is downloaded.
+all | programs) sh "$here/tests/setup.sh" go & ;;
+# Without C and debug information, and with fewer garbage collections, Go compiles faster.
+go | soak) export CGO_ENABLED=0 GOGC=400 GOFLAGS="${GOFLAGS:-} -gcflags=all=-dwarf=false -ldflags=-w" ;;
+esac
+if [ "$what" != programs ] && [ "$what" != go ]; then
     have cc build-essential
     have setpriv util-linux
     have curl curl
@@ -441,15 +451,19 @@ all | programs)
     from_conda nextest cargo-nextest=0.9.132
     image_engine
     [ "$(id -u)" != 0 ] || pinned target/host-packages "$(dpkg-query -W systemd 2>&1)" host_packages
-    entry_app
     pinned target/uml "$(sha256sum <"$here/tests/src/uml/xstate.c")" uml_library
     from_pip py-consul consul py-consul
     from_pip grpc grpc grpcio
-    cloud_simulators
+    moto
     docker_plugins
     from_npm playwright playwright-core 1.57.0
     from_npm socket.io socket.io 4.8.1
     from_npm npm-consul consul 2.0.1
+    wait
+    ;;
+go)
+    entry_app
+    vcsim
     # Debian 12's own Go is too old for these, so one is used where it is there.
     # The OCI Distribution Specification's own tests.
     go_install conformance github.com/opencontainers/distribution-spec/conformance@v0.0.0-20260831232431-97274622c111
@@ -459,8 +473,6 @@ all | programs)
     pinned target/porcupine "$(sha256sum <"$here/tests/tests/cluster/histories/check.go")" history_checker
     # An ACME CA.
     from_go pebble/pebble github.com/letsencrypt/pebble/v2/cmd/pebble@v2.10.3 build
-    # Consul's own command line, as a client.
-    from_go consul/consul github.com/hashicorp/consul@v1.12.9 build
     ;;
 lint)
     linters
@@ -469,11 +481,14 @@ docker-plugins)
     docker_plugins
     ;;
 terraform)
-    cloud_simulators
+    moto
+    vcsim
     # The oldest version that the module accepts.
     from_conda aws-provider terraform-provider-aws=4.9.0
     ;;
 soak)
+    # Consul's own command line, as a client.
+    from_go consul/consul github.com/hashicorp/consul@v1.12.9 build
     # Consul's clients that take long to build, or are large; its Go client is as old as its command line above.
     from_go consul-api/api.test github.com/hashicorp/consul/api@v1.13.1 test -c
     from_go consul-template/consul-template github.com/hashicorp/consul-template@v0.41.1 build
