@@ -10,9 +10,10 @@ TARGET := $(or $(CARGO_TARGET_DIR),target)
 SWARMER := $(TARGET)/release/swarmer
 # The integration tests run this binary.
 DEBUG := $(TARGET)/debug/swarmer
-SKIPPED := $(TARGET)/skipped.txt
+SKIPPED := $(or $(SWARMER_SKIPPED),$(TARGET)/skipped.txt)
 IMAGES := $(TARGET)/image
-ROUNDS ?= 1000
+# Each integration test leaves its log, duration and CPU time here.
+RESULTS := $(TARGET)/results/integration
 # This directory caches the Terraform providers, the simulators and the policy linter.
 export SWARMER_TERRAFORM ?= $(abspath $(TARGET))/terraform
 
@@ -23,16 +24,22 @@ TEST_BUILD = CARGO_PROFILE_DEV_DEBUG=false CARGO_INCREMENTAL=$(or $(CARGO_INCREM
 	$(if $(CLIPPY),CLIPPY_ARGS=-Dwarnings RUSTC_WORKSPACE_WRAPPER=clippy-driver)
 WORKSPACE := --locked --workspace
 NEXTEST := target/nextest/bin/cargo-nextest nextest run $(WORKSPACE) --test integration
-# The long tests and the speed limits use the release binary.
+# .config/nextest.toml explains the number of threads.
+THREADS = NEXTEST_TEST_THREADS=$$((10 * $$(nproc)))
+# The speed limits and the pictures use the release binary.
 RELEASE_TESTS = $(TEST_BUILD) SWARMER_BIN=$(abspath $(SWARMER)) tests/with-disk.sh
 # These unit tests run dig and Python, so `make test` leaves them to `make test-all`.
 NEED_PROGRAMS := dig_understands_the_answers v3_a_write_through_a_memory_map_is_a_change
+# These check more if they have root, or find Compose, curl or dig.
+USE_PROGRAMS := a_full_disk_ends_the_process projects_are_loaded_as_docker_compose what_a_demo_prints_works
+# The unit tests wait for timers half of the time.
+UNIT_TESTS = cargo test $(WORKSPACE) --no-fail-fast -- --quiet --test-threads $$((2 * $$(nproc)))
 # `tests/setup.sh lint` installs pinned versions of the linters in these directories.
 LINT_PATH := PATH="$(CURDIR)/target/lint-conda/bin:$(CURDIR)/target/lint-python/bin:$(CURDIR)/agent/ui/node_modules/.bin:$$PATH"
 
 .NOTPARALLEL:
-.PHONY: help demo build ui pictures fix test test-all compile unit integration report soak bench bench-limits
-.PHONY: check format licenses advisories lint check-ui terraform test-terraform
+.PHONY: help demo build ui pictures fix test test-all compile unit integration report release-check soak bench bench-limits
+.PHONY: check format licenses advisories lint check-ui check-macos terraform test-terraform
 .PHONY: setup setup-lint setup-soak setup-image deb dist box image iso packer test-image
 
 help:
@@ -48,9 +55,11 @@ help:
 	@echo 'make lint            Lint Python, shell, TypeScript and the GitHub workflows'
 	@echo 'make check-ui        Type-check the web UI, and check that agent/ui/dist is up to date'
 	@echo 'make integration     Run the other integration tests (ONLY=kv_faults selects tests by name)'
-	@echo 'make soak            Run the long integration tests on the release binary, with ROUNDS=$(ROUNDS) rounds of faults'
-	@echo '                     (ONLY=kv_faults selects tests by name, PART=keys one of `tests/soak.sh --list`)'
-	@echo '                     PART=arm64 tests the ARM64 program, and PART=macos type-checks the one for macOS'
+	@echo 'make release-check   Run each long test once with few rounds, on the release binary; resumes after an interruption'
+	@echo '                     (STAGE=2 checks ARM64, macOS, Terraform and the machine images, and STAGE=all runs both)'
+	@echo 'make soak            Run the long tests one at a time, with all their rounds'
+	@echo '                     (for both, PART=keys selects a row of the final table, and ONLY=kv_faults tests by name)'
+	@echo 'make check-macos     Type-check the program for macOS'
 	@echo 'make test-image      Build the disk image and the ISO, then boot and test them'
 	@echo 'make test-terraform  Create, inspect, replace and destroy clusters on AWS and vSphere simulators'
 	@echo 'make bench           Run benchmarks against etcd, Consul, dnsmasq, Knot, HAProxy, nginx and Traefik'
@@ -81,16 +90,19 @@ pictures: setup build
 	cp $(addprefix $(TARGET)/pictures/,stack-*.png deploy-*.png) docs/pictures/
 
 test:
-	$(TEST_BUILD) cargo test $(WORKSPACE) --no-fail-fast -- --quiet $(addprefix --skip ,$(NEED_PROGRAMS))
+	$(TEST_BUILD) $(UNIT_TESTS) $(addprefix --skip ,$(NEED_PROGRAMS))
 
-# Each step is a separate make, so that its duration can be reported. Only a failed compilation ends the run early.
+# Each step is a separate make, so that its duration can be reported. A failed compilation ends the run, and after any
+# other failure the integration tests do not start.
 test-all:
 	@[ "$$(id -u)" = 0 ] || { echo 'make test-all needs root. Without root, run make test.'; exit 1; }
 	@mkdir -p $(TARGET) && rm -f $(SKIPPED)
 	@summary=; code=0; for step in compile format licenses advisories lint check-ui terraform unit integration report; do \
-		start=$$(date +%s); result=ok; $(MAKE) --no-print-directory CLIPPY=1 $$step || { result=FAILED; code=1; }; \
-		summary="$$summary$$(printf '%6d s  %-6s  %s' $$(($$(date +%s) - start)) $$result $$step)\n"; \
-		[ $$step$$result != compileFAILED ] || break; \
+		start=$$(date +%s); result=ok; \
+		if [ $$step$$code = integration1 ]; then result='not run'; \
+		else $(MAKE) --no-print-directory CLIPPY=1 $$step || { result=FAILED; code=1; }; fi; \
+		summary="$$summary$$(printf '%6d s  %-7s  %s' $$(($$(date +%s) - start)) "$$result" $$step)\n"; \
+		[ "$$step$$result" != compileFAILED ] || break; \
 	done; printf "\n$$summary"; exit $$code
 
 # The packages and programs that only the tests and the linters need are installed during the compilation.
@@ -99,16 +111,17 @@ compile:
 	@{ tests/setup.sh all; tests/setup.sh lint; } & \
 		$(TEST_BUILD) cargo test $(WORKSPACE) --no-run --lib --bins --benches --test '*'; code=$$?; wait; exit $$code
 
-# The tests of `make test`, with none left out. Some of them check more if they have root, or find Compose, curl or dig.
-# EXCLUDE_CRATES lists crates to skip. CI sets it to avoid running their tests twice.
+# The tests of `make test`, with none left out. With AFTER_TEST=1, only those that `make test` could not fully check.
 unit:
 	$(TEST_BUILD) SWARMER_SKIPPED=$(abspath $(SKIPPED)) tests/with-disk.sh \
-		cargo test $(WORKSPACE) $(addprefix --exclude ,$(EXCLUDE_CRATES)) --no-fail-fast -- --quiet
+		$(UNIT_TESTS) $(if $(AFTER_TEST),$(NEED_PROGRAMS) $(USE_PROGRAMS))
+	python3 -m unittest discover --start-directory tools/runner
 
-# .config/nextest.toml explains the number of threads.
 integration: setup
 	$(TEST_BUILD) cargo build $(WORKSPACE) --bin swarmer --test integration
-	$(TEST_BUILD) SWARMER_BIN=$(abspath $(DEBUG)) tests/with-disk.sh $(NEXTEST) --test-threads $$((13 * $$(nproc))) $(ONLY)
+	@rm -rf $(RESULTS)
+	$(TEST_BUILD) $(THREADS) SWARMER_BIN=$(abspath $(DEBUG)) tests/with-disk.sh $(NEXTEST) $(ONLY); \
+		code=$$?; tools/runner/slowest.py $(RESULTS); exit $$code
 
 report:
 	@[ -s $(SKIPPED) ] || exit 0; echo 'These checks were skipped:'; sed 's/^/  /' $(SKIPPED); \
@@ -177,14 +190,12 @@ bench: build
 		cargo run --release --locked -p swarmer-benchmarks -- $(BENCH)
 
 bench-limits: setup-soak build
-	SWARMER_SPEED_LIMITS=1 $(RELEASE_TESTS) $(NEXTEST) --profile speed-limits --run-ignored all $(ONLY)
+	SWARMER_SPEED_LIMITS=1 SWARMER_ROUNDS=1000 $(RELEASE_TESTS) $(NEXTEST) --profile speed-limits --run-ignored all $(ONLY)
 
-# With ONLY, the tests run once, with the default Docker Engine and the default old release.
-soak: setup-soak build
-	$(if $(filter two_versions% upgrade%,$(ONLY)),tests/fixtures/v0.2.0/build.sh)
-	$(if $(findstring arm64,$(ONLY)),$(MAKE) dist)
-	SWARMER_ROUNDS=$(ROUNDS) $(RELEASE_TESTS) $(if $(ONLY),,tests/soak.sh '$(PART)') \
-		$(NEXTEST) --profile soak --run-ignored all $(ONLY)
+# The script builds the programs that its remaining tests need.
+release-check soak: setup
+	@$(TEST_BUILD) $(if $(filter release-check,$@),$(THREADS)) exec tools/runner/soak.py $@ \
+		--part '$(PART)' --only '$(ONLY)' $(addprefix --stage=,$(STAGE)) $(addprefix --rounds=,$(ROUNDS))
 
 deb: build
 	@packer/deb/build.sh $(SWARMER) $(IMAGES)
@@ -192,6 +203,10 @@ deb: build
 dist:
 	@tests/setup.sh dist
 	@tools/dist/build.sh
+
+check-macos:
+	@tests/setup.sh dist
+	tools/dist/macos.sh check
 
 box: setup-image build
 	@SWARMER=$(SWARMER) OUTPUT=$(IMAGES) packer/build.sh box

@@ -15,6 +15,29 @@ jobs:
   test:
     uses: ./.github/workflows/test.yml
 
+  release-check:
+    needs: test
+    runs-on: ubuntu-24.04
+    timeout-minutes: 360
+    strategy:
+      fail-fast: false
+      matrix:
+        stage: [1, 2]
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          # The upgrade tests build earlier releases from the history.
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: ./.github/actions/debian
+        with:
+          command: make release-check STAGE=${{ matrix.stage }}
+      - uses: actions/upload-artifact@v4
+        if: always()
+        with:
+          name: results-${{ matrix.stage }}
+          path: target/results/
+
   linux:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
@@ -31,7 +54,7 @@ jobs:
           .ci/release "$GITHUB_REF_NAME"
       - uses: actions/upload-artifact@v4
         with:
-          name: linux
+          name: dist-linux
           path: target/dist/
           if-no-files-found: error
 
@@ -49,13 +72,13 @@ jobs:
         run: tools/dist/macos.sh build
       - uses: actions/upload-artifact@v4
         with:
-          name: macos
+          name: dist-macos
           path: target/dist/
           if-no-files-found: error
 
   # This job is separate so that the build scripts of dependencies never run with write permission.
   publish:
-    needs: [test, linux, macos]
+    needs: [test, release-check, linux, macos]
     runs-on: ubuntu-24.04
     timeout-minutes: 10
     permissions:
@@ -63,6 +86,7 @@ jobs:
     steps:
       - uses: actions/download-artifact@v4
         with:
+          pattern: dist-*
           merge-multiple: true
       - name: Create a draft release
         env:

@@ -19,7 +19,7 @@ jobs:
         with:
           persist-credentials: false
       - id: list
-        run: echo "names=$(tests/soak.sh --list | jq -Rc 'split(" ")')" >>"$GITHUB_OUTPUT"
+        run: echo "names=$(tools/runner/soak.py soak --list | sed 's/$/ arm64 macos/' | jq -Rc 'split(" ")')" >>"$GITHUB_OUTPUT"
 
   soak:
     needs: parts

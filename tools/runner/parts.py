@@ -1,0 +1,109 @@
+"""Decides what `make release-check` and `make soak` run. Tests are selected by regular expressions on their names."""
+
+import re
+from collections.abc import Iterable
+from dataclasses import dataclass
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[2]
+*OLDER_RELEASES, PREVIOUS_RELEASE = sorted(
+    (path.name.removeprefix("v") for path in (ROOT / "tests/fixtures").glob("v*.*.*")),
+    key=lambda version: [int(number) for number in version.split(".")],
+)
+
+
+@dataclass(frozen=True)
+class Variant:
+    """The programs that tests get. The tests of one variant can run at the same time."""
+
+    old_release: str = PREVIOUS_RELEASE
+    # The default is the engine of the machine image.
+    engine: str = ""
+    # Whether the program under test is the one that `make dist` builds.
+    dist: bool = False
+
+    def __str__(self) -> str:
+        return f"from-{self.old_release}" + f"-engine-{self.engine}" * bool(self.engine) + "-dist" * self.dist
+
+
+@dataclass(frozen=True)
+class Part:
+    """A row of the final table, and a job of the weekly workflow. If a job takes nearly an hour, divide its part."""
+
+    name: str
+    tests: str = ""
+    # The further tests of `make soak`. Most are tests of CI, which it repeats with the release binary.
+    weekly: str = ""
+    variant: Variant = Variant()
+    stage: int = 1
+    # A part with a command has no tests.
+    command: str = ""
+
+
+ON_EACH_ENGINE = "^docker::(proxy::from_outside|proxy::labels|silent_nodes|volumes)::"
+# Restricted tokens and recovery epochs must also be safe beside the newest release that lacks them.
+ONLY_WITH = {"0.2.0": "|::t10_an_old_release|::a_cluster_of_two_versions"}
+
+# Among the parts of one variant, a test belongs to the first that matches it.
+PARTS = [
+    Part("keys", "^cluster::kv_faults::|^soak::histories::", weekly="^cluster::histories::"),
+    Part("images", "^soak::images::|^cluster::images::faults::i1_no"),
+    Part("partitions", "^soak::volumes::partitions::"),
+    Part("volumes", "^soak::volumes::", weekly="^docker::volumes::"),
+    Part("applications", "^soak::up::(django|virtual_ips)::"),
+    Part("half-year", weekly="^soak::up::half_year::"),
+    Part("deploys", "^soak::(stacks|up)::|::deploy_faults::"),
+    Part("recovery", "^soak::recovery::", weekly="^docker::recovery::"),
+    Part("replacement", "^soak::(replacement|swarm_recovery)::", weekly="^docker::(replacement|swarm_recovery)::"),
+    Part("upgrades", "^(soak|docker)::upgrade::|::two_versions::"),
+    Part("hosts", "^soak::(hosts|demo_docker|node_checks|proxy)::"),
+    Part("replication", "^soak::replication::"),
+    Part("others", "^soak::(?!arm64::)", weekly="::(alerts|conformance|retries|prometheus)::"),
+    *(
+        Part(f"upgrades-{release}", "^soak::upgrade::swarm::" + ONLY_WITH.get(release, ""), variant=Variant(release))
+        for release in OLDER_RELEASES
+    ),
+    Part("engine-host", weekly=ON_EACH_ENGINE, variant=Variant(engine="host")),
+    # Docker 28 has the containerd image store, which pushes, builds and lists images differently.
+    Part(
+        "engine-28",
+        "^docker::(stacks|volumes::moves)::|^soak::images::engines::",
+        weekly=f"{ON_EACH_ENGINE}|^docker::(up|registrator|swarm)::|::stacks_outlive_the_registry",
+        variant=Variant(engine="28"),
+    ),
+    Part("arm64", "^soak::arm64::", variant=Variant(dist=True), stage=2),
+    Part("macos", command="make check-macos", stage=2),
+    Part("terraform", command="make test-terraform", stage=2),
+    Part("machine-images", command="make test-image", stage=2),
+]
+
+# The tests that start the variant's old release, and those that always start the same one.
+NEED_OLD_RELEASE = "::upgrade::(faults::|a_cluster_of_an_old|swarm::)|^soak::two_versions::a_"
+NEED_RELEASE = {"0.2.0": "_version_0_2_0_", "0.3.0": "^soak::hosts::upgrade::"}
+
+
+def matches(pattern: str, test: str) -> bool:
+    return bool(pattern and re.search(pattern, test))
+
+
+def assign(parts: Iterable[Part], tests: list[str], is_weekly: bool) -> dict[Part, list[str]]:
+    """Gives each part its tests. The only test of a part with a command has the part's name."""
+    taken: set[tuple[Variant, str]] = set()
+    assigned = {}
+    for part in parts:
+        free = (test for test in tests if (part.variant, test) not in taken)
+        own = [test for test in free if matches(part.tests, test) or matches(part.weekly, test)]
+        taken.update((part.variant, test) for test in own)
+        own = [test for test in own if is_weekly or matches(part.tests, test)]
+        assigned[part] = [part.name] if part.command else own
+    return assigned
+
+
+def builds(variant: Variant, test: str) -> list[str]:
+    """The commands that build what a test needs, apart from the release binary."""
+    releases = {release for release, pattern in NEED_RELEASE.items() if matches(pattern, test)}
+    if matches(NEED_OLD_RELEASE, test) or variant.old_release != PREVIOUS_RELEASE:
+        releases.add(variant.old_release)
+    # The program of 0.1.0 is among its fixtures.
+    scripts = [f"tests/fixtures/v{release}/build.sh" for release in sorted(releases - {"0.1.0"})]
+    return scripts + ["make dist"] * variant.dist

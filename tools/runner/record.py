@@ -1,0 +1,93 @@
+#!/usr/bin/env python3
+"""record.py MINUTES PROGRAM --exact TEST ...: runs one test for nextest, and records its result.
+
+The result and the test's log go into the directory that SWARMER_RESULTS names. A test that exceeds the time limit has
+failed. A test that is interrupted gets no result, which is why this script keeps the time limit instead of nextest.
+"""
+
+import os
+import select
+import signal
+import subprocess
+import sys
+import time
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+
+import results
+from cpu import CpuTime
+from results import Outcome, Result
+
+INTERRUPTIONS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
+SAMPLE_SECONDS = 3
+# This prefix ends a command when its parent dies.
+WITH_PARENT = ("setpriv", "--pdeathsig", "TERM", "--")
+
+
+def raise_on_interruptions() -> None:
+    for number in INTERRUPTIONS:
+        # nohup ignores SIGHUP on purpose.
+        if signal.getsignal(number) != signal.SIG_IGN:
+            signal.signal(number, signal.default_int_handler)
+
+
+def wait(process: subprocess.Popen[bytes], deadline: float, cpu: CpuTime) -> bool:
+    """Returns whether the process has ended in time. The last sample is taken before the process is reaped."""
+    with os.fdopen(os.pidfd_open(process.pid)) as ended:
+        while (left := deadline - time.monotonic()) > 0:
+            has_ended = select.select([ended], [], [], min(left, SAMPLE_SECONDS))[0]
+            cpu.sample()
+            if has_ended:
+                return True
+    return False
+
+
+def run(directory: Path, test: str, command: Sequence[str], minutes: float, environment: Mapping[str, str]) -> Outcome:
+    directory.mkdir(parents=True, exist_ok=True)
+    # Whatever skips a check appends the reason to this file.
+    skips = results.path_of(directory, test, ".skipped").absolute()
+    skips.unlink(missing_ok=True)
+    start = time.monotonic()
+    with results.path_of(directory, test, ".log").open("wb") as log:
+        process = subprocess.Popen(
+            [*WITH_PARENT, *command],
+            env={**environment, "SWARMER_SKIPPED": str(skips)},
+            stdin=subprocess.DEVNULL,
+            stdout=log,
+            stderr=log,
+            # Linux shares the CPU equally between sessions (autogroups). Without that, a busy test would starve
+            # another test's restic, which runs with `nice`.
+            start_new_session=True,
+        )
+        cpu = CpuTime(process.pid)
+        try:
+            is_in_time = wait(process, start + 60 * minutes, cpu)
+        finally:
+            os.killpg(process.pid, signal.SIGTERM)
+        code = process.wait()
+        if not is_in_time:
+            log.write(f"\n{test} was stopped, because it took more than {minutes:g} minutes.\n".encode())
+        elif -code in INTERRUPTIONS:
+            raise KeyboardInterrupt
+    outcome = Outcome.PASSED if is_in_time and code == 0 else Outcome.FAILED
+    if outcome == Outcome.PASSED and skips.exists():
+        outcome = Outcome.SKIPPED
+    results.save(directory, test, Result(outcome, time.monotonic() - start, cpu.by_kind()))
+    return outcome
+
+
+def main() -> int:
+    minutes, *command = sys.argv[1:]
+    test = command[command.index("--exact") + 1]
+    directory = Path(os.environ.get("SWARMER_RESULTS") or Path(command[0]).parents[2] / "results/integration")
+    raise_on_interruptions()
+    try:
+        code = int(run(directory, test, command, float(minutes), os.environ) != Outcome.PASSED)
+    except KeyboardInterrupt:
+        code = 130
+    sys.stderr.buffer.write(results.path_of(directory, test, ".log").read_bytes())
+    return code
+
+
+if __name__ == "__main__":
+    sys.exit(main())
