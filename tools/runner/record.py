@@ -20,6 +20,8 @@ from results import Outcome, Result
 
 INTERRUPTIONS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 SAMPLE_SECONDS = 3
+# The time from SIGTERM to SIGKILL, in which a command can clean up.
+GRACE_SECONDS = 30
 # This prefix ends a command when its parent dies.
 WITH_PARENT = ("setpriv", "--pdeathsig", "TERM", "--")
 
@@ -64,6 +66,8 @@ def run(directory: Path, test: str, command: Sequence[str], minutes: float, envi
             is_in_time = wait(process, start + 60 * minutes, cpu)
         finally:
             os.killpg(process.pid, signal.SIGTERM)
+            wait(process, time.monotonic() + GRACE_SECONDS, cpu)
+            os.killpg(process.pid, signal.SIGKILL)
         code = process.wait()
         if not is_in_time:
             log.write(f"\n{test} was stopped, because it took more than {minutes:g} minutes.\n".encode())

@@ -10,6 +10,7 @@ import tempfile
 import time
 import unittest
 from pathlib import Path
+from unittest import mock
 
 import parts
 import record
@@ -119,8 +120,9 @@ class Runs(unittest.TestCase):
         self.ends(self.start("--part=keys"), 1, "No test matches the part keys")
         self.ends(self.start("--only=frist"), 1, "No test matches frist")
 
+    @mock.patch("record.GRACE_SECONDS", 0.1)
     def test_a_test_that_hangs_or_is_killed_has_failed(self):
-        for script in ["sleep 60", "kill -9 $$"]:
+        for script in ["sleep 60", "kill -9 $$", "kill -STOP $$", "trap '' TERM; sleep 600"]:
             self.assertEqual(record.run(self.root, "a", ["sh", "-c", script], 0.005, os.environ), Outcome.FAILED)
 
     def test_the_cpu_time_includes_children(self):
