@@ -57,6 +57,7 @@ fn one_label_leads_from_a_name_to_a_service() -> Result<()> {
     phases.phase("the only task is replaced, twice: no GET fails, and no POST arrives twice");
     let found = web.load(50, HOST, &["s1", "s2"], || {
         for version in ["2", "3"] {
+            wait_for_queued_requests(&web)?;
             web.docker(&format!(
                 "service update -d --env-add VERSION={version} shop"
             ))?;
@@ -76,6 +77,28 @@ fn one_label_leads_from_a_name_to_a_service() -> Result<()> {
     ensure!((count("Twice"), count("Lost")) == (0, 0), "{found:#}");
     phases.phase("an application on its overlay address is reached; one on 127.0.0.1 is diagnosed");
     check_services_that_listen_on_one_address(&web)
+}
+
+/// The proxies queue requests while no task runs, and then send them all at once. A task that is stopped during that
+/// burst resets many connections that it has not accepted yet, and their POSTs must not be repeated.
+fn wait_for_queued_requests(web: &Web) -> Result<()> {
+    let before = web.received_posts()?.len();
+    web.wait(
+        "new POSTs arrive, and at most one earlier POST is missing",
+        || {
+            let posts = web.received_posts()?;
+            let numbers = posts
+                .iter()
+                .filter_map(|id| id.rsplit('-').next()?.parse::<usize>().ok());
+            // Every second request is a POST.
+            let (sent, received) = (numbers.max().unwrap_or(0).div_ceil(2), posts.len());
+            ensure!(
+                received > before + 10 && received + 1 >= sent,
+                "{received} of {sent} have arrived"
+            );
+            Ok(())
+        },
+    )
 }
 
 fn create_services_that_listen_on_one_address(web: &Web) -> Result<()> {

@@ -175,13 +175,7 @@ impl Web {
         let output = process.child().stdout.take().context("no output")?;
         std::io::Read::read_to_string(&mut std::io::BufReader::new(output), &mut printed)?;
         let mut found: Value = serde_json::from_str(&printed).with_context(|| printed.clone())?;
-        let mut got = Vec::new();
-        for node in self.cluster.nodes() {
-            for file in std::fs::read_dir(counts(node)?)? {
-                let text = std::fs::read_to_string(file?.path())?;
-                got.extend(text.lines().map(str::to_owned));
-            }
-        }
+        let mut got = self.received_posts()?;
         let all = got.len();
         got.sort_unstable();
         got.dedup();
@@ -196,6 +190,18 @@ impl Web {
             found.remove("Posts");
         }
         Ok(found)
+    }
+
+    /// The IDs of the POSTs that the app has received. An ID ends with the request's number.
+    fn received_posts(&self) -> Result<Vec<String>> {
+        let mut got = Vec::new();
+        for node in self.cluster.nodes() {
+            for file in std::fs::read_dir(counts(node)?)? {
+                let text = std::fs::read_to_string(file?.path())?;
+                got.extend(text.lines().map(str::to_owned));
+            }
+        }
+        Ok(got)
     }
 }
 
