@@ -1,5 +1,5 @@
 #!/bin/sh
-# setup.sh [packages|programs|go|lint|demo|demo-docker|image|docker-plugins|terraform|soak|bench|dist]:
+# setup.sh [packages|programs|go|lint|demo|demo-docker|image|docker-plugins|terraform|soak|consul|bench|dist]:
 # installs what the tests need and this machine lacks, and says what it installed. Meant for Debian 12 with Rust;
 # elsewhere, or without root, it names what is missing, and the tests that need it fail.
 #
@@ -321,7 +321,7 @@ case $what in
 # The Go programs need no package, so they are compiled while the rest is downloaded.
 all | programs) sh "$here/tests/setup.sh" go & ;;
 # Without C and debug information, and with fewer garbage collections, Go compiles faster.
-go | soak) export CGO_ENABLED=0 GOGC=400 GOFLAGS="${GOFLAGS:-} -gcflags=all=-dwarf=false -ldflags=-w" ;;
+go | consul) export CGO_ENABLED=0 GOGC=400 GOFLAGS="${GOFLAGS:-} -gcflags=all=-dwarf=false -ldflags=-w" ;;
 esac
 if [ "$what" != programs ] && [ "$what" != go ]; then
     have cc build-essential
@@ -487,6 +487,10 @@ terraform)
     from_conda aws-provider terraform-provider-aws=4.9.0
     ;;
 soak)
+    newest_engine
+    traefik
+    ;;
+consul)
     # Consul's own command line, as a client.
     from_go consul/consul github.com/hashicorp/consul@v1.12.9 build
     # Consul's clients that take long to build, or are large; its Go client is as old as its command line above.
@@ -496,8 +500,6 @@ soak)
     # Debian's is built without Consul.
     from_go prometheus/prometheus github.com/prometheus/prometheus/cmd/prometheus@v0.313.7 \
         build -tags remove_all_sd,enable_consul_sd
-    newest_engine
-    traefik
     ;;
 dist)
     cross_compilers

@@ -80,6 +80,8 @@ PARTS = [
 # The tests that start the variant's old release, and those that always start the same one.
 NEED_OLD_RELEASE = "::upgrade::(faults::|a_cluster_of_an_old|swarm::)|^soak::two_versions::a_"
 NEED_RELEASE = {"0.2.0": "_version_0_2_0_", "0.3.0": "^soak::hosts::upgrade::"}
+# Consul and its clients take many minutes to build.
+NEED_CONSUL = "^soak::(consul_clients|go_client|moving_in)::"
 
 
 def matches(pattern: str, test: str) -> bool:
@@ -106,4 +108,4 @@ def builds(variant: Variant, test: str) -> list[str]:
         releases.add(variant.old_release)
     # The program of 0.1.0 is among its fixtures.
     scripts = [f"tests/fixtures/v{release}/build.sh" for release in sorted(releases - {"0.1.0"})]
-    return scripts + ["make dist"] * variant.dist
+    return scripts + ["tests/setup.sh consul"] * matches(NEED_CONSUL, test) + ["make dist"] * variant.dist

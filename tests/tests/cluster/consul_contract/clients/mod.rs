@@ -15,7 +15,7 @@ use harness::wait;
 
 use crate::cluster::consul_contract::api::{SOON, cluster, worker};
 
-/// `tests/setup.sh soak` builds it.
+/// `tests/setup.sh consul` builds it.
 pub const CONSUL: &str = "consul/consul";
 
 pub(crate) fn holds(log: &Path) -> Result<()> {
