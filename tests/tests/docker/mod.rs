@@ -2,7 +2,6 @@
 
 mod attacks;
 mod consul_contract;
-pub(crate) mod demo_docker;
 mod docker_tls_port;
 mod failing_services;
 pub(crate) mod jobs;
@@ -12,7 +11,7 @@ mod orderly_stops;
 pub(crate) mod proxy;
 pub(crate) mod recovery;
 mod registrator;
-mod releases;
+pub(crate) mod releases;
 pub(crate) mod replacement;
 pub(crate) mod replication;
 mod restricted_tokens;

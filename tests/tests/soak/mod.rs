@@ -17,6 +17,7 @@ mod new_address;
 mod node_checks;
 mod proxy;
 mod recovery;
+mod releases;
 mod replacement;
 mod replication;
 mod restricted_tokens;

@@ -4,8 +4,8 @@
 mod fields;
 mod fixture;
 mod package;
-mod release_0_2_0;
-mod release_0_3_0;
+pub(crate) mod release_0_2_0;
+pub(crate) mod release_0_3_0;
 mod release_0_4_0;
 mod server;
 

@@ -186,6 +186,8 @@ fn deploys_what_docker_stack_deploy_would() -> Result<()> {
     let server = cluster.node("s1");
     cluster.wait("there is a Swarm", TAKES, || swarm::has_managers(server, 1))?;
     let docker = |arguments: &[&str]| cluster.engine("s1").docker(arguments);
+    // Only specifications are compared. Without their images, the tasks would fail and restart all the time.
+    docker(&["node", "update", "--availability", "pause", "s1"])?;
     make_external(server, &docker)?;
     let before = made(server)?;
     let with_docker = || {

@@ -9,8 +9,8 @@ use harness::process::Process;
 use harness::speed;
 use harness::wait;
 
-use crate::docker::demo_docker::host::Host;
-use crate::docker::demo_docker::{CLUSTER, WITHIN, is_possible};
+use super::host::Host;
+use super::{CLUSTER, WITHIN, is_possible};
 
 const SERVES_WITHIN: Duration = Duration::from_secs(45);
 /// Runs a registry with TLS on the lab's switch. `$0` is a directory for its files.

@@ -1,5 +1,6 @@
 //! The long tests of `swarmer up`.
 
+mod commands;
 mod django;
 mod example;
 mod half_year;

@@ -2,7 +2,7 @@
 
 mod generate;
 mod interface;
-mod stored_data;
+pub(crate) mod stored_data;
 
 use super::fixture::Fixture;
 

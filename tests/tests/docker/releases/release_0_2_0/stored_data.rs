@@ -99,10 +99,9 @@ fn the_data_scripts_and_interface_of_0_2_0_still_work() -> Result<()> {
 }
 
 /// The node's certificate has expired by then: it is valid for 72 hours.
-#[test]
-fn the_data_of_0_2_0_still_works_a_year_later() -> Result<()> {
+pub(crate) fn check_a_year_later(test: &str) -> Result<()> {
     let needed = [server::needs(), vec![Need::Program("faketime")]].concat();
-    if !needs::met("the_data_of_0_2_0_still_works_a_year_later", &needed) {
+    if !needs::met(test, &needed) {
         return Ok(());
     }
     let phases = Phases::of("today's program starts with the data of version 0.2.0, a year later");

@@ -3,7 +3,7 @@
 mod alerts;
 mod generate;
 mod interface;
-mod stored_data;
+pub(crate) mod stored_data;
 
 use std::fs;
 

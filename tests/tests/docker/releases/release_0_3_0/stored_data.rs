@@ -132,10 +132,9 @@ fn the_data_scripts_and_interface_of_0_3_0_still_work() -> Result<()> {
     server.cluster.still_serves()
 }
 
-#[test]
-fn the_data_of_0_3_0_still_works_a_year_later() -> Result<()> {
+pub(crate) fn check_a_year_later(test: &str) -> Result<()> {
     if !needs::met(
-        "the_data_of_0_3_0_still_works_a_year_later",
+        test,
         &[server::needs(), vec![Need::Program("faketime")]].concat(),
     ) {
         return Ok(());

@@ -14,24 +14,28 @@ use harness::process::{self, printed};
 use super::{BASE, Check, Project, is_possible, run_in_parallel, start};
 use crate::docker::proxy::entry;
 
-const CHECKS: &[(&str, Check)] = &[
-    ("run", one_off::check),
+const CHECKS: &[(&str, Check)] = &[("run", one_off::check), ("registry logins", logins::check)];
+/// The release check runs these. In CI, the script of release 0.4.0 uses `stop`, `start`, `cp` and `job pause`.
+pub(crate) const VARIANTS: &[(&str, Check)] = &[
     ("run with a build", one_off::check_build),
     ("stop, start and cp", stopping::check),
     ("jobs and short names", stopping::check_jobs),
-    ("registry logins", logins::check),
 ];
 
 #[test]
 fn commands_work_in_a_project_s_directory() -> Result<()> {
+    check("commands_work_in_a_project_s_directory", CHECKS)
+}
+
+pub(crate) fn check(test: &str, checks: &[(&str, Check)]) -> Result<()> {
     let needs = [Need::Program("docker-registry"), Need::Program("openssl")];
-    if !is_possible("commands_work_in_a_project_s_directory", &needs) {
+    if !is_possible(test, &needs) {
         return Ok(());
     }
     let cluster = &start(1)?;
     let proxies = cluster.nodes().iter().map(entry);
     let _proxies = proxies.collect::<Result<Vec<_>>>()?;
-    run_in_parallel(cluster, CHECKS)
+    run_in_parallel(cluster, checks)
 }
 
 impl Project<'_> {
