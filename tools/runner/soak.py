@@ -43,7 +43,7 @@ def revision() -> str:
     return f"{commit}-modified-{hashlib.sha256(changes).hexdigest()[:8]}" if changes else commit
 
 
-def call(command: list[str], environment: Mapping[str, str] = os.environ) -> bool:
+def call(command: list[str], environment: Mapping[str, str]) -> bool:
     """Returns whether the command has succeeded. After an interruption, it waits until the command has ended."""
     process = subprocess.Popen([*record.WITH_PARENT, *command], env=environment)
     try:
@@ -53,9 +53,14 @@ def call(command: list[str], environment: Mapping[str, str] = os.environ) -> boo
         process.wait()
 
 
+def without_clippy() -> dict[str, str]:
+    """The environment for release builds. CLIPPY=1 applies only to the build of the tests."""
+    return {name: value for name, value in os.environ.items() if name != "RUSTC_WORKSPACE_WRAPPER"}
+
+
 @functools.cache
 def build(command: str) -> bool:
-    has_succeeded = call(shlex.split(command))
+    has_succeeded = call(shlex.split(command), without_clippy())
     if not has_succeeded:
         print(f"`{command}` has failed, so the tests that need it do not run.", flush=True)
     return has_succeeded
@@ -97,7 +102,7 @@ def run_pending(mode: str, source: str, directory: Path, tests: dict[Part, list[
             return
         if command:
             print(f"Running `{command}`, with its output in {results.path_of(own, names[0], '.log')}", flush=True)
-            record.run(own, names[0], shlex.split(command), COMMAND_MINUTES, os.environ)
+            record.run(own, names[0], shlex.split(command), COMMAND_MINUTES, without_clippy())
         elif names:
             run_tests(mode, own, variant, names)
 
