@@ -321,7 +321,7 @@ case $what in
 # The Go programs need no package, so they are compiled while the rest is downloaded.
 all | programs) sh "$here/tests/setup.sh" go & ;;
 # Without C and debug information, and with fewer garbage collections, Go compiles faster.
-go | consul) export CGO_ENABLED=0 GOGC=400 GOFLAGS="${GOFLAGS:-} -gcflags=all=-dwarf=false -ldflags=-w" ;;
+go) export CGO_ENABLED=0 GOGC=400 GOFLAGS="${GOFLAGS:-} -gcflags=all=-dwarf=false -ldflags=-w" ;;
 esac
 if [ "$what" != programs ] && [ "$what" != go ]; then
     have cc build-essential
