@@ -61,11 +61,8 @@ impl LossesLoop {
             report,
         };
         let looper = Looper::new("checking backups after a recovery", TICK, &shutdown);
-        tokio::select! {
-            () = looper.run(this) => {}
-            // A check may take long, and the next leader repeats it.
-            () = shutdown.begun() => {}
-        }
+        // A check may take long, and the next leader repeats it.
+        looper.run_cancellable(this).await;
     }
 
     async fn change(&self, edit: impl Fn(&mut AfterRecovery)) -> Result<(), VolumeError> {

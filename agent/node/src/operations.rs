@@ -25,11 +25,9 @@ pub(crate) struct RunCleanup {
 
 impl RunCleanup {
     pub(crate) async fn run(self, shutdown: Shutdown) {
-        // A round may wait for an engine that has no quorum, and can safely be cancelled at any step.
-        tokio::select! {
-            () = Looper::new("cleanup of runs", TICK, &shutdown).run(self) => {}
-            () = shutdown.begun() => {}
-        }
+        Looper::new("cleanup of runs", TICK, &shutdown)
+            .run_cancellable(self)
+            .await;
     }
 
     async fn remove_abandoned(&self) -> Result<(), EngineError> {
@@ -66,10 +64,6 @@ impl Round for RunCleanup {
 
     fn rest(&self) -> Duration {
         self.engine.latency().rest()
-    }
-
-    async fn wake(&mut self) {
-        std::future::pending().await
     }
 
     async fn round(&mut self) -> Result<Next, Infallible> {

@@ -17,7 +17,7 @@ use swarmer_plan::upgrade::rolling::{RollingUpgrade, UpgradeStep};
 use swarmer_runtime::http_client::{AgentClient, Request, escape};
 
 use super::node_actions::client_of;
-use super::rolling::Led;
+use super::rolling::StepOutcome;
 use crate::client::connect::{self, Connect};
 use crate::failure::Failure;
 use crate::packages::{Package, Source, VERSION};
@@ -271,31 +271,36 @@ impl<'h> Host<'h> {
     }
 
     /// It gets the package, and has that or the one before in the end. `within`: until its agent is to be whole.
-    pub(super) async fn step(&self, step: &UpgradeStep, took: Duration, within: Duration) -> Led {
+    pub(super) async fn step(
+        &self,
+        step: &UpgradeStep,
+        took: Duration,
+        within: Duration,
+    ) -> StepOutcome {
         let installs = *step == UpgradeStep::Installs;
-        let led = match installs {
+        let outcome = match installs {
             false => self.give(within).await,
             true => self.look().await,
         };
         let late = took >= within * 2 + APT_WITHIN;
         // While its agent restarts, nobody answers.
-        match led {
-            Ok(Led::Waits(why)) if late && installs => Led::Stops(why),
-            Ok(led) => led,
+        match outcome {
+            Ok(StepOutcome::Waits(why)) if late && installs => StepOutcome::Stops(why),
+            Ok(outcome) => outcome,
             Err(Failure::Refused {
                 status: 400, text, ..
-            }) => Led::Stops(text),
-            Err(failure) if late => Led::Stops(failure.to_string()),
-            Err(failure) => Led::Waits(failure.to_string()),
+            }) => StepOutcome::Stops(text),
+            Err(failure) if late => StepOutcome::Stops(failure.to_string()),
+            Err(failure) => StepOutcome::Waits(failure.to_string()),
         }
     }
 
-    async fn give(&self, within: Duration) -> Result<Led, Failure> {
+    async fn give(&self, within: Duration) -> Result<StepOutcome, Failure> {
         let (digest, seconds) = (escape(self.package.as_str()), within.as_secs());
         let path = format!("{PACKAGE}?digest={digest}&seconds={seconds}");
         match connect::ask(&self.node, Request::put(&path, "")).await {
-            Ok(_) => Ok(Led::To(UpgradeStep::Installs)),
-            Err(Failure::Refused { status: 404, .. }) => Ok(Led::Waits(format!(
+            Ok(_) => Ok(StepOutcome::To(UpgradeStep::Installs)),
+            Err(Failure::Refused { status: 404, .. }) => Ok(StepOutcome::Waits(format!(
                 "this node runs Swarmer {}, which does not support --deb; install the package on it with apt",
                 self.member.version
             ))),
@@ -303,21 +308,21 @@ impl<'h> Host<'h> {
         }
     }
 
-    async fn look(&self) -> Result<Led, Failure> {
+    async fn look(&self) -> Result<StepOutcome, Failure> {
         let answer: PackageStatus = connect::read(&self.node, PACKAGE).await?;
         let last = answer.last;
         let last = last.filter(|last| last.digest == self.package.as_str());
         Ok(match last {
-            None => Led::Stops(
+            None => StepOutcome::Stops(
                 "a different package was installed on this node during the upgrade".to_owned(),
             ),
-            Some(last) if !last.is_over => Led::Waits("installing the package".to_owned()),
-            Some(last) if !last.why.is_empty() => Led::Stops(format!(
+            Some(last) if !last.is_over => StepOutcome::Waits("installing the package".to_owned()),
+            Some(last) if !last.why.is_empty() => StepOutcome::Stops(format!(
                 "the node kept or rolled back to its previous package: {}",
                 last.why
             )),
-            Some(_) if answer.problem.is_empty() => Led::To(UpgradeStep::IsWatched),
-            Some(_) => Led::Waits(answer.problem),
+            Some(_) if answer.problem.is_empty() => StepOutcome::To(UpgradeStep::IsWatched),
+            Some(_) => StepOutcome::Waits(answer.problem),
         })
     }
 }

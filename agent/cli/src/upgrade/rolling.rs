@@ -56,7 +56,7 @@ pub(super) struct Orchestrator<'c> {
     kept: StateStore<'c>,
     roll: RollingUpgrade,
     /// What this process remembers about the machines that are being upgraded.
-    hands: BTreeMap<NodeId, CurrentNode>,
+    node_progress: BTreeMap<NodeId, CurrentNode>,
     /// When the Swarm's leader was first asked to transfer its leadership after the last machine finished.
     leads_since: Option<Instant>,
     spreading: Option<Spreading>,
@@ -67,7 +67,7 @@ pub(super) struct Orchestrator<'c> {
 }
 
 /// The result of one poll of a machine that is being upgraded.
-pub(super) enum Led {
+pub(super) enum StepOutcome {
     /// The step is not finished, for this reason.
     Waits(String),
     To(UpgradeStep),
@@ -95,7 +95,7 @@ impl<'c> Orchestrator<'c> {
             connect,
             options,
             kept,
-            hands: replaced
+            node_progress: replaced
                 .map(|one| (one.id, CurrentNode::inherited()))
                 .collect(),
             roll,
@@ -197,8 +197,8 @@ impl<'c> Orchestrator<'c> {
         }
         let hand: Vec<Machine> = self.roll.in_hand().cloned().collect();
         for machine in &hand {
-            let led = self.advance(machine, status).await?;
-            self.follow(machine, led, status).await?;
+            let outcome = self.advance(machine, status).await?;
+            self.follow(machine, outcome, status).await?;
         }
         if !hand.is_empty() {
             return Ok(false);
@@ -241,13 +241,13 @@ impl<'c> Orchestrator<'c> {
     async fn follow(
         &mut self,
         machine: &Machine,
-        led: Led,
+        outcome: StepOutcome,
         status: &ClusterStatus,
     ) -> Result<(), Failure> {
-        match led {
-            Led::Waits(why) => self.say(&machine.name, &why),
-            Led::To(step) => {
-                self.hands.remove(&machine.id);
+        match outcome {
+            StepOutcome::Waits(why) => self.say(&machine.name, &why),
+            StepOutcome::To(step) => {
+                self.node_progress.remove(&machine.id);
                 self.said.remove("");
                 self.leads_since = None;
                 // In earlier steps, a new member may be the replacement of another machine.
@@ -265,7 +265,7 @@ impl<'c> Orchestrator<'c> {
                 self.say(&machine.name, &text)?;
                 self.keep(status).await
             }
-            Led::Stops(why) => {
+            StepOutcome::Stops(why) => {
                 let why = format!("{}: {why}", machine.name);
                 self.roll.state = UpgradeState::Stopped { why: why.clone() };
                 self.keep(status).await?;
@@ -277,7 +277,10 @@ impl<'c> Orchestrator<'c> {
 
     /// Waits for the operator's commands, so that no machine is left half created or half updated.
     async fn finish_making(&mut self) -> Result<(), Failure> {
-        let making = self.hands.values_mut().filter(|hand| hand.is_making());
+        let making = self
+            .node_progress
+            .values_mut()
+            .filter(|hand| hand.is_making());
         for hand in making {
             output::line("waiting for the running command to finish")?;
             hand.finish().await;
@@ -285,52 +288,60 @@ impl<'c> Orchestrator<'c> {
         Ok(())
     }
 
-    async fn advance(&mut self, machine: &Machine, status: &ClusterStatus) -> Result<Led, Failure> {
+    async fn advance(
+        &mut self,
+        machine: &Machine,
+        status: &ClusterStatus,
+    ) -> Result<StepOutcome, Failure> {
         let took = Duration::from_millis(clock::unix_millis().saturating_sub(machine.since));
         let member = status.members.iter().find(|one| one.id == machine.id);
         if let (UpgradeStep::Empties, Some(member)) = (&machine.step, member)
-            && let Some(led) = self.wait_for_runs(member, status).await
+            && let Some(outcome) = self.wait_for_runs(member, status).await
         {
-            return Ok(led);
+            return Ok(outcome);
         }
         if self.roll.in_place
-            && let Some(led) = self.advance_in_place(machine, status, took).await?
+            && let Some(outcome) = self.advance_in_place(machine, status, took).await?
         {
-            return Ok(led);
+            return Ok(outcome);
         }
         if machine.step == UpgradeStep::Empties && member.is_some() {
             let moving = self.move_volumes(machine.id, status).await;
-            if let Some(led) = moving.unwrap_or_else(|why| Some(Led::Waits(why.to_string()))) {
-                return Ok(led);
+            if let Some(outcome) =
+                moving.unwrap_or_else(|why| Some(StepOutcome::Waits(why.to_string())))
+            {
+                return Ok(outcome);
             }
         }
         let acts = NodeActions::of(self.connect, status, &self.roll);
         match (&machine.step, member) {
             (UpgradeStep::Empties | UpgradeStep::Leaves, None) => {
-                Ok(Led::To(UpgradeStep::IsReplaced))
+                Ok(StepOutcome::To(UpgradeStep::IsReplaced))
             }
             (UpgradeStep::Empties, Some(member)) => {
                 let late = took >= self.options.drain;
                 match acts.empty(&mut self.roll, member, late).await {
-                    Ok(true) if self.roll.in_place => Ok(Led::To(UpgradeStep::Updates)),
-                    Ok(true) => Ok(Led::To(UpgradeStep::Leaves)),
+                    Ok(true) if self.roll.in_place => Ok(StepOutcome::To(UpgradeStep::Updates)),
+                    Ok(true) => Ok(StepOutcome::To(UpgradeStep::Leaves)),
                     Ok(false) => {
                         self.keep(status).await?;
-                        Ok(Led::Waits("draining".to_owned()))
+                        Ok(StepOutcome::Waits("draining".to_owned()))
                     }
-                    Err(failure) if !late => Ok(Led::Waits(failure.to_string())),
-                    Err(failure) => Ok(Led::Stops(failure.to_string())),
+                    Err(failure) if !late => Ok(StepOutcome::Waits(failure.to_string())),
+                    Err(failure) => Ok(StepOutcome::Stops(failure.to_string())),
                 }
             }
             (UpgradeStep::Leaves, Some(member)) => self.leave(member, status, took).await,
             (UpgradeStep::Fetches | UpgradeStep::Installs, _) => {
                 let (Some(member), Some(package)) = (member, &self.roll.package) else {
-                    return Ok(Led::Stops("the node has left the cluster".to_owned()));
+                    return Ok(StepOutcome::Stops(
+                        "the node has left the cluster".to_owned(),
+                    ));
                 };
                 if let Some(why) =
                     quorum_obstacle(status, member).filter(|_| machine.step == UpgradeStep::Fetches)
                 {
-                    return Ok(Led::Waits(why.to_owned()));
+                    return Ok(StepOutcome::Waits(why.to_owned()));
                 }
                 let package = self.roll.other_packages.get(&member.id).unwrap_or(package);
                 let host = Host::new(self.connect, member, package)?;
@@ -339,11 +350,11 @@ impl<'c> Orchestrator<'c> {
             (UpgradeStep::IsReplaced, _) => self.replace(machine, status).await,
             (UpgradeStep::Joins, _) => self.joins(machine, status, took).await,
             (UpgradeStep::IsWatched, _) => self.watch(machine, status, took).await,
-            (UpgradeStep::Updates | UpgradeStep::Returns, _) => Ok(Led::Stops(
+            (UpgradeStep::Updates | UpgradeStep::Returns, _) => Ok(StepOutcome::Stops(
                 "the stored step is only valid with --in-place".to_owned(),
             )),
             (UpgradeStep::Waits | UpgradeStep::Done | UpgradeStep::LeftOut { .. }, _) => {
-                Ok(Led::To(UpgradeStep::Done))
+                Ok(StepOutcome::To(UpgradeStep::Done))
             }
         }
     }
@@ -353,27 +364,29 @@ impl<'c> Orchestrator<'c> {
         member: &MemberSummary,
         status: &ClusterStatus,
         took: Duration,
-    ) -> Result<Led, Failure> {
+    ) -> Result<StepOutcome, Failure> {
         if may_have_last_copies(status, member) {
-            return Ok(Led::Waits(
+            return Ok(StepOutcome::Waits(
                 "waiting for another server to replicate this node's images".to_owned(),
             ));
         }
-        let hand = self.hands.entry(member.id).or_default();
+        let hand = self.node_progress.entry(member.id).or_default();
         let is_asked = hand.asked.is_some_and(|at| at.elapsed() < LEAVES_AGAIN);
         if member.status == "leaving" && is_asked {
-            return Ok(Led::Waits("leaving the cluster".to_owned()));
+            return Ok(StepOutcome::Waits("leaving the cluster".to_owned()));
         }
         hand.asked = Some(clock::now());
         let acts = NodeActions::of(self.connect, status, &self.roll);
         match acts.leave(member).await {
-            Err(Failure::Not { .. }) if member.status == "leaving" => Ok(Led::Waits(
+            Err(Failure::Not { .. }) if member.status == "leaving" => Ok(StepOutcome::Waits(
                 "waiting until this node can leave safely".to_owned(),
             )),
-            Ok(()) => Ok(Led::Waits("leaving the cluster".to_owned())),
-            Err(Failure::Not { found, .. }) => Ok(Led::Stops(found)),
-            Err(failure) if took >= self.options.drain => Ok(Led::Stops(failure.to_string())),
-            Err(failure) => Ok(Led::Waits(failure.to_string())),
+            Ok(()) => Ok(StepOutcome::Waits("leaving the cluster".to_owned())),
+            Err(Failure::Not { found, .. }) => Ok(StepOutcome::Stops(found)),
+            Err(failure) if took >= self.options.drain => {
+                Ok(StepOutcome::Stops(failure.to_string()))
+            }
+            Err(failure) => Ok(StepOutcome::Waits(failure.to_string())),
         }
     }
 

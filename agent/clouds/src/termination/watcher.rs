@@ -50,10 +50,6 @@ pub async fn run(
 impl Round for Watcher {
     type Error = Infallible;
 
-    async fn wake(&mut self) {
-        std::future::pending().await
-    }
-
     async fn round(&mut self) -> Result<Next, Infallible> {
         if self.notice.borrow().is_some() {
             return Ok(Next::OnTick);

@@ -81,10 +81,7 @@ impl Delivery {
 
     pub async fn run(mut self, shutdown: Shutdown) {
         let looper = Looper::new("audit log", SUMMARY_INTERVAL, &shutdown);
-        tokio::select! {
-            () = Box::pin(looper.run(self.clone())) => {}
-            () = shutdown.begun() => {}
-        }
+        Box::pin(looper.run_cancellable(self.clone())).await;
         let _ = timeout(STOP_TIMEOUT, Box::pin(self.deliver(true))).await;
         if let Err(error) = self.save(self.recorder.backlog()).await {
             tracing::warn!(

@@ -2,7 +2,6 @@
 //! fails meanwhile for that reason is not logged.
 
 use std::convert::Infallible;
-use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -32,10 +31,6 @@ pub async fn run(store: Arc<Store>, shutdown: Shutdown) {
 
 impl Round for LeaderLog {
     type Error = Infallible;
-
-    async fn wake(&mut self) {
-        pending().await
-    }
 
     async fn round(&mut self) -> Result<Next, Infallible> {
         let contact = self.store.contact();

@@ -24,10 +24,6 @@ pub async fn run(context: LeaderContext, shutdown: Shutdown) {
 impl Round for Sessions {
     type Error = LeaderError;
 
-    async fn wake(&mut self) {
-        std::future::pending::<()>().await;
-    }
-
     async fn round(&mut self) -> Result<Next, LeaderError> {
         unless_deposed(self.look().await)
     }

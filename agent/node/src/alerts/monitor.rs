@@ -79,10 +79,6 @@ impl Monitor {
 impl Round for Monitor {
     type Error = AlertError;
 
-    async fn wake(&mut self) {
-        std::future::pending().await
-    }
-
     async fn round(&mut self) -> Result<Next, AlertError> {
         if !self.context.is_responsible() {
             self.deliveries.clear();

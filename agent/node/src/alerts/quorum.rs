@@ -124,10 +124,6 @@ async fn deliver(key: &DataKey, name: &str, target: &Target, message: &Message) 
 impl Round for QuorumWatch {
     type Error = AlertError;
 
-    async fn wake(&mut self) {
-        std::future::pending().await
-    }
-
     async fn round(&mut self) -> Result<Next, AlertError> {
         let accepted = std::mem::take(&mut *self.accepted.lock());
         if let Some(loss) = self.loss.as_mut().filter(|_| !accepted.is_empty()) {

@@ -57,7 +57,7 @@ impl Round for Executor {
         self.read_changes();
         for (stack, (_, history)) in &self.read {
             if self.deploys.turn(history).0.is_some() {
-                self.may_continue(stack.clone());
+                self.spawn_for_stack(stack.clone());
             }
         }
         if clock::now().duration_since(self.swept) > SWEEP.min(self.grace) {
@@ -92,7 +92,7 @@ impl Executor {
     }
 
     /// Each stack has its own task: one that waits for a network must not keep others waiting.
-    fn may_continue(&self, stack: String) {
+    fn spawn_for_stack(&self, stack: String) {
         let (deploys, busy) = (Arc::clone(&self.deploys), Arc::clone(&self.busy));
         let log = Arc::clone(&self.log);
         if !busy.lock().insert(stack.clone()) {

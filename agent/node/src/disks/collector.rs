@@ -108,10 +108,7 @@ impl Collector {
     pub(crate) async fn run(self, shutdown: Shutdown) {
         let looper = Looper::new("image collector", TICK.min(self.grace), &shutdown);
         // The engine may need minutes to delete a large image, which must not delay the agent's stop.
-        tokio::select! {
-            () = looper.run(self) => {}
-            () = shutdown.begun() => {}
-        }
+        looper.run_cancellable(self).await;
     }
 
     /// Reads the settings once for each start of the engine, because an edit of daemon.json has no effect before.

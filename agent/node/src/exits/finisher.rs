@@ -43,11 +43,9 @@ impl Finisher {
             handled: BTreeSet::new(),
             is_watching: false,
         };
-        // A round may wait for an engine that has no quorum, and can safely be cancelled at any step.
-        tokio::select! {
-            () = Looper::new("one-off services", TICK, &shutdown).run(this) => {}
-            () = shutdown.begun() => {}
-        }
+        Looper::new("one-off services", TICK, &shutdown)
+            .run_cancellable(this)
+            .await;
     }
 
     async fn watch(&mut self) -> Result<(), EngineError> {
@@ -117,10 +115,6 @@ impl Round for Finisher {
 
     fn rest(&self) -> Duration {
         self.engine.latency().rest()
-    }
-
-    async fn wake(&mut self) {
-        std::future::pending().await
     }
 
     async fn round(&mut self) -> Result<Next, Infallible> {

@@ -88,11 +88,7 @@ impl Scheduler {
             seen: 0,
             failing_since: None,
         };
-        // A round may wait for an engine that has no quorum, and can safely be cancelled at any step.
-        tokio::select! {
-            () = Box::pin(Looper::new("scheduled jobs", IDLE, &shutdown).run(this)) => {}
-            () = shutdown.begun() => {}
-        }
+        Box::pin(Looper::new("scheduled jobs", IDLE, &shutdown).run_cancellable(this)).await;
     }
 
     async fn hand_over(&mut self, state: &State, leader: NodeId) -> Result<(), JobError> {

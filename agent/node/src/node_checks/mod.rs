@@ -221,10 +221,6 @@ impl NodeChecks {
 impl Round for NodeChecks {
     type Error = Infallible;
 
-    async fn wake(&mut self) {
-        std::future::pending::<()>().await;
-    }
-
     async fn round(&mut self) -> Result<Next, Infallible> {
         let rules = probes::firewall_rules().await;
         let mut found = BTreeSet::from_iter(self.host_dns().await);

@@ -66,10 +66,7 @@ impl OverlayProbes {
 
     pub(crate) async fn run(self, shutdown: Shutdown) {
         let looper = Looper::new("overlay probes", INTERVAL, &shutdown);
-        tokio::select! {
-            () = looper.run(self) => {}
-            () = shutdown.begun() => {}
-        }
+        looper.run_cancellable(self).await;
     }
 
     async fn ask_engine(&mut self) -> Result<(), EngineError> {
@@ -161,10 +158,6 @@ fn socket_for(probe: Probe, own: IpAddr) -> io::Result<Socket> {
 
 impl Round for OverlayProbes {
     type Error = Infallible;
-
-    async fn wake(&mut self) {
-        std::future::pending::<()>().await;
-    }
 
     async fn round(&mut self) -> Result<Next, Infallible> {
         self.found.mtu = mtu_at(self.node.address);

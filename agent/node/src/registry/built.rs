@@ -234,10 +234,6 @@ impl ExpiryLoop {
 impl Round for ExpiryLoop {
     type Error = std::convert::Infallible;
 
-    async fn wake(&mut self) {
-        std::future::pending().await
-    }
-
     async fn round(&mut self) -> Result<Next, Self::Error> {
         let is_below = self.images.blobs.is_below(disk_limits::history_low);
         let shortage = self

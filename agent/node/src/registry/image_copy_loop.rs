@@ -48,11 +48,9 @@ impl ImageCopyLoop {
             last_expiry: clock::now(),
             has_seen_copies: false,
         };
-        // A round may wait for an engine that has no quorum, and can safely be cancelled at any step.
-        tokio::select! {
-            () = Looper::new("image copies", TICK, &shutdown).run(this) => {}
-            () = shutdown.begun() => {}
-        }
+        Looper::new("image copies", TICK, &shutdown)
+            .run_cancellable(this)
+            .await;
     }
 
     /// `is_thorough`: the services that name an intact copy are checked too. They are many, and rarely need it.
@@ -159,10 +157,6 @@ impl Round for ImageCopyLoop {
 
     fn rest(&self) -> Duration {
         self.engine.latency().rest()
-    }
-
-    async fn wake(&mut self) {
-        std::future::pending().await
     }
 
     async fn round(&mut self) -> Result<Next, Infallible> {

@@ -55,10 +55,6 @@ impl RereadLoop {
 impl Round for RereadLoop {
     type Error = Infallible;
 
-    async fn wake(&mut self) {
-        std::future::pending().await
-    }
-
     async fn round(&mut self) -> Result<Next, Infallible> {
         let (blobs, last) = (Arc::clone(&self.images.blobs), self.last.take());
         let shutdown = self.shutdown.clone();

@@ -233,10 +233,6 @@ impl PolicyLoop {
 impl Round for PolicyLoop {
     type Error = Infallible;
 
-    async fn wake(&mut self) {
-        std::future::pending().await
-    }
-
     async fn round(&mut self) -> Result<Next, Infallible> {
         let store = Arc::clone(self.images.peers.store());
         let rules = policy(&store);

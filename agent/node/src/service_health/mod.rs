@@ -30,11 +30,9 @@ pub(crate) struct FailureReporter {
 
 impl FailureReporter {
     pub(crate) async fn run(self, shutdown: Shutdown) {
-        // A round may wait for an engine that has no quorum, and can safely be cancelled at any step.
-        tokio::select! {
-            () = Looper::new("failed services", TICK, &shutdown).run(self) => {}
-            () = shutdown.begun() => {}
-        }
+        Looper::new("failed services", TICK, &shutdown)
+            .run_cancellable(self)
+            .await;
     }
 
     async fn review(&mut self) -> Result<(), DeployError> {
@@ -77,10 +75,6 @@ impl Round for FailureReporter {
 
     fn rest(&self) -> Duration {
         self.engine.latency().rest()
-    }
-
-    async fn wake(&mut self) {
-        std::future::pending().await
     }
 
     async fn round(&mut self) -> Result<Next, Infallible> {

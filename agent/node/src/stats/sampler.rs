@@ -174,10 +174,6 @@ impl Sampler {
 impl Round for Running {
     type Error = Infallible;
 
-    async fn wake(&mut self) {
-        std::future::pending().await
-    }
-
     /// Runs at the end of each interval.
     async fn round(&mut self) -> Result<Next, Infallible> {
         let Sampler {

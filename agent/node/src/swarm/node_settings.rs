@@ -23,11 +23,9 @@ pub(crate) struct NodeSettingsLoop {
 
 impl NodeSettingsLoop {
     pub(crate) async fn run(self, shutdown: Shutdown) {
-        // A round may wait for an engine that has no quorum, and can safely be cancelled at any step.
-        tokio::select! {
-            () = Looper::new("node settings", TICK, &shutdown).run(self) => {}
-            () = shutdown.begun() => {}
-        }
+        Looper::new("node settings", TICK, &shutdown)
+            .run_cancellable(self)
+            .await;
     }
 
     async fn review(&self) -> Result<(), WorkError> {
@@ -68,10 +66,6 @@ impl Round for NodeSettingsLoop {
 
     fn rest(&self) -> Duration {
         self.engine.latency().rest()
-    }
-
-    async fn wake(&mut self) {
-        std::future::pending().await
     }
 
     async fn round(&mut self) -> Result<Next, Infallible> {

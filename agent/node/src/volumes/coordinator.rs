@@ -34,7 +34,7 @@ const TICK: Duration = Duration::from_secs(2);
 /// During a failover it polls more often, because the Swarm may be electing a leader.
 const FAILOVER_TICK: Duration = Duration::from_millis(500);
 /// How long a node's holdings are cached while nothing is about to change.
-const BELIEVED: Duration = Duration::from_mins(1);
+const CACHE_TTL: Duration = Duration::from_mins(1);
 
 /// The decoded records, which are only decoded again when their indexes change.
 #[derive(Default)]
@@ -79,11 +79,9 @@ impl Coordinator {
             labelling: BTreeMap::new(),
             separate_restores: SeparateRestores::default(),
         };
-        // A round may wait for an engine that has no quorum, and can safely be cancelled at any step.
-        tokio::select! {
-            () = Looper::new("pinned volumes", TICK, &shutdown).run(this) => {}
-            () = shutdown.begun() => {}
-        }
+        Looper::new("pinned volumes", TICK, &shutdown)
+            .run_cancellable(this)
+            .await;
     }
 
     /// Reads the records, and reports them if they have changed.
@@ -256,7 +254,7 @@ impl Coordinator {
             let node = members.nodes.get(id);
             node.is_none_or(|node| !expired.contains(&node.swarm))
                 && survey::is_reachable(&state, *id)
-                && then.elapsed() < BELIEVED
+                && then.elapsed() < CACHE_TTL
         });
     }
 

@@ -38,6 +38,8 @@ pub enum VolumeError {
         "node {0} runs an older version of Swarmer, which cannot do this: upgrade the node first"
     )]
     OldNode(String),
+    #[error("{0}: the backup server runs an older version of Swarmer: finish the upgrade")]
+    OldBackupServer(String),
     #[error(
         "the repository belongs to {0}, so this cluster does not write to it: choose another address"
     )]

@@ -94,12 +94,12 @@ pub struct Comparison<'c> {
 impl Comparison<'_> {
     /// Returns a sentence for each likely mistake. A plan that changes nothing has none.
     #[must_use]
-    pub fn slips(&self, stack: &Stack, plan: &StackPlan) -> Vec<String> {
+    pub fn input_checks(&self, stack: &Stack, plan: &StackPlan) -> Vec<String> {
         if !plan.changes() {
             return Vec::new();
         }
         let (before, now, name) = (self.before, self.now, &stack.name);
-        let mut slips = Vec::from_iter(self.other_project(name, plan));
+        let mut mistakes = Vec::from_iter(self.other_project(name, plan));
         let is_read = |file: &&String| {
             now.files
                 .iter()
@@ -113,23 +113,23 @@ impl Comparison<'_> {
                 .filter(|file| !is_read(file))
                 .chain(optional),
         ) {
-            slips.push(format!(
+            mistakes.push(format!(
                 "The last deploy of {name} read {files}, and this one does not."
             ));
         }
         // A pipeline may set all variables in its environment instead.
         let replaced = list(before.env_files.difference(&now.env_files)).zip(list(&now.env_files));
         if let Some((old, new)) = replaced.filter(|_| changes_variables(stack, plan)) {
-            slips.push(format!("The last deploy of {name} took its variables from {old}, but this one takes other values from {new}."));
+            mistakes.push(format!("The last deploy of {name} took its variables from {old}, but this one takes other values from {new}."));
         }
         if let Some(variables) = list(before.variables.intersection(self.unset)) {
             let source = list(&before.env_files).map(|files| format!(", which read {files}"));
-            slips.push(format!(
+            mistakes.push(format!(
                 "These variables are unset or empty, but had values in the last deploy of {name}{}: {variables}.",
                 source.unwrap_or_default()
             ));
         }
-        slips
+        mistakes
     }
 
     fn other_project(&self, name: &str, plan: &StackPlan) -> Option<String> {

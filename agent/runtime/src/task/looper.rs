@@ -29,10 +29,12 @@ pub trait Round: Send {
 
     /// Returns when something may have changed. It is cancelled and called again, so it must
     /// remember wake-ups that come in between (as `Notify` and the store's `Watch` do). Subscribe
-    /// before the first round.
-    fn wake(&mut self) -> impl Future<Output = ()> + Send;
+    /// before the first round. By default, only the tick starts a round.
+    fn wake(&mut self) -> impl Future<Output = ()> + Send {
+        std::future::pending()
+    }
 
-    /// Runs one round. The runner never cancels it, so it must have its own time-outs.
+    /// Runs one round. [`Looper::run`] never cancels it, so it must have its own time-outs.
     fn round(&mut self) -> impl Future<Output = Result<Next, Self::Error>> + Send;
 
     /// An extra pause after each round, which wake-ups do not shorten. A loop uses it to poll an overloaded
@@ -65,6 +67,16 @@ impl Looper {
             tick,
             backoff: Backoff::new(BACKOFF_FIRST, BACKOFF_CAP.min(tick.max(BACKOFF_FIRST))),
             shutdown: shutdown.clone(),
+        }
+    }
+
+    /// Like [`run`](Self::run), but the shutdown also cancels a round. Use it for rounds that are safe to cancel at
+    /// any step and may take long, for example while Docker has no quorum.
+    pub async fn run_cancellable<R: Round>(self, work: R) {
+        let shutdown = self.shutdown.clone();
+        tokio::select! {
+            () = Box::pin(self.run(work)) => {}
+            () = shutdown.begun() => {}
         }
     }
 

@@ -10,9 +10,9 @@ pub(crate) mod disks;
 mod everyday;
 mod findings;
 mod graphs;
+mod input_checks;
 mod lifecycle;
 mod returning_nodes;
-mod slips;
 mod together;
 mod visitors;
 use std::fs;
@@ -86,8 +86,8 @@ fn changes_are_applied_and_slips_are_not() -> Result<()> {
         ("dependencies", changes::check_dependencies),
         ("a restore before a migration", changes::check_restore),
         ("one service", changes::check_one_service),
-        ("inputs", slips::check_inputs),
-        ("overlapping deploys", slips::check_running_migration),
+        ("inputs", input_checks::check_inputs),
+        ("overlapping deploys", input_checks::check_running_migration),
     ];
     run_in_parallel(&start(0)?, checks)
 }

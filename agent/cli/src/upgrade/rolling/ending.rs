@@ -25,10 +25,10 @@ impl Orchestrator<'_> {
         if since.elapsed() > LEADS_WITHIN || !self.roll.machines.iter().any(is_new) {
             return Ok(false);
         }
-        let led = NodeActions::of(self.connect, status, &self.roll)
+        let outcome = NodeActions::of(self.connect, status, &self.roll)
             .hand_over()
             .await;
-        match led {
+        match outcome {
             Ok(Leader::IsNewest) => Ok(false),
             Ok(Leader::Later) => Ok(true),
             Ok(Leader::Was(name)) => {

@@ -9,7 +9,7 @@ use swarmer_plan::upgrade::rolling::in_place::{
 use swarmer_plan::upgrade::rolling::{Machine, UpgradeState, UpgradeStep};
 use swarmer_runtime::task::clock;
 
-use super::{Led, Orchestrator};
+use super::{Orchestrator, StepOutcome};
 use crate::client::connect;
 use crate::failure::Failure;
 use crate::upgrade::node_actions::{NodeActions, client_of};
@@ -24,11 +24,11 @@ impl Orchestrator<'_> {
         machine: &Machine,
         status: &ClusterStatus,
         took: Duration,
-    ) -> Result<Option<Led>, Failure> {
+    ) -> Result<Option<StepOutcome>, Failure> {
         let Some(member) = status.members.iter().find(|one| one.id == machine.id) else {
             let why =
                 "the node is no longer a member of the cluster; resuming the upgrade skips it";
-            return Ok(Some(Led::Stops(why.to_owned())));
+            return Ok(Some(StepOutcome::Stops(why.to_owned())));
         };
         let result = match machine.step {
             UpgradeStep::Empties if machine.update.availability.is_some() => return Ok(None),
@@ -44,9 +44,9 @@ impl Orchestrator<'_> {
             _ => return Ok(None),
         };
         Ok(Some(
-            match result.unwrap_or_else(|failure| Led::Waits(failure.to_string())) {
-                Led::Waits(why) if took >= self.options.joins => timed_out(took, &why),
-                led => led,
+            match result.unwrap_or_else(|failure| StepOutcome::Waits(failure.to_string())) {
+                StepOutcome::Waits(why) if took >= self.options.joins => timed_out(took, &why),
+                outcome => outcome,
             },
         ))
     }
@@ -63,8 +63,8 @@ impl Orchestrator<'_> {
         for machine in updating.cloned().collect::<Vec<_>>() {
             if let Some(member) = status.members.iter().find(|one| one.id == machine.id) {
                 let obstacle = Some("waiting for the cluster");
-                let led = self.update(&machine, member, status, obstacle).await?;
-                self.follow(&machine, led, status).await?;
+                let outcome = self.update(&machine, member, status, obstacle).await?;
+                self.follow(&machine, outcome, status).await?;
             }
         }
         Ok(())
@@ -75,9 +75,9 @@ impl Orchestrator<'_> {
         &mut self,
         member: &MemberSummary,
         status: &ClusterStatus,
-    ) -> Result<Led, Failure> {
+    ) -> Result<StepOutcome, Failure> {
         if !in_place::can_drain(status, member.id) {
-            return Ok(Led::To(UpgradeStep::Updates));
+            return Ok(StepOutcome::To(UpgradeStep::Updates));
         }
         let acts = NodeActions::of(self.connect, status, &self.roll);
         let current = acts.swarm_node(member).await?.availability;
@@ -85,7 +85,7 @@ impl Orchestrator<'_> {
             let before = in_place::availability_to_restore(status, member, &current);
             machine.update.availability = Some(before);
         }
-        Ok(Led::To(UpgradeStep::Empties))
+        Ok(StepOutcome::To(UpgradeStep::Empties))
     }
 
     /// Runs the command, unless there is an `obstacle`, and waits until the host is back.
@@ -95,11 +95,11 @@ impl Orchestrator<'_> {
         member: &MemberSummary,
         status: &ClusterStatus,
         obstacle: Option<&str>,
-    ) -> Result<Led, Failure> {
+    ) -> Result<StepOutcome, Failure> {
         let agent = client_of(self.connect, member)?.with_timeout(ANSWERS_WITHIN);
         let reported: Option<BootStatus> = connect::read(&agent, BOOT_STATUS).await.ok();
         let host = machine.update.host_state(reported.as_ref());
-        let hand = self.hands.entry(machine.id).or_default();
+        let hand = self.node_progress.entry(machine.id).or_default();
         let command = hand.command_state(machine.update.progress)?;
         let (unchanged, exit) = (hand.unchanged_for(command, host), hand.exit_text());
         let took = Duration::from_millis(clock::unix_millis().saturating_sub(machine.since));
@@ -113,13 +113,16 @@ impl Orchestrator<'_> {
         }
         let decision = in_place::decide(command, host, unchanged, took >= self.options.joins);
         Ok(match decision {
-            Decision::Wait(why) => Led::Waits(why.to_owned()),
+            Decision::Wait(why) => StepOutcome::Waits(why.to_owned()),
             Decision::Run => match (obstacle, reported) {
                 (None, Some(host)) => self.start(machine, member, status, host.boot_id).await?,
-                (why, _) => Led::Waits(why.unwrap_or("waiting for the host").to_owned()),
+                (why, _) => StepOutcome::Waits(why.unwrap_or("waiting for the host").to_owned()),
             },
             Decision::Finished => {
-                self.hands.entry(machine.id).or_default().kill_command();
+                self.node_progress
+                    .entry(machine.id)
+                    .or_default()
+                    .kill_command();
                 self.say(
                     &machine.name,
                     match host {
@@ -127,11 +130,11 @@ impl Orchestrator<'_> {
                         _ => "the host did not reboot",
                     },
                 )?;
-                Led::To(UpgradeStep::Returns)
+                StepOutcome::To(UpgradeStep::Returns)
             }
             Decision::CommandFailed => {
                 self.change(machine, |one| one.update.progress = Progress::Due);
-                Led::Stops(match command {
+                StepOutcome::Stops(match command {
                     CommandState::Disconnected => format!(
                         "the --in-place command failed ({exit}), and the host did not reboot. If the command uses ssh, check that ssh can log in"
                     ),
@@ -140,7 +143,10 @@ impl Orchestrator<'_> {
             }
             Decision::TimedOut(why) if host != HostState::Unreachable => timed_out(took, why),
             Decision::TimedOut(why) => {
-                self.hands.entry(machine.id).or_default().kill_command();
+                self.node_progress
+                    .entry(machine.id)
+                    .or_default()
+                    .kill_command();
                 let name = &machine.name;
                 timed_out(
                     took,
@@ -158,7 +164,7 @@ impl Orchestrator<'_> {
         member: &MemberSummary,
         status: &ClusterStatus,
         boot_id: String,
-    ) -> Result<Led, Failure> {
+    ) -> Result<StepOutcome, Failure> {
         let template = self.options.in_place;
         // The command runs on this machine, which reaches a node behind NAT at another address.
         let mut reached = member.clone();
@@ -168,7 +174,7 @@ impl Orchestrator<'_> {
         let Some(command) = template.and_then(|text| in_place::command_for(text, &reached)) else {
             let why =
                 "the node's name or address has characters that are not safe in a shell command";
-            return Ok(Led::Stops(why.to_owned()));
+            return Ok(StepOutcome::Stops(why.to_owned()));
         };
         // The boot ID is saved first, so that a resumed upgrade can tell whether the host has rebooted.
         self.change(machine, |one| {
@@ -177,14 +183,14 @@ impl Orchestrator<'_> {
         });
         self.keep(status).await?;
         if self.roll.state == UpgradeState::Ended {
-            return Ok(Led::Waits("the command was not started".to_owned()));
+            return Ok(StepOutcome::Waits("the command was not started".to_owned()));
         }
         // The cluster stores what is printed, and the command's text may contain a secret.
         let running = "running the command";
         self.say(&machine.name, running)?;
-        let hand = self.hands.entry(machine.id).or_default();
+        let hand = self.node_progress.entry(machine.id).or_default();
         hand.make(&command, &machine.name)?;
-        Ok(Led::Waits(running.to_owned()))
+        Ok(StepOutcome::Waits(running.to_owned()))
     }
 
     /// Restores the node's availability once its agent and its engine are back.
@@ -192,9 +198,9 @@ impl Orchestrator<'_> {
         &mut self,
         member: &MemberSummary,
         status: &ClusterStatus,
-    ) -> Result<Led, Failure> {
+    ) -> Result<StepOutcome, Failure> {
         if member.status != "alive" || member.report.is_empty() {
-            return Ok(Led::Waits(
+            return Ok(StepOutcome::Waits(
                 "waiting for the node to rejoin the cluster".to_owned(),
             ));
         }
@@ -204,11 +210,11 @@ impl Orchestrator<'_> {
             if !NodeActions::is_in_swarm(member) || acts.swarm_node(member).await?.state != "ready"
             {
                 let why = "waiting for the node's Docker Engine to rejoin the Swarm";
-                return Ok(Led::Waits(why.to_owned()));
+                return Ok(StepOutcome::Waits(why.to_owned()));
             }
             acts.restore(machine).await?;
         }
-        Ok(Led::To(UpgradeStep::Joins))
+        Ok(StepOutcome::To(UpgradeStep::Joins))
     }
 
     fn change(&mut self, machine: &Machine, change: impl FnOnce(&mut Machine)) {
@@ -218,6 +224,6 @@ impl Orchestrator<'_> {
     }
 }
 
-fn timed_out(took: Duration, why: &str) -> Led {
-    Led::Stops(format!("timed out after {} s: {why}", took.as_secs()))
+fn timed_out(took: Duration, why: &str) -> StepOutcome {
+    StepOutcome::Stops(format!("timed out after {} s: {why}", took.as_secs()))
 }

@@ -3,7 +3,7 @@
 use swarmer_core::model::{ClusterStatus, MemberSummary};
 use swarmer_runtime::task::clock;
 
-use super::{Led, Orchestrator};
+use super::{Orchestrator, StepOutcome};
 use crate::upgrade::node_actions::{NodeActions, unfinished_run};
 
 impl Orchestrator<'_> {
@@ -12,7 +12,7 @@ impl Orchestrator<'_> {
         &mut self,
         member: &MemberSummary,
         status: &ClusterStatus,
-    ) -> Option<Led> {
+    ) -> Option<StepOutcome> {
         if !NodeActions::is_in_swarm(member) {
             return None;
         }
@@ -20,12 +20,14 @@ impl Orchestrator<'_> {
         // The drain asks the same question, and reports its failure.
         let node = acts.swarm_node(member).await.ok()?;
         let run = unfinished_run(&node)?;
-        let hand = self.hands.entry(member.id).or_default();
+        let hand = self.node_progress.entry(member.id).or_default();
         if hand.waits_for_runs.get_or_insert_with(clock::now).elapsed() >= self.options.jobs {
             return None;
         }
         // The drain's timeout begins afterwards.
         self.roll.machine(member.id)?.since = clock::unix_millis();
-        Some(Led::Waits(format!("waiting for the job {run} to finish")))
+        Some(StepOutcome::Waits(format!(
+            "waiting for the job {run} to finish"
+        )))
     }
 }

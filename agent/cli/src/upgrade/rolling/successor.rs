@@ -6,7 +6,7 @@ use swarmer_core::model::{ClusterStatus, MemberSummary};
 use swarmer_plan::upgrade::rolling::{Machine, UpgradeStep};
 use swarmer_runtime::task::clock;
 
-use super::{Led, Orchestrator};
+use super::{Orchestrator, StepOutcome};
 use crate::failure::Failure;
 use crate::upgrade::node_actions::NodeActions;
 use crate::upgrade::{check, text};
@@ -20,18 +20,18 @@ impl Orchestrator<'_> {
         &mut self,
         machine: &Machine,
         status: &ClusterStatus,
-    ) -> Result<Led, Failure> {
+    ) -> Result<StepOutcome, Failure> {
         let name = &machine.name;
         // A member's name has no characters that are special to a shell.
         let command = self
             .options
             .replace
             .map(|text| text.replace("{name}", name));
-        let hand = self.hands.entry(machine.id).or_default();
+        let hand = self.node_progress.entry(machine.id).or_default();
         match hand.made()? {
-            Some(code) if code.success() => return Ok(Led::To(UpgradeStep::Joins)),
+            Some(code) if code.success() => return Ok(StepOutcome::To(UpgradeStep::Joins)),
             Some(code) => {
-                return Ok(Led::Stops(format!(
+                return Ok(StepOutcome::Stops(format!(
                     "the --replace command failed with {code}"
                 )));
             }
@@ -42,21 +42,21 @@ impl Orchestrator<'_> {
             |new: &MemberSummary| new.name == *name || command.is_none() || hand.is_inherited();
         let successor = self.roll.successor(machine, status);
         if !hand.is_making() && successor.is_some_and(is_its_own) {
-            return Ok(Led::To(UpgradeStep::Joins));
+            return Ok(StepOutcome::To(UpgradeStep::Joins));
         }
         let Some(command) = command else {
-            return Ok(Led::Waits(format!(
+            return Ok(StepOutcome::Waits(format!(
                 "left the cluster; replace the machine {name} now"
             )));
         };
         if !hand.is_making() {
             if hand.may_come() {
                 let why = "waiting, because an earlier --replace command may still be creating the machine";
-                return Ok(Led::Waits(why.to_owned()));
+                return Ok(StepOutcome::Waits(why.to_owned()));
             }
             hand.make(&command, name)?;
         }
-        Ok(Led::Waits(command))
+        Ok(StepOutcome::Waits(command))
     }
 
     /// Waits until the node has joined with the expected versions, and there are no new failures.
@@ -65,19 +65,19 @@ impl Orchestrator<'_> {
         machine: &Machine,
         status: &ClusterStatus,
         took: Duration,
-    ) -> Result<Led, Failure> {
+    ) -> Result<StepOutcome, Failure> {
         if let Some(other) = self.roll.is_waited_for() {
             let why = format!("waiting until {} is back too", other.name);
             // The timeout starts when all parallel machines are back.
             if let Some(machine) = self.roll.machine(machine.id) {
                 machine.since = clock::unix_millis();
             }
-            return Ok(Led::Waits(why));
+            return Ok(StepOutcome::Waits(why));
         }
         let late = took >= self.options.joins;
         let stops = |why: String| match late {
-            true => Led::Stops(format!("timed out after {} s: {why}", took.as_secs())),
-            false => Led::Waits(why),
+            true => StepOutcome::Stops(format!("timed out after {} s: {why}", took.as_secs())),
+            false => StepOutcome::Waits(why),
         };
         let Some(new) = self.roll.successor(machine, status) else {
             return Ok(stops(
@@ -98,7 +98,7 @@ impl Orchestrator<'_> {
             Err(failure) => return Ok(stops(failure.to_string())),
         };
         if machine.is_the_same_system(&new.version, &engine) && !self.options.same_versions {
-            return Ok(Led::Stops(format!(
+            return Ok(StepOutcome::Stops(format!(
                 "the new machine runs the same versions of Swarmer ({}) and Docker Engine as the old one. Check that it was created from the new image. If the image only updates other packages, use --same-versions",
                 new.version
             )));
@@ -108,7 +108,7 @@ impl Orchestrator<'_> {
         }
         match check::fails(self.options.check).await {
             Some(why) => Ok(stops(why)),
-            None => Ok(Led::To(UpgradeStep::IsWatched)),
+            None => Ok(StepOutcome::To(UpgradeStep::IsWatched)),
         }
     }
 
@@ -117,26 +117,29 @@ impl Orchestrator<'_> {
         machine: &Machine,
         status: &ClusterStatus,
         took: Duration,
-    ) -> Result<Led, Failure> {
+    ) -> Result<StepOutcome, Failure> {
         let obstacles = self.roll.obstacles(status);
-        let hand = self.hands.entry(machine.id).or_default();
+        let hand = self.node_progress.entry(machine.id).or_default();
         let late = hand.watcher.look(&obstacles, clock::unix_millis());
         if !late.is_empty() {
-            return Ok(Led::Stops(format!(
+            return Ok(StepOutcome::Stops(format!(
                 "new problems appeared after this node was upgraded: {}",
                 late.join("; ")
             )));
         }
         hand.misses = match check::fails(self.options.check).await {
             None => 0,
-            Some(why) if hand.misses + 1 >= MISSES => return Ok(Led::Stops(why)),
+            Some(why) if hand.misses + 1 >= MISSES => return Ok(StepOutcome::Stops(why)),
             Some(_) => hand.misses + 1,
         };
         let is_first = self.roll.names_at(&UpgradeStep::Done).is_empty();
         let bake = self.options.bake * if is_first { 2 } else { 1 };
         match took >= bake && obstacles.is_empty() && hand.misses == 0 {
-            true => Ok(Led::To(UpgradeStep::Done)),
-            false => Ok(Led::Waits(text::step(&machine.step, self.roll.in_place))),
+            true => Ok(StepOutcome::To(UpgradeStep::Done)),
+            false => Ok(StepOutcome::Waits(text::step(
+                &machine.step,
+                self.roll.in_place,
+            ))),
         }
     }
 }

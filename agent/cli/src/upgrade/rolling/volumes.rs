@@ -5,7 +5,7 @@ use swarmer_plan::volumes::{Summary, VolumeJobKind, pinned};
 use swarmer_runtime::http_client::Request;
 use swarmer_runtime::task::clock;
 
-use super::{Led, Orchestrator};
+use super::{Orchestrator, StepOutcome};
 use crate::client::connect;
 use crate::client::volumes::{VOLUMES, path};
 use crate::failure::Failure;
@@ -17,7 +17,7 @@ impl Orchestrator<'_> {
         &mut self,
         node: NodeId,
         status: &ClusterStatus,
-    ) -> Result<Option<Led>, Failure> {
+    ) -> Result<Option<StepOutcome>, Failure> {
         if pinned(status).is_empty() {
             return Ok(None);
         }
@@ -27,11 +27,11 @@ impl Orchestrator<'_> {
         let Some(volume) = all.iter().find(|volume| volume.node == Some(node)) else {
             return Ok(None);
         };
-        let (name, hand) = (&volume.name, self.hands.entry(node).or_default());
+        let (name, hand) = (&volume.name, self.node_progress.entry(node).or_default());
         match volume.failures.get(&VolumeJobKind::Move) {
             _ if volume.is_moving() => {}
             Some(failure) if hand.moving.as_ref() == Some(name) => {
-                return Ok(Some(Led::Stops(format!(
+                return Ok(Some(StepOutcome::Stops(format!(
                     "cannot move volume {name}: {}",
                     failure.why
                 ))));
@@ -49,6 +49,6 @@ impl Orchestrator<'_> {
         if let Some(machine) = self.roll.machine(node) {
             machine.since = clock::unix_millis();
         }
-        Ok(Some(Led::Waits(format!("moving volume {name}"))))
+        Ok(Some(StepOutcome::Waits(format!("moving volume {name}"))))
     }
 }

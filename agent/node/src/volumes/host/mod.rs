@@ -248,10 +248,6 @@ struct Upkeep {
 impl Round for Upkeep {
     type Error = Infallible;
 
-    async fn wake(&mut self) {
-        std::future::pending().await
-    }
-
     async fn round(&mut self) -> std::result::Result<Next, Infallible> {
         // Another check reports an engine that does not respond.
         let Ok(root) = self.host.root().await else {

@@ -23,8 +23,8 @@ struct Case {
     key: &'static str,
 }
 
-/// The slips of a deploy from another directory, after this edit of it.
-fn slips(edit: impl FnOnce(&mut Case)) -> String {
+/// The mistakes of a deploy from another directory, after this edit of it.
+fn input_checks(edit: impl FnOnce(&mut Case)) -> String {
     let before = ProjectInputs {
         files: set("docker-compose.yml compose.prod.yml"),
         env_files: set("staging.env"),
@@ -74,7 +74,7 @@ fn slips(edit: impl FnOnce(&mut Case)) -> String {
         orphans: &case.orphans,
     };
     comparison
-        .slips(
+        .input_checks(
             &stack,
             &StackPlan {
                 services: vec![web],
@@ -100,10 +100,10 @@ fn the_same_project_from_another_place_is_no_slip() {
         |case| (case.now.env_files, case.key) = (set(".env"), "image"),
     ];
     for (number, edit) in edits.into_iter().enumerate() {
-        assert_eq!(slips(edit), "", "{number}");
+        assert_eq!(input_checks(edit), "", "{number}");
     }
     assert_eq!(
-        slips(|case| (case.unset, case.act) = (set("PASSWORD"), Act::Keep)),
+        input_checks(|case| (case.unset, case.act) = (set("PASSWORD"), Act::Keep)),
         ""
     );
 }
@@ -143,9 +143,9 @@ fn a_vanished_input_or_another_project_is_named() {
     ];
     for (edit, expected) in edits {
         assert!(
-            slips(edit).contains(expected),
+            input_checks(edit).contains(expected),
             "{expected}: {}",
-            slips(edit)
+            input_checks(edit)
         );
     }
 }

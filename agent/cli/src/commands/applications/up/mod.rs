@@ -7,13 +7,13 @@
 mod build;
 pub(super) mod git;
 mod images;
+mod input_checks;
 mod local_data;
 mod local_files;
 pub(super) mod one_service;
 mod questions;
 mod report;
 mod session;
-mod slips;
 
 use std::path::Path;
 
@@ -112,7 +112,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     let images = Box::pin(images).await?;
     let translation = images.translate(&session)?;
     let mut request = UpRequest {
-        inputs: Some(slips::inputs(&session)),
+        inputs: Some(input_checks::inputs(&session)),
         commit: git::commit(&session.project.directory),
         pull: &images.pull | &translation.pulled,
         unbuilt: images.unbuilt.clone(),
@@ -132,9 +132,9 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     let mut body = json!(request);
     let mut plan = stack.plan(query, &mut body).await?;
     add_lines(&mut plan, &session.project);
-    let slips = slips::find(&session, &request, &plan);
+    let mistakes = input_checks::find(&session, &request, &plan);
     let mut news = data.notes.clone();
-    news.extend(session.warnings(&translation, &plan, &slips));
+    news.extend(session.warnings(&translation, &plan, &mistakes));
     let report = Report {
         stack: &session.project.name,
         plan: &plan,
@@ -155,7 +155,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     images.require_known()?;
     stack.confirm_conversion(&plan, Command::Up, arguments.yes)?;
     let consent = (arguments.yes, connect.json());
-    slips::confirm(&session, &translation, &plan, &slips, consent)?;
+    input_checks::confirm(&session, &translation, &plan, &mistakes, consent)?;
     if is_operator {
         prepare_volumes(connect, &session, &translation, &data).await?;
     }

@@ -246,15 +246,15 @@ impl Session {
         &self,
         translation: &Translation,
         plan: &StackPlan,
-        slips: &[String],
+        mistakes: &[String],
     ) -> Vec<Note> {
-        let mut texts = slips.to_vec();
+        let mut texts = mistakes.to_vec();
         let stack = &translation.stack;
         if !(plan.checks_urls || stack.restarts_after.is_empty() && stack.optional.is_empty()) {
             texts.push("the server runs a version before 0.4.0, which ignores `restart` and `required` in depends_on".to_owned());
         }
         let (before, now) = (&self.previous.files, self.file_names());
-        if !before.is_empty() && *before != now && slips.is_empty() {
+        if !before.is_empty() && *before != now && mistakes.is_empty() {
             let (before, now) = (before.join(", "), now.join(", "));
             texts.push(format!("the previous `swarmer up` of this stack has read {before}, but this one reads {now}"));
         }

@@ -6,14 +6,8 @@ use swarmer_plan::volumes::{BackupState, Volume};
 use super::Work;
 use super::maintenance::Attempt;
 use crate::volumes::commands::{ResticCommand, Stored, Unlocked, VolumeCommand};
-use crate::volumes::error::{Result, VolumeError, refused};
+use crate::volumes::error::{Result, VolumeError};
 use crate::volumes::{backup_state, record};
-
-const OLD_SERVER: &str = "the backup server runs an older version of Swarmer: finish the upgrade";
-
-fn is_old_server(error: &VolumeError) -> bool {
-    error.to_string().ends_with(OLD_SERVER)
-}
 
 impl Work {
     pub(super) fn volume(&self, name: &str) -> Result<&Volume> {
@@ -54,7 +48,7 @@ impl Work {
         let environment = record::environment(&self.context.key, volume, repository)?;
         let mut link = self.link(attempt.server, attempt.volume).await?;
         match link.ask(VolumeCommand::Restic(environment, order)).await {
-            Err(VolumeError::OldNode(_)) => Err(refused(format!("{}: {OLD_SERVER}", link.name))),
+            Err(VolumeError::OldNode(_)) => Err(VolumeError::OldBackupServer(link.name.clone())),
             answer => answer,
         }
     }
@@ -76,7 +70,7 @@ impl Work {
             .ask_restic(attempt, ResticCommand::Unlock(interrupted))
             .await
         {
-            Err(error) if is_old_server(&error) => return Ok((short, None)),
+            Err(VolumeError::OldBackupServer(_)) => return Ok((short, None)),
             answer => answer?,
         };
         if had_any && answer.unlocked {
@@ -93,7 +87,7 @@ impl Work {
             .ask_restic(attempt, ResticCommand::Store { time, full: false })
             .await
         {
-            Err(error) if is_old_server(&error) => Ok(Stored {
+            Err(VolumeError::OldBackupServer(_)) => Ok(Stored {
                 snapshot: self
                     .ask_restic(attempt, ResticCommand::Backup(time))
                     .await?,

@@ -60,20 +60,20 @@ pub(super) fn find(session: &Session, request: &UpRequest, plan: &StackPlan) -> 
             &request.orphans
         },
     };
-    let slips = comparison.slips(&request.stack, plan);
-    slips.iter().map(|text| clean(text)).collect()
+    let mistakes = comparison.input_checks(&request.stack, plan);
+    mistakes.iter().map(|text| clean(text)).collect()
 }
 
-/// The slips have been shown as warnings.
+/// The mistakes have been shown as warnings.
 pub(super) fn confirm(
     session: &Session,
     translation: &Translation,
     plan: &StackPlan,
-    slips: &[String],
+    mistakes: &[String],
     (yes, json): (bool, bool),
 ) -> Result<(), Failure> {
     let name = &session.project.name;
-    if !slips.is_empty() {
+    if !mistakes.is_empty() {
         consent::confirm(
             &format!("Deploy {name} from these other inputs"),
             &[],
