@@ -13,7 +13,7 @@ use swarmer_plan::operations::task::Task;
 use swarmer_plan::spec::json::string;
 use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
 
-use crate::docker::{EngineError, LocalEngine};
+use crate::docker::{EngineError, Filter, LocalEngine};
 
 const TICK: Duration = Duration::from_secs(5);
 
@@ -37,7 +37,7 @@ impl RunCleanup {
             return Ok(());
         }
         let ids: Vec<&str> = runs.iter().map(|run| string(&run["ID"])).collect();
-        let tasks = Task::list(&self.engine.tasks_by("service", &ids).await?.into());
+        let tasks = Task::list(&self.engine.list_tasks(Filter::services(&ids)).await?.into());
         let has_session = |id: &str| {
             let state = self.store.state();
             id.parse::<SessionId>()

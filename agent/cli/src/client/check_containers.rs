@@ -11,6 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde_json::{Value, json};
 use swarmer_plan::spec::json::{items, string};
+use swarmer_plan::spec::node::NodeView;
 use swarmer_runtime::http_client::{AgentClient, Request, Target, escape};
 use swarmer_runtime::machine::own_architecture;
 use swarmer_runtime::task::clock;
@@ -82,7 +83,7 @@ impl CheckEngine {
     /// The IDs of the drained and paused Swarm nodes, which cannot attach a container to an overlay network.
     pub async fn inactive_nodes(&self) -> Result<Vec<String>, Failure> {
         let nodes = self.0.call(Request::get("/nodes")).await?;
-        let inactive = items(&nodes).filter(|node| node["Spec"]["Availability"] != "active");
+        let inactive = items(&nodes).filter(|node| !NodeView(node).is_active());
         Ok(inactive
             .map(|node| string(&node["ID"]).to_owned())
             .collect())

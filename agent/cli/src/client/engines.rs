@@ -34,8 +34,11 @@ pub(crate) struct Engine {
 
 impl Engine {
     pub(crate) async fn call(&self, request: Request<'_>) -> Result<Value, Failure> {
+        // A ping is answered with plain text, and a write may be answered with nothing or with a stream.
+        let expects_json = request.method == "GET" && request.path != "/_ping";
         let answer = self.client.send(request).await?;
         match answer.is_success() {
+            true if expects_json => connect::parse(&answer),
             true => Ok(answer.json().unwrap_or_default()),
             false => Err(self.refused(answer.status, &answer.text())),
         }

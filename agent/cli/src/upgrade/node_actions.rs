@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use swarmer_api::swarm::{SwarmNode, SwarmServiceStatus};
 use swarmer_core::model::{ClusterStatus, Impact, MemberSummary, NodeId, facts};
-use swarmer_plan::spec::json::is_final_state;
 use swarmer_plan::spec::one_off::is_run;
 use swarmer_plan::spec::swarm::EngineRole;
+use swarmer_plan::spec::task::TaskState;
 use swarmer_plan::swarm::EngineVersion;
 use swarmer_plan::upgrade::drain::{self, Moving, Next};
 use swarmer_plan::upgrade::rolling::{Machine, RollingUpgrade, UpgradeStep};
@@ -263,7 +263,8 @@ pub(super) fn client_of(
 /// The name of a run that is starting or running on the node.
 pub(super) fn unfinished_run(node: &SwarmNode) -> Option<&str> {
     let mut tasks = node.tasks.iter();
-    let run = tasks.find(|task| is_run(&task.service) && !is_final_state(&task.state))?;
+    let run =
+        tasks.find(|task| is_run(&task.service) && !TaskState::parse(&task.state).is_final())?;
     Some(&run.service)
 }
 

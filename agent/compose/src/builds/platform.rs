@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 use swarmer_plan::spec::json::{items, string};
+use swarmer_plan::spec::node::NodeView;
 use swarmer_plan::stacks::agent_ports::allowed_nodes;
 
 /// Translates the kernel's name of an architecture, which nodes report, into the name that images use.
@@ -83,11 +84,11 @@ pub fn constraint(nodes: &Value, platform: &str) -> Option<String> {
 #[must_use]
 pub fn builders<'n>(nodes: &'n Value, platform: &str) -> Vec<&'n str> {
     let mut ready: Vec<&Value> = items(nodes)
-        .filter(|node| node["Status"]["State"] == "ready" && of_node(node) == of_platform(platform))
+        .filter(|node| NodeView(node).is_ready() && of_node(node) == of_platform(platform))
         .collect();
     ready.sort_by_key(|&node| {
         (
-            node["Spec"]["Availability"] != "active",
+            !NodeView(node).is_active(),
             node["Spec"]["Role"] == "manager",
             string(&node["Description"]["Hostname"]),
         )

@@ -22,6 +22,7 @@ use swarmer_plan::stacks::stack_changes::StackProblem;
 use swarmer_runtime::task::clock;
 
 use super::{Content, DeployError, Deploys};
+use crate::docker::Filter;
 
 /// The result of a copy that runs in the background.
 pub type CopyResult = Shared<BoxFuture<'static, Result<(), String>>>;
@@ -116,7 +117,10 @@ impl Deploys {
         let Some(start) = self.start_copy.get() else {
             return Ok(Vec::new());
         };
-        let (nodes, state) = (self.engine.listed_nodes().await?, self.store.state());
+        let (nodes, state) = (
+            self.engine.list_nodes(Filter::ALL).await?,
+            self.store.state(),
+        );
         let missing = Copies::of(&state).missing(&state, stack, &nodes);
         if missing.is_empty() {
             return Ok(Vec::new());
@@ -191,7 +195,7 @@ impl Deploys {
         if copies.is_empty() {
             return None;
         }
-        let nodes = self.engine.listed_nodes().await.ok()?;
+        let nodes = self.engine.list_nodes(Filter::ALL).await.ok()?;
         let copy = copies.for_service(spec, &nodes)?;
         let objections = inventory::probe(&self.store, std::slice::from_ref(&copy), |_| true).await;
         let nodes = nodes.into();
@@ -241,7 +245,7 @@ impl Deploys {
 
     /// The specifications of the Swarm's services.
     pub(crate) async fn service_specs(&self) -> Result<Vec<Value>, DeployError> {
-        let services = self.engine.listed_services().await?.into_iter();
+        let services = self.engine.list_services(Filter::ALL).await?.into_iter();
         Ok(services.map(|mut service| service["Spec"].take()).collect())
     }
 }

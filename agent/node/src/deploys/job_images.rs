@@ -17,6 +17,7 @@ use swarmer_plan::stacks::agent_ports::allowed_nodes;
 use swarmer_runtime::task;
 
 use super::{DeployError, Deploys};
+use crate::docker::Filter;
 use crate::docker::services::cluster_nodes;
 
 /// A deploy waits this long for a node, which then continues to pull.
@@ -65,7 +66,11 @@ impl Deploys {
         if private.is_empty() {
             return Vec::new();
         }
-        let nodes = self.engine.listed_nodes().await.unwrap_or_default();
+        let nodes = self
+            .engine
+            .list_nodes(Filter::ALL)
+            .await
+            .unwrap_or_default();
         let state = self.store.state();
         // A run that starts from the cluster's copy needs no login.
         let copies = Copies::of(&state);

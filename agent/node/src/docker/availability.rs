@@ -4,14 +4,15 @@ use serde_json::{Value, json};
 use swarmer_api::swarm::{NodeTask, SwarmNode};
 use swarmer_plan::spec::image::ImageRef;
 use swarmer_plan::spec::image_copy::original;
-use swarmer_plan::spec::json::items;
+use swarmer_plan::spec::node::NodeView;
 use swarmer_plan::swarm::Availability;
 use swarmer_plan::swarm::node_settings::NodeSettings;
-use swarmer_runtime::http_client::{escape, escape_path};
+use swarmer_runtime::http_client::escape_path;
 
+use super::edit::Edit;
 use super::error::EngineError;
+use super::lists::Filter;
 use super::local::LocalEngine;
-use super::sequence::in_sequence;
 use super::stacks::files::text;
 
 impl LocalEngine {
@@ -19,13 +20,12 @@ impl LocalEngine {
     pub async fn swarm_node(&self, name: &str) -> Result<SwarmNode, EngineError> {
         let path = format!("/nodes/{}", escape_path(name));
         let node = self.get("node inspect", &path).await?;
-        let filter = json!({ "node": [node["ID"]], "desired-state": ["running"] });
-        let path = format!("/tasks?filters={}", escape(&filter.to_string()));
-        let tasks = self.get("node ps", &path).await?;
-        let services = self.get("service ls", "/services").await?;
+        let filter = Filter::nodes(&[&text(&node["ID"])]).desired(&["running"]);
+        let tasks = self.list_tasks(filter).await?;
+        let services = self.list_services(Filter::ALL).await?;
 
         let task = |task: &Value| {
-            let service = items(&services).find(|one| one["ID"] == task["ServiceID"])?;
+            let service = services.iter().find(|one| one["ID"] == task["ServiceID"])?;
             let image = original(&text(&task["Spec"]["ContainerSpec"]["Image"]));
             Some(NodeTask {
                 service: text(&service["Spec"]["Name"]),
@@ -34,7 +34,7 @@ impl LocalEngine {
                 global: service["Spec"]["Mode"]["Global"].is_object(),
             })
         };
-        let mut tasks: Vec<NodeTask> = items(&tasks).filter_map(task).collect();
+        let mut tasks: Vec<NodeTask> = tasks.iter().filter_map(task).collect();
         tasks.sort_by(|one, other| one.service.cmp(&other.service));
         let description = &node["Description"];
         Ok(SwarmNode {
@@ -53,14 +53,60 @@ impl LocalEngine {
         name: &str,
         availability: Availability,
     ) -> Result<(), EngineError> {
-        let path = format!("/nodes/{}", escape_path(name));
-        in_sequence(|| async {
-            let node = self.get("node inspect", &path).await?;
-            let mut spec = node["Spec"].clone();
-            spec["Availability"] = json!(availability.name());
-            self.update_node(&node, &spec).await
+        self.set_node_field(name, "Availability", availability.name())
+            .await
+    }
+
+    pub(super) async fn set_node_field(
+        &self,
+        id: &str,
+        key: &str,
+        value: &str,
+    ) -> Result<(), EngineError> {
+        let edited = self.edit_node(id, |_, spec| {
+            spec[key] = json!(value);
+            Ok(Edit::Write)
+        });
+        edited.await.map(drop)
+    }
+
+    /// Returns `false` and changes nothing if the node's availability is not `from`.
+    pub(super) async fn change_availability(
+        &self,
+        id: &str,
+        from: Availability,
+        to: Availability,
+    ) -> Result<bool, EngineError> {
+        self.edit_node(id, |node, spec| {
+            if !NodeView(node).has_availability(from) {
+                return Ok(Edit::Skip);
+            }
+            spec["Availability"] = json!(to.name());
+            Ok(Edit::Write)
         })
         .await
+    }
+
+    /// Makes Swarm enforce constraints on a paused node, by activating it for a moment. The enforcer judges the node
+    /// as it was at that update. Only `plan::swarm::pausing` ends the pause, once the old containers are gone (S5).
+    pub(crate) async fn enforce_constraints(&self, id: &str) -> Result<(), EngineError> {
+        use Availability::{Active, Pause};
+        let activated = self.change_availability(id, Pause, Active).await;
+        // An update that has failed may have been written all the same.
+        if !matches!(activated, Ok(false)) {
+            self.change_availability(id, Active, Pause).await?;
+        }
+        activated.map(drop)
+    }
+
+    /// Drains a node and removes all its labels.
+    pub async fn drain_and_unlabel(&self, id: &str) -> Result<(), EngineError> {
+        let edited = self.edit_node(id, |_, spec| {
+            spec["Availability"] = json!(Availability::Drain.name());
+            spec["Labels"] = json!({});
+            Ok(Edit::Write)
+        });
+        edited.await.map(drop)
     }
 
     /// A label that the node already has keeps its value.
@@ -69,24 +115,17 @@ impl LocalEngine {
         id: &str,
         settings: &NodeSettings,
     ) -> Result<(), EngineError> {
-        let node = self
-            .get("node inspect", &format!("/nodes/{}", escape_path(id)))
-            .await?;
-        let (mut spec, mut labels) = (node["Spec"].clone(), json!(settings.labels));
-        for (key, value) in spec["Labels"].as_object().into_iter().flatten() {
-            labels[key] = value.clone();
-        }
-        spec["Labels"] = labels;
-        if settings.is_drained {
-            spec["Availability"] = json!(Availability::Drain.name());
-        }
-        self.update_node(&node, &spec).await
-    }
-
-    /// `node`: as the engine has it. If it has changed since, the update is refused.
-    pub(super) async fn update_node(&self, node: &Value, spec: &Value) -> Result<(), EngineError> {
-        let (id, version) = (text(&node["ID"]), &node["Version"]["Index"]);
-        let path = format!("/nodes/{id}/update?version={version}");
-        self.post("node update", &path, spec).await.map(drop)
+        let edited = self.edit_node(id, |_, spec| {
+            let mut labels = json!(settings.labels);
+            for (key, value) in spec["Labels"].as_object().into_iter().flatten() {
+                labels[key] = value.clone();
+            }
+            spec["Labels"] = labels;
+            if settings.is_drained {
+                spec["Availability"] = json!(Availability::Drain.name());
+            }
+            Ok(Edit::Write)
+        });
+        edited.await.map(drop)
     }
 }

@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 use bollard::exec::{CreateExecOptions, StartExecOptions, StartExecResults};
 use bollard::models::{EventMessage, EventMessageTypeEnum};
 use bollard::query_parameters::{
-    EventsOptionsBuilder, InspectContainerOptions, ListContainersOptions, ListServicesOptions,
+    EventsOptionsBuilder, InspectContainerOptions, ListContainersOptions,
 };
 use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
@@ -19,8 +19,10 @@ use swarmer_plan::spec::swarm::SwarmService;
 use swarmer_runtime::task::clock;
 
 use super::error::EngineError;
+use super::lists::Filter;
 use super::local::{LocalEngine, bounded};
 use super::read;
+use super::specs::typed;
 
 /// Events are requested from a little before the list of containers that follows, so that none is
 /// missed; some come twice.
@@ -155,13 +157,11 @@ impl Containers for LocalEngine {
 
     fn services(&self) -> BoxFuture<'_, Result<Option<Vec<SwarmService>>, EngineError>> {
         Box::pin(async {
-            let listed = self
-                .call("service ls", self.timeout, async |docker| {
-                    docker.list_services(None::<ListServicesOptions>).await
-                })
-                .await;
-            match listed {
-                Ok(listed) => Ok(Some(read::registrator_services(&listed))),
+            match self.list_services(Filter::ALL).await {
+                Ok(listed) => {
+                    let listed: Vec<_> = typed("service ls", &listed.into())?;
+                    Ok(Some(read::registrator_services(&listed)))
+                }
                 Err(EngineError::Api { .. }) => Ok(None),
                 Err(error) => Err(error),
             }

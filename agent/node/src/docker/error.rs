@@ -51,6 +51,11 @@ pub enum EngineError {
     Stopped,
     #[error("cannot reach any Swarm manager: {}", .0.join(", "))]
     NoManager(Vec<String>),
+    #[error("cannot parse Docker's response to `{act}`: {cause}")]
+    Unparsable {
+        act: &'static str,
+        cause: serde_json::Error,
+    },
     /// The connection failed, or the answer was invalid.
     #[error("`{act}` failed on the Docker socket {socket}")]
     Broken {
@@ -103,13 +108,52 @@ impl EngineError {
         }
     }
 
+    /// A request that Swarmer refuses before it reaches Docker.
+    pub(crate) fn refused(act: &'static str, message: impl Into<String>) -> Self {
+        Self::Api {
+            act,
+            status: 400,
+            message: message.into(),
+        }
+    }
+
     /// Why a stack can't be deployed.
     pub(crate) fn of_deploy(message: String) -> Self {
-        Self::Api {
-            act: "stack deploy",
-            status: 400,
-            message,
-        }
+        Self::refused("stack deploy", message)
+    }
+
+    /// Whether Docker has answered with an error that contains this text.
+    pub(super) fn mentions(&self, text: &str) -> bool {
+        matches!(self, Self::Api { message, .. } if message.contains(text))
+    }
+
+    /// Docker does not use the status 404 for every missing Swarm object.
+    pub(super) fn is_not_found(&self) -> bool {
+        self.mentions("not found")
+    }
+
+    pub(super) fn lacks_network(&self, name: &str) -> bool {
+        self.mentions(&format!("network {name} not found"))
+    }
+
+    pub(super) fn has_active_endpoints(&self) -> bool {
+        self.mentions("active endpoints")
+    }
+
+    pub(super) fn is_used_by_task(&self) -> bool {
+        self.mentions("is in use by task")
+    }
+
+    pub(super) fn is_port_taken(&self) -> bool {
+        self.mentions("already in use by service")
+    }
+
+    pub(super) fn is_worker(&self) -> bool {
+        self.to_string().contains("Worker nodes")
+    }
+
+    pub(super) fn is_outside_swarm(&self) -> bool {
+        self.to_string().contains("docker swarm init")
     }
 
     /// Docker's own words, if it has answered.
@@ -155,6 +199,19 @@ fn describe_refusal(act: &str, status: u16, message: &str) -> String {
     match message.starts_with(NOT_MANAGER) {
         true => "this node's Docker Engine is not a Swarm manager yet. A new server becomes one by itself: try again later, or use another server. `swarmer status` shows what the server is waiting for".to_owned(),
         false => format!("Docker refused `{act}` ({status}): {message}"),
+    }
+}
+
+/// Docker's reason without its gRPC prefix, and with advice where Docker gives none.
+pub(super) fn plain_reason(message: &str) -> String {
+    let reason = message
+        .rsplit_once(" desc = ")
+        .map_or(message, |(_, reason)| reason);
+    match reason.contains("mode change is not allowed") {
+        true => {
+            "the mode of an existing service cannot be changed: remove the service first".to_owned()
+        }
+        false => reason.to_owned(),
     }
 }
 

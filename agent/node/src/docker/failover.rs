@@ -14,18 +14,19 @@ use swarmer_plan::spec::replicas::{PASSING, Replicas, TEMPORARY_REPLICAS, is_hal
 use swarmer_plan::swarm::{
     FailoverReason, ReplicatedService, TemporaryReplicas, WantedTask, task_volumes_fact,
 };
-use swarmer_runtime::http_client::{Request, escape, escape_path};
+use swarmer_runtime::http_client::Request;
 use swarmer_runtime::task::clock;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
 use super::error::EngineError;
+use super::lists::{Filter, parse_list};
 use super::local::{LocalEngine, QUORUM_TIMEOUT};
 use super::sequence::Outdated as _;
 use super::specs::update_path;
 
 /// Swarm writes to a service that is being updated, and refuses whoever has read it earlier.
-const TRIES: usize = 50;
+pub(super) const TRIES: usize = 50;
 const ACT: &str = "service scale";
 /// Swarm has acted on a changed service or a new task by then, or never will.
 const ACTS_WITHIN: Duration = Duration::from_secs(5);
@@ -38,14 +39,10 @@ impl LocalEngine {
         &self,
         services: &[ReplicatedService],
     ) -> Result<Vec<WantedTask>, EngineError> {
-        let act = "service ps";
-        let filters = json!({ "desired-state": ["running", "ready"] }).to_string();
-        let path = format!("/tasks?filters={}", escape(&filters));
-        let tasks = self
-            .within(act, QUORUM_TIMEOUT, self.get(act, &path))
-            .await??;
+        let tasks = self.list_tasks(Filter::ALL.desired(&["running", "ready"]));
+        let tasks = self.within("service ps", QUORUM_TIMEOUT, tasks).await??;
         let by_id: BTreeMap<&str, _> = services.iter().map(|one| (&*one.id, one)).collect();
-        let tasks = items(&tasks).map(|task| {
+        let tasks = tasks.iter().map(|task| {
             let service = by_id.get(string(&task["ServiceID"])).copied();
             WantedTask::read(task, service, is_old(&task["CreatedAt"]))
         });
@@ -56,8 +53,8 @@ impl LocalEngine {
         let request = Request::get("/containers/json");
         let body = self.send("container ls", request).await?;
         let fact = self.polled.task_volumes.parse(body, |body| {
-            let containers: Value = serde_json::from_slice(body).unwrap_or_default();
-            let tasks = items(&containers).filter_map(|container| {
+            let containers = parse_list("container ls", body)?;
+            let tasks = containers.iter().filter_map(|container| {
                 let service = container["Labels"][SERVICE_ID].as_str()?;
                 let has_volume = items(&container["Mounts"]).any(|mount| mount["Type"] == "volume");
                 Some((service, string(&container["Image"]), has_volume))
@@ -110,6 +107,16 @@ impl LocalEngine {
         Ok(false)
     }
 
+    /// Tries the second update on behalf of a failover. The first update has recorded the replicas that stay, and
+    /// the failover's next round adds any others.
+    pub(super) async fn finish_half_way(&self, found: &Value) -> Result<bool, EngineError> {
+        let wanted = match Replicas::of_spec(&found["Spec"]) {
+            Some(replicas) => with_replicas(&found["PreviousSpec"], replicas),
+            None => found["PreviousSpec"].clone(),
+        };
+        self.write_over(found, PREVIOUS_LOGIN, &wanted).await
+    }
+
     /// Returns `false` if the service no longer has the version of `found`.
     async fn write_over(
         &self,
@@ -125,8 +132,7 @@ impl LocalEngine {
 
     /// `None`: the service was removed.
     async fn inspect_raw(&self, id: &str) -> Result<Option<Value>, EngineError> {
-        let path = format!("/services/{}", escape_path(id));
-        match self.get("service inspect", &path).await {
+        match self.inspect_service(id).await {
             Err(EngineError::Api { status: 404, .. }) => Ok(None),
             found => found.map(Some),
         }

@@ -24,7 +24,10 @@ impl LocalEngine {
     pub async fn inventory(&self) -> Result<Inventory, EngineError> {
         Ok(Inventory {
             volumes: self.get("volume ls", "/volumes").await,
-            containers: self.get("container ls", "/containers/json").await?,
+            containers: self
+                .get_all("container ls", "/containers/json")
+                .await?
+                .into(),
         })
     }
 }

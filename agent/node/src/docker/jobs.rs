@@ -1,19 +1,20 @@
 //! The engine calls for scheduled jobs. Only a manager can answer them.
 
-use serde_json::{Value, json};
+use serde_json::Value;
 use swarmer_plan::jobs::{JOB_LABEL, Observation, enable};
 use swarmer_plan::spec::job_labels::CRON_LABEL;
 use swarmer_plan::spec::json::string;
-use swarmer_runtime::http_client::{Request, escape};
+use swarmer_runtime::http_client::Request;
 
 use super::error::EngineError;
+use super::lists::Filter;
 use super::local::LocalEngine;
 
 impl LocalEngine {
     pub async fn observe_jobs(&self) -> Result<Observation, EngineError> {
         let (templates, runs) = tokio::try_join!(
-            self.services_labelled(CRON_LABEL),
-            self.services_labelled(JOB_LABEL)
+            self.list_services(Filter::label(CRON_LABEL)),
+            self.list_services(Filter::label(JOB_LABEL))
         )?;
         let mut swarm = Observation {
             templates,
@@ -22,16 +23,10 @@ impl LocalEngine {
         };
         if !swarm.runs.is_empty() {
             // A filter by service would fail if one of the services has just been removed.
-            let path = format!("/tasks?filters={}", has_label(JOB_LABEL));
-            (swarm.tasks, swarm.nodes) =
-                tokio::try_join!(self.get_all("service ps", &path), self.listed_nodes())?;
+            let tasks = self.list_tasks(Filter::label(JOB_LABEL));
+            (swarm.tasks, swarm.nodes) = tokio::try_join!(tasks, self.list_nodes(Filter::ALL))?;
         }
         Ok(swarm)
-    }
-
-    async fn services_labelled(&self, label: &str) -> Result<Vec<Value>, EngineError> {
-        let path = format!("/services?filters={}", has_label(label));
-        self.get_all("service ls", &path).await
     }
 
     /// Creates the disabled service of a run. `login` is for the registry of its image.
@@ -47,15 +42,11 @@ impl LocalEngine {
     pub async fn enable_run(&self, service: &Value) -> Result<(), EngineError> {
         let mut spec = service["Spec"].clone();
         enable(&mut spec);
-        self.update_spec(service, &spec).await?;
+        self.update_listed(service, &spec).await?;
         tracing::info!(
             service = string(&spec["Name"]),
             "started a run of a scheduled job"
         );
         Ok(())
     }
-}
-
-fn has_label(label: &str) -> String {
-    escape(&json!({ "label": [label] }).to_string())
 }

@@ -6,31 +6,28 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bollard::models::NodeSpecAvailabilityEnum::{self, ACTIVE, PAUSE};
-use bollard::models::{
-    NodeSpec, NodeSpecRoleEnum, Service, SwarmInitRequest, SwarmJoinRequest, SwarmSpec,
-};
+use bollard::models::{Service, SwarmInitRequest, SwarmJoinRequest, SwarmSpec};
 use bollard::query_parameters::{
-    DeleteNodeOptionsBuilder, LeaveSwarmOptionsBuilder, ListNodesOptions, ListTasksOptions,
-    UpdateNodeOptionsBuilder, UpdateSwarmOptionsBuilder,
+    DeleteNodeOptionsBuilder, LeaveSwarmOptionsBuilder, UpdateSwarmOptionsBuilder,
 };
 use bollard::{API_DEFAULT_VERSION, Docker};
 use futures_util::TryFutureExt as _;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use serde_json::Value;
 use swarmer_core::proxy::protocol::PORT;
 use swarmer_plan::network::encryption::DEFAULT_MTU;
 use swarmer_plan::spec::latency::{Latency, MAX_EXTRA_TIME};
+use swarmer_plan::swarm::Availability::{Active, Drain, Pause};
 use swarmer_plan::swarm::{
-    Availability, EngineInfo, JoinOffer, LABEL, Networks, ReplicatedService, SwarmView,
-    TemporaryReplicas, WantedTask,
+    EngineInfo, JoinOffer, LABEL, Networks, ReplicatedService, SwarmView, TemporaryReplicas,
+    WantedTask,
 };
 use swarmer_runtime::http_client::Request;
 use swarmer_runtime::task::clock;
 
 use super::error::EngineError;
 use super::failover::ReplicatedServices;
+use super::lists::{Filter, parse_list};
 use super::polled::Polled;
 use super::specs::typed;
 use super::{Additions, Engine, NodeChange, reach, read};
@@ -205,7 +202,7 @@ impl LocalEngine {
         let listing = self.send(act, Request::get("/services?status=true"));
         let body = self.within(act, QUORUM_TIMEOUT, listing).await??;
         self.polled.services_with_counts.parse(body, |body| {
-            let raw: Value = serde_json::from_slice(body).unwrap_or_default();
+            let raw = parse_list(act, body)?.into();
             let services = typed(act, &raw)?;
             Ok((ReplicatedServices::read(&raw), services))
         })
@@ -213,59 +210,15 @@ impl LocalEngine {
 
     /// Asks for the tasks of paused nodes, which are few.
     async fn count_tasks(&self, view: &mut SwarmView) -> Result<(), EngineError> {
-        let paused = (view.nodes.iter_mut())
-            .filter(|node| node.availability == Availability::Pause)
-            .collect::<Vec<_>>();
-        if paused.is_empty() {
-            return Ok(());
-        }
-        let ids = paused.iter().map(|node| node.id.clone()).collect();
-        let filters = [("node".to_owned(), ids)].into();
-        let options = ListTasksOptions {
-            filters: Some(filters),
-        };
-        let tasks = self
-            .call("node ps", QUORUM_TIMEOUT, async |docker| {
-                docker.list_tasks(Some(options)).await
-            })
-            .await?;
-        for node in paused {
-            let own = tasks.iter();
-            let own = own.filter(|task| task.node_id.as_ref() == Some(&node.id));
+        let paused = view.nodes.iter().filter(|node| node.availability == Pause);
+        let ids: Vec<&str> = paused.map(|node| node.id.as_str()).collect();
+        let tasks = self.list_tasks(Filter::nodes(&ids));
+        let tasks = self.within("node ps", QUORUM_TIMEOUT, tasks).await??;
+        for node in &mut view.nodes {
+            let own = tasks.iter().filter(|task| task["NodeID"] == node.id);
             node.outdated_tasks = own.filter(|task| read::is_outdated(task)).count();
         }
         Ok(())
-    }
-
-    async fn edit(&self, node: &str, edit: impl FnOnce(&mut NodeSpec)) -> Result<(), EngineError> {
-        let found = self
-            .call("node inspect", self.timeout, async |docker| {
-                docker.inspect_node(node).await
-            })
-            .await?;
-        let version = found.version.and_then(|version| version.index);
-        let version = version
-            .and_then(|index| i64::try_from(index).ok())
-            .unwrap_or(0);
-        let mut spec = found.spec.unwrap_or_default();
-        edit(&mut spec);
-        let options = UpdateNodeOptionsBuilder::new().version(version).build();
-        self.call("node update", self.timeout, async |docker| {
-            docker.update_node(node, spec, options).await
-        })
-        .await
-    }
-}
-
-/// Changes a node's availability, unless somebody else has changed it.
-fn availability(
-    from: NodeSpecAvailabilityEnum,
-    to: NodeSpecAvailabilityEnum,
-) -> impl FnOnce(&mut NodeSpec) {
-    move |spec| {
-        if spec.availability == Some(from) {
-            spec.availability = Some(to);
-        }
     }
 }
 
@@ -322,10 +275,8 @@ impl Engine for LocalEngine {
                 })
                 .await?;
             let nodes = self
-                .call("node ls", QUORUM_TIMEOUT, async |docker| {
-                    docker.list_nodes(None::<ListNodesOptions>).await
-                })
-                .await?;
+                .within("node ls", QUORUM_TIMEOUT, self.nodes())
+                .await??;
             let listed = self.services_with_counts().await?;
             let (for_failover, services) = &*listed;
             let mut view = read::swarm(swarm, nodes, services);
@@ -447,13 +398,18 @@ impl Engine for LocalEngine {
         change: NodeChange,
     ) -> BoxFuture<'a, Result<(), EngineError>> {
         Box::pin(async move {
-            let role = |role| move |spec: &mut NodeSpec| spec.role = Some(role);
             match change {
-                NodeChange::Promote => self.edit(node, role(NodeSpecRoleEnum::MANAGER)).await,
-                NodeChange::Demote => self.edit(node, role(NodeSpecRoleEnum::WORKER)).await,
-                NodeChange::Drain => self.set_availability(node, Availability::Drain).await,
-                NodeChange::Pause => self.edit(node, availability(ACTIVE, PAUSE)).await,
-                NodeChange::Activate => self.edit(node, availability(PAUSE, ACTIVE)).await,
+                NodeChange::Promote => self.set_node_field(node, "Role", "manager").await,
+                NodeChange::Demote => self.set_node_field(node, "Role", "worker").await,
+                NodeChange::Drain => self.set_availability(node, Drain).await,
+                NodeChange::Pause => self
+                    .change_availability(node, Active, Pause)
+                    .await
+                    .map(drop),
+                NodeChange::Activate => self
+                    .change_availability(node, Pause, Active)
+                    .await
+                    .map(drop),
                 NodeChange::Remove => {
                     let options = DeleteNodeOptionsBuilder::new().force(true).build();
                     self.call("node rm", self.timeout, async |docker| {

@@ -6,9 +6,10 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use swarmer_plan::deploys::logins::{Access, Logins, Refresh};
 use swarmer_plan::spec::json::{container_spec, string};
-use swarmer_runtime::http_client::{Request, escape_path};
+use swarmer_runtime::http_client::Request;
 
 use super::error::EngineError;
+use super::lists::Filter;
 use super::local::LocalEngine;
 use super::specs::{registry_of, update_path};
 use super::stacks::images::is_refused;
@@ -61,12 +62,13 @@ impl LocalEngine {
         name: &str,
         logins: &Logins,
     ) -> Result<Refresh, EngineError> {
-        let path = format!("/services/{}", escape_path(name));
-        let service = match self.get("service inspect", &path).await {
+        let service = match self.editable_service(name).await {
             Err(EngineError::Api { status: 404, .. }) => return Ok(Refresh::Needless),
             found => found?,
         };
-        let tasks = self.tasks_by("service", &[string(&service["ID"])]).await?;
+        let tasks = self
+            .list_tasks(Filter::services(&[string(&service["ID"])]))
+            .await?;
         let (refresh, login) = (Refresh::of(&service, &tasks), logins.get(&service["Spec"]));
         if refresh == Refresh::Possible && login.is_some() {
             let path = update_path(&service, "");

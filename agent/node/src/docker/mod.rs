@@ -6,6 +6,7 @@
 
 pub mod availability;
 mod containers;
+mod edit;
 mod engine;
 mod error;
 mod failover;
@@ -13,6 +14,7 @@ pub(crate) mod image_copies;
 mod inspect;
 mod inventory;
 mod jobs;
+mod lists;
 mod local;
 pub mod logins;
 mod networks;
@@ -25,7 +27,6 @@ mod proxy;
 mod reach;
 mod read;
 mod real_mounts;
-mod restored_swarm;
 mod sequence;
 mod service_log;
 pub mod services;
@@ -41,9 +42,11 @@ mod updates;
 mod volumes;
 
 pub use containers::{Containers, Ended, Event, Events};
+pub use edit::Edit;
 pub use engine::{Engine, NodeChange};
 pub use error::EngineError;
 pub use inventory::Inventory;
+pub use lists::Filter;
 pub use local::LocalEngine;
 pub use networks::mtu_at;
 pub use pinned::VolumeUser;

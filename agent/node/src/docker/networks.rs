@@ -16,6 +16,7 @@ use swarmer_runtime::task_network::GATEWAY_BRIDGE;
 
 use super::engine::Engine as _;
 use super::error::EngineError;
+use super::lists::Filter;
 use super::local::LocalEngine;
 use super::stacks::files::text;
 
@@ -44,19 +45,19 @@ impl LocalEngine {
     pub async fn swarm_networks(&self) -> Result<Vec<(String, Ipv4Net)>, EngineError> {
         let filter = json!({ "scope": ["swarm"] });
         let path = format!("/networks?filters={}", escape(&filter.to_string()));
-        Ok(subnets(&self.get("network ls", &path).await?))
+        Ok(subnets(&self.get_all("network ls", &path).await?.into()))
     }
 
     /// Returns what this engine knows about the nodes of its Swarm.
     pub async fn swarm_peers(&self) -> Observation {
-        let error = match self.get("node ls", "/nodes").await {
-            Ok(nodes) => return Observation::Nodes(nodes),
+        let error = match self.list_nodes(Filter::ALL).await {
+            Ok(nodes) => return Observation::Nodes(nodes.into()),
             Err(error) => error,
         };
-        let message = error.to_string();
-        let observation = if message.contains("Worker nodes") {
+
+        let observation = if error.is_worker() {
             self.overlay_networks().await.map(Observation::Networks)
-        } else if error.is_not_running() || message.contains("docker swarm init") {
+        } else if error.is_not_running() || error.is_outside_swarm() {
             Err(error)
         } else {
             let info = self.info().await;
@@ -75,8 +76,9 @@ impl LocalEngine {
     /// A manager lists all overlay networks, and a worker those that its containers use.
     pub(crate) async fn overlay_networks(&self) -> Result<Value, EngineError> {
         let filter = escape(&json!({ "driver": ["overlay"] }).to_string());
-        self.get("network ls", &format!("/networks?filters={filter}"))
+        self.get_all("network ls", &format!("/networks?filters={filter}"))
             .await
+            .map(Value::from)
     }
 
     /// Recreates the network ingress if its MTU is larger than `mtu`. Docker creates it with 1500, and cannot change

@@ -5,9 +5,10 @@ use std::net::{IpAddr, Ipv4Addr};
 use serde_json::{Value, json};
 use swarmer_plan::spec::json::string;
 use swarmer_plan::spec::one_off::{RUN_LABEL, RUN_STACK_LABEL};
-use swarmer_runtime::http_client::{Request, escape, escape_path};
+use swarmer_runtime::http_client::{Request, escape_path};
 
 use super::error::EngineError;
+use super::lists::Filter;
 use super::local::LocalEngine;
 
 /// A local, internal bridge on which only the host can reach the containers.
@@ -16,13 +17,7 @@ const FORWARD_NETWORK: &str = "swarmer-port-forward";
 impl LocalEngine {
     /// The services of `swarmer run`. Only a manager can answer.
     pub async fn runs(&self) -> Result<Vec<Value>, EngineError> {
-        self.services_with_label(RUN_LABEL).await
-    }
-
-    pub async fn services_with_label(&self, label: &str) -> Result<Vec<Value>, EngineError> {
-        let filter = escape(&json!({ "label": [label] }).to_string());
-        self.get_all("service ls", &format!("/services?filters={filter}"))
-            .await
+        self.list_services(Filter::label(RUN_LABEL)).await
     }
 
     /// Removes the runs of a stack's services, which would keep its networks and secrets in use.

@@ -10,6 +10,7 @@ use swarmer_plan::spec::labels::{IMAGE_LABEL, STACK_LABEL};
 use swarmer_plan::stacks::objects::volume_settings;
 
 use super::error::EngineError;
+use super::lists::Filter;
 use super::local::LocalEngine;
 use super::stacks::files::{VERSION_OF, text};
 use super::stacks::{NETWORKS, lasting_spec, name_networks};
@@ -22,16 +23,17 @@ impl LocalEngine {
         &self,
     ) -> Result<(Vec<Value>, Vec<Object>, BTreeMap<Resource, String>), EngineError> {
         let (services, networks, configs, secrets) = tokio::try_join!(
-            self.get("service ls", "/services"),
-            self.get("network ls", NETWORKS),
-            self.get("config ls", "/configs"),
-            self.get("secret ls", "/secrets"),
+            self.list_services(Filter::ALL),
+            self.get_all("network ls", NETWORKS),
+            self.get_all("config ls", "/configs"),
+            self.get_all("secret ls", "/secrets"),
         )?;
-        let services: Vec<Value> = items(&services)
+        let services: Vec<Value> = services
+            .iter()
             .map(|one| json!({ "Spec": lasting_spec(one) }))
             .collect();
         let specs = self.with_network_names(&networks, services).await;
-        let networks = items(&networks).map(|network| Object {
+        let networks = networks.iter().map(|network| Object {
             resource: Resource::new(Kind::Network, string(&network["Name"])),
             stack: stack_of(network),
             reaches_host: network["Driver"] != "overlay" || network["Ingress"] == true,
@@ -39,7 +41,7 @@ impl LocalEngine {
         let mut objects: Vec<Object> = networks.collect();
         let mut first_names = BTreeMap::new();
         for (kind, files) in [(Kind::Config, &configs), (Kind::Secret, &secrets)] {
-            for spec in items(files).map(|file| &file["Spec"]) {
+            for spec in files.iter().map(|file| &file["Spec"]) {
                 if let Some(first) = spec["Labels"][VERSION_OF].as_str() {
                     first_names
                         .insert(Resource::new(kind, string(&spec["Name"])), first.to_owned());
@@ -65,13 +67,13 @@ impl LocalEngine {
     /// of its image.
     pub async fn privileged_images(&self) -> Result<Vec<(String, String)>, EngineError> {
         let (services, networks) = tokio::try_join!(
-            self.get("service ls", "/services"),
-            self.get("network ls", NETWORKS),
+            self.list_services(Filter::ALL),
+            self.get_all("network ls", NETWORKS),
         )?;
         // A rollback to an image with a digest runs nothing that is pushed later.
-        let previous = items(&services).map(|one| &one["PreviousSpec"]);
+        let previous = services.iter().map(|one| &one["PreviousSpec"]);
         let previous = previous.filter(|spec| !text(&container_spec(spec)["Image"]).contains('@'));
-        let versions = items(&services).map(|one| &one["Spec"]).chain(previous);
+        let versions = services.iter().map(|one| &one["Spec"]).chain(previous);
         let versions: Vec<Value> = versions.map(|spec| json!({ "Spec": spec })).collect();
         let specs = self.with_network_names(&networks, versions).await;
         let mut found = Vec::new();
@@ -99,7 +101,7 @@ impl LocalEngine {
     }
 
     /// Returns the services' specifications. A network whose name cannot be found may be the host's, and counts as it.
-    async fn with_network_names(&self, networks: &Value, services: Vec<Value>) -> Vec<Value> {
+    async fn with_network_names(&self, networks: &[Value], services: Vec<Value>) -> Vec<Value> {
         let mut names = self.network_names(networks, &services).await;
         let specs = services
             .into_iter()

@@ -8,12 +8,14 @@ use bollard::query_parameters::{CreateImageOptionsBuilder, StopContainerOptionsB
 use futures_util::TryStreamExt as _;
 use serde_json::{Value, json};
 use swarmer_plan::spec::image::ImageRef;
-use swarmer_plan::spec::json::{TasksByService, unix_millis};
+use swarmer_plan::spec::json::{TasksByService, string, unix_millis};
 use swarmer_plan::spec::pins::{HERE, ServiceVolumes, Tasks, constraint, label, set_pin};
+use swarmer_plan::spec::task::{TaskState, TaskView};
 use swarmer_plan::stacks::completed_jobs;
 use swarmer_runtime::http_client::{Request, escape, escape_path};
 
 use super::error::EngineError;
+use super::lists::{Filter, parse_list};
 use super::local::LocalEngine;
 use super::stacks::files::text;
 use super::volumes::SERVICE;
@@ -31,14 +33,6 @@ pub struct VolumeUser {
 }
 
 impl LocalEngine {
-    pub(super) async fn get_all(
-        &self,
-        act: &'static str,
-        path: &str,
-    ) -> Result<Vec<Value>, EngineError> {
-        Ok(serde_json::from_value(self.get(act, path).await?).unwrap_or_default())
-    }
-
     /// Creates the volume if it is missing. Returns its directory, or `None` if it is not on this machine's disk.
     pub async fn local_volume(&self, name: &str) -> Result<Option<PathBuf>, EngineError> {
         let wanted = json!({ "Name": name });
@@ -132,10 +126,6 @@ impl LocalEngine {
         own.is_ok_and(|own| own["ManagerStatus"]["Leader"] == true)
     }
 
-    pub async fn listed_nodes(&self) -> Result<Vec<Value>, EngineError> {
-        self.get_all("node ls", "/nodes").await
-    }
-
     /// Also returns the services that reserve resources. Tasks are only read for the services that have a volume's
     /// constraint, mount a volume of interest, or compete with a pinned service for resources.
     pub async fn services_with_volumes(
@@ -143,10 +133,9 @@ impl LocalEngine {
         is_of_interest: impl Fn(&str) -> bool,
     ) -> Result<Vec<ServiceVolumes>, EngineError> {
         let body = self.send("service ls", Request::get("/services")).await?;
-        let all = self
-            .polled
-            .services
-            .parse(body, |body| Ok(with_volumes(body)))?;
+        let all = self.polled.services.parse(body, |body| {
+            parse_list("service ls", body).map(with_volumes)
+        })?;
         let is_pinned = |name: &String| {
             is_of_interest(name) || all.iter().any(|(_, one)| one.pins.contains(name))
         };
@@ -157,11 +146,8 @@ impl LocalEngine {
         let watched = all.iter().filter(|(_, one)| {
             one.pins.union(&one.mounts).any(is_pinned) || competes && one.needs.reserves()
         });
-        let ids: Vec<&Value> = watched.map(|(raw, _)| &raw["ID"]).collect();
-        let path = format!(
-            "/tasks?filters={}",
-            escape(&json!({ "service": ids }).to_string())
-        );
+        let ids: Vec<&str> = watched.map(|(raw, _)| string(&raw["ID"])).collect();
+        let path = Filter::services(&ids).path("/tasks");
         let tasks = match ids.is_empty() {
             true => bytes::Bytes::from_static(b"[]"),
             false => self.send("service ps", Request::get(&path)).await?,
@@ -183,8 +169,7 @@ impl LocalEngine {
         volumes: &BTreeSet<String>,
         pinned: bool,
     ) -> Result<(), EngineError> {
-        let path = format!("/services/{}", escape_path(&service.name));
-        let mut found = self.get("service inspect", &path).await?;
+        let mut found = self.editable_service(&service.name).await?;
         found["Version"]["Index"] = json!(service.version);
         let mut spec = found["Spec"].clone();
         for volume in volumes {
@@ -199,9 +184,8 @@ impl LocalEngine {
 
     /// Retires the service if it is a job that has completed, so that Swarm does not repeat it.
     pub async fn retire_job(&self, name: &str) -> Result<(), EngineError> {
-        let path = format!("/services/{}", escape_path(name));
-        let found = self.get("service inspect", &path).await?;
-        match completed_jobs::retired(&found, &self.inspect_tasks(name).await?) {
+        let found = self.editable_service(name).await?;
+        match completed_jobs::retired(&found, &self.list_tasks(Filter::services(&[name])).await?) {
             Some(spec) => self.update_spec(&found, &spec).await,
             None => Ok(()),
         }
@@ -230,17 +214,15 @@ impl LocalEngine {
 
     /// Returns the IDs of the service's tasks that are waiting for a node.
     pub async fn pending_tasks(&self, service: &str) -> Result<BTreeSet<String>, EngineError> {
-        let filter = json!({ "service": [service], "desired-state": ["running", "ready"] });
-        let path = format!("/tasks?filters={}", escape(&filter.to_string()));
-        let all = self.get_all("service ps", &path).await?.into_iter();
-        let pending = all.filter(|task| task["Status"]["State"] == "pending");
+        let filter = Filter::services(&[service]).desired(&["running", "ready"]);
+        let all = self.list_tasks(filter).await?.into_iter();
+        let pending = all.filter(|task| TaskView::of(task).state() == TaskState::Pending);
         Ok(pending.map(|task| text(&task["ID"])).collect())
     }
 }
 
 /// The services in Docker's listing that mount a volume or have its constraint, without their tasks.
-fn with_volumes(listing: &[u8]) -> Vec<(Value, ServiceVolumes)> {
-    let listed: Vec<Value> = serde_json::from_slice(listing).unwrap_or_default();
+fn with_volumes(listed: Vec<Value>) -> Vec<(Value, ServiceVolumes)> {
     let all = listed.into_iter().map(|raw| {
         let service = ServiceVolumes {
             version: raw["Version"]["Index"].as_u64().unwrap_or(0),

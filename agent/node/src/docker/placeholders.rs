@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use serde_json::json;
-use swarmer_plan::spec::json::{items, string};
+use swarmer_plan::spec::json::string;
 use swarmer_runtime::http_client::{Request, escape, escape_path};
 
 use super::error::EngineError;
@@ -23,9 +23,9 @@ impl LocalEngine {
     pub async fn set_placeholders(&self, volumes: &BTreeSet<String>) -> Result<(), EngineError> {
         let filter = escape(&json!({ "label": [LABEL] }).to_string());
         let path = format!("/containers/json?all=true&filters={filter}");
-        let (listed, mut missing) = (self.get("container ls", &path).await?, volumes.clone());
+        let (listed, mut missing) = (self.get_all("container ls", &path).await?, volumes.clone());
         let mut result = Ok(());
-        for container in items(&listed) {
+        for container in &listed {
             if !missing.remove(string(&container["Labels"][LABEL])) {
                 let path = format!("/containers/{}", escape_path(string(&container["Id"])));
                 let removed = self.ask("container rm", Request::delete(&path)).await;
@@ -58,7 +58,8 @@ impl LocalEngine {
         }
         let import = format!("/images/create?fromSrc=-&repo={NAME}&tag=1");
         let request = Request::new("POST", &import, bytes::Bytes::from_static(EMPTY_TAR));
-        self.ask("image import", request).await?;
+        // The response is a stream of progress messages.
+        self.send("image import", request).await?;
         let created = self.post("container create", &path, &container).await;
         created.map(drop)
     }

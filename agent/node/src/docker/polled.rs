@@ -13,6 +13,7 @@ use swarmer_plan::spec::pins;
 
 use super::error::EngineError;
 use super::failover::ReplicatedServices;
+use super::lists::parse_list;
 
 /// The last response to each listing that is polled often and grows with the number of services.
 #[derive(Default)]
@@ -44,11 +45,8 @@ impl<T> LastResponse<T> {
 }
 
 impl LastResponse<Vec<Value>> {
-    /// A body that is not a list counts as an empty one.
     pub(super) fn list(&self, body: Bytes) -> Result<Arc<Vec<Value>>, EngineError> {
-        self.parse(body, |body| {
-            Ok(serde_json::from_slice(body).unwrap_or_default())
-        })
+        self.parse(body, |body| parse_list("service ps", body))
     }
 }
 

@@ -8,7 +8,7 @@ use bollard::models::{
     ContainerConfig, ContainerInspectResponse, EndpointPortConfig, EndpointPortConfigProtocolEnum,
     EndpointPortConfigPublishModeEnum, HealthStatusEnum, LocalNodeState, NetworkSettings, Node,
     NodeSpecAvailabilityEnum, NodeSpecRoleEnum, NodeState, PortBinding, Reachability, Service,
-    ServiceSpec, Swarm, SystemInfo, Task, TaskSpecRestartPolicyConditionEnum, TaskState,
+    ServiceSpec, Swarm, SystemInfo, TaskSpecRestartPolicyConditionEnum,
 };
 use serde_json::Value;
 use swarmer_plan::proxy;
@@ -17,6 +17,7 @@ use swarmer_plan::spec::container::{Binding, Container, Health, HealthStatus, Po
 use swarmer_plan::spec::labels::STACK_LABEL;
 use swarmer_plan::spec::stopped::is_stopped;
 use swarmer_plan::spec::swarm::{SwarmPort, SwarmService};
+use swarmer_plan::spec::task::TaskView;
 use swarmer_plan::swarm::{
     Availability, EngineInfo, EngineState, FailoverView, LABEL, SwarmNode, SwarmView,
 };
@@ -147,24 +148,9 @@ fn node(answer: Node) -> SwarmNode {
 
 /// Whether the Swarm has given a task up, and its container may still run: a node that was silent
 /// reports later that it has ended.
-pub(super) fn is_outdated(task: &Task) -> bool {
-    let state = task.status.as_ref().and_then(|status| status.state);
-    let given_up = matches!(
-        task.desired_state,
-        Some(TaskState::SHUTDOWN | TaskState::REMOVE)
-    );
-    let may_run = matches!(
-        state,
-        Some(
-            TaskState::ASSIGNED
-                | TaskState::ACCEPTED
-                | TaskState::PREPARING
-                | TaskState::READY
-                | TaskState::STARTING
-                | TaskState::RUNNING
-        )
-    );
-    given_up && may_run
+pub(super) fn is_outdated(task: &Value) -> bool {
+    let task = TaskView::of(task);
+    !task.is_wanted() && task.state().occupies_node()
 }
 
 /// The services that have labels, ports or a stop time-out for the registrator, and those that the proxy asks for
@@ -452,7 +438,6 @@ mod tests {
             let task = serde_json::json!({
                 "ID": "t", "NodeID": "n", "DesiredState": desired, "Status": { "State": state },
             });
-            let task: Task = serde_json::from_value(task).unwrap();
             assert_eq!(is_outdated(&task), outdated, "{desired}, {state}");
         }
     }

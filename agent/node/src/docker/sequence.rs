@@ -15,7 +15,7 @@ pub trait Outdated {
 
 impl Outdated for EngineError {
     fn is_outdated(&self) -> bool {
-        matches!(self, Self::Api { message, .. } if message.contains("out of sequence"))
+        self.mentions("out of sequence")
     }
 }
 

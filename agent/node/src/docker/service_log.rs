@@ -1,14 +1,19 @@
 //! The log of a Swarm's services, over all nodes. Only a manager's engine can read it.
 
 use bollard::container::LogOutput;
-use bollard::models::{Node, NodeState, Task, TaskState};
-use bollard::query_parameters::{ListTasksOptionsBuilder, LogsOptionsBuilder};
+
+use bollard::query_parameters::LogsOptionsBuilder;
 use futures_util::{StreamExt as _, stream};
-use std::collections::{BTreeMap, HashMap};
+use serde_json::Value;
+use std::collections::BTreeMap;
 use swarmer_api::swarm::{LogLine, MAX_LOG_LINES, MAX_PERIOD_LINES, ServiceLog};
+use swarmer_plan::spec::json::string;
+use swarmer_plan::spec::node::NodeView;
+use swarmer_plan::spec::task::{TaskState, TaskView};
 use swarmer_runtime::task::clock;
 
 use super::error::EngineError;
+use super::lists::Filter;
 use super::local::LocalEngine;
 use super::services::{ClusterNodes, names};
 
@@ -64,36 +69,33 @@ impl LocalEngine {
         query: LogQuery,
         members: &ClusterNodes,
     ) -> Result<ServiceLog, EngineError> {
-        let nodes = self.nodes().await?;
-        let filters = HashMap::from([("service", services.keys().copied().collect())]);
-        let options = ListTasksOptionsBuilder::new().filters(&filters).build();
-        let tasks = self.call("service ps", self.timeout, async |docker| {
-            docker.list_tasks(Some(options)).await
-        });
+        let nodes = self.list_nodes(Filter::ALL).await?;
+        let ids = Vec::from_iter(services.keys().copied());
+        let tasks = self.list_tasks(Filter::services(&ids));
         let names = names(&nodes);
         let mut log = ServiceLog::default();
         // What a dead node's engine wrote is not here, and it would be waited for.
-        let (lost, tasks): (Vec<Task>, Vec<Task>) = tasks
+        let (lost, tasks): (Vec<Value>, Vec<Value>) = tasks
             .await?
             .into_iter()
             .partition(|task| is_down(task, &nodes, members));
-        for node in lost.iter().filter_map(|task| task.node_id.as_deref()) {
+        for node in lost.iter().filter_map(|task| task["NodeID"].as_str()) {
             let node = names.get(node).copied().unwrap_or(node);
             log.unread
                 .push(format!("node {node} is down, so its log lines are missing"));
         }
         // They have no log, and Docker would write an error in its place.
-        let (unplaced, tasks): (Vec<Task>, Vec<Task>) =
-            tasks.into_iter().partition(|task| task.node_id.is_none());
+        let (unplaced, tasks): (Vec<Value>, Vec<Value>) =
+            tasks.into_iter().partition(|task| task["NodeID"].is_null());
         log.unread.extend(unplaced.iter().filter_map(why_unplaced));
         log.unread.sort();
         log.unread.dedup();
         let read = tasks.into_iter().map(|task| {
-            let node = task.node_id.as_deref().and_then(|id| names.get(id));
+            let node = task["NodeID"].as_str().and_then(|id| names.get(id));
             let node = node.copied().unwrap_or_default();
-            let id = task.id.unwrap_or_default();
-            let slot = task.slot.and_then(|slot| u64::try_from(slot).ok());
-            let service = task.service_id.and_then(|id| services.get(&*id).copied());
+            let id = string(&task["ID"]).to_owned();
+            let slot = task["Slot"].as_u64();
+            let service = services.get(string(&task["ServiceID"])).copied();
             async move {
                 let read = self.read_task_log(&id, node, query).await;
                 (node, slot.unwrap_or(0), service.unwrap_or_default(), read)
@@ -167,12 +169,12 @@ impl LocalEngine {
 }
 
 /// Why a task that is wanted has never started.
-fn why_unplaced(task: &Task) -> Option<String> {
-    if task.desired_state != Some(TaskState::RUNNING) {
+fn why_unplaced(task: &Value) -> Option<String> {
+    if TaskView::of(task).desired_state() != TaskState::Running {
         return None;
     }
-    let status = task.status.as_ref()?;
-    let why = status.err.clone().or_else(|| status.message.clone());
+    let status = task.get("Status")?;
+    let why = status["Err"].as_str().or(status["Message"].as_str());
     Some(format!(
         "a task has no log, because no node has started it: {}",
         why.unwrap_or_default()
@@ -180,12 +182,10 @@ fn why_unplaced(task: &Task) -> Option<String> {
 }
 
 /// The cluster knows of a dead node long before the Swarm does.
-fn is_down(task: &Task, nodes: &[Node], members: &ClusterNodes) -> bool {
-    let member = task.node_id.as_ref().and_then(|id| members.get(id));
-    let mut nodes = nodes.iter().filter(|node| node.id == task.node_id);
-    let state = |node: &Node| node.status.as_ref().and_then(|status| status.state);
-    member.is_some_and(|member| member.unreachable)
-        || nodes.any(|node| state(node) == Some(NodeState::DOWN))
+fn is_down(task: &Value, nodes: &[Value], members: &ClusterNodes) -> bool {
+    let member = members.get(string(&task["NodeID"]));
+    let mut nodes = nodes.iter().filter(|node| node["ID"] == task["NodeID"]);
+    member.is_some_and(|member| member.unreachable) || nodes.any(|node| NodeView(node).is_down())
 }
 
 /// Docker's timestamp ends at the first space.

@@ -18,11 +18,11 @@ const HUB: [&str; 2] = ["docker.io/library/", "docker.io/"];
 
 /// Converts a response that was read as raw JSON to bollard's types.
 pub(super) fn typed<T: DeserializeOwned>(act: &'static str, raw: &Value) -> Result<T, EngineError> {
-    T::deserialize(raw).map_err(|error| EngineError::Api {
-        act,
-        status: 500,
-        message: format!("cannot parse the response: {error}"),
-    })
+    T::deserialize(raw).map_err(|cause| EngineError::Unparsable { act, cause })
+}
+
+pub(super) fn parse<T: DeserializeOwned>(act: &'static str, body: &[u8]) -> Result<T, EngineError> {
+    serde_json::from_slice(body).map_err(|cause| EngineError::Unparsable { act, cause })
 }
 
 impl LocalEngine {
@@ -39,13 +39,18 @@ impl LocalEngine {
         self.ask(act, Request::json("POST", path, body)).await
     }
 
+    /// Expects one JSON document, or an empty response to a write. Use [`Self::send`] for a stream of documents.
     pub(super) async fn ask(
         &self,
         act: &'static str,
         request: Request<'_>,
     ) -> Result<Value, EngineError> {
+        let is_write = request.method != "GET";
         let body = self.send(act, request).await?;
-        Ok(serde_json::from_slice(&body).unwrap_or_default())
+        match is_write && body.is_empty() {
+            true => Ok(Value::Null),
+            false => parse(act, &body),
+        }
     }
 
     /// Returns the body of a successful response. Paths without a version mean the engine's newest.
@@ -75,18 +80,6 @@ impl LocalEngine {
         self.pin_image(&mut spec, None).await;
         let created = self.post("service create", "/services/create", &spec).await;
         created.map(drop)
-    }
-
-    /// `found`: the service as the engine has it. If somebody changed it since, the update is refused.
-    pub(crate) async fn update_spec(&self, found: &Value, spec: &Value) -> Result<(), EngineError> {
-        let path = update_path(found, "");
-        self.post("service update", &path, spec).await.map(drop)
-    }
-
-    pub(super) async fn roll_back(&self, found: &Value) -> Result<(), EngineError> {
-        let path = update_path(found, "&rollback=previous");
-        let back = self.post("service rollback", &path, &found["Spec"]);
-        back.await.map(drop)
     }
 
     /// Gives the image its digest, if a registry tells it: all nodes then run the same. Otherwise says

@@ -37,8 +37,8 @@ pub(super) use writes::NO_LOGIN;
 
 use super::error::EngineError;
 use super::failover::as_asked;
+use super::lists::Filter;
 use super::local::LocalEngine;
-use super::specs::with_label;
 
 pub(super) const NETWORKS: &str = "/networks?filters=%7B%22scope%22%3A%5B%22swarm%22%5D%7D";
 
@@ -145,15 +145,10 @@ impl LocalEngine {
 
     /// The stack's services and their tasks, and all nodes.
     pub async fn observe_stack(&self, stack: &str) -> Result<Observation, EngineError> {
-        let list = async |act, path: String| match self.get(act, &path).await? {
-            Value::Array(all) => Ok(all),
-            _ => Ok::<_, EngineError>(Vec::new()),
-        };
-        let filter = with_label(STACK_LABEL, stack);
         let (mut services, tasks, nodes) = tokio::try_join!(
-            list("service ls", format!("/services?filters={filter}")),
-            list("service ps", format!("/tasks?filters={filter}")),
-            list("node ls", "/nodes".to_owned()),
+            self.list_services(Filter::stack(stack)),
+            self.list_tasks(Filter::stack(stack)),
+            self.list_nodes(Filter::ALL),
         )?;
         for service in &mut services {
             service["Spec"] = lasting_spec(service);
@@ -185,10 +180,12 @@ impl LocalEngine {
 
     /// How many services each stack has.
     pub async fn stacks(&self) -> Result<BTreeMap<String, u64>, EngineError> {
-        let services = self.get("service ls", "/services").await?;
+        let services = self.list_services(Filter::ALL).await?;
 
         let mut stacks = BTreeMap::new();
-        for stack in items(&services).filter_map(|one| one["Spec"]["Labels"][STACK_LABEL].as_str())
+        for stack in services
+            .iter()
+            .filter_map(|one| one["Spec"]["Labels"][STACK_LABEL].as_str())
         {
             *stacks.entry(stack.to_owned()).or_default() += 1;
         }
@@ -197,10 +194,9 @@ impl LocalEngine {
 
     /// One service, as the Compose file that would make it.
     pub async fn compose_file(&self, name: &str, is_masked: bool) -> Result<String, EngineError> {
-        let path = format!("/services/{}", escape_path(name));
         let (mut service, networks) = tokio::try_join!(
-            self.get("service inspect", &path),
-            self.get("network ls", NETWORKS),
+            self.inspect_service(name),
+            self.get_all("network ls", NETWORKS),
         )?;
         service["Spec"] = lasting_spec(&service);
         if is_masked {
@@ -209,7 +205,7 @@ impl LocalEngine {
         let services = std::slice::from_ref(&service);
         let names = self.network_names(&networks, services).await;
         name_networks(&mut service["Spec"], &names);
-        let networks = items(&networks).map(|one| (text(&one["Name"]), one.clone()));
+        let networks = networks.iter().map(|one| (text(&one["Name"]), one.clone()));
         Ok(compose_file(&service["Spec"], &networks.collect()))
     }
 
@@ -217,10 +213,12 @@ impl LocalEngine {
     /// `bridge`, so these are looked up for the services that use them.
     pub(super) async fn network_names(
         &self,
-        listed: &Value,
+        listed: &[Value],
         services: &[Value],
     ) -> BTreeMap<String, String> {
-        let names = items(listed).map(|one| (text(&one["Id"]), text(&one["Name"])));
+        let names = listed
+            .iter()
+            .map(|one| (text(&one["Id"]), text(&one["Name"])));
         let mut names: BTreeMap<String, String> = names.collect();
         let attached = services
             .iter()
@@ -238,14 +236,13 @@ impl LocalEngine {
     }
 
     pub(super) async fn find(&self, stack: &Stack) -> Result<Found, EngineError> {
-        let (services, networks, nodes, configs, secrets) = tokio::try_join!(
-            self.get("service ls", "/services"),
-            self.get("network ls", NETWORKS),
-            self.get("node ls", "/nodes"),
+        let (mut services, networks, nodes, configs, secrets) = tokio::try_join!(
+            self.list_services(Filter::ALL),
+            self.get_all("network ls", NETWORKS),
+            self.list_nodes(Filter::ALL),
             self.find_files(FileKind::Config, &stack.configs),
             self.find_files(FileKind::Secret, &stack.secrets),
         )?;
-        let mut services = services.as_array().cloned().unwrap_or_default();
         let network_names = self.network_names(&networks, &services).await;
         for service in &mut services {
             service["Spec"] = lasting_spec(service);
@@ -254,11 +251,11 @@ impl LocalEngine {
         }
         Ok(Found {
             services,
-            networks: items(&networks).map(|one| text(&one["Name"])).collect(),
+            networks: networks.iter().map(|one| text(&one["Name"])).collect(),
             network_names,
-            listed_networks: items(&networks).cloned().collect(),
+            listed_networks: networks,
             files: [configs, secrets],
-            nodes,
+            nodes: nodes.into(),
         })
     }
 

@@ -13,7 +13,9 @@ use swarmer_runtime::task::clock;
 use tokio::sync::Notify;
 
 use super::error::EngineError;
+use super::lists::{Filter, parse_list};
 use super::local::LocalEngine;
+use super::specs::parse;
 
 /// For the calls in which the engine reads or deletes whole directory trees.
 const SLOW_TIMEOUT: Duration = Duration::from_mins(10);
@@ -79,24 +81,21 @@ impl Additions {
 impl LocalEngine {
     /// The images of all services, and those to which `docker service rollback` would return them.
     pub(crate) async fn wanted_images(&self) -> Result<Vec<String>, EngineError> {
-        let act = "service ls";
-        let services = self.get(act, "/services").await?;
-        // An unreadable list must not make all images look unused.
-        let services: Vec<Value> = super::specs::typed(act, &services)?;
+        let services = self.list_services(Filter::ALL).await?;
         let specs = (services.iter()).flat_map(|one| [&one["Spec"], &one["PreviousSpec"]]);
         let images = specs.filter_map(|spec| container_spec(spec)["Image"].as_str());
         Ok(images.map(str::to_owned).collect())
     }
 
     pub(crate) async fn engine_images(&self) -> Result<Vec<EngineImage>, EngineError> {
-        let listed = self.slowly("image ls", "GET", "/images/json").await?;
+        let listed = self.list_slowly("image ls", "/images/json").await?;
         Ok(EngineImage::parse_all(&listed))
     }
 
     /// The IDs of the images of all containers, including stopped ones.
     pub(crate) async fn container_images(&self) -> Result<BTreeSet<String>, EngineError> {
         let path = "/containers/json?all=true";
-        let listed = self.slowly("container ls", "GET", path).await?;
+        let listed = self.list_slowly("container ls", path).await?;
         let ids = items(&listed).map(|one| string(&one["ImageID"]).to_owned());
         Ok(ids.collect())
     }
@@ -104,7 +103,7 @@ impl LocalEngine {
     /// Completes `docker swarm leave`. Volumes stay.
     pub(super) async fn remove_stopped_tasks(&self) -> Result<(), EngineError> {
         let path = "/containers/json?all=true";
-        for id in stopped_tasks(&self.slowly("container ls", "GET", path).await?) {
+        for id in stopped_tasks(&self.list_slowly("container ls", path).await?) {
             let path = format!("/containers/{}", escape_path(id));
             self.slowly("container rm", "DELETE", &path).await?;
         }
@@ -129,7 +128,7 @@ impl LocalEngine {
     /// The answer of `docker system df` for these kinds of objects. Engines before version 23 measure all kinds.
     pub(crate) async fn disk_usage(&self, kinds: &[&str]) -> Result<Value, EngineError> {
         let path = format!("/system/df?verbose=true&type={}", kinds.join("&type="));
-        self.slowly("system df", "GET", &path).await
+        parse("system df", &self.slowly("system df", "GET", &path).await?)
     }
 
     /// Deletes one record of the build cache, unless a build or another record needs it.
@@ -139,24 +138,28 @@ impl LocalEngine {
         self.slowly("builder prune", "POST", &path).await.map(drop)
     }
 
+    async fn list_slowly(&self, act: &'static str, path: &str) -> Result<Value, EngineError> {
+        parse_list(act, &self.slowly(act, "GET", path).await?).map(Value::from)
+    }
+
     async fn slowly(
         &self,
         act: &'static str,
         method: &'static str,
         path: &str,
-    ) -> Result<Value, EngineError> {
+    ) -> Result<bytes::Bytes, EngineError> {
         let client = AgentClient::new(Target::Socket(self.socket.clone()));
         let request = Request::new(method, path, bytes::Bytes::new());
         let answer = client.with_timeout(SLOW_TIMEOUT).send(request).await;
         let answer = answer.map_err(|cause| EngineError::of_client(act, &self.socket, cause))?;
-        let body: Value = answer.json().unwrap_or_default();
-        match answer.is_success() {
-            true => Ok(body),
-            false => Err(EngineError::Api {
-                act,
-                status: answer.status,
-                message: string(&body["message"]).to_owned(),
-            }),
+        if answer.is_success() {
+            return Ok(answer.body);
         }
+        let body: Value = answer.json().unwrap_or_default();
+        Err(EngineError::Api {
+            act,
+            status: answer.status,
+            message: string(&body["message"]).to_owned(),
+        })
     }
 }

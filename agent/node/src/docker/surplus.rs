@@ -2,11 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use bollard::models::{Service, Task, TaskState};
-use bollard::query_parameters::ListTasksOptions;
+use bollard::models::Service;
+use serde_json::Value;
+use swarmer_plan::spec::task::{TaskState, TaskView};
 use swarmer_plan::swarm::ReplicatedService;
 
 use super::error::EngineError;
+use super::lists::Filter;
 use super::local::{LocalEngine, QUORUM_TIMEOUT};
 
 impl LocalEngine {
@@ -17,7 +19,9 @@ impl LocalEngine {
         replicated: &mut [ReplicatedService],
     ) -> Result<(), EngineError> {
         let suspects = services.iter().filter(|service| is_suspect(service));
-        let mut ids: Vec<String> = suspects.filter_map(|service| service.id.clone()).collect();
+        let mut ids: Vec<&str> = suspects
+            .filter_map(|service| service.id.as_deref())
+            .collect();
         // Services without failover are left alone, unless an older agent gave them temporary replicas.
         let may_repeat = |service: &ReplicatedService| {
             service.quiet && (service.obstacle.is_none() || service.follows_failover)
@@ -28,11 +32,8 @@ impl LocalEngine {
         if ids.is_empty() {
             return Ok(());
         }
-        let filters = Some([("service".to_owned(), ids)].into());
-        let listed = self.call("service ps", QUORUM_TIMEOUT, async |docker| {
-            docker.list_tasks(Some(ListTasksOptions { filters })).await
-        });
-        let tasks = match listed.await {
+        let listed = self.list_tasks(Filter::services(&ids));
+        let tasks = match self.within("service ps", QUORUM_TIMEOUT, listed).await? {
             // A service may have been removed meanwhile; the next round asks again.
             Err(EngineError::Api { .. }) => return Ok(()),
             listed => listed?,
@@ -51,11 +52,10 @@ fn is_suspect(service: &Service) -> bool {
 }
 
 /// Counts the slots in which Swarm wants a task to run. While a task is replaced, its slot has two.
-fn slots(tasks: &[Task], service: &str) -> u64 {
-    let own = tasks.iter();
-    let own = own.filter(|task| task.service_id.as_deref() == Some(service));
-    let wanted = own.filter(|task| task.desired_state == Some(TaskState::RUNNING));
-    let slots: BTreeSet<_> = wanted.map(|task| task.slot).collect();
+fn slots(tasks: &[Value], service: &str) -> u64 {
+    let own = tasks.iter().filter(|task| task["ServiceID"] == service);
+    let wanted = own.filter(|task| TaskView::of(task).desired_state() == TaskState::Running);
+    let slots: BTreeSet<_> = wanted.map(|task| task["Slot"].as_u64()).collect();
     slots.len() as u64
 }
 
@@ -64,7 +64,7 @@ mod tests {
     use std::time::Duration;
 
     use axum::http::StatusCode;
-    use serde_json::{Value, json};
+    use serde_json::json;
     use swarmer_runtime::task::clock;
     use time::OffsetDateTime;
     use time::format_description::well_known::Rfc3339;

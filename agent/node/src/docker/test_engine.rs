@@ -3,8 +3,10 @@
 use std::path::Path;
 
 use axum::Router;
+use axum::body::{Body, Bytes};
 use axum::extract::Request;
 use axum::http::StatusCode;
+use axum::http::request::Parts;
 use hyper::server::conn::http1;
 use hyper_util::rt::TokioIo;
 use hyper_util::service::TowerToHyperService;
@@ -29,10 +31,20 @@ pub(super) fn serve_all(
     socket: &Path,
     answer: impl Fn(&Request) -> (StatusCode, Value) + Clone + Send + Sync + 'static,
 ) {
+    serve_text(socket, move |request| {
+        let (status, body) = answer(&request.map(Body::from));
+        (status, body.to_string())
+    });
+}
+
+/// Like [`serve_all`], but `answer` gets the request's body, and need not return JSON.
+pub(super) fn serve_text(
+    socket: &Path,
+    answer: impl Fn(Request<Bytes>) -> (StatusCode, String) + Clone + Send + Sync + 'static,
+) {
     let listener = UnixListener::bind(socket).unwrap();
-    let engine = Router::new().fallback(move |request: Request| {
-        let (status, body) = answer(&request);
-        std::future::ready((status, body.to_string()))
+    let engine = Router::new().fallback(move |parts: Parts, body: Bytes| {
+        std::future::ready(answer(Request::from_parts(parts, body)))
     });
     let _ = task::spawn("engine", async move {
         while let Ok((stream, _)) = listener.accept().await {

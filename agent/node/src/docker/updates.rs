@@ -7,12 +7,13 @@ use bollard::models::{EventMessage, EventMessageTypeEnum};
 use bollard::query_parameters::EventsOptionsBuilder;
 use futures_util::StreamExt as _;
 use futures_util::stream::BoxStream;
-use serde_json::{Value, json};
+use serde_json::Value;
 use swarmer_plan::spec::json::string;
-use swarmer_runtime::http_client::escape;
+use swarmer_plan::spec::node::NodeView;
 use swarmer_runtime::task::clock;
 
 use super::error::EngineError;
+use super::lists::Filter;
 use super::local::LocalEngine;
 
 /// Events are requested from a little earlier, so that none is missed before the stream is first polled.
@@ -48,31 +49,18 @@ impl LocalEngine {
         Ok(events.boxed())
     }
 
-    /// Lists the tasks whose `service` or `node`, as `filter` says, has one of these IDs.
-    pub async fn tasks_by(&self, filter: &str, ids: &[&str]) -> Result<Vec<Value>, EngineError> {
-        if ids.is_empty() {
-            return Ok(Vec::new());
-        }
-        let filter = escape(&json!({ filter: ids }).to_string());
-        self.get_all("service ps", &format!("/tasks?filters={filter}"))
-            .await
-    }
-
     /// The IDs of the services whose update or rollback is in progress.
     pub async fn updating_services(&self) -> Result<BTreeSet<String>, EngineError> {
         let is_updating = |service: &Value| {
             ["updating", "rollback_started"].contains(&string(&service["UpdateStatus"]["State"]))
         };
-        Ok(ids(
-            &self.get_all("service ls", "/services").await?,
-            is_updating,
-        ))
+        Ok(ids(&self.list_services(Filter::ALL).await?, is_updating))
     }
 
     /// The IDs of the nodes that are connected to the Swarm's leader.
     pub async fn ready_nodes(&self) -> Result<BTreeSet<String>, EngineError> {
-        let nodes = self.get_all("node ls", "/nodes").await?;
-        Ok(ids(&nodes, |node| node["Status"]["State"] == "ready"))
+        let nodes = self.list_nodes(Filter::ALL).await?;
+        Ok(ids(&nodes, |node| NodeView(node).is_ready()))
     }
 }
 

@@ -16,10 +16,11 @@ use swarmer_plan::deploys::exit_causes::ExitCause;
 use swarmer_plan::deploys::finished::{self, Exit};
 use swarmer_plan::spec::json::string;
 use swarmer_plan::spec::labels::STACK_LABEL;
+use swarmer_plan::spec::task::{TaskState, TaskView};
 use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
 
 use super::causes::cause_of;
-use crate::docker::{EngineError, LocalEngine};
+use crate::docker::{EngineError, Filter, LocalEngine};
 
 /// A deploy watches a new service for at least this long.
 const TICK: Duration = Duration::from_secs(5);
@@ -51,13 +52,13 @@ impl Finisher {
     async fn watch(&mut self) -> Result<(), EngineError> {
         let mut services = self
             .engine
-            .services_with_label(finished::MAY_FINISH)
+            .list_services(Filter::label(finished::MAY_FINISH))
             .await?;
         services.retain(|service| finished::is_watched(service, clock::unix_millis()));
         self.is_watching = !services.is_empty();
         let ids = Vec::from_iter(services.iter().map(|service| string(&service["ID"])));
-        let mut tasks = self.engine.tasks_by("service", &ids).await?;
-        tasks.retain(|task| task["Status"]["State"] == "complete");
+        let mut tasks = self.engine.list_tasks(Filter::services(&ids)).await?;
+        tasks.retain(|task| TaskView::of(task).raw_state() == TaskState::Complete);
         let is_new = |task: &Value| !self.handled.contains(string(&task["ID"]));
         let ended = services.iter().filter(|service| {
             let mut own = tasks

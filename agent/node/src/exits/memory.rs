@@ -7,7 +7,7 @@ use serde_json::Value;
 use swarmer_cluster::store::report::Report;
 use swarmer_core::model::facts;
 use swarmer_plan::health::crashes::{KILLED, MemoryKill};
-use swarmer_plan::spec::json::{items, string};
+use swarmer_plan::spec::json::string;
 use swarmer_runtime::http_client::escape_path;
 use swarmer_runtime::task::clock;
 
@@ -63,9 +63,12 @@ fn read_kill(container: &Value) -> Option<MemoryKill> {
 }
 
 async fn largest(engine: &LocalEngine) -> Option<(String, u64)> {
-    let containers = engine.get("container ls", "/containers/json").await.ok()?;
+    let containers = engine
+        .get_all("container ls", "/containers/json")
+        .await
+        .ok()?;
     let mut measurements = Vec::new();
-    for container in items(&containers) {
+    for container in &containers {
         measurements.push(async move {
             let id = escape_path(string(&container["Id"]));
             let stats = engine

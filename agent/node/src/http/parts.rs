@@ -18,8 +18,8 @@ use swarmer_runtime::pki::{Token, proof};
 use swarmer_runtime::task::clock;
 
 use crate::deploys::Deploys;
-use crate::docker::LocalEngine;
 use crate::docker::services::UsageReader;
+use crate::docker::{Filter, LocalEngine};
 use crate::machine::package::Package;
 use crate::machine::stop::MachineStop;
 use crate::registry::Images;
@@ -147,9 +147,10 @@ impl Features for Parts {
             };
             let (mut services, asked) = self.known_services.lock().clone();
             if asked.is_none_or(|asked| clock::now() - asked >= REUSE_SERVICES) {
-                let listing = tokio::time::timeout(ENGINE_TIMEOUT, engine.inspect_services());
+                let listing =
+                    tokio::time::timeout(ENGINE_TIMEOUT, engine.list_services(Filter::ALL));
                 if let Ok(Ok(listed)) = listing.await {
-                    services = Arc::new(listed);
+                    services = Arc::new(listed.into());
                 }
                 *self.known_services.lock() = (Arc::clone(&services), Some(clock::now()));
             }

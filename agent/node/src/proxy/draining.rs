@@ -17,7 +17,7 @@ use swarmer_plan::proxy::{DRAINING, drain_poll_interval, stopping_containers};
 use swarmer_runtime::task::{Chain, Looper, Next, Round, Shutdown, clock};
 
 use super::records::{self, ProxyError};
-use crate::docker::{LocalEngine, Updated};
+use crate::docker::{Filter, LocalEngine, Updated};
 
 /// How long tasks are listed after an event, or after the service was last seen updating.
 const WATCH: Duration = Duration::from_secs(3);
@@ -119,8 +119,8 @@ impl DrainLoop {
         }
         let failed = |error| ProxyError::Wrong(Chain(&error).to_string());
         let (of_services, of_nodes) = tokio::join!(
-            self.engine.tasks_by("service", &services),
-            self.engine.tasks_by("node", &nodes)
+            self.engine.list_tasks(Filter::services(&services)),
+            self.engine.list_tasks(Filter::nodes(&nodes))
         );
         // A node that was removed meanwhile makes its query fail.
         let mut tasks = [of_services.map_err(failed)?, of_nodes.unwrap_or_default()].concat();

@@ -11,7 +11,7 @@ use swarmer_plan::registry::{
     Digest, ImageName, ProtectedService, StackContent, Target, UPLOADED_BLOBS, UploadedBlobs,
     check_push, check_request,
 };
-use swarmer_plan::spec::json::{container_spec, items, string};
+use swarmer_plan::spec::json::{container_spec, string};
 use swarmer_plan::spec::labels::{IMAGE_LABEL, STACK_LABEL};
 use swarmer_plan::spec::one_off::RUN_STACK_LABEL;
 
@@ -19,7 +19,7 @@ use super::answer::{Answer, CONTENT_DIGEST, Refusal};
 use super::api::Query;
 use super::images::Images;
 use crate::deploys::protected_images;
-use crate::docker::LocalEngine;
+use crate::docker::{Filter, LocalEngine};
 
 /// A client with a deployer token.
 pub(super) struct Deployer {
@@ -40,7 +40,7 @@ impl Deployer {
         let engine = engine.ok_or_else(|| unknown("this server manages no Swarm".to_owned()))?;
         let privileged = Box::pin(protected_images(store, engine, self.stack.as_str())).await;
         let privileged = privileged.map_err(|error| unknown(error.to_string()))?;
-        let all = Box::pin(engine.get("service ls", "/services")).await;
+        let all = Box::pin(engine.list_services(Filter::ALL)).await;
         let all = all.map_err(|error| unknown(error.to_string()))?;
         let mut found = Vec::new();
         let state = store.state();
@@ -58,7 +58,7 @@ impl Deployer {
         for (name, image) in &privileged {
             add(name, image, true);
         }
-        for spec in items(&all).map(|service| &service["Spec"]) {
+        for spec in all.iter().map(|service| &service["Spec"]) {
             // The runs of a job have their stack in a label of their own.
             let stacks = [STACK_LABEL, RUN_STACK_LABEL].map(|key| string(&spec["Labels"][key]));
             if !stacks.contains(&self.stack.as_str()) {

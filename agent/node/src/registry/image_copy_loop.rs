@@ -17,7 +17,7 @@ use swarmer_runtime::task::{Chain, Looper, Next, Round, Shutdown, clock};
 
 use super::images::Images;
 use crate::deploys::{DeployError, Deploys};
-use crate::docker::LocalEngine;
+use crate::docker::{Filter, LocalEngine};
 
 const TICK: Duration = Duration::from_secs(5);
 const EXPIRE_EVERY: Duration = Duration::from_secs(30);
@@ -55,15 +55,17 @@ impl ImageCopyLoop {
 
     /// `is_thorough`: the services that name an intact copy are checked too. They are many, and rarely need it.
     async fn repair(&mut self, is_thorough: bool) -> Result<(), DeployError> {
-        let (mut services, nodes) =
-            tokio::try_join!(self.engine.listed_services(), self.engine.listed_nodes())?;
+        let (mut services, nodes) = tokio::try_join!(
+            self.engine.list_services(Filter::ALL),
+            self.engine.list_nodes(Filter::ALL)
+        )?;
         (self.delays).retain(|id, _| services.iter().any(|one| one["ID"] == **id));
         let copies = Copies::of(&self.images.peers.store().state());
         services.retain(|one| {
             is_thorough && names_copy(&one["Spec"]) || copies.may_repair(one, &nodes)
         });
         let ids = Vec::from_iter(services.iter().map(|one| string(&one["ID"])));
-        let tasks = self.engine.tasks_by("service", &ids).await?;
+        let tasks = self.engine.list_tasks(Filter::services(&ids)).await?;
         for service in &services {
             let mut spec = copies.repair(service, &tasks, &nodes);
             if spec.is_none() && is_thorough {
@@ -71,7 +73,7 @@ impl ImageCopyLoop {
                 spec = self.unless_delayed(service, original).await;
             }
             if let Some(spec) = spec {
-                self.engine.update_spec(service, &spec).await?;
+                self.engine.update_listed(service, &spec).await?;
                 let event = repaired(&spec);
                 tracing::info!("{}", event.what);
                 let store = self.images.peers.store();
@@ -100,7 +102,7 @@ impl ImageCopyLoop {
         if repositories.is_empty() {
             return Ok(());
         }
-        let services = self.engine.listed_services().await?;
+        let services = self.engine.list_services(Filter::ALL).await?;
         store.linearize().await?;
         // A history that cannot be read may need any copy.
         let mut histories = BTreeMap::new();

@@ -19,7 +19,7 @@ use swarmer_runtime::task::clock;
 
 use super::error::{Result, cannot, refused};
 use super::machine::Machine;
-use crate::docker::{Engine as _, LocalEngine, NodeChange};
+use crate::docker::{Edit, Engine as _, Filter, LocalEngine, NodeChange};
 use crate::swarm::copies::{self, StoredCopies};
 use crate::swarm::{SWARM_PORT, networks};
 
@@ -52,7 +52,7 @@ impl SwarmRecovery<'_> {
         }
         let own = started?;
         let (stopped, ids) = self.stop_services(&engine).await?;
-        for node in engine.listed_nodes().await? {
+        for node in engine.list_nodes(Filter::ALL).await? {
             if node["ID"] != own {
                 engine
                     .change(string(&node["ID"]), NodeChange::Remove)
@@ -60,7 +60,7 @@ impl SwarmRecovery<'_> {
             }
         }
         let deadline = clock::now() + TASKS_END_WITHIN;
-        while !is_at_rest(&engine.listed_tasks().await?, &own, &ids) {
+        while !is_at_rest(&engine.list_tasks(Filter::ALL).await?, &own, &ids) {
             if clock::now() > deadline {
                 return Err(refused(
                     "the Swarm did not end the tasks of the former nodes in time: check Docker's log with `journalctl -u docker`",
@@ -112,14 +112,20 @@ impl SwarmRecovery<'_> {
         engine: &LocalEngine,
     ) -> Result<(Vec<StoppedService>, BTreeSet<String>)> {
         let (mut stopped, mut ids) = (Vec::new(), BTreeSet::new());
-        for service in engine.listed_services().await? {
+        for listed in engine.list_services(Filter::ALL).await? {
+            let id = string(&listed["ID"]);
+            let service = engine.editable_service(id).await?;
             let mut spec = service["Spec"].clone();
             if let Some(reasons) = prepare_service(&mut spec, &self.volumes) {
                 stopped.push(reasons);
-                ids.insert(string(&service["ID"]).to_owned());
+                ids.insert(id.to_owned());
             }
             if spec != service["Spec"] {
-                engine.replace_spec(&service, &spec).await?;
+                let replaced = engine.edit_service(id, |_, present| {
+                    present.clone_from(&spec);
+                    Ok(Edit::Write)
+                });
+                replaced.await?;
             }
         }
         stopped.sort_by(|a, b| a.name.cmp(&b.name));

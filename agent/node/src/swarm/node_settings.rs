@@ -11,7 +11,7 @@ use swarmer_plan::swarm::node_settings::{NODE_SETTINGS, Step, is_needed, steps};
 use swarmer_runtime::task::{Chain, Looper, Next, Round, Shutdown};
 
 use super::WorkError;
-use crate::docker::LocalEngine;
+use crate::docker::{Filter, LocalEngine};
 
 const TICK: Duration = Duration::from_secs(2);
 
@@ -38,7 +38,7 @@ impl NodeSettingsLoop {
             Some(own) if self.engine.leads_swarm(&own.swarm).await => {}
             _ => return Ok(()),
         }
-        let listed = self.engine.listed_nodes().await?;
+        let listed = self.engine.list_nodes(Filter::ALL).await?;
         let steps = steps(&self.store.state(), &listed)?;
         for step in steps {
             let (id, settings) = match step {

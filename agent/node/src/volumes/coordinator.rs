@@ -28,6 +28,7 @@ use super::error::{Result, VolumeError};
 use super::jobs::{Context, SeparateRestores};
 use super::waiting::Waiting;
 use super::{pinning, record, replication, survey};
+use crate::docker::Filter;
 
 /// The coordinator polls, because the engine does not announce new services.
 const TICK: Duration = Duration::from_secs(2);
@@ -123,7 +124,7 @@ impl Coordinator {
         if is_unused && services.iter().all(|one| one.pins.is_empty()) {
             return Ok(());
         }
-        let listed = context.engine.listed_nodes().await?;
+        let listed = context.engine.list_nodes(Filter::ALL).await?;
         self.expire_holdings(members, &services, pins);
         let nodes = self.known_nodes(members, &listed);
         let view = VolumesInput {

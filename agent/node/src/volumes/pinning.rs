@@ -15,7 +15,7 @@ use swarmer_runtime::task::{Chain, clock};
 use super::error::{Result, VolumeError, refused};
 use super::jobs::Context;
 use super::record;
-use crate::docker::LocalEngine;
+use crate::docker::{Filter, LocalEngine};
 
 pub(crate) async fn read(store: &Store) -> Result<Pins> {
     store.linearize().await?;
@@ -139,7 +139,7 @@ pub(crate) async fn progress(
         return Ok(PinProgress::Pinning);
     };
     let (nodes, services) = tokio::try_join!(
-        engine.listed_nodes(),
+        engine.list_nodes(Filter::ALL),
         engine.services_with_volumes(|one| one == name)
     )?;
     let has_label = nodes

@@ -18,7 +18,7 @@ use swarmer_plan::volumes::{Holdings, Node};
 use super::commands::VolumeCommand;
 use super::error::{Result, refused};
 use super::link::Link;
-use crate::docker::LocalEngine;
+use crate::docker::{Filter, LocalEngine};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -93,7 +93,7 @@ pub(super) fn member_tls(store: &Store) -> Result<&Arc<ClientConfig>> {
 
 /// All nodes with their present holdings.
 pub(super) async fn all(store: &Arc<Store>, engine: &LocalEngine) -> Result<Vec<Node>> {
-    let (listed, tls) = (engine.listed_nodes().await?, member_tls(store)?);
+    let (listed, tls) = (engine.list_nodes(Filter::ALL).await?, member_tls(store)?);
     let state = store.state();
     let (members, _) = NODES.read_or_default(&state)?;
     let mut nodes = nodes(&state, &members, &listed, |_| None);

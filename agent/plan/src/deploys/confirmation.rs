@@ -7,12 +7,13 @@ use std::collections::BTreeSet;
 
 use super::rollout::{Failure, RolloutStep};
 use crate::spec::json::string;
-use crate::stacks::observation::{Observation, Task};
+use crate::spec::task::{TaskState, TaskView};
+use crate::stacks::observation::Observation;
 
 /// The container of a task that Swarm wants to run, and lists as running.
 pub struct Container<'o> {
     service: &'o str,
-    task: Task<'o>,
+    task: TaskView<'o>,
 }
 
 impl<'o> Container<'o> {
@@ -23,7 +24,7 @@ impl<'o> Container<'o> {
             let tasks = observation.tasks_of(json);
             tasks.map(move |task| Self { service, task })
         });
-        let runs = |task: Task<'_>| task.is_wanted() && task.state() == "running";
+        let runs = |task: TaskView<'_>| task.is_wanted() && task.state() == TaskState::Running;
         let chosen = containers.filter(|one| is_chosen(one.service) && runs(one.task));
         chosen.collect()
     }

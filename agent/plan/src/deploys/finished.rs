@@ -15,6 +15,7 @@ use super::super::stacks::observation::Observation;
 use crate::spec::json::{endpoint_ports, string, unix_millis};
 use crate::spec::labels::FINISHED_LABEL;
 use crate::spec::stack::{Condition, Stack};
+use crate::spec::task::TaskState;
 use crate::stacks::stack_changes::{Act, StackPlan};
 
 /// Version 0.3.0 does not set this label, so its services are always restarted.
@@ -74,10 +75,9 @@ pub struct Exit {
 #[must_use]
 pub fn last_exit(observation: &Observation, service: &Value) -> Option<Exit> {
     let tasks = observation.tasks_of(service);
-    let started =
-        tasks.filter(|task| task.has_ended() || ["starting", "running"].contains(&task.state()));
+    let started = tasks.filter(|task| task.has_ended() || task.state().is_started());
     let last = started.max_by_key(|task| task.created())?;
-    (last.state() == "complete" && last.is_current(service)).then(|| Exit {
+    (last.state() == TaskState::Complete && last.is_current(service)).then(|| Exit {
         node: string(&last.json["NodeID"]).to_owned(),
         container: string(&last.json["Status"]["ContainerStatus"]["ContainerID"]).to_owned(),
         lifetime: last.lifetime(),
@@ -144,9 +144,10 @@ pub fn may_finish(
         let tasks = || present.tasks_of(service);
         // A slow command may fail after its deploy has succeeded. Its corrected version must still run only once.
         let has_failed = has_may_finish(&service["Spec"])
-            && tasks().any(|task| task.state() == "failed" && task.is_current(service));
-        let runs_long =
-            tasks().any(|task| task.state() == "running" && task.unchanged_for(now) > SERVER_AFTER);
+            && tasks().any(|task| task.state() == TaskState::Failed && task.is_current(service));
+        let runs_long = tasks().any(|task| {
+            task.state() == TaskState::Running && task.unchanged_for(now) > SERVER_AFTER
+        });
         has_succeeded(name) && !is_finished(&service["Spec"]) && !has_failed || runs_long
     };
     let services = stack.services.iter().filter(|(name, spec)| {

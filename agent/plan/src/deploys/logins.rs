@@ -13,8 +13,9 @@ use swarmer_core::state::Record;
 use crate::policy::repository;
 use crate::spec::image_copy::original_of;
 use crate::spec::job_labels::is_template;
-use crate::spec::json::{is_task_wanted, replica_count, string};
+use crate::spec::json::{replica_count, string};
 use crate::spec::pins::Tasks;
+use crate::spec::task::TaskView;
 
 /// One record per stack, named after the stack.
 pub const LOGINS: Record<SealedLogins> = Record::new("registry-logins/");
@@ -145,8 +146,7 @@ impl Refresh {
         let may_end =
             ["none", "on-failure"].contains(&string(&template["RestartPolicy"]["Condition"]));
         let is_alive = |task: &&Value| {
-            is_task_wanted(task)
-                && ["starting", "running"].contains(&string(&task["Status"]["State"]))
+            TaskView::of(task).is_wanted() && TaskView::of(task).state().is_started()
         };
         let alive = own().filter(is_alive).count() as u64;
         if is_job || is_template(spec) || may_end && alive < replica_count(spec).unwrap_or(1) {

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use crate::spec::json::string;
 use crate::spec::pins::has_data;
 use crate::spec::stack::Stack;
+use crate::spec::task::TaskState;
 use crate::stacks::observation::Observation;
 
 /// Rule D4: a sentence for each running job that a deploy must not interrupt. `changed` has the services that the
@@ -17,7 +18,8 @@ pub fn waits(stack: &Stack, present: &Observation, changed: &BTreeSet<&str>) -> 
         let name = string(&service["Spec"]["Name"]);
         let is_job = !service["JobStatus"].is_null() || stack.is_awaited(name);
         let is_running = present.tasks_of(service).any(|task| {
-            task.is_wanted() && task.is_on_ready_node() && ["preparing", "starting", "running"].contains(&task.state())
+            let has_begun = task.state() == TaskState::Preparing || task.state().is_started();
+            task.is_wanted() && task.is_on_ready_node() && has_begun
         });
         let is_affected = changes_data || stack.with_dependencies(name).iter().any(|one| changed.contains(one.as_str()));
         (is_job && is_running && is_affected).then(|| {
@@ -33,7 +35,7 @@ pub fn waits(stack: &Stack, present: &Observation, changed: &BTreeSet<&str>) -> 
             .all(|one| one["ID"] != task.json["ServiceID"]);
         is_removed
             && !task.json["JobIteration"].is_null()
-            && task.state() == "running"
+            && task.state() == TaskState::Running
             && task.is_on_ready_node()
     });
     let stopping = (is_stopping && !changed.is_empty())

@@ -5,11 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-use super::super::stacks::observation::{Observation, Task};
+use super::super::stacks::observation::Observation;
 use crate::spec::job_labels::is_template;
 use crate::spec::json::{string, unix_millis};
+use crate::spec::node::NodeView;
 use crate::spec::one_off::is_one_shot;
 use crate::spec::pins::{ServiceVolumes, label};
+use crate::spec::task::{TaskState, TaskView};
 /// How long a replica must run before it counts as stable, in milliseconds.
 pub(super) const STABLE: u64 = 5000;
 /// The same on a node whose agent is unreachable. If the whole node is dead, Swarm notices within this time.
@@ -55,7 +57,7 @@ pub(super) struct Check<'c> {
     /// The tasks that had stopped before the deploy began. Their errors are not this deploy's.
     pub(super) earlier_tasks: &'c BTreeSet<String>,
     /// How long a task is known to have been in its state, in milliseconds.
-    pub(super) observed_for: &'c dyn Fn(Task<'_>) -> u64,
+    pub(super) observed_for: &'c dyn Fn(TaskView<'_>) -> u64,
     /// In Unix milliseconds.
     pub(super) now: u64,
 }
@@ -64,9 +66,9 @@ pub(super) struct Check<'c> {
 struct Slot<'o> {
     stage: Stage,
     /// The present version's task that Swarm wants to run.
-    task: Option<Task<'o>>,
+    task: Option<TaskView<'o>>,
     /// The present version's tasks since the last one of another version, newest first.
-    history: Vec<Task<'o>>,
+    history: Vec<TaskView<'o>>,
     /// A task of another version is still meant to run.
     is_outdated: bool,
     /// Swarm will start no further task here.
@@ -142,15 +144,15 @@ impl<'c> Check<'c> {
     fn slots(&self, observation: &'c Observation) -> Vec<Slot<'c>> {
         let is_global = self.replicas().is_none();
         let is_job_mode = !self.service["JobStatus"].is_null();
-        let mut slots: BTreeMap<(Option<u64>, &str), Vec<Task<'_>>> = BTreeMap::new();
+        let mut slots: BTreeMap<(Option<u64>, &str), Vec<TaskView<'_>>> = BTreeMap::new();
         for task in observation.tasks_of(self.service) {
             // Swarm neither starts nor updates a global service's task on any other node.
             let is_eligible = || {
-                task.node["Status"]["State"] != "down"
-                    && task.node["Spec"]["Availability"] == "active"
+                !NodeView(task.node).is_down()
+                    && NodeView(task.node).is_active()
                     && task.node_qualifies(self.service)
             };
-            let is_ignored = task.json["DesiredState"] == "remove"
+            let is_ignored = task.desired_state() == TaskState::Remove
                 // Somebody has scaled a scheduled job by hand. Such a task says nothing about the job.
                 || task.has_ended() && is_template(&self.service["Spec"])
                 || is_global && !is_eligible()
@@ -164,16 +166,16 @@ impl<'c> Check<'c> {
         slots.into_values().map(|tasks| self.slot(tasks)).collect()
     }
 
-    fn slot(&self, mut tasks: Vec<Task<'c>>) -> Slot<'c> {
+    fn slot(&self, mut tasks: Vec<TaskView<'c>>) -> Slot<'c> {
         tasks.sort_by_cached_key(|task| Reverse(task.created()));
-        let is_current = |task: &Task<'_>| task.is_current(self.service);
-        let history: Vec<Task<'_>> = tasks.iter().copied().take_while(is_current).collect();
+        let is_current = |task: &TaskView<'_>| task.is_current(self.service);
+        let history: Vec<TaskView<'_>> = tasks.iter().copied().take_while(is_current).collect();
         let live = tasks.iter().copied();
-        let live = live.filter(|task| task.is_wanted() && !task.has_ended());
-        let (current, outdated): (Vec<Task<'_>>, Vec<Task<'_>>) =
+        let live = live.filter(|task| task.is_active());
+        let (current, outdated): (Vec<TaskView<'_>>, Vec<TaskView<'_>>) =
             live.partition(|task| is_current(task) && !self.has_old_ports(*task));
         let task = current.first().copied();
-        let is_complete = |task: &Task<'_>| task.state() == "complete";
+        let is_complete = |task: &TaskView<'_>| task.state() == TaskState::Complete;
         let has_completed = match self.is_job() {
             true => history.iter().any(is_complete),
             false => is_one_shot(&self.service["Spec"]) && history.first().is_some_and(is_complete),
@@ -193,10 +195,11 @@ impl<'c> Check<'c> {
         }
     }
 
-    fn stage(&self, task: Task<'_>, history: &[Task<'_>]) -> Stage {
+    fn stage(&self, task: TaskView<'_>, history: &[TaskView<'_>]) -> Stage {
         let observed = (self.observed_for)(task);
         let mut crashes = history.iter();
-        let crash = crashes.find(|one| ["failed", "complete"].contains(&one.state()));
+        let crash =
+            crashes.find(|one| [TaskState::Failed, TaskState::Complete].contains(&one.state()));
         let crashed_after = crash.map(|crash| crash.lifetime());
         let to_outlive = crashed_after.filter(|after| *after < CRASH_LOOP);
         let to_outlive = to_outlive.map_or(0, |after| after + STARTED);
@@ -208,15 +211,17 @@ impl<'c> Check<'c> {
         };
         match task.state() {
             _ if !task.is_on_ready_node() => Stage::Pending,
-            "running" if self.is_job() || observed < stable || age < to_outlive => Stage::Healthy,
-            "running" => Stage::Finished,
-            "starting" if observed >= STARTED => Stage::Started,
+            TaskState::Running if self.is_job() || observed < stable || age < to_outlive => {
+                Stage::Healthy
+            }
+            TaskState::Running => Stage::Finished,
+            TaskState::Starting if observed >= STARTED => Stage::Started,
             _ => Stage::Pending,
         }
     }
 
     /// Docker does not show a task's ports, but a task from before an unfinished change of ports has the old ones.
-    fn has_old_ports(&self, task: Task<'_>) -> bool {
+    fn has_old_ports(&self, task: TaskView<'_>) -> bool {
         let ports = |spec: &str| &self.service[spec]["EndpointSpec"];
         let update = &self.service["UpdateStatus"];
         ["updating", "paused"].contains(&string(&update["State"]))
@@ -224,7 +229,7 @@ impl<'c> Check<'c> {
             && task.created() < unix_millis(&update["StartedAt"])
     }
 
-    fn is_own(&self, task: Task<'_>) -> bool {
+    fn is_own(&self, task: TaskView<'_>) -> bool {
         !self.earlier_tasks.contains(task.id())
     }
 
@@ -236,8 +241,8 @@ impl<'c> Check<'c> {
         if is_short && abandoned.any(is_own) {
             return Some("has failed, and Docker will not restart it");
         }
-        let is_overdue = |task: Task<'_>| {
-            task.state() == "starting"
+        let is_overdue = |task: TaskView<'_>| {
+            task.state() == TaskState::Starting
                 && self
                     .start_limit
                     .is_some_and(|limit| (self.observed_for)(task) >= limit)
@@ -262,7 +267,7 @@ impl<'c> Check<'c> {
     }
 
     fn keeps_crashing(&self, slots: &[Slot<'_>]) -> bool {
-        let is_crash = |task: &&Task<'_>| task.has_ended() && self.error(**task).is_some();
+        let is_crash = |task: &&TaskView<'_>| task.has_ended() && self.error(**task).is_some();
         slots
             .iter()
             .any(|slot| slot.history.iter().filter(is_crash).count() > 1)
@@ -275,7 +280,7 @@ impl<'c> Check<'c> {
         observation: &Observation,
     ) -> Option<(String, String)> {
         let mut tasks = slots.iter().filter_map(|slot| slot.task);
-        let task = tasks.find(|task| task.state() == "pending")?;
+        let task = tasks.find(|task| task.state() == TaskState::Pending)?;
         let pins = ServiceVolumes::of("", &self.service["Spec"]).pins;
         let has_node = |volume: &str| {
             observation
@@ -290,13 +295,13 @@ impl<'c> Check<'c> {
         ))
     }
 
-    fn error(&self, task: Task<'_>) -> Option<String> {
+    fn error(&self, task: TaskView<'_>) -> Option<String> {
         let error = match (string(&task.json["Status"]["Err"]), task.state()) {
             _ if !self.is_own(task) => return None,
-            ("", "complete") if !self.is_job() && !is_one_shot(&self.service["Spec"]) => {
+            ("", TaskState::Complete) if !self.is_job() && !is_one_shot(&self.service["Spec"]) => {
                 "the service is not a job, but its container exited with code 0"
             }
-            ("", _) | (_, "running" | "complete") => return None,
+            ("", _) | (_, TaskState::Running | TaskState::Complete) => return None,
             (error, _) => error,
         };
         Some(task.on_node(error))
@@ -326,7 +331,7 @@ impl<'c> Check<'c> {
             _ if !task.node.is_null() && !task.is_on_ready_node() => {
                 "Docker has lost contact with the task"
             }
-            (_, "preparing") if (self.observed_for)(task) >= STARTED => {
+            (_, TaskState::Preparing) if (self.observed_for)(task) >= STARTED => {
                 "Docker is pulling the image or creating the container"
             }
             _ => return None,

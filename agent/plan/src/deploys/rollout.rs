@@ -8,12 +8,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 
 use self::reasons::{failure, missing, timeout, with_cause};
-use super::super::stacks::observation::{Observation, Task};
+use super::super::stacks::observation::Observation;
 use super::finished;
 use super::readiness::{Check, Readiness, STABLE, Stage};
 use crate::spec::image_copy::name_original;
 use crate::spec::json::string;
 use crate::spec::stack::{Condition, Stack};
+use crate::spec::task::{TaskState, TaskView};
 
 /// A failure must last this long, in milliseconds. Services and tasks are listed by separate requests, so
 /// one observation can be inconsistent.
@@ -82,7 +83,7 @@ pub struct Rollout {
     /// The services that have been written, with their task templates as first observed after that.
     applied: BTreeMap<String, Option<Value>>,
     /// The state of each task and whether its node is suspect, and when that was first observed.
-    states: BTreeMap<String, ((String, bool), u64)>,
+    states: BTreeMap<String, ((TaskState, bool), u64)>,
     failing_since: Option<u64>,
     /// A sentence for each optional job that has failed.
     pub warnings: Vec<String>,
@@ -153,7 +154,7 @@ impl Goal {
             services: self.services.clone(),
             ..Self::default()
         };
-        let age = |task: Task<'_>| {
+        let age = |task: TaskView<'_>| {
             if task.is_suspect {
                 0
             } else {
@@ -169,7 +170,7 @@ impl Goal {
         name: &str,
         observation: &Observation,
         now: u64,
-        observed_for: &dyn Fn(Task<'_>) -> u64,
+        observed_for: &dyn Fn(TaskView<'_>) -> u64,
     ) -> Option<(Readiness, bool)> {
         let mut conditions = self.services.values().filter_map(|all| all.get(name));
         let check = Check {
@@ -263,7 +264,7 @@ impl Rollout {
         {
             return RolloutStep::Finish(service.clone());
         }
-        let observed_for = |task: Task<'_>| {
+        let observed_for = |task: TaskView<'_>| {
             let since = self.states.get(task.id());
             since.map_or(0, |(_, since)| time.elapsed.saturating_sub(*since))
         };
@@ -328,7 +329,7 @@ impl Rollout {
             service["Spec"]["Mode"]["Replicated"]["Replicas"] == 1
                 && tasks.any(|task| {
                     let is_own = !self.goal.earlier_tasks.contains(task.id());
-                    task.state() == "complete" && is_own && task.is_current(service)
+                    task.state() == TaskState::Complete && is_own && task.is_current(service)
                 })
         })
     }
@@ -360,7 +361,7 @@ impl Rollout {
             first.get_or_insert_with(|| template(service));
             let tasks = observation.tasks_of(service);
             for task in tasks.filter(|task| task.is_on_ready_node() && !task.has_ended()) {
-                let state = (task.state().to_owned(), task.is_suspect);
+                let state = (task.state(), task.is_suspect);
                 let known = before.get(task.id()).filter(|(known, _)| *known == state);
                 let since = known.map_or(elapsed, |(_, since)| *since);
                 self.states.insert(task.id().to_owned(), (state, since));
@@ -392,7 +393,7 @@ impl Rollout {
             // The failed tasks are not of the service's present version any more.
             let tasks = observation.tasks_of(service);
             let tasks = tasks.filter(|task| !self.goal.earlier_tasks.contains(task.id()));
-            let tasks = tasks.filter(|task| ["failed", "rejected"].contains(&task.state()));
+            let tasks = tasks.filter(|task| task.state().is_failure());
             let cause = tasks.max_by_key(|task| task.created()).map(|task| {
                 let error = string(&task.json["Status"]["Err"]);
                 (task.id().to_owned(), task.on_node(error))

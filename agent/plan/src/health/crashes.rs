@@ -10,6 +10,7 @@ use swarmer_core::state::Record;
 use crate::codes;
 use crate::spec::checksum::checksum;
 use crate::spec::json::{string, unix_millis};
+use crate::spec::task::{TaskState, TaskView};
 
 /// By the name of the service.
 pub const CRASHES: Record<Crashes> = Record::new("crashes/");
@@ -84,8 +85,8 @@ impl Crash {
     pub fn read(task: &Value, node: &str, now: u64) -> Option<Self> {
         let (status, container) = (&task["Status"], &task["Status"]["ContainerStatus"]);
         let time = unix_millis(&status["Timestamp"]);
-        let has_crashed =
-            status["State"] == "failed" && !string(&container["ContainerID"]).is_empty();
+        let has_crashed = TaskView::of(task).state() == TaskState::Failed
+            && !string(&container["ContainerID"]).is_empty();
         (has_crashed && now.saturating_sub(time) < QUIET).then(|| Self {
             task: string(&task["ID"]).to_owned(),
             node: node.to_owned(),

@@ -30,6 +30,7 @@ use crate::spec::image_copy::{
 };
 use crate::spec::json::{container_spec, items, string};
 use crate::spec::labels::STACK_LABEL;
+use crate::spec::node::NodeView;
 use crate::spec::one_off::RUN_STACK_LABEL;
 use crate::spec::pins::pinned_by;
 use crate::spec::placement::meets;
@@ -224,7 +225,7 @@ impl Copies {
 
     /// The nodes that may run the service, also after its volumes have moved. If none qualifies now, any may later.
     fn candidates<'n>(&self, spec: &Value, nodes: &'n [Value]) -> Vec<&'n Value> {
-        let counts = |node: &&Value| self.is_member(node) || node["Status"]["State"] == "ready";
+        let counts = |node: &&Value| self.is_member(node) || NodeView(node).is_ready();
         let qualifies = |node: &&Value| {
             let mut constraints =
                 items(&spec["TaskTemplate"]["Placement"]["Constraints"]).map(string);

@@ -7,12 +7,12 @@ use serde_json::{Value, json};
 
 use super::{Copies, architecture_of, is_opted_in, platforms, stack_of};
 use crate::spec::image_copy::{copy_repository, name_original, original, repository_of_copy};
-use crate::spec::json::{container_spec, is_schedulable, replica_count, string, unix_millis};
+use crate::spec::json::{container_spec, replica_count, string, unix_millis};
+use crate::spec::node::NodeView;
 use crate::spec::one_off::is_run;
 use crate::spec::replicas::is_half_way;
+use crate::spec::task::{TaskState, TaskView};
 
-/// The states of a task whose node has not finished pulling the image.
-const BEFORE_PULLED: [&str; 5] = ["new", "pending", "assigned", "accepted", "preparing"];
 /// What Docker says about a task whose image its node cannot get.
 const PULL_ERRORS: [&str; 3] = ["no such image", "pull", "failed to resolve"];
 
@@ -78,7 +78,8 @@ fn lacking_nodes<'n>(service: &Value, tasks: &[Value], nodes: &'n [Value]) -> Ve
     let mut newest = BTreeMap::new();
     let own = tasks.iter().filter(|one| one["ServiceID"] == service["ID"]);
     let mut own: Vec<&Value> = own.collect();
-    own.retain(|task| !BEFORE_PULLED.contains(&string(&task["Status"]["State"])));
+    // A task in an earlier state has not finished its pull.
+    own.retain(|task| TaskView::of(task).state() > TaskState::Preparing);
     own.sort_by_key(|task| unix_millis(&task["CreatedAt"]));
     for task in own {
         let slot = task["Slot"].as_u64().filter(|slot| *slot > 0);
@@ -86,11 +87,11 @@ fn lacking_nodes<'n>(service: &Value, tasks: &[Value], nodes: &'n [Value]) -> Ve
     }
     let lacking = newest.into_values().filter_map(|task| {
         let error = string(&task["Status"]["Err"]).to_lowercase();
-        let lacks_image = task["Status"]["State"] == "rejected"
+        let lacks_image = TaskView::of(task).raw_state() == TaskState::Rejected
             && task["Spec"]["ContainerSpec"]["Image"] == *image
             && PULL_ERRORS.iter().any(|word| error.contains(word));
         let node = nodes.iter().find(|node| node["ID"] == task["NodeID"]);
-        node.filter(|node| lacks_image && is_schedulable(node))
+        node.filter(|node| lacks_image && NodeView(node).is_schedulable())
     });
     lacking.collect()
 }

@@ -16,8 +16,10 @@ use super::template;
 use crate::spec::job_labels::TIMEOUT_LABEL;
 use crate::spec::json::{container_spec, string, unix_millis};
 use crate::spec::labels::STACK_LABEL;
+use crate::spec::node::NodeView;
 use crate::spec::pins::ServiceVolumes;
 use crate::spec::stopped::is_stopped;
+use crate::spec::task::{TaskState, TaskView};
 use crate::volumes::{VolumeJobKind, VolumeRequest, Volumes};
 
 const MINUTE: u64 = 60_000;
@@ -279,7 +281,7 @@ fn swarm_time(timestamp: &Value, earliest: u64, now: u64) -> u64 {
 }
 
 fn is_down(node: Option<&Value>) -> bool {
-    node.is_none_or(|node| node["Status"]["State"] == "down")
+    node.is_none_or(|node| NodeView(node).is_down())
 }
 
 /// `task` is null if the service has none. `elapsed` counts from the run's start.
@@ -293,12 +295,12 @@ fn follow_task(run: &mut Run, task: &Value, node: Option<&Value>, elapsed: u64, 
         |node: &Value| now.abs_diff(unix_millis(&node["UpdatedAt"])) < LONGEST_DOWN;
     let is_lost = run.node.is_some() && is_down(node) && !node.is_some_and(has_just_changed);
     let ended = swarm_time(&status["Timestamp"], now - elapsed, now);
-    match state {
-        "complete" => {
+    match TaskView::of(task).raw_state() {
+        TaskState::Complete => {
             run.exit_code = Some(0);
             run.end(RunState::Succeeded, "", ended);
         }
-        "failed" | "rejected" | "shutdown" | "orphaned" => {
+        other if other.is_final() => {
             let code = status["ContainerStatus"]["ExitCode"].as_i64();
             run.exit_code = code.filter(|code| *code > 0);
             let message = match (run.exit_code, error) {
@@ -314,7 +316,7 @@ fn follow_task(run: &mut Run, task: &Value, node: Option<&Value>, elapsed: u64, 
             let message = "its node became unreachable, so the result is unknown";
             run.end(RunState::Failed, message, now);
         }
-        "running" => (run.state, run.message) = (RunState::Running, None),
+        TaskState::Running => (run.state, run.message) = (RunState::Running, None),
         _ if node.is_none() && elapsed >= LONGEST_WAIT => {
             let waited = duration::age(LONGEST_WAIT);
             let message = format!("no node could start it within {waited}: {error}");

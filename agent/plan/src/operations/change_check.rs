@@ -12,6 +12,7 @@ use super::task::{Task, written_data};
 use crate::deploys::finished::is_finished;
 use crate::spec::job_labels::is_template;
 use crate::spec::json::string;
+use crate::spec::node::NodeView;
 use crate::spec::one_off::is_run;
 use crate::spec::pins::ServiceVolumes;
 use crate::spec::replicas::Replicas;
@@ -212,10 +213,7 @@ impl ServiceState<'_> {
 
     /// The IDs of the nodes that accept new tasks.
     fn usable_nodes(&self) -> impl Iterator<Item = &str> {
-        let active = self
-            .nodes
-            .iter()
-            .filter(|node| node["Spec"]["Availability"] == "active");
+        let active = self.nodes.iter().filter(|node| NodeView(node).is_active());
         active
             .map(|node| string(&node["ID"]))
             .filter(|id| (self.is_reachable)(id))

@@ -3,8 +3,9 @@
 use serde_json::Value;
 
 use super::Obstacle;
-use crate::spec::json::{container_spec, is_final_state, items, string, unix_millis};
+use crate::spec::json::{container_spec, items, string, unix_millis};
 use crate::spec::labels::CACHE_LABEL;
+use crate::spec::task::{TaskState, TaskView};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Task {
@@ -45,7 +46,7 @@ impl Task {
             node: text(&task["NodeID"]),
             container: text(&status["ContainerStatus"]["ContainerID"]),
             state: text(&status["State"]),
-            is_wanted: !["shutdown", "remove"].contains(&string(&task["DesiredState"])),
+            is_wanted: TaskView::of(task).is_wanted(),
             has_tty: task["Spec"]["ContainerSpec"]["TTY"] == true,
             error: text(&status["Err"]),
             created: unix_millis(&task["CreatedAt"]),
@@ -56,12 +57,12 @@ impl Task {
     /// A task stays in the state `starting` until its health check has passed.
     #[must_use]
     pub fn is_running(&self) -> bool {
-        matches!(&*self.state, "starting" | "running") && !self.container.is_empty()
+        TaskState::parse(&self.state).is_started() && !self.container.is_empty()
     }
 
     #[must_use]
     pub fn has_ended(&self) -> bool {
-        is_final_state(&self.state)
+        TaskState::parse(&self.state).is_final()
     }
 }
 

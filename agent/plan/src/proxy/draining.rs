@@ -10,7 +10,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use swarmer_core::state::Record;
 
-use crate::spec::json::{is_task_wanted, items, string, unix_millis};
+use crate::spec::json::{items, string, unix_millis};
+use crate::spec::task::{TaskState, TaskView};
 
 pub const DRAINING: Record<Draining> = Record::new("entry/draining");
 /// A container has received its stop signal long before its entry expires. In milliseconds.
@@ -48,10 +49,12 @@ pub fn stopping_containers(tasks: &[Value], now: u64) -> BTreeMap<String, String
         let age = now.checked_sub(unix_millis(&task["UpdatedAt"]));
         has_overlay(task)
             && age.is_some_and(|age| age < LAST_TASK_GRACE)
-            && !running(tasks)
-                .any(|other| other["ServiceID"] == task["ServiceID"] && is_task_wanted(other))
+            && !running(tasks).any(|other| {
+                other["ServiceID"] == task["ServiceID"] && TaskView::of(other).is_wanted()
+            })
     };
-    let stopping = running(tasks).filter(|task| !is_task_wanted(task) && !has_grace(task));
+    let stopping =
+        running(tasks).filter(|task| !TaskView::of(task).is_wanted() && !has_grace(task));
     let stopping = stopping.filter_map(|task| {
         let container = task["Status"]["ContainerStatus"]["ContainerID"].as_str()?;
         Some((container.to_owned(), string(&task["NodeID"]).to_owned()))
@@ -75,7 +78,7 @@ pub fn drain_poll_interval(tasks: &[Value], unchanged: Duration) -> Duration {
 
 fn running(tasks: &[Value]) -> impl Iterator<Item = &Value> {
     let all = tasks.iter();
-    all.filter(|task| task["Status"]["State"] == "running")
+    all.filter(|task| TaskView::of(task).state() == TaskState::Running)
 }
 
 #[cfg(test)]

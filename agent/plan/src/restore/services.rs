@@ -5,20 +5,12 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::spec::json::{container_spec, is_task_wanted, items, string};
+use crate::spec::json::{container_spec, items, string};
 use crate::spec::pins::ServiceVolumes;
+use crate::spec::task::{TaskState, TaskView};
 
 /// No node meets this constraint. It stops global services and jobs, which cannot be scaled to 0.
 const STOPPED: &str = "node.labels.swarmer.data==restored";
-/// The states of a task that a node has accepted and not ended.
-const ON_A_NODE: [&str; 6] = [
-    "assigned",
-    "accepted",
-    "preparing",
-    "ready",
-    "starting",
-    "running",
-];
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoppedService {
@@ -118,11 +110,12 @@ fn names_nodes(constraint: &str) -> bool {
 #[must_use]
 pub fn is_at_rest(tasks: &[Value], own: &str, stopped: &BTreeSet<String>) -> bool {
     !tasks.iter().any(|task| {
-        let state = string(&task["Status"]["State"]);
-        let is_waiting = ["new", "pending"].contains(&state) && is_task_wanted(task);
+        let state = TaskView::of(task).state();
+        let is_waiting =
+            [TaskState::New, TaskState::Pending].contains(&state) && TaskView::of(task).is_wanted();
         let mut constraints = items(&task["Spec"]["Placement"]["Constraints"]);
         let could_start = is_waiting && !constraints.any(|one| one == STOPPED);
-        task["NodeID"] == own && ON_A_NODE.contains(&state)
+        task["NodeID"] == own && state.occupies_node()
             || could_start && stopped.contains(string(&task["ServiceID"]))
     })
 }

@@ -41,44 +41,6 @@ pub fn endpoint_ports(spec: &Value) -> impl Iterator<Item = &Value> {
     items(&spec["EndpointSpec"]["Ports"])
 }
 
-/// A task's state. When a volume is moved or restored, its node loses its label, and Swarm then calls even a task
-/// that had completed there rejected.
-#[must_use]
-pub fn task_state(task: &Value) -> &str {
-    let (status, container) = (&task["Status"], &task["Status"]["ContainerStatus"]);
-    let has_exited = !string(&container["ContainerID"]).is_empty() && container["PID"] == 0;
-    let is_evicted = status["Message"] == "task rejected by constraint enforcer";
-    match is_evicted && has_exited && container["ExitCode"] == 0 && !task["JobIteration"].is_null()
-    {
-        true => "complete",
-        false => string(&status["State"]),
-    }
-}
-
-/// Whether a task in this state will never run again.
-#[must_use]
-pub fn is_final_state(state: &str) -> bool {
-    ["complete", "failed", "rejected", "shutdown", "orphaned"].contains(&state)
-}
-
-/// Whether Swarm has not asked this task to stop.
-#[must_use]
-pub fn is_task_wanted(task: &Value) -> bool {
-    !["shutdown", "remove"].contains(&string(&task["DesiredState"]))
-}
-
-/// Whether Swarm wants this task, and it has not ended.
-#[must_use]
-pub fn is_task_active(task: &Value) -> bool {
-    is_task_wanted(task) && !is_final_state(string(&task["Status"]["State"]))
-}
-
-/// Whether Swarm may schedule tasks on this node.
-#[must_use]
-pub fn is_schedulable(node: &Value) -> bool {
-    node["Status"]["State"] == "ready" && node["Spec"]["Availability"] == "active"
-}
-
 /// Tasks, grouped so that finding those of each service does not read all tasks again.
 pub struct TasksByService<'t>(BTreeMap<&'t str, Vec<&'t Value>>);
 

@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
-use crate::spec::json::{is_task_active, items, string};
+use crate::spec::json::{items, string};
 use crate::spec::labels::{CACHE_LABEL, REPLICATE_LABEL, SHARED_LABEL, STACK_LABEL};
 use crate::spec::needs::Needs;
 use crate::spec::one_off::{is_one_shot, is_run};
 use crate::spec::replicas::is_half_way;
+use crate::spec::task::{TaskState, TaskView};
 
 /// The value of the label on a volume's owner.
 pub const HERE: &str = "here";
@@ -87,24 +88,25 @@ impl Tasks {
         let is_own = |task: &&Value| task["ServiceID"] == service["ID"];
         let own: Vec<&Value> = tasks.into_iter().filter(is_own).collect();
         let own = || own.iter().copied();
-        let has_state =
-            |task: &Value, states: &[&str]| states.contains(&string(&task["Status"]["State"]));
-        let wanted = own().filter(|task| is_task_active(task));
+
+        let wanted = own().filter(|task| TaskView::of(task).is_active());
         let wanted: Vec<&Value> = wanted.collect();
         let nodes = wanted.iter().filter_map(|task| task["NodeID"].as_str());
         let started = wanted
             .iter()
-            .filter(|task| has_state(task, &["starting", "running"]));
+            .filter(|task| TaskView::of(task).state().is_started());
         let newest = own().max_by_key(|task| string(&task["CreatedAt"]));
         let restart = &service["Spec"]["TaskTemplate"]["RestartPolicy"]["Condition"];
         let update = string(&service["UpdateStatus"]["State"]);
         Self {
             nodes: nodes.map(str::to_owned).collect(),
             started: started.map(|task| string(&task["ID"]).to_owned()).collect(),
-            have_pending: wanted.iter().any(|task| has_state(task, &["pending"])),
+            have_pending: wanted
+                .iter()
+                .any(|task| TaskView::of(task).state() == TaskState::Pending),
             have_completed: wanted.is_empty()
                 && ["none", "on-failure"].contains(&string(restart))
-                && newest.is_some_and(|task| has_state(task, &["complete"])),
+                && newest.is_some_and(|task| TaskView::of(task).raw_state() == TaskState::Complete),
             are_updating: ["updating", "rollback_started"].contains(&update)
                 || is_half_way(service),
         }

@@ -4,8 +4,9 @@ use std::net::IpAddr;
 
 use serde_json::Value;
 
-use super::json::{is_schedulable, items, string};
+use super::json::{items, string};
 use crate::spec::address::network;
+use crate::spec::node::NodeView;
 use crate::spec::pins::pinned_by;
 
 /// The service's constraints, if no node that takes tasks meets all of them. `nodes`: as Docker lists them.
@@ -16,7 +17,7 @@ pub fn unmet(spec: &Value, nodes: &Value) -> Option<String> {
     // The agents give a node that label when they see the service, and then the rest must fit that node.
     let all = nodes.as_array()?;
     wanted.retain(|one| pinned_by(one).is_none() || all.iter().any(|node| meets(node, one)));
-    let mut nodes = all.iter().filter(|node| is_schedulable(node));
+    let mut nodes = all.iter().filter(|node| NodeView(node).is_schedulable());
     let is_met = nodes.any(|node| wanted.iter().all(|one| meets(node, one)));
     (!is_met && !wanted.is_empty()).then(|| wanted.join(", "))
 }

@@ -79,6 +79,7 @@ impl Replicas {
 pub fn is_half_way(service: &Value) -> bool {
     let label = &service["Spec"]["Labels"][PASSING];
     label.is_string()
+        && service["PreviousSpec"].is_object()
         && *label != service["PreviousSpec"]["Labels"][PASSING]
         && !is_rolled_back(service)
 }

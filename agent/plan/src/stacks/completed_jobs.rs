@@ -6,10 +6,11 @@
 
 use serde_json::{Value, json};
 
-use crate::spec::json::{string, task_state, unix_millis};
+use crate::spec::json::{string, unix_millis};
 use crate::spec::labels::FINISHED_LABEL;
 use crate::spec::one_off::is_run;
 use crate::spec::stack::Stack;
+use crate::spec::task::{TaskState, TaskView};
 use crate::stacks::observation::Observation;
 use crate::stacks::stack_changes::StackPlan;
 
@@ -47,7 +48,7 @@ pub fn reactivate(spec: &mut Value) {
 /// When a completed task has ended. Its eviction overwrites that time, so the task's start must do instead.
 #[must_use]
 pub fn end(task: &Value) -> u64 {
-    match task["Status"]["State"] == "complete" {
+    match TaskView::of(task).raw_state() == TaskState::Complete {
         true => unix_millis(&task["Status"]["Timestamp"]),
         false => unix_millis(&task["CreatedAt"]),
     }
@@ -61,7 +62,8 @@ pub fn retired(service: &Value, tasks: &[Value]) -> Option<Value> {
     let count = task_count(&spec).filter(|_| !is_run(string(&spec["Name"])))?;
     let iteration = |job: &Value| job["JobIteration"]["Index"].as_u64().unwrap_or(0);
     let completed = tasks.iter().filter(|task| {
-        iteration(task) == iteration(&service["JobStatus"]) && task_state(task) == "complete"
+        iteration(task) == iteration(&service["JobStatus"])
+            && TaskView::of(task).state() == TaskState::Complete
     });
     let ends: Vec<u64> = completed.map(end).collect();
     let time = ends.iter().max().filter(|_| ends.len() as u64 >= count)?;

@@ -11,6 +11,7 @@ use swarmer_core::state::{Record, RecordError, State};
 use super::records::NODES;
 use crate::membership::returning::ABSENT;
 use crate::spec::json::string;
+use crate::spec::node::NodeView;
 use crate::spec::pins::label;
 
 /// By the ID of the unreachable member.
@@ -99,7 +100,7 @@ pub fn steps(state: &State, listed: &[Value]) -> Result<Vec<Step>, RecordError> 
                 Some(node) if node["ID"] != settings.node => {
                     Some(Step::Apply(id, string(&node["ID"]).to_owned(), settings))
                 }
-                Some(node) if node["Status"]["State"] == "ready" => Some(Step::Delete(id)),
+                Some(node) if NodeView(node).is_ready() => Some(Step::Delete(id)),
                 _ => None,
             },
             None if may_return => None,

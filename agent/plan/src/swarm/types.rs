@@ -8,6 +8,7 @@ use serde_json::Value;
 use swarmer_core::model::{Member, NodeId};
 
 use super::failover::FailoverView;
+pub use crate::spec::node::Availability;
 use crate::spec::swarm::SwarmService;
 
 /// As Docker's API has it in `Swarm.LocalNodeState`.
@@ -57,32 +58,6 @@ pub struct StoredCertificate {
     /// The Swarm's ID.
     pub cluster: String,
     pub has_expired: bool,
-}
-
-/// Whether a node of the Swarm takes tasks.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Availability {
-    /// It takes new tasks.
-    #[default]
-    Active,
-    /// It keeps its tasks and takes no new ones.
-    Pause,
-    /// Its tasks move to other nodes.
-    Drain,
-}
-
-impl Availability {
-    pub const NAMES: [(&str, Self); 3] = [
-        ("active", Self::Active),
-        ("pause", Self::Pause),
-        ("drain", Self::Drain),
-    ];
-
-    #[must_use]
-    pub fn name(self) -> &'static str {
-        let known = Self::NAMES.iter().find(|(_, one)| *one == self);
-        known.map_or("", |(name, _)| name)
-    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

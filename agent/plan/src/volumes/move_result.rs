@@ -7,6 +7,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use crate::spec::json::{container_spec, items, string};
+use crate::spec::task::{TaskState, TaskView};
 
 /// The longest wait for a task that is still being prepared, or whose health check has not passed yet.
 pub const LONGEST_START: Duration = Duration::from_mins(10);
@@ -70,17 +71,20 @@ pub fn task_start(
         if earlier.contains(string(&task["ID"])) {
             continue;
         }
-        let (state, error) = (string(&task["Status"]["State"]), &task["Status"]["Err"]);
-        let is_wanted = matches!(string(&task["DesiredState"]), "running" | "ready");
+        let (state, error) = (TaskView::of(task).raw_state(), &task["Status"]["Err"]);
+        let is_wanted = matches!(
+            TaskView::of(task).desired_state(),
+            TaskState::Running | TaskState::Ready
+        );
         match (task["NodeID"] == node, state) {
-            (true, "running") if is_wanted => return TaskStart::Running,
-            (true, "complete") => return TaskStart::Running,
-            (true, "failed" | "rejected") => {
+            (true, TaskState::Running) if is_wanted => return TaskStart::Running,
+            (true, TaskState::Complete) => return TaskStart::Running,
+            (true, TaskState::Failed | TaskState::Rejected) => {
                 failures += 1;
                 reason = error.as_str().or(reason);
             }
             (true, _) => is_starting |= is_wanted,
-            (false, "pending") if is_wanted => reason = reason.or(error.as_str()),
+            (false, TaskState::Pending) if is_wanted => reason = reason.or(error.as_str()),
             (false, _) => {}
         }
     }

@@ -11,6 +11,7 @@ use super::records::{Volume, VolumeJobKind, VolumeRequest};
 use super::restores::undone_by;
 use super::view::{Node, VolumesInput};
 use super::{awaited, replication};
+use crate::spec::node::NodeView;
 use crate::spec::one_off::is_run;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -99,7 +100,7 @@ pub fn next(view: &VolumesInput<'_>, names: &BTreeSet<String>) -> Next {
         volumes,
     };
     // A new leader of the Swarm lists all nodes as unknown until they report to it.
-    let is_expected = |node: &Node| node.stays() && node.swarm["Status"]["State"] == "unknown";
+    let is_expected = |node: &Node| node.stays() && NodeView(&node.swarm).is_awaited();
     match group.next() {
         Next::Refuse(..) if view.nodes.iter().any(is_expected) => Next::Nothing,
         next => next,
@@ -189,7 +190,7 @@ impl Group<'_> {
                 .best_owner(self.names, Some(owner.id), is_preferred);
             self.move_to(owner, to, true)
         };
-        let is_drained = owner.swarm["Spec"]["Availability"] == "drain";
+        let is_drained = NodeView(&owner.swarm).is_drained();
         match request {
             Some(VolumeRequest::Move(to)) => {
                 self.move_to(owner, self.view.checked(self.names, *to), false)

@@ -7,6 +7,7 @@ use serde_json::Value;
 use super::pin_records::Pins;
 use super::records::Volumes;
 use crate::spec::json::{items, string};
+use crate::spec::node::NodeView;
 use crate::spec::pins::{ServiceVolumes, Tasks, constraint, label, pinned_by, set_pin};
 use crate::spec::stack::Stack;
 use crate::stacks::observation::Observation;
@@ -149,8 +150,7 @@ impl StackPins<'_> {
         let used = Tasks::of(present, &self.present.tasks).nodes;
         let node = self.present.nodes.iter().find(|node| {
             let id = string(&node["ID"]);
-            let is_paused =
-                node["Spec"]["Availability"] == "pause" && node["Status"]["State"] == "ready";
+            let is_paused = NodeView(node).is_paused() && NodeView(node).is_ready();
             is_paused && used.contains(id) && self.present.suspect_nodes.contains(id)
         })?;
         let node = string(&node["Description"]["Hostname"]);

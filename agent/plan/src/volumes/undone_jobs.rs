@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::records::Volumes;
 use super::restores::Restores;
 use crate::spec::stack::Stack;
+use crate::spec::task::TaskState;
 use crate::stacks::completed_jobs::{end, retired_at};
 use crate::stacks::observation::Observation;
 use crate::stacks::rollback;
@@ -21,7 +22,7 @@ pub fn undone_jobs(
     let awaited = stack.services.keys().filter(|name| stack.is_awaited(name));
     let undone = awaited.filter_map(|job| {
         let service = present.service(job)?;
-        let runs = (present.tasks_of(service)).filter(|task| task.state() == "complete");
+        let runs = (present.tasks_of(service)).filter(|task| task.state() == TaskState::Complete);
         let ended = retired_at(&service["Spec"]).or(runs.map(|task| end(task.json)).max())?;
         let related = stack.with_dependencies(job);
         let mounted = |is_related: &dyn Fn(&String) -> bool| -> BTreeSet<&str> {

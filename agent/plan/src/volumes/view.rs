@@ -11,7 +11,8 @@ use super::holdings::{Holding, Holdings, ImmovableMount};
 use super::pin_records::Pins;
 use super::placement::Placement;
 use super::records::{Volume, VolumeJobKind, Volumes};
-use crate::spec::json::{is_schedulable, string};
+use crate::spec::json::string;
+use crate::spec::node::NodeView;
 use crate::spec::pins::{HERE, ServiceVolumes, label};
 use crate::spec::placement::meets;
 
@@ -83,7 +84,7 @@ impl Node {
 
     #[must_use]
     pub fn takes_tasks(&self) -> bool {
-        is_schedulable(&self.swarm)
+        NodeView(&self.swarm).is_schedulable()
     }
 
     pub(super) fn stays(&self) -> bool {
@@ -92,7 +93,7 @@ impl Node {
 
     /// Whether the node is leaving or drained.
     pub(super) fn is_evacuated(&self) -> bool {
-        !self.stays() || self.swarm["Spec"]["Availability"] == "drain"
+        !self.stays() || NodeView(&self.swarm).is_drained()
     }
 
     pub(super) fn free(&self) -> u64 {

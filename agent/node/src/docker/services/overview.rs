@@ -6,7 +6,6 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 
-use bollard::models::{Node, NodeSpecAvailabilityEnum, NodeState as DockerNodeState};
 use serde_json::{Value, json};
 use swarmer_api::swarm::{ServiceOverview, TaskOverview, Usage};
 use swarmer_core::model::{Finding, MemberStatus};
@@ -18,20 +17,21 @@ use swarmer_plan::health::service_health::{Health, Mode, NodeState, Service, Tas
 use swarmer_plan::jobs::job_of;
 use swarmer_plan::spec::image_copy::original;
 use swarmer_plan::spec::job_labels::{CRON_LABEL, is_template};
-use swarmer_plan::spec::json::{TasksByService, items, string, task_state, unix_millis};
+use swarmer_plan::spec::json::{TasksByService, items, string, unix_millis};
 use swarmer_plan::spec::labels::STACK_LABEL;
+use swarmer_plan::spec::node::NodeView;
 use swarmer_plan::spec::one_off::{RUN_LABEL, is_never_restarted, is_server};
 use swarmer_plan::spec::replicas::Replicas;
+use swarmer_plan::spec::task::{TaskView, is_current};
 use swarmer_plan::stacks::completed_jobs::retired_at;
-use swarmer_plan::stacks::observation::is_current;
 use swarmer_plan::swarm::{Records, crowded};
-use swarmer_runtime::http_client::{Request, escape, escape_path};
+use swarmer_runtime::http_client::Request;
 use swarmer_runtime::task::clock;
 
 use super::{names, statuses};
-use crate::docker::failover::as_json;
+use crate::docker::lists::parse_list;
 use crate::docker::specs::typed;
-use crate::docker::{EngineError, LocalEngine};
+use crate::docker::{EngineError, Filter, LocalEngine};
 
 /// What the cluster knows about one of the Swarm's nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -79,11 +79,7 @@ impl LocalEngine {
         members: &ClusterNodes,
         failing_routes: &[Finding],
     ) -> Result<Vec<ServiceOverview>, EngineError> {
-        let (services, tasks, nodes) = tokio::try_join!(
-            self.get("service ls", "/services?status=true"),
-            self.get("service ps", "/tasks"),
-            self.nodes(),
-        )?;
+        let (services, tasks, nodes) = self.listings().await?;
         let now = clock::unix_millis();
         overviews(&services, &tasks, &nodes, members, failing_routes, now)
     }
@@ -106,10 +102,10 @@ impl LocalEngine {
         if *settled == Some(hash) {
             return Ok(None);
         }
-        let [services, tasks, nodes] = <[_; 3]>::from(listings)
-            .map(|body| serde_json::from_slice::<Value>(&body).unwrap_or_default());
-        let (typed_nodes, now) = (typed::<Vec<Node>>("node ls", &nodes)?, clock::unix_millis());
-        let crowded = crowded(&services, &tasks, &nodes, now).into_iter();
+        let services = parse_list("service ls", &listings.0)?.into();
+        let tasks = parse_list("service ps", &listings.1)?.into();
+        let (nodes, now) = (parse_list("node ls", &listings.2)?, clock::unix_millis());
+        let crowded = crowded(&services, &tasks, &json!(nodes), now).into_iter();
         let mut problems = ServiceProblems {
             crowded: crowded
                 .map(|(name, node)| format!("{name}={node}"))
@@ -121,7 +117,7 @@ impl LocalEngine {
         let is_changing = items(&tasks).any(is_recent);
         let (tasks, nodes) = (
             TasksByService::new(items(&tasks)),
-            node_states(&typed_nodes, members),
+            node_states(&nodes, members),
         );
         for found in items(&services) {
             let (spec, name) = (&found["Spec"], string(&found["Spec"]["Name"]));
@@ -166,13 +162,11 @@ impl LocalEngine {
         name: &str,
         members: &ClusterNodes,
     ) -> Result<(String, Vec<TaskOverview>), EngineError> {
-        let path = format!("/services/{}", escape_path(name));
-        let found = self.get("service inspect", &path).await?;
+        let found = self.inspect_service(name).await?;
         let id = string(&found["ID"]);
-        let filters = escape(&json!({ "service": [id] }).to_string());
-        let path = format!("/tasks?filters={filters}");
-        let (tasks, nodes) = tokio::try_join!(self.get("service ps", &path), self.nodes())?;
-        let tasks = TasksByService::new(items(&tasks));
+        let tasks = self.list_tasks(Filter::services(&[id]));
+        let (tasks, nodes) = tokio::try_join!(tasks, self.list_nodes(Filter::ALL))?;
+        let tasks = TasksByService::new(&tasks);
         let service = service(&found, &tasks, &node_states(&nodes, members));
         let tasks = service.current_first().into_iter();
         let tasks = tasks.map(|(task, current)| task_overview(task.clone(), current));
@@ -182,16 +176,15 @@ impl LocalEngine {
 
 fn overviews(
     services: &Value,
-    tasks: &Value,
-    nodes: &[Node],
+    tasks: &[Value],
+    nodes: &[Value],
     members: &ClusterNodes,
     failing_routes: &[Finding],
     now: u64,
 ) -> Result<Vec<ServiceOverview>, EngineError> {
-    let typed_tasks: Vec<_> = typed("service ps", tasks)?;
-    let statuses = statuses(typed("service ls", services)?, &typed_tasks, &names(nodes));
+    let statuses = statuses(typed("service ls", services)?, tasks, &names(nodes));
     let nodes = node_states(nodes, members);
-    let tasks = TasksByService::new(items(tasks));
+    let tasks = TasksByService::new(tasks);
     let by_name = items(services).map(|one| (string(&one["Spec"]["Name"]), one));
     let by_name: HashMap<&str, &Value> = by_name.collect();
     let overviews = statuses.into_iter().filter_map(|status| {
@@ -232,26 +225,23 @@ fn overviews(
 }
 
 /// The name, state and description of each node, by its ID in the Swarm.
-type NodeStates<'n> = HashMap<&'n str, (&'n str, NodeState, Value)>;
+type NodeStates<'n> = HashMap<&'n str, (&'n str, NodeState, &'n Value)>;
 
-fn node_states<'n>(nodes: &'n [Node], members: &'n ClusterNodes) -> NodeStates<'n> {
+fn node_states<'n>(nodes: &'n [Value], members: &'n ClusterNodes) -> NodeStates<'n> {
     let hostnames = names(nodes);
     let states = nodes.iter().filter_map(|node| {
-        let id = node.id.as_deref()?;
+        let id = node["ID"].as_str()?;
         let member = members.get(id);
-        let is_down =
-            node.status.as_ref().and_then(|status| status.state) == Some(DockerNodeState::DOWN);
-        let availability = node.spec.as_ref().and_then(|spec| spec.availability);
-        let state = if is_down || member.is_some_and(|member| member.unreachable) {
+        let state = if NodeView(node).is_down() || member.is_some_and(|member| member.unreachable) {
             NodeState::Unreachable
-        } else if availability == Some(NodeSpecAvailabilityEnum::DRAIN) {
+        } else if NodeView(node).is_drained() {
             NodeState::Drained
         } else {
             NodeState::Ready
         };
         let name = member.map(|member| member.name.as_str());
         let name = name.or_else(|| hostnames.get(id).copied()).unwrap_or(id);
-        Some((id, (name, state, as_json(node))))
+        Some((id, (name, state, node)))
     });
     states.collect()
 }
@@ -284,13 +274,13 @@ fn service(found: &Value, tasks: &TasksByService<'_>, nodes: &NodeStates<'_>) ->
 fn task(found: &Value, service: &Value, nodes: &NodeStates<'_>) -> Task {
     let id = string(&found["NodeID"]);
     let (node, node_state, description) = match nodes.get(id) {
-        Some((name, state, description)) => (*name, *state, description),
+        Some(known) => *known,
         None if id.is_empty() => ("", NodeState::Ready, &Value::Null),
         // A node that is not listed was removed from the Swarm.
         None => (id, NodeState::Unreachable, &Value::Null),
     };
     let status = &found["Status"];
-    let state = task_state(found);
+    let state = TaskView::of(found).state_name();
     let error = status["Err"]
         .as_str()
         .filter(|error| !error.is_empty() && state != "complete");
@@ -345,12 +335,11 @@ mod tests {
     }
 
     fn overview(service: &Value, tasks: &[Value], unreachable: bool) -> ServiceOverview {
-        let node = json!([{ "ID": "n", "Description": { "Hostname": "ip-10-0-0-4" } }]);
-        let nodes: Vec<Node> = typed("node ls", &node).unwrap();
+        let nodes = [json!({ "ID": "n", "Description": { "Hostname": "ip-10-0-0-4" } })];
         let name = "w1".to_owned();
         let members = [("n".to_owned(), ClusterNode { name, unreachable })].into();
         let now = unix_millis(&json!(NOW));
-        let all = overviews(&json!([service]), &json!(tasks), &nodes, &members, &[], now);
+        let all = overviews(&json!([service]), tasks, &nodes, &members, &[], now);
         all.unwrap().remove(0)
     }
 

@@ -10,7 +10,7 @@ use futures_util::future::join_all;
 use rustls::ClientConfig;
 use serde_json::Value;
 use swarmer_api::swarm::Usage;
-use swarmer_plan::spec::json::{items, string};
+use swarmer_plan::spec::json::string;
 use swarmer_runtime::http_client::{AgentClient, Request, Target, escape_path};
 
 use crate::docker::specs::with_label;
@@ -36,8 +36,8 @@ impl UsageReader {
     pub async fn local(&self, service_id: &str) -> Result<UsageByTask, EngineError> {
         let filters = with_label(SERVICE_ID, service_id);
         let path = format!("/containers/json?filters={filters}");
-        let containers = self.engine.get("container ls", &path).await?;
-        let reads = items(&containers).map(|container| self.container(container));
+        let containers = self.engine.get_all("container ls", &path).await?;
+        let reads = containers.iter().map(|container| self.container(container));
         Ok(join_all(reads).await.into_iter().flatten().collect())
     }
 

@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
-use swarmer_plan::spec::json::items;
 use swarmer_plan::spec::labels::STACK_LABEL;
 use swarmer_plan::spec::stack::StackFile;
 use swarmer_runtime::http_client::Request;
@@ -54,8 +53,8 @@ impl LocalEngine {
         kind: FileKind,
         files: &BTreeMap<String, StackFile>,
     ) -> Result<BTreeMap<String, PlacedFile>, EngineError> {
-        let all = self.get("config ls", kind.path()).await?;
-        let all: Vec<&Value> = items(&all).collect();
+        let all = self.get_all("config ls", kind.path()).await?;
+        let all: Vec<&Value> = all.iter().collect();
         let mut found = BTreeMap::new();
         for one in &all {
             let name = text(&one["Spec"]["Name"]);
@@ -139,8 +138,8 @@ impl LocalEngine {
         stack: &str,
     ) -> Result<(), EngineError> {
         let path = format!("{}?filters={}", kind.path(), with_label(STACK_LABEL, stack));
-        let all = self.get("config ls", &path).await?;
-        let all: Vec<&Value> = items(&all).collect();
+        let all = self.get_all("config ls", &path).await?;
+        let all: Vec<&Value> = all.iter().collect();
         let names = all.iter().map(|one| &one["Spec"]["Labels"][VERSION_OF]);
         let mut names: Vec<String> = names.map(text).filter(|name| !name.is_empty()).collect();
         names.sort();

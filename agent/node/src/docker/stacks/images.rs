@@ -20,6 +20,7 @@ use super::super::local::LocalEngine;
 use super::super::specs::registry_of;
 use super::files::text;
 use super::{Found, StackOptions};
+use crate::docker::Filter;
 
 impl LocalEngine {
     /// Resolves the image of each changed service to a digest.
@@ -118,10 +119,9 @@ impl LocalEngine {
 
     /// The Swarm's nodes as Docker lists them, and the Swarm as Docker inspects it.
     pub async fn nodes_and_swarm(&self) -> Result<(Value, Value), EngineError> {
-        tokio::try_join!(
-            self.get("node ls", "/nodes"),
-            self.get("swarm inspect", "/swarm"),
-        )
+        let swarm = self.get("swarm inspect", "/swarm");
+        let (nodes, swarm) = tokio::try_join!(self.list_nodes(Filter::ALL), swarm)?;
+        Ok((nodes.into(), swarm))
     }
 }
 

@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 use swarmer_plan::spec::json::{container_spec, items, string};
+use swarmer_plan::spec::node::NodeView;
 use swarmer_plan::spec::pins::ServiceVolumes;
 use swarmer_plan::spec::placement::unmet;
 use swarmer_plan::spec::stack::Stack;
@@ -139,9 +140,7 @@ pub(in crate::docker) fn ports(spec: &Value) -> Vec<PublishedPort> {
 
 /// Swarm starts a task only where the memory that it reserves is free.
 fn memory(stack: &Stack, found: &Found) -> Option<StackProblem> {
-    let active = items(&found.nodes).filter(|node| {
-        node["Status"]["State"] == "ready" && node["Spec"]["Availability"] == "active"
-    });
+    let active = items(&found.nodes).filter(|node| NodeView(node).is_schedulable());
     let sizes = active.filter_map(|node| node["Description"]["Resources"]["MemoryBytes"].as_u64());
     let sizes: Vec<u64> = sizes.collect();
     let reserved = |spec: &Value| {

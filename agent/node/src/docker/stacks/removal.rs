@@ -2,7 +2,6 @@
 
 use std::time::{Duration, Instant};
 
-use swarmer_plan::spec::json::items;
 use swarmer_plan::spec::labels::STACK_LABEL;
 use swarmer_runtime::http_client::{Request, escape_path};
 use swarmer_runtime::task::clock;
@@ -31,16 +30,16 @@ impl LocalEngine {
             if kind == "configs" {
                 self.remove_runs(name).await?;
             }
-            let all = self.get(act, &format!("/{kind}?filters={filter}")).await?;
+            let all = self
+                .get_all(act, &format!("/{kind}?filters={filter}"))
+                .await?;
             let deadline = clock::now() + TASKS_ARE_RELEASED;
-            for one in items(&all) {
+            for one in &all {
                 let id = one["ID"].as_str().or_else(|| one["Id"].as_str());
                 let path = format!("/{kind}/{}", escape_path(id.unwrap_or_default()));
                 match self.delete_when_unused(act, &path, deadline).await {
                     Ok(()) => {}
-                    Err(EngineError::Api { message, .. }) if message.contains("not found") => {
-                        continue;
-                    }
+                    Err(error) if error.is_not_found() => continue,
                     Err(error) => {
                         failed.get_or_insert(error);
                         continue;
@@ -74,9 +73,7 @@ impl LocalEngine {
     ) -> Result<(), EngineError> {
         loop {
             match self.send(act, Request::delete(path)).await {
-                Err(EngineError::Api { message, .. })
-                    if message.contains("is in use by task") && clock::now() < deadline =>
-                {
+                Err(error) if error.is_used_by_task() && clock::now() < deadline => {
                     tokio::time::sleep(POLL).await;
                 }
                 result => return result.map(drop),

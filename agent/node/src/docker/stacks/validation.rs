@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use swarmer_plan::spec::json::string;
 use swarmer_runtime::http_client::{Request, escape_path};
 
-use super::super::error::EngineError;
+use super::super::error::{EngineError, plain_reason};
 use super::super::local::LocalEngine;
 use super::super::sequence::Outdated as _;
 use super::files::{FileKind, text};
@@ -50,7 +50,7 @@ impl LocalEngine {
         match self.post("service inspect", &path, &spec).await {
             Err(error) if error.is_outdated() => Ok(None),
             Err(EngineError::Api { message, .. }) => {
-                Ok((!message.contains(ABSENT)).then(|| plain(&message)))
+                Ok((!message.contains(ABSENT)).then(|| plain_reason(&message)))
             }
             Err(error) => Err(error),
             Ok(made) => {
@@ -95,19 +95,6 @@ pub(in crate::docker) fn published(port: &Value) -> Option<PublishedPort> {
     Some((number, protocol.to_owned()))
 }
 
-/// Docker's reason without where it went through, and with a way out where it has none.
-fn plain(message: &str) -> String {
-    let reason = message
-        .rsplit_once(" desc = ")
-        .map_or(message, |(_, reason)| reason);
-    match reason.contains("mode change is not allowed") {
-        true => {
-            "the mode of an existing service cannot be changed: remove the service first".to_owned()
-        }
-        false => reason.to_owned(),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -140,8 +127,8 @@ mod tests {
     #[test]
     fn dockers_reason_is_told_without_its_way() {
         let message = "rpc error: code = InvalidArgument desc = name must be valid";
-        assert_eq!(plain(message), "name must be valid");
+        assert_eq!(plain_reason(message), "name must be valid");
         let mode = "rpc error: code = Unimplemented desc = service mode change is not allowed";
-        assert!(plain(mode).contains("remove the service first"));
+        assert!(plain_reason(mode).contains("remove the service first"));
     }
 }

@@ -7,9 +7,10 @@ use serde_json::{Value, json};
 use swarmer_plan::deploys::finished::{has_finished_meanwhile, set_finished};
 use swarmer_plan::deploys::project::Command;
 use swarmer_plan::policy::repository;
-use swarmer_plan::spec::json::{container_spec, items, string};
+use swarmer_plan::spec::json::{container_spec, string};
 use swarmer_plan::spec::labels::STACK_LABEL;
 use swarmer_plan::spec::stack::Stack;
+use swarmer_plan::spec::task::TaskView;
 use swarmer_plan::stacks::rollback::{jobs, volumes};
 use swarmer_plan::stacks::stack_changes::Act;
 use swarmer_runtime::http_client::{Request, escape_path};
@@ -18,10 +19,11 @@ use swarmer_runtime::task::clock;
 use super::super::error::EngineError;
 use super::super::local::LocalEngine;
 use super::super::sequence::{Outdated as _, in_sequence};
-use super::super::specs::{update_path, with_label};
+use super::super::specs::update_path;
 use super::files::{FileKind, text};
 use super::problems::ports;
 use super::{FILES, Found, StackOptions, lasting_spec, refer};
+use crate::docker::Filter;
 
 const POLL: Duration = Duration::from_millis(100);
 /// A port is not free at once after the update that gives it up.
@@ -118,20 +120,17 @@ impl LocalEngine {
         stack: &str,
         service: Option<&str>,
     ) -> Result<(), EngineError> {
-        let (path, begun) = (
-            format!("/tasks?filters={}", with_label(STACK_LABEL, stack)),
-            clock::now(),
-        );
+        let begun = clock::now();
         loop {
-            let tasks = self.get("service ps", &path).await?;
+            let tasks = self.list_tasks(Filter::stack(stack)).await?;
             let may_run = |task: &Value| {
                 let grace = task["Spec"]["ContainerSpec"]["StopGracePeriod"].as_u64();
                 service.is_none_or(|id| task["ServiceID"] == id)
-                    && ["starting", "running"].contains(&string(&task["Status"]["State"]))
+                    && TaskView::of(task).state().is_started()
                     && begun.elapsed()
                         < grace.map_or(DEFAULT_GRACE, Duration::from_nanos) + AFTER_GRACE
             };
-            if !items(&tasks).any(may_run) {
+            if !tasks.iter().any(may_run) {
                 return Ok(());
             }
             tokio::time::sleep(POLL).await;
@@ -142,7 +141,7 @@ impl LocalEngine {
     pub async fn finish_service(&self, service: &Value) -> Result<bool, EngineError> {
         let mut spec = service["Spec"].clone();
         set_finished(&mut spec);
-        match self.update_spec(service, &spec).await {
+        match self.update_listed(service, &spec).await {
             Err(error) if error.is_outdated() => Ok(false),
             result => result.map(|()| true),
         }
@@ -152,11 +151,7 @@ impl LocalEngine {
     async fn remove_unused_network(&self, network: &Value) -> Result<(), EngineError> {
         let path = format!("/networks/{}", escape_path(string(&network["Id"])));
         match self.ask("network rm", Request::delete(&path)).await {
-            Err(EngineError::Api { message, .. })
-                if message.contains("not found") || message.contains("active endpoints") =>
-            {
-                Ok(())
-            }
+            Err(error) if error.is_not_found() || error.has_active_endpoints() => Ok(()),
             result => result.map(drop),
         }
     }
@@ -199,8 +194,7 @@ impl LocalEngine {
         let (act, path) = match planned {
             None => ("service create", "/services/create".to_owned()),
             Some(planned) => {
-                let path = format!("/services/{}", escape_path(&text(&planned["ID"])));
-                let present = self.get("service inspect", &path).await?;
+                let present = self.editable_service(&text(&planned["ID"])).await?;
                 let forced = present["Spec"]["TaskTemplate"]["ForceUpdate"].as_u64();
                 let (forced, retry) = (forced.unwrap_or(0), options.retries.get(name));
                 let wanted = forced.max(retry.copied().unwrap_or(0));
@@ -246,16 +240,16 @@ impl LocalEngine {
         let begun = clock::now();
         loop {
             let written = self.ask(act, request.clone()).await;
-            let Err(EngineError::Api { message, .. }) = &written else {
+            let Err(error) = &written else {
                 return written.map(drop);
             };
             let lost = stack
                 .networks
                 .keys()
-                .find(|network| message.contains(&format!("network {network} not found")));
+                .find(|network| error.lacks_network(network));
             let patience = match lost {
                 Some(_) => NETWORK_IS_GONE,
-                None if message.contains("already in use by service") => PORT_IS_FREE,
+                None if error.is_port_taken() => PORT_IS_FREE,
                 None => return written.map(drop),
             };
             if clock::now().duration_since(begun) > patience {

@@ -14,7 +14,7 @@ use swarmer_plan::swarm::Availability;
 use super::swarm_tasks;
 use crate::deploys::DeployError;
 use crate::docker::services::cluster_nodes;
-use crate::docker::{EngineError, NewService};
+use crate::docker::{EngineError, Filter, NewService};
 use crate::http::Api;
 use crate::swarm::{EngineUnit, HandOverError, Seat, forget_pause, swarm_node_named};
 
@@ -223,8 +223,11 @@ pub(crate) async fn show_node(api: Api, request: Request) -> Outcome {
 }
 
 pub(crate) async fn platforms(api: Api, request: Request) -> Outcome {
-    let nodes = api.parts().manager()?.get("node ls", "/nodes").await?;
-    Ok(Reply::json(request.pretty(), &platform::summaries(&nodes)))
+    let nodes = api.parts().manager()?.list_nodes(Filter::ALL).await?;
+    Ok(Reply::json(
+        request.pretty(),
+        &platform::summaries(&nodes.into()),
+    ))
 }
 
 fn engine_unit(api: &Api) -> Result<&EngineUnit, Problem> {

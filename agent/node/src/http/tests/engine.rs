@@ -18,7 +18,7 @@ pub(super) fn answer(request: &Request) -> (StatusCode, Value) {
     let answer = match (request.method().as_str(), path.rsplit('/').next()) {
         ("GET", Some("services")) => json!([web]),
         ("GET", Some("web")) => web,
-        ("GET", Some("tasks" | "nodes" | "networks")) => json!([]),
+        ("GET", Some("tasks" | "nodes" | "networks" | "configs" | "secrets")) => json!([]),
         ("POST", Some("create")) => json!({ "ID": "n" }),
         ("DELETE", _) => Value::Null,
         _ => json!({}),

@@ -147,7 +147,7 @@ fn swarm(request: &HttpRequest) -> (StatusCode, Value) {
         Some("services") => json!([service("shop"), service("shop_eu")]),
         Some("shop_web") => service("shop"),
         Some("shop_eu_web") => service("shop_eu"),
-        Some("tasks" | "nodes" | "networks") => json!([]),
+        Some("tasks" | "nodes" | "networks" | "configs" | "secrets") => json!([]),
         _ => json!({}),
     };
     (StatusCode::OK, answer)

@@ -6,7 +6,6 @@ use swarmer_core::model::NodeId;
 use swarmer_plan::image_copies::Copies;
 use swarmer_plan::spec::json::container_spec;
 use swarmer_plan::spec::pins::ServiceVolumes;
-use swarmer_runtime::http_client::escape_path;
 
 use super::Work;
 use crate::docker::{EngineError, in_sequence};
@@ -22,8 +21,7 @@ impl Work {
         if copies.is_empty() {
             return Ok(None);
         }
-        let path = format!("/services/{}", escape_path(name));
-        let service = self.context.engine.get("service inspect", &path).await?;
+        let service = self.context.engine.editable_service(name).await?;
         let nodes: Vec<Value> = self.nodes.iter().map(|node| node.swarm.clone()).collect();
         let copy = copies.for_service(&service["Spec"], &nodes);
         let mut copy = Vec::from_iter(copy);
@@ -63,7 +61,7 @@ impl Work {
         };
         let mut spec = service["Spec"].clone();
         spec["TaskTemplate"]["ContainerSpec"]["Image"] = copy.into();
-        self.context.engine.update_spec(&service, &spec).await?;
+        self.context.engine.update_listed(&service, &spec).await?;
         Ok(true)
     }
 }

@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use swarmer_plan::operations::change_check::ServiceChange;
+use swarmer_plan::spec::node::NodeView;
 use swarmer_plan::spec::one_off::is_run;
 use swarmer_plan::volumes::Node;
 use swarmer_runtime::task::clock;
 
 use super::Work;
-use crate::docker::in_sequence;
+use crate::docker::{Filter, in_sequence};
 use crate::volumes::commands::{ContainerCommand, DirectoryCommand};
 use crate::volumes::error::{Result, refused};
 use crate::volumes::link::Link;
@@ -27,7 +28,12 @@ pub(super) enum OwnerLabel {
 
 impl Work {
     async fn node_now(&self, link: &Link) -> Result<Node> {
-        let mut listed = self.context.engine.listed_nodes().await?.into_iter();
+        let mut listed = self
+            .context
+            .engine
+            .list_nodes(Filter::ALL)
+            .await?
+            .into_iter();
         let node = self.nodes.iter().find(|node| node.id == link.node);
         let now = node.and_then(|node| {
             let swarm = listed.find(|one| one["ID"] == node.swarm["ID"])?;
@@ -76,7 +82,7 @@ impl Work {
         in_sequence(|| self.label(OwnerLabel::Remove)).await?;
         for owner in owners {
             // Swarm does not enforce constraints on a paused node.
-            if self.node_now(owner).await?.swarm["Spec"]["Availability"] == "pause" {
+            if NodeView(&self.node_now(owner).await?.swarm).is_paused() {
                 owner
                     .containers::<()>(ContainerCommand::Stop(self.grace()))
                     .await?;
@@ -153,7 +159,7 @@ impl Work {
     pub(super) async fn label(&self, on_owner: OwnerLabel) -> Result {
         let engine = &self.context.engine;
         // The nodes are read first, so that this update fails if a later job has changed them.
-        let listed = engine.listed_nodes().await?;
+        let listed = engine.list_nodes(Filter::ALL).await?;
         self.check_job_id().await?;
         let mut changes = Vec::new();
         for node in &listed {

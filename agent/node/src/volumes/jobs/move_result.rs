@@ -9,6 +9,7 @@ use swarmer_plan::spec::image_copy::original;
 use swarmer_plan::spec::json::string;
 use swarmer_plan::spec::one_off::is_run;
 use swarmer_plan::spec::pins::ServiceVolumes;
+use swarmer_plan::spec::task::{TaskState, TaskView};
 use swarmer_plan::volumes::{
     LONGEST_START, Node, TaskStart, Volume, prevents_start, required_host_paths, task_start,
 };
@@ -16,7 +17,7 @@ use swarmer_runtime::task::clock;
 
 use super::Work;
 use super::transfer::{Transfer, check_space};
-use crate::docker::EngineError;
+use crate::docker::{EngineError, Filter};
 use crate::volumes::commands::{ContainerCommand, DirectoryCommand};
 use crate::volumes::error::{Result, VolumeError, refused};
 use crate::volumes::link::Link;
@@ -108,11 +109,15 @@ impl Work {
         let mut running = RunningServices::new();
         let restarted = self.services.iter();
         for service in restarted.filter(|one| one.replicas.is_some() && !is_run(&one.name)) {
-            let tasks = self.context.engine.inspect_tasks(&service.name).await?;
+            let tasks = self
+                .context
+                .engine
+                .list_tasks(Filter::services(&[&service.name]))
+                .await?;
             let mut wanted = tasks
                 .iter()
-                .filter(|task| task["DesiredState"] == "running");
-            if wanted.any(|task| task["Status"]["State"] == "running") {
+                .filter(|task| TaskView::of(task).desired_state() == TaskState::Running);
+            if wanted.any(|task| TaskView::of(task).state() == TaskState::Running) {
                 let ids = tasks.iter().map(|task| string(&task["ID"]).to_owned());
                 running.insert(service.name.clone(), ids.collect());
             }
@@ -131,7 +136,12 @@ impl Work {
             let mut all_run = true;
             for (name, earlier) in services {
                 let waited = begun.elapsed();
-                let start = match self.context.engine.inspect_tasks(name).await {
+                let start = match self
+                    .context
+                    .engine
+                    .list_tasks(Filter::services(&[name]))
+                    .await
+                {
                     Ok(tasks) => task_start(&tasks, earlier, string(&node.swarm["ID"]), waited),
                     // A service that an operator has removed meanwhile is not waited for.
                     Err(EngineError::Api { status: 404, .. }) => TaskStart::Running,

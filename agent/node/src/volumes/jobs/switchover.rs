@@ -4,15 +4,15 @@ use std::time::Duration;
 
 use serde_json::Value;
 use swarmer_core::model::{NodeId, duration};
-use swarmer_plan::spec::json::is_task_active;
-use swarmer_plan::swarm::{Availability, PAUSED};
+use swarmer_plan::spec::task::TaskView;
+use swarmer_plan::swarm::PAUSED;
 use swarmer_plan::volumes::replication::{Pair, PairState};
 use swarmer_plan::volumes::{Node, Volume};
 use swarmer_runtime::task::clock;
 
 use super::Work;
 use super::labels::OwnerLabel;
-use crate::docker::in_sequence;
+use crate::docker::{Filter, in_sequence};
 use crate::volumes::commands::DirectoryCommand;
 use crate::volumes::error::{Result, refused};
 
@@ -99,11 +99,7 @@ impl Work {
             in_sequence(|| self.label(OwnerLabel::Keep)).await?;
             let (paused, _) = PAUSED.read_or_default(&self.context.store.state())?;
             if paused.nodes.contains(id) {
-                // The enforcer judges the node as it was at this update, so it can be paused again at once.
-                engine.set_availability(id, Availability::Active).await?;
-                if !self.is_reachable(node.id) {
-                    engine.set_availability(id, Availability::Pause).await?;
-                }
+                engine.enforce_constraints(id).await?;
             }
             self.wait_for_rejection(id).await?;
         }
@@ -113,9 +109,13 @@ impl Work {
     /// The enforcer skips a task that an update of its service has already told to stop.
     async fn wait_for_rejection(&self, node: &str) -> Result {
         let deadline = clock::now() + ENFORCED_WITHIN;
-        let is_left = |task: &Value| task["NodeID"] == node && is_task_active(task);
+        let is_left = |task: &Value| task["NodeID"] == node && TaskView::of(task).is_active();
         for service in &self.services {
-            let tasks = || self.context.engine.inspect_tasks(&service.name);
+            let tasks = || {
+                self.context
+                    .engine
+                    .list_tasks(Filter::services(&[&service.name]))
+            };
             while tasks().await?.iter().any(is_left) && clock::now() < deadline {
                 tokio::time::sleep(POLL).await;
             }

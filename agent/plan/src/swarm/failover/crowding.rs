@@ -5,9 +5,9 @@ use serde_json::Value;
 
 use super::capacity::{Capacity, WantedTask};
 use super::service::{ReplicatedService, UpdateState};
-use crate::spec::json::{
-    TasksByService, is_schedulable, is_task_wanted, items, string, unix_millis,
-};
+use crate::spec::json::{TasksByService, items, string, unix_millis};
+use crate::spec::node::NodeView;
+use crate::spec::task::{TaskState, TaskView};
 use crate::swarm::SwarmNode;
 
 /// The tasks must have run for this many milliseconds.
@@ -21,7 +21,7 @@ pub fn crowded<'l>(
     nodes: &Value,
     now: u64,
 ) -> Vec<(&'l str, &'l str)> {
-    let wanted = || items(tasks).filter(|task| is_task_wanted(task));
+    let wanted = || items(tasks).filter(|task| TaskView::of(task).is_wanted());
     let by_service = TasksByService::new(wanted());
     let found = items(services).filter_map(|listed| {
         let own: Vec<&Value> = by_service.of(listed).collect();
@@ -29,15 +29,15 @@ pub fn crowded<'l>(
         let is_there = |task: &&Value| {
             let age = now.saturating_sub(unix_millis(&task["Status"]["Timestamp"]));
             task["NodeID"] == first["NodeID"]
-                && task["Status"]["State"] == "running"
+                && TaskView::of(task).state() == TaskState::Running
                 && age >= STEADY
         };
         let service = ReplicatedService::read(listed, true).filter(|_| own.iter().all(is_there))?;
         if service.obstacle.is_some() || service.update != UpdateState::Settled {
             return None;
         }
-        let others =
-            items(nodes).filter(|node| is_schedulable(node) && node["ID"] != first["NodeID"]);
+        let others = items(nodes)
+            .filter(|node| NodeView(node).is_schedulable() && node["ID"] != first["NodeID"]);
         let others = others.map(|node| SwarmNode {
             id: string(&node["ID"]).to_owned(),
             inspect: node.clone(),

@@ -6,6 +6,7 @@ use swarmer_core::model::NodeId;
 
 use super::pair::{Pair, PairState};
 use crate::spec::json::unix_millis;
+use crate::spec::node::NodeView;
 use crate::spec::one_off::is_run;
 use crate::volumes::records::{Volume, VolumeJobKind, VolumeRequest, Volumes};
 use crate::volumes::scheduler::{Job, Next};
@@ -191,12 +192,11 @@ pub fn review_pairs(view: &VolumesInput<'_>, all: &mut Volumes) {
             pair.obstacle = Some(format!("{} is not in the Swarm", pair.standby.name));
             continue;
         };
-        pair.obstacle = match standby.swarm["Spec"]["Availability"] == "drain" {
+        pair.obstacle = match NodeView(&standby.swarm).is_drained() {
             true => Some(format!("{} is drained", standby.name)),
             false => view.unmet_constraint(&group, standby),
         };
-        let is_down =
-            |node: &Node| node.swarm["Status"]["State"] == "down" && node.holdings.is_none();
+        let is_down = |node: &Node| NodeView(&node.swarm).is_down() && node.holdings.is_none();
         let is_needed = (view.node(pair.owner.node).is_some_and(is_down)
             || pair.owner.report.is_deleted && !pair.standby.report.is_deleted
             || meeting_place == Some(standby.id))

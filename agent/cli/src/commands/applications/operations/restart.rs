@@ -16,6 +16,7 @@ use swarmer_plan::spec::job_labels::is_template;
 use swarmer_plan::spec::json::string;
 use swarmer_plan::spec::one_off::is_run_of;
 use swarmer_plan::spec::pins::ServiceVolumes;
+use swarmer_plan::spec::replicas::is_half_way;
 use swarmer_runtime::http_client::{Request, escape_path};
 
 use super::services::Services;
@@ -319,6 +320,10 @@ async fn set_order(services: &Services, name: &str, order: &str) -> Result<(), F
         let found: Value = engines
             .manager(Request::get(&format!("/services/{name}")))
             .await?;
+        // The service has its previous specification until the agent makes the failover's second update.
+        if is_half_way(&found) {
+            return Ok(Poll::Waiting(format!("a failover is changing {name}")));
+        }
         let mut spec = found["Spec"].clone();
         spec["UpdateConfig"]["Order"] = json!(order);
         let (id, version) = (string(&found["ID"]), &found["Version"]["Index"]);

@@ -8,6 +8,7 @@ use swarmer_plan::operations::selection::{name, stack};
 use swarmer_plan::operations::task::Task;
 use swarmer_plan::spec::image::ImageRef;
 use swarmer_plan::spec::json::{container_spec, string};
+use swarmer_plan::spec::node::NodeView;
 use swarmer_plan::spec::one_off::run_name;
 use swarmer_plan::spec::stack::Stack;
 use swarmer_plan::volumes::Summary;
@@ -42,9 +43,7 @@ impl Placement {
             .filter(|one| *one == name(service));
         let tasks = services.tasks(&Vec::from_iter(deployed)).await?;
         let nodes = services.list("/nodes").await?;
-        let active = nodes
-            .iter()
-            .filter(|node| node["Spec"]["Availability"] == "active");
+        let active = nodes.iter().filter(|node| NodeView(node).is_active());
         let active = active.map(|node| string(&node["ID"]).to_owned());
         Ok(Self {
             tasks,

@@ -65,7 +65,14 @@ impl Services {
 
     pub(super) async fn list(&self, path: &str) -> Result<Vec<Value>, Failure> {
         let listed = Box::pin(self.engines.manager(Request::get(path))).await?;
-        Ok(serde_json::from_value(listed).unwrap_or_default())
+        match listed {
+            Value::Array(all) => Ok(all),
+            Value::Null => Ok(Vec::new()),
+            _ => Err(Failure::not(
+                format!("Docker's response to GET {path} is not a list"),
+                "Try again.",
+            )),
+        }
     }
 
     /// The tasks of the services with these full names or IDs, oldest first.

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 use swarmer_plan::spec::json::{container_spec, string};
+use swarmer_plan::spec::node::NodeView;
 use swarmer_plan::spec::stack::Stack;
 use swarmer_plan::stacks::agent_ports::{allowed_nodes, node_list};
 use swarmer_plan::stacks::stack_changes::{StackPlan, StackProblem};
@@ -87,9 +88,7 @@ pub fn refuse_unavailable(
 /// The nodes that would get the service's tasks now. If none is available, those that would get them later.
 fn eligible_nodes<'n>(spec: &Value, nodes: &'n Value) -> Vec<&'n Value> {
     let mut allowed = allowed_nodes(spec, nodes);
-    let is_available = |node: &&Value| {
-        node["Status"]["State"] == "ready" && node["Spec"]["Availability"] == "active"
-    };
+    let is_available = |node: &&Value| NodeView(node).is_schedulable();
     if allowed.iter().any(is_available) {
         allowed.retain(is_available);
     }

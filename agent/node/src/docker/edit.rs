@@ -1,0 +1,113 @@
+//! Edits the specifications of services and nodes, as raw JSON.
+//!
+//! A failover changes a service in two updates, and between them the service has its previous specification. An edit
+//! of that specification would leave the previous release running, so every edit first makes the second update.
+
+use serde_json::Value;
+use swarmer_plan::spec::json::string;
+use swarmer_plan::spec::replicas::is_half_way;
+use swarmer_runtime::http_client::escape_path;
+
+use super::error::EngineError;
+use super::local::LocalEngine;
+use super::sequence::in_sequence;
+use super::specs::update_path;
+
+/// What to do with an edited specification.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Edit {
+    /// Write it even if it is unchanged: that is how failover notices a scale to the present count.
+    Write,
+    Skip,
+}
+
+impl LocalEngine {
+    /// Calls `edit` with the service and a copy of its specification, and writes the copy. Starts again if the
+    /// service has changed meanwhile. Returns whether the copy was written.
+    pub async fn edit_service(
+        &self,
+        name: &str,
+        edit: impl Fn(&Value, &mut Value) -> Result<Edit, EngineError>,
+    ) -> Result<bool, EngineError> {
+        in_sequence(|| async {
+            let found = self.editable_service(name).await?;
+            let mut spec = found["Spec"].clone();
+            match edit(&found, &mut spec)? {
+                Edit::Write => self.update_spec(&found, &spec).await.map(|()| true),
+                Edit::Skip => Ok(false),
+            }
+        })
+        .await
+    }
+
+    /// Like [`Self::edit_service`], for a node.
+    pub async fn edit_node(
+        &self,
+        id: &str,
+        edit: impl Fn(&Value, &mut Value) -> Result<Edit, EngineError>,
+    ) -> Result<bool, EngineError> {
+        let path = format!("/nodes/{}", escape_path(id));
+        in_sequence(|| async {
+            let found = self.get("node inspect", &path).await?;
+            let mut spec = found["Spec"].clone();
+            match edit(&found, &mut spec)? {
+                Edit::Write => self.update_node(&found, &spec).await.map(|()| true),
+                Edit::Skip => Ok(false),
+            }
+        })
+        .await
+    }
+
+    /// Writes a decision that is only valid for the listed version of a service, and never retries. Finishing a
+    /// failover update raises the version, so Docker refuses a decision about a half-way service as outdated.
+    pub(crate) async fn update_listed(
+        &self,
+        listed: &Value,
+        spec: &Value,
+    ) -> Result<(), EngineError> {
+        self.editable_service(string(&listed["ID"])).await?;
+        self.update_spec(listed, spec).await
+    }
+
+    pub(super) async fn roll_back(&self, name: &str) -> Result<(), EngineError> {
+        in_sequence(|| async {
+            let found = self.editable_service(name).await?;
+            let path = update_path(&found, "&rollback=previous");
+            self.post("service rollback", &path, &found["Spec"]).await
+        })
+        .await
+        .map(drop)
+    }
+
+    /// Reads a service, after finishing its half-done failover update if it has one.
+    pub(crate) async fn editable_service(&self, name: &str) -> Result<Value, EngineError> {
+        for _ in 0..super::failover::TRIES {
+            let found = self.inspect_service(name).await?;
+            if !is_half_way(&found) {
+                return Ok(found);
+            }
+            Box::pin(self.finish_half_way(&found)).await?;
+        }
+        Err(EngineError::Api {
+            act: "service update",
+            status: 503,
+            message: format!("a failover keeps changing the service {name}: try again"),
+        })
+    }
+
+    /// `found` must come from [`Self::editable_service`]. Docker refuses if the service has changed since.
+    pub(super) async fn update_spec(&self, found: &Value, spec: &Value) -> Result<(), EngineError> {
+        let path = update_path(found, "");
+        self.post("service update", &path, spec).await.map(drop)
+    }
+
+    /// `node`: as the engine has it. If it has changed since, the update is refused.
+    pub(super) async fn update_node(&self, node: &Value, spec: &Value) -> Result<(), EngineError> {
+        let (id, version) = (string(&node["ID"]), &node["Version"]["Index"]);
+        let path = format!("/nodes/{id}/update?version={version}");
+        self.post("node update", &path, spec).await.map(drop)
+    }
+}
+
+#[cfg(test)]
+mod tests;

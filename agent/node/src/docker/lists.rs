@@ -1,0 +1,126 @@
+//! Lists the Swarm's services, tasks and nodes as Docker's JSON. Only a manager can answer.
+//!
+//! An unparsable response is an error, because an empty list would make volumes and images look unused.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+use swarmer_plan::spec::labels::STACK_LABEL;
+use swarmer_runtime::http_client::{Request, escape};
+
+use super::error::EngineError;
+use super::local::LocalEngine;
+use super::specs::parse;
+
+/// Selects the objects that have one of the values of each key. A key without values selects nothing.
+pub struct Filter(BTreeMap<&'static str, Vec<String>>);
+
+impl Filter {
+    pub const ALL: Self = Self(BTreeMap::new());
+
+    /// `label` is `KEY` or `KEY=VALUE`.
+    pub fn label(label: &str) -> Self {
+        Self::ALL.and("label", &[label])
+    }
+
+    pub fn stack(name: &str) -> Self {
+        Self::label(&format!("{STACK_LABEL}={name}"))
+    }
+
+    /// The tasks of the services with these names or IDs. Docker refuses if one of the services does not exist.
+    pub fn services(names: &[&str]) -> Self {
+        Self::ALL.and("service", names)
+    }
+
+    /// The tasks on these nodes.
+    pub fn nodes(ids: &[&str]) -> Self {
+        Self::ALL.and("node", ids)
+    }
+
+    /// Keeps only the tasks with one of these desired states.
+    pub fn desired(self, states: &[&str]) -> Self {
+        self.and("desired-state", states)
+    }
+
+    fn and(mut self, key: &'static str, values: &[&str]) -> Self {
+        let values = values.iter().map(|value| (*value).to_owned());
+        self.0.insert(key, values.collect());
+        self
+    }
+
+    pub(super) fn path(&self, list: &str) -> String {
+        match self.0.is_empty() {
+            true => list.to_owned(),
+            false => format!("{list}?filters={}", escape(&json!(self.0).to_string())),
+        }
+    }
+}
+
+impl LocalEngine {
+    pub async fn list_services(&self, filter: Filter) -> Result<Vec<Value>, EngineError> {
+        self.get_all("service ls", &filter.path("/services")).await
+    }
+
+    /// Includes the tasks that have ended.
+    pub async fn list_tasks(&self, filter: Filter) -> Result<Vec<Value>, EngineError> {
+        // Docker would ignore a key without values.
+        if filter.0.values().any(Vec::is_empty) {
+            return Ok(Vec::new());
+        }
+        self.get_all("service ps", &filter.path("/tasks")).await
+    }
+
+    pub async fn list_nodes(&self, filter: Filter) -> Result<Vec<Value>, EngineError> {
+        self.get_all("node ls", &filter.path("/nodes")).await
+    }
+
+    pub(crate) async fn get_all(
+        &self,
+        act: &'static str,
+        path: &str,
+    ) -> Result<Vec<Value>, EngineError> {
+        parse_list(act, &self.send(act, Request::get(path)).await?)
+    }
+}
+
+/// Docker sends some empty lists as `null`.
+pub(super) fn parse_list(act: &'static str, body: &[u8]) -> Result<Vec<Value>, EngineError> {
+    parse(act, body).map(Option::unwrap_or_default)
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::http::StatusCode;
+
+    use super::*;
+    use crate::docker::test_engine;
+
+    fn answering(body: &'static str) -> (LocalEngine, tempfile::TempDir) {
+        let directory = tempfile::tempdir().unwrap();
+        let socket = directory.path().join("docker.sock");
+        test_engine::serve_text(&socket, move |_| (StatusCode::OK, body.to_owned()));
+        (LocalEngine::new(&socket), directory)
+    }
+
+    #[tokio::test]
+    async fn an_unparsable_list_is_an_error() {
+        for body in ["[]", "null", "[{", "{}", ""] {
+            let (engine, _directory) = answering(body);
+            let accepted = [
+                engine.users_of("data").await.is_ok(),
+                engine.services_with_volumes(|_| true).await.is_ok(),
+                engine.observe_stack("shop").await.is_ok(),
+                engine.read_task_volumes().await.is_ok(),
+                engine.container_images().await.is_ok(),
+            ];
+            assert_eq!(accepted, [matches!(body, "[]" | "null"); 5], "{body}");
+        }
+    }
+
+    #[tokio::test]
+    async fn only_a_write_may_have_an_empty_response() {
+        let (engine, _directory) = answering("");
+        engine.set_paused("c", true).await.unwrap();
+        assert!(engine.inspect_service("web").await.is_err());
+    }
+}

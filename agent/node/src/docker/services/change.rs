@@ -1,0 +1,95 @@
+//! An operator's changes of one service: scale, stop, start, restart, a new image and rollback.
+
+use serde_json::{Value, json};
+use swarmer_plan::operations::change_check::{ServiceChange, unstoppable};
+use swarmer_plan::spec::job_labels::is_template;
+use swarmer_plan::spec::json::container_spec;
+use swarmer_plan::spec::replicas::Replicas;
+use swarmer_plan::spec::stopped;
+use swarmer_plan::stacks::completed_jobs;
+
+use crate::docker::{Edit, EngineError, LocalEngine};
+
+impl LocalEngine {
+    /// A new image gets its digest if a registry provides it, so that all nodes run the same image.
+    pub async fn change_service(
+        &self,
+        name: &str,
+        change: ServiceChange,
+    ) -> Result<(), EngineError> {
+        let mut pinned = Value::Null;
+        match &change {
+            ServiceChange::RollBack => return self.roll_back(name).await,
+            ServiceChange::Image(image) => {
+                pinned["TaskTemplate"]["ContainerSpec"]["Image"] = json!(image);
+                self.pin_image(&mut pinned, None).await;
+            }
+            _ => {}
+        }
+        let edited = self.edit_service(name, |found, spec| {
+            apply(name, &change, &pinned, found, spec)
+        });
+        edited.await.map(drop)
+    }
+}
+
+/// `pinned` is a specification with only the new image and its platforms.
+fn apply(
+    name: &str,
+    change: &ServiceChange,
+    pinned: &Value,
+    found: &Value,
+    spec: &mut Value,
+) -> Result<Edit, EngineError> {
+    let starts_tasks = matches!(
+        change,
+        ServiceChange::Replicas(1..) | ServiceChange::Restart
+    );
+    if starts_tasks && is_template(spec) {
+        return Err(EngineError::refused(
+            "service update",
+            format!(
+                "{name} is a scheduled job, which cannot be scaled or restarted: use `swarmer job run {name}`"
+            ),
+        ));
+    }
+    let obstacle =
+        unstoppable(spec).filter(|_| matches!(change, ServiceChange::Stop | ServiceChange::Start));
+    if let Some(obstacle) = obstacle {
+        return Err(EngineError::refused("service update", obstacle.problem));
+    }
+    if matches!(change, ServiceChange::Restart | ServiceChange::Image(_)) {
+        completed_jobs::reactivate(spec);
+    }
+    let task = &mut spec["TaskTemplate"];
+    match change {
+        ServiceChange::Stop => {
+            let replicas = Replicas::of_service(found).map_or(1, |count| count.asked);
+            stopped::stop(spec, replicas);
+        }
+        ServiceChange::Start => stopped::start(spec),
+        ServiceChange::Replicas(count) => {
+            stopped::start(spec);
+            let replicated = spec["Mode"].get_mut("Replicated");
+            let replicated = replicated.ok_or_else(|| {
+                EngineError::refused(
+                    "service scale",
+                    "a global service runs one task on every node and cannot be scaled",
+                )
+            })?;
+            *replicated = json!({ "Replicas": count });
+        }
+        ServiceChange::Image(_) => {
+            task["ContainerSpec"]["Image"] = container_spec(pinned)["Image"].clone();
+            if let Some(platforms) = pinned.pointer("/TaskTemplate/Placement/Platforms") {
+                task["Placement"]["Platforms"] = platforms.clone();
+            }
+        }
+        ServiceChange::Restart => {
+            let times = task["ForceUpdate"].as_u64().unwrap_or(0);
+            task["ForceUpdate"] = json!(times + 1);
+        }
+        ServiceChange::RollBack => return Ok(Edit::Skip),
+    }
+    Ok(Edit::Write)
+}

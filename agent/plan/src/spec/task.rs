@@ -1,0 +1,194 @@
+//! Reads a Swarm task in Docker's JSON.
+
+use serde::Deserialize;
+use serde::de::value::{Error, StrDeserializer};
+use serde_json::Value;
+
+use super::json::{items, string, unix_millis};
+use super::node::NodeView;
+use super::placement::meets;
+
+/// A change of one of these parts of a task's specification always replaces the task.
+const REPLACING: [&str; 5] = [
+    "ContainerSpec",
+    "Resources",
+    "RestartPolicy",
+    "Networks",
+    "LogDriver",
+];
+
+/// A task's state or desired state, in the order of its life cycle.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum TaskState {
+    New,
+    Allocated,
+    Pending,
+    Assigned,
+    Accepted,
+    Preparing,
+    Ready,
+    Starting,
+    Running,
+    Complete,
+    Shutdown,
+    Failed,
+    Rejected,
+    Remove,
+    Orphaned,
+    /// The state is missing, or a newer Docker has added it.
+    Unknown,
+}
+
+impl TaskState {
+    pub fn parse(name: &str) -> Self {
+        Self::deserialize(StrDeserializer::<Error>::new(name)).unwrap_or(Self::Unknown)
+    }
+
+    /// Whether a task in this state will never run again.
+    pub fn is_final(self) -> bool {
+        self.is_failure() || matches!(self, Self::Complete | Self::Shutdown | Self::Orphaned)
+    }
+
+    pub fn is_failure(self) -> bool {
+        matches!(self, Self::Failed | Self::Rejected)
+    }
+
+    /// Whether the container runs, even if it has not passed its health check yet.
+    pub fn is_started(self) -> bool {
+        matches!(self, Self::Starting | Self::Running)
+    }
+
+    /// Whether the task has a node, and has not ended.
+    pub fn occupies_node(self) -> bool {
+        (Self::Assigned..=Self::Running).contains(&self)
+    }
+}
+
+#[derive(Clone, Copy)]
+pub struct TaskView<'o> {
+    pub json: &'o Value,
+    /// Null if the task has no node, or its node has left the Swarm.
+    pub(crate) node: &'o Value,
+    /// The agent on its node is unreachable.
+    pub(crate) is_suspect: bool,
+}
+
+impl<'o> TaskView<'o> {
+    /// A view of the task without its node.
+    pub fn of(json: &'o Value) -> Self {
+        Self {
+            json,
+            node: &Value::Null,
+            is_suspect: false,
+        }
+    }
+
+    pub fn id(self) -> &'o str {
+        string(&self.json["ID"])
+    }
+
+    /// Swarm reports `running` only after the container has passed its health check.
+    pub fn state(self) -> TaskState {
+        TaskState::parse(self.state_name())
+    }
+
+    /// The state in Docker's words, with one correction. When a volume is moved or restored, its node loses its
+    /// label, and Swarm then calls even a job's task that had completed there rejected.
+    pub fn state_name(self) -> &'o str {
+        let task = self.json;
+        let (status, container) = (&task["Status"], &task["Status"]["ContainerStatus"]);
+        let has_exited = !string(&container["ContainerID"]).is_empty() && container["PID"] == 0;
+        let is_evicted = status["Message"] == "task rejected by constraint enforcer";
+        match is_evicted
+            && has_exited
+            && container["ExitCode"] == 0
+            && !task["JobIteration"].is_null()
+        {
+            true => "complete",
+            false => string(&status["State"]),
+        }
+    }
+
+    /// The state without the correction of [`Self::state_name`].
+    pub fn raw_state(self) -> TaskState {
+        TaskState::parse(string(&self.json["Status"]["State"]))
+    }
+
+    pub fn desired_state(self) -> TaskState {
+        TaskState::parse(string(&self.json["DesiredState"]))
+    }
+
+    pub fn has_ended(self) -> bool {
+        self.state().is_final()
+    }
+
+    /// Whether Swarm wants this task, and it has not ended.
+    pub fn is_active(self) -> bool {
+        self.is_wanted() && !self.has_ended()
+    }
+
+    /// Whether Swarm wants this task to run. It creates a replacement in the same transaction in which it
+    /// stops wanting a task, unless the restart policy forbids that.
+    pub fn is_wanted(self) -> bool {
+        !matches!(
+            self.desired_state(),
+            TaskState::Shutdown | TaskState::Remove
+        )
+    }
+
+    /// The state of a task is only trustworthy while its node is connected to the Swarm's leader.
+    pub(crate) fn is_on_ready_node(self) -> bool {
+        NodeView(self.node).is_ready()
+    }
+
+    pub(crate) fn is_current(self, service: &Value) -> bool {
+        is_current(self.json, self.node, service)
+    }
+
+    pub(crate) fn node_qualifies(self, service: &Value) -> bool {
+        qualifies(self.node, service)
+    }
+
+    /// `text`, followed by the name of the task's node if it has one.
+    pub(crate) fn on_node(self, text: &str) -> String {
+        match string(&self.node["Description"]["Hostname"]) {
+            "" => text.to_owned(),
+            node => format!("{text} on {node}"),
+        }
+    }
+
+    pub(crate) fn created(self) -> u64 {
+        unix_millis(&self.json["CreatedAt"])
+    }
+
+    /// The time from its creation to its last change of state, in milliseconds.
+    pub(crate) fn lifetime(self) -> u64 {
+        unix_millis(&self.json["Status"]["Timestamp"]).saturating_sub(self.created())
+    }
+
+    /// The time since the Swarm's leader last recorded a change, in milliseconds.
+    pub(crate) fn unchanged_for(self, now: u64) -> u64 {
+        now.saturating_sub(unix_millis(&self.json["UpdatedAt"]))
+    }
+}
+
+/// Whether a task belongs to the present version of its service, and to a job's present run. `node` is the
+/// task's node, or null.
+#[must_use]
+pub fn is_current(task: &Value, node: &Value, service: &Value) -> bool {
+    let number = |value: &Value| value.as_u64().unwrap_or(0);
+    let (own, wanted) = (&task["Spec"], &service["Spec"]["TaskTemplate"]);
+    // Swarm keeps a task if only the placement has changed and its node still qualifies.
+    let is_placed = own["Placement"] == wanted["Placement"] || qualifies(node, service);
+    let run = number(&service["JobStatus"]["JobIteration"]["Index"]);
+    is_placed
+        && REPLACING.iter().all(|key| own[key] == wanted[key])
+        && number(&own["ForceUpdate"]) == number(&wanted["ForceUpdate"])
+        && number(&task["JobIteration"]["Index"]) == run
+}
+
+fn qualifies(node: &Value, service: &Value) -> bool {
+    let mut constraints = items(&service["Spec"]["TaskTemplate"]["Placement"]["Constraints"]);
+    !node.is_null() && constraints.all(|one| meets(node, string(one)))
+}
