@@ -420,6 +420,8 @@ soak)
     [ -d /usr/lib/python3/dist-packages/consul ] || want python3-consul
     # The applications that `swarmer up` deploys.
     have nginx nginx
+    have mariadb-install-db mariadb-server-core
+    have mariadb mariadb-client-core
     for module in django gunicorn psycopg2 pkg_resources; do
         [ -d /usr/lib/python3/dist-packages/$module ] || want "python3-$(echo $module | tr _ -)"
     done

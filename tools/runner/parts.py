@@ -78,7 +78,7 @@ PARTS = [
 ]
 
 # The tests that start the variant's old release, and those that always start the same one.
-NEED_OLD_RELEASE = "::upgrade::(faults::|a_cluster_of_an_old|swarm::)|^soak::two_versions::a_"
+NEED_OLD_RELEASE = "::upgrade::(faults::|a_cluster_of_an_old|swarm::)|^soak::(two_versions::a_|replication::upgrade::)"
 NEED_RELEASE = {"0.2.0": "_version_0_2_0_", "0.3.0": "^soak::hosts::upgrade::"}
 # Consul and its clients take many minutes to build.
 NEED_CONSUL = "^soak::(consul_clients|go_client|moving_in)::"

@@ -175,11 +175,11 @@ pub fn end_rejoin(disk: &DataDir) -> Result<(), DiskError> {
     }
 }
 
-/// Like [`forget`], but keeps the Raft directory under another name, which it returns.
-pub fn set_aside(disk: &DataDir) -> Result<PathBuf, DiskError> {
+/// Like [`prepare_rejoin`], but keeps the Raft directory under another name, which it returns.
+pub fn set_aside(disk: &DataDir, servers: &BTreeSet<SocketAddr>) -> Result<PathBuf, DiskError> {
     let aside = format!("raft-before-recovery-{}", disk.node_id());
     disk.rename(RAFT, &aside)?;
-    forget(disk)?;
+    prepare_rejoin(disk, servers)?;
     Ok(disk.path(&aside))
 }
 

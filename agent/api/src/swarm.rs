@@ -13,6 +13,9 @@ pub struct SwarmNode {
     /// In bytes.
     pub memory: u64,
     pub tasks: Vec<NodeTask>,
+    /// A container with data is still within its long grace period.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_slow_stop: bool,
 }
 
 /// The most lines of a log in one response.

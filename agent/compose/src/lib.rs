@@ -35,6 +35,7 @@ pub use self::translate::{
     Build, Inputs, LocalData, LocalEntry, LocalFiles, MountQuestion, Note, PinnedVolume,
     PortQuestion, Translation, directory_volume, mount_key, set_image, withhold_declined_ports,
 };
+pub use keys::bytes;
 use swarmer_core::config::diagnostics::Diagnostics;
 use swarmer_core::config::error::{ConfigError, ConfigErrors, Problem};
 use swarmer_core::config::field::Field;

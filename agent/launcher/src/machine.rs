@@ -36,7 +36,14 @@ echo 1 > /proc/sys/net/ipv4/ip_forward
 /// # Errors
 /// If a file cannot be created.
 pub fn prepare(name: &str, address: Ipv4Addr, directory: &Path) -> io::Result<String> {
-    for part in ["lib/docker", "lib/swarmer", "seed", "etc", "etc.work"] {
+    for part in [
+        "lib/docker",
+        "lib/swarmer",
+        "lib/swarmer-peers",
+        "seed",
+        "etc",
+        "etc.work",
+    ] {
         fs::create_dir_all(directory.join(part))?;
     }
     let seed = |file: &str, text: String| fs::write(directory.join("seed").join(file), text);

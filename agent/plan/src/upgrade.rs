@@ -8,12 +8,11 @@ pub mod spread;
 
 use std::time::Duration;
 
-use swarmer_core::model::version_of;
+use swarmer_core::model::{ClusterTime, Member, Role, version_of};
+use swarmer_core::state::{Record, State};
 
 pub use semver::Version;
 use serde::{Deserialize, Serialize};
-use swarmer_core::model::{ClusterTime, Member};
-use swarmer_core::state::Record;
 
 pub const READERS: Record<Readers> = Record::new("upgrade/readers");
 
@@ -138,6 +137,20 @@ impl Readers {
 #[must_use]
 pub fn are_current(founders: &[Member]) -> bool {
     founders.iter().all(|one| version_of(one) >= OLDEST_READER)
+}
+
+/// Whether every server would end the wait for a container that stops slowly (V5).
+#[must_use]
+pub fn can_await_stops(state: &State) -> bool {
+    state
+        .members()
+        .all(|one| one.role != Role::Server || version_of(one) >= Version::new(0, 5, 0))
+}
+
+/// Whether this member answers the question of which containers still run.
+#[must_use]
+pub fn confirms_containers(member: &Member) -> bool {
+    version_of(member) >= Version::new(0, 4, 0)
 }
 
 #[cfg(test)]

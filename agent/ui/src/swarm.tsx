@@ -45,13 +45,15 @@ interface ChangeCheck {
   refusal: { problem: string; next: string } | null;
   risks: string[];
   start_first_risk: string | null;
+  warnings?: string[];
 }
 
 /** Asks the server for the risks of a change, as `swarmer scale` and `swarmer restart` do. */
 async function checkChange(name: string, query: string): Promise<string[]> {
   try {
-    const { refusal, risks, start_first_risk }: ChangeCheck = await (await ask(`swarmer/swarm/change-check/${encodeURIComponent(name)}?${query}`)).json();
+    const { refusal, risks, start_first_risk, warnings = [] }: ChangeCheck = await (await ask(`swarmer/swarm/change-check/${encodeURIComponent(name)}?${query}`)).json();
     if (refusal) throw new Error(`${refusal.problem}. ${refusal.next}`);
+    risks.push(...warnings.map((warning) => `Warning: ${warning}.`));
     if (!start_first_risk) return risks;
     return [...risks, query === "restart" ? `${start_first_risk} \`swarmer restart ${name}\` stops the old container first.` : start_first_risk];
   } catch (error) {

@@ -91,11 +91,11 @@ impl Unit {
             };
             capabilities += &format!(",+{}", name.to_lowercase());
         }
-        let mut writable = vec![
-            format!("/var/lib/{}", get("StateDirectory")?),
-            format!("/run/{}", get("RuntimeDirectory")?),
-            TMP.to_owned(),
-        ];
+        let states = text
+            .lines()
+            .filter_map(|line| line.strip_prefix("StateDirectory="));
+        let mut writable: Vec<String> = states.map(|name| format!("/var/lib/{name}")).collect();
+        writable.extend([format!("/run/{}", get("RuntimeDirectory")?), TMP.to_owned()]);
         let paths = get("ReadWritePaths")?.split_whitespace();
         writable.extend(paths.map(|path| path.trim_start_matches('-').to_owned()));
         let variables = get("Environment")?.split_whitespace();
@@ -135,8 +135,13 @@ mod tests {
         let unit = Unit::installed().unwrap();
         assert!(unit.capabilities.starts_with("-all,+net_bind_service"));
         assert_eq!(
-            unit.writable[..3],
-            ["/var/lib/swarmer", "/run/swarmer", TMP]
+            unit.writable[..4],
+            [
+                "/var/lib/swarmer-peers",
+                "/var/lib/swarmer",
+                "/run/swarmer",
+                TMP
+            ]
         );
         assert!(unit.writable.contains(&"/etc/docker".to_owned()));
     }

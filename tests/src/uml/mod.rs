@@ -13,13 +13,12 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use swarmer_launcher::namespaces::OWN_PROCESSES;
 
-use crate::binary;
 use crate::lab::{Lab, Machine, SUBNET};
 use crate::needs::Need;
 use crate::process::{self, Process};
-use crate::wait;
+use crate::{binary, wait};
 
-pub use nodes::{start_cluster, wait_for_swarm};
+pub use nodes::{start_cluster, start_cluster_of, wait_for_swarm};
 pub use operator::Operator;
 
 /// In addition to [`crate::lab::ENGINE_NEEDS`].
@@ -50,6 +49,8 @@ const SUCCESS: &str = "the script has succeeded\n";
 #[derive(Debug)]
 pub struct Guest {
     kernel: Option<Process>,
+    /// The program that the node runs after its next boot.
+    pub program: PathBuf,
     machine: Arc<Machine>,
     lab: Arc<Lab>,
 }
@@ -59,6 +60,7 @@ impl Guest {
     pub fn start(lab: &Arc<Lab>, name: &str) -> Result<Self> {
         let mut guest = Self {
             kernel: None,
+            program: binary::swarmer()?,
             machine: lab.machine(name)?,
             lab: lab.clone(),
         };

@@ -40,13 +40,27 @@ pub fn start_cluster(
     workers: usize,
     token: &str,
 ) -> Result<Vec<Guest>> {
+    start_cluster_of(&binary::swarmer()?, lab, servers, workers, token)
+}
+
+/// Like [`start_cluster`], with another release of Swarmer.
+pub fn start_cluster_of(
+    program: &Path,
+    lab: &Arc<Lab>,
+    servers: usize,
+    workers: usize,
+    token: &str,
+) -> Result<Vec<Guest>> {
     let plan = Cluster::of(servers).in_lab(lab).docker().registry();
     let servers = (1..=servers).map(|number| (format!("s{number}"), Role::Server));
     let workers = (1..=workers).map(|number| (format!("w{number}"), Role::Worker));
     let mut guests: Vec<Guest> = Vec::new();
     let members: Vec<(String, Role)> = servers.chain(workers).collect();
     for (name, _) in &members {
-        guests.push(Guest::start(lab, name)?);
+        guests.push(Guest {
+            program: program.to_owned(),
+            ..Guest::start(lab, name)?
+        });
     }
     let addresses = guests
         .iter()
@@ -100,7 +114,7 @@ impl Guest {
     /// Starts the services of a node that has booted. The agent and the replication service restart when they end.
     /// The agent does not start while the file `/run/agent-waits` exists.
     pub fn start_services(&self) -> Result<()> {
-        let swarmer = binary::swarmer()?.display().to_string();
+        let swarmer = self.program.display().to_string();
         // The proxy dies with its parent, so a shell waits for it. On a busy host, the engine may give up waiting
         // for containerd, so it is restarted.
         self.sh(&format!(

@@ -24,6 +24,8 @@ mod node_console;
 mod odd_requests;
 pub(crate) mod old_data;
 mod registry_names;
+mod replaced_servers;
+mod rolled_back;
 mod secrets;
 mod silent_servers;
 mod status;

@@ -129,6 +129,20 @@ pub(super) fn addresses(status: &ClusterStatus) -> Addresses {
     }
 }
 
+/// Why a status without failures is no proof yet that the next node can be taken down. `waited` is the time from the
+/// start of the wait until this status was requested.
+pub(crate) fn unconfirmed(status: &ClusterStatus, waited: Duration) -> Option<String> {
+    match &swarmer_plan::health::unconfirmed(status, waited)[..] {
+        [] => status
+            .is_outdated()
+            .then(|| "the voting servers are changing".to_owned()),
+        names => Some(format!(
+            "the leader has not heard from {} yet",
+            names.join(", ")
+        )),
+    }
+}
+
 /// Whether a leader answered for its part.
 pub(crate) fn has_leader(status: &ClusterStatus) -> bool {
     status.leader.is_some() && status.problem.is_none()

@@ -144,6 +144,9 @@ impl StackClient {
             tokio::time::sleep(RETRY_PAUSE).await;
         };
         let mut plan: StackPlan = connect::parse(&answer)?;
+        if plan.stop_seconds.is_none() {
+            plan.warn_of_slow_stops(&self.stack, false);
+        }
         if !plan.verifies {
             plan.problems
                 .push(StackProblem::warning("old_server", OLD_SERVER.to_owned()));

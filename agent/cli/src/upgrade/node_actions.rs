@@ -182,7 +182,8 @@ impl<'a> NodeActions<'a> {
                     set(&server, &name, "drain").await?;
                 }
                 self.give_back(&server, machine).await?;
-                return Ok(true);
+                // A reboot would cut the grace period short. Docker kills the container when that period ends.
+                return Ok(!self.swarm_node(member).await?.has_slow_stop);
             }
         }
         Ok(false)

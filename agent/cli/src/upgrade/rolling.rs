@@ -62,6 +62,9 @@ pub(super) struct Orchestrator<'c> {
     spreading: Option<Spreading>,
     /// When the cluster was last polled, in Unix milliseconds.
     looked: u64,
+    /// Since when the next machine could have begun, and when the latest status was requested (L6).
+    ready_since: Option<Instant>,
+    requested: Instant,
     /// The last message about each machine, so that it is not repeated.
     said: BTreeMap<String, String>,
 }
@@ -102,6 +105,8 @@ impl<'c> Orchestrator<'c> {
             leads_since: None,
             spreading: None,
             looked: clock::unix_millis(),
+            ready_since: None,
+            requested: clock::now(),
             said: BTreeMap::new(),
         }
     }
@@ -109,6 +114,7 @@ impl<'c> Orchestrator<'c> {
     /// `last` is the newest status so far.
     pub(super) async fn run(mut self, mut last: ClusterStatus) -> Result<(), Failure> {
         loop {
+            self.requested = clock::now();
             let is_current = match cluster_status::fetch(self.connect).await {
                 // A server that is catching up answers from an older state, in which newer members are missing.
                 Ok((_, status)) if status.applied < last.applied || status.is_outdated() => false,
@@ -195,6 +201,7 @@ impl<'c> Orchestrator<'c> {
             output::line("the upgrade was aborted")?;
             return Ok(true);
         }
+        let ready_since = self.ready_since.take();
         let hand: Vec<Machine> = self.roll.in_hand().cloned().collect();
         for machine in &hand {
             let outcome = self.advance(machine, status).await?;
@@ -221,6 +228,13 @@ impl<'c> Orchestrator<'c> {
             next.iter().map(|one| (one.id, one.name.clone())).collect();
         if next.is_empty() {
             return self.end(status).await;
+        }
+        let since = ready_since.unwrap_or_else(clock::now);
+        if cluster_status::unconfirmed(status, self.requested.saturating_duration_since(since))
+            .is_some()
+        {
+            self.ready_since = Some(since);
+            return Ok(false);
         }
         let mut taken = Vec::new();
         for (id, name) in next {

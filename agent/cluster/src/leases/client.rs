@@ -115,8 +115,18 @@ impl LeaseClient {
         }
     }
 
+    /// A rolled-back server must count as unreachable, so that nothing relies on it (R13).
+    fn is_suspended(&self) -> bool {
+        self.keeper
+            .as_ref()
+            .is_some_and(|keeper| keeper.raft.is_suspended())
+    }
+
     /// Where to renew now, besides the servers that were `tried`.
     fn next_server(&self, number: u64, tried: &[NodeId]) -> Target {
+        if self.is_suspended() {
+            return Target::None;
+        }
         // A survivor's old voters need not include the server that has recovered the cluster.
         let keeper = self.keeper.as_ref();
         if let Some(keeper) = keeper.filter(|keeper| !keeper.store.is_before_epoch()) {
@@ -165,7 +175,7 @@ impl LeaseClient {
         shutdown: &Shutdown,
     ) -> Ended {
         let (mut sent, number) = (0, attempts.number);
-        while keeper.raft.is_leader() {
+        while keeper.raft.is_leader() && !self.is_suspended() {
             let begun = clock::now();
             let (report, version) = self.report.since(sent);
             let (node, boot) = (self.node, self.boot);
@@ -215,6 +225,9 @@ impl LeaseClient {
         };
         // A working stream is kept, whoever leads: the server finds the leader.
         loop {
+            if self.is_suspended() {
+                return Ended::TryNext;
+            }
             let renewed = self.renew(&mut path, attempts);
             match tokio::time::timeout(self.lease, renewed).await {
                 Ok(Some(LeaseReply::Renewed | LeaseReply::Ending)) => {}

@@ -1,5 +1,5 @@
 //! While a member cannot reach the leader, it asks the servers whether it was removed, and whether it may join again
-//! (safety.md, T14). The question uses the join protocol, which proves that the node's token is still valid before
+//! (safety.md, T14 and R13). The question uses the join protocol, which proves that the node's token is still valid before
 //! the node gives up its identity, and which works with an expired certificate.
 
 use std::collections::BTreeSet;
@@ -11,9 +11,12 @@ use futures_util::future::{BoxFuture, join_all};
 use swarmer_api::credentials;
 use swarmer_api::join_client::{JoinChannel, JoinError};
 use swarmer_clouds::Sources;
-use swarmer_core::model::NodeId;
+use swarmer_core::model::{MemberStatus, NodeId};
 use swarmer_core::state::epoch::Epoch;
 use swarmer_plan::membership::returning::{ABSENT, Readmission, has_authority};
+use swarmer_plan::membership::rollback::{RejoinRequest, SERVER_LOGS};
+use swarmer_plan::spec::swarm::EngineRole;
+use swarmer_plan::swarm::CLUSTER;
 use swarmer_plan::swarm::node_settings::NODE_SETTINGS;
 use swarmer_runtime::disk::DataDir;
 use swarmer_runtime::pki::{Csr, Token};
@@ -21,7 +24,7 @@ use swarmer_runtime::task::{Backoff, clock};
 use tokio::sync::watch;
 
 use crate::local_node::LocalNode;
-use crate::store::Store;
+use crate::store::{Answer, Question, Store};
 
 const TICK: Duration = Duration::from_secs(2);
 /// After this long without a leader, the node asks even if no server has reported its removal.
@@ -52,7 +55,11 @@ impl ReadmissionRequest {
                     pauses.reset();
                     continue;
                 }
-                if self.store.removal().is_none() && clock::now() - led < LEADERLESS {
+                let rollback = self.store.rollbacks.own();
+                if rollback.is_none()
+                    && self.store.removal().is_none()
+                    && clock::now() - led < LEADERLESS
+                {
                     continue;
                 }
                 let (servers, answers) = self.ask().await;
@@ -65,6 +72,14 @@ impl ReadmissionRequest {
                     Err(JoinError::Refused { why, .. }) => Some(why),
                     _ => None,
                 });
+                let no_token = self
+                    .token
+                    .borrow()
+                    .is_none()
+                    .then(|| "it has no join token".to_owned());
+                self.store
+                    .rollbacks
+                    .set_obstacle(refusal.cloned().or(no_token));
                 let pause = match refusal {
                     _ if has(Readmission::Granted) => return servers,
                     _ if has(Readmission::Barred) => {
@@ -82,6 +97,7 @@ impl ReadmissionRequest {
                             .note_removal(&format!("The servers do not readmit the node: {why}."));
                         AFTER_A_REFUSAL
                     }
+                    None if rollback.is_some() => Duration::ZERO,
                     _ => pauses.next_delay(),
                 };
                 tokio::time::sleep(pause).await;
@@ -119,22 +135,72 @@ impl ReadmissionRequest {
 
 /// A server's answer. `None`: it has no quorum.
 pub(super) async fn answer(store: &Store, node: NodeId, epoch: Epoch) -> Option<Readmission> {
+    let rollback = store.rollbacks.others().remove(&node);
+    if rollback.is_some_and(|one| one.is_suspended && !one.has_diverged)
+        && epoch == store.epoch()
+        && !store.state().is_fenced(node)
+    {
+        return answer_rolled_back(store, node).await;
+    }
     if !store.state().is_fenced(node) || !has_authority(store.epoch(), epoch) {
         return Some(Readmission::Unknown);
     }
     store.linearize().await.ok()?;
-    let (state, record) = (store.state(), NODE_SETTINGS.named(&node.to_string()));
+    let state = store.state();
     let answer = ABSENT
         .read_or_default(&state)
         .ok()?
         .0
         .readmission(&state, node);
-    if let (Readmission::Granted, Ok((Some(mut settings), _))) = (answer, record.read(&state)) {
+    if answer == Readmission::Granted {
+        keep_node_settings(store, node).await?;
+    }
+    Some(answer)
+}
+
+async fn answer_rolled_back(store: &Store, node: NodeId) -> Option<Readmission> {
+    let Answer::Status(report) = store.leader().ok()?.ask(Question::Status).await.ok()? else {
+        return None;
+    };
+    store.linearize().await.ok()?;
+    let state = store.state();
+    let is_alive = |node| {
+        state
+            .member(node)
+            .is_some_and(|one| one.status == MemberStatus::Alive)
+    };
+    let member = state.member(node).filter(|_| !is_alive(node))?;
+    let leases = report.leases.iter().filter(|lease| is_alive(lease.node));
+    let mut engines = leases.filter_map(|lease| EngineRole::reported(&lease.report));
+    let request = RejoinRequest {
+        node,
+        unreachable_for: report.time.since(member.since),
+        voters: &report.voters,
+        does_swarm_work: CLUSTER.index(&state) == 0
+            || engines.any(|role| role == EngineRole::Manager),
+        now: report.time,
+    };
+    let (mut logs, index) = SERVER_LOGS.read_or_default(&state).ok()?;
+    if !logs.admit(&request) {
+        return Some(Readmission::Unknown);
+    }
+    keep_node_settings(store, node).await?;
+    let is_recorded = store
+        .compare_and_set(SERVER_LOGS.put(Some(&logs), Some(index)).ok()?)
+        .await
+        .ok()?;
+    is_recorded.then_some(Readmission::Granted)
+}
+
+/// Lets the node's next Swarm node inherit its labels.
+async fn keep_node_settings(store: &Store, node: NodeId) -> Option<()> {
+    let record = NODE_SETTINGS.named(&node.to_string());
+    if let Ok((Some(mut settings), _)) = record.read(&store.state()) {
         settings.is_returning = true;
         store
             .write(record.put(Some(&settings), None).ok()?)
             .await
             .ok()?;
     }
-    Some(answer)
+    Some(())
 }

@@ -49,6 +49,11 @@ impl RaftCalls {
                 meant: envelope.to,
             });
         }
+        if self.raft.is_suspended() {
+            return Err(CallError::Failed(
+                "this server is suspended after a rollback".into(),
+            ));
+        }
         Ok(())
     }
 
@@ -84,7 +89,7 @@ impl RaftCalls {
         let requests = futures_util::stream::unfold((source, calls), |(mut source, calls)| async {
             let request = receive(&mut source).await?;
             calls.note_leader(&request);
-            Some((request, (source, calls)))
+            (!calls.raft.is_suspended()).then_some((request, (source, calls)))
         });
         let mut answers = std::pin::pin!(self.raft.protocol().stream_append(requests));
         while let Some(answer) = answers.next().await {
@@ -161,6 +166,7 @@ impl RaftCalls {
         if request.vote.is_committed() && term >= self.raft.view_term() {
             let leader = *request.vote.leader_id().node_id();
             self.memory.heard_from(leader, term);
+            self.raft.check_history(request);
         }
     }
 }

@@ -8,16 +8,17 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
-use futures_util::{FutureExt as _, Stream};
+use futures_util::{FutureExt as _, Stream, StreamExt as _};
 use openraft::OptionalSend;
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::v2::RaftNetworkV2;
 use openraft::network::{RPCOption, RaftNetworkFactory};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError,
+    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::type_config::alias::{SnapshotOf, VoteOf};
+use swarmer_core::model::cluster_status::ServerRollback;
 use swarmer_core::model::{ClusterId, NodeId};
 use swarmer_runtime::rpc::FrameStream;
 use swarmer_runtime::task;
@@ -110,6 +111,23 @@ fn unreachable(error: &PeersError) -> Failure {
     RPCError::Unreachable(Unreachable::from_string(error))
 }
 
+/// openraft neither repairs nor reports a follower that has lost entries which it had acknowledged (R13).
+fn unless_rolled_back(store: &Store, follower: NodeId, answer: Answer) -> Answer {
+    match &answer {
+        Ok(Err(StreamAppendError::Conflict(id)))
+            if (1..=store.rollbacks.acknowledged(follower)).contains(&id.index) =>
+        {
+            store
+                .rollbacks
+                .note_other(follower, ServerRollback::default());
+            Err(RPCError::Unreachable(Unreachable::from_string(
+                "the follower was rolled back",
+            )))
+        }
+        _ => answer,
+    }
+}
+
 impl Link {
     /// Where the node is now, by its row.
     fn address(&self) -> SocketAddr {
@@ -194,7 +212,11 @@ impl RaftNetworkV2<TypeConfig> for Link {
     {
         async move {
             self.ensure_line().await?;
-            Ok(pipeline(&mut self.line, input))
+            let (store, follower) = (&self.store, self.envelope.to);
+            let answers = pipeline(&mut self.line, input);
+            Ok(answers
+                .map(move |answer| unless_rolled_back(store, follower, answer))
+                .boxed())
         }
         .boxed()
     }

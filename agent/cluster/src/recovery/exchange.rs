@@ -14,6 +14,7 @@ use swarmer_runtime::pki::PeerIdentity;
 use swarmer_runtime::rpc::{self, FrameStream};
 use swarmer_runtime::task::Chain;
 
+use super::rollback::LogEvidence;
 use super::{Announcement, NO_ELECTION, Recoveries};
 use crate::peers::messages::Open;
 
@@ -43,6 +44,8 @@ struct Comparison {
 pub(super) struct Knowledge {
     newest: Option<Announcement>,
     servers: Vec<Member>,
+    #[serde(default)]
+    logs: LogEvidence,
 }
 
 /// A node to ask.
@@ -62,7 +65,7 @@ impl Recoveries {
         let response = match serde_json::from_slice(&request) {
             _ if caller.cluster != self.parts.cluster => return,
             Ok(Request::Compare(theirs)) => {
-                self.learn(*theirs, caller.node, caller.role);
+                self.learn(*theirs, caller.node, caller.role).await;
                 let (standing, knowledge) = (self.standing(caller.node).await, self.knowledge());
                 serde_json::to_vec(&Comparison {
                     standing,
@@ -115,11 +118,21 @@ impl Recoveries {
         Knowledge {
             newest: self.known.lock().clone(),
             servers: servers.map(|server| current(server)).collect(),
+            logs: self.log_evidence(),
         }
     }
 
     /// Returns the epoch that the other node has proved.
-    fn learn(&self, theirs: Knowledge, sender: NodeId, from: Role) -> Epoch {
+    async fn learn(&self, mut theirs: Knowledge, sender: NodeId, from: Role) -> Epoch {
+        let evidence = std::mem::take(&mut theirs.logs);
+        let epoch = self.learn_epoch(theirs, sender, from);
+        if from == Role::Server && epoch == self.parts.store.epoch() && !self.has_removed(sender) {
+            self.check_log(sender, evidence).await;
+        }
+        epoch
+    }
+
+    fn learn_epoch(&self, theirs: Knowledge, sender: NodeId, from: Role) -> Epoch {
         let own_row = theirs.servers.iter().find(|server| server.id == sender);
         let address = own_row.filter(|_| from == Role::Server).map(Member::rpc);
         let state = self.parts.store.state();
@@ -162,7 +175,12 @@ impl Recoveries {
             Ok(comparison) => comparison,
             Err(contact) => return *contact,
         };
-        standing.epoch = self.learn(knowledge, target.node, target.role);
+        let is_suspended = knowledge.logs.rollback.is_some();
+        standing.epoch = self.learn(knowledge, target.node, target.role).await;
+        // Its vote is missing from the quorum, so a recovery must treat the server as lost.
+        if is_suspended {
+            return Contact::Unreachable;
+        }
         let is_recovered = standing.epoch != Epoch::default();
         let is_authority =
             target.role == Role::Server && standing.epoch == self.parts.store.epoch();

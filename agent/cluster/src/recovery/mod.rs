@@ -3,6 +3,7 @@
 
 mod exchange;
 mod recover;
+mod rollback;
 mod watch;
 
 use std::collections::BTreeMap;

@@ -149,6 +149,7 @@ impl Recoveries {
         // between, this server has its old log and starts no election until the command is repeated.
         self.follow(self.announce(recovery)?)?;
         raft.begin_alone(&me, term, &state).await?;
+        self.parts.store.rollbacks.set_own(None);
         self.allow_elections();
         raft.start_election().await;
         Ok(plan)

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -28,7 +29,8 @@ const SEARCH_EVERY: Duration = Duration::from_secs(10);
 const SEARCH_FOR: u64 = 30 * 24 * 3600 * 1000;
 
 impl Recoveries {
-    /// Asks the members that this server can reach for a newer epoch. Until then, it must not vote.
+    /// Asks the members that this server can reach for a newer epoch, and whether it was rolled back.
+    /// Until then, it must not vote.
     pub async fn ask_before_voting(&self) {
         if self.raft().is_some_and(|raft| !raft.is_new()) {
             let state = self.parts.store.state();
@@ -50,6 +52,11 @@ impl Recoveries {
             met_old_version: None,
         };
         Looper::new("epoch", TICK, &shutdown).run(watcher).await;
+    }
+
+    /// The addresses at which this node can join again.
+    pub fn known_servers(&self) -> BTreeSet<SocketAddr> {
+        self.servers().iter().map(|server| server.address).collect()
     }
 
     /// The other servers, according to the state and to this node's credentials.
@@ -121,10 +128,6 @@ struct Watcher {
 impl Round for Watcher {
     type Error = Infallible;
 
-    async fn wake(&mut self) {
-        std::future::pending().await
-    }
-
     async fn round(&mut self) -> Result<Next, Infallible> {
         let (this, store) = (&self.recoveries, &self.recoveries.parts.store);
         let log_epoch = this.follow_own_state();
@@ -142,7 +145,16 @@ impl Round for Watcher {
         let is_due = self
             .met_old_version
             .is_none_or(|at| clock::now() - at >= OLD_VERSION_PAUSE);
-        if is_due && (leader.is_none() && has_started || is_behind) {
+        if leader == Some(this.parts.node.id) {
+            this.record_log_evidence().await;
+        }
+        // A server that was cut off at its start, or was restored with its memory, has not asked.
+        let must_tell = store
+            .rollbacks
+            .others()
+            .values()
+            .any(|one| !one.is_suspended);
+        if is_due && (leader.is_none() && has_started || is_behind || must_tell) {
             let contacts = this.compare_all(&this.servers()).await;
             self.met_old_version = contacts.contains(&Contact::OldVersion).then(clock::now);
         }

@@ -10,6 +10,7 @@ pub mod test_leader;
 pub mod report;
 
 mod leader;
+mod rollbacks;
 mod watch;
 mod watched_prefixes;
 
@@ -26,6 +27,7 @@ pub use leader::{
     StoreError,
 };
 
+pub use rollbacks::Rollbacks;
 pub use watch::{Watch, Watches};
 
 use swarmer_core::model::{NewEvent, NodeId, Op, Reply, Requester, Topic, TxnOp};
@@ -45,6 +47,7 @@ pub struct Store {
     /// The newest recovery that this node has followed.
     recovery: signal::Sender<Option<Arc<Recovery>>>,
     removal: RwLock<Option<String>>,
+    pub rollbacks: Rollbacks,
 }
 
 impl Store {
@@ -60,6 +63,7 @@ impl Store {
             replica,
             recovery: signal::Sender::new(None),
             removal: RwLock::default(),
+            rollbacks: Rollbacks::default(),
         })
     }
 

@@ -51,9 +51,24 @@ pub struct ClusterStatus {
     /// The node was removed from the cluster: why it does not join again, which is empty while that is unknown.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub removed: Option<String>,
+    /// By name: the servers that the answering server knows to run on an earlier state of their disks.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub rolled_back: BTreeMap<String, ServerRollback>,
     /// Why the leader's part is missing.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
+}
+
+/// A server whose Raft log is not the one that the cluster relies on.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ServerRollback {
+    /// The server has noticed it, and takes no part in Raft. Versions before 0.5.0 never do.
+    pub is_suspended: bool,
+    /// The other servers were rolled back further, so this one has committed writes that they lack.
+    pub has_diverged: bool,
+    /// Why the server cannot join again, as far as it knows.
+    pub obstacle: Option<String>,
 }
 
 impl ClusterStatus {

@@ -206,6 +206,7 @@ pub(super) fn swarm(joined: &Joined<'_>) -> Option<watch::Receiver<SwarmStatus>>
             voters: Box::new(move || raft.view().voters),
             copies: server.swarm_copies(agent),
             before_restore: volume_setup::bar_others(agent),
+            before_activation: Box::new(volume_setup::unlabel_rolled_back(agent)),
             networks: {
                 let (docker, admin) = (docker.clone(), agent.config.admin_network.clone());
                 let store = Arc::clone(&agent.store);

@@ -16,6 +16,7 @@ use swarmer_runtime::task::clock;
 
 use super::agent::Agent;
 use super::error::AgentError;
+use super::first_server;
 
 /// Where to look for the cluster's nodes.
 pub(super) fn sources(config: &Config) -> Result<Sources, AgentError> {
@@ -47,7 +48,7 @@ pub(super) async fn join(agent: &Agent) -> Result<Option<NodeCredentials>, Agent
     let Some(token) = agent.token.get(shutdown).await else {
         return Ok(None);
     };
-    let known = credentials::load_rejoin(disk)?;
+    let known = credentials::load_rejoin(disk)?.or_else(|| first_server::others(agent));
     if node.role == Role::Worker || known.is_some() {
         let servers = (&agent.sources, &known.unwrap_or_default());
         let credentials = worker_join::join(node, &token, servers, &agent.waits, shutdown).await?;

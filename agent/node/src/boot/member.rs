@@ -25,7 +25,8 @@ use super::raft_setup::{self, RaftServer};
 use super::run::{self, End};
 use super::termination::{self, TerminationWatcher};
 use super::{
-    alert_setup, disk_setup, docker_setup, offsite_setup, recovery_setup, stats_setup, volume_setup,
+    alert_setup, disk_setup, docker_setup, first_server, offsite_setup, recovery_setup,
+    stats_setup, volume_setup,
 };
 use crate::node_checks::{NodeChecks, OverlayProbes};
 use crate::proxy::ProxyLeave;
@@ -85,7 +86,7 @@ pub(super) async fn run(
         raft.stop().await;
     }
     if matches!(result, Ok(End::Rejoin)) {
-        recovery_setup::prepare_rejoin(&joined)?;
+        recovery_setup::prepare_rejoin(&joined, &recoveries)?;
     }
     result
 }
@@ -103,6 +104,7 @@ fn start_parts(
             raft_setup::run_leader_tasks(joined, server);
             docker_setup::deploys(joined, server);
             alert_setup::start(joined);
+            first_server::remember_others(agent);
         }
         None => raft_setup::follow(joined),
     }

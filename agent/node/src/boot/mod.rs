@@ -13,6 +13,7 @@ mod dns_config;
 mod docker_setup;
 mod error;
 mod firewall_setup;
+mod first_server;
 mod join;
 mod join_token;
 mod listeners;

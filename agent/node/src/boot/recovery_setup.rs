@@ -1,11 +1,14 @@
 //! Connects a member to the cluster's epoch, before it takes part in anything else.
 
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use swarmer_api::credentials;
 use swarmer_cluster::recovery::{Parts, Recoveries};
 use swarmer_runtime::pki::{DataKey, tls};
 
+use super::agent::Agent;
 use super::error::AgentError;
 use super::member::Joined;
 
@@ -38,15 +41,26 @@ pub(super) async fn start(joined: &Joined<'_>) -> Result<Arc<Recoveries>, AgentE
 }
 
 /// Gives up this node's membership after Raft has stopped, so that the next start joins the cluster.
-pub(super) fn prepare_rejoin(joined: &Joined<'_>) -> Result<(), AgentError> {
+pub(super) fn prepare_rejoin(
+    joined: &Joined<'_>,
+    recoveries: &Recoveries,
+) -> Result<(), AgentError> {
     let disk = &joined.agent.disk;
     if joined.server.is_none() {
         return Ok(disk.remove(credentials::CREDENTIALS)?);
     }
-    let directory = credentials::set_aside(disk)?;
+    set_aside(joined.agent, &recoveries.known_servers())
+}
+
+/// Keeps the Raft state under another name. The next start joins the cluster of these servers.
+pub(super) fn set_aside(agent: &Agent, servers: &BTreeSet<SocketAddr>) -> Result<(), AgentError> {
+    if agent.store.rollbacks.own().is_some() {
+        crate::swarm::mark_rolled_back(&agent.disk)?;
+    }
+    let directory = credentials::set_aside(&agent.disk, servers)?;
     tracing::warn!(
         directory = %directory.display(),
-        "this server's Raft state from before the recovery was set aside; delete it when you no longer need it"
+        "this server's previous Raft state was set aside; delete it when you no longer need it"
     );
     Ok(())
 }

@@ -16,7 +16,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use super::agent::Agent;
 use super::error::AgentError;
 use super::termination::{self, TerminationWatcher};
-use super::{firewall_setup, join, member};
+use super::{firewall_setup, join, member, recovery_setup};
 use crate::machine::stop::MachineStop;
 
 /// Tasks that have not ended this long after the shutdown began are aborted.
@@ -70,7 +70,10 @@ async fn run_agent(config: Config) -> Result<End, AgentError> {
     tracing::info!("stopped");
     match readmitted.get() {
         Some(servers) if matches!(result, Ok(End::Stopped)) => {
-            credentials::prepare_rejoin(&agent.disk, servers)?;
+            match agent.store.rollbacks.own() {
+                Some(_) => recovery_setup::set_aside(&agent, servers)?,
+                None => credentials::prepare_rejoin(&agent.disk, servers)?,
+            }
             Ok(End::Rejoin)
         }
         _ => result,
@@ -93,7 +96,7 @@ fn stop_when_readmitted(agent: &Agent) -> Arc<OnceLock<BTreeSet<SocketAddr>>> {
             biased;
             () = shutdown.begun() => {}
             servers = request.granted() => {
-                tracing::warn!("the cluster removed this node while it was unreachable, so the node joins again");
+                tracing::warn!("this node was removed while it was unreachable, or was rolled back, so the node joins again");
                 let _ = readmitted.set(servers);
                 shutdown.begin();
             }

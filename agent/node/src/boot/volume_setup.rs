@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
 use swarmer_cluster::membership::leave::LeaveReason;
 use swarmer_runtime::pki::tls;
 use swarmer_runtime::task::{Chain, clock};
@@ -95,6 +96,26 @@ pub(super) fn bar_others(agent: &Agent) -> BeforeRestore {
         }
         .boxed()
     })
+}
+
+pub(super) fn unlabel_rolled_back(
+    agent: &Agent,
+) -> impl Fn(String) -> BoxFuture<'static, ()> + use<> {
+    let (engine, store) = (Arc::clone(&agent.engine), Arc::clone(&agent.store));
+    move |node| {
+        let (engine, store) = (Arc::clone(&engine), Arc::clone(&store));
+        async move {
+            // After a failure, the coordinator finds the rollback when the first task starts.
+            if let Err(error) = volumes::unlabel_rolled_back(&store, &engine, &node).await {
+                tracing::debug!(
+                    node,
+                    "cannot check the volumes of a node that has returned: {}",
+                    Chain(&error)
+                );
+            }
+        }
+        .boxed()
+    }
 }
 
 /// Moves this node's volumes away. Returns the reason with the time that is left; `None`: the node stays.

@@ -8,15 +8,15 @@ use futures_util::FutureExt as _;
 use serde_json::Value;
 use swarmer_core::model::{NewEvent, Requester, Subject, duration};
 use swarmer_plan::deploys::executors::Executors;
-use swarmer_plan::deploys::migrations;
 use swarmer_plan::deploys::rollout::{Failure, Goal, Rollout, RolloutStep, Time};
 use swarmer_plan::deploys::sites::SitesStep;
 use swarmer_plan::deploys::verdict::Verdict;
-use swarmer_plan::deploys::{Deploy, Progress};
+use swarmer_plan::deploys::{Deploy, Progress, migrations};
 use swarmer_plan::spec::json::string;
 use swarmer_plan::stacks::masking::mask_texts;
 use swarmer_plan::stacks::observation::Observation;
 use swarmer_plan::stacks::stack_changes::Act;
+use swarmer_plan::upgrade::can_await_stops;
 use swarmer_runtime::task::clock;
 
 use super::image_copies::Copying;
@@ -98,6 +98,7 @@ impl Deploys {
         let mut content = self.content(deploy).await?;
         content.options.may_continue = Some(self.is_still_mine(&content.stack.name, deploy.number));
         content.options.overlay = super::overlay::defaults(&self.store, self.node).await?;
+        content.options.can_await_stops = can_await_stops(&self.store.state());
         let mut goal = Goal::of(&content.stack, &content.options.skipped);
         goal.updated = deploy
             .changes

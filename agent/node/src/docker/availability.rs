@@ -5,6 +5,8 @@ use swarmer_api::swarm::{NodeTask, SwarmNode};
 use swarmer_plan::spec::image::ImageRef;
 use swarmer_plan::spec::image_copy::original;
 use swarmer_plan::spec::node::NodeView;
+use swarmer_plan::spec::slow_stop::stop_time;
+use swarmer_plan::spec::task::{TaskState, TaskView};
 use swarmer_plan::swarm::Availability;
 use swarmer_plan::swarm::node_settings::NodeSettings;
 use swarmer_runtime::http_client::escape_path;
@@ -20,8 +22,15 @@ impl LocalEngine {
     pub async fn swarm_node(&self, name: &str) -> Result<SwarmNode, EngineError> {
         let path = format!("/nodes/{}", escape_path(name));
         let node = self.get("node inspect", &path).await?;
-        let filter = Filter::nodes(&[&text(&node["ID"])]).desired(&["running"]);
-        let tasks = self.list_tasks(filter).await?;
+        let filter = Filter::nodes(&[&text(&node["ID"])]);
+        let mut tasks = self.list_tasks(filter).await?;
+        let has_slow_stop = !NodeView(&node).is_down()
+            && tasks.iter().map(TaskView::of).any(|task| {
+                let is_stopping = task.state().is_started()
+                    && (!task.is_wanted() || NodeView(&node).is_drained());
+                is_stopping && stop_time(&task.json["Spec"]["ContainerSpec"]).is_some()
+            });
+        tasks.retain(|task| TaskView::of(task).desired_state() == TaskState::Running);
         let services = self.list_services(Filter::ALL).await?;
 
         let task = |task: &Value| {
@@ -45,6 +54,7 @@ impl LocalEngine {
                 .as_u64()
                 .unwrap_or(0),
             tasks,
+            has_slow_stop,
         })
     }
 

@@ -5,10 +5,12 @@
 
 use serde_json::Value;
 use swarmer_plan::spec::json::string;
-use swarmer_plan::spec::replicas::is_half_way;
+use swarmer_plan::spec::replicas::{PASSING, is_half_way};
+use swarmer_plan::spec::slow_stop::{Writers, awaited, differ_in_tasks};
 use swarmer_runtime::http_client::escape_path;
 
 use super::error::EngineError;
+use super::failover::{PREVIOUS_LOGIN, remove_label};
 use super::local::LocalEngine;
 use super::sequence::in_sequence;
 use super::specs::update_path;
@@ -69,9 +71,28 @@ impl LocalEngine {
         self.update_spec(listed, spec).await
     }
 
-    pub(super) async fn roll_back(&self, name: &str) -> Result<(), EngineError> {
+    pub(super) async fn roll_back(&self, name: &str, writers: &Writers) -> Result<(), EngineError> {
         in_sequence(|| async {
             let found = self.editable_service(name).await?;
+            let mut previous = found["PreviousSpec"].clone();
+            if previous.is_object() {
+                let replaces_tasks = differ_in_tasks(&previous, &found["Spec"]);
+                writers.protect(&found, &mut previous, replaces_tasks);
+            }
+            // Docker's own rollback can neither add the constraint, nor leave out that of an earlier wait.
+            if [&previous, &found["PreviousSpec"]]
+                .iter()
+                .any(|spec| awaited(&spec["TaskTemplate"]).is_some())
+            {
+                remove_label(&mut previous, PASSING);
+                return self
+                    .post(
+                        "service rollback",
+                        &update_path(&found, PREVIOUS_LOGIN),
+                        &previous,
+                    )
+                    .await;
+            }
             let path = update_path(&found, "&rollback=previous");
             self.post("service rollback", &path, &found["Spec"]).await
         })

@@ -149,11 +149,11 @@ impl EngineError {
     }
 
     pub(super) fn is_worker(&self) -> bool {
-        self.to_string().contains("Worker nodes")
+        self.mentions("Worker nodes")
     }
 
     pub(super) fn is_outside_swarm(&self) -> bool {
-        self.to_string().contains("docker swarm init")
+        self.mentions("docker swarm init")
     }
 
     /// Docker's own words, if it has answered.
@@ -254,7 +254,7 @@ mod tests {
             message: r#"This node is not a swarm manager. Use "docker swarm init" or "docker swarm join" to connect this node to swarm and try again."#.into(),
         };
         let error = EngineError::of("service ls", Path::new("/s"), cause);
-        assert!(error.is_not_manager() && error.may_pass());
+        assert!(error.is_not_manager() && error.may_pass() && error.is_outside_swarm());
         for text in [error.to_string(), error.reason()] {
             assert!(text.contains("not a Swarm manager yet") && !text.contains("swarm init"));
         }

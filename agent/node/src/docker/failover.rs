@@ -32,7 +32,7 @@ const ACT: &str = "service scale";
 const ACTS_WITHIN: Duration = Duration::from_secs(5);
 const SERVICE_ID: &str = "com.docker.swarm.service.id";
 /// The registry login belongs to the specification that is written, which is the previous one both times.
-const PREVIOUS_LOGIN: &str = "&registryAuthFrom=previous-spec";
+pub(super) const PREVIOUS_LOGIN: &str = "&registryAuthFrom=previous-spec";
 
 impl LocalEngine {
     pub(super) async fn list_wanted_tasks(
@@ -72,34 +72,38 @@ impl LocalEngine {
         let Some(found) = self.inspect_raw(&change.service).await? else {
             return Ok(false);
         };
+        let scaled = |spec: &Value| with_replicas(spec, change.replicas);
         if change.reason == FailoverReason::HalfWay {
             return self
-                .complete(change, &found["Spec"]["Labels"][PASSING])
+                .complete(&change.service, &found["Spec"]["Labels"][PASSING], scaled)
                 .await;
         }
         if found["Version"]["Index"] != change.version {
             return Ok(false);
         }
         let Some(before) = version_before(&found, change.replicas) else {
-            let wanted = with_replicas(&found["Spec"], change.replicas);
-            return self.write_over(&found, "", &wanted).await;
+            return self.write_over(&found, "", &scaled(&found["Spec"])).await;
         };
         let written = self.write_over(&found, PREVIOUS_LOGIN, &before).await?;
-        Ok(written && self.complete(change, &before["Labels"][PASSING]).await?)
+        Ok(written
+            && self
+                .complete(&change.service, &before["Labels"][PASSING], scaled)
+                .await?)
     }
 
     /// The second update of a change: returns from the previous specification, whose label is `passing`.
-    async fn complete(
+    pub(super) async fn complete(
         &self,
-        change: &TemporaryReplicas,
+        service: &str,
         passing: &Value,
+        changed: impl Fn(&Value) -> Value,
     ) -> Result<bool, EngineError> {
         for _ in 0..TRIES {
-            let found = self.inspect_raw(&change.service).await?.unwrap_or_default();
+            let found = self.inspect_raw(service).await?.unwrap_or_default();
             if !is_half_way(&found) || found["Spec"]["Labels"][PASSING] != *passing {
                 break;
             }
-            let wanted = with_replicas(&found["PreviousSpec"], change.replicas);
+            let wanted = changed(&found["PreviousSpec"]);
             if self.write_over(&found, PREVIOUS_LOGIN, &wanted).await? {
                 return Ok(true);
             }
@@ -118,7 +122,7 @@ impl LocalEngine {
     }
 
     /// Returns `false` if the service no longer has the version of `found`.
-    async fn write_over(
+    pub(super) async fn write_over(
         &self,
         found: &Value,
         query: &str,
@@ -169,7 +173,7 @@ pub(super) fn as_json(object: &impl Serialize) -> Value {
     serde_json::to_value(object).unwrap_or_default()
 }
 
-fn is_old(timestamp: &Value) -> bool {
+pub(super) fn is_old(timestamp: &Value) -> bool {
     let at = OffsetDateTime::parse(string(timestamp), &Rfc3339);
     at.is_ok_and(|at| at + ACTS_WITHIN < clock::wall())
 }
@@ -183,7 +187,7 @@ fn set(spec: &mut Value, replicas: Replicas) {
     }
 }
 
-fn remove_label(spec: &mut Value, label: &str) {
+pub(super) fn remove_label(spec: &mut Value, label: &str) {
     if let Some(labels) = spec["Labels"].as_object_mut() {
         labels.remove(label);
     }

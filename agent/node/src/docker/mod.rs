@@ -30,6 +30,7 @@ mod real_mounts;
 mod sequence;
 mod service_log;
 pub mod services;
+mod slow_stop;
 mod specs;
 pub mod stacks;
 mod storage;

@@ -99,6 +99,7 @@ impl LocalEngine {
         let limit = self.timeout + Duration::from_secs(grace);
         self.call("stop", limit, async |docker| {
             docker
+                .with_timeout(limit)
                 .stop_container(container, Some(options.build()))
                 .await
         })
@@ -231,6 +232,8 @@ fn with_volumes(listed: Vec<Value>) -> Vec<(Value, ServiceVolumes)> {
         };
         (raw, service)
     });
-    all.filter(|(_, one)| !one.mounts.is_empty() || !one.pins.is_empty() || one.needs.reserves())
-        .collect()
+    all.filter(|(_, one)| {
+        !one.mounts.is_empty() || !one.pins.is_empty() || one.needs.reserves() || one.awaits_stop
+    })
+    .collect()
 }

@@ -20,9 +20,10 @@ use swarmer_plan::access::visibility::mask_spec;
 use swarmer_plan::deploys::project::Command;
 use swarmer_plan::spec::image_copy::name_original;
 use swarmer_plan::spec::job_labels::is_template;
-use swarmer_plan::spec::json::{items, string};
+use swarmer_plan::spec::json::{container_spec, items, string};
 use swarmer_plan::spec::labels::STACK_LABEL;
 use swarmer_plan::spec::replicas::is_half_way;
+use swarmer_plan::spec::slow_stop;
 use swarmer_plan::spec::stack::Stack;
 use swarmer_plan::stacks::deferred;
 use swarmer_plan::stacks::objects::Networks;
@@ -315,6 +316,11 @@ impl LocalEngine {
             });
         }
         plan.made = made(stack, found);
+        // An unchanged service may still be waiting because of an earlier deploy.
+        let stops = found
+            .of_stack(&stack.name)
+            .filter_map(|one| slow_stop::stop_time(container_spec(&one["Spec"])));
+        plan.stop_seconds = Some(stops.map(|time| time.as_secs()).sum());
         Ok(plan)
     }
 
@@ -377,7 +383,7 @@ fn made(stack: &Stack, found: &Found) -> Vec<String> {
     networks.chain(files).collect()
 }
 
-/// The service's specification without the passing changes of a failover.
+/// The service's specification without the passing changes of a failover or a slow stop.
 pub(super) fn lasting_spec(service: &Value) -> Value {
     let key = if is_half_way(service) {
         "PreviousSpec"
@@ -386,6 +392,7 @@ pub(super) fn lasting_spec(service: &Value) -> Value {
     };
     let mut spec = service[key].clone();
     as_asked(&mut spec);
+    slow_stop::set_awaited(&mut spec, None);
     spec
 }
 

@@ -10,7 +10,7 @@ use swarmer_cluster::store::StoreError;
 use swarmer_core::model::Role;
 use swarmer_core::state::RecordError;
 use swarmer_plan::swarm::{LocalRecord, Records, Start, StoredCertificate, is_newest, may_start};
-use swarmer_runtime::disk::DiskError;
+use swarmer_runtime::disk::{DataDir, DiskError};
 use swarmer_runtime::pki::{Validity, organization_of_pem};
 use swarmer_runtime::task::clock;
 
@@ -35,6 +35,8 @@ pub enum StartError {
     Disk(#[from] DiskError),
     #[error("the Swarm is being recovered, and no manager of the recovered Swarm is known yet")]
     NotYet,
+    #[error("this server is suspended after a rollback")]
+    RolledBack,
     #[error("cannot rename Docker's outdated Swarm directory")]
     Move(#[source] io::Error),
 }
@@ -50,6 +52,9 @@ impl EngineUnit {
         if let Err(error) = remove_old(&root, unix_time()) {
             tracing::warn!(%error, "cannot delete an outdated Swarm directory");
         }
+        if self.store.rollbacks.own().is_some() {
+            return Err(StartError::RolledBack);
+        }
         self.store.linearize().await?;
         let records = Records::read(&self.store.state())?;
         let outlook = revive::outlook_of(&self.store).await?;
@@ -59,7 +64,7 @@ impl EngineUnit {
             Start::Anew => {
                 set_aside(&root, unix_time()).map_err(StartError::Move)?;
                 tracing::warn!(
-                    "the Swarm was recovered, or has removed this node, while Docker was stopped here: the node \
+                    "this node's Swarm state is outdated after a recovery, a removal or a rollback: the node \
                      joins the Swarm again, and its old state is in {}/{OLD}…",
                     root.display()
                 );
@@ -87,6 +92,15 @@ impl SwarmLoop {
         }
         Ok(())
     }
+}
+
+/// Makes the engine set its Swarm state aside at its next start, if the other managers have a quorum by then.
+pub(crate) fn mark_rolled_back(disk: &DataDir) -> Result<(), DiskError> {
+    let Some(mut record) = disk.read_versioned::<LocalRecord>(MEMORY, MEMORY_VERSION)? else {
+        return Ok(());
+    };
+    record.is_rolled_back = true;
+    disk.write_versioned(MEMORY, MEMORY_VERSION, &record)
 }
 
 /// The id of the Swarm that the engine manages, read from its disk while it is off. `data_dir`: the

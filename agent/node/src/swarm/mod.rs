@@ -24,6 +24,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use changes::Changes;
+pub(crate) use engine_start::mark_rolled_back;
 pub use engine_start::{StartError, swarm_on_disk};
 pub use engine_unit::EngineUnit;
 use fence::Firewall;

@@ -82,7 +82,7 @@ impl SwarmLoop {
             SwarmStep::Demote(node) => self.demote(&node).await?,
             SwarmStep::Drain(node) => engine.change(&node, NodeChange::Drain).await?,
             SwarmStep::Pause(node) => engine.change(&node, NodeChange::Pause).await?,
-            SwarmStep::Activate(node) => engine.change(&node, NodeChange::Activate).await?,
+            SwarmStep::Activate(node) => self.activate(node).await?,
             SwarmStep::Remove(node) => engine.change(&node, NodeChange::Remove).await?,
             SwarmStep::SetTemporaryReplicas(new) => {
                 return Ok(engine.set_temporary_replicas(&new).await?);
@@ -90,6 +90,13 @@ impl SwarmLoop {
             SwarmStep::DeclineFailover(_) => {}
         }
         Ok(true)
+    }
+
+    async fn activate(&self, node: String) -> Result<(), WorkError> {
+        if let Some(server) = &self.server {
+            (server.before_activation)(node.clone()).await;
+        }
+        Ok(self.engine.change(&node, NodeChange::Activate).await?)
     }
 
     /// A full disk does not prevent the recovery, which usually needs no snapshot.

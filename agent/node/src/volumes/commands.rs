@@ -76,6 +76,14 @@ pub(super) enum DirectoryCommand {
     InstallInReplica,
     /// Writes the volume's cached data to its disk.
     Flush,
+    /// Answer: the backup counter of the directory with this mark.
+    /// Version 0.4.0 does not know this request and the following one.
+    Counter(u64),
+    /// Increments and syncs that counter. Answer: its new value.
+    CountBackup {
+        mark: u64,
+        recorded: u64,
+    },
 }
 
 #[derive(Serialize, Deserialize)]

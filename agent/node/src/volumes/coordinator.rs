@@ -2,6 +2,7 @@
 //! keeps their constraints in place, and starts the jobs that [`plan::next`] decides on.
 
 mod dispatch;
+mod slow_stop;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -59,6 +60,8 @@ pub(crate) struct Coordinator {
     /// By service: the tasks that had started in the last round.
     started: BTreeMap<String, BTreeSet<String>>,
     waiting: Waiting,
+    /// Whether a service was waiting for its previous container in the last round.
+    awaits_stop: bool,
     /// By the job ID of a running backup: the task that labels the owner meanwhile.
     labelling: BTreeMap<u64, AbortOnDrop>,
     separate_restores: SeparateRestores,
@@ -77,6 +80,7 @@ impl Coordinator {
             holdings: BTreeMap::new(),
             started: BTreeMap::new(),
             waiting: Waiting::default(),
+            awaits_stop: false,
             labelling: BTreeMap::new(),
             separate_restores: SeparateRestores::default(),
         };
@@ -120,6 +124,7 @@ impl Coordinator {
         let context = Arc::clone(&self.context);
         let is_recorded = |name: &str| recorded.volumes.contains_key(name);
         let services = context.engine.services_with_volumes(is_recorded).await?;
+        Box::pin(self.end_waits(members, &services)).await;
         let is_unused = recorded.volumes.is_empty() && pins.unpinning.is_empty();
         if is_unused && services.iter().all(|one| one.pins.is_empty()) {
             return Ok(());
@@ -384,7 +389,9 @@ impl Round for Coordinator {
             Box::pin(self.lead(&members, &records)).await?;
         }
         Ok(
-            match is_failing_over(&records.volumes, clock::unix_millis()) {
+            match leads && self.awaits_stop
+                || is_failing_over(&records.volumes, clock::unix_millis())
+            {
                 true => Next::After(FAILOVER_TICK),
                 false => Next::OnTick,
             },

@@ -13,12 +13,13 @@ use swarmer_core::model::{MemberStatus, NodeId, Role};
 use swarmer_core::state::State;
 use swarmer_plan::membership::returning::is_overdue;
 use swarmer_plan::swarm::{NODES, Nodes};
-use swarmer_plan::volumes::{Holdings, Node};
+use swarmer_plan::volumes::{Holdings, Node, VOLUMES};
+use swarmer_runtime::http_client::escape_path;
 
 use super::commands::VolumeCommand;
 use super::error::{Result, refused};
 use super::link::Link;
-use crate::docker::{Filter, LocalEngine};
+use crate::docker::{Filter, LocalEngine, in_sequence};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -106,4 +107,38 @@ pub(super) async fn all(store: &Arc<Store>, engine: &LocalEngine) -> Result<Vec<
     }
     join_all(looks).await;
     Ok(nodes)
+}
+
+/// Runs before a node that was unreachable takes tasks again, so that none starts on a rolled-back volume (V6).
+pub(crate) async fn unlabel_rolled_back(
+    store: &Arc<Store>,
+    engine: &LocalEngine,
+    swarm_id: &str,
+) -> Result {
+    let (state, tls) = (store.state(), member_tls(store)?);
+    let (members, mut volumes) = (
+        NODES.read_or_default(&state)?.0,
+        VOLUMES.read_or_default(&state)?.0.volumes,
+    );
+    let Some((&node, _)) = members.nodes.iter().find(|(_, one)| one.swarm == swarm_id) else {
+        return Ok(());
+    };
+    volumes.retain(|_, one| one.is_on(node) && one.expected_counter().is_some());
+    if volumes.is_empty() {
+        return Ok(());
+    }
+    let found = look(store, tls, node).await.unwrap_or_default().volumes;
+    volumes.retain(|name, one| {
+        found
+            .get(name)
+            .is_some_and(|holding| one.seems_rolled_back(holding))
+    });
+    let labels: Vec<_> = volumes.into_keys().map(|name| (name, false)).collect();
+    let path = format!("/nodes/{}", escape_path(swarm_id));
+    Ok(in_sequence(|| async {
+        engine
+            .label_volumes(&engine.get("node inspect", &path).await?, &labels)
+            .await
+    })
+    .await?)
 }

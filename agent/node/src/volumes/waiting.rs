@@ -24,7 +24,11 @@ impl Waiting {
         for service in view.services.iter().filter(|one| one.tasks.have_pending) {
             let mut ready = view.nodes.iter().filter(|node| node.takes_tasks());
             let can_run = ready.any(|node| service.pins.iter().all(|pin| node.has_label(pin)));
-            if service.pins.is_empty() || service.replicas != Some(1) || !can_run {
+            if service.pins.is_empty()
+                || service.replicas != Some(1)
+                || service.awaits_stop
+                || !can_run
+            {
                 continue;
             }
             let tasks = engine.pending_tasks(&service.name).await?;

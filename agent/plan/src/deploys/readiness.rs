@@ -11,6 +11,7 @@ use crate::spec::json::{string, unix_millis};
 use crate::spec::node::NodeView;
 use crate::spec::one_off::is_one_shot;
 use crate::spec::pins::{ServiceVolumes, label};
+use crate::spec::slow_stop;
 use crate::spec::task::{TaskState, TaskView};
 /// How long a replica must run before it counts as stable, in milliseconds.
 pub(super) const STABLE: u64 = 5000;
@@ -102,7 +103,12 @@ impl<'c> Check<'c> {
         let stage = stages.into_iter().find(is_reached);
         let stage = stage.unwrap_or(Stage::Pending);
         let (healthy, finished) = (count(Stage::Healthy), count(Stage::Finished));
+        let mut active = observation
+            .tasks_of(self.service)
+            .filter(|task| task.is_active());
+        let awaits_stop = active.any(|task| slow_stop::awaited(&task.json["Spec"]).is_some());
         let missing = match stage {
+            _ if awaits_stop => slow_stop::WAITING.to_owned(),
             _ if slots.is_empty() && self.replicas().is_none() => {
                 "no available node meets its placement constraints".to_owned()
             }

@@ -18,6 +18,7 @@ mod overlay;
 mod pinned;
 mod proxy;
 mod replication;
+mod rolled_back;
 mod routes;
 mod servers;
 pub mod service_health;
@@ -25,6 +26,8 @@ mod services;
 mod swarm;
 mod volume_versions;
 mod volumes;
+
+use std::time::Duration;
 
 use swarmer_core::model::{ClusterStatus, Finding, MemberSummary, Severity, is_alive};
 
@@ -36,15 +39,20 @@ pub use lost_volumes::{Applications, explain_lost_volumes};
 pub use offsite::backups_line;
 pub use routes::failing_routes;
 
+/// A node's last renewal can reach the leader this long after the node has died.
+const RENEWAL_IN_TRANSIT: Duration = Duration::from_millis(200);
+
 /// All findings, the worst first; none if the cluster is healthy. A finding that is only a consequence of
 /// another one names it as its `cause`.
 #[must_use]
 pub fn findings(status: &ClusterStatus) -> Vec<Finding> {
+    let mut findings = rolled_back::findings(status);
     if let Some(finding) = servers::no_leader(status) {
         // What the leader knows is missing, so nothing else can be said.
-        return vec![finding];
+        findings.push(finding);
+        return findings;
     }
-    let mut findings = epochs::findings(status);
+    findings.extend(epochs::findings(status));
     findings.extend(servers::findings(status));
     findings.extend(machines::findings(status));
     findings.extend(disks::findings(status));
@@ -93,7 +101,10 @@ pub fn missing_machines(status: &ClusterStatus, expected: usize) -> Option<Findi
 #[must_use]
 pub fn spare_servers(status: &ClusterStatus) -> usize {
     let voters = status.voters.len();
-    let answering = status.members.iter().filter(|m| m.voter && is_heard(m));
+    let counts = |one: &&MemberSummary| {
+        one.voter && is_heard(one) && !status.rolled_back.contains_key(&one.name)
+    };
+    let answering = status.members.iter().filter(counts);
     answering.count().saturating_sub(voters / 2 + 1)
 }
 
@@ -109,6 +120,23 @@ pub fn upgrade_blockers(status: &ClusterStatus) -> Vec<Finding> {
         Some(_) => None,
     };
     findings.chain(unheard).collect()
+}
+
+/// The members that count as alive, but have not renewed their leases since a command began. A destroyed node keeps
+/// its lease for a moment (L6). `waited` is the time from the command's start until it requested this status.
+#[must_use]
+pub fn unconfirmed(status: &ClusterStatus, waited: Duration) -> Vec<&str> {
+    let is_confirmed = |member: &MemberSummary| {
+        is_heard(member)
+            && member
+                .lease_age
+                .is_some_and(|age| Duration::from_millis(age) + RENEWAL_IN_TRANSIT < waited)
+    };
+    let members = status
+        .members
+        .iter()
+        .filter(|one| is_alive(one) && !is_confirmed(one));
+    members.map(|member| member.name.as_str()).collect()
 }
 
 /// `healthy`, or the worst cause in a sentence and how many more causes there are.

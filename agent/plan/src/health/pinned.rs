@@ -104,6 +104,13 @@ fn unusable(status: &ClusterStatus, volume: &Summary, subject: &str) -> Option<F
             list(&services)
         )),
     };
+    // The node runs, so the evidence names the cause and the remedy.
+    let is_blocked = finding.code == codes::VOLUME_BLOCKED && member.is_some();
+    if is_blocked && volume.is_rolled_back {
+        return Some(finding.next(
+            "Choose between the backup and the older data. Neither choice deletes the other.",
+        ));
+    }
     if let Some(promotion) = replication::promotion(status, volume) {
         return Some(finding.next(promotion));
     }
@@ -116,6 +123,9 @@ fn unusable(status: &ClusterStatus, volume: &Summary, subject: &str) -> Option<F
     };
     Some(match (volume.node, &volume.newest) {
         (None, _) => finding.set_apart(true),
+_ if is_blocked && volume.replication.as_ref().is_some_and(|one| one.has_files) => {
+finding.next(format!("The replica is still on {owner}, and the services start when the cause is fixed. `journalctl -u swarmer-replication` there has details."))
+}
         (_, Some(_)) => finding.next(format!("If possible, start node {owner} again with its original disk. {loss}")),
         (_, None) => finding.next(format!(
             "Start node {owner} again with its original disk. {loss} To abandon the data, run `swarmer volume forget {name}`."

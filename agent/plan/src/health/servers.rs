@@ -139,7 +139,12 @@ pub(super) fn unheard(status: &ClusterStatus) -> Option<Finding> {
 /// Reports that too few servers vote. An unreachable voter has a finding of its own.
 fn missing_voters(status: &ClusterStatus) -> Option<Finding> {
     let expect = usize::try_from(status.expect?).ok()?;
-    let voters = status.voters.len();
+    // A replaced server stays among Raft's voters until its successor has taken its vote.
+    let members = status
+        .members
+        .iter()
+        .filter(|one| status.voters.contains(&one.name));
+    let voters = members.count();
     if voters >= expect {
         return None;
     }

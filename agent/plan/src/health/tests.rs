@@ -470,3 +470,17 @@ fn a_roll_waits_until_a_new_leader_has_heard_everybody() {
     });
     assert_eq!(leaderless, ["the cluster has no leader"]);
 }
+
+#[test]
+fn l6_only_a_renewal_after_the_start_of_the_wait_confirms_a_node() {
+    let mut status = whole();
+    for (member, age) in status.members.iter_mut().zip([0, 700, 900, 1500, 0]) {
+        member.lease_age = Some(age);
+    }
+    status.members[4].report.clear();
+    assert_eq!(unconfirmed(&status, Duration::ZERO).len(), 5);
+    assert_eq!(
+        unconfirmed(&status, Duration::from_secs(1)),
+        ["s3", "w1", "w2"]
+    );
+}

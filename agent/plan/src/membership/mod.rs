@@ -5,3 +5,4 @@ pub mod expected_servers;
 pub mod new_address;
 pub mod removal;
 pub mod returning;
+pub mod rollback;

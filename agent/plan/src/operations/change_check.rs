@@ -16,6 +16,7 @@ use crate::spec::node::NodeView;
 use crate::spec::one_off::is_run;
 use crate::spec::pins::ServiceVolumes;
 use crate::spec::replicas::Replicas;
+use crate::spec::slow_stop;
 use crate::spec::stopped::is_stopped;
 
 /// A change of one service, outside a deploy.
@@ -32,6 +33,15 @@ pub enum ServiceChange {
     Start,
 }
 
+impl ServiceChange {
+    /// See [`slow_stop::warning`].
+    #[must_use]
+    pub fn warnings(&self, spec: &Value, can_wait: bool) -> Vec<String> {
+        let replaces_tasks = matches!(self, Self::Image(_) | Self::Restart | Self::RollBack);
+        Vec::from_iter(slow_stop::warning(spec, can_wait).filter(|_| replaces_tasks))
+    }
+}
+
 /// What an operator must know before a [`ServiceChange`].
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -42,6 +52,9 @@ pub struct ChangeCheck {
     pub risks: Vec<String>,
     /// One more risk, unless the client sets the update order to `stop-first` while the change lasts.
     pub start_first_risk: Option<String>,
+    /// Risks that need no confirmation. Servers before version 0.5.0 send `None`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub warnings: Option<Vec<String>>,
 }
 
 /// A service and its surroundings.
@@ -200,7 +213,7 @@ impl ServiceState<'_> {
             .stranded_data()
             .map(|problem| format!("{name} {problem}."));
         ChangeCheck {
-            refusal: None,
+            refusal: None, warnings: None,
             risks: stranded.into_iter().chain(unpinned).collect(),
             start_first_risk: (spec[policy]["Order"] == "start-first").then(|| {
                 format!(

@@ -22,6 +22,7 @@ use crate::spec::json::{items, string};
 use crate::spec::one_off::{DETACHED, RUN_LABEL, RUN_STACK_LABEL, SCHEDULED, is_run};
 use crate::spec::pins::{ServiceVolumes, constraint, set_pin};
 use crate::spec::replicas::FAILOVER_LABEL;
+use crate::spec::slow_stop;
 use crate::volumes::Summary;
 
 pub const SHELL: &str = "/bin/sh";
@@ -242,6 +243,7 @@ impl Run<'_> {
         let (name, spec) = (name(self.service), &self.service["Spec"]);
         let mut constraints =
             words(&spec["TaskTemplate"]["Placement"]["Constraints"]).unwrap_or_default();
+        constraints.retain(|one| !slow_stop::is_constraint(one));
         constraints.extend(
             self.overrides
                 .node

@@ -16,6 +16,7 @@ pub mod one_off;
 pub mod pins;
 pub mod placement;
 pub mod replicas;
+pub mod slow_stop;
 pub mod stack;
 pub mod stopped;
 pub mod swarm;

@@ -9,6 +9,7 @@ use crate::spec::labels::{CACHE_LABEL, REPLICATE_LABEL, SHARED_LABEL, STACK_LABE
 use crate::spec::needs::Needs;
 use crate::spec::one_off::{is_one_shot, is_run};
 use crate::spec::replicas::is_half_way;
+use crate::spec::slow_stop;
 use crate::spec::task::{TaskState, TaskView};
 
 /// The value of the label on a volume's owner.
@@ -142,6 +143,8 @@ pub struct ServiceVolumes {
     pub starts_first: bool,
     /// The seconds between the stop signal and SIGKILL.
     pub grace: u64,
+    /// The next task waits until the previous container has ended.
+    pub awaits_stop: bool,
     /// The service is meant to run once, and any update would run it again.
     pub is_job: bool,
     /// The version of the service in the Swarm.
@@ -176,6 +179,7 @@ impl ServiceVolumes {
         for text in items(&task["Placement"]["Constraints"]).filter_map(Value::as_str) {
             match pinned_by(text) {
                 Some(volume) => drop(service.pins.insert(volume.to_owned())),
+                None if slow_stop::is_constraint(text) => service.awaits_stop = true,
                 None => service.constraints.push(text.to_owned()),
             }
         }

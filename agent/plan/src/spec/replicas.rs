@@ -84,6 +84,7 @@ pub fn is_half_way(service: &Value) -> bool {
         && !is_rolled_back(service)
 }
 
-fn is_rolled_back(service: &Value) -> bool {
+#[must_use]
+pub fn is_rolled_back(service: &Value) -> bool {
     string(&service["UpdateStatus"]["State"]).starts_with("rollback")
 }

@@ -12,6 +12,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::spec::json::string;
+use crate::spec::slow_stop;
+use crate::spec::stack::Stack;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StackPlan {
@@ -57,9 +59,25 @@ pub struct StackPlan {
     /// The server requests the URLs, and applies `restart` and `required` of `depends_on`. Version 0.3.0 does not.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub checks_urls: bool,
+    /// How long the stack's slow containers may take to stop, which extends the default timeout. Versions before 0.5.0
+    /// send `None`, and do not wait for them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stop_seconds: Option<u64>,
 }
 
 impl StackPlan {
+    /// See [`slow_stop::warning`].
+    pub fn warn_of_slow_stops(&mut self, stack: &Stack, can_wait: bool) {
+        let replaced = self
+            .services
+            .iter()
+            .filter(|one| one.act == Act::Update && one.restarts_tasks());
+        let warnings =
+            replaced.filter_map(|one| slow_stop::warning(stack.services.get(&one.name)?, can_wait));
+        self.problems
+            .extend(warnings.map(|what| StackProblem::warning("slow_stop", what)));
+    }
+
     #[must_use]
     pub fn changes(&self) -> bool {
         let stays = |one: &ServiceChanges| matches!(one.act, Act::Keep | Act::Leave);

@@ -151,8 +151,8 @@ fn replace_cluster(view: &SwarmInput<'_>, cluster: &str) -> SwarmStep {
 fn behind_the_fence(view: &SwarmInput<'_>) -> Plan {
     let generation = view.record.map_or(0, |record| record.generation);
     let newest = view.records.generation();
-    let half_demoted = view.records.is_half_demoted(view.me);
-    if view.engine.local == EngineState::Inactive || generation == newest && !half_demoted {
+    let is_unusable = super::starting::is_unusable(view.me, view.record, view.records);
+    if view.engine.local == EngineState::Inactive || generation == newest && !is_unusable {
         return Plan::new(Status::Waiting(Waiting::Reviving), vec![SwarmStep::Open]);
     }
     if newer_works(view) {
@@ -216,6 +216,7 @@ fn save(view: &SwarmInput<'_>, revival: &Revival) -> SwarmStep {
     SwarmStep::SaveRecord(LocalRecord {
         generation,
         root: view.engine.root.clone(),
+        is_rolled_back: false,
         ..record
     })
 }

@@ -82,7 +82,7 @@ pub fn steps(state: &State, listed: &[Value]) -> Result<Vec<Step>, RecordError> 
             is_returning: false,
         };
         let is_due = match NODE_SETTINGS.named(&member.id.to_string()).read(state)?.0 {
-            Some(saved) => saved != settings,
+            Some(saved) => saved != settings && !saved.is_returning,
             None => settings.is_drained || !settings.labels.is_empty(),
         };
         steps.extend(is_due.then_some(Step::Save(member.id, settings)));

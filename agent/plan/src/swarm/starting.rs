@@ -41,7 +41,7 @@ pub fn may_start(
         Start::NotYet
     } else if is_dropped && outlook.works_elsewhere(me, newest) {
         Start::Anew
-    } else if generation_of(record) >= newest && !records.is_half_demoted(me) {
+    } else if generation_of(record) >= newest && !is_unusable(me, record, records) {
         Start::AsItIs
     } else if outlook.works_elsewhere(me, newest) {
         Start::Anew
@@ -56,7 +56,12 @@ pub fn may_start(
 pub fn is_newest(me: NodeId, record: Option<&LocalRecord>, records: &Records) -> bool {
     let revival = records.revival.as_ref();
     let revives = revival.is_some_and(|at| at.value.holder() == Some(me));
-    !revives && !records.is_half_demoted(me) && generation_of(record) == records.generation()
+    !revives && !is_unusable(me, record, records) && generation_of(record) == records.generation()
+}
+
+/// Whether the engine cannot continue as a manager with its state, even in the newest generation.
+pub(super) fn is_unusable(me: NodeId, record: Option<&LocalRecord>, records: &Records) -> bool {
+    records.is_half_demoted(me) || record.is_some_and(|record| record.is_rolled_back)
 }
 
 fn generation_of(record: Option<&LocalRecord>) -> u64 {

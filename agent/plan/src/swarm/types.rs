@@ -244,12 +244,16 @@ pub struct LocalRecord {
     /// Where the engine keeps its data, since that can't be asked while it is off.
     #[serde(default)]
     pub root: String,
+    /// The disk was rolled back, so the engine would crash when the Swarm's leader sends it the next entry (R13).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_rolled_back: bool,
 }
 
 impl LocalRecord {
     #[must_use]
     pub fn new(origin: Origin, cluster: &str, node: &str) -> Self {
         Self {
+            is_rolled_back: false,
             origin,
             cluster: cluster.to_owned(),
             node: node.to_owned(),

@@ -31,6 +31,9 @@ pub struct Shrinkage {
     pub backup: u64,
     pub before: BackupSize,
     pub after: BackupSize,
+    /// The volume has not shrunk, but was rolled back to a state before this backup.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_rollback: bool,
 }
 
 /// Whether a volume became empty, or lost more than half of its bytes or files. Small amounts vary too much to count.
@@ -116,6 +119,7 @@ mod tests {
         let mut held = Vec::new();
         for backup in [1, 1, 2, 3, 4, 5, 6, 6] {
             let new = Shrinkage {
+                is_rollback: false,
                 volume: "db".to_owned(),
                 backup,
                 before: size((1, 1)),

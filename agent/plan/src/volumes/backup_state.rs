@@ -143,6 +143,7 @@ impl BackupState {
             backup: time,
             before,
             after: now,
+            is_rollback: false,
         })
     }
 

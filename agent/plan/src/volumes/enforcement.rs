@@ -27,6 +27,7 @@ pub struct Review {
 #[must_use]
 pub fn review(view: &VolumesInput<'_>) -> Review {
     let mut review = Review::default();
+    let unreplicated = super::replication::unreplicated(view.services, view.volumes);
     for (name, volume) in &view.volumes.volumes {
         let Some(home) = &volume.owner else { continue };
         let owner = view.node(home.node);
@@ -43,6 +44,20 @@ pub fn review(view: &VolumesInput<'_>) -> Review {
         let constrained: BTreeSet<&String> = constrained.map(|one| &one.name).collect();
         state.tolerated.retain(|one| constrained.contains(one));
         state.findings = pin.findings(&state, &home.name);
+        state
+            .findings
+            .extend(unreplicated.get(name.as_str()).map(|service| {
+                Finding::warns(
+                    codes::VOLUME_NOT_REDUNDANT,
+                    format!("volume {name}"),
+                    format!("would not survive the loss of {}", home.name),
+                )
+                .evidence("It is not replicated, unlike other volumes of its stack.")
+                .cost(format!(
+                    "{service} would stay down after the other volumes have failed over."
+                ))
+                .next(format!("Run `swarmer volume replicate {name}`."))
+            }));
         let is_due = |one: &&ServiceVolumes| {
             !view.pins.unpinning.contains(name)
                 && !state.conflicts.contains_key(&one.name)

@@ -61,4 +61,7 @@ pub struct Holding {
     /// The node has mounted the volume's replica, but containers cannot use it yet.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_unlinked: bool,
+    /// The directory's [`super::BackupCounter`]. Replicas, and nodes before version 0.5.0, report none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub backup_counter: Option<u64>,
 }

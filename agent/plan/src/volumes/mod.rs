@@ -28,6 +28,7 @@ mod records;
 pub mod replication;
 mod restore_choice;
 mod restores;
+mod rollback;
 mod scheduler;
 mod separate_restore;
 mod stack_pins;
@@ -73,6 +74,7 @@ pub use records::{
 };
 pub use restore_choice::{CompleteBackups, RestoreChoice};
 pub use restores::{RESTORES, Restores, UndoPoint, UndoState};
+pub use rollback::BackupCounter;
 pub use scheduler::{Job, Next, backup_that_delays_start, next};
 pub use separate_restore::{RestorePlan, RestoreProgress, SeparateRestore, check_separate_name};
 pub use stack_pins::StackPins;

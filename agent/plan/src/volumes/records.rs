@@ -9,6 +9,7 @@ use swarmer_core::state::Record;
 
 use super::backup_schedule::Schedule;
 use super::replication::Pair;
+use super::rollback::BackupCounter;
 use crate::spec::one_off::is_run;
 use crate::spec::pins::ServiceVolumes;
 
@@ -73,6 +74,15 @@ pub struct Volume {
     /// The IDs of the latest replicas that were dropped without the loss of any data.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub obsolete_replicas: Vec<u64>,
+    /// The size to which the next replication job grows the replicas. Version 0.4.0 drops this field and the next two.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub requested_size: Option<u64>,
+    /// What the owner had on its disk when the newest backup was recorded.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub backup_counter: Option<BackupCounter>,
+    /// The volume is older than its newest backup, and stays stopped until an operator chooses one of them (V6).
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_rolled_back: bool,
 }
 
 /// The services in whose container the pre-backup command may run: those that can write to the volume, if any. Runs

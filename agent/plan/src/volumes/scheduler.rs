@@ -10,7 +10,7 @@ use super::pin_records::NOT_PINNABLE;
 use super::records::{Volume, VolumeJobKind, VolumeRequest};
 use super::restores::undone_by;
 use super::view::{Node, VolumesInput};
-use super::{awaited, replication};
+use super::{awaited, replication, rollback};
 use crate::spec::node::NodeView;
 use crate::spec::one_off::is_run;
 
@@ -48,13 +48,15 @@ pub enum Job {
     },
     /// Turns the replicas back into directories on the owner.
     Unreplicate,
+    /// Continues with the data of a disk that was rolled back.
+    AcceptRollback,
 }
 
 impl Job {
     #[must_use]
     pub fn kind(&self) -> VolumeJobKind {
         match self {
-            Self::Adopt(..) | Self::Label => VolumeJobKind::Pin,
+            Self::Adopt(..) | Self::Label | Self::AcceptRollback => VolumeJobKind::Pin,
             Self::Move { .. } => VolumeJobKind::Move,
             Self::Backup { .. } => VolumeJobKind::Backup,
             Self::Restore { .. } | Self::Undo(_) => VolumeJobKind::Restore,
@@ -152,11 +154,17 @@ impl Group<'_> {
         let (Some(owner), Some((name, volume))) = (owners.first(), self.volumes.first()) else {
             return Next::Nothing;
         };
+        if let Some(next) = rollback::next(&self.volumes, request)
+            .or_else(|| replication::before_first_start(self.view, self.names, owner))
+        {
+            return next;
+        }
         // Labels come before requests, so that the services run while most of their data is copied.
         let mut all = self.volumes.iter().zip(&owners);
         if all.any(|((name, volume), owner)| {
             volume.stopped
                 || owner.holding(name).is_unlinked
+                || volume.job.is_none() && volume.seems_rolled_back(&owner.holding(name))
                 || self.is_used(name, volume) && !owner.has_label(name)
         }) {
             return self.pin(Job::Label, request);

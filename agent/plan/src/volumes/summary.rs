@@ -29,6 +29,8 @@ pub struct Summary {
     pub doing: Option<VolumeJobKind>,
     pub failures: BTreeMap<VolumeJobKind, Failure>,
     pub blocked: Option<String>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_rolled_back: bool,
     pub misuse: Vec<String>,
     /// Only the API sets this. Status reports have it in a fact of its own: see [`backup_health`].
     #[serde(skip_serializing_if = "is_healthy")]
@@ -63,6 +65,7 @@ impl Summary {
             doing: doing.find(|kind| *kind != VolumeJobKind::Replicate),
             failures,
             blocked: volume.blocked.clone(),
+            is_rolled_back: volume.is_rolled_back,
             misuse: volume.misuse.clone(),
             backup_health: BackupHealth::default(),
             replication: None,

@@ -1,4 +1,5 @@
 mod replication;
+mod rollback;
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -173,7 +173,8 @@ impl<'a> VolumesInput<'a> {
         let owner = self
             .node(owner.node)
             .filter(|owner| owner.swarm["ID"] == swarm["ID"]);
-        self.active_users(name).next().is_some()
+        !volume.is_rolled_back
+            && self.active_users(name).next().is_some()
             && owner.is_some_and(|owner| owner.holdings.is_none() || owner.has(name, volume))
     }
 

@@ -50,6 +50,7 @@ pub(super) fn run(request: &Undo, runtime: &Runtime) -> Result<(), Failure> {
     }
     if !request.dry_run {
         files::remove(record::PATH)?;
+        let _ = std::fs::remove_dir_all(format!("{DATA_DIR}-peers"));
         // This fails if the directory has files of the user.
         let _ = std::fs::remove_dir("/etc/swarmer");
     }

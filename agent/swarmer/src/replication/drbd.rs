@@ -56,7 +56,7 @@ impl Drbd {
     }
 
     /// The handler finds these files by the resource's name, which ends with the minor number.
-    fn file(self, kind: &str) -> PathBuf {
+    pub(super) fn file(self, kind: &str) -> PathBuf {
         Path::new(RUN_DIRECTORY).join(format!("{}.{kind}", self.0))
     }
 
@@ -86,6 +86,11 @@ impl Drbd {
         })
     }
 
+    /// The replica then counts as not in sync until the owner confirms it again (F3).
+    pub(super) fn renew_attachment(self) -> Result {
+        remove(&self.file("attachment"))
+    }
+
     /// The device's size in bytes.
     pub(super) fn size(self) -> u64 {
         let sectors =
@@ -102,7 +107,7 @@ impl Drbd {
 
     pub(super) async fn attach(self, disk: &str, metadata: &str) -> Result {
         let minor = self.0;
-        remove(&self.file("attachment"))?;
+        self.renew_attachment()?;
         run(&format!("drbdsetup new-resource swarmer-{minor}"), &[]).await?;
         run(
             &format!("drbdsetup new-minor swarmer-{minor} {minor} 0"),

@@ -59,7 +59,7 @@ async fn load_modules() -> Result {
     let tunnel = (!has_tunnel()).then_some("wireguard");
     for module in ["loop", "drbd"].into_iter().chain(tunnel) {
         if run(&format!("modprobe {module}"), &[]).await.is_err() {
-            return Err(format!("the kernel has no module {module}: install Debian's kernel, or on Ubuntu the package linux-modules-extra for the running kernel").into());
+            return Err(format!("the kernel has no module {module}: install a kernel package that keeps it across updates, such as linux-image-amd64 on Debian or linux-image-generic on Ubuntu, and boot that kernel").into());
         }
     }
     let status = fs::read_to_string("/proc/drbd")?;

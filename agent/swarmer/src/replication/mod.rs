@@ -3,10 +3,12 @@
 //! restart while the volumes are in use.
 
 mod cluster;
+mod comparison;
 mod drbd;
 mod host;
 mod image;
 mod mount;
+mod mounted;
 mod program;
 mod replica;
 mod upkeep;

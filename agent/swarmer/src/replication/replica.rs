@@ -9,15 +9,17 @@ use swarmer_plan::volumes::replication::{
     Assignment, Device, Exchange, ExchangeReply, PairRequest, ReplicaReport, ReplicaStep,
     SavedReplica, next_step,
 };
+use swarmer_runtime::task;
 use swarmer_runtime::task::clock;
 
 use super::cluster::Cluster;
+use super::comparison::Comparison;
 use super::drbd::Drbd;
 use super::host::Host;
 use super::image::Image;
-use super::mount;
 use super::program::Result;
 use super::upkeep::Upkeep;
+use super::{mount, mounted};
 
 /// How often the record is read while the device does not change.
 const TICK: Duration = Duration::from_secs(1);
@@ -37,6 +39,8 @@ pub(super) struct LocalReplica {
     saved: Option<SavedReplica>,
     problem: Option<String>,
     attached: Option<Instant>,
+    /// The replica was just created, so it gets all its data from the owner.
+    is_blank: bool,
     /// When the device was last seen thawed, or the agent last answered.
     attended: Instant,
     upkeep: Upkeep,
@@ -84,6 +88,7 @@ impl LocalReplica {
             saved: None,
             problem: None,
             attached: None,
+            is_blank: false,
             attended: clock::now(),
             upkeep: Upkeep::default(),
         }
@@ -99,6 +104,8 @@ impl LocalReplica {
 
     /// Returns when the node has no replica of the volume, and is to have none.
     pub(super) async fn run(mut self) {
+        let _mounted =
+            task::spawn("mounted replica", mounted::maintain(self.paths.clone())).abort_on_drop();
         let mut logged = None;
         loop {
             let listed = |this: &Self| this.device().and_then(Drbd::listed);
@@ -168,6 +175,7 @@ impl LocalReplica {
             },
             size: self.upkeep.filled,
             resync: device.resync,
+            compared: self.device().and_then(|drbd| Comparison(drbd).progress()),
             problem: self.host.problem.clone().or_else(|| self.problem.clone()),
         };
         let (volume, saved) = (self.paths.volume.clone(), self.saved);
@@ -202,6 +210,22 @@ impl LocalReplica {
         self.remember(&assignment);
         let device = self.observe()?;
         let step = next_step(&assignment, &device);
+        if let Some(drbd) = self.device() {
+            let (pair, comparison) = (&assignment.pair, Comparison(drbd));
+            let is_owner_starting =
+                pair.is_active && !pair.owner.report.is_mounted && !pair.is_deposed;
+            if device.is_primary {
+                comparison.end()?;
+            } else if is_owner_starting && device.has_peer() && !assignment.can_fail_over {
+                // The owner's disk may be the one that was rolled back.
+                comparison.require()?;
+            } else if step == ReplicaStep::Ask(PairRequest::TakeOver)
+                && comparison.progress().is_some()
+            {
+                // A server of version 0.4.0 would grant this request.
+                return drbd.renew_attachment().map(|()| true);
+            }
+        }
         if let Some(request) = step.request()
             && !self
                 .exchange(Some((assignment.pair.epoch, request)))
@@ -260,6 +284,8 @@ impl LocalReplica {
             ReplicaStep::Wait => {
                 if device.is_mounted {
                     self.publish(assignment)?;
+                } else if !assignment.is_owner && assignment.pair.owner.report.is_mounted {
+                    Comparison(drbd).advance(device).await?;
                 }
                 self.upkeep
                     .maintain(drbd, &self.paths, assignment, device)
@@ -304,6 +330,7 @@ impl LocalReplica {
             ..SavedReplica::default()
         };
         self.saved = Some(image.create(saved, assignment.pair.size).await?);
+        self.is_blank = true;
         Ok(())
     }
 
@@ -320,6 +347,10 @@ impl LocalReplica {
         self.attached = Some(clock::now());
         take_down(drbd, &self.paths).await?;
         let (disk, metadata) = Image(&self.paths).open().await?;
+        match std::mem::take(&mut self.is_blank) {
+            true => Comparison(drbd).end()?,
+            false => Comparison(drbd).require()?,
+        }
         drbd.attach(&disk, &metadata).await
     }
 

@@ -79,7 +79,7 @@ impl Upkeep {
     }
 
     fn has_stalled(&mut self, drbd: Drbd, device: &Device) -> bool {
-        let left = Device::out_of_sync(&drbd::status(), drbd.0)
+        let left = Device::counter(&drbd::status(), drbd.0, "oos")
             .filter(|_| device.connection == Connection::Resyncing);
         self.resync = left.map(|left| {
             self.resync
@@ -137,12 +137,14 @@ impl Upkeep {
             {
                 Some("--assume-clean")
             }
-            Connection::Off if pair.state == PairState::Alone && image.size() > drbd.size() => {
+            Connection::Off | Connection::Waiting
+                if pair.state != PairState::InSync && image.size() > drbd.size() =>
+            {
                 Some("--assume-peer-has-space")
             }
             _ => None,
         };
-        if let Some(option) = resize.filter(|_| device.is_mounted) {
+        if let Some(option) = resize.filter(|_| device.is_mounted && !device.is_verifying) {
             drbd.set("resize", option).await?;
         }
         let size = drbd.size();

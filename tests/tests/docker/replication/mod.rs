@@ -2,14 +2,18 @@
 
 pub(crate) mod site;
 
-use anyhow::{Result, ensure};
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
 use harness::phases::Phases;
+use harness::wait;
 use site::{FILES, Site};
 
 #[test]
-fn f1_f5_a_database_survives_its_node_and_loses_no_write() -> Result<()> {
+fn f1_f5_f8_a_database_survives_its_node_and_loses_no_write() -> Result<()> {
     let phases = Phases::of("three machines run PostgreSQL");
-    let Some(site) = Site::start("f1_f5_a_database_survives_its_node_and_loses_no_write")? else {
+    let Some(site) = Site::start("f1_f5_f8_a_database_survives_its_node_and_loses_no_write")?
+    else {
         return Ok(());
     };
     site.run(|site| {
@@ -40,15 +44,40 @@ fn f1_f5_a_database_survives_its_node_and_loses_no_write() -> Result<()> {
         ))?;
         site.cut_off(&owner)?;
         site.fails_over_from(&owner)?;
+        site.guest(&owner)
+            .sh("grep -q ro:Primary /proc/drbd; [ $(pgrep -cf '^sync -f') = 1 ]")
+            .context("exactly one flush must be waiting for the frozen volume")?;
 
         phases.phase("the former owner returns as the standby");
         site.lab.heal_all()?;
         ensure!(site.heals()? == (standby.clone(), owner.clone()));
         site.guest(&owner).sh(&format!("! {host_writer}"))?;
 
+        phases.phase("the standby's disk is rolled back");
+        site.guest(&owner).sh(&format!(
+            "cp --sparse=always {FILES}/replica/*.img /var/lib/"
+        ))?;
+        let data = format!("cd {FILES}/mounted/data");
+        site.guest(&standby)
+            .sh(&format!("{data}; seq 100000 >synced; sync synced"))?;
+        site.guest(&owner).sh(&format!(
+            "pkill -STOP -xf 'swarmer replication'; swarmer replication --stop
+            mv /var/lib/*.img {FILES}/replica/; pkill -KILL -xf 'swarmer replication'"
+        ))?;
+        site.until("the standby is behind", |volume| {
+            volume["replication"]["risk"].is_string()
+        })?;
+        site.in_sync()?;
+
         phases.phase("the new owner loses its power");
+        site.guest(&standby)
+            .sh(&format!("{data}; seq 100000 >unsynced"))?;
+        wait::sleep("a write without fsync is flushed", Duration::from_secs(10));
         site.power_off(&standby)?;
         site.fails_over_from(&standby)?;
+        site.guest(&owner).sh(&format!(
+            "{data}; seq 100000 | cmp - synced; cmp synced unsynced"
+        ))?;
         let status = site.operator.run("status")?;
         ensure!(status.contains("shop_db would not survive the loss of"));
         Ok(())

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use harness::lab::{self, Lab};
 use harness::needs::{self, Need};
 use harness::process::{self, Process};
 use harness::uml::{self, Guest, Operator};
-use harness::wait;
+use harness::{binary, wait};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use swarmer_launcher::services::BUSYBOX;
@@ -67,6 +68,10 @@ impl Site {
     }
 
     pub(crate) fn with_workers(test: &str, workers: usize) -> Result<Option<Self>> {
+        Self::of_program(test, workers, &binary::swarmer()?)
+    }
+
+    pub(crate) fn of_program(test: &str, workers: usize, program: &Path) -> Result<Option<Self>> {
         let own = ["drbdsetup", "curl"].map(Need::Program);
         if !needs::met(
             test,
@@ -75,7 +80,7 @@ impl Site {
             return Ok(None);
         }
         let (lab, token) = (Arc::new(Lab::new()?), new_token()?);
-        let guests = uml::start_cluster(&lab, 3, workers, &token)?;
+        let guests = uml::start_cluster_of(program, &lab, 3, workers, &token)?;
         let operator = Operator::log_in(&lab, &guests[0], &token)?;
         let mut writers = Vec::new();
         for guest in &guests {

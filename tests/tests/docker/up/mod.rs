@@ -13,6 +13,8 @@ mod graphs;
 mod input_checks;
 mod lifecycle;
 mod returning_nodes;
+mod rolled_back;
+mod slow_stops;
 mod together;
 mod visitors;
 use std::fs;

@@ -1,8 +1,10 @@
 //! Replicated volumes under faults and operations, on machines with their own kernels.
 
 mod faults;
+mod first_deploy;
 mod hazards;
 mod maintenance;
 mod numbers;
 mod operations;
+mod upgrade;
 mod workers;

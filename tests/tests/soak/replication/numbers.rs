@@ -78,6 +78,10 @@ fn the_cost_of_replication_and_the_time_of_a_failover() -> Result<()> {
         for _ in 0..rounds(1, 5) {
             let (replicated, plain) = (transactions(site, &owner, 5432)?, transactions(site, &owner, 5433)?);
             eprintln!("pgbench: {replicated:.0} against {plain:.0} transactions a second, ratio {:.2}", replicated / plain);
+            site.guest(&owner).sh("mount --bind /usr/bin/true /usr/bin/sync")?;
+            let unflushed = transactions(site, &owner, 5432)?;
+            site.guest(&owner).sh("umount -l /usr/bin/sync; sync")?;
+            eprintln!("pgbench: {unflushed:.0} without the periodic flush, ratio {:.2}", replicated / unflushed);
         }
         site.operator.run("stack rm plain --yes")?;
 

@@ -162,7 +162,8 @@ impl StackClient {
             found: no_result(why),
             next: continues(),
         };
-        let timeout = self.options.timeout();
+        let stop_seconds = plan.stop_seconds.filter(|_| self.options.timeout.is_none());
+        let timeout = self.options.timeout() + Duration::from_secs(stop_seconds.unwrap_or(0));
         let limit = match (plan.verifies, self.options.rollback_on_failure) {
             (false, _) => timeout,
             (true, false) => timeout + AFTER_DEADLINE,

@@ -6,12 +6,16 @@ use clap::Args;
 use swarmer_api::reach;
 use swarmer_core::model::{ClusterStatus, Finding, Severity};
 use swarmer_plan::health;
+use swarmer_runtime::task::clock;
 
 use crate::client::cluster_status::{self, has_leader};
 use crate::client::connect::Connect;
 use crate::client::poll::{self, Poll};
 use crate::failure::Failure;
 use crate::terminal::{output, status_text};
+
+/// Even in a healthy cluster, the leader needs a moment to hear from all nodes.
+const SHORTEST_WAIT: Duration = Duration::from_millis(1500);
 
 #[derive(Args)]
 pub struct Arguments {
@@ -106,11 +110,18 @@ async fn watch(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Failu
 }
 
 async fn wait(arguments: &Arguments, connect: &Connect<'_>) -> Result<ClusterStatus, Failure> {
-    let mut reported = String::new();
+    let (mut reported, begun) = (String::new(), clock::now());
     let poll = async || {
+        let waited = begun.elapsed();
         let waiting = match fetch(arguments, connect).await {
             Ok(status) => match &health::upgrade_blockers(&status)[..] {
-                [] => return Ok(Poll::Done(status)),
+                // This takes less than a second in a healthy cluster, so it is not printed.
+                [] => {
+                    return Ok(match cluster_status::unconfirmed(&status, waited) {
+                        Some(why) => Poll::Waiting(why),
+                        None => Poll::Done(status),
+                    });
+                }
                 findings => sentence(findings),
             },
             Err(failure) if failure.is_request() => failure.to_string(),
@@ -129,7 +140,8 @@ async fn wait(arguments: &Arguments, connect: &Connect<'_>) -> Result<ClusterSta
         ),
         next: "Run `swarmer status` to see the impact of each finding, and what to do.".to_owned(),
     };
-    poll::until(Some(poll::timeout(&arguments.timeout)?), poll, timed_out).await
+    let timeout = poll::timeout(&arguments.timeout)?.max(SHORTEST_WAIT);
+    poll::until(Some(timeout), poll, timed_out).await
 }
 
 /// `s2 is unreachable; s3 is not a Swarm manager yet`.

@@ -2,6 +2,7 @@
 
 mod heartbeats;
 mod recovery;
+mod rollback;
 #[cfg(test)]
 pub(crate) mod test_network;
 mod writes;
@@ -339,7 +340,9 @@ impl Raft {
 
     /// Whether a missing leader makes this server start an election; so it does by default.
     pub fn allow_elections(&self, may: bool) {
-        self.inner.runtime_config().elect(may);
+        self.inner
+            .runtime_config()
+            .elect(may && !self.is_suspended());
     }
 
     /// Returns when raft has ended, and why. After an error of its log or state machine it neither

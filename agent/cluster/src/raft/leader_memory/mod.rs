@@ -42,6 +42,8 @@ struct Inner {
     led_before: Option<(NodeId, Duration)>,
     table: LeaseTable,
     reports: HashMap<NodeId, BTreeMap<String, String>>,
+    /// When each node last renewed its lease here. Elections and pauses extend the leases, but not these times (L6).
+    renewed: HashMap<NodeId, Duration>,
     /// Where else an agent with a node's disk runs, and when it last said so.
     second: HashMap<NodeId, (SocketAddr, Duration)>,
     renewals: HashMap<SessionId, Duration>,
@@ -152,6 +154,7 @@ impl LeaderMemory {
         let now = self.now();
         let mut inner = self.inner.lock();
         let renewal = inner.table.heard(node, stream, now, lease);
+        inner.renewed.insert(node, now);
         if let Some(mut report) = report {
             compare_clocks(&mut report, clock::unix_millis());
             inner.reports.insert(node, report);
@@ -229,7 +232,12 @@ impl LeaderMemory {
         let ages = inner.table.ages(now);
         ages.map(|(node, age, proving)| LeaseView {
             node,
-            age: millis(age),
+            age: millis(
+                inner
+                    .renewed
+                    .get(&node)
+                    .map_or(age, |at| now.saturating_sub(*at)),
+            ),
             proving: proving.map(millis),
             restarting: inner.table.is_restarting(node),
             report: report(&node),

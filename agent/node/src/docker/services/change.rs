@@ -5,21 +5,33 @@ use swarmer_plan::operations::change_check::{ServiceChange, unstoppable};
 use swarmer_plan::spec::job_labels::is_template;
 use swarmer_plan::spec::json::container_spec;
 use swarmer_plan::spec::replicas::Replicas;
+use swarmer_plan::spec::slow_stop::{Writers, differ_in_tasks};
 use swarmer_plan::spec::stopped;
 use swarmer_plan::stacks::completed_jobs;
 
 use crate::docker::{Edit, EngineError, LocalEngine};
 
 impl LocalEngine {
-    /// A new image gets its digest if a registry provides it, so that all nodes run the same image.
+    /// For callers that have waited for the service's containers themselves.
     pub async fn change_service(
         &self,
         name: &str,
         change: ServiceChange,
     ) -> Result<(), EngineError> {
+        self.change_after(&Writers::default(), name, change).await
+    }
+
+    /// Changes the service so that its next task waits for these writers (V5).
+    /// A new image gets its digest if a registry provides it, so that all nodes run the same image.
+    pub async fn change_after(
+        &self,
+        writers: &Writers,
+        name: &str,
+        change: ServiceChange,
+    ) -> Result<(), EngineError> {
         let mut pinned = Value::Null;
         match &change {
-            ServiceChange::RollBack => return self.roll_back(name).await,
+            ServiceChange::RollBack => return self.roll_back(name, writers).await,
             ServiceChange::Image(image) => {
                 pinned["TaskTemplate"]["ContainerSpec"]["Image"] = json!(image);
                 self.pin_image(&mut pinned, None).await;
@@ -27,7 +39,10 @@ impl LocalEngine {
             _ => {}
         }
         let edited = self.edit_service(name, |found, spec| {
-            apply(name, &change, &pinned, found, spec)
+            let edit = apply(name, &change, &pinned, found, spec)?;
+            let replaces_tasks = differ_in_tasks(&found["Spec"], spec);
+            writers.protect(found, spec, replaces_tasks);
+            Ok(edit)
         });
         edited.await.map(drop)
     }

@@ -22,6 +22,7 @@ use swarmer_plan::spec::labels::STACK_LABEL;
 use swarmer_plan::spec::node::NodeView;
 use swarmer_plan::spec::one_off::{RUN_LABEL, is_never_restarted, is_server};
 use swarmer_plan::spec::replicas::Replicas;
+use swarmer_plan::spec::slow_stop;
 use swarmer_plan::spec::task::{TaskView, is_current};
 use swarmer_plan::stacks::completed_jobs::retired_at;
 use swarmer_plan::swarm::{Records, crowded};
@@ -200,6 +201,10 @@ fn overviews(
         let mut verdict = service.verdict(now);
         if is_finished(&found["Spec"]) || retired_at(&found["Spec"]).is_some() {
             (verdict.health, verdict.reason) = (Health::Completed, None);
+        }
+        if slow_stop::is_within_grace(found, now) {
+            (verdict.health, verdict.reason) =
+                (Health::Starting, Some(slow_stop::WAITING.to_owned()));
         }
         let schedule = found["Spec"]["Labels"][CRON_LABEL].as_str();
         if schedule.is_some() {

@@ -90,6 +90,9 @@ pub struct StackOptions {
     /// The executor reads these from the cluster's settings.
     #[serde(skip)]
     pub overlay: OverlayDefaults,
+    /// All servers know how to wait for a container that stops slowly.
+    #[serde(skip)]
+    pub can_await_stops: bool,
     #[serde(skip)]
     pub may_continue: Option<MayContinue>,
 }

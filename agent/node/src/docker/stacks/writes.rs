@@ -191,10 +191,11 @@ impl LocalEngine {
             options.by_deployer && planned.is_some_and(|one| source(&one["Spec"]) != source(&spec));
         let login = options.login(&spec).or(drops_login.then_some(NO_LOGIN));
         let mut image = options.copies.get(name).map(|copy| json!(copy));
+        let (mut present, mut replaces_tasks) = (Value::Null, false);
         let (act, path) = match planned {
             None => ("service create", "/services/create".to_owned()),
             Some(planned) => {
-                let present = self.editable_service(&text(&planned["ID"])).await?;
+                present = self.editable_service(&text(&planned["ID"])).await?;
                 let forced = present["Spec"]["TaskTemplate"]["ForceUpdate"].as_u64();
                 let (forced, retry) = (forced.unwrap_or(0), options.retries.get(name));
                 let wanted = forced.max(retry.copied().unwrap_or(0));
@@ -210,7 +211,8 @@ impl LocalEngine {
                     spec["TaskTemplate"] = lasting_spec(&present)["TaskTemplate"].take();
                 }
                 // Changing between an image and its copy must not be the only reason for a restart.
-                if wanted == forced && !changes.restarts_tasks() {
+                replaces_tasks = wanted != forced || changes.restarts_tasks();
+                if !replaces_tasks {
                     image = Some(container_spec(&lasting_spec(&present))["Image"].clone());
                 }
                 spec["TaskTemplate"]["ForceUpdate"] = json!(wanted);
@@ -219,6 +221,11 @@ impl LocalEngine {
         };
         if let Some(image) = image {
             spec["TaskTemplate"]["ContainerSpec"]["Image"] = image;
+        }
+        if options.can_await_stops {
+            self.writers(&spec)
+                .await?
+                .protect(&present, &mut spec, replaces_tasks);
         }
         let request = Request {
             login,

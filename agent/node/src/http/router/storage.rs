@@ -70,6 +70,7 @@ pub(super) fn replicated_volumes() -> Vec<Endpoint> {
             .on("PUT", replication::enable).says("Starts replicating a volume and those that share its services, and returns their names").query(&[
                 STACK,
                 ("to", "The standby's node (default: the present one, or any)"),
+                ("size", "Grows the named volume's replicas to at least this many bytes"),
             ])
             .on("DELETE", replication::disable).says("Starts turning replicated volumes back into directories, and returns their names").query(&[STACK]),
         operator("/v1/swarmer/volumes-promote/{name}")

@@ -221,6 +221,9 @@ fn view(api: &Api, state: &State, report: &StatusReport, problem: Option<String>
         true => state.index(),
         false => report.applied.max(state.index()),
     };
+    let mut rolled_back = api.store().rollbacks.others();
+    rolled_back.retain(|id, _| state.member(*id).is_some());
+    rolled_back.extend(api.store().rollbacks.own().map(|own| (node.id, own)));
     ClusterStatus {
         cluster: state.cluster().map(|cluster| cluster.cluster.to_string()),
         stack: node.stack.to_string(),
@@ -241,6 +244,10 @@ fn view(api: &Api, state: &State, report: &StatusReport, problem: Option<String>
         limits: state.limits(),
         time: clock::unix_millis(),
         findings: Vec::new(),
+        rolled_back: rolled_back
+            .into_iter()
+            .map(|(id, rollback)| (name(&id), rollback))
+            .collect(),
         removed: api.store().removal().filter(|_| leader.is_none()),
         problem,
     }

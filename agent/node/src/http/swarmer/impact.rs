@@ -1,26 +1,60 @@
 //! What an operator's act costs now, and whether the request accepts that.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use swarmer_api::reach;
-use swarmer_core::model::Impact;
+use swarmer_core::model::cluster_status::ClusterStatus;
+use swarmer_core::model::{Impact, NodeId};
 use swarmer_core::state::State;
 use swarmer_http::base::{Problem, Request};
+use swarmer_plan::health;
 use swarmer_plan::membership::expected_servers;
 use swarmer_plan::membership::removal::{self, Removal};
+use swarmer_runtime::task::clock;
 
 use super::cluster_status::{cluster_status, current_status};
 use crate::http::Api;
 
 /// The agents register these themselves, on another node if need be.
 const AGENTS_OWN: [&str; 2] = ["consul", "registry"];
+/// Whatever the length of a lease, a working server renews it within this time.
+const RENEWS_WITHIN: Duration = Duration::from_secs(3);
+const POLL: Duration = Duration::from_millis(200);
 
 pub(crate) async fn of_removal(api: &Api, node: &str, how: Removal) -> Impact {
     let mut status = current_status(api).await;
-    // A server that died a moment ago still has its lease.
-    let answering = reach::answering(&status.members).await;
+    let (asked, mut waited) = (clock::now(), Duration::ZERO);
+    // A server that died a moment ago still has its lease, and a blank one may answer at its address (L6).
+    let is_server = status
+        .members
+        .iter()
+        .any(|one| one.name == node && one.role == "server");
+    let unconfirmed = |status: &ClusterStatus, waited| -> Vec<NodeId> {
+        let names = health::unconfirmed(status, waited);
+        let servers = status
+            .members
+            .iter()
+            .filter(|one| one.role == "server" && one.name != node);
+        let unheard = servers.filter(|one| {
+            is_server && status.problem.is_none() && names.contains(&one.name.as_str())
+        });
+        unheard.map(|one| one.id).collect()
+    };
+    while !unconfirmed(&status, waited).is_empty() && waited < RENEWS_WITHIN {
+        tokio::time::sleep(POLL).await;
+        waited = asked.elapsed();
+        status = current_status(api).await;
+    }
+    let (unconfirmed, answering) = (
+        unconfirmed(&status, waited),
+        reach::answering(&status.members).await,
+    );
     for (member, answers) in status.members.iter_mut().zip(answering) {
-        if !answers && member.role == "server" && member.status == "alive" {
+        let is_lost = !answers
+            || unconfirmed.contains(&member.id)
+            || status.rolled_back.contains_key(&member.name);
+        if is_lost && member.role == "server" && member.status == "alive" {
             member.status = "lapsed".to_owned();
         }
     }

@@ -246,6 +246,9 @@ async fn submit(
             return Ok(shown);
         }
         verdict.start_at(clock::unix_millis());
+        if verdict.has_default_timeout {
+            verdict.deadline += plan.stop_seconds.unwrap_or(0) * 1000;
+        }
         let by = request.caller.operator();
         shown.number = Some(deploys.enqueue(&content, &plan, by, &verdict).await?);
     }

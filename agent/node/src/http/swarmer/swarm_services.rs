@@ -9,7 +9,9 @@ use swarmer_plan::health::crashes::CRASHES;
 use swarmer_plan::jobs::{self, JOBS};
 use swarmer_plan::operations::change_check::ServiceChange;
 use swarmer_plan::operations::run::request::{RunRequest, validate};
+use swarmer_plan::spec::slow_stop::Writers;
 use swarmer_plan::swarm::Availability;
+use swarmer_plan::upgrade::can_await_stops;
 
 use super::swarm_tasks;
 use crate::deploys::DeployError;
@@ -117,6 +119,8 @@ pub(crate) async fn check(api: Api, request: Request) -> Outcome {
     let check = api.parts().manager()?.check_change(name, &change, &members);
     let mut check = Box::pin(check).await?;
     let state = api.store().state();
+    let service = api.parts().manager()?.inspect_service(name).await?;
+    check.warnings = Some(change.warnings(&service["Spec"], can_await_stops(&state)));
     if change == ServiceChange::Stop && JOBS.named(name).index(&state) != 0 {
         check.risks.extend(
             jobs::pause_obstacle(state.members())
@@ -160,7 +164,12 @@ pub(crate) async fn update(api: Api, request: Request) -> Outcome {
         ServiceChange::Stop => "was stopped".to_owned(),
         ServiceChange::Start => "was started".to_owned(),
     };
-    Box::pin(api.parts().manager()?.change_service(name, change)).await?;
+    let engine = api.parts().manager()?;
+    let writers = match can_await_stops(&api.store().state()) {
+        true => Box::pin(engine.writers(&engine.inspect_service(name).await?["Spec"])).await?,
+        false => Writers::default(),
+    };
+    Box::pin(engine.change_after(&writers, name, change)).await?;
     let subject = Subject::Service(name.to_owned());
     done(&api, &request, subject, format!("{name} {what}")).await
 }
@@ -269,6 +278,9 @@ pub(crate) async fn set_availability(api: Api, request: Request) -> Outcome {
     let found = known.find(|(name, _)| Some(*name) == wanted);
     let (_, availability) = *found.ok_or_else(|| Problem::Bad(AVAILABILITY.to_owned()))?;
     let engine = api.parts().manager()?;
+    if availability != Availability::Pause && can_await_stops(&api.store().state()) {
+        Box::pin(engine.protect_writers_on(&node, availability == Availability::Drain)).await?;
+    }
     engine.set_availability(&node, availability).await?;
     if let Err(error) = forget_pause(api.store(), &node).await {
         tracing::warn!(

@@ -1,6 +1,7 @@
 //! The part of pinned volumes that runs on every node. It reports which volumes are on the node's disk, and
 //! executes the requests of jobs.
 
+mod backup_counter;
 pub(crate) mod disk_space;
 mod health_watch;
 mod new_volume;

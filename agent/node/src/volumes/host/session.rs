@@ -194,6 +194,12 @@ impl Session<'_> {
                     directory.install_in_replica(mirror.ok_or_else(out_of_turn)?)?
                 }
                 DirectoryCommand::Flush => directory.flush()?,
+                DirectoryCommand::Counter(mark) => {
+                    return Ok(json!(directory.backup_counter(mark)?));
+                }
+                DirectoryCommand::CountBackup { mark, recorded } => {
+                    return Ok(json!(directory.count_backup(mark, recorded)?));
+                }
                 DropMirror => Mirror::remove(&directory.path(MIRROR))?,
             }
             Ok(Value::Null)

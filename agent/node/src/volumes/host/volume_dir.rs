@@ -264,13 +264,17 @@ impl VolumeDir {
     /// This never looks into a replica, which may be frozen.
     pub(super) fn holding(&self) -> Holding {
         let (replica, is_linked) = (self.replica_mark(), self.replica().is_linked());
+        let mark = replica.or_else(|| self.mark());
         Holding {
             has_data: replica.is_some() || !is_linked && has_content(&self.data()),
             in_use: false,
-            mark: replica.or_else(|| self.mark()),
+            mark,
             mirror: Mirror::token(&self.path(MIRROR)).is_some(),
             quarantine: self.quarantined().map(|path| path.display().to_string()),
             is_unlinked: replica.is_some() && !is_linked,
+            backup_counter: mark
+                .filter(|_| replica.is_none())
+                .and_then(|mark| self.backup_counter(mark).ok()),
         }
     }
 

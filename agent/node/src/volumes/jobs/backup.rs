@@ -10,7 +10,9 @@ use std::collections::BTreeMap;
 use maintenance::Attempt;
 pub(super) use parts::run;
 use swarmer_core::model::size;
-use swarmer_plan::volumes::{Backup, BackupSize, BackupState, Shrinkage, Volume, kept_or_held};
+use swarmer_plan::volumes::{
+    Backup, BackupCounter, BackupSize, BackupState, Shrinkage, Volume, kept_or_held,
+};
 use swarmer_runtime::task::{Chain, clock};
 
 use super::Work;
@@ -20,6 +22,7 @@ use crate::volumes::error::{Result, VolumeError, refused};
 
 /// The new backup of each volume.
 type NewBackups = BTreeMap<String, (Backup, BackupSize)>;
+type Counters = BTreeMap<String, Option<BackupCounter>>;
 
 impl Work {
     /// Undoes the backup settings that no backup has confirmed, and adds that to the error of the failed backup.
@@ -71,7 +74,12 @@ impl Work {
     }
 
     /// Adds the new backups to the cluster's records, and lets older ones expire.
-    async fn record_backups(&mut self, new: &NewBackups, short: bool) -> Result {
+    async fn record_backups(
+        &mut self,
+        new: &NewBackups,
+        counters: &Counters,
+        short: bool,
+    ) -> Result {
         let mut shrunk: Vec<Shrinkage> = Vec::new();
         for (name, (_, size)) in new {
             shrunk.extend(self.state(name)?.shrinkage(name, self.volume(name)?, *size));
@@ -99,6 +107,11 @@ impl Work {
                 volume.backups.push(backup.clone());
                 volume.backups = kept_or_held(&volume.backups, short, held);
                 volume.bytes = Some(size.bytes);
+                volume.backup_counter = counters
+                    .get(name)
+                    .copied()
+                    .flatten()
+                    .or(volume.backup_counter);
             }
         })
         .await?;
@@ -107,6 +120,7 @@ impl Work {
             backup,
             before,
             after,
+            ..
         } in shrunk
         {
             let what = format!(

@@ -81,18 +81,21 @@ impl Work {
         self.commit(|_, volume| volume.stopped = true).await?;
         in_sequence(|| self.label(OwnerLabel::Remove)).await?;
         for owner in owners {
-            // Swarm does not enforce constraints on a paused node.
-            if NodeView(&self.node_now(owner).await?.swarm).is_paused() {
-                owner
-                    .containers::<()>(ContainerCommand::Stop(self.grace()))
-                    .await?;
-            }
+            self.stop_on_paused_node(owner).await?;
             self.wait_for_tasks(owner).await?;
             owner.directory::<()>(DirectoryCommand::Hold).await?;
             // A container may have mounted the directory just before it was taken away.
             self.wait_for_tasks(owner).await?;
         }
         Ok(())
+    }
+
+    /// Swarm does not enforce constraints on a paused node.
+    pub(super) async fn stop_on_paused_node(&self, owner: &mut Link) -> Result {
+        match NodeView(&self.node_now(owner).await?.swarm).is_paused() {
+            true => owner.containers(ContainerCommand::Stop(self.grace())).await,
+            false => Ok(()),
+        }
     }
 
     pub(super) async fn wait_for_tasks(&self, node: &mut Link) -> Result {
@@ -115,6 +118,9 @@ impl Work {
     }
 
     pub(super) async fn start_services(&mut self) -> Result {
+        if Box::pin(self.stop_if_rolled_back()).await? {
+            return Ok(());
+        }
         let mut locks = Vec::new();
         for name in self.volumes.keys() {
             let mut owner = self.link_owner(name).await?;

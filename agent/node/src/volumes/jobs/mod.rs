@@ -8,6 +8,7 @@ mod move_result;
 mod moving;
 mod replication;
 mod restore;
+mod rollback;
 mod separate_restore;
 mod switchover;
 mod transfer;
@@ -76,6 +77,7 @@ impl Work {
             Job::SetAside(name, node) => self.set_aside(&name, node).await,
             Job::Replicate { candidates, renew } => self.replicate(&candidates, renew).await,
             Job::Unreplicate => self.unreplicate(false).await,
+            Job::AcceptRollback => self.accept_rollback().await,
         };
         self.end(kind, done).await;
     }
@@ -208,6 +210,7 @@ impl Work {
             Some(owner) if owner.node != node => DirectoryCommand::Check(mark),
             _ => DirectoryCommand::Adopt(mark),
         };
+        let is_chosen = matches!(order, DirectoryCommand::Adopt(_));
         link.directory::<()>(order).await?;
         let owner = Owner {
             node,
@@ -217,6 +220,9 @@ impl Work {
         self.commit(|other, volume| {
             if other == name {
                 volume.owner = Some(owner.clone());
+                if is_chosen {
+                    volume.accept_data();
+                }
             }
         })
         .await?;

@@ -187,6 +187,7 @@ impl Work {
                 volume.owner = Some(Owner { node, name, mark });
                 volume.bytes = Some(transfer.bytes);
                 volume.unfit_nodes.clear();
+                volume.accept_data();
                 // The replicas may have newer data than a restored backup, so their nodes set them aside.
                 match volume.job {
                     Some((VolumeJobKind::Move, _)) => volume.retire_pair(),

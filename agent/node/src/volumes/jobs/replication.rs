@@ -23,6 +23,13 @@ const RESYNC_STEP_WITHIN: Duration = Duration::from_hours(2);
 
 impl Work {
     pub(super) async fn replicate(&mut self, candidates: &[NodeId], renew: bool) -> Result {
+        let requested = self
+            .volumes
+            .iter()
+            .filter_map(|(name, one)| Some((name.clone(), one.requested_size?)));
+        let requested: Vec<(String, u64)> = requested.collect();
+        self.commit(|_, volume| volume.requested_size = None)
+            .await?;
         let sizes = self.replica_sizes().await?;
         let mut chosen = Err(refused("no node can be the standby"));
         for &node in candidates {
@@ -40,7 +47,35 @@ impl Work {
         if self.volumes.values().any(|one| one.active_pair().is_none()) {
             self.convert(standby, &sizes).await?;
         }
-        self.pull_on_standby(standby).await
+        self.pull_on_standby(standby).await?;
+        for (name, size) in requested {
+            self.grow(&name, size).await?;
+        }
+        Ok(())
+    }
+
+    /// Replicas never shrink, so a size is recorded only if both nodes have room for it.
+    async fn grow(&mut self, name: &str, size: u64) -> Result {
+        let pair = self
+            .volumes
+            .get(name)
+            .and_then(Volume::active_pair)
+            .filter(|pair| pair.size < size);
+        for node in pair
+            .map(|pair| [pair.owner.node, pair.standby.node])
+            .into_iter()
+            .flatten()
+        {
+            self.check_host(node, name, size).await?;
+        }
+        self.commit(|other, volume| {
+            if let Some(pair) = volume.pair.as_mut().filter(|_| other == name) {
+                pair.size = pair.size.max(size);
+            }
+        })
+        .await?;
+        self.wait_for_pairs("grow", |pair| pair.owner.report.size >= pair.size)
+            .await
     }
 
     /// The size of each volume's replicas, in the order of the volumes.
@@ -135,7 +170,7 @@ impl Work {
             let Some(pair) = pairs.find(|pair| !is_done(pair)) else {
                 return Ok(());
             };
-            if std::mem::replace(&mut progress, pair.owner.report.resync) != progress {
+            if std::mem::replace(&mut progress, pair.progress()) != progress {
                 begun = clock::now();
             }
             let is_late = begun.elapsed() > progress.map_or(REACTS_WITHIN, |_| RESYNC_STEP_WITHIN);

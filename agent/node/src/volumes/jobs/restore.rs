@@ -228,6 +228,7 @@ impl Work {
                 .take_if(|request| request.kind() == VolumeJobKind::Restore);
             if let Some(owner) = previous.get(name) {
                 (volume.owner, volume.pair) = (Some(owner.clone()), None);
+                volume.accept_data();
             }
         })
         .await?;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::Value;
 use swarmer_core::model::{NodeId, duration};
 use swarmer_plan::spec::task::TaskView;
-use swarmer_plan::swarm::PAUSED;
+use swarmer_plan::swarm::{PAUSED, Paused};
 use swarmer_plan::volumes::replication::{Pair, PairState};
 use swarmer_plan::volumes::{Node, Volume};
 use swarmer_runtime::task::clock;
@@ -100,6 +100,12 @@ impl Work {
             let (paused, _) = PAUSED.read_or_default(&self.context.store.state())?;
             if paused.nodes.contains(id) {
                 engine.enforce_constraints(id).await?;
+                // The Swarm's loop may have seen the node active, and would take the new pause for an operator's.
+                let record = |paused: &mut Paused| -> Result {
+                    paused.nodes.insert(id.to_owned());
+                    Ok(())
+                };
+                self.context.store.update(PAUSED, record).await?;
             }
             self.wait_for_rejection(id).await?;
         }

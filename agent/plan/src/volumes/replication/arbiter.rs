@@ -234,6 +234,9 @@ impl Arbiter<'_> {
             }
             pair.set_standby_aside(self.new_id, self.now);
             pair.epoch = self.first_epoch.max(pair.epoch + 1);
+            all.volumes
+                .entry(name.clone())
+                .and_modify(Volume::accept_data);
             self.follow_owner(all, &name);
         }
         Ok(())
@@ -302,47 +305,44 @@ impl Volume {
     ) -> Option<(String, String)> {
         let (old, new) = (before.active_pair()?, self.active_pair()?);
         let (owner, standby) = (&new.owner.name, &new.standby.name);
-        Some(
-            match (
-                old.state == PairState::InSync,
-                new.state == PairState::InSync,
-            ) {
-                _ if old.owner.id != new.owner.id
-                    && before.destination == Some(new.owner.node)
-                    && before.job.is_some() =>
-                {
-                    return None;
-                }
-                _ if old.owner.id != new.owner.id => (
-                    format!("volume {name} failed over from {standby} to {owner}"),
-                    match new.is_deposed {
-                        true => format!("the replica on {owner} was in sync, so no write was lost"),
-                        false => {
-                            format!("{owner} had become the owner before the cluster was recovered")
-                        }
-                    },
+        Some(match (old.is_in_sync(), new.is_in_sync()) {
+            _ if old.owner.id != new.owner.id
+                && before.destination == Some(new.owner.node)
+                && before.job.is_some() =>
+            {
+                return None;
+            }
+            _ if old.owner.id != new.owner.id => (
+                format!("volume {name} failed over from {standby} to {owner}"),
+                match new.is_deposed {
+                    true => {
+                        format!("the replica on {owner} was in sync, so no synced write was lost")
+                    }
+                    false => {
+                        format!("{owner} had become the owner before the cluster was recovered")
+                    }
+                },
+            ),
+            (true, false) => (
+                format!(
+                    "volume {name} continues on {owner} without its standby {}",
+                    old.standby.name
                 ),
-                (true, false) => (
-                    format!(
-                        "volume {name} continues on {owner} without its standby {}",
-                        old.standby.name
-                    ),
-                    String::new(),
-                ),
-                (false, true) => (
-                    format!("the replica of volume {name} on {standby} is in sync"),
-                    old.standby
-                        .complete_until
-                        .filter(|time| *time > 0)
-                        .map_or_else(String::new, |time| {
-                            format!(
-                                "it was behind for {}",
-                                duration::age(now.saturating_sub(time))
-                            )
-                        }),
-                ),
-                _ => return None,
-            },
-        )
+                String::new(),
+            ),
+            (false, true) => (
+                format!("the replica of volume {name} on {standby} is in sync"),
+                old.standby
+                    .complete_until
+                    .filter(|time| *time > 0)
+                    .map_or_else(String::new, |time| {
+                        format!(
+                            "it was behind for {}",
+                            duration::age(now.saturating_sub(time))
+                        )
+                    }),
+            ),
+            _ => return None,
+        })
     }
 }

@@ -32,6 +32,8 @@ pub struct Device {
     pub peer_disk: Disk,
     /// The kernel holds all reads and writes, because the primary has lost its peer.
     pub is_frozen: bool,
+    /// DRBD is comparing the checksums of the two replicas.
+    pub is_verifying: bool,
     /// The progress of a running resync, in steps of 5 percent.
     pub resync: Option<u8>,
     pub is_mounted: bool,
@@ -90,15 +92,16 @@ impl Device {
         all
     }
 
-    /// The kibibytes that a resync of this device has yet to copy.
+    /// One of the device's counters, in kibibytes: `oos` is out of sync, and `dr` was read from the disk.
     #[must_use]
-    pub fn out_of_sync(text: &str, minor: u32) -> Option<u64> {
+    pub fn counter(text: &str, minor: u32, name: &str) -> Option<u64> {
         let header = format!("{minor}: cs:");
         let counters = text
             .lines()
             .skip_while(|line| !line.trim_start().starts_with(&header))
             .nth(1)?;
-        counters.rsplit_once("oos:")?.1.trim().parse().ok()
+        let mut words = counters.split_whitespace();
+        words.find_map(|word| word.strip_prefix(name)?.strip_prefix(':')?.parse().ok())
     }
 
     fn parse(state: &str) -> Self {
@@ -108,6 +111,7 @@ impl Device {
         Self {
             is_primary: field("ro:").is_some_and(|(own, _)| own == "Primary"),
             connection: Connection::parse(words().next().unwrap_or_default()),
+            is_verifying: state.starts_with("Verify"),
             disk: Disk::parse(disk),
             peer_disk: Disk::parse(peer_disk),
             is_frozen: words().last().is_some_and(|flags| flags.starts_with('s')),
@@ -124,7 +128,8 @@ impl Device {
     }
 
     /// Whether a write is acknowledged only when the peer has it.
-    pub(super) fn has_current_peer(&self) -> bool {
+    #[must_use]
+    pub fn has_current_peer(&self) -> bool {
         self.connection == Connection::Connected && self.peer_disk == Disk::UpToDate
     }
 }

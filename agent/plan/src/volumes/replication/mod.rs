@@ -4,6 +4,7 @@
 //! Each node decides its [`next_step`] from its [`Device`], and asks the [`Arbiter`] on a server for permission.
 
 mod arbiter;
+mod coverage;
 mod device;
 mod messages;
 mod pair;
@@ -18,14 +19,17 @@ mod test_model;
 mod tests;
 
 pub use arbiter::Arbiter;
+pub use coverage::{plan_notes, unreplicated};
 pub use device::{Connection, Device, Disk};
 pub use messages::{
     Assignment, Exchange, ExchangeReply, HostCheck, PairRequest, ReplicaRequest, SavedReplica,
 };
-pub use pair::{LARGEST, Pair, PairState, Replica, ReplicaReport, grown_size, initial_size};
+pub use pair::{
+    LARGEST, Pair, PairState, Replica, ReplicaReport, SIZE_STEP, grown_size, initial_size,
+};
 pub use protection::{Replication, promotion_cost, unprotected};
+pub(super) use scheduler::{before_first_start, maintenance, requested, unavailable};
 pub use scheduler::{is_failing_over, review_pairs};
-pub(super) use scheduler::{maintenance, requested, unavailable};
 pub use steps::{ReplicaStep, next_step};
 
 /// The first version that keeps a [`Pair`] when it rewrites the record of volumes.

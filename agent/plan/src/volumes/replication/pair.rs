@@ -9,6 +9,8 @@ use crate::volumes::records::{Volume, Volumes};
 
 const MIB: u64 = 1 << 20;
 const SMALLEST: u64 = 1024 * MIB;
+/// A replica's size is a multiple of this.
+pub const SIZE_STEP: u64 = 256 * MIB;
 /// DRBD's metadata file has room for this size.
 pub const LARGEST: u64 = 1 << 40;
 /// The TCP ports of DRBD, inside the tunnel.
@@ -92,6 +94,9 @@ pub struct ReplicaReport {
     pub used: u8,
     /// The progress of a running resync, in percent.
     pub resync: Option<u8>,
+    /// The progress of a standby's comparison with the owner, in percent. It cannot take over until that ends (F8).
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub compared: Option<u8>,
     pub problem: Option<String>,
 }
 
@@ -99,7 +104,7 @@ pub struct ReplicaReport {
 #[must_use]
 pub fn initial_size(data: u64) -> u64 {
     let doubled = data.saturating_mul(2).clamp(SMALLEST, LARGEST);
-    doubled.next_multiple_of(256 * MIB)
+    doubled.next_multiple_of(SIZE_STEP)
 }
 
 /// The size that replicas of `size` bytes need when they are `used` percent full.
@@ -124,6 +129,22 @@ impl Replica {
 }
 
 impl Pair {
+    /// Whether the standby is known to have all data.
+    #[must_use]
+    pub fn is_in_sync(&self) -> bool {
+        self.state == PairState::InSync && self.standby.report.compared.is_none()
+    }
+
+    /// The progress of a resync, or else of a comparison, in percent.
+    #[must_use]
+    pub fn progress(&self) -> Option<u8> {
+        self.owner.report.resync.or(self
+            .standby
+            .report
+            .compared
+            .filter(|_| self.state == PairState::InSync))
+    }
+
     #[must_use]
     pub fn is_handed_over(&self, now: u64) -> bool {
         self.handover
@@ -138,7 +159,7 @@ impl Pair {
 
     /// Asks the standby to take over, if it is in sync.
     pub fn hand_over(&mut self, now: u64) {
-        if self.state == PairState::InSync && !self.is_handed_over(now) {
+        if self.is_in_sync() && !self.is_handed_over(now) {
             self.handover = Some(now + HANDOVER);
         }
     }

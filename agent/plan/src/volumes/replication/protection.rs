@@ -22,6 +22,12 @@ pub struct Replication {
     pub used_percent: u8,
     /// Whether the owner has mounted its replica and its services may run.
     pub mounted: bool,
+    /// Whether the owner has the files of its replica.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_files: bool,
+    /// Whether the standby has not been compared with the owner since a restart.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_unverified: bool,
     /// Why the volume would not survive the loss of its node. `None`: it would.
     pub risk: Option<String>,
     pub resync_percent: Option<u8>,
@@ -46,7 +52,12 @@ impl Pair {
             .resync
             .filter(|_| self.state == PairState::Linked);
         match (self.state, resync) {
-            (PairState::InSync, _) => self.obstacle.clone(),
+            (PairState::InSync, _) => match self.standby.report.compared {
+                Some(percent) => Some(format!(
+                    "the replica on {standby} is being verified after a restart ({percent}%)"
+                )),
+                None => self.obstacle.clone(),
+            },
             (_, Some(percent)) => Some(format!("the replica on {standby} is {percent}% synced")),
             _ => Some(format!("the replica on {standby} is not in sync")),
         }
@@ -155,12 +166,14 @@ impl Volumes {
             found.risk = pair.deletion(name).or(found.risk);
             found.standby.clone_from(&pair.standby.name);
             (found.size, found.used_percent) = (pair.owner.report.size, pair.owner.report.used);
-            (found.resync_percent, found.problems) = (pair.owner.report.resync, pair.problems());
+            (found.resync_percent, found.problems) = (pair.progress(), pair.problems());
             found.complete_until = pair
                 .standby
                 .complete_until
                 .filter(|time| *time > 0 && pair.state != PairState::InSync);
             found.mounted = pair.owner.report.is_mounted && !volume.stopped;
+            found.has_files = pair.owner.report.allocated > 0 && !pair.owner.report.is_deleted;
+            found.is_unverified = pair.standby.report.compared.is_some();
             found.changing |= pair.replacement.is_some();
         }
         Some(found)
@@ -187,16 +200,23 @@ pub fn unprotected(volumes: Vec<Summary>) -> Vec<String> {
 #[must_use]
 pub fn promotion_cost(volume: &Summary, replication: &Replication, node: &str, now: u64) -> String {
     let (owner, standby) = (&volume.owner, &replication.standby);
+    let doubt = match replication.is_unverified {
+        true => {
+            " If the standby's disk was rolled back to a snapshot, its replica may be corrupt: restore a backup instead."
+        }
+        false => "",
+    };
     match replication.complete_until {
         _ if node.eq_ignore_ascii_case(owner) => {
             format!(
                 "If the disk of {owner} had failed, the writes that reached only {standby} are lost."
             )
         }
+
         Some(time) => format!(
-            "The writes that reached only {owner} are lost: the replicas were last known to be in sync {}.",
+            "The writes that reached only {owner} are lost: the replicas were last known to be in sync {}.{doubt}",
             duration::ago(now.saturating_sub(time))
         ),
-        None => format!("Any writes that reached only {owner} are lost."),
+        None => format!("Any writes that reached only {owner} are lost.{doubt}"),
     }
 }

@@ -88,6 +88,26 @@ pub(in crate::volumes) fn requested(
     job(view, group, candidates, false)
 }
 
+/// Replicates an empty volume before its services get its label, because a later conversion would interrupt a
+/// database's initialization. If that fails, the services start without replicas.
+pub(in crate::volumes) fn before_first_start(
+    view: &VolumesInput<'_>,
+    group: &Group,
+    owner: &Node,
+) -> Option<Next> {
+    let all = volumes(view, group);
+    let is_new = |(name, volume): &(&String, &Volume)| {
+        volume.active_pair().is_none() && !owner.has_label(name) && !owner.holding(name).has_data
+    };
+    let is_possible = |(_, volume): &(&String, &Volume)| {
+        volume.is_on(owner.id) && !volume.failures.contains_key(&VolumeJobKind::Replicate)
+    };
+    let is_due = all.iter().any(|(_, one)| one.replicate)
+        && all.iter().any(is_new)
+        && all.iter().all(is_possible);
+    is_due.then(|| requested(view, group, owner, None))
+}
+
 /// The job that brings a replicated group back to two replicas, on a standby that has the services' images.
 pub(in crate::volumes) fn maintenance(
     view: &VolumesInput<'_>,
@@ -211,12 +231,8 @@ pub fn review_pairs(view: &VolumesInput<'_>, all: &mut Volumes) {
 fn meeting_place(all: &Volumes, group: &Group) -> Option<NodeId> {
     let mut volumes = group.iter().filter_map(|name| all.volumes.get(name));
     let first = volumes.clone().next()?.owner.as_ref()?.node;
-    let is_settled = |one: &Volume| {
-        one.job.is_none()
-            && one
-                .active_pair()
-                .is_some_and(|pair| pair.state == PairState::InSync)
-    };
+    let is_settled =
+        |one: &Volume| one.job.is_none() && one.active_pair().is_some_and(Pair::is_in_sync);
     (all.are_apart(group) && volumes.all(is_settled)).then_some(first)
 }
 

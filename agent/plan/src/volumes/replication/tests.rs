@@ -163,7 +163,7 @@ fn the_kernel_s_status_is_read() {
         [(0, syncing), (2, unused), (10, frozen)]
     );
     assert_eq!(
-        [0, 10].map(|minor| Device::out_of_sync(text, minor)),
+        [0, 10].map(|minor| Device::counter(text, minor, "oos")),
         [Some(5), None]
     );
     assert_eq!(Device::parse_all("x: cs:\n sync'ed: many"), []);

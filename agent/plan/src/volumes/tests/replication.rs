@@ -1,6 +1,6 @@
 //! The jobs of a replicated volume.
 
-use super::super::replication::{Pair, PairState, Replica, is_failing_over};
+use super::super::replication::{Pair, PairState, Replica, is_failing_over, unreplicated};
 use super::*;
 
 impl World {
@@ -121,4 +121,54 @@ fn a_failover_is_urgent_until_the_services_start_or_a_minute_has_passed() {
     assert!(is_urgent(true, MINUTE - 1));
     assert!(!is_urgent(false, 0));
     assert!(!is_urgent(true, MINUTE));
+}
+
+#[test]
+fn a_new_volume_is_replicated_before_its_service_starts_unless_that_fails() {
+    let mut world = World::replicated();
+    (world.volume.pair, world.nodes[1].swarm["Spec"]["Labels"]) = (None, json!({}));
+    world.starts(Job::Label);
+    world.data(1, "db").has_data = false;
+    world.replicates_to(&[W2, S1], false);
+    let failure = Failure {
+        time: 0,
+        why: "no module".into(),
+    };
+    world.volume.end(VolumeJobKind::Replicate, Some(failure));
+    world.starts(Job::Label);
+}
+
+#[test]
+fn f8_a_standby_that_is_being_verified_is_no_spare() {
+    let mut world = World::replicated();
+    world.pair().standby.report.compared = Some(40);
+    let mut all = Volumes {
+        volumes: [("db".to_owned(), world.volume)].into(),
+    };
+    assert!(all.risk("db").unwrap().contains("verified"));
+    all.hand_over("db", MINUTE);
+    assert_eq!(all.volumes["db"].active_pair().unwrap().handover, None);
+}
+
+#[test]
+fn the_volumes_that_would_keep_a_replicated_stack_down_are_named() {
+    let service = |name: &str, stack: &str, pins: &[&str]| ServiceVolumes {
+        name: name.into(),
+        stack: Some(stack.into()),
+        pins: pins.iter().map(ToString::to_string).collect(),
+        is_job: name == "dump",
+        ..ServiceVolumes::default()
+    };
+    let mut services = [
+        service("db", "shop", &["db", "wal"]),
+        service("web", "shop", &["uploads"]),
+        service("dump", "shop", &["dumps"]),
+        service("blog", "blog", &["posts"]),
+    ];
+    assert!(unreplicated(&services, &Volumes::default()).is_empty());
+    services[0].replicated.insert("db".into());
+    assert_eq!(
+        unreplicated(&services, &Volumes::default()),
+        [("uploads", "web")].into()
+    );
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use clap::Args;
 use serde_json::{Value, json};
 use swarmer_api::swarm::ServiceOverview;
+use swarmer_plan::deploys::verdict::DEFAULT_TIMEOUT;
 use swarmer_plan::health::service_health::Health;
 use swarmer_plan::operations::change_check::{
     ChangeCheck, ServiceChange, ServiceState, nothing_to_restart,
@@ -13,10 +14,11 @@ use swarmer_plan::operations::restart::{Progress, progress};
 use swarmer_plan::operations::selection::{self, display_name, name};
 use swarmer_plan::operations::task::Task;
 use swarmer_plan::spec::job_labels::is_template;
-use swarmer_plan::spec::json::string;
+use swarmer_plan::spec::json::{container_spec, string};
 use swarmer_plan::spec::one_off::is_run_of;
 use swarmer_plan::spec::pins::ServiceVolumes;
 use swarmer_plan::spec::replicas::is_half_way;
+use swarmer_plan::spec::slow_stop::stop_time;
 use swarmer_runtime::http_client::{Request, escape_path};
 
 use super::services::Services;
@@ -40,7 +42,7 @@ pub(super) struct Options {
     /// Do not wait for the result
     #[arg(short, long)]
     detach: bool,
-    /// Stop waiting after this time, and exit with code 3
+    /// Stop waiting after this time, and exit with code 3. The default is extended by a long stop_grace_period
     #[arg(long, value_name = "DURATION", default_value = "10m")]
     wait_timeout: String,
     /// Accepted for compatibility with Compose: other services are never changed
@@ -239,6 +241,13 @@ pub(super) async fn check(
         }
         answer => answer?,
     };
+    for warning in check
+        .warnings
+        .clone()
+        .unwrap_or_else(|| change.warnings(&service["Spec"], false))
+    {
+        output::note(&format!("warning: {warning}."));
+    }
     match check.refusal {
         Some(obstacle) => Err(obstacle.into()),
         None => Ok(check),
@@ -276,7 +285,12 @@ pub(super) async fn carry_out(
         }
         for change in changes {
             if !options.detach || change.changes_order {
-                wait(services, change, timeout).await?;
+                let service = services.all.iter().find(|one| name(one) == change.name);
+                let stop_time = service.and_then(|one| stop_time(container_spec(&one["Spec"])));
+                let extra = stop_time
+                    .filter(|_| timeout == DEFAULT_TIMEOUT)
+                    .unwrap_or_default();
+                wait(services, change, timeout + extra).await?;
             }
             if change.changes_order {
                 set_order(services, change.name, "start-first").await?;

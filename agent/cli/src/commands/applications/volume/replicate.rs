@@ -4,8 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use swarmer_core::model::size;
-use swarmer_plan::volumes::replication::promotion_cost;
-use swarmer_plan::volumes::replication::{FIRST_VERSION, initial_size};
+use swarmer_plan::volumes::replication::{FIRST_VERSION, LARGEST, initial_size, promotion_cost};
 use swarmer_plan::volumes::{Summary, backup_group};
 use swarmer_runtime::http_client::{AgentClient, Request, escape};
 use swarmer_runtime::task::clock;
@@ -32,6 +31,9 @@ pub struct ReplicateArguments {
     /// The node of the second replica. If omitted, the cluster chooses one
     #[arg(long, value_name = "NODE")]
     standby: Option<String>,
+    /// Grow the volume to at least this size, such as 20G, before a large import. A replicated volume never shrinks
+    #[arg(long, conflicts_with_all = ["stack", "off"], value_parser = parse_size)]
+    size: Option<u64>,
     /// Turn the volume back into a directory on its node
     #[arg(long, conflicts_with = "standby")]
     off: bool,
@@ -49,6 +51,13 @@ pub struct PromoteArguments {
     /// Do not ask for confirmation. Required when there is no terminal
     #[arg(long)]
     yes: bool,
+}
+
+fn parse_size(text: &str) -> Result<u64, &'static str> {
+    let bytes = swarmer_compose::bytes(text).and_then(|bytes| u64::try_from(bytes).ok());
+    bytes
+        .filter(|bytes| (initial_size(0)..=LARGEST).contains(bytes))
+        .ok_or("expected a size between 1G and 1024G")
 }
 
 /// What replication adds to a volume's state.
@@ -83,6 +92,13 @@ fn costs(arguments: &ReplicateArguments, volumes: &[Summary]) -> Vec<String> {
         )));
         return costs;
     }
+    costs.extend(arguments.size.map(|bytes| {
+        format!(
+            "{} grows to at least {} on each of two nodes, and cannot shrink.",
+            arguments.volume,
+            size(bytes)
+        )
+    }));
     let moves = |volume: &&&Summary| {
         let standby = volume.replication.as_ref().zip(arguments.standby.as_ref());
         standby.is_some_and(|(present, wanted)| !present.standby.eq_ignore_ascii_case(wanted))
@@ -131,7 +147,11 @@ pub(super) async fn run(
         if arguments.stack { "&stack" } else { "" },
     );
     let standby = escape(arguments.standby.as_deref().unwrap_or_default());
-    let route = format!("{}?to={standby}{stack}", path("-replicate", name));
+    let grown = arguments
+        .size
+        .map(|size| format!("&size={size}"))
+        .unwrap_or_default();
+    let route = format!("{}?to={standby}{stack}{grown}", path("-replicate", name));
     let (action, request) = match arguments.off {
         true => ("Stop replicating", Request::delete(&route)),
         false => ("Replicate", Request::put(&route, String::new())),
@@ -145,6 +165,12 @@ pub(super) async fn run(
     let mut done = Vec::new();
     for volume in &changed {
         let found = wait(client, volume, arguments.off).await?;
+        if volume == name && found.replication.as_ref().map(|one| one.size) < arguments.size {
+            return Err(Failure::not(
+                format!("{volume} is replicated, but has not grown"),
+                "--size needs version 0.5.0 on all servers. If they have it, run the command again.",
+            ));
+        }
         if !json {
             output::line(&match &found.replication {
                 Some(replication) => format!(

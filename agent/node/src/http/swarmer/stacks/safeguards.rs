@@ -14,8 +14,10 @@ use swarmer_plan::stacks::agent_ports::UsedPorts;
 use swarmer_plan::stacks::masking;
 use swarmer_plan::stacks::objects::{PresentVolume, declared_mounts, volume_problems};
 use swarmer_plan::stacks::stack_changes::{Act, StackPlan, StackProblem};
+use swarmer_plan::upgrade::can_await_stops;
 use swarmer_plan::volumes::{
-    ImageVolumes, anonymous_volume_warnings, declared_volumes, images_to_inspect,
+    ImageVolumes, VOLUMES, anonymous_volume_warnings, declared_volumes, images_to_inspect,
+    replication,
 };
 
 use crate::deploys::Content;
@@ -47,6 +49,8 @@ pub(super) async fn check(
     plan.addresses = outlook.addresses;
     plan.proxy_settings = outlook.settings;
     plan.problems.extend(outlook.problems);
+    plan.warn_of_slow_stops(stack, can_await_stops(&api.store().state()));
+    Box::pin(describe_replication(api, stack, plan)).await?;
     let declared = Box::pin(image_volumes(api, stack)).await;
     plan.problems
         .extend(anonymous_volume_warnings(stack, &declared));
@@ -67,6 +71,27 @@ pub(super) async fn check(
         let inventory = inventories.values().find(|one| one.swarm_node == node)?;
         inventory.images.get(image).map(Option::is_some)
     });
+    Ok(())
+}
+
+async fn describe_replication(
+    api: &Api,
+    stack: &Stack,
+    plan: &mut StackPlan,
+) -> Result<(), Problem> {
+    let (volumes, _) = VOLUMES.read_or_default(&api.store().state())?;
+    let present = match volumes.volumes.values().any(|one| one.replicate) {
+        true => {
+            api.parts()
+                .manager()?
+                .services_with_volumes(|_| false)
+                .await?
+        }
+        false => Vec::new(),
+    };
+    let (made, warnings) = replication::plan_notes(stack, &present, &volumes);
+    plan.made.extend(made);
+    plan.problems.extend(warnings);
     Ok(())
 }
 

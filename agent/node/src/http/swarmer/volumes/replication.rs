@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use swarmer_core::model::Requester;
-use swarmer_http::base::{Outcome, Problem, Reply, Request, Via};
+use swarmer_http::base::{Outcome, Problem, Reply, Request, Via, parse_uint};
 use swarmer_plan::spec::labels::REPLICATE_LABEL;
+use swarmer_plan::volumes::replication::{LARGEST, SIZE_STEP};
 use swarmer_plan::volumes::{VolumeRequest, Volumes};
 use swarmer_runtime::task::clock;
 
@@ -40,7 +41,14 @@ async fn ask(
         .iter()
         .map(|name| (name.clone(), wanted.clone()))
         .collect();
+    let size = request.query.some("size").map(parse_uint).transpose()?;
+    if size.is_some_and(|size| size > LARGEST) {
+        return Err(Problem::bad("a replica holds at most 1 TiB"));
+    }
     record::change(api.store(), |all| {
+        if let Some(volume) = all.volumes.get_mut(request.tail()) {
+            volume.requested_size = size.map(|size| size.next_multiple_of(SIZE_STEP));
+        }
         for name in names {
             all.check_not_moving(name)
                 .map_err(crate::volumes::error::refused)?;

@@ -14,7 +14,7 @@ use super::maintenance::Attempt;
 use super::{NewBackups, Work};
 use crate::volumes::backup_state;
 use crate::volumes::commands::ContainerCommand;
-use crate::volumes::error::{Result, VolumeError};
+use crate::volumes::error::{Result, VolumeError, refused};
 use crate::volumes::jobs::transfer::{Transfer, are_still_unchanged, catch_up, live_passes};
 
 #[derive(Clone, Copy)]
@@ -42,6 +42,7 @@ struct Part {
     /// The volumes as they were when the job began.
     before: BTreeMap<String, Volume>,
     transfers: Vec<Transfer>,
+    counters: super::Counters,
     /// The volumes whose pre-backup command had no container to run in.
     skipped_commands: BTreeSet<String>,
     /// The repository's disk is nearly full.
@@ -113,6 +114,7 @@ impl Part {
             work,
             server,
             transfers: Vec::new(),
+            counters: BTreeMap::new(),
             skipped_commands: BTreeSet::new(),
             short: false,
             host: None,
@@ -154,6 +156,9 @@ impl Part {
     }
 
     async fn prepare(&mut self) -> Result {
+        if self.work.stop_if_rolled_back().await? {
+            return Err(refused("the volume is older than its newest backup"));
+        }
         for (name, volume) in &self.before {
             let mut owner = self.work.link_owner(name).await?;
             let mirror = self.work.link(self.server, name).await?;
@@ -208,6 +213,8 @@ impl Part {
     async fn seal(&mut self) -> Result {
         for transfer in &mut self.transfers {
             transfer.seal().await?;
+            let counter = self.work.count_backup(&transfer.volume).await;
+            self.counters.insert(transfer.volume.clone(), counter);
         }
         Ok(())
     }
@@ -242,7 +249,9 @@ impl Part {
                 (backup, BackupSize { time, bytes, files }),
             );
         }
-        self.work.record_backups(&new, self.short).await?;
+        self.work
+            .record_backups(&new, &self.counters, self.short)
+            .await?;
         self.report_skipped_commands().await;
         Ok(())
     }

@@ -1,0 +1,84 @@
+//! Servers tell each other how much of the Raft log each has acknowledged. A server that has less was rolled back
+//! (safety.md, R13).
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use swarmer_core::model::cluster_status::ServerRollback;
+use swarmer_core::model::{MemberStatus, NodeId, Role};
+use swarmer_plan::membership::rollback::SERVER_LOGS;
+
+use super::Recoveries;
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct LogEvidence {
+    acknowledged: BTreeMap<NodeId, u64>,
+    /// The sender's own rollback.
+    pub(super) rollback: Option<ServerRollback>,
+}
+
+impl Recoveries {
+    /// Also brings this server's memory up to date.
+    pub(super) fn log_evidence(&self) -> LogEvidence {
+        let Some(raft) = self.raft() else {
+            return LogEvidence::default();
+        };
+        let (rollbacks, (state, applied)) =
+            (&self.parts.store.rollbacks, self.parts.store.state_at());
+        // A later leader may remove the entries that are not committed.
+        let matched = raft
+            .view()
+            .matched
+            .into_iter()
+            .map(|(node, index)| (node, index.min(applied)));
+        let (recorded, _) = SERVER_LOGS.read_or_default(&state).unwrap_or_default();
+        for (node, index) in matched.chain(recorded.acknowledged) {
+            rollbacks.acknowledge(node, index);
+        }
+        let servers = state.members().filter(|member| member.role == Role::Server);
+        LogEvidence {
+            acknowledged: servers
+                .map(|one| (one.id, rollbacks.acknowledged(one.id)))
+                .collect(),
+            rollback: rollbacks.own(),
+        }
+    }
+
+    /// `sender` is a server in this node's epoch.
+    pub(super) async fn check_log(&self, sender: NodeId, evidence: LogEvidence) {
+        let Some(raft) = self.raft() else { return };
+        if let Some(rollback) = evidence.rollback {
+            return self.parts.store.rollbacks.note_other(sender, rollback);
+        }
+        if let Some(acknowledged) = evidence.acknowledged.get(&raft.id())
+            && let Ok((_, last)) = raft.last_entry().await
+            && last < *acknowledged
+        {
+            raft.suspend(false, &format!("its Raft log ends at entry {last}, but it had acknowledged entry {acknowledged}"));
+        }
+    }
+
+    /// The leader records its evidence about unreachable servers, which may return under another leader.
+    pub(super) async fn record_log_evidence(&self) -> Option<bool> {
+        let (known, state) = (self.log_evidence().acknowledged, self.parts.store.state());
+        let is_away = |node: &NodeId| {
+            state.member(*node).is_some_and(|one| {
+                matches!(one.status, MemberStatus::Lapsed | MemberStatus::Failed)
+            })
+        };
+        let (before, index) = SERVER_LOGS.read_or_default(&state).ok()?;
+        let mut after = before.clone();
+        after
+            .acknowledged
+            .extend(known.iter().filter(|(node, _)| is_away(node)));
+        if after == before {
+            return None;
+        }
+        after
+            .acknowledged
+            .retain(|node, _| known.contains_key(node));
+        let put = SERVER_LOGS.put(Some(&after), Some(index)).ok()?;
+        self.parts.store.compare_and_set(put).await.ok()
+    }
+}

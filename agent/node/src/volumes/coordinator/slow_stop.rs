@@ -1,0 +1,45 @@
+//! Lets a service start when the container that it waits for has ended (safety.md, V5).
+
+use swarmer_cluster::peers::inventory;
+use swarmer_plan::spec::pins::ServiceVolumes;
+use swarmer_plan::spec::slow_stop::awaited;
+use swarmer_plan::swarm::Nodes;
+use swarmer_plan::upgrade::confirms_containers;
+
+use super::Coordinator;
+use crate::volumes::error::Result;
+use crate::volumes::survey::is_reachable;
+
+impl Coordinator {
+    pub(super) async fn end_waits(&mut self, members: &Nodes, services: &[ServiceVolumes]) {
+        self.awaits_stop = services.iter().any(|one| one.awaits_stop);
+        for service in services.iter().filter(|one| one.awaits_stop) {
+            if let Err(error) = self.end_wait(members, &service.name).await {
+                tracing::warn!(service = service.name, %error, "cannot start the service after its previous container");
+            }
+        }
+    }
+
+    async fn end_wait(&self, members: &Nodes, name: &str) -> Result {
+        let (engine, store) = (&self.context.engine, &self.context.store);
+        let found = engine.editable_service(name).await?;
+        let (writers, state) = (engine.writers(&found["Spec"]).await?, store.state());
+        let awaited = awaited(&found["Spec"]["TaskTemplate"]);
+        let Some((node, container)) =
+            awaited.filter(|_| writers.of(&found, &found["Spec"]).is_none())
+        else {
+            return Ok(());
+        };
+        // Swarm forgets a stopping task whose service was scaled to 0, so the node's agent is asked too.
+        if let Some((id, _)) = members.nodes.iter().find(|(_, entry)| entry.swarm == node)
+            && let Some(member) = state.member(*id).filter(|one| confirms_containers(one))
+            && is_reachable(&state, *id)
+            && inventory::unconfirmed(store, member, vec![container.to_owned()])
+                .await
+                .is_empty()
+        {
+            return Ok(());
+        }
+        Ok(engine.end_wait(&found).await?)
+    }
+}

@@ -1,0 +1,236 @@
+//! Makes a service's next task wait until its previous container has ended (safety.md, V5).
+//!
+//! Swarm waits for a minute at most, and a second update ends that wait. The update therefore gets a constraint that
+//! no node meets. Scaling to 0 would do the same, but Swarm would not monitor the new task, and would forget the old one.
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use super::json::{container_spec, items, replica_count, string, unix_millis};
+use super::labels::{CACHE_LABEL, SHARED_LABEL};
+use super::node::NodeView;
+use super::one_off::is_run;
+use super::task::{TaskState, TaskView};
+
+/// The IDs of the container's node and of the container follow.
+const CONSTRAINT: &str = "node.id == swarmer-awaits-";
+/// Docker needs some seconds besides the grace period.
+const SLOW: Duration = Duration::from_secs(45);
+pub const WAITING: &str = "its previous container is still stopping";
+
+#[must_use]
+pub fn is_constraint(text: &str) -> bool {
+    text.starts_with(CONSTRAINT)
+}
+
+/// A Compose file may leave the count out.
+fn replicas(spec: &Value) -> Option<u64> {
+    replica_count(spec).or(spec["Mode"]["Replicated"].is_object().then_some(1))
+}
+
+fn constraints(template: &Value) -> impl Iterator<Item = &str> {
+    items(&template["Placement"]["Constraints"]).map(string)
+}
+
+/// The node and the container that a task, or a service's task template, waits for.
+#[must_use]
+pub fn awaited(template: &Value) -> Option<(&str, &str)> {
+    constraints(template).find_map(|one| one.strip_prefix(CONSTRAINT)?.split_once('-'))
+}
+
+/// Whether a service waits for its previous container, and no longer than that may take to stop.
+#[must_use]
+pub fn is_within_grace(service: &Value, now: u64) -> bool {
+    let grace = |key: &str| stop_time(container_spec(&service[key])).unwrap_or(SLOW);
+    let waited = Duration::from_millis(now.saturating_sub(unix_millis(&service["UpdatedAt"])));
+    awaited(&service["Spec"]["TaskTemplate"]).is_some()
+        && waited < grace("Spec").max(grace("PreviousSpec")) + SLOW
+}
+
+pub fn set_awaited(spec: &mut Value, awaited: Option<(&str, &str)>) {
+    if awaited != self::awaited(&spec["TaskTemplate"]) {
+        let others = constraints(&spec["TaskTemplate"]).filter(|one| !is_constraint(one));
+        let own = awaited.map(|(node, container)| format!("{CONSTRAINT}{node}-{container}"));
+        let all: Vec<String> = others.map(str::to_owned).chain(own).collect();
+        spec["TaskTemplate"]["Placement"]["Constraints"] = json!(all);
+    }
+}
+
+/// The volumes and host paths that a container expects to have for itself.
+pub fn exclusive_data(container: &Value) -> impl Iterator<Item = &str> {
+    let is_exclusive = |mount: &&Value| {
+        let labels = &mount["VolumeOptions"]["Labels"];
+        mount["ReadOnly"] != true && labels[CACHE_LABEL] != "true" && labels[SHARED_LABEL] != "true"
+    };
+    let sources = items(&container["Mounts"])
+        .filter(is_exclusive)
+        .map(|mount| string(&mount["Source"]));
+    sources.filter(|source| !source.is_empty() && !source.ends_with(".sock"))
+}
+
+/// The grace period of a container with data, if it may outlast Swarm's wait.
+#[must_use]
+pub fn stop_time(container: &Value) -> Option<Duration> {
+    let grace = Duration::from_nanos(container["StopGracePeriod"].as_u64()?);
+    (grace > SLOW && exclusive_data(container).next().is_some()).then_some(grace)
+}
+
+/// Why replacing this service's tasks could give its data two writers. `can_wait`: all servers know the constraint.
+#[must_use]
+pub fn warning(spec: &Value, can_wait: bool) -> Option<String> {
+    stop_time(container_spec(spec))?;
+    let has_own_data = exclusive_data(container_spec(spec)).any(|source| source.contains("{{"));
+    let condition = match replicas(spec) {
+        Some(1) if !can_wait => "while a server is older than version 0.5.0",
+        Some(2..) if has_own_data => "because the service has several replicas",
+        None if spec["Mode"]["Global"].is_object() => {
+            "if it runs on several nodes, or a server is older than version 0.5.0"
+        }
+        _ => return None,
+    };
+    Some(format!(
+        "two containers of {0} can write to its data if the old one needs more than a minute to stop, {condition}. `swarmer stop {0}` before the change prevents that",
+        string(&spec["Name"])
+    ))
+}
+
+/// Docker's lists of the tasks of a service or its stack, and of all nodes.
+#[derive(Default)]
+pub struct Writers {
+    pub tasks: Vec<Value>,
+    pub nodes: Vec<Value>,
+}
+
+impl Writers {
+    /// Rule S5 covers the containers on a node that is down.
+    #[must_use]
+    pub fn is_up(&self, node: &str) -> bool {
+        self.nodes
+            .iter()
+            .any(|one| one["ID"] == node && !NodeView(one).is_down())
+    }
+
+    /// The newest running task that has data of `spec`. It belongs to `service`, or to a service that was removed.
+    #[must_use]
+    pub fn of(&self, service: &Value, spec: &Value) -> Option<TaskView<'_>> {
+        let is_needed = |source| exclusive_data(container_spec(spec)).any(|own| own == source);
+        let writers = self.tasks.iter().map(TaskView::of).filter(|task| {
+            (task.json["ServiceID"] == service["ID"] || task.desired_state() == TaskState::Remove)
+                && task.state().is_started()
+                && self.is_up(string(&task.json["NodeID"]))
+                && exclusive_data(&task.json["Spec"]["ContainerSpec"]).any(is_needed)
+        });
+        writers.max_by_key(|task| (task.is_wanted(), task.created()))
+    }
+
+    /// Adds the constraint to the `wanted` specification if it needs it. `present` is the service, or null.
+    pub fn protect(&self, present: &Value, wanted: &mut Value, replaces_tasks: bool) {
+        let own = self
+            .tasks
+            .iter()
+            .filter(|task| task["ServiceID"] == present["ID"]);
+        // Stopping several tasks at once would turn a rolling update into an outage.
+        let can_wait = own.filter(|task| TaskView::of(task).is_active()).count() <= 1
+            && (replicas(wanted) == Some(1) || wanted["Mode"]["Global"].is_object())
+            && wanted["UpdateConfig"]["Order"] != "start-first"
+            && !is_run(string(&wanted["Name"]));
+        let writer = self.of(present, wanted).filter(|task| {
+            let is_slow = stop_time(&task.json["Spec"]["ContainerSpec"]).is_some();
+            can_wait && (!task.is_wanted() || replaces_tasks && is_slow)
+        });
+        let container = writer.map(|TaskView { json, .. }| {
+            (
+                string(&json["NodeID"]),
+                string(&json["Status"]["ContainerStatus"]["ContainerID"]),
+            )
+        });
+        set_awaited(
+            wanted,
+            container.or(awaited(&present["Spec"]["TaskTemplate"])),
+        );
+    }
+}
+
+/// Whether two specifications in Docker's own spelling have different tasks, wherever these run.
+#[must_use]
+pub fn differ_in_tasks(one: &Value, other: &Value) -> bool {
+    let [one, other] = [one, other].map(|spec| {
+        let mut template = spec["TaskTemplate"].clone();
+        template["Placement"] = Value::Null;
+        (template, &spec["EndpointSpec"])
+    });
+    one != other
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn v5_only_the_successor_of_a_slow_or_stopping_writer_waits() {
+        let fast = ("/task/Spec/ContainerSpec/StopGracePeriod", json!(10));
+        let kept = ("/replaces", json!(false));
+        let other_service = ("/task/ServiceID", json!("other"));
+        for (edits, waits) in [
+            (vec![], true),
+            (vec![("/spec/Mode/Replicated/Replicas", Value::Null)], true),
+            (vec![("/spec/Mode", json!({ "Global": {} }))], true),
+            (vec![fast.clone()], false),
+            (vec![kept.clone()], false),
+            (
+                vec![fast, kept, ("/task/DesiredState", json!("shutdown"))],
+                true,
+            ),
+            (vec![other_service.clone()], false),
+            (
+                vec![other_service, ("/task/DesiredState", json!("remove"))],
+                true,
+            ),
+            (vec![("/task/Status/State", json!("shutdown"))], false),
+            (vec![("/node/Status/State", json!("down"))], false),
+            (vec![("/node/Status/State", json!("unknown"))], true),
+            (vec![("/spec/Mode/Replicated/Replicas", json!(2))], false),
+            (
+                vec![("/spec/UpdateConfig", json!({ "Order": "start-first" }))],
+                false,
+            ),
+            (
+                vec![("/spec/TaskTemplate/ContainerSpec/Mounts", json!([]))],
+                false,
+            ),
+        ] {
+            let mounts = json!([{ "Source": "data" }]);
+            let mut all = json!({
+                "spec": {
+                    "Mode": { "Replicated": { "Replicas": 1 } }, "UpdateConfig": {},
+                    "TaskTemplate": { "ContainerSpec": { "Mounts": mounts } },
+                },
+                "task": {
+                    "ServiceID": "db", "NodeID": "n", "DesiredState": "running",
+                    "Spec": { "ContainerSpec": { "Mounts": mounts, "StopGracePeriod": 60_000_000_000_u64 } },
+                    "Status": { "State": "running", "ContainerStatus": { "ContainerID": "c" } },
+                },
+                "node": { "ID": "n", "Status": { "State": "ready" } },
+                "replaces": true,
+            });
+            for (path, value) in &edits {
+                *all.pointer_mut(path).unwrap() = value.clone();
+            }
+            let writers = Writers {
+                tasks: vec![all["task"].take()],
+                nodes: vec![all["node"].take()],
+            };
+            let mut wanted = all["spec"].clone();
+            writers.protect(&json!({ "ID": "db" }), &mut wanted, all["replaces"] == true);
+            assert_eq!(
+                awaited(&wanted["TaskTemplate"]),
+                waits.then_some(("n", "c")),
+                "{edits:?}"
+            );
+            // A second update keeps waiting, even if Swarm has forgotten the task.
+            Writers::default().protect(&json!({ "Spec": wanted }), &mut all["spec"], true);
+            assert_eq!(all["spec"], wanted);
+        }
+    }
+}
