@@ -13,7 +13,7 @@ install -d -o 999 -g 998 -m 750 data; echo image >data/seed; chmod 755 .; chmod 
 tar -c . | docker import --change 'USER 999:998' - maria:test";
 /// Like the official image, this never resumes an interrupted initialization.
 const MARIADB: &str = "echo start >>/data/starts; export PATH=/usr/sbin:/usr/bin
-options='--no-defaults --datadir=/data/mysql --innodb-log-file-size=8M --innodb-use-native-aio=0'
+options='--no-defaults --datadir=/data/mysql --innodb-log-file-size=8M --innodb-use-native-aio=0 --loose-innodb-buffer-pool-size-max=128M'
 [ -d /data/mysql ] || mariadb-install-db $$options --force --auth-root-authentication-method=normal
 exec mariadbd $$options --socket=/data/socket --skip-networking";
 const DATA: &str = "/var/lib/docker/volumes/wiki_db/_data";
