@@ -22,6 +22,7 @@ const WITHOUT_WIREGUARD: &str = r#"
 cat >/usr/sbin/wg <<'END'
 #!/bin/sh
 case $1 in genkey | show) printf %-32s "$(hostname)" | base64 ;; esac
+case $* in *private-key*) [ "$6" = /dev/stdin ] && [ -p /proc/self/fd/0 ] && grep -q . ;; esac
 END
 chmod +x /usr/sbin/wg
 "#;

@@ -1,14 +1,15 @@
 //! Prepares the host: the kernel's modules, DRBD's handler, and the WireGuard tunnel, because DRBD does not encrypt.
 
 use std::fs;
+use std::io::Write as _;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use swarmer_node::volumes::replica_paths::{RUN_DIRECTORY, ReplicaPaths};
 use swarmer_plan::volumes::replication::{Device, TUNNEL_INTERFACE, TUNNEL_PORT};
 use swarmer_runtime::disk;
 
-use super::program::{Result, run};
+use super::program::{Result, run, run_with_input};
 use crate::host::program::find;
 
 const HANDLER: &str = "/usr/lib/swarmer/drbd-handler";
@@ -77,6 +78,14 @@ async fn load_modules() -> Result {
     Ok(fs::write(HANDLER_SETTING, HANDLER)?)
 }
 
+/// `dd` cannot test this, because Rust's coreutils fall back to buffered writes.
+fn write_one_sector(file: &fs::File) -> rustix::io::Result<usize> {
+    #[repr(align(4096))]
+    struct Sector([u8; 512]);
+    rustix::fs::fcntl_setfl(file, rustix::fs::OFlags::DIRECT)?;
+    rustix::io::write(file, &Box::new(Sector([0; 512])).0)
+}
+
 /// The checks for a host's first replica.
 async fn check_disk(root: &Path) -> Result {
     let kind = rustix::fs::statfs(root)
@@ -89,8 +98,7 @@ async fn check_disk(root: &Path) -> Result {
         return Err(format!("{} is neither on ext4 nor on XFS, so no space can be reserved for a replica: choose another node", root.display()).into());
     }
     let probe = tempfile::NamedTempFile::new_in(root)?;
-    let output = PathBuf::from(format!("of={}", probe.path().display()));
-    let written = run("dd if=/dev/zero bs=512 count=1 oflag=direct", &[&output]).await;
+    let written = tokio::task::spawn_blocking(move || write_one_sector(probe.as_file())).await?;
     written.map(drop).map_err(|error| format!("the disk of {} does not support direct I/O with sectors of 512 bytes ({error}): choose another node", root.display()).into())
 }
 
@@ -124,9 +132,14 @@ impl Host {
             )
             .await?;
         }
-        run(
-            &format!("wg set {TUNNEL_INTERFACE} listen-port {TUNNEL_PORT} private-key"),
-            &[&key_file],
+        // Ubuntu's AppArmor profile lets wg read no key file outside /etc/wireguard, even as its standard input.
+        let (input, mut pipe) = std::io::pipe()?;
+        pipe.write_all(&fs::read(&key_file)?)?;
+        drop(pipe);
+        run_with_input(
+            &format!("wg set {TUNNEL_INTERFACE} listen-port {TUNNEL_PORT} private-key /dev/stdin"),
+            &[],
+            input.into(),
         )
         .await?;
         let key = run(&format!("wg show {TUNNEL_INTERFACE} public-key"), &[]).await?;

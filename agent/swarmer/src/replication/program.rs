@@ -16,6 +16,14 @@ const LONG_RUNNING: [&str; 5] = ["e2fsck", "fallocate", "mkfs.ext4", "mount", "r
 /// Runs a command that has `paths` after the words of `line`, and returns its output. The program keeps running if
 /// the caller stops waiting, because a frozen device holds it until the caller has thawed the device.
 pub(super) async fn run(line: &str, paths: &[&std::path::Path]) -> Result<String> {
+    run_with_input(line, paths, Stdio::null()).await
+}
+
+pub(super) async fn run_with_input(
+    line: &str,
+    paths: &[&std::path::Path],
+    input: Stdio,
+) -> Result<String> {
     let mut words = line.split_whitespace();
     let program = words.next().unwrap_or_default();
     let mut command = Command::new(program);
@@ -23,7 +31,7 @@ pub(super) async fn run(line: &str, paths: &[&std::path::Path]) -> Result<String
         .args(words.clone())
         .args(paths)
         .env("LC_ALL", "C")
-        .stdin(Stdio::null());
+        .stdin(input);
     // The other words may contain the pair's secret.
     let name = format!("{program} {}", words.next().unwrap_or_default());
     let limit = if LONG_RUNNING.contains(&program) {
