@@ -1,4 +1,4 @@
-//! Servers that are destroyed, and start again with empty disks.
+//! Servers that leave, or are destroyed and start again with empty disks.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -60,4 +60,25 @@ fn b5_the_first_server_of_a_grown_cluster_forms_no_second_one() -> Result<()> {
             .is_some()
     );
     Ok(())
+}
+
+#[test]
+fn a_cluster_shrinks_to_one_server() -> Result<()> {
+    let cluster = Cluster::of(3).start()?;
+    let (leader, follower) = (cluster.leader()?, cluster.follower()?);
+    let last = cluster
+        .servers()
+        .find(|one| ![leader.name(), follower.name()].contains(&one.name()))
+        .unwrap();
+    operate(leader, "members expect 1 --yes")?;
+    for node in [follower, leader] {
+        operate(last, "status --wait-healthy")?;
+        operate(node, "leave --yes")?;
+        cluster.wait("it is no member", Duration::from_secs(40), || {
+            let members = operate(last, "members")?;
+            ensure!(!members.contains(node.name()), "{members}");
+            Ok(())
+        })?;
+    }
+    last.kv_put("written", "yes")
 }

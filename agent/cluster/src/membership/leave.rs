@@ -163,6 +163,7 @@ async fn removed_from_raft(store: &Store, node: NodeId) -> bool {
     while other_servers(store, node) {
         if let Ok(leader) = store.leader()
             && let Ok(Answer::Status(report)) = leader.ask(Question::Status).await
+            && report.leader != Some(node)
             && !report.voters.contains(&node)
             && !report.learners.contains(&node)
         {

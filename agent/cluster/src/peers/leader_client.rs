@@ -234,9 +234,13 @@ impl LeaderClient {
     }
 
     /// Whether this node's own raft knows the leader. A server that has just joined does not know
-    /// the membership yet, and goes through other servers like a worker.
+    /// the membership yet, and goes through other servers like a worker. So does a leader that has removed itself.
     fn votes(&self) -> bool {
-        self.raft.as_ref().is_some_and(Raft::has_voters)
+        self.raft.as_ref().is_some_and(|raft| {
+            raft.has_voters()
+                && (raft.leader().is_some_and(|leader| leader != raft.id())
+                    || raft.is_in_membership())
+        })
     }
 
     pub async fn call_server(

@@ -244,6 +244,18 @@ impl Raft {
         sets.any(|voters| !voters.is_empty())
     }
 
+    /// Whether this server is a voter or a learner in the newest membership that it knows.
+    #[must_use]
+    pub fn is_in_membership(&self) -> bool {
+        let metrics = self.inner.server_metrics();
+        let metrics = metrics.borrow_watched();
+        metrics
+            .membership_config
+            .membership()
+            .get_node(&self.id())
+            .is_some()
+    }
+
     #[must_use]
     pub fn view(&self) -> RaftView {
         let metrics = self.inner.metrics();

@@ -57,7 +57,7 @@ pub enum Step {
     AddLearner(NodeId),
     /// Reach a node where its row says that it is.
     SetAddress(NodeId),
-    /// Stop replicating to a node that is no member.
+    /// Stop replicating to a node that is leaving, or is no member.
     RemoveLearner(NodeId),
     /// Make these the voters, in one joint change.
     SetVoters(BTreeSet<NodeId>),
@@ -133,9 +133,8 @@ pub fn plan(view: &AutopilotInput<'_>) -> Option<Step> {
     if let Some(step) = remove_without_replacement(view, &status, &alive) {
         return Some(step);
     }
-    view.learners
-        .iter()
-        .find(|node| status(node).is_none())
+    let mut free = view.learners.difference(view.waiting);
+    free.find(|node| matches!(status(node), None | Some(MemberStatus::Leaving)))
         .map(|node| Step::RemoveLearner(*node))
 }
 

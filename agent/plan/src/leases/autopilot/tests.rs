@@ -312,3 +312,15 @@ fn only_an_engine_that_can_leave_the_swarm_keeps_a_vote() {
     let stays = member(1, Role::Server, MemberStatus::Alive);
     assert!(!keeps_vote(&stays, Some(Manager), true, soon));
 }
+
+#[test]
+fn a_server_without_a_vote_leaves_after_its_engine() {
+    let mut cluster = Cluster::of(1, &[1, 2, 3]);
+    cluster.settle();
+    cluster.is(2, MemberStatus::Leaving);
+    cluster.waiting = ids(&[2]);
+    assert_eq!(cluster.plan(), None);
+    cluster.waiting.clear();
+    cluster.settle();
+    assert_eq!((cluster.voters, cluster.learners), (ids(&[1]), ids(&[3])));
+}
